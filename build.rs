@@ -8,8 +8,8 @@ const OVERRIDE: &str = "WALLABY_COMMIT";
 
 fn main() {
     println!("cargo::rerun-if-env-changed={OVERRIDE}");
-    let given = std::env::var(OVERRIDE).ok().filter(|commit| !commit.is_empty());
-    let commit = given.or_else(commit_of_checkout).unwrap_or_else(|| "unknown".to_owned());
+    let from_env = std::env::var(OVERRIDE).ok().filter(|commit| !commit.is_empty());
+    let commit = from_env.or_else(commit_of_checkout).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=WALLABY_BUILD_COMMIT={commit}");
 }
 

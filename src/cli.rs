@@ -8,6 +8,7 @@ mod clean;
 mod cluster_init;
 mod completions;
 mod conclusion;
+mod control;
 mod delete;
 mod dev;
 mod devices;
@@ -29,7 +30,7 @@ mod models;
 mod node;
 mod nodes;
 mod predict;
-mod reading;
+mod read_progress;
 mod report;
 mod resume;
 mod retry;
@@ -38,7 +39,6 @@ mod run_path;
 mod show;
 mod simulate;
 mod status;
-mod steer;
 mod submit;
 mod trials;
 mod ui;
@@ -118,12 +118,12 @@ enum Command {
     Status(status::StatusArgs),
     Watch(watch::WatchArgs),
     Wait(wait::WaitArgs),
-    Pause(steer::PauseArgs),
-    Cancel(steer::CancelArgs),
-    Priority(steer::PriorityArgs),
+    Pause(control::PauseArgs),
+    Cancel(control::CancelArgs),
+    Priority(control::PriorityArgs),
     Delete(delete::DeleteArgs),
     Fetch(fetch::FetchArgs),
-    Drain(steer::DrainArgs),
+    Drain(control::DrainArgs),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
     Recover(backup::RecoverArgs),
@@ -135,9 +135,9 @@ enum Command {
 
 impl Command {
     /// The log filter that applies when `WALLABY_LOG` is not set.
-    fn diagnostics(&self) -> &'static str {
+    fn default_log_filter(&self) -> &'static str {
         match self {
-            Command::Node(_) => node::DIAGNOSTICS,
+            Command::Node(_) => node::DEFAULT_LOG_FILTER,
             _ => "off",
         }
     }
@@ -153,12 +153,12 @@ struct Overrides {
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
     /// Override a key of the study file, for example --set budget.trials=4
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_and_value)]
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<String>,
 }
 
 /// Checks only the `KEY=VALUE` syntax; the study file parser validates the key.
-fn key_and_value(text: &str) -> Result<String, String> {
+fn parse_override(text: &str) -> Result<String, String> {
     match text.split_once('=') {
         Some((key, _)) if !key.trim().is_empty() => Ok(text.to_owned()),
         _ => Err("expected KEY=VALUE, for example budget.epochs=3".to_owned()),
@@ -175,7 +175,7 @@ impl Overrides {
 
 /// How a run shows its progress.
 #[derive(Debug, Clone, Copy, Args)]
-struct Manner {
+struct OutputMode {
     /// Print only the run folder and errors
     #[arg(long, conflicts_with = "json")]
     quiet: bool,
@@ -205,7 +205,7 @@ pub fn main(registry: Registry) -> ExitCode {
     }
     let matches = help::grouped(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    init_logging(cli.command.diagnostics());
+    init_logging(cli.command.default_log_filter());
     let outcome = match cli.command {
         Command::Run(args) => run::run(&args, &registry),
         Command::Check(args) => check::check(&args, &registry),
@@ -247,17 +247,17 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Status(args) => status::status(&args, &registry),
         Command::Watch(args) => watch::watch(&args, &registry),
         Command::Wait(args) => wait::wait(&args, &registry),
-        Command::Pause(args) => steer::pause(&args, &registry),
-        Command::Cancel(args) => steer::cancel(&args, &registry),
-        Command::Priority(args) => steer::priority(&args, &registry),
+        Command::Pause(args) => control::pause(&args, &registry),
+        Command::Cancel(args) => control::cancel(&args, &registry),
+        Command::Priority(args) => control::priority(&args, &registry),
         Command::Delete(args) => delete::delete(&args, &registry),
         Command::Fetch(args) => fetch::fetch(&args, &registry),
-        Command::Drain(args) => steer::drain(&args, &registry),
+        Command::Drain(args) => control::drain(&args, &registry),
         Command::Backup(args) => backup::backup(&args, &registry),
         Command::Restore(args) => backup::restore(&args),
         Command::Recover(args) => backup::recover(&args),
     };
-    match outcome.and_then(shown) {
+    match outcome.and_then(check_stdout) {
         Ok(code) => ExitCode::from(code as u8),
         Err(error) => {
             report(&error.to_string());
@@ -267,9 +267,9 @@ pub fn main(registry: Registry) -> ExitCode {
 }
 
 /// The result of a command: an exit code, or an error to print.
-type Outcome = Result<Code, crate::Error>;
+type CommandResult = Result<Code, crate::Error>;
 
-fn acknowledge(ack: &Ack) -> Outcome {
+fn acknowledge(ack: &Ack) -> CommandResult {
     if !ack.message.is_empty() {
         show(&format!("{}\n", ack.message));
     }
@@ -277,7 +277,7 @@ fn acknowledge(ack: &Ack) -> Outcome {
 }
 
 /// The width of standard output in columns, if it is a terminal.
-fn width() -> Option<usize> {
+fn terminal_width() -> Option<usize> {
     let term = console::Term::stdout();
     term.is_term().then(|| term.size().1.into())
 }
@@ -293,18 +293,18 @@ fn show_bytes(bytes: &[u8]) {
     let mut out = std::io::stdout();
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
-            let _ = NOT_SHOWN.set(error);
+            let _ = STDOUT_ERROR.set(error);
         }
         _ => {}
     }
 }
 
 /// The first error in writing to standard output, other than a broken pipe.
-static NOT_SHOWN: OnceLock<std::io::Error> = OnceLock::new();
+static STDOUT_ERROR: OnceLock<std::io::Error> = OnceLock::new();
 
 /// Fails the command if its output could not be written.
-fn shown(code: Code) -> Outcome {
-    match NOT_SHOWN.get() {
+fn check_stdout(code: Code) -> CommandResult {
+    match STDOUT_ERROR.get() {
         None => Ok(code),
         Some(error) => {
             let source = std::io::Error::new(error.kind(), error.to_string());
@@ -314,12 +314,12 @@ fn shown(code: Code) -> Outcome {
 }
 
 /// The environment variable that holds the log filter.
-const LOG: &str = "WALLABY_LOG";
+const LOG_VARIABLE: &str = "WALLABY_LOG";
 
 /// Logs to standard error, filtered by `WALLABY_LOG`, for example `wallaby=debug`.
-fn init_logging(otherwise: &str) {
-    let filter = tracing_subscriber::EnvFilter::try_from_env(LOG)
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(otherwise));
+fn init_logging(default_filter: &str) {
+    let filter = tracing_subscriber::EnvFilter::try_from_env(LOG_VARIABLE)
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(default_filter));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
 }
 

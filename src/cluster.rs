@@ -5,16 +5,16 @@ pub(crate) mod backup;
 mod choice;
 pub(crate) mod client;
 pub(crate) mod config;
-pub(crate) mod distant;
 pub(crate) mod login;
 pub(crate) mod records;
+pub(crate) mod remote_blobs;
 
 pub use crate::error::ClusterError;
 pub(crate) use choice::ClusterArgs;
 pub(crate) use client::Client;
-pub(crate) use client::studies::Blob;
-pub(crate) use distant::Distant;
+pub(crate) use client::studies::BlobUpload;
 pub(crate) use records::RemoteStudy;
+pub(crate) use remote_blobs::RemoteSource;
 
 use std::sync::LazyLock;
 use tokio::runtime::{Builder, Runtime};

@@ -21,6 +21,7 @@
 mod api;
 pub mod cli;
 pub mod cluster;
+mod deprecated;
 mod format;
 mod node;
 mod report;

@@ -2,16 +2,16 @@
 //! using its trained models.
 
 pub(crate) mod advice;
+pub(crate) mod best_checkpoint;
 pub(crate) mod best_model;
-pub(crate) mod best_state;
 pub(crate) mod changes;
 pub(crate) mod clean;
 pub(crate) mod code;
 pub mod folder;
-pub(crate) mod known;
+pub(crate) mod inbox;
 pub(crate) mod launch;
+pub(crate) mod memory_check;
 pub(crate) mod open;
-pub(crate) mod orders;
 pub(crate) mod overview;
 pub(crate) mod predict;
 pub(crate) mod recorded;
@@ -19,5 +19,5 @@ pub(crate) mod results;
 pub(crate) mod same_study;
 pub(crate) mod shards;
 pub(crate) mod tail;
-pub(crate) mod too_large;
 pub(crate) mod verify;
+pub(crate) mod warm_start;

@@ -20,25 +20,25 @@ mod local;
 mod models;
 mod queries;
 mod shards;
+mod slot_activity;
 mod start;
 mod submission;
 mod submit;
-mod surroundings;
 pub(crate) mod training;
-mod watching;
+mod watcher;
 
 pub(crate) use admin::{MemberChange, new_token, voters};
 pub(crate) use changes::Accepted;
 pub(crate) use eligibility::idle_slots;
 pub(crate) use ensure::Ensured;
-pub(crate) use export::{Archive, Exported};
-pub(crate) use fetch::Extent;
+pub(crate) use export::{Exported, TemporaryDownload};
+pub(crate) use fetch::FetchOptions;
 pub(crate) use models::Weights;
-pub(crate) use queries::Trials;
-pub(crate) use start::Placement;
-pub(crate) use submission::{Submission, Upload};
+pub(crate) use queries::TrialsTable;
+pub(crate) use start::RunPlacement;
+pub(crate) use submission::{Submission, UploadProgress};
 pub(crate) use submit::SubmitOptions;
-pub(crate) use watching::Watching;
+pub(crate) use watcher::StudyWatcher;
 
 use crate::api::requests::StudyRef;
 use crate::api::roles::{Caller, Operation};
@@ -85,7 +85,7 @@ impl Service {
     }
 
     /// The service of a node, which has no local runs.
-    pub(crate) fn of_node(folder: PathBuf, cluster: Client, registry: &Registry) -> Self {
+    pub(crate) fn for_node(folder: PathBuf, cluster: Client, registry: &Registry) -> Self {
         Self { node_folder: Some(folder), ..Self::new(None, Some(cluster), registry) }
     }
 

@@ -10,8 +10,10 @@ mod auto;
 pub(crate) mod budget_section;
 mod canonical;
 mod constraints;
+mod custom_space;
 mod data_layout;
 mod data_section;
+mod diagnostic;
 mod domains;
 mod dynamic;
 mod excerpt;
@@ -22,40 +24,38 @@ mod json_tree;
 mod lag;
 mod line_index;
 pub(crate) mod memory_size;
-mod mistake;
 mod model_section;
-pub(crate) mod node;
 mod objective_section;
 mod overrides;
-mod own_names;
 pub(crate) mod policy_section;
 mod program_sections;
-pub(crate) mod report;
 pub(crate) mod run_section;
 mod search_section;
 pub(crate) mod section;
+pub(crate) mod sink;
 mod study_section;
 mod summary;
 mod synonyms;
 mod syntax;
 pub(crate) mod toml_tree;
+pub(crate) mod tree;
 
-pub(crate) use budget_section::seconds_of;
-pub(crate) use data_layout::Layout;
+pub(crate) use budget_section::parse_duration;
+pub(crate) use data_layout::DataLayout;
 pub use data_section::DataSection;
-pub use mistake::{Mistake, Mistakes};
+pub use diagnostic::{Diagnostic, Diagnostics};
 pub use objective_section::ObjectiveSection;
 pub(crate) use objective_section::usual_direction;
 pub use run_section::RunSection;
 pub use section::{SECTIONS, Sections};
-pub(crate) use summary::search_words;
+pub(crate) use summary::search_summary;
 
-use node::{Content, Origin, Table};
 use program_sections::ProgramSections;
-use report::Report;
 use section::Section;
+use sink::DiagnosticSink;
 use std::collections::BTreeSet;
 use std::path::Path;
+use tree::{NodeValue, Origin, Table};
 use wallaby_core::models::Models;
 use wallaby_core::program::{Dynamic, KEEP};
 use wallaby_core::seed::Seed;
@@ -65,6 +65,8 @@ use wallaby_core::workload::Workload;
 use wallaby_data::{DataError, Problem};
 use wallaby_train::Declared;
 use wallaby_train::DeviceKind;
+
+pub use crate::deprecated::study_file::*;
 
 /// A validated study file, with defaults filled in.
 #[derive(Debug, Clone, PartialEq)]
@@ -94,11 +96,11 @@ pub struct StudyFile {
     /// The file's name, for errors that are found after the data is read.
     file: String,
     /// The source positions of the `[data]` keys, for the same errors.
-    places: data_section::Places,
+    data_origins: data_section::KeyOrigins,
     /// Its text, if errors are to show their source line.
     source: Option<String>,
     /// Set until `model.family = "auto"` has been resolved from the data.
-    auto: Option<auto::Pending>,
+    auto: Option<auto::PendingAuto>,
 }
 
 impl StudyFile {
@@ -116,18 +118,18 @@ impl StudyFile {
         name: &str,
         overrides: &[String],
         families: &[Declared],
-    ) -> Result<Self, Mistakes> {
-        let mut report = Report::new(name, SECTIONS);
+    ) -> Result<Self, Diagnostics> {
+        let mut report = DiagnosticSink::new(name, SECTIONS);
         let Some(mut root) = read_tree(text, name, &mut report) else {
-            return Err(report.into_mistakes());
+            return Err(report.into_diagnostics());
         };
         overrides::apply(&mut root, overrides, &mut report);
-        let stated = stated(&root);
-        own_names::settle(&mut root, families, &mut report);
+        let stated = explicit_keys(&root);
+        custom_space::normalize(&mut root, families, &mut report);
         if dynamic::is_dynamic(&root) {
             dynamic::set_defaults(&mut root);
         }
-        let auto = auto::Pending::take(&mut root, families);
+        let auto = auto::PendingAuto::take(&mut root, families);
         let study = check(&root, name, families, &mut report);
         report.finish(Self { stated, auto, ..study })
     }
@@ -139,11 +141,12 @@ impl StudyFile {
 
     /// A line break and the source line of the key that `error` is about; empty if there is none.
     pub(crate) fn excerpt(&self, error: &DataError) -> String {
-        let place = data_section::key_of(error).and_then(|key| self.places.get(key));
-        let (Some(Origin::Line(line, at)), Some(text)) = (place, &self.source) else {
+        let origin = data_section::key_of(error).and_then(|key| self.data_origins.get(key));
+        let (Some(Origin::Line(line, column)), Some(text)) = (origin, &self.source) else {
             return String::new();
         };
-        excerpt::excerpt(text, *line, *at, None).map_or(String::new(), |it| format!("\n{it}"))
+        excerpt::excerpt(text, *line, *column, None)
+            .map_or(String::new(), |excerpt| format!("\n{excerpt}"))
     }
 
     /// The name of the file.
@@ -153,14 +156,14 @@ impl StudyFile {
 
     /// The location prefix for a data error, such as `study.toml:7: data.path: `. Empty if the
     /// error is about the data itself, which it then names.
-    pub fn blame(&self, error: &DataError) -> String {
+    pub fn error_location(&self, error: &DataError) -> String {
         let Some(key) = data_section::key_of(error) else { return String::new() };
-        let place = self.places.get(key).copied().unwrap_or(Origin::File);
-        match place {
+        let origin = self.data_origins.get(key).copied().unwrap_or(Origin::File);
+        match origin {
             Origin::File => format!("{}: data.{key}: ", self.file),
             Origin::Line(line, _) => format!("{}:{line}: data.{key}: ", self.file),
             Origin::Override => format!("--set data.{key}: "),
-            given => format!("{given}: data.{key}: "),
+            other => format!("{other}: data.{key}: "),
         }
     }
 
@@ -194,9 +197,9 @@ impl StudyFile {
     ///
     /// # Errors
     /// A metric is not reported by models of `problem`.
-    pub fn spec(&self, problem: &Problem) -> Result<Spec, Mistakes> {
-        let mut report = Report::new(&self.file, SECTIONS);
-        let mut objectives = self.objective.settle(problem, &mut report);
+    pub fn spec(&self, problem: &Problem) -> Result<Spec, Diagnostics> {
+        let mut report = DiagnosticSink::new(&self.file, SECTIONS);
+        let mut objectives = self.objective.resolve(problem, &mut report);
         let objective = objectives.remove(0);
         let program = self.program.as_ref();
         let returns = program.is_some_and(|program| program.kind == "function");
@@ -213,19 +216,21 @@ impl StudyFile {
             order: self.run.order,
             ranking,
             // If the best trial can lose its place, the runner-up's checkpoint must be kept.
-            keep: self.objective.kept().or(program.map(|_| KEEP)).or(ranking.map(|_| 1)),
-            average: self.objective.average.filter(|it| *it > 1),
+            keep: self.objective.trials_to_keep().or(program.map(|_| KEEP)).or(ranking.map(|_| 1)),
+            average: self.objective.average.filter(|members| *members > 1),
             program: program.map(|program| program.spec.clone()),
-            scheduling: Some(self.scheduling()).filter(|it| *it != Scheduling::default()),
+            scheduling: Some(self.scheduling())
+                .filter(|scheduling| *scheduling != Scheduling::default()),
         });
         spec.map_err(|errors| errors.with_source(self.source.as_deref().unwrap_or_default()))
     }
 }
 
-fn read_tree(text: &str, name: &str, report: &mut Report) -> Option<Table> {
-    let json = Path::new(name).extension().is_some_and(|end| end.eq_ignore_ascii_case("json"));
-    match if json { json_tree::parse(text) } else { toml_tree::parse(text) } {
-        Ok(node::Node { content: Content::Table(root), .. }) => Some(root),
+fn read_tree(text: &str, name: &str, report: &mut DiagnosticSink) -> Option<Table> {
+    let is_json =
+        Path::new(name).extension().is_some_and(|extension| extension.eq_ignore_ascii_case("json"));
+    match if is_json { json_tree::parse(text) } else { toml_tree::parse(text) } {
+        Ok(tree::TreeNode { content: NodeValue::Table(root), .. }) => Some(root),
         Ok(node) => {
             report.add(node.origin, "", None, "expected a table", None);
             None
@@ -238,10 +243,10 @@ fn read_tree(text: &str, name: &str, report: &mut Report) -> Option<Table> {
 }
 
 /// The dotted keys that are set in each section and in the policy.
-fn stated(root: &Table) -> BTreeSet<String> {
+fn explicit_keys(root: &Table) -> BTreeSet<String> {
     let sections = root.keys().map(|section| vec![section.as_str()]);
     let keys = |path: Vec<&str>| {
-        let table = overrides::inner(root, &path);
+        let table = overrides::table_at(root, &path);
         let prefix = path.join(".");
         table.into_iter().flatten().map(move |(key, _)| format!("{prefix}.{key}"))
     };
@@ -250,17 +255,22 @@ fn stated(root: &Table) -> BTreeSet<String> {
 
 /// Validates all sections. Invalid values get placeholders, which never escape, because `report`
 /// then turns the result into an error.
-fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -> StudyFile {
-    section::refuse_other_sections(root, report);
+fn check(
+    root: &Table,
+    file: &str,
+    families: &[Declared],
+    report: &mut DiagnosticSink,
+) -> StudyFile {
+    section::reject_unknown_sections(root, report);
     let folder = Path::new(file).parent().and_then(Path::to_str).unwrap_or("");
     let model = model_section::check(root, folder, families, report);
-    let program = model.reader();
+    let program = model.self_loading_program();
     let own_metrics = (program.is_some(), model.program().is_some());
     let mut data = data_section::check(root, folder, program, model.program().is_some(), report);
-    let called = if program.is_some() { file } else { &data.spec.source.path };
-    let (name, seed) = study_section::check(root, called, report);
+    let default_name = if program.is_some() { file } else { &data.spec.source.path };
+    let (name, seed) = study_section::check(root, default_name, report);
     data.spec.seed = Seed::of_study(seed).child("split").0;
-    if model.wants_all_rows() {
+    if model.needs_all_rows() {
         data.spec.partitions = data.spec.partitions.or(Some(1));
     }
     let search = Section::of(root, "search", report);
@@ -274,7 +284,7 @@ fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -
         (objective.metrics.len() > 1 && search.policy != PolicyKind::None).then_some(true);
     let mut program = program_sections::check(root, model.program(), report);
     if let Some(program) = program.as_mut().filter(|_| is_dynamic) {
-        let directions = objective.objectives().iter().map(|it| it.direction).collect();
+        let directions = objective.objectives().iter().map(|goal| goal.direction).collect();
         program.spec.dynamic = Some(Dynamic { chooses_sampler: sampler.is_none(), directions });
     }
     StudyFile {
@@ -291,7 +301,7 @@ fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -
         stated: BTreeSet::new(),
         auto: None,
         file: file.to_owned(),
-        places: data_section::places(root),
+        data_origins: data_section::key_origins(root),
         source: None,
     }
 }

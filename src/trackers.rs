@@ -6,17 +6,17 @@ mod mlflow;
 mod tensorboard;
 mod webhook;
 
-pub(crate) use mlflow::{Mlflow, PATIENCE};
+pub(crate) use mlflow::{FLUSH_TIMEOUT, Mlflow};
 pub(crate) use tensorboard::TensorBoard;
-pub(crate) use webhook::tell as tell_webhook;
+pub(crate) use webhook::notify as tell_webhook;
 
 use crate::error::Error;
-use crate::report::progress::Progress;
+use crate::report::progress::ProgressReporter;
 use mlflow::TRACKING_URI;
-use wallaby_core::record::{Entry, Record};
+use wallaby_core::record::{JournalEntry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::{EpochResult, Trial};
-use wallaby_core::unit::Step;
+use wallaby_core::unit::UnitStep;
 
 /// The MLflow tracking URI from the environment, if set.
 pub(crate) fn mlflow_server() -> Option<String> {
@@ -24,21 +24,28 @@ pub(crate) fn mlflow_server() -> Option<String> {
 }
 
 /// Replays a journal into `listener`, as if the study were running now.
-pub(crate) fn retell(entries: &[Entry], listener: &mut dyn Progress) -> Result<(), Error> {
+pub(crate) fn replay_into(
+    entries: &[JournalEntry],
+    listener: &mut dyn ProgressReporter,
+) -> Result<(), Error> {
     let Some((first, rest)) = entries.split_first() else { return Ok(()) };
     let contradiction = |why: String| Error::Unexpected(format!("the journal: {why}"));
     let study = Study::replay(std::slice::from_ref(first));
     let mut study = study.map_err(|(_, why)| contradiction(why.to_string()))?;
     for entry in rest {
         study.apply(entry).map_err(|why| contradiction(why.to_string()))?;
-        listener.entry(&study, entry);
+        listener.on_entry(&study, entry);
     }
     Ok(())
 }
 
 /// The trial and its epoch result, if `entry` commits a validation unit.
-fn validated<'a>(study: &'a Study, entry: &Entry) -> Option<(&'a Trial, &'a EpochResult)> {
+fn validated_epoch<'a>(
+    study: &'a Study,
+    entry: &JournalEntry,
+) -> Option<(&'a Trial, &'a EpochResult)> {
     let Record::UnitCommitted(commit) = &entry.record else { return None };
-    let trial = study.trial(commit.unit.trial).filter(|_| commit.unit.step == Step::Validate)?;
+    let trial =
+        study.trial(commit.unit.trial).filter(|_| commit.unit.step == UnitStep::Validate)?;
     Some((trial, trial.results.last()?))
 }

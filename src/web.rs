@@ -1,9 +1,9 @@
 //! The dashboard and the REST API, for `wallaby ui` and for nodes. Handlers deserialise, call the
 //! service and serialise; `web/routes.rs` lists them.
 
+mod auth;
 mod changes;
 mod files;
-mod guard;
 mod node_proxy;
 mod openapi;
 mod pages;
@@ -17,11 +17,11 @@ use crate::api::requests::ListRequest;
 use crate::cluster::Client;
 use crate::error::Error;
 use crate::service::Service;
+use auth::Authenticator;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use changes::Streams;
-use guard::Guard;
 use problem::Problem;
 use rest::Limits;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -32,7 +32,7 @@ use tower_http::compression::CompressionLayer;
 use wallaby_train::Registry;
 
 /// What a node's dashboard needs from the node.
-pub(crate) struct Served {
+pub(crate) struct NodeBackend {
     pub(crate) client: Client,
     /// Signs the sessions with which a page fails over to another node.
     pub(crate) session_key: [u8; 32],
@@ -42,7 +42,7 @@ pub(crate) struct Served {
 
 /// The state that requests share. Each request also carries a [`Service`] for its caller.
 #[derive(Clone, Default)]
-struct Site {
+struct AppState {
     streams: Streams,
     limits: Limits,
     isolates_programs: bool,
@@ -50,7 +50,7 @@ struct Site {
 
 /// The local dashboard server of `wallaby ui`. It runs until the process exits.
 pub(crate) struct Server {
-    guard: Guard,
+    guard: Authenticator,
     streams: Streams,
     /// Whether a browser was started.
     has_browser: bool,
@@ -68,16 +68,16 @@ impl Server {
         port: u16,
         registry: &Registry,
     ) -> Result<Self, Error> {
-        let refused = |error: std::io::Error| {
+        let port_error = |error: std::io::Error| {
             Error::Usage(format!("--port {port}: {error}, expected a free port, or 0 for any"))
         };
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(refused)?;
-        let port = listener.local_addr().map_err(refused)?.port();
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(port_error)?;
+        let port = listener.local_addr().map_err(port_error)?.port();
         let runs = std::path::absolute(runs).map_err(|source| Error::file(runs, source))?;
-        let guard = Guard::own(port, Service::new(Some(runs), cluster, registry))?;
-        let site = Site::default();
-        let streams = site.streams.clone();
-        serve(listener, None, site, guard.clone())?;
+        let guard = Authenticator::for_owner(port, Service::new(Some(runs), cluster, registry))?;
+        let state = AppState::default();
+        let streams = state.streams.clone();
+        serve(listener, None, state, guard.clone())?;
         Ok(Self { guard, streams, has_browser: false })
     }
 
@@ -90,7 +90,7 @@ impl Server {
 
     /// Opens that URL in the user's browser, if possible.
     pub(crate) fn open(&mut self, run: Option<&Path>) {
-        let address = self.guard.once(&self.address(run));
+        let address = self.guard.one_time_address(&self.address(run));
         for program in ["xdg-open", "open"] {
             let mut command = Command::new(program);
             command.arg(&address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -110,25 +110,25 @@ impl Server {
 }
 
 /// A node's dashboard, bound to its address but not yet serving.
-pub(crate) struct Pages {
+pub(crate) struct NodeDashboard {
     listener: TcpListener,
-    encrypts: Option<TlsAcceptor>,
+    tls: Option<TlsAcceptor>,
 }
 
-impl Pages {
+impl NodeDashboard {
     /// `keys` are the TLS certificate and private key files.
     ///
     /// # Errors
     /// The address is in use, or the files are invalid.
-    pub(crate) fn at(address: SocketAddr, keys: Option<(&Path, &Path)>) -> Result<Self, Error> {
-        let encrypts =
+    pub(crate) fn bind(address: SocketAddr, keys: Option<(&Path, &Path)>) -> Result<Self, Error> {
+        let acceptor =
             keys.map(|(certificate, key)| tls::acceptor(certificate, key)).transpose()?;
         let listener = TcpListener::bind(address).map_err(|error| {
             let expected =
                 "expected a free address of this host; choose another with --web HOST:PORT";
             Error::Usage(format!("node.web = \"{address}\": {error}, {expected}"))
         })?;
-        Ok(Self { listener, encrypts })
+        Ok(Self { listener, tls: acceptor })
     }
 
     /// Serves the studies of a cluster to its users, who may upload data into `folder`.
@@ -137,7 +137,7 @@ impl Pages {
     /// The runtime or the folder cannot be created.
     pub(crate) fn serve(
         self,
-        served: Served,
+        backend: NodeBackend,
         folder: &Path,
         registry: &Registry,
     ) -> Result<(), Error> {
@@ -146,19 +146,20 @@ impl Pages {
         std::fs::create_dir_all(&files).map_err(|source| Error::file(&files, source))?;
         let address = self.listener.local_addr();
         let port = address.map_err(|error| Error::Unexpected(error.to_string()))?.port();
-        let service = Service::of_node(folder, served.client.clone(), registry);
-        let site = Site { isolates_programs: served.isolates_programs, ..Site::default() };
-        let guard = Guard::of_users(port, self.encrypts.is_some(), served, service);
-        serve(self.listener, self.encrypts, site, guard)
+        let service = Service::for_node(folder, backend.client.clone(), registry);
+        let state =
+            AppState { isolates_programs: backend.isolates_programs, ..AppState::default() };
+        let guard = Authenticator::for_users(port, self.tls.is_some(), backend, service);
+        serve(self.listener, self.tls, state, guard)
     }
 }
 
 /// Serves on a separate thread until the process exits.
 fn serve(
     listener: TcpListener,
-    encrypts: Option<TlsAcceptor>,
-    site: Site,
-    guard: Guard,
+    tls_acceptor: Option<TlsAcceptor>,
+    state: AppState,
+    guard: Authenticator,
 ) -> Result<(), Error> {
     let unexpected = |error: std::io::Error| Error::Unexpected(error.to_string());
     listener.set_nonblocking(true).map_err(unexpected)?;
@@ -167,15 +168,17 @@ fn serve(
     std::thread::spawn(move || {
         service.list(&ListRequest::default()).map(|(all, _)| service.prefetch(&all))
     });
-    let app = router(site).layer(from_fn_with_state(guard, guard::check));
+    let app = router(state).layer(from_fn_with_state(guard, auth::check));
     let app = app.layer(CompressionLayer::new());
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(1).enable_all().build().map_err(unexpected)?;
     std::thread::spawn(move || {
         runtime.block_on(async {
             let listener = tokio::net::TcpListener::from_std(listener)?;
-            match encrypts {
-                Some(acceptor) => axum::serve(tls::Encrypted::on(listener, acceptor)?, app).await,
+            match tls_acceptor {
+                Some(acceptor) => {
+                    axum::serve(tls::TlsListener::new(listener, acceptor)?, app).await
+                }
                 None => axum::serve(listener, app).await,
             }
         })
@@ -183,15 +186,15 @@ fn serve(
     Ok(())
 }
 
-fn router(site: Site) -> Router {
+fn router(state: AppState) -> Router {
     let calls = routes::api().into_router().merge(changes::router()).merge(files::router());
     pages::router()
         .merge(node_proxy::router())
         .nest("/api/v1", calls)
         .fallback(|| async { Problem::no_endpoint() })
         .method_not_allowed_fallback(|| async {
-            let words = "this URL does not accept this method".to_owned();
-            Problem::new(StatusCode::METHOD_NOT_ALLOWED, words)
+            let message = "this URL does not accept this method".to_owned();
+            Problem::new(StatusCode::METHOD_NOT_ALLOWED, message)
         })
-        .with_state(site)
+        .with_state(state)
 }

@@ -4,23 +4,23 @@
 //! runs while the node leads. They may start in either order, because a cluster node gets its journal
 //! before it joins, later, or never. How messages travel and who the peers are is up to the caller.
 
+use crate::crash_markers::CrashMarkers;
 use crate::directory::Directory;
+use crate::executors::{Executors, MakeExecutor};
 use crate::history::{History, HistoryError};
-use crate::lead::Lead;
-use crate::leading::Leading;
-use crate::mail::Mail;
+use crate::leader_task::LeaderTask;
 use crate::origins::ShardReader;
+use crate::scheduler_handle::SchedulerHandle;
 use crate::supervisor::{Activity, Supervisor, SupervisorArgs, SupervisorMsg};
-use crate::unit_notes::UnitNotes;
-use crate::workbenches::{MakeBench, Workbenches};
+use crate::transport::MessageTransport;
 use ractor::{Actor, ActorRef, SpawnErr};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use wallaby_blobs::BlobStore;
 use wallaby_blobs::exchange::Exchange;
 use wallaby_core::cluster::StudyId;
-use wallaby_core::cluster::node::About;
-use wallaby_core::engine::Try;
+use wallaby_core::cluster::node::NodeProperties;
+use wallaby_core::engine::UnitAttempt;
 use wallaby_core::ids::Digest;
 use wallaby_journal::Journal;
 use wallaby_links::peers::Peers;
@@ -29,9 +29,9 @@ use wallaby_links::peers::Peers;
 pub(crate) struct AssemblyArgs {
     pub(crate) name: String,
     pub(crate) numerics: Digest,
-    pub(crate) mail: Arc<dyn Mail>,
+    pub(crate) mail: Arc<dyn MessageTransport>,
     pub(crate) directory: Directory,
-    pub(crate) lead: watch::Receiver<Lead>,
+    pub(crate) lead: watch::Receiver<SchedulerHandle>,
     /// `None` for a local run.
     pub(crate) cluster: Option<ClusterSettings>,
 }
@@ -47,20 +47,20 @@ pub(crate) struct ClusterSettings {
 
 /// What only the half that runs units is made from.
 pub(crate) struct WorkerArgs {
-    pub(crate) about: About,
+    pub(crate) about: NodeProperties,
     pub(crate) blobs: Arc<BlobStore>,
-    pub(crate) make_bench: Arc<MakeBench>,
+    pub(crate) make_bench: Arc<MakeExecutor>,
     /// With the units that were running when the previous process died.
-    pub(crate) notes: (UnitNotes, Vec<(StudyId, Try)>),
+    pub(crate) notes: (CrashMarkers, Vec<(StudyId, UnitAttempt)>),
     /// The Supervisor must end up with the only sender, so that receivers notice its death.
-    pub(crate) lead: watch::Sender<Lead>,
+    pub(crate) lead: watch::Sender<SchedulerHandle>,
 }
 
 /// The running half that runs units.
 pub(crate) struct Worker {
     pub(crate) supervisor: ActorRef<SupervisorMsg>,
     pub(crate) activity: watch::Receiver<Activity>,
-    pub(crate) workbenches: Workbenches,
+    pub(crate) executors: Executors,
 }
 
 /// Starts the halves of a node, and connects them.
@@ -85,31 +85,31 @@ impl Assembly {
         let cluster = self.args.cluster.as_ref();
         let peers = cluster.map(|cluster| cluster.peers.clone());
         let exchange = Exchange::new(Arc::clone(&worker.blobs), peers.clone());
-        let workbenches = Workbenches {
+        let executors = Executors {
             make: worker.make_bench,
             blobs: Arc::clone(&worker.blobs),
             exchange: exchange.clone(),
             peers,
             directory: self.args.directory.clone(),
             history: Arc::clone(&self.history),
-            made: Arc::default(),
+            cache: Arc::default(),
         };
         let (activity_sender, activity) = watch::channel(Activity::default());
         let args = SupervisorArgs {
             about: worker.about,
-            mail: Arc::clone(&self.args.mail),
+            transport: Arc::clone(&self.args.mail),
             directory: self.args.directory.clone(),
             blobs: worker.blobs,
             exchange,
-            workbenches: workbenches.clone(),
+            executors: executors.clone(),
             data_roots: cluster.map(|cluster| Arc::clone(&cluster.data_roots)),
-            notes: worker.notes,
+            markers: worker.notes,
             activity: activity_sender,
-            lead: worker.lead,
+            scheduler: worker.lead,
         };
         let (supervisor, _) = Actor::spawn(None, Supervisor, args).await?;
         self.supervisor.send_replace(Some(supervisor.clone()));
-        Ok(Worker { supervisor, activity, workbenches })
+        Ok(Worker { supervisor, activity, executors })
     }
 
     /// Replays what `journal` has committed, and keeps following it. Call it once.
@@ -121,7 +121,7 @@ impl Assembly {
         let history = History::follow(journal.clone(), on_error);
         let applied = *journal.applied().borrow();
         // A failure goes to `on_error`.
-        history.reach(applied).await;
+        history.wait_for(applied).await;
         self.history.get_or_init(|| history).clone()
     }
 
@@ -131,19 +131,19 @@ impl Assembly {
         let mut started = self.supervisor.subscribe();
         let supervisor = started.wait_for(Option::is_some).await.ok().and_then(|slot| slot.clone());
         let cluster = self.args.cluster.as_ref();
-        let leading = Leading {
+        let leading = LeaderTask {
             name: self.args.name.clone(),
             numerics: self.args.numerics,
             replicas: cluster.map_or(1, |cluster| cluster.replicas),
             is_archive: cluster.is_some_and(|cluster| cluster.is_archive),
             journal,
             history,
-            mail: Arc::clone(&self.args.mail),
+            transport: Arc::clone(&self.args.mail),
             directory: self.args.directory.clone(),
             supervisor: supervisor.expect("the sender is borrowed, so the wait cannot fail"),
-            lead: self.args.lead.clone(),
-            must_be_founded: cluster.is_some(),
+            scheduler: self.args.lead.clone(),
+            requires_bootstrap: cluster.is_some(),
         };
-        leading.keep().await;
+        leading.run().await;
     }
 }

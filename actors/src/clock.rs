@@ -2,7 +2,7 @@
 //! process is suspended. It is the only source of the time that actors pass to core.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use wallaby_core::ids::Moment;
+use wallaby_core::ids::Timestamp;
 
 /// The longest gap between two readings that counts as elapsed time. The process reads the clock
 /// several times a second, so a longer gap means that it was suspended (Ctrl-Z, a sleeping laptop,
@@ -25,15 +25,15 @@ impl Clock {
     }
 
     /// The current time. Must be called at least once a second while a study runs.
-    pub fn now(&mut self) -> Moment {
+    pub fn now(&mut self) -> Timestamp {
         self.advance(Instant::now())
     }
 
-    fn advance(&mut self, at: Instant) -> Moment {
+    fn advance(&mut self, at: Instant) -> Timestamp {
         let gap = at.saturating_duration_since(self.last);
         self.last = at;
         self.now += if gap > GAP_MAX { Duration::ZERO } else { gap };
-        Moment(self.now.as_millis() as u64)
+        Timestamp(self.now.as_millis() as u64)
     }
 }
 
@@ -42,12 +42,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_in_which_the_process_stood_still_does_not_count() {
+    fn suspended_time_does_not_count() {
         let mut clock = Clock::start();
         let start = clock.last;
-        let began = clock.advance(clock.last);
-        assert_eq!(clock.advance(start + Duration::from_secs(1)).millis_since(began), 1000);
-        assert_eq!(clock.advance(start + Duration::from_secs(3600)).millis_since(began), 1000);
-        assert_eq!(clock.advance(start + Duration::from_secs(3601)).millis_since(began), 2000);
+        let initial = clock.advance(clock.last);
+        assert_eq!(clock.advance(start + Duration::from_secs(1)).millis_since(initial), 1000);
+        assert_eq!(clock.advance(start + Duration::from_secs(3600)).millis_since(initial), 1000);
+        assert_eq!(clock.advance(start + Duration::from_secs(3601)).millis_since(initial), 2000);
     }
 }

@@ -3,15 +3,15 @@
 
 mod api;
 pub mod api_types;
+pub mod bootstrap;
 mod envelope;
 mod exposition;
-pub mod founding;
 pub(crate) mod fuzzing;
 mod identity;
+pub mod messenger;
 pub mod node;
-pub mod post;
+mod raft_transport;
 pub mod sessions;
-mod transport;
 pub mod upgrade;
 
 pub use api::operations;

@@ -38,4 +38,4 @@ pub(crate) static COPY_BYTES: Counter = Counter::new();
 /// How often this node became leader.
 pub(crate) static ELECTIONS_WON: Counter = Counter::new();
 /// HTTP responses, indexed by the first digit of their status.
-pub(crate) static HTTP_ANSWERS: [Counter; 6] = [const { Counter::new() }; 6];
+pub(crate) static HTTP_RESPONSES: [Counter; 6] = [const { Counter::new() }; 6];

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use summary::Summary;
 use tracing::Level;
 use wallaby_core::cluster::node::{NodeCommand, NodeEvent};
-use wallaby_core::cluster::{ClusterEvent, LeaderCommand, Life, News, Presence};
+use wallaby_core::cluster::{ClusterEvent, Incarnation, LeaderCommand, NodeLiveness, NodeMessage};
 use wallaby_core::ids::{Digest, NodeId, Term};
 
 /// The log of one actor. While debug level is off, each method returns after checking that.
@@ -20,7 +20,7 @@ pub(crate) struct DebugLog {
     /// The Scheduler's own term, or the newest in which the Supervisor has received an order.
     term: Option<Term>,
     /// The last logged state of each peer: its incarnation, its presence, and whether it is connected.
-    peers: BTreeMap<NodeId, (u64, Presence, bool)>,
+    peers: BTreeMap<NodeId, (u64, NodeLiveness, bool)>,
 }
 
 fn is_enabled() -> bool {
@@ -65,13 +65,13 @@ impl DebugLog {
         }
     }
 
-    pub(crate) fn news(&self, from: &Life, term: Term, news: &News) {
+    pub(crate) fn news(&self, from: &Incarnation, term: Term, news: &NodeMessage) {
         if is_enabled() {
             self.write("event", &Summary::of_news(news).peer(from).term(term));
         }
     }
 
-    pub(crate) fn process_ended(&self, peer: &Life) {
+    pub(crate) fn process_ended(&self, peer: &Incarnation) {
         if is_enabled() {
             self.write("event", &Summary::named("ProcessEnded").peer(peer));
         }
@@ -81,8 +81,8 @@ impl DebugLog {
     pub(crate) fn peer_state(
         &mut self,
         id: NodeId,
-        peer: &Life,
-        presence: Presence,
+        peer: &Incarnation,
+        presence: NodeLiveness,
         session: bool,
     ) {
         let state = (peer.boot, presence, session);

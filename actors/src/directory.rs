@@ -6,11 +6,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
-pub(crate) use wallaby_core::cluster::Presence;
-use wallaby_core::cluster::{Belonging, ClusterId, Life};
+pub(crate) use wallaby_core::cluster::NodeLiveness;
+use wallaby_core::cluster::{ClusterId, ClusterStatus, Incarnation};
 use wallaby_core::encoding::Format;
 use wallaby_core::ids::NodeId;
-use wallaby_links::gossip::{Change, Member};
+use wallaby_links::gossip::{Member, MembershipChange};
 use wallaby_links::protocol::Protocols;
 
 /// The keys of what nodes gossip about themselves.
@@ -58,15 +58,15 @@ const REMEMBERED: Duration = Duration::from_secs(600);
 
 /// A node in the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Listing {
+pub(crate) struct DirectoryEntry {
     pub(crate) member: Member,
     /// Its liveness according to this node's gossip.
-    pub(crate) presence: Presence,
+    pub(crate) liveness: NodeLiveness,
     /// When its liveness last changed.
     since: Instant,
 }
 
-impl Listing {
+impl DirectoryEntry {
     /// The value that the node gossips under `key`.
     pub(crate) fn value(&self, key: &str) -> Option<&str> {
         self.member.values.get(key).map(String::as_str)
@@ -83,28 +83,28 @@ impl Listing {
     }
 
     /// Its gossiped cluster membership.
-    pub(crate) fn belonging(&self) -> Belonging {
+    pub(crate) fn cluster_status(&self) -> ClusterStatus {
         let cluster = self.value(keys::CLUSTER).and_then(|cluster| cluster.parse().ok());
         match (cluster, self.value(keys::FOUNDED)) {
-            (Some(cluster), Some(keys::YES)) => Belonging::Member(cluster),
-            (Some(cluster), _) => Belonging::Founding(cluster),
-            (None, _) => Belonging::None { backs: self.number(keys::BACKS).map(NodeId) },
+            (Some(cluster), Some(keys::YES)) => ClusterStatus::Member(cluster),
+            (Some(cluster), _) => ClusterStatus::Founding(cluster),
+            (None, _) => ClusterStatus::None { backs: self.number(keys::BACKS).map(NodeId) },
         }
     }
 
     /// The time since its liveness last changed.
-    pub(crate) fn since(&self) -> Duration {
+    pub(crate) fn time_in_state(&self) -> Duration {
         self.since.elapsed()
     }
 
     /// Whether it is a non-voter that left so long ago that it is no longer expected back.
     fn is_forgotten(&self) -> bool {
         let votes = matches!(self.value(keys::ROLE), Some("leader" | "voter"));
-        self.presence == Presence::Left && !votes && self.since.elapsed() >= REMEMBERED
+        self.liveness == NodeLiveness::Left && !votes && self.since.elapsed() >= REMEMBERED
     }
 
-    pub(crate) fn life(&self) -> Life {
-        Life::new(&self.member.name, self.member.boot)
+    pub(crate) fn incarnation(&self) -> Incarnation {
+        Incarnation::new(&self.member.name, self.member.boot)
     }
 }
 
@@ -122,16 +122,16 @@ pub(crate) fn protocols_of(member: &Member) -> Option<Protocols> {
 }
 
 /// The protocol version to use with a node: the oldest until its announcement arrives.
-fn agreed_with(listing: Option<&Listing>) -> u32 {
+fn agreed_with(entry: Option<&DirectoryEntry>) -> u32 {
     let own = Protocols::own();
-    let theirs = listing.and_then(|it| protocols_of(&it.member));
+    let theirs = entry.and_then(|entry| protocols_of(&entry.member));
     theirs.and_then(|theirs| own.agree(theirs)).unwrap_or(own.oldest)
 }
 
 /// A cheaply cloneable handle to the directory.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Directory {
-    listings: Arc<RwLock<BTreeMap<String, Listing>>>,
+    entries: Arc<RwLock<BTreeMap<String, DirectoryEntry>>>,
     /// Nodes whose processes are dead, and have not come back.
     dead: Arc<RwLock<BTreeSet<NodeId>>>,
     /// The cluster of this node, once it has one.
@@ -140,7 +140,7 @@ pub(crate) struct Directory {
 
 impl Directory {
     /// Restricts the directory to nodes of this cluster, and nodes without one.
-    pub(crate) fn belong_to(&self, cluster: ClusterId) {
+    pub(crate) fn set_cluster(&self, cluster: ClusterId) {
         // Set once: changing the cluster requires a restart.
         let _ = self.cluster.set(cluster);
     }
@@ -150,63 +150,69 @@ impl Directory {
         self.cluster.get().copied()
     }
 
-    fn is_ours(&self, listing: &Listing) -> bool {
-        match (self.cluster(), listing.belonging()) {
-            (Some(ours), Belonging::Member(other) | Belonging::Founding(other)) => ours == other,
+    fn is_ours(&self, entry: &DirectoryEntry) -> bool {
+        match (self.cluster(), entry.cluster_status()) {
+            (Some(ours), ClusterStatus::Member(other) | ClusterStatus::Founding(other)) => {
+                ours == other
+            }
             _ => true,
         }
     }
 
     /// Applies a membership change.
-    pub(crate) fn note(&self, change: &Change) {
-        let mut listings = self.listings.write().unwrap_or_else(PoisonError::into_inner);
-        let mut presence = |name: &String, boot: u64, presence| {
-            if let Some(listing) = listings.get_mut(name).filter(|l| l.member.boot == boot) {
-                listing.presence = presence;
-                listing.since = Instant::now();
+    pub(crate) fn apply(&self, change: &MembershipChange) {
+        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        let mut set_liveness = |name: &String, boot: u64, liveness| {
+            if let Some(entry) = entries.get_mut(name).filter(|l| l.member.boot == boot) {
+                entry.liveness = liveness;
+                entry.since = Instant::now();
             }
         };
         match change {
-            Change::Joined(member) => {
-                let known = listings.get(&member.name);
+            MembershipChange::Joined(member) => {
+                let known = entries.get(&member.name);
                 // If the clock was set back, a new incarnation looks older than the previous one.
-                let over = |known: &Listing| {
-                    known.member.boot <= member.boot || known.presence == Presence::Left
+                let is_superseded = |known: &DirectoryEntry| {
+                    known.member.boot <= member.boot || known.liveness == NodeLiveness::Left
                 };
-                if known.is_none_or(over) {
-                    self.note_life(known, member);
+                if known.is_none_or(is_superseded) {
+                    self.mark_alive(known, member);
                     let member = member.clone();
                     let since = Instant::now();
-                    let listing = Listing { member, presence: Presence::Alive, since };
-                    listings.insert(listing.member.name.clone(), listing);
-                    listings.retain(|_, listing| !listing.is_forgotten());
+                    let entry = DirectoryEntry { member, liveness: NodeLiveness::Alive, since };
+                    entries.insert(entry.member.name.clone(), entry);
+                    entries.retain(|_, entry| !entry.is_forgotten());
                 }
             }
-            Change::Updated(member) => {
-                let known = listings.get_mut(&member.name);
+            MembershipChange::Updated(member) => {
+                let known = entries.get_mut(&member.name);
                 if let Some(known) = known.filter(|known| known.member.boot == member.boot) {
                     known.member = member.clone();
                 }
             }
-            Change::Suspected { name, boot } => presence(name, *boot, Presence::Suspected),
-            Change::Trusted { name, boot } => presence(name, *boot, Presence::Alive),
-            Change::Left { name, boot } => presence(name, *boot, Presence::Left),
-            Change::Namesake(_) => {}
+            MembershipChange::Suspected { name, boot } => {
+                set_liveness(name, *boot, NodeLiveness::Suspected)
+            }
+            MembershipChange::Trusted { name, boot } => {
+                set_liveness(name, *boot, NodeLiveness::Alive)
+            }
+            MembershipChange::Left { name, boot } => set_liveness(name, *boot, NodeLiveness::Left),
+            MembershipChange::NameConflict(_) => {}
         }
     }
 
     /// Marks a node as alive. A previous node at the same address must be dead, because two
     /// processes cannot share one.
-    fn note_life(&self, before: Option<&Listing>, member: &Member) {
+    fn mark_alive(&self, before: Option<&DirectoryEntry>, member: &Member) {
         let id = |member: &Member| Some(NodeId(member.values.get(keys::ID)?.parse().ok()?));
         let before = before.filter(|before| before.member.address == member.address);
         let mut dead = self.dead.write().unwrap_or_else(PoisonError::into_inner);
-        dead.extend(before.and_then(Listing::id));
+        dead.extend(before.and_then(DirectoryEntry::id));
         id(member).iter().for_each(|id| _ = dead.remove(id));
     }
 
     /// Records that a node's process has exited.
-    pub(crate) fn note_death(&self, node: NodeId) {
+    pub(crate) fn mark_dead(&self, node: NodeId) {
         self.dead.write().unwrap_or_else(PoisonError::into_inner).insert(node);
     }
 
@@ -214,37 +220,37 @@ impl Directory {
     /// is lost. A node that is only silent may return.
     pub(crate) fn is_replaced(&self, node: NodeId) -> bool {
         let is_dead = self.dead.read().unwrap_or_else(PoisonError::into_inner).contains(&node);
-        is_dead && self.numbered(node).is_none()
+        is_dead && self.by_id(node).is_none()
     }
 
     /// All known nodes, including those of other clusters.
-    pub(crate) fn everybody(&self) -> Vec<Listing> {
-        let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
-        listings.values().cloned().collect()
+    pub(crate) fn all_clusters(&self) -> Vec<DirectoryEntry> {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        entries.values().cloned().collect()
     }
 
     /// All known nodes of this cluster, ordered by name.
-    pub(crate) fn all(&self) -> Vec<Listing> {
-        let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
-        let known = listings.values().filter(|it| !it.is_forgotten() && self.is_ours(it));
+    pub(crate) fn all(&self) -> Vec<DirectoryEntry> {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let known = entries.values().filter(|entry| !entry.is_forgotten() && self.is_ours(entry));
         known.cloned().collect()
     }
 
     /// The newest protocol version that all known nodes speak, including those that may return.
     pub(crate) fn common_protocol(&self) -> u32 {
-        let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
-        let known = listings.values().filter(|it| !it.is_forgotten() && self.is_ours(it));
-        known.map(|listing| agreed_with(Some(listing))).fold(Protocols::own().newest, u32::min)
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let known = entries.values().filter(|entry| !entry.is_forgotten() && self.is_ours(entry));
+        known.map(|entry| agreed_with(Some(entry))).fold(Protocols::own().newest, u32::min)
     }
 
     /// The nodes that keep [`Self::common_protocol`] below this build's, with the newest of each.
     pub(crate) fn outdated(&self) -> BTreeMap<String, u32> {
         let mut outdated = BTreeMap::new();
-        for listing in self.all() {
-            let announced = protocols_of(&listing.member);
+        for entry in self.all() {
+            let announced = protocols_of(&entry.member);
             let newest = announced.map_or(Protocols::SUPPORTED.oldest, |range| range.newest);
             if newest < Protocols::SUPPORTED.newest {
-                outdated.insert(listing.member.name, newest);
+                outdated.insert(entry.member.name, newest);
             }
         }
         outdated
@@ -256,60 +262,60 @@ impl Directory {
     }
 
     /// The format of messages to a node.
-    pub(crate) fn message_format(&self, to: &Life) -> Format {
-        let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
-        format_of(agreed_with(listings.get(&*to.name).filter(|it| it.member.boot == to.boot)))
+    pub(crate) fn message_format(&self, to: &Incarnation) -> Format {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        format_of(agreed_with(entries.get(&*to.name).filter(|entry| entry.member.boot == to.boot)))
     }
 
     /// The node with this name.
-    pub(crate) fn named(&self, name: &str) -> Option<Listing> {
-        let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
-        listings.get(name).filter(|listing| self.is_ours(listing)).cloned()
+    pub(crate) fn by_name(&self, name: &str) -> Option<DirectoryEntry> {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        entries.get(name).filter(|entry| self.is_ours(entry)).cloned()
     }
 
     /// The node with this id. If several claim it, prefers a live one, then the newest.
-    pub(crate) fn numbered(&self, id: NodeId) -> Option<Listing> {
-        let mut claiming: Vec<Listing> = self.all();
-        claiming.retain(|listing| listing.id() == Some(id));
-        claiming.sort_by_key(|listing| (listing.presence, Reverse(listing.member.boot)));
+    pub(crate) fn by_id(&self, id: NodeId) -> Option<DirectoryEntry> {
+        let mut claiming: Vec<DirectoryEntry> = self.all();
+        claiming.retain(|entry| entry.id() == Some(id));
+        claiming.sort_by_key(|entry| (entry.liveness, Reverse(entry.member.boot)));
         claiming.into_iter().next()
     }
 
     /// The node whose current incarnation this is.
-    pub(crate) fn living(&self, life: &Life) -> Option<Listing> {
-        self.named(&life.name).filter(|listing| listing.member.boot == life.boot)
+    pub(crate) fn by_incarnation(&self, incarnation: &Incarnation) -> Option<DirectoryEntry> {
+        self.by_name(&incarnation.name).filter(|entry| entry.member.boot == incarnation.boot)
     }
 
     /// The known addresses of these nodes, live ones first, because a request to a dead one may
     /// take seconds to fail.
     pub(crate) fn addresses(&self, nodes: &[NodeId]) -> Vec<String> {
-        let known = nodes.iter().filter_map(|node| self.numbered(*node)).collect();
-        likely_first(known)
+        let known = nodes.iter().filter_map(|node| self.by_id(*node)).collect();
+        addresses_by_liveness(known)
     }
 
     /// The addresses of all nodes that have not left, suspected ones last.
-    pub(crate) fn present(&self) -> Vec<String> {
+    pub(crate) fn live_addresses(&self) -> Vec<String> {
         let all = self.all().into_iter();
-        likely_first(all.filter(|l| l.presence != Presence::Left).collect())
+        addresses_by_liveness(all.filter(|l| l.liveness != NodeLiveness::Left).collect())
     }
 
     /// The node that claims leadership in the highest term.
-    pub(crate) fn leader(&self) -> Option<Listing> {
-        let leading = self.all().into_iter().filter(|listing| {
-            listing.presence != Presence::Left && listing.value(keys::ROLE) == Some("leader")
+    pub(crate) fn leader(&self) -> Option<DirectoryEntry> {
+        let leading = self.all().into_iter().filter(|entry| {
+            entry.liveness != NodeLiveness::Left && entry.value(keys::ROLE) == Some("leader")
         });
-        leading.max_by_key(|listing| listing.number::<u64>(keys::TERM))
+        leading.max_by_key(|entry| entry.number::<u64>(keys::TERM))
     }
 }
 
 /// The addresses, ordered by liveness.
-fn likely_first(mut listings: Vec<Listing>) -> Vec<String> {
-    listings.sort_by_key(|listing| match listing.presence {
-        Presence::Alive => 0,
-        Presence::Suspected => 1,
-        Presence::Left => 2,
+fn addresses_by_liveness(mut entries: Vec<DirectoryEntry>) -> Vec<String> {
+    entries.sort_by_key(|entry| match entry.liveness {
+        NodeLiveness::Alive => 0,
+        NodeLiveness::Suspected => 1,
+        NodeLiveness::Left => 2,
     });
-    listings.into_iter().map(|listing| listing.member.address).collect()
+    entries.into_iter().map(|entry| entry.member.address).collect()
 }
 
 #[cfg(test)]
@@ -325,55 +331,58 @@ mod tests {
     fn a_node_is_replaced_if_it_is_dead_and_another_one_has_its_name() {
         let directory = Directory::default();
         let other = |address: &str| Member { address: address.to_owned(), ..member("a", 2, "2") };
-        let left = Change::Left { name: "a".to_owned(), boot: 1 };
-        directory.note(&Change::Joined(member("a", 1, "1")));
-        directory.note(&left);
+        let left = MembershipChange::Left { name: "a".to_owned(), boot: 1 };
+        directory.apply(&MembershipChange::Joined(member("a", 1, "1")));
+        directory.apply(&left);
         assert!(!directory.is_replaced(NodeId(1)));
-        directory.note(&Change::Joined(other("elsewhere:1")));
+        directory.apply(&MembershipChange::Joined(other("elsewhere:1")));
         assert!(!directory.is_replaced(NodeId(1)), "it may only be silent");
-        directory.note_death(NodeId(1));
+        directory.mark_dead(NodeId(1));
         assert!(directory.is_replaced(NodeId(1)));
 
         let directory = Directory::default();
-        directory.note(&Change::Joined(member("a", 1, "1")));
-        directory.note(&left);
-        directory.note(&Change::Joined(other("a:1")));
+        directory.apply(&MembershipChange::Joined(member("a", 1, "1")));
+        directory.apply(&left);
+        directory.apply(&MembershipChange::Joined(other("a:1")));
         assert!(directory.is_replaced(NodeId(1)), "another process has its address");
         assert!(!directory.is_replaced(NodeId(2)));
     }
 
     #[test]
-    fn the_newest_life_of_a_name_counts() {
+    fn newest_incarnation_of_a_name_wins() {
         let directory = Directory::default();
-        directory.note(&Change::Joined(member("a", 2, "1")));
-        directory.note(&Change::Joined(member("a", 1, "9")));
-        directory.note(&Change::Left { name: "a".to_owned(), boot: 1 });
-        assert_eq!(directory.named("a").unwrap().presence, Presence::Alive);
-        let listing = directory.named("a").unwrap();
-        assert_eq!((listing.id(), listing.presence), (Some(NodeId(1)), Presence::Alive));
-        assert_eq!(directory.living(&Life::new("a", 2)).map(|l| l.member.boot), Some(2));
-        assert_eq!(directory.living(&Life::new("a", 1)), None);
+        directory.apply(&MembershipChange::Joined(member("a", 2, "1")));
+        directory.apply(&MembershipChange::Joined(member("a", 1, "9")));
+        directory.apply(&MembershipChange::Left { name: "a".to_owned(), boot: 1 });
+        assert_eq!(directory.by_name("a").unwrap().liveness, NodeLiveness::Alive);
+        let entry = directory.by_name("a").unwrap();
+        assert_eq!((entry.id(), entry.liveness), (Some(NodeId(1)), NodeLiveness::Alive));
+        assert_eq!(
+            directory.by_incarnation(&Incarnation::new("a", 2)).map(|l| l.member.boot),
+            Some(2)
+        );
+        assert_eq!(directory.by_incarnation(&Incarnation::new("a", 1)), None);
         assert_eq!(directory.addresses(&[NodeId(1), NodeId(2)]), ["a:1"]);
     }
 
     #[test]
-    fn of_two_names_with_one_number_the_newer_one_counts() {
+    fn newer_of_two_names_with_one_id_wins() {
         let directory = Directory::default();
-        directory.note(&Change::Joined(member("b", 2, "1")));
-        directory.note(&Change::Joined(member("a", 1, "1")));
+        directory.apply(&MembershipChange::Joined(member("b", 2, "1")));
+        directory.apply(&MembershipChange::Joined(member("a", 1, "1")));
         assert_eq!(directory.addresses(&[NodeId(1)]), ["b:1"]);
-        directory.note(&Change::Left { name: "b".to_owned(), boot: 2 });
+        directory.apply(&MembershipChange::Left { name: "b".to_owned(), boot: 2 });
         assert_eq!(directory.addresses(&[NodeId(1)]), ["a:1"]);
     }
 
     #[test]
-    fn a_life_that_looks_older_counts_when_the_last_one_is_over() {
+    fn older_looking_incarnation_wins_once_the_previous_one_has_left() {
         let directory = Directory::default();
-        directory.note(&Change::Joined(member("a", 9, "1")));
-        directory.note(&Change::Left { name: "a".to_owned(), boot: 9 });
-        directory.note(&Change::Joined(member("a", 2, "1")));
-        let listing = directory.named("a").unwrap();
-        assert_eq!((listing.member.boot, listing.presence), (2, Presence::Alive));
+        directory.apply(&MembershipChange::Joined(member("a", 9, "1")));
+        directory.apply(&MembershipChange::Left { name: "a".to_owned(), boot: 9 });
+        directory.apply(&MembershipChange::Joined(member("a", 2, "1")));
+        let entry = directory.by_name("a").unwrap();
+        assert_eq!((entry.member.boot, entry.liveness), (2, NodeLiveness::Alive));
     }
 
     #[test]
@@ -382,14 +391,14 @@ mod tests {
         let of = |name: &str, id: &str, cluster: ClusterId| {
             let mut member = member(name, 1, id);
             member.values.insert(keys::CLUSTER.to_owned(), cluster.to_string());
-            Change::Joined(member)
+            MembershipChange::Joined(member)
         };
-        directory.note(&of("a", "1", ClusterId(1)));
-        directory.note(&of("b", "2", ClusterId(2)));
-        directory.note(&Change::Joined(member("new", 1, "3")));
+        directory.apply(&of("a", "1", ClusterId(1)));
+        directory.apply(&of("b", "2", ClusterId(2)));
+        directory.apply(&MembershipChange::Joined(member("new", 1, "3")));
         assert_eq!(directory.all().len(), 3);
-        directory.belong_to(ClusterId(1));
+        directory.set_cluster(ClusterId(1));
         assert_eq!(directory.addresses(&[NodeId(1), NodeId(2), NodeId(3)]), ["a:1", "new:1"]);
-        assert_eq!(directory.named("b"), None);
+        assert_eq!(directory.by_name("b"), None);
     }
 }

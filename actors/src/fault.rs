@@ -18,14 +18,14 @@ pub struct Faults(Vec<Fault>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     /// Affects every unit of a trial, from an epoch on.
-    Trial { trial: u32, epoch: u32, kind: Kind },
+    Trial { trial: u32, epoch: u32, kind: FaultKind },
     /// Delays every unit.
     Delay(Duration),
 }
 
 /// What happens to a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum FaultKind {
     Panic,
     Abort,
     Hang,
@@ -41,13 +41,13 @@ pub struct UnknownFault(String);
 
 impl Faults {
     /// Injects the faults that apply to this unit.
-    pub(crate) fn strike(&self, unit: &Unit) {
+    pub(crate) fn inject(&self, unit: &Unit) {
         for fault in &self.0 {
             match *fault {
                 Fault::Delay(delay) => std::thread::sleep(delay),
                 Fault::Trial { trial, epoch, kind } => {
                     if unit.trial.0 == trial && unit.epoch.0 >= epoch {
-                        kind.strike(unit);
+                        kind.inject(unit);
                     }
                 }
             }
@@ -55,12 +55,12 @@ impl Faults {
     }
 }
 
-impl Kind {
-    fn strike(self, unit: &Unit) -> ! {
+impl FaultKind {
+    fn inject(self, unit: &Unit) -> ! {
         match self {
-            Kind::Panic => panic!("injected into {unit}"),
-            Kind::Abort => std::process::abort(),
-            Kind::Hang => loop {
+            FaultKind::Panic => panic!("injected into {unit}"),
+            FaultKind::Abort => std::process::abort(),
+            FaultKind::Hang => loop {
                 std::thread::park();
             },
         }
@@ -81,15 +81,15 @@ impl FromStr for Faults {
 
 fn parse(text: &str) -> Result<Fault, UnknownFault> {
     let unknown = || UnknownFault(text.to_owned());
-    let mut words = text.split(':');
-    let kind = words.next().unwrap_or_default();
+    let mut fields = text.split(':');
+    let kind = fields.next().unwrap_or_default();
     let numbers: Vec<u32> =
-        words.map(|word| word.parse().map_err(|_| unknown())).collect::<Result<_, _>>()?;
+        fields.map(|field| field.parse().map_err(|_| unknown())).collect::<Result<_, _>>()?;
     let kind = match (kind, numbers.as_slice()) {
         ("delay", [millis]) => return Ok(Fault::Delay(Duration::from_millis((*millis).into()))),
-        ("panic", _) => Kind::Panic,
-        ("abort", _) => Kind::Abort,
-        ("hang", _) => Kind::Hang,
+        ("panic", _) => FaultKind::Panic,
+        ("abort", _) => FaultKind::Abort,
+        ("hang", _) => FaultKind::Hang,
         _ => return Err(unknown()),
     };
     match numbers[..] {

@@ -13,7 +13,7 @@ pub fn envelope(bytes: &[u8]) {
 
 /// A message between nodes: decoding its re-encoded bytes gives the same message.
 pub fn letter(bytes: &[u8]) {
-    letters::letter(bytes);
+    letters::message(bytes);
 }
 
 /// A Raft RPC of each kind.
@@ -37,20 +37,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_fuzz_targets_begin_with_and_its_damaged_forms_hold() {
+    fn seeds_and_their_mutations_satisfy_the_invariants() {
         let seeds = seeds();
         assert!(seeds.len() >= 8);
         for (_, seed) in seeds {
-            let mut damaged = seed.clone();
-            for place in 0..seed.len() {
-                damaged[place] ^= 0x81;
-                for bytes in [&seed[..place], &damaged] {
+            let mut corrupt = seed.clone();
+            for index in 0..seed.len() {
+                corrupt[index] ^= 0x81;
+                for bytes in [&seed[..index], &corrupt] {
                     envelope(bytes);
                     letter(bytes);
                     call(bytes);
                     transfer(&String::from_utf8_lossy(bytes));
                 }
-                damaged[place] ^= 0x81;
+                corrupt[index] ^= 0x81;
             }
         }
     }

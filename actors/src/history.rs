@@ -7,8 +7,8 @@ use thiserror::Error;
 use tokio::sync::watch;
 use wallaby_core::cluster::{Catalog, CatalogError, ClusterRecord, StudyId, Superseded};
 use wallaby_core::ids::{Seq, Term};
-use wallaby_core::record::{DecodeError, Entry};
-use wallaby_journal::{Journal, JournalError, News, Record, Useless};
+use wallaby_core::record::{DecodeError, JournalEntry};
+use wallaby_journal::{Changes, Journal, JournalError, Obsolete, Record};
 
 /// Records applied per lock acquisition, so that readers are not starved.
 const BATCH: usize = 4096;
@@ -31,7 +31,7 @@ pub enum HistoryError {
 ///
 /// # Errors
 /// The first record that cannot be decoded.
-pub fn entries_of(study: StudyId, records: &[Record]) -> Result<Vec<Entry>, HistoryError> {
+pub fn entries_of(study: StudyId, records: &[Record]) -> Result<Vec<JournalEntry>, HistoryError> {
     let decoded = records.iter().map(decode);
     let of_study = decoded.filter_map(|record| match record {
         Ok(ClusterRecord::Study { study: id, entry }) => (id == study).then_some(Ok(entry)),
@@ -61,48 +61,48 @@ struct Contents {
 pub struct History {
     contents: Arc<RwLock<Contents>>,
     /// The number of journal records applied so far.
-    folded: watch::Receiver<u64>,
+    applied: watch::Receiver<u64>,
 }
 
 impl History {
     /// Starts a task that follows the journal until it is closed or cannot be replayed. An error is
-    /// passed to `failed`.
-    pub fn follow(journal: Journal, failed: impl FnOnce(HistoryError) + Send + 'static) -> Self {
-        let (told, folded) = watch::channel(0);
+    /// passed to `on_error`.
+    pub fn follow(journal: Journal, on_error: impl FnOnce(HistoryError) + Send + 'static) -> Self {
+        let (progress, applied) = watch::channel(0);
         let contents = Arc::new(RwLock::new(Contents::default()));
-        let history = Self { contents: Arc::clone(&contents), folded };
+        let history = Self { contents: Arc::clone(&contents), applied };
         tokio::spawn(async move {
-            if let Err(error) = keep_folding(&journal, &contents, &told).await {
+            if let Err(error) = follow_journal(&journal, &contents, &progress).await {
                 tracing::error!(%error, "cannot replay the journal");
-                failed(error);
+                on_error(error);
             }
         });
         history
     }
 
     /// Waits until `records` records are applied. Returns `false` if the history has stopped.
-    pub async fn reach(&self, records: u64) -> bool {
-        let mut folded = self.folded.clone();
+    pub async fn wait_for(&self, records: u64) -> bool {
+        let mut folded = self.applied.clone();
         folded.wait_for(|folded| *folded >= records).await.is_ok()
     }
 
     /// Watches the number of applied records, which changes with every batch.
-    pub fn folded(&self) -> watch::Receiver<u64> {
-        self.folded.clone()
+    pub fn applied(&self) -> watch::Receiver<u64> {
+        self.applied.clone()
     }
 
     /// Reads the catalog.
-    pub fn read<T>(&self, question: impl FnOnce(&Catalog) -> T) -> T {
-        question(&self.contents.read().unwrap_or_else(PoisonError::into_inner).catalog)
+    pub fn read<T>(&self, query: impl FnOnce(&Catalog) -> T) -> T {
+        query(&self.contents.read().unwrap_or_else(PoisonError::into_inner).catalog)
     }
 
     /// Compacts the journal: removes obsolete records, if there are enough of them and this node is
     /// the leader in `term`.
-    pub async fn clear(&self, journal: &Journal, term: Term) {
-        let Some(useless) = self.change(Contents::take_useless) else { return };
-        if let Err(error) = journal.clear(term, useless.clone()).await {
+    pub async fn compact(&self, journal: &Journal, term: Term) {
+        let Some(obsolete) = self.change(Contents::take_obsolete) else { return };
+        if let Err(error) = journal.compact(term, obsolete.clone()).await {
             tracing::debug!(%error, "cannot remove obsolete records from the journal");
-            self.change(|contents| contents.superseded.give_back(useless.ranges));
+            self.change(|contents| contents.superseded.give_back(obsolete.ranges));
         }
     }
 
@@ -126,14 +126,14 @@ impl History {
 
 impl Contents {
     /// Takes the obsolete ranges, if there are enough of them to compact.
-    fn take_useless(&mut self) -> Option<Useless> {
+    fn take_obsolete(&mut self) -> Option<Obsolete> {
         let ranges = self.superseded.take_due()?;
-        Some(Useless { ranges, known_at: self.next })
+        Some(Obsolete { ranges, known_at: self.next })
     }
 
-    fn take(&mut self, seq: Seq, record: ClusterRecord) -> Result<(), HistoryError> {
+    fn apply(&mut self, seq: Seq, record: ClusterRecord) -> Result<(), HistoryError> {
         self.catalog.apply(&record)?;
-        self.superseded.note(seq, &record);
+        self.superseded.observe(seq, &record);
         self.next = seq.0 + 1;
         match record {
             ClusterRecord::Study { study, entry } => {
@@ -152,18 +152,18 @@ fn fold(records: &[Record], contents: &RwLock<Contents>) -> Result<(), HistoryEr
     let decoded = records.iter().map(decode).collect::<Result<Vec<_>, HistoryError>>()?;
     let mut contents = contents.write().unwrap_or_else(PoisonError::into_inner);
     for (seq, record) in decoded {
-        contents.take(seq, record)?;
+        contents.apply(seq, record)?;
     }
     Ok(())
 }
 
 /// Applies the journal's changes. A full replay is built separately and swapped in, so that readers
 /// never see it partially.
-fn fold_news(news: &News, contents: &RwLock<Contents>) -> Result<(), HistoryError> {
+fn apply_changes(changes: &Changes, contents: &RwLock<Contents>) -> Result<(), HistoryError> {
     let fold_all = |contents: &RwLock<Contents>| {
-        news.records.chunks(BATCH).try_for_each(|records| fold(records, contents))
+        changes.records.chunks(BATCH).try_for_each(|records| fold(records, contents))
     };
-    if !news.anew {
+    if !changes.restart {
         return fold_all(contents);
     }
     let fresh = RwLock::new(Contents::default());
@@ -173,19 +173,19 @@ fn fold_news(news: &News, contents: &RwLock<Contents>) -> Result<(), HistoryErro
     Ok(())
 }
 
-async fn keep_folding(
+async fn follow_journal(
     journal: &Journal,
     contents: &RwLock<Contents>,
-    told: &watch::Sender<u64>,
+    progress: &watch::Sender<u64>,
 ) -> Result<(), HistoryError> {
     let mut applied = journal.applied();
     let mut next = Seq(0);
     loop {
-        let news = journal.news(next).await?;
-        next = news.next;
+        let changes = journal.changes_since(next).await?;
+        next = changes.next;
         // Replaying a whole journal is slow, and must not delay other tasks' heartbeats.
-        tokio::task::block_in_place(|| fold_news(&news, contents))?;
-        told.send_replace(next.0);
+        tokio::task::block_in_place(|| apply_changes(&changes, contents))?;
+        progress.send_replace(next.0);
         if *applied.borrow_and_update() > next.0 {
             continue;
         }

@@ -4,4 +4,4 @@ mod granted;
 mod last_process;
 
 pub use granted::granted;
-pub use last_process::{LastProcess, Process};
+pub use last_process::{LastProcess, MemoryRecorder};

@@ -2,15 +2,15 @@
 //! trainers as any node, without a port, a secret or peers.
 
 use crate::assembly::{Assembly, AssemblyArgs, Worker, WorkerArgs};
+use crate::crash_markers::CrashMarkers;
 use crate::directory::own_protocols;
 use crate::directory::{Directory, keys};
+use crate::executors::MakeExecutor;
 use crate::history::History;
-use crate::lead::{Lead, Unanswered};
-use crate::mail::Alone;
-use crate::scheduler::{Question, Submitted};
-use crate::supervisor::{Activity, End, SupervisorMsg};
-use crate::unit_notes::UnitNotes;
-use crate::workbenches::MakeBench;
+use crate::scheduler::{LeaderRequest, Submitted};
+use crate::scheduler_handle::{LeaderError, SchedulerHandle};
+use crate::supervisor::{Activity, StopReason, SupervisorMsg};
+use crate::transport::LocalTransport;
 use ractor::ActorRef;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -18,20 +18,20 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use wallaby_blobs::BlobStore;
-use wallaby_core::cluster::node::About;
-use wallaby_core::cluster::{Life, PRIORITY, StudyId};
-use wallaby_core::engine::{Event, Try};
-use wallaby_core::ids::{Digest, Moment};
+use wallaby_core::cluster::node::NodeProperties;
+use wallaby_core::cluster::{DEFAULT_PRIORITY, Incarnation, StudyId};
+use wallaby_core::engine::{Event, UnitAttempt};
+use wallaby_core::ids::{Digest, Timestamp};
 use wallaby_core::record::Creation;
 use wallaby_core::resources::Capacity;
 use wallaby_core::study::Phase;
 use wallaby_journal::{Journal, JournalError};
-use wallaby_links::gossip::{Change, Member};
+use wallaby_links::gossip::{Member, MembershipChange};
 
 const NAME: &str = "local";
 
 /// How long the last commands may take at shutdown, such as removing unneeded checkpoints.
-const LAST_ORDERS: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The arguments for starting a node.
 pub struct NodeArgs {
@@ -46,7 +46,7 @@ pub struct NodeArgs {
     /// The folder in which trainers record their running units.
     pub running: PathBuf,
     /// Creates the executor of a study's units.
-    pub make_bench: Arc<MakeBench>,
+    pub make_executor: Arc<MakeExecutor>,
     /// The resources for users' programs; `None` if it runs none.
     pub capacity: Option<Capacity>,
 }
@@ -59,10 +59,10 @@ pub enum NodeError {
     Journal(#[from] JournalError),
     /// Too many units have hung; only a new process gets rid of their threads.
     #[error("more units have hung than there are slots: the study must resume in another process")]
-    WornOut,
+    TooManyHungUnits,
     /// The scheduler did not respond.
     #[error(transparent)]
-    Unanswered(#[from] Unanswered),
+    Leader(#[from] LeaderError),
     /// A different study with this name exists.
     #[error("a different study named {0:?} exists: its study file, seed or data differs")]
     NameTaken(String),
@@ -87,7 +87,7 @@ pub struct Node {
 pub struct Studies {
     journal: Journal,
     history: History,
-    lead: watch::Receiver<Lead>,
+    lead: watch::Receiver<SchedulerHandle>,
 }
 
 impl Node {
@@ -97,16 +97,16 @@ impl Node {
     /// [`NodeError::Died`] if an actor cannot start or a folder cannot be opened.
     pub async fn start(args: NodeArgs) -> Result<Self, NodeError> {
         let (fail, failed) = mpsc::channel(1);
-        let (told_lead, lead) = watch::channel(Lead::default());
-        let life = Life::new(NAME, args.journal.term().0);
-        let me = life.clone();
+        let (lead_sender, lead) = watch::channel(SchedulerHandle::default());
+        let incarnation = Incarnation::new(NAME, args.journal.term().0);
+        let me = incarnation.clone();
         let supervisor = OnceLock::new();
-        let mail = Arc::new(Alone { me, supervisor, lead: lead.clone() });
+        let transport = Arc::new(LocalTransport { me, supervisor, lead: lead.clone() });
         let directory = Directory::default();
         let assembly = Assembly::new(AssemblyArgs {
             name: NAME.to_owned(),
             numerics: args.numerics,
-            mail: Arc::<Alone>::clone(&mail),
+            mail: Arc::<LocalTransport>::clone(&transport),
             directory: directory.clone(),
             lead: lead.clone(),
             cluster: None,
@@ -117,31 +117,31 @@ impl Node {
             let _ = replay_failed.try_send(died(error));
         };
         let history = assembly.replay(&args.journal, on_error).await;
-        let about = About {
+        let about = NodeProperties {
             node: args.journal.node(),
-            life: life.clone(),
+            life: incarnation.clone(),
             slots: args.slots,
             numerics: args.numerics,
             capacity: args.capacity,
             blobs_a_letter: usize::MAX,
             device: None,
         };
-        let notes = UnitNotes::open(&args.running).map_err(died)?;
+        let notes = CrashMarkers::open(&args.running).map_err(died)?;
         let worker = WorkerArgs {
             about,
             blobs: args.blobs,
-            make_bench: args.make_bench,
+            make_bench: args.make_executor,
             notes,
-            lead: told_lead,
+            lead: lead_sender,
         };
         let Worker { supervisor, activity, .. } =
             assembly.start_worker(worker).await.map_err(died)?;
         // Set once.
-        let _ = mail.supervisor.set(supervisor.clone());
+        let _ = transport.supervisor.set(supervisor.clone());
         let id = (keys::ID.to_owned(), args.journal.node().0.to_string());
-        directory.note(&Change::Joined(Member {
+        directory.apply(&MembershipChange::Joined(Member {
             name: NAME.to_owned(),
-            boot: life.boot,
+            boot: incarnation.boot,
             address: String::new(),
             values: own_protocols().into_iter().chain([id]).collect(),
         }));
@@ -164,10 +164,10 @@ impl Node {
     pub async fn failed(&mut self) -> NodeError {
         tokio::select! {
             Some(error) = self.failed.recv() => error,
-            end = Activity::end(&mut self.activity) => match end {
-                End::WornOut => NodeError::WornOut,
-                End::Broken(why) => NodeError::Died(why),
-                End::Dismissed => NodeError::Died("the leader dismissed it".to_owned()),
+            end = Activity::wait_for_stop(&mut self.activity) => match end {
+                StopReason::TooManyHungUnits => NodeError::TooManyHungUnits,
+                StopReason::Broken(why) => NodeError::Died(why),
+                StopReason::Dismissed => NodeError::Died("the leader dismissed it".to_owned()),
             },
         }
     }
@@ -175,8 +175,8 @@ impl Node {
     /// Stops the node after its pending commands. The journal stays open.
     pub async fn stop(self) {
         let lead = self.studies.lead.borrow().clone();
-        if lead.ask(Question::Settle).await.is_ok() {
-            let drained = self.supervisor.drain_and_wait(Some(LAST_ORDERS)).await;
+        if lead.request(LeaderRequest::Settle).await.is_ok() {
+            let drained = self.supervisor.drain_and_wait(Some(SHUTDOWN_TIMEOUT)).await;
             drained.unwrap_or_else(|error| tracing::warn!(%error, "pending commands timed out"));
         }
         self.supervisor.stop(None);
@@ -195,16 +195,16 @@ impl Studies {
     /// A different study has this name, its data is missing, or the node has failed.
     pub async fn submit(&self, creation: Creation) -> Result<StudyId, NodeError> {
         let name = creation.spec.name.clone();
-        let question = |answer| {
+        let request = |reply| {
             let creation = Box::new(creation.clone());
-            let priority = PRIORITY;
+            let priority = DEFAULT_PRIORITY;
             let held = Vec::new();
-            Question::Submit { creation, priority, held, answer }
+            LeaderRequest::Submit { creation, priority, held, answer: reply }
         };
-        let submitted = self.ask(question).await?;
+        let submitted = self.request(request).await?;
         self.catch_up().await;
         match submitted {
-            Submitted::Begun(id) | Submitted::Known(id) => Ok(id),
+            Submitted::Created(id) | Submitted::Existing(id) => Ok(id),
             Submitted::NameTaken => Err(NodeError::NameTaken(name)),
             Submitted::DataMissing(parts) => Err(NodeError::DataMissing(parts)),
         }
@@ -215,9 +215,10 @@ impl Studies {
     ///
     /// # Errors
     /// The node has failed.
-    pub async fn tell(&self, study: StudyId, event: Event) -> Result<bool, NodeError> {
-        let open =
-            self.ask(|answer| Question::Tell { study, event: event.clone(), answer }).await?;
+    pub async fn send_event(&self, study: StudyId, event: Event) -> Result<bool, NodeError> {
+        let open = self
+            .request(|reply| LeaderRequest::Control { study, event: event.clone(), answer: reply })
+            .await?;
         self.catch_up().await;
         Ok(open)
     }
@@ -226,7 +227,7 @@ impl Studies {
     async fn catch_up(&self) {
         let applied = *self.journal.applied().borrow();
         // If the history has stopped, the node fails anyway.
-        self.history.reach(applied).await;
+        self.history.wait_for(applied).await;
     }
 
     /// Pauses a study, and waits until its running units have finished.
@@ -234,19 +235,21 @@ impl Studies {
     /// # Errors
     /// The node has failed.
     pub async fn pause(&self, study: StudyId) -> Result<(), NodeError> {
-        self.tell(study, Event::PauseRequested).await?;
-        self.rest(study).await
+        self.send_event(study, Event::PauseRequested).await?;
+        self.wait_until_stopped(study).await
     }
 
     /// Waits until a study has ended or is paused.
     ///
     /// # Errors
     /// The node has failed.
-    pub async fn rest(&self, study: StudyId) -> Result<(), NodeError> {
-        let rests = |phase: &Phase| *phase != Phase::Running;
-        let mut folded = self.history.folded();
-        while !self.history.read(|it| it.study(study).is_some_and(|it| rests(&it.study.phase))) {
-            let changed = folded.changed().await;
+    pub async fn wait_until_stopped(&self, study: StudyId) -> Result<(), NodeError> {
+        let is_stopped = |phase: &Phase| *phase != Phase::Running;
+        let mut applied = self.history.applied();
+        while !self.history.read(|catalog| {
+            catalog.study(study).is_some_and(|listed| is_stopped(&listed.study.phase))
+        }) {
+            let changed = applied.changed().await;
             changed.map_err(|_| NodeError::Died("its journal replay has stopped".to_owned()))?;
         }
         Ok(())
@@ -256,25 +259,25 @@ impl Studies {
     ///
     /// # Errors
     /// The node has failed.
-    pub async fn running(&self) -> Result<Vec<(StudyId, Try, Moment)>, NodeError> {
-        self.ask(Question::Running).await
+    pub async fn running(&self) -> Result<Vec<(StudyId, UnitAttempt, Timestamp)>, NodeError> {
+        self.request(LeaderRequest::Running).await
     }
 
-    async fn ask<T>(
+    async fn request<T>(
         &self,
-        question: impl Fn(oneshot::Sender<T>) -> Question,
+        request: impl Fn(oneshot::Sender<T>) -> LeaderRequest,
     ) -> Result<T, NodeError> {
         let mut lead = self.lead.clone();
         loop {
             // The node becomes leader once its journal is read. If that fails, `failed` reports it.
-            let leads = lead.wait_for(|lead| lead.term().is_some()).await;
-            let now = leads.map_err(|_| died("its supervisor died"))?.clone();
-            match now.ask(&question).await {
+            let ready = lead.wait_for(|lead| lead.term().is_some()).await;
+            let scheduler = ready.map_err(|_| died("its supervisor died"))?.clone();
+            match scheduler.request(&request).await {
                 // A scheduler that dies is restarted, so retry with the next one.
-                Err(Unanswered::SteppedDown | Unanswered::BrokenOff) => {
+                Err(LeaderError::SteppedDown | LeaderError::Interrupted) => {
                     lead.changed().await.map_err(|_| died("its supervisor died"))?;
                 }
-                answered => return Ok(answered?),
+                result => return Ok(result?),
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Where a study's shards are in S3, and how a node downloads one again. The leader decides when
 //! and on which node; a node still reads only what its own data roots allow.
 
-use crate::cluster::api_types::{ShardsAnswer, ShardsRequest};
+use crate::cluster::api_types::{ShardsRequest, ShardsResponse};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub trait ShardReader: Send + Sync {
         &self,
         request: &ShardsRequest,
         blobs: &Arc<BlobStore>,
-    ) -> Result<ShardsAnswer, String>;
+    ) -> Result<ShardsResponse, String>;
 
     /// Stores the object as the blob `digest`, if it still has that hash. Blocks.
     fn download(

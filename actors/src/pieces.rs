@@ -8,9 +8,9 @@ use tokio::sync::mpsc::Receiver;
 
 /// A body that ends when all senders are dropped.
 #[derive(Debug)]
-pub struct Pieces<E>(pub Receiver<Result<Bytes, E>>);
+pub struct ChannelBody<E>(pub Receiver<Result<Bytes, E>>);
 
-impl<E> Body for Pieces<E> {
+impl<E> Body for ChannelBody<E> {
     type Data = Bytes;
     type Error = E;
 

@@ -2,46 +2,48 @@
 //! and requests into events and executes the resulting commands; it decides nothing itself.
 
 mod appender;
-mod questions;
+mod requests;
 
-pub(crate) use questions::{Found, Lacking, Question, Submitted};
+pub(crate) use requests::{HeldBlob, LeaderRequest, ReplicaDeficit, Submitted};
 
 use crate::clock::Clock;
 use crate::debug_log::DebugLog;
 use crate::directory::Directory;
 use crate::history::History;
-use crate::mail::Mail;
 use crate::origins;
-use appender::{Appender, Appending, Batch};
+use crate::transport::MessageTransport;
+use appender::{Appender, AppenderHandle, Batch};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
-use wallaby_core::cluster::diary::{Author, Happening};
-use wallaby_core::cluster::{ClusterEvent, Leader, LeaderCommand, Letter, Life, News, Ticket};
-use wallaby_core::ids::{Digest, Moment, Term};
+use wallaby_core::cluster::event_log::{Author, EventKind};
+use wallaby_core::cluster::{
+    ClusterEvent, Incarnation, Leader, LeaderCommand, Message, NodeMessage, Ticket,
+};
+use wallaby_core::ids::{Digest, Term, Timestamp};
 use wallaby_journal::{Journal, JournalError, Leadership};
 
 /// The longest time between two polls of the nodes. The leader requests earlier wake-ups itself.
-const LOOK_MILLIS: u64 = 1_000;
+const POLL_INTERVAL_MILLIS: u64 = 1_000;
 
 /// The scheduler's mailbox messages.
 pub(crate) enum SchedulerMsg {
     /// A message from a node.
-    News { from: Life, term: Term, news: News },
+    News { from: Incarnation, term: Term, news: NodeMessage },
     /// Gossip or sessions have new information about the nodes.
-    Look,
+    NodesChanged,
     /// A node refuses connections, so its process has exited.
-    Gone(Life),
+    ProcessGone(Incarnation),
     /// The journal is durable up to this batch.
     Durable(Ticket),
     /// The journal accepts no more of this leader's records.
     Failed(JournalError),
     /// A client request.
-    Asked(Question),
+    Request(LeaderRequest),
     /// The timer that was set for this time has fired.
-    Wake(Moment),
+    Wake(Timestamp),
 }
 
 impl ractor::Message for SchedulerMsg {}
@@ -54,7 +56,7 @@ pub(crate) struct SchedulerArgs {
     pub(crate) is_archive: bool,
     pub(crate) journal: Journal,
     pub(crate) history: History,
-    pub(crate) mail: Arc<dyn Mail>,
+    pub(crate) transport: Arc<dyn MessageTransport>,
     pub(crate) directory: Directory,
 }
 
@@ -64,21 +66,21 @@ pub(crate) struct SchedulerState {
     log: DebugLog,
     clock: Clock,
     /// When this node became the leader.
-    began: Instant,
-    appender: Appending,
-    mail: Arc<dyn Mail>,
+    started: Instant,
+    appender: AppenderHandle,
+    transport: Arc<dyn MessageTransport>,
     directory: Directory,
     leadership: watch::Receiver<Leadership>,
     /// Messages that could not be sent yet.
-    unsent: Vec<(Life, Letter)>,
+    unsent: Vec<(Incarnation, Message)>,
     /// Requests deferred until all nodes have reported.
-    early: Vec<Question>,
+    deferred: Vec<LeaderRequest>,
     /// The author of the request that is being handled.
     author: Option<Author>,
     /// Replies that wait until a batch is durable.
-    waiting: Vec<(Ticket, Box<dyn FnOnce() + Send>)>,
+    pending_replies: Vec<(Ticket, Box<dyn FnOnce() + Send>)>,
     /// The time of the next scheduled wake-up.
-    wakes: Option<Moment>,
+    next_wake: Option<Timestamp>,
 }
 
 /// The actor that leads the cluster.
@@ -101,7 +103,7 @@ impl Actor for Scheduler {
             is_archive,
             journal,
             history,
-            mail,
+            transport,
             directory,
         } = args;
         let mut clock = Clock::start();
@@ -123,22 +125,22 @@ impl Actor for Scheduler {
             leader,
             log,
             clock,
-            began: Instant::now(),
+            started: Instant::now(),
             appender,
-            mail,
+            transport,
             directory,
             leadership,
             unsent: Vec::new(),
-            early: Vec::new(),
+            deferred: Vec::new(),
             author: None,
-            waiting: Vec::new(),
-            wakes: None,
+            pending_replies: Vec::new(),
+            next_wake: None,
         };
-        let elected = Happening::LeaderElected { node, name, term };
+        let elected = EventKind::LeaderElected { node, name, term };
         state.handle(now, ClusterEvent::Happened(elected, None));
-        state.look_around(now);
-        state.obey();
-        state.set_alarm(&myself, now);
+        state.poll_nodes(now);
+        state.apply_commands();
+        state.schedule_wake(&myself, now);
         Ok(state)
     }
 
@@ -152,16 +154,16 @@ impl Actor for Scheduler {
         match message {
             SchedulerMsg::News { from, term, news } => {
                 state.log.news(&from, term, &news);
-                state.leader.hear(now, &from, term, news);
-                state.answer_early_questions();
+                state.leader.receive(now, &from, term, news);
+                state.handle_deferred_requests();
             }
-            SchedulerMsg::Look => state.look_around(now),
-            SchedulerMsg::Gone(life) => state.gone(now, &life),
+            SchedulerMsg::NodesChanged => state.poll_nodes(now),
+            SchedulerMsg::ProcessGone(incarnation) => state.process_gone(now, &incarnation),
             SchedulerMsg::Durable(ticket) => {
-                state.take(ClusterEvent::Durable(ticket));
+                state.handle_event(ClusterEvent::Durable(ticket));
                 // Send the commands first: a client that has its reply may stop the node.
-                state.obey();
-                state.answer_up_to(ticket);
+                state.apply_commands();
+                state.reply_up_to(ticket);
             }
             SchedulerMsg::Failed(error) => {
                 // The next leader, if there is one, has everything that was durable.
@@ -169,26 +171,26 @@ impl Actor for Scheduler {
                 myself.stop(Some(error.to_string()));
                 return Ok(());
             }
-            SchedulerMsg::Asked(question) => state.asked(question),
+            SchedulerMsg::Request(request) => state.handle_request(request),
             // A stale timer, superseded by an earlier wake-up.
-            SchedulerMsg::Wake(at) if state.wakes != Some(at) => return Ok(()),
+            SchedulerMsg::Wake(at) if state.next_wake != Some(at) => return Ok(()),
             SchedulerMsg::Wake(_) => {
-                state.wakes = None;
-                state.look_around(now);
-                state.send_again();
+                state.next_wake = None;
+                state.poll_nodes(now);
+                state.retry_unsent();
                 state.log.cluster_event(&ClusterEvent::Ticked);
                 state.leader.tick(now);
-                state.answer_early_questions();
+                state.handle_deferred_requests();
             }
         }
-        state.obey();
-        state.set_alarm(&myself, now);
+        state.apply_commands();
+        state.schedule_wake(&myself, now);
         Ok(())
     }
 }
 
 impl SchedulerState {
-    fn take(&mut self, event: ClusterEvent) {
+    fn handle_event(&mut self, event: ClusterEvent) {
         let event = match self.author.clone() {
             Some(by) => ClusterEvent::Asked { by, event: Box::new(event) },
             None => event,
@@ -197,12 +199,12 @@ impl SchedulerState {
         self.handle(now, event);
     }
 
-    fn handle(&mut self, now: Moment, event: ClusterEvent) {
+    fn handle(&mut self, now: Timestamp, event: ClusterEvent) {
         self.log.cluster_event(&event);
         self.leader.handle(now, event);
     }
 
-    fn obey(&mut self) {
+    fn apply_commands(&mut self) {
         let violation = self.leader.coordinator().violation();
         assert!(violation.is_none(), "{violation:?}");
         while let Some(command) = self.leader.poll() {
@@ -212,11 +214,11 @@ impl SchedulerState {
                     // The appender exits after a failure, which it has already reported.
                     let _ = self.appender.batches.send(Batch { ticket, records });
                 }
-                LeaderCommand::Send(to, letter) => {
+                LeaderCommand::Send(to, message) => {
                     // Preserve the order per recipient: queue behind an earlier unsent message.
-                    let waits = self.unsent.iter().any(|(other, _)| *other == to);
-                    if waits || !self.mail.send(&to, &letter) {
-                        self.unsent.push((to, letter));
+                    let has_backlog = self.unsent.iter().any(|(other, _)| *other == to);
+                    if has_backlog || !self.transport.send(&to, &message) {
+                        self.unsent.push((to, message));
                     }
                 }
             }
@@ -224,58 +226,60 @@ impl SchedulerState {
     }
 
     /// Schedules the next wake-up: when the leader requests it, and in one second at the latest.
-    fn set_alarm(&mut self, myself: &ActorRef<SchedulerMsg>, now: Moment) {
-        let latest = Moment(now.0 + LOOK_MILLIS);
-        let wanted = self.leader.wake_at().map_or(latest, |at| at.min(latest).max(now));
-        if self.wakes.is_none_or(|wakes| wanted < wakes) {
-            self.wakes = Some(wanted);
+    fn schedule_wake(&mut self, myself: &ActorRef<SchedulerMsg>, now: Timestamp) {
+        let latest = Timestamp(now.0 + POLL_INTERVAL_MILLIS);
+        let wake_at = self.leader.wake_at().map_or(latest, |at| at.min(latest).max(now));
+        if self.next_wake.is_none_or(|scheduled| wake_at < scheduled) {
+            self.next_wake = Some(wake_at);
             // Timestamps are whole milliseconds; add one, so that the time has surely passed.
-            let wait = Duration::from_millis(wanted.millis_since(now) + 1);
-            myself.send_after(wait, move || SchedulerMsg::Wake(wanted));
+            let wait = Duration::from_millis(wake_at.millis_since(now) + 1);
+            myself.send_after(wait, move || SchedulerMsg::Wake(wake_at));
         }
     }
 
     /// Retries the unsent messages, and drops those to nodes that have left.
-    fn send_again(&mut self) {
-        let mut stuck: BTreeSet<Life> = BTreeSet::new();
-        for (to, letter) in std::mem::take(&mut self.unsent) {
-            let there = self.leader.reachability().node(&to).is_some();
-            if there && (stuck.contains(&to) || !self.mail.send(&to, &letter)) {
+    fn retry_unsent(&mut self) {
+        let mut stuck: BTreeSet<Incarnation> = BTreeSet::new();
+        for (to, message) in std::mem::take(&mut self.unsent) {
+            let is_known = self.leader.reachability().node(&to).is_some();
+            if is_known && (stuck.contains(&to) || !self.transport.send(&to, &message)) {
                 stuck.insert(to.clone());
-                self.unsent.push((to, letter));
+                self.unsent.push((to, message));
             }
         }
     }
 
     /// Passes the leader the nodes' state from gossip and sessions, and the voters from the
     /// journal.
-    fn look_around(&mut self, now: Moment) {
+    fn poll_nodes(&mut self, now: Timestamp) {
         if self.leadership.has_changed().unwrap_or(false) {
             let voters = self.leadership.borrow_and_update().voters.iter().copied().collect();
             self.handle(now, ClusterEvent::Voting(voters));
         }
         for listing in self.directory.all() {
             let Some(node) = listing.id() else { continue };
-            let life = listing.life();
-            let session = self.mail.reaches(&life);
-            self.log.peer_state(node, &life, listing.presence, session);
-            self.leader.look(now, node, &life, listing.presence, session);
+            let incarnation = listing.incarnation();
+            let session = self.transport.is_reachable(&incarnation);
+            self.log.peer_state(node, &incarnation, listing.liveness, session);
+            self.leader.observe_node(now, node, &incarnation, listing.liveness, session);
         }
     }
 
-    fn gone(&mut self, now: Moment, life: &Life) {
-        if let Some(node) = self.directory.living(life).and_then(|listing| listing.id()) {
-            self.log.process_ended(life);
-            self.leader.process_ended(now, node, life);
+    fn process_gone(&mut self, now: Timestamp, incarnation: &Incarnation) {
+        if let Some(node) =
+            self.directory.by_incarnation(incarnation).and_then(|listing| listing.id())
+        {
+            self.log.process_ended(incarnation);
+            self.leader.process_ended(now, node, incarnation);
         }
     }
 
-    fn answer_up_to(&mut self, ticket: Ticket) {
-        let waiting = std::mem::take(&mut self.waiting);
+    fn reply_up_to(&mut self, ticket: Ticket) {
+        let waiting = std::mem::take(&mut self.pending_replies);
         let (due, rest): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|(t, _)| *t <= ticket);
-        self.waiting = rest;
-        for (_, answer) in due {
-            answer();
+        self.pending_replies = rest;
+        for (_, reply) in due {
+            reply();
         }
     }
 }

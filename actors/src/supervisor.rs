@@ -4,16 +4,16 @@
 
 use crate::clock::Clock;
 use crate::counters::{COPIES, COPY_BYTES, Counter, ELECTIONS_WON, HOP_BYTES, HOPS};
+use crate::crash_markers::CrashMarkers;
 use crate::debug_log::DebugLog;
 use crate::directory::Directory;
-use crate::lead::Lead;
-use crate::mail::Mail;
+use crate::executor::Workbench;
+use crate::executors::Executors;
 use crate::origins::ShardReader;
 use crate::scheduler::{Scheduler, SchedulerArgs};
+use crate::scheduler_handle::SchedulerHandle;
 use crate::trainer::{Job, Trainer, TrainerArgs, TrainerMsg};
-use crate::unit_notes::UnitNotes;
-use crate::workbench::Workbench;
-use crate::workbenches::Workbenches;
+use crate::transport::MessageTransport;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,52 +21,52 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use wallaby_blobs::BlobStore;
 use wallaby_blobs::exchange::{Exchange, FetchError, Fetched};
-use wallaby_core::cluster::node::{About, Copied, Node, NodeCommand, NodeEvent};
+use wallaby_core::cluster::node::{Copied, Node, NodeCommand, NodeEvent, NodeProperties};
 use wallaby_core::cluster::{Origin, StudyId};
-use wallaby_core::engine::{Start, Try};
+use wallaby_core::engine::{Start, UnitAttempt};
 use wallaby_core::ids::{Digest, NodeId, SlotId, Term};
 use wallaby_core::unit::Failure;
 use wallaby_executor::Progress;
 
 /// The interval of the node's timer ticks.
-const BEAT: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The node stops if more actors than this crash within [`DEATHS_WITHIN`].
-const DEATHS_MAX: usize = 10;
+/// The node stops if more actors than this crash within [`CRASH_WINDOW`].
+const CRASHES_MAX: usize = 10;
 
 /// The sliding window over which crashes are counted.
-const DEATHS_WITHIN: Duration = Duration::from_secs(3600);
+const CRASH_WINDOW: Duration = Duration::from_secs(3600);
 
 /// The supervisor's mailbox messages.
 pub(crate) enum SupervisorMsg {
     /// An event for the node's state machine.
-    Happened(NodeEvent),
+    Event(NodeEvent),
     /// A unit's executor and input checkpoint are ready, or could not be obtained.
-    Prepared(StudyId, Try, Result<Arc<Workbench>, Failure>),
+    Prepared(StudyId, UnitAttempt, Result<Arc<Workbench>, Failure>),
     /// This node has become the leader (`Some`), or has lost the leadership (`None`).
-    Lead(Option<Box<SchedulerArgs>>),
+    LeadershipChanged(Option<Box<SchedulerArgs>>),
     /// A timer tick.
-    Beat,
+    Tick,
 }
 
 impl ractor::Message for SupervisorMsg {}
 
 /// The arguments for starting a supervisor.
 pub(crate) struct SupervisorArgs {
-    pub(crate) about: About,
-    pub(crate) mail: Arc<dyn Mail>,
+    pub(crate) about: NodeProperties,
+    pub(crate) transport: Arc<dyn MessageTransport>,
     pub(crate) directory: Directory,
     pub(crate) blobs: Arc<BlobStore>,
     pub(crate) exchange: Exchange,
-    pub(crate) workbenches: Workbenches,
+    pub(crate) executors: Executors,
     /// The folders and S3 prefixes that this node may read shards from.
     pub(crate) data_roots: Option<Arc<dyn ShardReader>>,
     /// The trainers' crash markers, and the units that were running when the previous process died.
-    pub(crate) notes: (UnitNotes, Vec<(StudyId, Try)>),
+    pub(crate) markers: (CrashMarkers, Vec<(StudyId, UnitAttempt)>),
     /// Publishes this node's status.
     pub(crate) activity: watch::Sender<Activity>,
     /// Publishes the handle to the scheduler while this node is the leader.
-    pub(crate) lead: watch::Sender<Lead>,
+    pub(crate) scheduler: watch::Sender<SchedulerHandle>,
 }
 
 /// A node's published status.
@@ -81,30 +81,34 @@ pub(crate) struct Activity {
     /// The leader has released the node from the cluster.
     pub(crate) dismissed: bool,
     /// More units have hung than there are slots; only a new process gets rid of their threads.
-    pub(crate) worn_out: bool,
+    pub(crate) too_many_hung_units: bool,
     /// Set if its actors crash too often, with the latest cause.
     pub(crate) broken: Option<String>,
 }
 
 /// Why a node must stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum StopReason {
     /// The leader has released it from the cluster.
     Dismissed,
     /// Too many units have hung; only a new process gets rid of their threads.
-    WornOut,
+    TooManyHungUnits,
     /// Its actors crash too often.
     Broken(String),
 }
 
 impl Activity {
     /// Waits until the node must stop, and returns the reason.
-    pub(crate) async fn end(activity: &mut watch::Receiver<Activity>) -> End {
-        let over = |now: &Activity| now.dismissed || now.worn_out || now.broken.is_some();
-        match activity.wait_for(over).await {
-            Ok(now) if now.dismissed => End::Dismissed,
-            Ok(now) => now.broken.clone().map_or(End::WornOut, End::Broken),
-            Err(_) => End::Broken("its supervisor died".to_owned()),
+    pub(crate) async fn wait_for_stop(activity: &mut watch::Receiver<Activity>) -> StopReason {
+        let must_stop = |status: &Activity| {
+            status.dismissed || status.too_many_hung_units || status.broken.is_some()
+        };
+        match activity.wait_for(must_stop).await {
+            Ok(status) if status.dismissed => StopReason::Dismissed,
+            Ok(status) => {
+                status.broken.clone().map_or(StopReason::TooManyHungUnits, StopReason::Broken)
+            }
+            Err(_) => StopReason::Broken("its supervisor died".to_owned()),
         }
     }
 }
@@ -122,7 +126,7 @@ pub(crate) struct SupervisorState {
     prepared: BTreeMap<(SlotId, StudyId), Arc<Workbench>>,
     /// The number of hung units that were abandoned, whose threads may still be running.
     abandoned: u32,
-    deaths: VecDeque<Instant>,
+    crashes: VecDeque<Instant>,
     scheduler: Option<ActorId>,
 }
 
@@ -139,8 +143,8 @@ impl Actor for Supervisor {
         myself: ActorRef<SupervisorMsg>,
         mut args: SupervisorArgs,
     ) -> Result<SupervisorState, ActorProcessingErr> {
-        let died_with = std::mem::take(&mut args.notes.1);
-        let node = Node::new(args.about.clone(), died_with);
+        let interrupted = std::mem::take(&mut args.markers.1);
+        let node = Node::new(args.about.clone(), interrupted);
         let mut state = SupervisorState {
             log: DebugLog::supervisor(&args.about.life.name),
             args,
@@ -150,14 +154,14 @@ impl Actor for Supervisor {
             progress: BTreeMap::new(),
             prepared: BTreeMap::new(),
             abandoned: 0,
-            deaths: VecDeque::new(),
+            crashes: VecDeque::new(),
             scheduler: None,
         };
         for index in 0..state.args.about.slots {
             let slot = SlotId { node: state.args.about.node, index };
             state.spawn_trainer(&myself, slot).await?;
         }
-        myself.send_after(BEAT, || SupervisorMsg::Beat);
+        myself.send_after(TICK_INTERVAL, || SupervisorMsg::Tick);
         Ok(state)
     }
 
@@ -168,22 +172,24 @@ impl Actor for Supervisor {
         state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            SupervisorMsg::Happened(event) => state.take(event),
+            SupervisorMsg::Event(event) => state.handle_event(event),
             SupervisorMsg::Prepared(study, attempt, outcome) => {
-                let keep = |bench| drop(state.prepared.insert((attempt.slot, study), bench));
+                let keep = |executor| drop(state.prepared.insert((attempt.slot, study), executor));
                 let outcome = outcome.map(keep);
-                state.take(NodeEvent::Prepared(study, attempt, outcome));
+                state.handle_event(NodeEvent::Prepared(study, attempt, outcome));
             }
-            SupervisorMsg::Lead(args) => state.lead(&myself, args).await?,
-            SupervisorMsg::Beat => {
+            SupervisorMsg::LeadershipChanged(args) => {
+                state.replace_scheduler(&myself, args).await?
+            }
+            SupervisorMsg::Tick => {
                 let done = state.progress.iter();
                 let done = done.map(|(slot, progress)| (*slot, progress.pulse() as u64)).collect();
-                state.take(NodeEvent::Beat(done));
+                state.handle_event(NodeEvent::Beat(done));
                 // Not an interval timer: after a suspension, one tick is enough.
-                myself.send_after(BEAT, || SupervisorMsg::Beat);
+                myself.send_after(TICK_INTERVAL, || SupervisorMsg::Tick);
             }
         }
-        state.obey(&myself).await
+        state.apply_commands(&myself).await
     }
 
     async fn handle_supervisor_evt(
@@ -192,8 +198,10 @@ impl Actor for Supervisor {
         event: SupervisionEvent,
         state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
-        let (dead, why) = match event {
-            SupervisionEvent::ActorFailed(dead, why) => (dead.get_id(), Some(why.to_string())),
+        let (dead, reason) = match event {
+            SupervisionEvent::ActorFailed(dead, reason) => {
+                (dead.get_id(), Some(reason.to_string()))
+            }
             SupervisionEvent::ActorTerminated(dead, ..) => (dead.get_id(), None),
             _ => return Ok(()),
         };
@@ -201,25 +209,25 @@ impl Actor for Supervisor {
         let slot = slot.map(|(slot, _)| *slot);
         if state.scheduler == Some(dead) {
             state.scheduler = None;
-            state.args.lead.send_replace(Lead::default());
+            state.args.scheduler.send_replace(SchedulerHandle::default());
         } else if slot.is_none() {
             // An actor that had already been replaced.
             return Ok(());
         }
-        let why = why.or_else(|| slot.map(|_| "it ended".to_owned()));
-        if why.is_some_and(|why| state.dies_too_often(&why)) {
+        let reason = reason.or_else(|| slot.map(|_| "it ended".to_owned()));
+        if reason.is_some_and(|reason| state.record_crash(&reason)) {
             return Ok(());
         }
         if let Some(slot) = slot {
             state.spawn_trainer(&myself, slot).await?;
-            state.take(NodeEvent::TrainerLost(slot));
+            state.handle_event(NodeEvent::TrainerLost(slot));
         }
-        state.obey(&myself).await
+        state.apply_commands(&myself).await
     }
 }
 
 impl SupervisorState {
-    fn take(&mut self, event: NodeEvent) {
+    fn handle_event(&mut self, event: NodeEvent) {
         self.log.node_event(&event);
         self.node.handle(self.clock.now(), event);
     }
@@ -229,9 +237,9 @@ impl SupervisorState {
         myself: &ActorRef<SupervisorMsg>,
         slot: SlotId,
     ) -> Result<(), ActorProcessingErr> {
-        let notes = self.args.notes.0.clone();
+        let notes = self.args.markers.0.clone();
         let supervisor = myself.clone();
-        let args = TrainerArgs { slot: slot.index, notes, supervisor };
+        let args = TrainerArgs { slot: slot.index, markers: notes, supervisor };
         let (trainer, _) = Actor::spawn_linked(None, Trainer, args, myself.get_cell()).await?;
         self.trainers.insert(slot, trainer);
         self.progress.remove(&slot);
@@ -239,13 +247,13 @@ impl SupervisorState {
     }
 
     /// Records an actor's crash. Returns whether crashes are so frequent that the node must stop.
-    fn dies_too_often(&mut self, why: &str) -> bool {
+    fn record_crash(&mut self, why: &str) -> bool {
         tracing::error!(why, "an actor died");
-        self.deaths.push_back(Instant::now());
-        while self.deaths.front().is_some_and(|death| death.elapsed() > DEATHS_WITHIN) {
-            self.deaths.pop_front();
+        self.crashes.push_back(Instant::now());
+        while self.crashes.front().is_some_and(|crash| crash.elapsed() > CRASH_WINDOW) {
+            self.crashes.pop_front();
         }
-        let too_often = self.deaths.len() > DEATHS_MAX;
+        let too_often = self.crashes.len() > CRASHES_MAX;
         if too_often {
             let broken = format!("its actors keep crashing, most recently with: {why}");
             self.args.activity.send_modify(|activity| activity.broken = Some(broken));
@@ -254,15 +262,15 @@ impl SupervisorState {
     }
 
     /// Stops the current scheduler, and starts a new one if this node is the leader.
-    async fn lead(
+    async fn replace_scheduler(
         &mut self,
         myself: &ActorRef<SupervisorMsg>,
         args: Option<Box<SchedulerArgs>>,
     ) -> Result<(), ActorProcessingErr> {
         self.scheduler = None;
-        let before = self.args.lead.borrow().clone();
-        before.end().await;
-        self.args.lead.send_replace(Lead::default());
+        let before = self.args.scheduler.borrow().clone();
+        before.stop().await;
+        self.args.scheduler.send_replace(SchedulerHandle::default());
         if let Some(args) = args {
             let term = args.term;
             match Actor::spawn_linked(None, Scheduler, *args, myself.get_cell()).await {
@@ -270,16 +278,19 @@ impl SupervisorState {
                     tracing::info!(term = term.0, "this node is the leader");
                     ELECTIONS_WON.add(1);
                     self.scheduler = Some(scheduler.get_id());
-                    self.args.lead.send_replace(Lead::of(term, scheduler));
+                    self.args.scheduler.send_replace(SchedulerHandle::new(term, scheduler));
                 }
-                Err(error) => drop(self.dies_too_often(&error.to_string())),
+                Err(error) => drop(self.record_crash(&error.to_string())),
             }
         }
         Ok(())
     }
 
     /// Executes the node's pending commands.
-    async fn obey(&mut self, myself: &ActorRef<SupervisorMsg>) -> Result<(), ActorProcessingErr> {
+    async fn apply_commands(
+        &mut self,
+        myself: &ActorRef<SupervisorMsg>,
+    ) -> Result<(), ActorProcessingErr> {
         while let Some(command) = self.node.poll() {
             self.log.node_command(&command);
             match command {
@@ -308,9 +319,9 @@ impl SupervisorState {
                     }
                 }
                 NodeCommand::List(term) => self.list(myself.clone(), term),
-                NodeCommand::Send(to, letter) => {
+                NodeCommand::Send(to, message) => {
                     // A lost message is resent later, or requested by the next leader.
-                    self.args.mail.send(&to, &letter);
+                    self.args.transport.send(&to, &message);
                 }
                 NodeCommand::Leave => {
                     self.args.activity.send_modify(|activity| activity.dismissed = true);
@@ -326,18 +337,18 @@ impl SupervisorState {
         &self,
         myself: ActorRef<SupervisorMsg>,
         study: StudyId,
-        attempt: Try,
+        attempt: UnitAttempt,
         sources: &[NodeId],
     ) {
         let sources = self.args.directory.addresses(sources);
-        let workbenches = self.args.workbenches.clone();
+        let executors = self.args.executors.clone();
         let exchange = self.args.exchange.clone();
         let blobs = Arc::clone(&self.args.blobs);
         tokio::spawn(async move {
-            let bench = workbenches.of(study).await.map_err(Failure::StorageBroken);
-            let input = if bench.is_ok() { attempt.input } else { None };
+            let executor = executors.get_or_create(study).await.map_err(Failure::StorageBroken);
+            let input = if executor.is_ok() { attempt.input } else { None };
             let outcome = match input {
-                None => bench,
+                None => executor,
                 Some(state) => {
                     let fetched = exchange.fetch(state, &sources, false).await;
                     count_moved(&fetched, &HOPS, &HOP_BYTES);
@@ -346,9 +357,9 @@ impl SupervisorState {
                     // have ordered its removal.
                     if let Ok(fetched) = fetched {
                         let copied = NodeEvent::Copied(state, copied(&blobs, state, Ok(fetched)));
-                        let _ = myself.cast(SupervisorMsg::Happened(copied));
+                        let _ = myself.cast(SupervisorMsg::Event(copied));
                     }
-                    failed.map_or(bench, Err)
+                    failed.map_or(executor, Err)
                 }
             };
             // The node may have stopped meanwhile.
@@ -358,7 +369,7 @@ impl SupervisorState {
 
     fn run(&mut self, study: StudyId, start: Box<Start>) -> Result<(), ActorProcessingErr> {
         let slot = start.attempt.slot;
-        let bench = self
+        let executor = self
             .prepared
             .remove(&(slot, study))
             .ok_or("a unit was started without being prepared")?;
@@ -367,7 +378,7 @@ impl SupervisorState {
         self.progress.insert(slot, Arc::clone(&progress));
         if let Some(trainer) = self.trainers.get(&slot) {
             // If the trainer has just died, it is replaced and its unit is reported as lost.
-            let _ = trainer.cast(TrainerMsg::Run(Job { study, start, bench, progress }));
+            let _ = trainer.cast(TrainerMsg::Run(Job { study, start, executor, progress }));
         }
         Ok(())
     }
@@ -389,7 +400,7 @@ impl SupervisorState {
         self.spawn_trainer(myself, slot).await?;
         self.abandoned += 1;
         if self.abandoned > self.args.about.slots {
-            self.args.activity.send_modify(|activity| activity.worn_out = true);
+            self.args.activity.send_modify(|activity| activity.too_many_hung_units = true);
         }
         Ok(())
     }
@@ -411,7 +422,7 @@ impl SupervisorState {
                 tracing::warn!(%blob, %error, "a blob could not be copied");
             }
             let event = NodeEvent::Copied(blob, copied(&blobs, blob, outcome));
-            let _ = myself.cast(SupervisorMsg::Happened(event));
+            let _ = myself.cast(SupervisorMsg::Event(event));
         });
     }
 
@@ -433,7 +444,7 @@ impl SupervisorState {
                     Err(error)
                 }
             };
-            let _ = myself.cast(SupervisorMsg::Happened(NodeEvent::Copied(blob, outcome)));
+            let _ = myself.cast(SupervisorMsg::Event(NodeEvent::Copied(blob, outcome)));
         });
     }
 
@@ -447,8 +458,8 @@ impl SupervisorState {
             });
             let stamped = |blob| (blob, blobs.stamp(&blob).unwrap_or_default());
             let held = listed.into_iter().map(stamped).collect();
-            let event = NodeEvent::Listed(term, held, blobs.room());
-            let _ = myself.cast(SupervisorMsg::Happened(event));
+            let event = NodeEvent::Listed(term, held, blobs.free_space());
+            let _ = myself.cast(SupervisorMsg::Event(event));
         });
     }
 
@@ -456,9 +467,9 @@ impl SupervisorState {
         let node = &self.node;
         let now = (node.running(), node.is_draining(), node.is_full());
         self.args.activity.send_if_modified(|activity| {
-            let news = (activity.running, activity.draining, activity.full) != now;
+            let changed = (activity.running, activity.draining, activity.full) != now;
             (activity.running, activity.draining, activity.full) = now;
-            news
+            changed
         });
     }
 }

@@ -2,9 +2,9 @@
 //! never waits for a computation. Its node decides which unit runs when.
 
 use crate::counters::{UNIT_MILLIS, UNITS_FAILED, UNITS_FINISHED};
+use crate::crash_markers::CrashMarkers;
+use crate::executor::Workbench;
 use crate::supervisor::SupervisorMsg;
-use crate::unit_notes::UnitNotes;
-use crate::workbench::Workbench;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::any::Any;
 use std::cell::RefCell;
@@ -26,7 +26,7 @@ pub(crate) struct Job {
     /// The command that describes the unit.
     pub(crate) start: Box<Start>,
     /// The executor of the study's units.
-    pub(crate) bench: Arc<Workbench>,
+    pub(crate) executor: Arc<Workbench>,
     /// Reports the unit's progress, and signals it to stop.
     pub(crate) progress: Arc<Progress>,
 }
@@ -44,7 +44,7 @@ impl ractor::Message for TrainerMsg {}
 pub(crate) struct TrainerArgs {
     pub(crate) slot: u32,
     /// Where it writes its crash markers.
-    pub(crate) notes: UnitNotes,
+    pub(crate) markers: CrashMarkers,
     /// Receives the results.
     pub(crate) supervisor: ActorRef<SupervisorMsg>,
 }
@@ -84,28 +84,28 @@ fn run_units(args: &TrainerArgs, jobs: &mpsc::Receiver<TrainerMsg>) {
     // Keeps the unpacked project of a waiting process alive.
     let mut resident: Option<Arc<Workbench>> = None;
     for message in jobs {
-        let TrainerMsg::Run(Job { study, start, bench, progress }) = message else {
-            resident.take().inspect(|bench| bench.executor.vacate(args.slot));
+        let TrainerMsg::Run(Job { study, start, executor, progress }) = message else {
+            resident.take().inspect(|executor| executor.executor.vacate(args.slot));
             continue;
         };
-        resident = bench.executor.keeps_processes().then(|| Arc::clone(&bench));
-        args.notes.add(study, &start.attempt);
-        let began = Instant::now();
-        let run = AssertUnwindSafe(|| bench.execute(&start, &progress));
-        let outcome =
-            catch_unwind(run).unwrap_or_else(|panic| Err(Failure::Panicked(words(&*panic))));
-        if let (Err(_), Some(bench)) = (&outcome, &resident) {
-            bench.executor.vacate(args.slot);
+        resident = executor.executor.keeps_processes().then(|| Arc::clone(&executor));
+        args.markers.add(study, &start.attempt);
+        let started = Instant::now();
+        let run = AssertUnwindSafe(|| executor.execute(&start, &progress));
+        let outcome = catch_unwind(run)
+            .unwrap_or_else(|panic| Err(Failure::Panicked(panic_message(&*panic))));
+        if let (Err(_), Some(executor)) = (&outcome, &resident) {
+            executor.executor.vacate(args.slot);
         }
-        args.notes.remove(&start.attempt);
-        UNIT_MILLIS.add(began.elapsed().as_millis() as u64);
+        args.markers.remove(&start.attempt);
+        UNIT_MILLIS.add(started.elapsed().as_millis() as u64);
         if outcome.is_ok() { &UNITS_FINISHED } else { &UNITS_FAILED }.add(1);
         let event = match outcome {
             Ok(output) => Event::UnitFinished(start.attempt, output),
             Err(failure) => Event::UnitFailed(start.attempt, failure),
         };
-        let stamp = event.made().and_then(|state| bench.blobs.stamp(&state));
-        let ended = SupervisorMsg::Happened(NodeEvent::Ended(study, event, stamp));
+        let stamp = event.output_checkpoint().and_then(|state| executor.blobs.stamp(&state));
+        let ended = SupervisorMsg::Event(NodeEvent::Ended(study, event, stamp));
         if args.supervisor.cast(ended).is_err() {
             return;
         }
@@ -120,25 +120,25 @@ thread_local! {
 /// Keeps panics of trainer threads off the terminal: they are reported as failures of their
 /// units. All other threads panic as before.
 pub fn quiet_panics_of_trainers() {
-    let before = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let thread = std::thread::current();
         if thread.name().is_some_and(|name| name.starts_with(THREAD_NAME)) {
-            let place = panic.location().map(ToString::to_string);
-            PANICKED_AT.with_borrow_mut(|at| *at = place);
+            let location = panic.location().map(ToString::to_string);
+            PANICKED_AT.with_borrow_mut(|at| *at = location);
         } else {
-            before(panic);
+            previous_hook(panic);
         }
     }));
 }
 
 /// The message and location of a panic.
-fn words(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
     let text = text.unwrap_or_else(|| "no message".to_owned());
     match PANICKED_AT.take() {
-        Some(place) => format!("{text} (at {place})"),
+        Some(location) => format!("{text} (at {location})"),
         None => text,
     }
 }

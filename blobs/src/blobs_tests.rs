@@ -17,7 +17,7 @@ fn store_in(folder: &TempDir) -> BlobStore {
 }
 
 #[test]
-fn whatever_is_put_comes_back() {
+fn put_and_get_round_trip() {
     let folder = TempDir::new().unwrap();
     let store = store_in(&folder);
     let mut digests = Vec::new();
@@ -51,30 +51,30 @@ fn a_removed_blob_is_gone_from_disk() {
 }
 
 #[test]
-fn an_order_to_remove_a_blob_spares_one_that_has_come_since() {
+fn stale_removal_spares_a_blob_stored_again_since() {
     let folder = TempDir::new().unwrap();
     let store = Arc::new(BlobStore::open(folder.path()).unwrap());
     let digest = store.put(bytes(1, 1000), false).unwrap();
-    let known = store.stamp(&digest).unwrap();
+    let stale = store.stamp(&digest).unwrap();
     // The blob is stored again, then fetched again, then renewed.
     store.put(bytes(1, 1000), false).unwrap();
-    assert!(store.stamp(&digest).unwrap() > known);
-    assert!(!store.remove_up_to(&digest, known).unwrap());
-    let known = store.stamp(&digest).unwrap();
-    let mut coming = store.begin(digest).unwrap();
-    coming.write(&bytes(1, 1000)).unwrap();
-    coming.finish(false).unwrap();
-    assert!(!store.remove_up_to(&digest, known).unwrap());
-    let known = store.stamp(&digest).unwrap();
+    assert!(store.stamp(&digest).unwrap() > stale);
+    assert!(!store.remove_up_to(&digest, stale).unwrap());
+    let stale = store.stamp(&digest).unwrap();
+    let mut writer = store.resumable_writer(digest).unwrap();
+    writer.write(&bytes(1, 1000)).unwrap();
+    writer.finish(false).unwrap();
+    assert!(!store.remove_up_to(&digest, stale).unwrap());
+    let stale = store.stamp(&digest).unwrap();
     let newest = store.renew(&digest).unwrap();
-    assert!(!store.remove_up_to(&digest, known).unwrap());
+    assert!(!store.remove_up_to(&digest, stale).unwrap());
     assert!(store.contains(&digest));
     assert!(store.remove_up_to(&digest, newest).unwrap());
     assert_eq!((store.stamp(&digest), store.renew(&digest)), (None, None));
 }
 
 #[test]
-fn what_an_earlier_process_left_goes_by_the_stamp_of_what_lay_there() {
+fn blob_of_an_earlier_process_is_removed_with_the_default_stamp() {
     let folder = TempDir::new().unwrap();
     let digest = BlobStore::open(folder.path()).unwrap().put(bytes(1, 10), true).unwrap();
     let store = store_in(&folder);
@@ -83,24 +83,24 @@ fn what_an_earlier_process_left_goes_by_the_stamp_of_what_lay_there() {
 }
 
 #[test]
-fn every_flipped_byte_and_every_cut_is_noticed_and_mended_by_the_next_put() {
+fn every_bit_flip_and_truncation_is_detected_and_repaired_by_the_next_put() {
     let folder = TempDir::new().unwrap();
     let store = store_in(&folder);
     let blob = bytes(1, 300);
     let digest = store.put(blob.clone(), true).unwrap();
     let path = store.files.path(&digest);
-    let flips = (0..blob.len()).map(|place| {
-        let mut damaged = blob.clone();
-        damaged[place] ^= 1 << (place % 8);
-        damaged
+    let flips = (0..blob.len()).map(|index| {
+        let mut corrupt = blob.clone();
+        corrupt[index] ^= 1 << (index % 8);
+        corrupt
     });
     let cuts = (0..blob.len()).map(|length| blob[..length].to_vec());
     let longer = [&blob[..], b"x"].concat();
-    for damaged in flips.chain(cuts).chain([longer]) {
-        fs::write(&path, &damaged).unwrap();
+    for corrupt in flips.chain(cuts).chain([longer]) {
+        fs::write(&path, &corrupt).unwrap();
         match store.get(&digest) {
-            Err(BlobError::Damaged { path: named, expected, found }) => {
-                assert_eq!((named, expected, found), (path.clone(), digest, Digest::of(&damaged)));
+            Err(BlobError::Corrupt { path: named, expected, found }) => {
+                assert_eq!((named, expected, found), (path.clone(), digest, Digest::of(&corrupt)));
             }
             other => panic!("{other:?}"),
         }
@@ -110,7 +110,7 @@ fn every_flipped_byte_and_every_cut_is_noticed_and_mended_by_the_next_put() {
 }
 
 #[test]
-fn a_blob_that_is_there_is_not_written_again() {
+fn existing_blob_is_not_rewritten() {
     let folder = TempDir::new().unwrap();
     let store = store_in(&folder);
     let digest = store.put(bytes(1, 1000), false).unwrap();
@@ -123,18 +123,18 @@ fn a_blob_that_is_there_is_not_written_again() {
 }
 
 #[test]
-fn leftovers_of_a_crash_are_removed_at_opening_and_strangers_are_left_alone() {
+fn opening_removes_crash_leftovers_and_keeps_foreign_files() {
     let folder = TempDir::new().unwrap();
     let digest = store_in(&folder).put(bytes(1, 100), false).unwrap();
     let inside = store_in(&folder).files.path(&digest);
     let leftover = inside.with_file_name(".unfinished-7");
-    let stranger = inside.with_file_name("notes.txt");
-    for file in [&leftover, &stranger, &folder.path().join("README")] {
+    let foreign = inside.with_file_name("notes.txt");
+    for file in [&leftover, &foreign, &folder.path().join("README")] {
         fs::write(file, b"half a blo").unwrap();
     }
     let store = store_in(&folder);
     assert!(!leftover.exists());
-    assert!(stranger.exists());
+    assert!(foreign.exists());
     assert_eq!(store.list().unwrap(), [digest]);
     assert_eq!(store.bytes_used().unwrap(), 100);
 }
@@ -161,13 +161,13 @@ fn a_full_disk_is_reported_and_leaves_nothing_half_written() {
     let store = BlobStore::open(disk.path()).unwrap();
     let blob = |number| bytes(number, 400_000);
     let mut stored = Vec::new();
-    let refused = loop {
+    let error = loop {
         match store.put(blob(stored.len() as u64), true) {
             Ok(digest) => stored.push(digest),
-            Err(refused) => break refused,
+            Err(error) => break error,
         }
     };
-    assert!(matches!(refused, BlobError::Full { .. }), "{refused:?}");
+    assert!(matches!(error, BlobError::Full { .. }), "{error:?}");
     assert!(stored.len() > 5, "only {} fitted", stored.len());
     assert!(!store.contains(&Digest::of(&blob(stored.len() as u64))));
     for (number, digest) in stored.iter().enumerate() {

@@ -14,12 +14,12 @@ const PARTS: usize = 2;
 #[derive(Debug)]
 pub(super) struct Buffers {
     bytes: usize,
-    blobs: AtomicUsize,
+    transfers: AtomicUsize,
 }
 
 impl Buffers {
     pub(super) fn new(bytes: usize) -> Self {
-        Self { bytes, blobs: AtomicUsize::new(0) }
+        Self { bytes, transfers: AtomicUsize::new(0) }
     }
 }
 
@@ -29,20 +29,20 @@ pub(crate) struct Buffer(Arc<Buffers>);
 
 impl Buffer {
     pub(super) fn new(buffers: &Arc<Buffers>) -> Self {
-        buffers.blobs.fetch_add(1, Relaxed);
+        buffers.transfers.fetch_add(1, Relaxed);
         Self(Arc::clone(buffers))
     }
 
-    /// The size of this transfer's next part, at most `most` bytes.
-    pub(crate) fn part_bytes(&self, most: usize) -> usize {
-        let blobs = self.0.blobs.load(Relaxed).max(1);
-        (self.0.bytes / blobs / PARTS).clamp(PART_BYTES_MIN.min(most), most)
+    /// The size of this transfer's next part, at most `max_bytes` bytes.
+    pub(crate) fn part_bytes(&self, max_bytes: usize) -> usize {
+        let transfers = self.0.transfers.load(Relaxed).max(1);
+        (self.0.bytes / transfers / PARTS).clamp(PART_BYTES_MIN.min(max_bytes), max_bytes)
     }
 }
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        self.0.blobs.fetch_sub(1, Relaxed);
+        self.0.transfers.fetch_sub(1, Relaxed);
     }
 }
 
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_blobs_move_in_small_parts_and_few_in_large_ones() {
+    fn parts_shrink_as_transfers_increase() {
         let buffers = Arc::new(Buffers::new(8 << 20));
         let first = Buffer::new(&buffers);
         assert_eq!(first.part_bytes(1 << 20), 1 << 20);

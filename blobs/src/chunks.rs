@@ -78,7 +78,8 @@ impl Chunks {
         self.retain(chunks);
         let mut cache = self.cache();
         let mut usage = self.usage();
-        cache.bytes_max = cache.bytes_max.max(2 * chunks.iter().map(|it| it.bytes).sum::<u64>());
+        cache.bytes_max =
+            cache.bytes_max.max(2 * chunks.iter().map(|chunk| chunk.bytes).sum::<u64>());
         for chunk in chunks.iter() {
             usage.entry(chunk.digest).or_default().recipes += 1;
         }
@@ -92,11 +93,11 @@ impl Chunks {
         });
         for chunk in chunks {
             let mut usage = self.usage();
-            let Some(known) = usage.get_mut(&chunk.digest) else { continue };
-            known.references -= 1;
-            if known.references == 0 && known.recipes > 1 && cache.is_enabled {
+            let Some(entry) = usage.get_mut(&chunk.digest) else { continue };
+            entry.references -= 1;
+            if entry.references == 0 && entry.recipes > 1 && cache.is_enabled {
                 cache.chunks.push_back(*chunk);
-            } else if known.references == 0 {
+            } else if entry.references == 0 {
                 usage.remove(&chunk.digest);
                 self.discard(&chunk.digest);
             }
@@ -124,7 +125,7 @@ impl Chunks {
         {
             bytes -= chunk.bytes;
             let mut usage = self.usage();
-            if usage.get(&chunk.digest).is_some_and(|it| it.references == 0) {
+            if usage.get(&chunk.digest).is_some_and(|entry| entry.references == 0) {
                 usage.remove(&chunk.digest);
                 self.discard(&chunk.digest);
             }
@@ -156,12 +157,12 @@ impl Chunks {
     }
 
     pub(super) fn bytes_used(&self) -> u64 {
-        self.files().filter_map(|file| file.metadata().ok()).map(|it| it.len()).sum()
+        self.files().filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
     }
 
     /// Whether the chunk's file exists with the right length. Does not verify its contents.
     pub(super) fn contains(&self, chunk: &Chunk) -> bool {
-        fs::metadata(self.path(&chunk.digest)).is_ok_and(|it| it.len() == chunk.bytes)
+        fs::metadata(self.path(&chunk.digest)).is_ok_and(|metadata| metadata.len() == chunk.bytes)
     }
 
     /// Stores a chunk, unless an intact copy exists. The caller must have retained it.
@@ -170,9 +171,10 @@ impl Chunks {
         if fs::read(&path).is_ok_and(|stored| stored == bytes) {
             return Ok(());
         }
-        let aside = self.folder.join(format!("{UNFINISHED}{}", self.writes.fetch_add(1, Relaxed)));
+        let temporary =
+            self.folder.join(format!("{UNFINISHED}{}", self.writes.fetch_add(1, Relaxed)));
         let written = private::create_folder(&self.folder).and_then(|()| {
-            let mut file = AtomicFile::create(aside, Access::Private)?;
+            let mut file = AtomicFile::create(temporary, Access::Private)?;
             file.write_all(bytes)?;
             file.commit(&path, Durability::Unsynced)
         });

@@ -14,7 +14,7 @@ pub enum BlobError {
     Missing { digest: Digest },
     /// The stored bytes do not match the digest and must not be used.
     #[error("blob {} is corrupt: its digest is {found}, expected {expected}", path.display())]
-    Damaged {
+    Corrupt {
         /// The blob's file.
         path: PathBuf,
         /// The requested digest.

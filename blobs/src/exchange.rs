@@ -15,7 +15,7 @@ mod routes;
 mod sink;
 mod transfer;
 
-pub use error::{FetchError, Said};
+pub use error::{FetchError, SourceFailure};
 pub use file_body::file_body;
 pub use routes::{STAMP, routes};
 
@@ -26,14 +26,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
-use transfer::Order;
+use transfer::FetchRequest;
 use wallaby_core::ids::Digest;
 use wallaby_links::peers::Peers;
 
 /// How long the last remaining source may be idle.
-const PATIENCE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// In the first round, the idle timeout is divided by this for every source but the last.
-const HURRY: u32 = 5;
+const FAILOVER_DIVISOR: u32 = 5;
 /// How often a caller may join another caller's transfer that then fails.
 const JOINS_MAX: u32 = 4;
 
@@ -48,12 +48,12 @@ struct Inner {
     /// Connections to the other nodes; `None` without a cluster.
     peers: Option<Peers>,
     limits: Limits,
-    under_way: Mutex<BTreeMap<Digest, watch::Receiver<Outcome>>>,
-    patience: Duration,
+    in_flight: Mutex<BTreeMap<Digest, watch::Receiver<TransferResult>>>,
+    idle_timeout: Duration,
 }
 
 /// A transfer's result, the bytes moved or an error; `None` while it is in flight.
-type Outcome = Option<Result<u64, FetchError>>;
+type TransferResult = Option<Result<u64, FetchError>>;
 
 /// The result of a successful fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,13 +68,17 @@ pub struct Fetched {
 impl Exchange {
     /// Creates an exchange for a store. Without `peers`, only local blobs are found.
     pub fn new(blobs: Arc<BlobStore>, peers: Option<Peers>) -> Self {
-        Self::with_patience(blobs, peers, PATIENCE)
+        Self::with_idle_timeout(blobs, peers, IDLE_TIMEOUT)
     }
 
-    fn with_patience(blobs: Arc<BlobStore>, peers: Option<Peers>, patience: Duration) -> Self {
+    fn with_idle_timeout(
+        blobs: Arc<BlobStore>,
+        peers: Option<Peers>,
+        idle_timeout: Duration,
+    ) -> Self {
         let limits = Limits::new();
-        let under_way = Mutex::default();
-        Self { inner: Arc::new(Inner { blobs, peers, limits, under_way, patience }) }
+        let in_flight = Mutex::default();
+        Self { inner: Arc::new(Inner { blobs, peers, limits, in_flight, idle_timeout }) }
     }
 
     /// Ensures that a blob is stored locally, fetching it from `sources` (`host:port`) in order if
@@ -97,28 +101,28 @@ impl Exchange {
         sources: &[String],
         durable: bool,
     ) -> Result<Fetched, FetchError> {
-        let mut failed = FetchError::BrokenOff { digest };
+        let mut failed = FetchError::Aborted { digest };
         for _ in 0..JOINS_MAX {
-            if let Some(bytes) = self.at_hand(digest, durable).await? {
+            if let Some(bytes) = self.local_length(digest, durable).await? {
                 return Ok(Fetched { bytes, moved: false });
             }
             let sources = if self.inner.peers.is_some() { sources } else { &[] };
-            let order = Order { digest, sources: sources.to_vec(), durable };
-            let (mut outcome, ours) = self.transfer(order);
+            let request = FetchRequest { digest, sources: sources.to_vec(), durable };
+            let (mut outcome, is_initiator) = self.transfer(request);
             let ended = outcome.wait_for(Option::is_some).await;
             match ended.ok().and_then(|ended| ended.clone()) {
-                Some(Ok(bytes)) if ours => return Ok(Fetched { bytes, moved: true }),
+                Some(Ok(bytes)) if is_initiator => return Ok(Fetched { bytes, moved: true }),
                 Some(Ok(_)) => {}
-                Some(Err(error)) if ours || error.speaks_for(sources) => return Err(error),
+                Some(Err(error)) if is_initiator || error.covers(sources) => return Err(error),
                 Some(Err(error)) => failed = error,
-                None => return Err(FetchError::BrokenOff { digest }),
+                None => return Err(FetchError::Aborted { digest }),
             }
         }
         Err(failed)
     }
 
     /// The length of a blob if it is stored locally. With `durable`, also syncs it.
-    async fn at_hand(&self, digest: Digest, durable: bool) -> Result<Option<u64>, FetchError> {
+    async fn local_length(&self, digest: Digest, durable: bool) -> Result<Option<u64>, FetchError> {
         let blobs = Arc::clone(&self.inner.blobs);
         let found = blocking(move || {
             let bytes = blobs.len(&digest)?;
@@ -135,42 +139,42 @@ impl Exchange {
     }
 
     /// Joins the blob's in-flight transfer, or starts one. The flag is true if it started one.
-    fn transfer(&self, order: Order) -> (watch::Receiver<Outcome>, bool) {
-        let digest = order.digest;
-        let mut under_way = self.inner.under_way();
-        if let Some(outcome) = under_way.get(&digest) {
+    fn transfer(&self, request: FetchRequest) -> (watch::Receiver<TransferResult>, bool) {
+        let digest = request.digest;
+        let mut in_flight = self.inner.in_flight();
+        if let Some(outcome) = in_flight.get(&digest) {
             return (outcome.clone(), false);
         }
-        let (tell, outcome) = watch::channel(None);
-        under_way.insert(digest, outcome.clone());
-        let entry = Entry { inner: Arc::clone(&self.inner), digest };
+        let (sender, outcome) = watch::channel(None);
+        in_flight.insert(digest, outcome.clone());
+        let entry = InFlightGuard { inner: Arc::clone(&self.inner), digest };
         tokio::spawn(async move {
-            let ended = transfer::run(&entry.inner, &order).await;
+            let ended = transfer::run(&entry.inner, &request).await;
             // Deregister first: later callers start a new transfer, and current waiters get this
             // result.
             drop(entry);
-            tell.send_replace(Some(ended));
+            sender.send_replace(Some(ended));
         });
         (outcome, true)
     }
 }
 
 impl Inner {
-    fn under_way(&self) -> MutexGuard<'_, BTreeMap<Digest, watch::Receiver<Outcome>>> {
+    fn in_flight(&self) -> MutexGuard<'_, BTreeMap<Digest, watch::Receiver<TransferResult>>> {
         // A panic while the lock is held leaves a complete map behind.
-        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
+        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Keeps a transfer in the in-flight map until it is dropped.
-struct Entry {
+struct InFlightGuard {
     inner: Arc<Inner>,
     digest: Digest,
 }
 
-impl Drop for Entry {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        self.inner.under_way().remove(&self.digest);
+        self.inner.in_flight().remove(&self.digest);
     }
 }
 

@@ -48,14 +48,15 @@ impl Files {
             sync_folder(parent.unwrap_or(Path::new(".")))?;
         }
         let files = Self::at(root);
-        for name in names_in(root)?.iter().filter(|it| it.to_string_lossy().starts_with(UNFINISHED))
+        for name in
+            names_in(root)?.iter().filter(|name| name.to_string_lossy().starts_with(UNFINISHED))
         {
             // A worker's scratch folder, left by a crash or power loss.
             let _ = fs::remove_dir_all(root.join(name));
         }
         files.visit(|_, name, path| match name.to_str() {
             Some(name) if name.starts_with(UNFINISHED) && is_writable => {
-                remove_if_there(path).map(drop)
+                remove_if_exists(path).map(drop)
             }
             _ => Ok(()),
         })?;
@@ -74,22 +75,22 @@ impl Files {
     pub(super) fn read_recipe(&self, digest: &Digest) -> Result<Recipe, BlobError> {
         let path = self.path_of_recipe(digest);
         let bytes = fs::read(&path).map_err(|error| missing_or_io(digest, &path, error))?;
-        let damaged = || BlobError::Damaged { path, expected: *digest, found: Digest::of(&bytes) };
-        Recipe::decode(&bytes).ok_or_else(damaged)
+        let corrupt = || BlobError::Corrupt { path, expected: *digest, found: Digest::of(&bytes) };
+        Recipe::decode(&bytes).ok_or_else(corrupt)
     }
 
     pub(super) fn write_recipe(&self, digest: &Digest, recipe: &Recipe) -> Result<(), BlobError> {
-        let write = |aside: &Path| write_file(aside, recipe.encode().as_bytes(), false);
+        let write = |temporary: &Path| write_file(temporary, recipe.encode().as_bytes(), false);
         self.replace(digest, &self.path_of_recipe(digest), write)
     }
 
     pub(super) fn remove_recipe(&self, digest: &Digest) -> Result<bool, BlobError> {
-        remove_if_there(&self.path_of_recipe(digest))
+        remove_if_exists(&self.path_of_recipe(digest))
     }
 
     /// Makes a blob a symbolic link to `target`, a canonical path.
     pub(super) fn link(&self, digest: &Digest, target: &Path) -> Result<(), BlobError> {
-        self.replace(digest, &self.path(digest), |aside| symlink(target, aside))?;
+        self.replace(digest, &self.path(digest), |temporary| symlink(target, temporary))?;
         self.sync_folders_of(digest)
     }
 
@@ -101,14 +102,14 @@ impl Files {
         create: impl FnOnce(&Path) -> io::Result<()>,
     ) -> Result<(), BlobError> {
         self.make_folder(digest)?;
-        let aside = self.path_aside(digest);
+        let temporary = self.temporary_path(digest);
         // The callers fsync what must be durable, and remember which folders already are.
-        create(&aside)
-            .and_then(|()| atomic_file::replace(&aside, path, Durability::Unsynced))
+        create(&temporary)
+            .and_then(|()| atomic_file::replace(&temporary, path, Durability::Unsynced))
             .map_err(|error| {
                 // Report the first error. If this fails too, the file is removed when the store is
                 // next opened.
-                let _ = fs::remove_file(&aside);
+                let _ = fs::remove_file(&temporary);
                 BlobError::from_io(path, error)
             })
     }
@@ -120,9 +121,9 @@ impl Files {
     }
 
     /// The free bytes on the file system that this process may use.
-    pub(super) fn room(&self) -> u64 {
-        let told = rustix::fs::statvfs(&self.root);
-        told.map_or(u64::MAX, |told| told.f_bavail.saturating_mul(told.f_frsize))
+    pub(super) fn free_space(&self) -> u64 {
+        let stats = rustix::fs::statvfs(&self.root);
+        stats.map_or(u64::MAX, |stats| stats.f_bavail.saturating_mul(stats.f_frsize))
     }
 
     /// The store's root folder.
@@ -136,14 +137,14 @@ impl Files {
     }
 
     /// The path of a blob's resumable partial file.
-    pub(super) fn path_of_unfinished(&self, digest: &Digest) -> PathBuf {
+    pub(super) fn partial_path(&self, digest: &Digest) -> PathBuf {
         let path = self.path(digest);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         path.with_file_name(format!("{UNFINISHED}{name}"))
     }
 
     /// A new, unique temporary path for writing a blob.
-    pub(super) fn path_aside(&self, digest: &Digest) -> PathBuf {
+    pub(super) fn temporary_path(&self, digest: &Digest) -> PathBuf {
         let number = self.writes.fetch_add(1, Ordering::Relaxed);
         self.path(digest).with_file_name(format!("{UNFINISHED}{number}"))
     }
@@ -163,8 +164,9 @@ impl Files {
             // An attacker who can write to the linked file's folder must not be able to redirect
             // the link to the node's secrets.
             if let Ok(target) = fs::read_link(&path) {
-                let found = fs::symlink_metadata(&target)?;
-                let is_same = (found.dev(), found.ino()) == (opened.dev(), opened.ino());
+                let target_metadata = fs::symlink_metadata(&target)?;
+                let is_same =
+                    (target_metadata.dev(), target_metadata.ino()) == (opened.dev(), opened.ino());
                 if !is_same || target.canonicalize()? != target {
                     return Err(ErrorKind::NotFound.into());
                 }
@@ -202,7 +204,9 @@ impl Files {
         bytes: &[u8],
         durable: bool,
     ) -> Result<(), BlobError> {
-        self.replace(digest, &self.path(digest), |aside| write_file(aside, bytes, durable))?;
+        self.replace(digest, &self.path(digest), |temporary| {
+            write_file(temporary, bytes, durable)
+        })?;
         if durable { self.sync_folders_of(digest) } else { Ok(()) }
     }
 
@@ -219,33 +223,33 @@ impl Files {
 
     /// Removes a blob; returns whether it was there.
     pub(super) fn remove(&self, digest: &Digest) -> Result<bool, BlobError> {
-        remove_if_there(&self.path(digest))
+        remove_if_exists(&self.path(digest))
     }
 
     /// Removes a blob's partial file.
     pub(super) fn remove_unfinished(&self, digest: &Digest) -> Result<bool, BlobError> {
-        remove_if_there(&self.path_of_unfinished(digest))
+        remove_if_exists(&self.partial_path(digest))
     }
 
     /// The digests that have a resumable partial file.
     pub(super) fn unfinished(&self) -> Result<Vec<Digest>, BlobError> {
-        let mut left = Vec::new();
+        let mut digests = Vec::new();
         self.visit(|folder, name, _| {
             let rest = name.to_str().and_then(|name| name.strip_prefix(UNFINISHED));
             let digits = folder.to_str().zip(rest);
-            left.extend(
+            digests.extend(
                 digits.and_then(|(folder, rest)| Digest::from_hex(&format!("{folder}{rest}"))),
             );
             Ok(())
         })?;
-        Ok(left)
+        Ok(digests)
     }
 
     /// All blobs, each with the size of its own file.
     pub(super) fn list(&self) -> Result<BTreeMap<Digest, u64>, BlobError> {
         let mut blobs = BTreeMap::new();
         self.visit(|folder, name, path| {
-            let name = name.to_str().map(|it| it.strip_suffix(".chunks").unwrap_or(it));
+            let name = name.to_str().map(|name| name.strip_suffix(".chunks").unwrap_or(name));
             let digits = folder.to_str().zip(name);
             let Some(digest) =
                 digits.and_then(|(folder, name)| Digest::from_hex(&format!("{folder}{name}")))
@@ -327,7 +331,7 @@ fn names_in(folder: &Path) -> Result<Vec<OsString>, BlobError> {
     names.collect::<io::Result<_>>().map_err(|error| BlobError::from_io(folder, error))
 }
 
-fn remove_if_there(path: &Path) -> Result<bool, BlobError> {
+fn remove_if_exists(path: &Path) -> Result<bool, BlobError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         removed => removed.map(|()| true).map_err(|error| BlobError::from_io(path, error)),

@@ -16,13 +16,13 @@ mod reader;
 mod recipe;
 mod stamps;
 mod streaming;
-mod unfinished;
+mod writer;
 
 pub(crate) use buffers::Buffer;
 pub use error::BlobError;
 pub use reader::BlobReader;
 pub(crate) use recipe::{Chunk, Recipe};
-pub use unfinished::Unfinished;
+pub use writer::BlobWriter;
 
 use buffers::Buffers;
 use chunks::{Chunks, Pins};
@@ -46,7 +46,7 @@ pub struct BlobStore {
     /// Pins the chunks received so far of each incoming chunked blob.
     incoming: Mutex<BTreeMap<Digest, Pins>>,
     /// The blobs that have an active resumable writer.
-    under_way: Mutex<BTreeSet<Digest>>,
+    in_flight: Mutex<BTreeSet<Digest>>,
     /// Locked during removal, so that a blob that has just been stored again is not removed.
     stamps: Mutex<Stamps>,
     buffers: Arc<Buffers>,
@@ -63,7 +63,7 @@ impl BlobStore {
             match store.recipe(&digest) {
                 Ok(recipe) => store.chunks.retain(&recipe.0),
                 Err(BlobError::Missing { .. }) => {}
-                Err(BlobError::Damaged { .. }) => drop(store.files.remove_recipe(&digest)),
+                Err(BlobError::Corrupt { .. }) => drop(store.files.remove_recipe(&digest)),
                 Err(error) => return Err(error),
             }
         }
@@ -72,19 +72,19 @@ impl BlobStore {
     }
 
     /// Opens the store in `folder` for reading only; another process may own it.
-    pub fn look(folder: &Path) -> Self {
+    pub fn open_read_only(folder: &Path) -> Self {
         Self::new(Files::at(folder), Chunks::new(folder, false))
     }
 
     fn new(files: Files, chunks: Arc<Chunks>) -> Self {
-        let (incoming, under_way, stamps) = Default::default();
+        let (incoming, in_flight, stamps) = Default::default();
         let buffers = Arc::new(Buffers::new(BUFFER_BYTES));
-        Self { files, chunks, incoming, under_way, stamps, buffers }
+        Self { files, chunks, incoming, in_flight, stamps, buffers }
     }
 
     /// Whether the store in `folder`, which another process may have open, has a blob.
     pub fn exists_in(folder: &Path, digest: &Digest) -> bool {
-        Self::look(folder).contains(digest)
+        Self::open_read_only(folder).contains(digest)
     }
 
     /// Sets the memory, in bytes, that all incoming and outgoing transfers share.
@@ -117,7 +117,7 @@ impl BlobStore {
         self.stamps().renew(digest);
         if !self.files.holds(&digest, bytes)? {
             let written = self.files.write(&digest, bytes, durable);
-            if matches!(written, Err(BlobError::Full { .. })) && self.clear_unfinished()? {
+            if matches!(written, Err(BlobError::Full { .. })) && self.reclaim_space()? {
                 self.files.write(&digest, bytes, durable)?;
             } else {
                 written?;
@@ -133,12 +133,12 @@ impl BlobStore {
     /// # Errors
     /// `Mismatch` if its bytes have another digest, `Full` or `Storage`.
     pub fn put_file(self: &Arc<Self>, path: &Path, digest: Digest) -> Result<(), BlobError> {
-        let read = |source| BlobError::Storage { path: path.to_owned(), source };
-        let mut file = File::open(path).map_err(read)?;
-        let mut blob = self.begin_aside(digest)?;
+        let read_error = |source| BlobError::Storage { path: path.to_owned(), source };
+        let mut file = File::open(path).map_err(read_error)?;
+        let mut blob = self.temporary_writer(digest)?;
         let mut piece = vec![0; 1 << 18];
         loop {
-            match file.read(&mut piece).map_err(read)? {
+            match file.read(&mut piece).map_err(read_error)? {
                 0 => return blob.finish(true).map(drop),
                 length => blob.write(&piece[..length])?,
             }
@@ -154,9 +154,9 @@ impl BlobStore {
         let target = path.canonicalize().map_err(|error| BlobError::from_io(path, error))?;
         let mut stamps = self.stamps();
         stamps.renew(digest);
-        let own = self.path(&digest);
-        let is_stored = own.is_file() && !own.is_symlink();
-        if is_stored || self.target(&digest).is_some_and(|it| it == target) {
+        let blob_path = self.path(&digest);
+        let is_stored = blob_path.is_file() && !blob_path.is_symlink();
+        if is_stored || self.target(&digest).is_some_and(|existing| existing == target) {
             return Ok(());
         }
         self.files.link(&digest, &target)
@@ -180,9 +180,9 @@ impl BlobStore {
     ///
     /// # Errors
     /// `Storage`.
-    pub fn is_whole(&self, digest: &Digest) -> Result<bool, BlobError> {
+    pub fn is_intact(&self, digest: &Digest) -> Result<bool, BlobError> {
         match self.copy_to(digest, &mut std::io::sink(), self.folder()) {
-            Err(BlobError::Missing { .. } | BlobError::Damaged { .. }) => Ok(false),
+            Err(BlobError::Missing { .. } | BlobError::Corrupt { .. }) => Ok(false),
             copied => copied.map(|_| true),
         }
     }
@@ -219,21 +219,21 @@ impl BlobStore {
     }
 
     /// Starts a resumable streaming write, or resumes one that was dropped since the store was
-    /// opened; then [`Unfinished::length`] is not 0. Only one can be active per digest.
+    /// opened; then [`BlobWriter::length`] is not 0. Only one can be active per digest.
     ///
     /// # Errors
     /// `Busy` if another writer is active, `Full` or `Storage`.
-    pub fn begin(self: &Arc<Self>, digest: Digest) -> Result<Unfinished, BlobError> {
-        Unfinished::resume(Arc::clone(self), digest)
+    pub fn resumable_writer(self: &Arc<Self>, digest: Digest) -> Result<BlobWriter, BlobError> {
+        BlobWriter::resume(Arc::clone(self), digest)
     }
 
-    /// Starts a streaming write from scratch. Unlike with [`BlobStore::begin`], several can be
+    /// Starts a streaming write from scratch. Unlike with [`BlobStore::resumable_writer`], several can be
     /// active per digest, and an incomplete one leaves nothing behind.
     ///
     /// # Errors
     /// `Full` or `Storage`.
-    pub fn begin_aside(self: &Arc<Self>, digest: Digest) -> Result<Unfinished, BlobError> {
-        Unfinished::aside(Arc::clone(self), digest)
+    pub fn temporary_writer(self: &Arc<Self>, digest: Digest) -> Result<BlobWriter, BlobError> {
+        BlobWriter::temporary(Arc::clone(self), digest)
     }
 
     /// Removes a blob, and its partial file unless a writer is active. Returns whether the blob was
@@ -251,7 +251,7 @@ impl BlobStore {
     /// As [`BlobStore::remove`].
     pub fn remove_up_to(&self, digest: &Digest, stamp: Stamp) -> Result<bool, BlobError> {
         let mut stamps = self.stamps();
-        let due = stamps.get(digest).is_none_or(|known| known <= stamp);
+        let due = stamps.get(digest).is_none_or(|current| current <= stamp);
         if due { self.remove_locked(&mut stamps, digest) } else { Ok(false) }
     }
 
@@ -282,7 +282,7 @@ impl BlobStore {
 
     /// Frees space on a full disk by removing abandoned partial blobs and cached chunks. Returns
     /// whether there were any.
-    fn clear_unfinished(&self) -> Result<bool, BlobError> {
+    fn reclaim_space(&self) -> Result<bool, BlobError> {
         let mut removed = !std::mem::take(&mut *self.incoming()).is_empty();
         removed |= self.chunks.clear_cache();
         for digest in self.files.unfinished()? {
@@ -292,8 +292,8 @@ impl BlobStore {
     }
 
     fn remove_unfinished(&self, digest: &Digest) -> Result<bool, BlobError> {
-        let under_way = self.under_way();
-        Ok(!under_way.contains(digest) && self.files.remove_unfinished(digest)?)
+        let in_flight = self.in_flight();
+        Ok(!in_flight.contains(digest) && self.files.remove_unfinished(digest)?)
     }
 
     /// The path of a blob's file. Callers must only read it, and it may be removed at any time.
@@ -336,8 +336,8 @@ impl BlobStore {
     }
 
     /// The free bytes on the store's file system, or `u64::MAX` if unknown.
-    pub fn room(&self) -> u64 {
-        self.files.room()
+    pub fn free_space(&self) -> u64 {
+        self.files.free_space()
     }
 
     fn stamps(&self) -> MutexGuard<'_, Stamps> {
@@ -348,8 +348,8 @@ impl BlobStore {
         self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn under_way(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
-        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
+    fn in_flight(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
+        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -357,4 +357,4 @@ impl BlobStore {
 #[path = "blobs_tests.rs"]
 mod tests;
 #[cfg(test)]
-mod unfinished_tests;
+mod writer_tests;

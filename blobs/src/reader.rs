@@ -35,14 +35,15 @@ impl Read for BlobReader {
             let is_truncated = length == 0 && !buffer.is_empty() && self.pins.is_some();
             return if is_truncated { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(length) };
         }
-        let (at, skipped) = self.next;
-        let Some((pins, chunk)) = self.pins.as_ref().and_then(|it| Some((it, it.chunks.get(at)?)))
+        let (index, skipped) = self.next;
+        let Some((pins, chunk)) =
+            self.pins.as_ref().and_then(|pins| Some((pins, pins.chunks.get(index)?)))
         else {
             return Ok(0);
         };
         let mut file = File::open(pins.store.path(&chunk.digest))?;
         file.seek(SeekFrom::Start(skipped))?;
-        (self.current, self.next) = (Some(file.take(chunk.bytes - skipped)), (at + 1, 0));
+        (self.current, self.next) = (Some(file.take(chunk.bytes - skipped)), (index + 1, 0));
         self.read(buffer)
     }
 }

@@ -26,7 +26,7 @@ impl Recipe {
     }
 
     /// Each chunk with its offset in the blob.
-    pub(crate) fn placed(&self) -> impl Iterator<Item = (u64, Chunk)> {
+    pub(crate) fn with_offsets(&self) -> impl Iterator<Item = (u64, Chunk)> {
         self.0
             .iter()
             .scan(0, |end, chunk| Some((std::mem::replace(end, *end + chunk.bytes), *chunk)))
@@ -46,8 +46,10 @@ impl Recipe {
         lines.next().filter(|line| *line == HEADER)?;
         let chunk = |line: &str| {
             let (digest, bytes) = line.split_once(' ')?;
-            let bytes =
-                bytes.parse().ok().filter(|it| (1..=CHUNK_BYTES_MAX as u64).contains(it))?;
+            let bytes = bytes
+                .parse()
+                .ok()
+                .filter(|length| (1..=CHUNK_BYTES_MAX as u64).contains(length))?;
             Some(Chunk { digest: Digest::from_hex(digest)?, bytes })
         };
         lines.map(chunk).collect::<Option<_>>().map(Self)

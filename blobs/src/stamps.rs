@@ -8,23 +8,23 @@ use wallaby_core::ids::{Digest, Stamp};
 #[derive(Debug, Default)]
 pub(super) struct Stamps {
     newest: u64,
-    of: BTreeMap<Digest, Stamp>,
+    by_digest: BTreeMap<Digest, Stamp>,
 }
 
 impl Stamps {
     /// Gives a blob the next stamp, when it is stored or needed again.
     pub(super) fn renew(&mut self, digest: Digest) -> Stamp {
         self.newest += 1;
-        self.of.insert(digest, Stamp(self.newest));
+        self.by_digest.insert(digest, Stamp(self.newest));
         Stamp(self.newest)
     }
 
     /// `None` if the blob has not been stored since the store was opened, or was removed.
     pub(super) fn get(&self, digest: &Digest) -> Option<Stamp> {
-        self.of.get(digest).copied()
+        self.by_digest.get(digest).copied()
     }
 
     pub(super) fn remove(&mut self, digest: &Digest) {
-        self.of.remove(digest);
+        self.by_digest.remove(digest);
     }
 }

@@ -27,7 +27,7 @@ impl BlobStore {
     ///
     /// # Errors
     /// `Full`, or `Storage`, also if `source` fails.
-    pub fn put_state(
+    pub fn put_checkpoint(
         &self,
         source: impl Read,
         bytes: u64,
@@ -35,33 +35,33 @@ impl BlobStore {
     ) -> Result<Digest, BlobError> {
         let mut source = source.take(bytes);
         if bytes < CHUNKED_BYTES_MIN {
-            let mut whole = Vec::with_capacity(bytes as usize);
-            source.read_to_end(&mut whole).map_err(unreadable)?;
-            return self.put(whole, durable);
+            let mut buffer = Vec::with_capacity(bytes as usize);
+            source.read_to_end(&mut buffer).map_err(unreadable)?;
+            return self.put(buffer, durable);
         }
         let mut pins = Pins::new(&self.chunks, Vec::new());
-        let mut whole = blake3::Hasher::new();
+        let mut hasher = blake3::Hasher::new();
         for cut in StreamCDC::new(source, CHUNK_BYTES_MIN, CHUNK_BYTES_MEAN, CHUNK_BYTES_MAX) {
             let data = cut.map_err(|error| unreadable(error.into()))?.data;
             let digest = Digest::of(&data);
-            whole.update(&data);
+            hasher.update(&data);
             pins.push(Chunk { digest, bytes: data.len() as u64 });
             match self.chunks.write(&digest, &data) {
-                Err(BlobError::Full { .. }) if self.clear_unfinished()? => {
+                Err(BlobError::Full { .. }) if self.reclaim_space()? => {
                     self.chunks.write(&digest, &data)?;
                 }
                 written => written?,
             }
         }
-        let digest = Digest(*whole.finalize().as_bytes());
-        self.keep_recipe(digest, &Recipe(pins.chunks.clone()), durable).map(|()| digest)
+        let digest = Digest(*hasher.finalize().as_bytes());
+        self.store_recipe(digest, &Recipe(pins.chunks.clone()), durable).map(|()| digest)
     }
 
-    /// Like [`BlobStore::put_state`], for a checkpoint in memory.
-    pub fn put_whole_state(&self, state: &[u8], durable: bool) -> Result<Digest, BlobError> {
+    /// Like [`BlobStore::put_checkpoint`], for a checkpoint in memory.
+    pub fn put_checkpoint_bytes(&self, state: &[u8], durable: bool) -> Result<Digest, BlobError> {
         match state.len() as u64 {
             ..CHUNKED_BYTES_MIN => self.put(state, durable),
-            bytes => self.put_state(state, bytes, durable),
+            bytes => self.put_checkpoint(state, bytes, durable),
         }
     }
 
@@ -76,7 +76,7 @@ impl BlobStore {
                 let (file, length) = opened?;
                 let reader = BlobReader::of_file(file, from.min(length));
                 return Ok((
-                    reader.map_err(|it| BlobError::from_io(&self.path(digest), it))?,
+                    reader.map_err(|error| BlobError::from_io(&self.path(digest), error))?,
                     length,
                 ));
             }
@@ -113,7 +113,9 @@ impl BlobStore {
         loop {
             let length = match reader.read(&mut buffer) {
                 Ok(0) => break,
-                Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => {
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) =>
+                {
                     break;
                 }
                 read => read.map_err(|error| BlobError::from_io(&self.path(digest), error))?,
@@ -123,7 +125,7 @@ impl BlobStore {
         }
         match Digest(*hasher.finalize().as_bytes()) {
             found if found == *digest => Ok(hasher.count()),
-            found => Err(BlobError::Damaged { path: self.path(digest), expected: *digest, found }),
+            found => Err(BlobError::Corrupt { path: self.path(digest), expected: *digest, found }),
         }
     }
 
@@ -132,7 +134,12 @@ impl BlobStore {
         self.files.read_recipe(digest)
     }
 
-    fn keep_recipe(&self, digest: Digest, recipe: &Recipe, durable: bool) -> Result<(), BlobError> {
+    fn store_recipe(
+        &self,
+        digest: Digest,
+        recipe: &Recipe,
+        durable: bool,
+    ) -> Result<(), BlobError> {
         {
             let mut stamps = self.stamps();
             stamps.renew(digest);
@@ -153,8 +160,9 @@ impl BlobStore {
         let pins = Pins::new(&self.chunks, recipe.0.clone());
         self.incoming().insert(digest, pins);
         let mut seen = BTreeSet::new();
-        let is_new = |(_, it): &(u64, Chunk)| seen.insert(it.digest) && !self.chunks.contains(it);
-        recipe.placed().filter(is_new).collect()
+        let is_new =
+            |(_, chunk): &(u64, Chunk)| seen.insert(chunk.digest) && !self.chunks.contains(chunk);
+        recipe.with_offsets().filter(is_new).collect()
     }
 
     /// Verifies and stores one received chunk.
@@ -175,20 +183,20 @@ impl BlobStore {
     ) -> Result<u64, BlobError> {
         let reader = BlobReader::of_chunks(Pins::new(&self.chunks, recipe.0.clone()), 0);
         let verified = self.verify(&digest, reader, &mut io::sink(), self.folder());
-        if let Err(BlobError::Damaged { found, path, expected }) = verified {
+        if let Err(BlobError::Corrupt { found, path, expected }) = verified {
             let is_corrupt = |chunk: &&Chunk| {
                 let data = std::fs::read(self.chunks.path(&chunk.digest));
                 !data.is_ok_and(|data| Digest::of(&data) == chunk.digest)
             };
             let corrupt = recipe.0.iter().filter(is_corrupt);
             if corrupt.inspect(|chunk| self.chunks.discard(&chunk.digest)).count() > 0 {
-                return Err(BlobError::Damaged { found, path, expected });
+                return Err(BlobError::Corrupt { found, path, expected });
             }
             self.incoming().remove(&digest);
             return Err(BlobError::Mismatch { expected, found, bytes: recipe.bytes() });
         }
         let kept =
-            verified.and_then(|bytes| self.keep_recipe(digest, recipe, durable).map(|()| bytes));
+            verified.and_then(|bytes| self.store_recipe(digest, recipe, durable).map(|()| bytes));
         self.incoming().remove(&digest);
         kept
     }

@@ -13,11 +13,11 @@ fn state(step: usize) -> Vec<u8> {
 }
 
 fn put(store: &BlobStore, data: &[u8]) -> Digest {
-    store.put_state(data, data.len() as u64, true).unwrap()
+    store.put_checkpoint(data, data.len() as u64, true).unwrap()
 }
 
 #[test]
-fn a_part_that_has_only_moved_is_stored_once_and_goes_with_its_last_checkpoint() {
+fn shifted_data_is_stored_once_and_removed_with_its_last_checkpoint() {
     let folder = tempfile::tempdir().unwrap();
     let store = BlobStore::open(folder.path()).unwrap();
     let [first, second] = [1, 2].map(|step| put(&store, &state(step)));
@@ -38,17 +38,17 @@ fn a_part_that_has_only_moved_is_stored_once_and_goes_with_its_last_checkpoint()
 }
 
 #[test]
-fn a_corrupt_chunk_is_noticed_and_healed_by_the_next_checkpoint_that_has_it() {
+fn corrupt_chunk_is_detected_and_repaired_by_the_next_checkpoint() {
     let folder = tempfile::tempdir().unwrap();
     let store = BlobStore::open(folder.path()).unwrap();
     let digest = put(&store, &state(1));
     let chunk = store.recipe(&digest).unwrap().0[5];
     fs::write(store.chunks.path(&chunk.digest), vec![0; chunk.bytes as usize]).unwrap();
-    assert!(matches!(store.get(&digest), Err(BlobError::Damaged { .. })));
+    assert!(matches!(store.get(&digest), Err(BlobError::Corrupt { .. })));
     fs::remove_file(store.chunks.path(&chunk.digest)).unwrap();
-    assert!(!store.is_whole(&digest).unwrap());
+    assert!(!store.is_intact(&digest).unwrap());
     put(&store, &state(2));
-    assert!(store.is_whole(&digest).unwrap());
+    assert!(store.is_intact(&digest).unwrap());
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn chunks_without_a_recipe_are_swept_by_the_owner_alone() {
     let store = BlobStore::open(folder.path()).unwrap();
     let digest = put(&store, &state(1));
     fs::remove_file(store.path(&digest).with_extension("chunks")).unwrap();
-    assert!(BlobStore::look(folder.path()).bytes_used().unwrap() > 40 << 20);
+    assert!(BlobStore::open_read_only(folder.path()).bytes_used().unwrap() > 40 << 20);
     assert_eq!(BlobStore::open(folder.path()).unwrap().bytes_used().unwrap(), 0);
 }
 

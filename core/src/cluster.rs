@@ -5,15 +5,15 @@
 //! commands, and never reads a clock. The [`Catalog`] is the fold over the cluster's journal. Every
 //! voter keeps one, and a new coordinator starts from it.
 
+mod bootstrap;
 mod catalog;
 mod cause;
 mod coordinator;
-pub mod diary;
-mod founding;
+pub mod event_log;
 pub mod label;
 mod leader;
-mod letter;
 mod members;
+mod message;
 pub mod node;
 pub mod pace;
 mod placement;
@@ -25,17 +25,21 @@ mod superseded;
 pub mod user;
 mod voters;
 
-pub use catalog::{Catalog, CatalogError, Listed};
-pub use cause::Cause;
-pub use coordinator::{
-    ClusterCommand, ClusterEvent, Coordinator, FindOrigins, Purpose, Ticket, want_of_majority,
+pub use bootstrap::{
+    Bootstrap, BootstrapAction, ClusterId, ClusterStatus, should_abandon_bootstrap,
 };
-pub use founding::{Belonging, ClusterId, Founding, Step as FoundingStep, is_given_up};
-pub use leader::{Leader, LeaderCommand, Moved};
-pub use letter::{Letter, Life, News, Order, Origin, Report};
-pub use members::{MemberOrder, Members, Named, VOTERS, is_voters};
-pub use placement::{Placement, Room, place};
-pub use reachability::{Presence, Reachability, Sight};
-pub use record::{ClusterRecord, PRIORITIES, PRIORITY, StudyId, Wanted};
+pub use catalog::{Catalog, CatalogEntry, CatalogError};
+pub use cause::StallCause;
+pub use coordinator::{
+    ClusterCommand, ClusterEvent, Coordinator, CopyPurpose, FindOrigins, Ticket, no_quorum_cause,
+};
+pub use leader::{Leader, LeaderCommand, TransferredBytes};
+pub use members::{Members, MembershipCommand, NamedMember, VOTERS, is_valid_voter_count};
+pub use message::{Incarnation, LeaderMessage, Message, NodeMessage, NodeReport, Origin};
+pub use placement::{NodeCapacity, Placement, place};
+pub use reachability::{LivenessChange, NodeLiveness, Reachability};
+pub use record::{ClusterRecord, DEFAULT_PRIORITY, DesiredState, PRIORITIES, StudyId};
 pub use superseded::Superseded;
-pub use voters::{Polls, Seen, VoterChange};
+pub use voters::{NodeObservation, VoterChange, VoterPlanner};
+
+pub use crate::deprecated::cluster::*;

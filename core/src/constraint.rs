@@ -2,15 +2,17 @@
 //! `accuracy >= 0.9 and size < 1e6`. Evaluates whether a constraint holds, and the size of its
 //! violation.
 
-mod reader;
+mod parser;
 
 use crate::value::{Config, Value};
 use minicbor::{Decoder, Encoder, decode, encode};
-use reader::Reader;
+use parser::Parser;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 use thiserror::Error;
+
+pub use crate::deprecated::constraint::*;
 
 /// The maximum length of a constraint, in characters.
 pub const LENGTH_MAX: usize = 500;
@@ -20,13 +22,13 @@ pub const LENGTH_MAX: usize = 500;
 #[serde(try_from = "String", into = "String")]
 pub struct Constraint {
     text: String,
-    test: Test,
+    test: Predicate,
 }
 
 /// A syntax error in a constraint.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("expected {expected} at {found:?}")]
-pub struct NoConstraint {
+pub struct ParseConstraintError {
     /// What the parser expected.
     pub expected: &'static str,
     /// The rest of the input, from the position of the error.
@@ -35,10 +37,10 @@ pub struct NoConstraint {
 
 /// A boolean expression.
 #[derive(Debug, Clone, PartialEq)]
-enum Test {
-    All(Vec<Test>),
-    Any(Vec<Test>),
-    Compare(Term, Comparison, Term),
+enum Predicate {
+    All(Vec<Predicate>),
+    Any(Vec<Predicate>),
+    Compare(Expression, Comparison, Expression),
 }
 
 /// A comparison operator.
@@ -54,20 +56,20 @@ enum Comparison {
 
 /// An arithmetic expression.
 #[derive(Debug, Clone, PartialEq)]
-enum Term {
+enum Expression {
     Name(String),
     Constant(Value),
-    Sum(Box<Term>, Box<Term>),
-    Difference(Box<Term>, Box<Term>),
-    Product(Box<Term>, Box<Term>),
-    Quotient(Box<Term>, Box<Term>),
+    Sum(Box<Expression>, Box<Expression>),
+    Difference(Box<Expression>, Box<Expression>),
+    Product(Box<Expression>, Box<Expression>),
+    Quotient(Box<Expression>, Box<Expression>),
     /// An aggregate over the elements of a list.
-    Of(Summary, Box<Term>),
+    Of(Aggregate, Box<Expression>),
 }
 
 /// A function that reduces a list to one number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Summary {
+enum Aggregate {
     Length,
     Sum,
     Least,
@@ -79,12 +81,12 @@ impl Constraint {
     ///
     /// # Errors
     /// A syntax error, with its position and what was expected there.
-    pub fn parse(text: &str) -> Result<Self, NoConstraint> {
+    pub fn parse(text: &str) -> Result<Self, ParseConstraintError> {
         if text.chars().count() > LENGTH_MAX {
             let found = text.chars().take(20).collect();
-            return Err(NoConstraint { expected: "at most 500 characters", found });
+            return Err(ParseConstraintError { expected: "at most 500 characters", found });
         }
-        let test = Reader::new(text).read()?;
+        let test = Parser::new(text).parse()?;
         Ok(Self { text: text.trim().to_owned(), test })
     }
 
@@ -111,15 +113,15 @@ impl Constraint {
     }
 }
 
-impl Test {
+impl Predicate {
     fn collect_names<'a>(&'a self, names: &mut BTreeSet<&'a str>) {
         match self {
-            Test::All(tests) | Test::Any(tests) => {
+            Predicate::All(tests) | Predicate::Any(tests) => {
                 for test in tests.iter() {
                     test.collect_names(names);
                 }
             }
-            Test::Compare(left, _, right) => {
+            Predicate::Compare(left, _, right) => {
                 left.collect_names(names);
                 right.collect_names(names);
             }
@@ -127,12 +129,12 @@ impl Test {
     }
 
     fn violation(&self, value_of: &impl Fn(&str) -> Option<Value>) -> f64 {
-        let each = |test: &Test| test.violation(value_of);
+        let violation_of = |test: &Predicate| test.violation(value_of);
         match self {
-            Test::All(tests) => tests.iter().map(each).sum(),
-            Test::Any(tests) => tests.iter().map(each).fold(f64::INFINITY, f64::min),
-            Test::Compare(left, comparison, right) => {
-                let values = left.value(value_of).zip(right.value(value_of));
+            Predicate::All(tests) => tests.iter().map(violation_of).sum(),
+            Predicate::Any(tests) => tests.iter().map(violation_of).fold(f64::INFINITY, f64::min),
+            Predicate::Compare(left, comparison, right) => {
+                let values = left.evaluate(value_of).zip(right.evaluate(value_of));
                 values.map_or(0.0, |(left, right)| comparison.violation(&left, &right))
             }
         }
@@ -168,52 +170,52 @@ impl Comparison {
     }
 }
 
-impl Term {
+impl Expression {
     fn collect_names<'a>(&'a self, names: &mut BTreeSet<&'a str>) {
         match self {
-            Term::Name(name) => {
+            Expression::Name(name) => {
                 names.insert(name);
             }
-            Term::Constant(_) => {}
-            Term::Sum(a, b)
-            | Term::Difference(a, b)
-            | Term::Product(a, b)
-            | Term::Quotient(a, b) => {
+            Expression::Constant(_) => {}
+            Expression::Sum(a, b)
+            | Expression::Difference(a, b)
+            | Expression::Product(a, b)
+            | Expression::Quotient(a, b) => {
                 a.collect_names(names);
                 b.collect_names(names);
             }
-            Term::Of(_, list) => list.collect_names(names),
+            Expression::Of(_, list) => list.collect_names(names),
         }
     }
 
     /// `None` if a variable is missing.
-    fn value(&self, value_of: &impl Fn(&str) -> Option<Value>) -> Option<Value> {
-        let number = |term: &Term| {
-            let value = term.value(value_of)?;
+    fn evaluate(&self, value_of: &impl Fn(&str) -> Option<Value>) -> Option<Value> {
+        let number = |term: &Expression| {
+            let value = term.evaluate(value_of)?;
             Some(value.as_f64().unwrap_or(f64::NAN))
         };
         Some(match self {
-            Term::Name(name) => value_of(name)?,
-            Term::Constant(value) => value.clone(),
-            Term::Sum(a, b) => Value::Float(number(a)? + number(b)?),
-            Term::Difference(a, b) => Value::Float(number(a)? - number(b)?),
-            Term::Product(a, b) => Value::Float(number(a)? * number(b)?),
-            Term::Quotient(a, b) => Value::Float(number(a)? / number(b)?),
-            Term::Of(summary, list) => Value::Float(summary.of(&list.value(value_of)?)),
+            Expression::Name(name) => value_of(name)?,
+            Expression::Constant(value) => value.clone(),
+            Expression::Sum(a, b) => Value::Float(number(a)? + number(b)?),
+            Expression::Difference(a, b) => Value::Float(number(a)? - number(b)?),
+            Expression::Product(a, b) => Value::Float(number(a)? * number(b)?),
+            Expression::Quotient(a, b) => Value::Float(number(a)? / number(b)?),
+            Expression::Of(summary, list) => Value::Float(summary.apply(&list.evaluate(value_of)?)),
         })
     }
 }
 
-impl Summary {
+impl Aggregate {
     /// A scalar is treated as a list of one element.
-    fn of(self, value: &Value) -> f64 {
+    fn apply(self, value: &Value) -> f64 {
         let items = value.as_list().unwrap_or(std::slice::from_ref(value));
         let numbers = items.iter().map(|item| item.as_f64().unwrap_or(f64::NAN));
         match self {
-            Summary::Length => items.len() as f64,
-            Summary::Sum => numbers.sum(),
-            Summary::Least => numbers.fold(f64::INFINITY, f64::min),
-            Summary::Greatest => numbers.fold(f64::NEG_INFINITY, f64::max),
+            Aggregate::Length => items.len() as f64,
+            Aggregate::Sum => numbers.sum(),
+            Aggregate::Least => numbers.fold(f64::INFINITY, f64::min),
+            Aggregate::Greatest => numbers.fold(f64::NEG_INFINITY, f64::max),
         }
     }
 }
@@ -241,9 +243,9 @@ impl<C> minicbor::Decode<'_, C> for Constraint {
 }
 
 impl TryFrom<String> for Constraint {
-    type Error = NoConstraint;
+    type Error = ParseConstraintError;
 
-    fn try_from(text: String) -> Result<Self, NoConstraint> {
+    fn try_from(text: String) -> Result<Self, ParseConstraintError> {
         Self::parse(&text)
     }
 }
@@ -302,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn how_much_is_missing_can_be_told() {
+    fn violation_measures_the_distance_to_feasibility() {
         let violation = |text: &str| {
             let constraint = Constraint::parse(text).unwrap();
             constraint.violation(&|name| config().get(name).cloned())
@@ -314,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_place() {
+    fn syntax_errors_report_their_position() {
         let error = |text: &str| Constraint::parse(text).unwrap_err().to_string();
         assert_eq!(error("rate"), "expected a comparison such as <= at \"\"");
         assert_eq!(error("rate <="), "expected a name, a number or a string at \"\"");
@@ -329,14 +331,14 @@ mod tests {
     }
 
     #[test]
-    fn names_are_known() {
+    fn names_lists_all_variables() {
         let constraint = Constraint::parse("a * 2 <= sum(b) or c == 'd'").unwrap();
         assert_eq!(constraint.names(), ["a", "b", "c"].into());
     }
 
     proptest! {
         #[test]
-        fn no_text_makes_it_panic(text in "[a-z0-9 <>=()+*/'.e-]{0,40}") {
+        fn arbitrary_input_never_panics(text in "[a-z0-9 <>=()+*/'.e-]{0,40}") {
             if let Ok(constraint) = Constraint::parse(&text) {
                 constraint.permits(&config());
                 prop_assert_eq!(Constraint::parse(&constraint.to_string()), Ok(constraint));

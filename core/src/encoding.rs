@@ -8,9 +8,9 @@
 mod format2;
 mod layouts;
 
-use crate::cluster::{ClusterRecord, Letter, StudyId};
-use crate::engine::{Event, Try};
-use crate::record::{Creation, DecodeError, Entry};
+use crate::cluster::{ClusterRecord, Message, StudyId};
+use crate::engine::{Event, UnitAttempt};
+use crate::record::{Creation, DecodeError, JournalEntry};
 use crate::unit::Metrics;
 use crate::value::Config;
 use format2::Layout;
@@ -101,13 +101,13 @@ macro_rules! versioned {
 }
 
 versioned! {
-    Entry: Record, ENTRY;
+    JournalEntry: Record, ENTRY;
     ClusterRecord: Record, CLUSTER_RECORD;
-    Letter: Message, LETTER;
+    Message: Message, MESSAGE;
     Creation: Magic, CREATION;
     Config: Magic, CONFIG;
     Event: Magic, EVENT;
-    (StudyId, Try): Magic, UNIT_NOTE;
+    (StudyId, UnitAttempt): Magic, UNIT_NOTE;
 }
 
 /// Encodes `value` for a reader of `format`. Optional fields that the format lacks are dropped. A
@@ -158,8 +158,8 @@ fn from_cbor<T: Versioned>(body: &[u8]) -> Result<T, DecodeError> {
     }
 }
 
-fn malformed(why: impl ToString) -> DecodeError {
-    DecodeError::Malformed(why.to_string())
+fn malformed(reason: impl ToString) -> DecodeError {
+    DecodeError::Malformed(reason.to_string())
 }
 
 /// Writes each metric in single precision where that is exact, as it is for row counts.

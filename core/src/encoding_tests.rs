@@ -10,11 +10,23 @@ use std::fmt::Debug;
 /// Every variant of format 2 as release 0.2 wrote it: type, hexadecimal bytes, and its `Debug` output.
 const SAMPLES: &str = include_str!("encoding/format2_samples.txt");
 
+/// The structs that were renamed since the samples were written.
+const RENAMED: [(&str, &str); 6] = [
+    ("EventLogEntry {", "Entry {"),
+    ("JournalEntry {", "Entry {"),
+    ("NodeReport {", "Report {"),
+    ("Timestamp(", "Moment("),
+    ("UnitAttempt {", "Try {"),
+    ("UnitOutput {", "Output {"),
+];
+
 fn check_sample<T: Versioned + Debug>(bytes: &[u8], released: &str) {
     let value: T = decode(bytes).unwrap_or_else(|error| panic!("{released}: {error}"));
     let today = format!("{value:?}");
-    let mut words = today.split([' ', ',']);
-    let has_all = released.split([' ', ',']).all(|word| words.any(|it| it == word));
+    let with_old_names =
+        RENAMED.iter().fold(today.clone(), |text, (new, old)| text.replace(new, old));
+    let mut words = with_old_names.split([' ', ',']);
+    let has_all = released.split([' ', ',']).all(|word| words.any(|actual| actual == word));
     assert!(has_all, "{released}\nwas read as\n{today}");
     assert_eq!(encode(&value, Format::V2), bytes, "{released}");
     assert_eq!(format!("{:?}", decode::<T>(&encode(&value, Format::V3)).unwrap()), today);
@@ -29,10 +41,10 @@ fn every_variant_of_format_2_is_read_and_written_as_released() {
         let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
         match kind {
             "creation" => check_sample::<Creation>(&bytes, released),
-            "entry" => check_sample::<Entry>(&bytes, released),
+            "entry" => check_sample::<JournalEntry>(&bytes, released),
             "record" => check_sample::<ClusterRecord>(&bytes, released),
             "event" => check_sample::<Event>(&bytes, released),
-            _ => check_sample::<Letter>(&bytes, released),
+            _ => check_sample::<Message>(&bytes, released),
         }
     }
 }
@@ -49,7 +61,7 @@ fn an_added_field_is_kept_in_format_3_and_dropped_for_format_2() {
 fn fields_of_a_later_release_are_skipped_in_structs_and_variants() {
     let later = |record: &[u8]| {
         let parts: [&[u8]; 3] = [&[3, 0, 0x83, 5], record, b"\x63new"];
-        Entry::decode(&parts.concat()).map(|entry| entry.record)
+        JournalEntry::decode(&parts.concat()).map(|entry| entry.record)
     };
     assert_eq!(later(&minicbor::to_vec((11, ["new"])).unwrap()), Ok(Record::StudyResumed));
     let rolled_back = crate::testing::rolled_back(1, 2, 3);
@@ -59,15 +71,15 @@ fn fields_of_a_later_release_are_skipped_in_structs_and_variants() {
 #[test]
 fn a_newer_format_is_reported_as_newer_behind_every_prefix() {
     let newer = Some(DecodeError::Newer { found: 4 });
-    assert_eq!(decode::<Entry>(&[4, 0, 1]).err(), newer);
-    assert_eq!(decode::<Letter>(&[5, 1]).err(), newer);
+    assert_eq!(decode::<JournalEntry>(&[4, 0, 1]).err(), newer);
+    assert_eq!(decode::<Message>(&[5, 1]).err(), newer);
     assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 4, 0, 1]).err(), newer);
 }
 
 #[test]
 fn format_1_is_never_decoded_with_todays_types() {
-    assert!(Entry::decode(&[2, 0, 5, 11]).is_ok());
-    assert!(Entry::decode(&[1, 0, 5, 11]).is_err());
+    assert!(JournalEntry::decode(&[2, 0, 5, 11]).is_ok());
+    assert!(JournalEntry::decode(&[1, 0, 5, 11]).is_err());
 }
 
 #[test]
@@ -85,6 +97,6 @@ proptest! {
     #[test]
     fn arbitrary_bytes_of_format_2_never_panic(body in prop::collection::vec(0u8..18, 0..200)) {
         let _ = ClusterRecord::decode(&[&[2, 0], &body[..]].concat());
-        let _ = Letter::decode(&[&[3], &body[..]].concat());
+        let _ = Message::decode(&[&[3], &body[..]].concat());
     }
 }

@@ -6,6 +6,7 @@
 //! as it is decided, but nothing that depends on it starts before the journal reports it durable.
 //! An engine that loses leadership is dropped; its successor is rebuilt from the journal.
 
+mod active_trials;
 mod admission;
 mod backups;
 mod bounds;
@@ -13,8 +14,8 @@ mod checkpoints;
 mod command;
 mod confirmation;
 mod costs;
-mod deaths;
 mod decisions;
+mod diagnostics;
 mod dispatch;
 mod dynamic;
 mod event;
@@ -23,21 +24,20 @@ mod fail_fast;
 mod full_nodes;
 mod loaded;
 mod losses;
+mod node_failures;
 mod nodes;
 mod records;
 mod residents;
 mod results;
 mod retention;
 mod running;
-mod standstill;
 mod suggestions;
 mod timeouts;
-mod under_way;
 
-pub use bounds::{Bounds, LARGE_STATE_BYTES, StateToCopy};
+pub use bounds::{Bounds, CheckpointToCopy, LARGE_STATE_BYTES};
 pub use command::{Command, Start};
-pub use decisions::{Deviation, check_decisions, first_config};
-pub use event::{Event, Try};
+pub use decisions::{DecisionMismatch, check_decisions, first_config};
+pub use event::{Event, UnitAttempt};
 pub use exclusions::QUARANTINE_MILLIS;
 pub use full_nodes::FULL_MILLIS;
 pub(crate) use losses::DownloadStatus;
@@ -47,28 +47,30 @@ pub use running::LEASE_MILLIS_MAX;
 
 use crate::deadlines::Deadlines;
 use crate::hop::Planner;
-use crate::ids::{Digest, Moment, NodeId, Seq, SlotId, Term, TrialId};
+use crate::ids::{Digest, NodeId, Seq, SlotId, Term, Timestamp, TrialId};
 use crate::invariants::{Auditor, Violation};
-use crate::membership::View;
+use crate::membership::ClusterView;
 use crate::policy::{Policy, Population, policy};
-use crate::record::{Commit, Entry, Pause, Record};
+use crate::record::{Commit, JournalEntry, Pause, Record};
 use crate::study::{Phase, Study};
 use crate::trial::Trial;
-use crate::unit::{Step, Unit};
+use crate::unit::{Unit, UnitStep};
+use active_trials::ActiveTrials;
 use backups::Backups;
 use checkpoints::Checkpoints;
 use confirmation::Confirmations;
 use costs::Costs;
-use deaths::Deaths;
 use exclusions::Exclusions;
 use full_nodes::FullNodes;
 use loaded::Loaded;
+use node_failures::NodeFailures;
 use records::Records;
 use residents::Residents;
-use running::Running;
+use running::RunningUnits;
 use std::collections::{BTreeMap, VecDeque};
 use suggestions::Suggestions;
-use under_way::UnderWay;
+
+pub use crate::deprecated::engine::*;
 
 /// How long a pause waits for running units, in milliseconds. Units that take longer are stopped,
 /// and rerun when the study resumes.
@@ -81,50 +83,50 @@ pub struct Engine {
     policy: Box<dyn Policy>,
     term: Term,
     attempts: u64,
-    now: Moment,
-    view: View,
+    now: Timestamp,
+    view: ClusterView,
     records: Records,
-    running: Running,
+    running: RunningUnits,
     residents: Residents,
     loaded: Loaded,
     /// Why a node could not read the shards of a step, for the message if the study pauses.
-    unreadable: BTreeMap<Step, String>,
+    unreadable: BTreeMap<UnitStep, String>,
     downloads: DownloadStatus,
     /// Attempts that were lost with their node, and that no later attempt has superseded.
-    orphans: BTreeMap<TrialId, Try>,
+    orphans: BTreeMap<TrialId, UnitAttempt>,
     backups: Backups,
     confirmations: Confirmations,
     exclusions: Exclusions,
     /// The longest that a failed attempt has run, in milliseconds.
-    longest_failure: u64,
+    longest_failure_millis: u64,
     /// The nodes whose numerics class is not that of this term.
     other_classes: BTreeMap<NodeId, Digest>,
     /// When running units exceed `budget.trial_timeout`.
     timeouts: Deadlines<SlotId>,
-    under_way: UnderWay,
+    active_trials: ActiveTrials,
     planner: Planner,
     costs: Costs,
-    deaths: Deaths,
+    node_failures: NodeFailures,
     /// When the study last made progress.
-    progressed: Moment,
+    last_progress: Timestamp,
     checkpoints: Checkpoints,
-    full: FullNodes,
+    full_nodes: FullNodes,
     /// The sampler has no more configurations.
     exhausted: bool,
     /// Results have arrived since the trials that wait for a policy decision were last checked.
-    results_are_new: bool,
+    has_new_results: bool,
     /// The next proposal depends on results that have not arrived.
     awaits_results: bool,
     /// A requested pause, which takes effect once the running units have finished.
-    pausing: Option<Pause>,
+    pending_pause: Option<Pause>,
     /// When the pending pause stops waiting for running units.
-    pause_ends: Option<Moment>,
+    pause_deadline: Option<Timestamp>,
     /// Cancellation has been requested.
     cancelled: bool,
     /// The limits that the coordinator sets, because other studies share the cluster.
     bounds: Bounds,
     /// Since when no unit has run although trials are active.
-    stalled: Option<Moment>,
+    stalled_since: Option<Timestamp>,
     resting: bool,
     commands: VecDeque<Command>,
     auditor: Auditor,
@@ -133,7 +135,7 @@ pub struct Engine {
 
 impl Engine {
     /// Takes over `study`, of which `recorded` records are durable, as the leader of `term`.
-    pub fn new(study: Study, recorded: Seq, term: Term, numerics: Digest, now: Moment) -> Self {
+    pub fn new(study: Study, recorded: Seq, term: Term, numerics: Digest, now: Timestamp) -> Self {
         let spec = &study.creation.spec;
         let partitions = study.partitions();
         let mut engine = Self {
@@ -142,7 +144,7 @@ impl Engine {
             planner: Planner::new(spec.order, partitions),
             auditor: Auditor::new(&study, recorded),
             checkpoints: Checkpoints::of(&study),
-            deaths: Deaths::of(&study),
+            node_failures: NodeFailures::of(&study),
             residents: Residents::new(&study, now),
             loaded: Loaded::default(),
             unreadable: BTreeMap::new(),
@@ -152,27 +154,27 @@ impl Engine {
             term,
             attempts: 0,
             now,
-            view: View::default(),
+            view: ClusterView::default(),
             records: Records::after(recorded),
-            running: Running::default(),
+            running: RunningUnits::default(),
             orphans: BTreeMap::new(),
             backups: Backups::default(),
             confirmations: Confirmations::default(),
             exclusions: Exclusions::default(),
-            longest_failure: 0,
+            longest_failure_millis: 0,
             other_classes: BTreeMap::new(),
-            under_way: UnderWay::default(),
+            active_trials: ActiveTrials::default(),
             costs: Costs::default(),
-            progressed: now,
-            full: FullNodes::default(),
+            last_progress: now,
+            full_nodes: FullNodes::default(),
             exhausted: false,
-            results_are_new: true,
+            has_new_results: true,
             awaits_results: false,
-            pausing: None,
-            pause_ends: None,
+            pending_pause: None,
+            pause_deadline: None,
             cancelled: false,
             bounds: Bounds::default(),
-            stalled: None,
+            stalled_since: None,
             resting: false,
             commands: VecDeque::new(),
             violation: None,
@@ -190,10 +192,10 @@ impl Engine {
     }
 
     /// Handles an event. The engine's clock never runs backwards, even if `now` does.
-    pub fn handle(&mut self, now: Moment, event: Event) {
+    pub fn handle(&mut self, now: Timestamp, event: Event) {
         self.now = self.now.max(now);
         self.audit(|auditor| auditor.observe_event(&event));
-        self.take_in(event);
+        self.apply_event(event);
         self.advance();
         self.flush();
     }
@@ -207,21 +209,25 @@ impl Engine {
 
     /// The next timer deadline. The driver must deliver [`Event::Ticked`] then or soon after; an
     /// earlier tick has no effect. `None` if no timer is pending.
-    pub fn wake_at(&self) -> Option<Moment> {
-        let always =
-            [self.running.next_silent(), self.full.next(), self.pause_ends, self.timeouts.next()];
-        let open = self.is_open().then(|| {
-            let nodes = !self.view.is_empty();
-            let missing = if nodes { self.under_way.next_missing() } else { None };
+    pub fn wake_at(&self) -> Option<Timestamp> {
+        let always = [
+            self.running.next_expiry(),
+            self.full_nodes.next(),
+            self.pause_deadline,
+            self.timeouts.next(),
+        ];
+        let open = self.accepts_units().then(|| {
+            let has_nodes = !self.view.is_empty();
+            let missing = if has_nodes { self.active_trials.next_missing() } else { None };
             [
                 self.residents.awaited_until.or(self.planner.wake_at()),
                 missing,
-                self.stall_ends(),
-                self.time_ends(),
+                self.stall_deadline(),
+                self.wall_clock_deadline(),
                 self.backups.due.next(),
                 self.confirmations.held.next(),
                 self.exclusions.next(),
-                self.proposals_resume().filter(|at| *at > self.now),
+                self.proposals_resume_at().filter(|at| *at > self.now),
             ]
         });
         always.into_iter().chain(open.into_iter().flatten()).flatten().min()
@@ -233,12 +239,12 @@ impl Engine {
     }
 
     /// The cluster as this leader sees it.
-    pub fn view(&self) -> &View {
+    pub fn view(&self) -> &ClusterView {
         &self.view
     }
 
     /// The running units.
-    pub fn running(&self) -> impl Iterator<Item = &Try> {
+    pub fn running(&self) -> impl Iterator<Item = &UnitAttempt> {
         self.running.all().map(|assignment| &assignment.attempt)
     }
 
@@ -248,12 +254,12 @@ impl Engine {
     }
 
     /// The unit that is running on a slot.
-    pub fn running_on(&self, slot: SlotId) -> Option<&Try> {
+    pub fn running_on(&self, slot: SlotId) -> Option<&UnitAttempt> {
         self.running.get(slot).map(|assignment| &assignment.attempt)
     }
 
     /// The running units, ordered by slot, each with the time of its assignment.
-    pub fn running_since(&self) -> impl Iterator<Item = (&Try, Moment)> {
+    pub fn running_since(&self) -> impl Iterator<Item = (&UnitAttempt, Timestamp)> {
         self.running.all().map(|assignment| (&assignment.attempt, assignment.started))
     }
 
@@ -262,7 +268,7 @@ impl Engine {
         self.checkpoints.needed()
     }
 
-    fn take_in(&mut self, event: Event) {
+    fn apply_event(&mut self, event: Event) {
         match event {
             Event::NodeJoined { node, boot, offer } => self.node_joined(node, boot, offer),
             Event::NodeSuspected(node) => self.change_node(node, |view| view.suspect(node)),
@@ -276,8 +282,8 @@ impl Engine {
             Event::UnitFailed(attempt, failure) => self.unit_failed(attempt, failure),
             Event::Appended(through) => self.appended(through),
             Event::PauseRequested => {
-                self.pausing = Some(Pause::Requested);
-                self.pause_ends.get_or_insert(Moment(self.now.0 + PAUSE_MILLIS_MAX));
+                self.pending_pause = Some(Pause::Requested);
+                self.pause_deadline.get_or_insert(Timestamp(self.now.0 + PAUSE_MILLIS_MAX));
             }
             Event::ResumeRequested => self.resume(),
             Event::CancelRequested => self.cancelled = true,
@@ -287,13 +293,13 @@ impl Engine {
             Event::Once(key, event) => match *event {
                 Event::ConfigWanted(config) => self.enqueue(config, Some(key)),
                 Event::BudgetWanted(budget) => self.change_budget(budget, Some(key)),
-                event => self.take_in(event),
+                event => self.apply_event(event),
             },
             Event::RetryWanted(trials) => self.retry(&trials),
             Event::Ticked => {
                 self.stop_overdue_units();
-                self.end_leases();
-                self.give_up_missing();
+                self.expire_leases();
+                self.roll_back_missing();
                 self.reopen_full_nodes();
                 while self.confirmations.held.pop_due(self.now).is_some() {}
             }
@@ -302,55 +308,55 @@ impl Engine {
 
     fn appended(&mut self, through: Seq) {
         self.records.appended(through);
-        self.release_states();
+        self.release_checkpoints();
     }
 
     /// Releases the checkpoints that are no longer needed according to the durable records.
-    fn release_states(&mut self) {
+    fn release_checkpoints(&mut self) {
         while let Some(state) = self.checkpoints.pop_released(|seq| self.records.is_durable(seq)) {
             self.commands.push_back(Command::ReleaseState(state));
         }
     }
 
     fn resume(&mut self) {
-        (self.pausing, self.pause_ends) = (None, None);
+        (self.pending_pause, self.pause_deadline) = (None, None);
         self.resting = false;
-        self.stalled = None;
-        self.progressed = self.now;
-        for node in self.full.take() {
+        self.stalled_since = None;
+        self.last_progress = self.now;
+        for node in self.full_nodes.take() {
             self.reopen(node);
         }
         self.exclusions.probe_now(None);
         self.planner.restart(self.now);
         if matches!(self.study.phase, Phase::Paused(_)) {
             self.record(Record::StudyResumed);
-            for trial in self.under_way.trials() {
+            for trial in self.active_trials.trials() {
                 self.planner.remove(trial);
             }
             self.confirmations.ready.clear();
-            self.under_way.all_wait_for(self.records.newest());
+            self.active_trials.all_wait_for(self.records.newest());
         }
     }
 
     /// Decides a record: applies it to the study and queues it for the journal.
     fn record(&mut self, record: Record) {
-        let entry = Entry { at: self.now, record };
+        let entry = JournalEntry { at: self.now, record };
         self.audit(|auditor| auditor.observe_entry(&entry));
-        let pinned = self.pinned();
+        let pinned = self.pinned_trials();
         let outranked = self.may_be_outranked(&entry.record);
         self.study.apply(&entry).expect("the engine decides only what fits the study");
         let study = &self.study;
         let view = &self.view;
-        let changes = matches!(
+        let changes_results = matches!(
             entry.record,
-            Record::UnitCommitted(Commit { unit: Unit { step: Step::Validate, .. }, .. })
+            Record::UnitCommitted(Commit { unit: Unit { step: UnitStep::Validate, .. }, .. })
                 | Record::TrialEnded { .. }
                 | Record::TrialRolledBack { .. }
                 | Record::TrialRetried { .. }
                 | Record::BudgetChanged { .. }
         );
-        if changes {
-            (self.results_are_new, self.awaits_results) = (true, false);
+        if changes_results {
+            (self.has_new_results, self.awaits_results) = (true, false);
         }
         let (trial, rolled_back) = match &entry.record {
             Record::UnitCommitted(commit) => (Some(commit.unit.trial), false),
@@ -364,15 +370,15 @@ impl Engine {
         if let Some(trial) = trial {
             self.orphans.remove(&trial);
         }
-        let brings_states = matches!(
+        let revives_checkpoints = matches!(
             entry.record,
             Record::BudgetChanged { .. }
                 | Record::TrialRetried { .. }
                 | Record::TrialProposed { from: Some(_), .. }
         );
         let seq = self.records.push(entry);
-        if brings_states {
-            self.auditor.trials_go_on(study, seq);
+        if revives_checkpoints {
+            self.auditor.activate_trials(study, seq);
         }
         for trial in pinned {
             if study.trial(trial).is_some_and(|trial| trial.pinned.is_empty()) {
@@ -399,7 +405,7 @@ impl Engine {
     }
 
     /// The trials with pinned checkpoints, from which PBT successors may start.
-    fn pinned(&self) -> Vec<TrialId> {
+    fn pinned_trials(&self) -> Vec<TrialId> {
         if Population::of(&self.study.creation.spec).is_none() {
             return Vec::new();
         }
@@ -410,8 +416,8 @@ impl Engine {
     /// The trial may run again as soon as everything decided so far is durable.
     fn make_ready(&mut self, trial: TrialId) {
         let failures = self.study.trial(trial).map_or(0, Trial::failures);
-        self.leave_line(trial);
-        self.under_way.insert(trial, failures, self.records.newest());
+        self.dequeue_trial(trial);
+        self.active_trials.insert(trial, failures, self.records.newest());
     }
 
     fn flush(&mut self) {

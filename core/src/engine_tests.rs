@@ -29,34 +29,34 @@ mod unequal;
 use super::*;
 use crate::ids::{Fence, NodeId};
 use crate::membership::Offer;
-use crate::record::{Commit, Conclusion, Creation, Decision, End};
+use crate::record::{Commit, Conclusion, Creation, Decision, TrialEnd};
 use crate::testing::{
     attempt, creation, decided, ended, fence, joined, left, offer, output, proposed, rolled_back,
     slot, state, term_began, train, validation,
 };
 use crate::trouble::Others;
-use crate::unit::{Failure, Output, Step, Unit};
+use crate::unit::{Failure, Unit, UnitOutput, UnitStep};
 use leader::Leader;
 
 /// An `Append` of records at time `millis`, starting at sequence number `first`.
 fn append(first: u64, millis: u64, records: impl IntoIterator<Item = Record>) -> Command {
-    let entry = |record| Entry { at: Moment(millis), record };
+    let entry = |record| JournalEntry { at: Timestamp(millis), record };
     Command::Append { first: Seq(first), entries: records.into_iter().map(entry).collect() }
 }
 
 /// The command to start a unit from an untrained model.
-fn begin(slot: SlotId, unit: Unit, fence: Fence) -> Command {
+fn start_fresh(slot: SlotId, unit: Unit, fence: Fence) -> Command {
     let attempt = attempt(slot, unit, fence, None);
-    start_of(attempt, None)
+    start_command(attempt, None)
 }
 
 /// The command to start a unit from the checkpoint `input`, which is on node `source`.
-fn go_on(slot: SlotId, unit: Unit, fence: Fence, input: Digest, source: u64) -> Command {
+fn start_from(slot: SlotId, unit: Unit, fence: Fence, input: Digest, source: u64) -> Command {
     let attempt = attempt(slot, unit, fence, Some(input));
-    start_of(attempt, Some(NodeId(source)))
+    start_command(attempt, Some(NodeId(source)))
 }
 
-fn start_of(attempt: Try, source: Option<NodeId>) -> Command {
+fn start_command(attempt: UnitAttempt, source: Option<NodeId>) -> Command {
     let config = Default::default();
     let closes_epoch = false;
     Command::StartUnit(Start { attempt, source, config, closes_epoch, epochs: None, history: None })
@@ -71,34 +71,34 @@ fn closing(command: Command) -> Command {
 }
 
 /// The record of an accepted result.
-fn commit(attempt: Try, started: u64, output: Output) -> Record {
-    let Try { unit, fence, slot, .. } = attempt;
+fn commit(attempt: UnitAttempt, started: u64, output: UnitOutput) -> Record {
+    let UnitAttempt { unit, fence, slot, .. } = attempt;
     Record::UnitCommitted(Commit {
         unit,
         fence,
         slot,
-        started: Moment(started),
+        started: Timestamp(started),
         output,
         numerics: None,
     })
 }
 
 /// The record of a failed attempt.
-fn failed(attempt: Try, failure: Failure) -> Record {
-    let Try { unit, fence, slot, .. } = attempt;
+fn failed(attempt: UnitAttempt, failure: Failure) -> Record {
+    let UnitAttempt { unit, fence, slot, .. } = attempt;
     Record::UnitFailed { annotations: None, unit, fence, slot, failure, others: Others::default() }
 }
 
 /// The record of an attempt that was lost while `stayed` other nodes survived.
-fn lost(attempt: Try, stayed: u32) -> Record {
-    let Try { unit, fence, slot, .. } = attempt;
+fn lost(attempt: UnitAttempt, stayed: u32) -> Record {
+    let UnitAttempt { unit, fence, slot, .. } = attempt;
     let failure = Failure::TrainerLost;
     let others = Others { stayed, lost: 0 };
     Record::UnitFailed { annotations: None, unit, fence, slot, failure, others }
 }
 
 /// The attempts that these commands start.
-fn started(commands: &[Command]) -> Vec<Try> {
+fn started(commands: &[Command]) -> Vec<UnitAttempt> {
     let start = |command: &Command| match command {
         Command::StartUnit(start) => Some(start.attempt),
         _ => None,
@@ -107,7 +107,7 @@ fn started(commands: &[Command]) -> Vec<Try> {
 }
 
 /// The only attempt that these commands start.
-fn only(commands: &[Command]) -> Try {
+fn only(commands: &[Command]) -> UnitAttempt {
     match started(commands)[..] {
         [attempt] => attempt,
         _ => panic!("expected one start in {commands:#?}"),

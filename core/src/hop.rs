@@ -17,12 +17,12 @@ mod rotation;
 mod shortage;
 mod slots;
 
-use crate::ids::{Moment, NodeId, PartitionId, SlotId, TrialId};
-use crate::membership::View;
-use crate::spec::Order;
-use crate::unit::Step;
+use crate::ids::{NodeId, PartitionId, SlotId, Timestamp, TrialId};
+use crate::membership::ClusterView;
+use crate::spec::PartitionOrder;
+use crate::unit::UnitStep;
 use free::Arrivals;
-use ready::Ready;
+use ready::ReadyTrials;
 use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ pub struct Candidate {
     pub trial: TrialId,
     /// Its possible next steps; never empty. In `rotation` exactly one; in `free` all unvisited
     /// partitions, in cyclic order from the trial's position.
-    pub steps: Vec<Step>,
+    pub steps: Vec<UnitStep>,
     /// The node that has its newest checkpoint; `None` if it has none yet.
     pub place: Option<NodeId>,
     /// The nodes that already have a copy of that checkpoint.
@@ -62,17 +62,17 @@ pub struct Candidate {
 pub struct Assignment {
     pub slot: SlotId,
     pub trial: TrialId,
-    pub step: Step,
+    pub step: UnitStep,
 }
 
 /// The cluster state that every call to the planner needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Situation<'a> {
     /// The live nodes, their slots and their data.
-    pub view: &'a View,
+    pub view: &'a ClusterView,
     /// Each node's slowdown factor; 1 if absent.
     pub slowness: &'a BTreeMap<NodeId, f64>,
-    pub now: Moment,
+    pub now: Timestamp,
     /// Whether other studies would take any slot that is left idle.
     pub contended: bool,
     /// Whether a deferred trial may start now.
@@ -91,35 +91,35 @@ impl Situation<'_> {
 }
 
 /// The result of an idle slot's attempt to steal a trial from another node's queue.
-enum Found {
+enum Steal {
     /// This trial should run on this slot, which may differ from the one that searched.
     Trial(TrialId, SlotId),
     /// Nothing now. Retry at this time, unless something changes earlier.
-    Nothing(Option<Moment>),
+    Nothing(Option<Timestamp>),
 }
 
 /// The trials that are ready and the slots that are idle.
 #[derive(Debug)]
 pub struct Planner {
-    order: Order,
+    order: PartitionOrder,
     partitions: u32,
     /// Trials that have become ready since the last planning step, and have no home yet.
     incoming: BTreeMap<TrialId, Candidate>,
-    ready: Ready,
+    ready: ReadyTrials,
     slots: Slots,
     arrivals: Arrivals,
     /// Whether deferred trials were allowed in the last planning step.
-    deferred_too: bool,
+    allowed_deferred: bool,
 }
 
 impl Planner {
     /// A planner for trials that visit `partitions` partitions in this order.
-    pub fn new(order: Order, partitions: u32) -> Self {
-        let ready = Ready::new(order);
+    pub fn new(order: PartitionOrder, partitions: u32) -> Self {
+        let ready = ReadyTrials::new(order);
         let slots = Slots::default();
         let arrivals = Arrivals::default();
         let incoming = BTreeMap::new();
-        Self { order, partitions, incoming, ready, slots, arrivals, deferred_too: true }
+        Self { order, partitions, incoming, ready, slots, arrivals, allowed_deferred: true }
     }
 
     /// Adds a trial that is ready for its next unit.
@@ -161,16 +161,16 @@ impl Planner {
     /// The ready trials whose newest checkpoint is on `node`.
     pub fn placed_on(&self, node: NodeId) -> Vec<TrialId> {
         let all = self.ready.candidates().chain(self.incoming.values());
-        let there = all.filter(|candidate| candidate.place == Some(node));
-        there.map(|candidate| candidate.trial).collect()
+        let placed = all.filter(|candidate| candidate.place == Some(node));
+        placed.map(|candidate| candidate.trial).collect()
     }
 
     /// Marks a slot as busy for an expected `millis`, such as with a unit that the planner did not
     /// assign.
-    pub fn occupy(&mut self, slot: SlotId, millis: f64, now: Moment) {
+    pub fn occupy(&mut self, slot: SlotId, millis: f64, now: Timestamp) {
         for step in self.slots.occupy(slot, millis, now) {
-            if self.ready.is_wanted(step) {
-                self.slots.look_for(step);
+            if self.ready.has_trial_for(step) {
+                self.slots.wake_for_step(step);
             }
         }
     }
@@ -184,59 +184,63 @@ impl Planner {
 
     /// Notes that a node has joined or left, or that its slots, data or status have changed. New
     /// slots count as idle since `idle_since`.
-    pub fn node_changed(&mut self, node: NodeId, idle_since: Moment, situation: &Situation<'_>) {
-        let known = situation.view.node(node).filter(|node| node.takes_units());
-        let open = known.map_or(0, |node| node.offer.slots);
+    pub fn node_changed(&mut self, node: NodeId, idle_since: Timestamp, situation: &Situation<'_>) {
+        let member = situation.view.node(node).filter(|node| node.takes_units());
+        let open = member.map_or(0, |node| node.offer.slots);
         self.slots.open(node, open, idle_since, situation.now);
         // These trials may need a new home: those of this node, those without a holder, and those
         // of the first two holders of this node's data.
         let mut homes = BTreeSet::from([None, Some(node)]);
-        for step in known.into_iter().flat_map(|node| node.offer.steps()) {
+        for step in member.into_iter().flat_map(|node| node.offer.steps()) {
             homes.extend(situation.view.holders(step).take(2).map(Some));
         }
-        for trial in homes.into_iter().flat_map(|home| self.ready.line(home)).collect::<Vec<_>>() {
+        for trial in homes.into_iter().flat_map(|home| self.ready.queue(home)).collect::<Vec<_>>() {
             let waiting = self.ready.remove(trial);
             self.incoming.extend(waiting.map(|waiting| (trial, waiting.candidate)));
         }
     }
 
     /// Resets idle times when the study resumes after a pause.
-    pub fn restart(&mut self, now: Moment) {
+    pub fn restart(&mut self, now: Timestamp) {
         self.slots.restart(now);
     }
 
     /// The next unit to start; `None` if no more can start now. A step is only assigned to a node
     /// that holds its data.
     pub fn next(&mut self, situation: &Situation<'_>) -> Option<Assignment> {
-        self.line_up(situation);
-        if situation.deferred_too && !self.deferred_too {
+        self.queue_incoming(situation);
+        if situation.deferred_too && !self.allowed_deferred {
             for trial in self.ready.deferred() {
-                self.show_to_slots(trial);
+                self.wake_slots_for(trial);
             }
         }
-        self.deferred_too = situation.deferred_too;
+        self.allowed_deferred = situation.deferred_too;
         self.slots.wake(situation.now, situation.contended);
-        while let Some(slot) = self.slots.pop_unseen() {
-            if let Some(trial) = self.in_line(slot, situation) {
+        while let Some(slot) = self.slots.pop_to_check_home() {
+            if let Some(trial) = self.first_queued(slot, situation) {
                 return Some(self.assign(trial, slot, situation));
             }
-            self.slots.look_elsewhere(slot);
+            self.slots.mark_to_steal(slot);
         }
-        while let Some(slot) = self.slots.pop_looking() {
-            let found = match self.order {
-                Order::Rotation => self.find_in_rotation(slot, situation),
-                Order::Free => self.find_in_free_order(slot, situation),
+        while let Some(slot) = self.slots.pop_to_steal() {
+            let steal = match self.order {
+                PartitionOrder::Rotation => self.steal_in_rotation(slot, situation),
+                PartitionOrder::Free => self.steal_in_free_order(slot, situation),
             };
-            match found {
-                Found::Trial(trial, better) => {
+            match steal {
+                Steal::Trial(trial, better) => {
                     if better != slot {
-                        self.slots.look_elsewhere(slot);
+                        self.slots.mark_to_steal(slot);
                     }
                     return Some(self.assign(trial, better, situation));
                 }
-                Found::Nothing(until) => {
+                Steal::Nothing(until) => {
                     let node = situation.view.node(slot.node);
-                    self.slots.wait(slot, until, node.into_iter().flat_map(|it| it.offer.steps()));
+                    self.slots.wait(
+                        slot,
+                        until,
+                        node.into_iter().flat_map(|member| member.offer.steps()),
+                    );
                 }
             }
         }
@@ -247,7 +251,7 @@ impl Planner {
     /// [`Planner::next`] for trials that will keep their slot, so that waiting for a particular
     /// node never pays: the first in the queue starts on the node with the most idle slots.
     pub fn next_in_line(&mut self, situation: &Situation<'_>) -> Option<Assignment> {
-        self.line_up(situation);
+        self.queue_incoming(situation);
         let choices = situation.view.nodes().filter_map(|(id, node)| {
             let slot = self.slots.first_idle(id)?;
             let first = self.ready.first_for(node.offer.steps(), situation.deferred_too)?;
@@ -258,43 +262,43 @@ impl Planner {
     }
 
     /// When [`Planner::next`] may return an assignment without any other change.
-    pub fn wake_at(&self) -> Option<Moment> {
+    pub fn wake_at(&self) -> Option<Timestamp> {
         self.slots.wake_at()
     }
 
     /// Gives the incoming trials their homes, longest waiting first.
-    fn line_up(&mut self, situation: &Situation<'_>) {
+    fn queue_incoming(&mut self, situation: &Situation<'_>) {
         let mut incoming: Vec<Candidate> =
             std::mem::take(&mut self.incoming).into_values().collect();
         incoming.sort_by_key(|candidate| candidate.since);
         for candidate in incoming {
             let home = match self.order {
-                Order::Rotation => self.home_in_rotation(&candidate, situation),
-                Order::Free => self.home_in_free_order(&candidate, situation),
+                PartitionOrder::Rotation => self.home_in_rotation(&candidate, situation),
+                PartitionOrder::Free => self.home_in_free_order(&candidate, situation),
             };
             let trial = candidate.trial;
             self.ready.insert(candidate, home);
-            self.show_to_slots(trial);
+            self.wake_slots_for(trial);
         }
     }
 
     /// The first trial in the queue of the slot's node.
-    fn in_line(&self, slot: SlotId, situation: &Situation<'_>) -> Option<TrialId> {
-        if self.order == Order::Free && !self.are_scarce(situation.view) {
+    fn first_queued(&self, slot: SlotId, situation: &Situation<'_>) -> Option<TrialId> {
+        if self.order == PartitionOrder::Free && !self.trials_are_scarce(situation.view) {
             return None;
         }
         self.ready.first(slot.node, self.slots.busy_len(), situation.deferred_too)
     }
 
     /// Wakes idle slots that could run a ready trial.
-    fn show_to_slots(&mut self, trial: TrialId) {
+    fn wake_slots_for(&mut self, trial: TrialId) {
         let Some(waiting) = self.ready.get(trial) else { return };
-        if waiting.home.is_some_and(|home| self.slots.look_at_line(home)) {
+        if waiting.home.is_some_and(|home| self.slots.wake_on_node(home)) {
             return;
         }
         let steps = waiting.candidate.steps.iter().take(COMPARED_MAX);
         for step in steps {
-            self.slots.look_for(*step);
+            self.slots.wake_for_step(*step);
         }
     }
 
@@ -304,7 +308,7 @@ impl Planner {
         let step = candidate.steps.iter().find(|step| situation.view.serves(slot.node, **step));
         let step = *step.expect("only nodes with its data find a trial");
         let millis = situation.cost_on(&candidate, slot.node);
-        if self.order == Order::Free {
+        if self.order == PartitionOrder::Free {
             self.arrivals.expect(&candidate, step, self.partitions, millis, situation.now);
         }
         self.occupy(slot, millis, situation.now);
@@ -313,25 +317,26 @@ impl Planner {
 
     /// The expected wait of a trial that joins the queue of `node` now, in milliseconds.
     fn wait_at(&self, node: NodeId, situation: &Situation<'_>) -> f64 {
-        if self.slots.idle_at(node) > self.ready.line_len(node) {
+        if self.slots.idle_at(node) > self.ready.queue_len(node) {
             return 0.0;
         }
         let slots = situation.view.node(node).map_or(1, |node| node.offer.slots.max(1));
-        let in_line = self.ready.line_millis(node) * situation.slowness_of(node);
-        (self.slots.millis_left(node, situation.now) + in_line) / f64::from(slots)
+        let queued_millis = self.ready.queue_millis(node) * situation.slowness_of(node);
+        (self.slots.millis_left(node, situation.now) + queued_millis) / f64::from(slots)
     }
 }
 
 /// The rotation: partitions in a cycle that starts at `trial mod partitions`.
 pub fn rotation_order(trial: TrialId, partitions: u32) -> impl Iterator<Item = PartitionId> {
     let start = trial.0 % partitions.max(1);
-    (0..partitions).map(move |at| PartitionId((start + at) % partitions))
+    (0..partitions).map(move |offset| PartitionId((start + offset) % partitions))
 }
 
 /// All partitions, each as far as possible from those before it: 0, 4, 2, 6, 1, … of eight. A node
 /// holds consecutive partitions, so trials that start there start on different nodes.
 pub(crate) fn spread_starts(partitions: u32) -> Vec<u32> {
-    let scaled = |at: u32| ((u64::from(at.reverse_bits()) * u64::from(partitions)) >> 32) as u32;
+    let scaled =
+        |index: u32| ((u64::from(index.reverse_bits()) * u64::from(partitions)) >> 32) as u32;
     let mut seen = BTreeSet::new();
     let all = (0..partitions.next_power_of_two()).map(scaled);
     all.filter(|partition| seen.insert(*partition)).collect()
@@ -340,25 +345,25 @@ pub(crate) fn spread_starts(partitions: u32) -> Vec<u32> {
 /// The steps open to a trial that has visited `visited` in this epoch, in the order of the cycle:
 /// in `rotation` the next one, in `free` all, from the one after the partition visited last.
 pub fn open_steps(
-    order: Order,
+    order: PartitionOrder,
     trial: TrialId,
     visited: &[PartitionId],
     partitions: u32,
-) -> Vec<Step> {
+) -> Vec<UnitStep> {
     if visited.len() >= partitions as usize {
-        return vec![Step::Validate];
+        return vec![UnitStep::Validate];
     }
     match order {
         // In rotation, the visited partitions are a prefix of the cycle.
-        Order::Rotation => {
-            let at = trial.0 % partitions + visited.len() as u32;
-            vec![Step::Train(PartitionId(at % partitions))]
+        PartitionOrder::Rotation => {
+            let position = trial.0 % partitions + visited.len() as u32;
+            vec![UnitStep::Train(PartitionId(position % partitions))]
         }
-        Order::Free => {
+        PartitionOrder::Free => {
             let seen: BTreeSet<PartitionId> = visited.iter().copied().collect();
             let start = visited.last().map_or(trial, |last| TrialId(last.0 + 1));
             let cycle = rotation_order(start, partitions);
-            cycle.filter(|partition| !seen.contains(partition)).map(Step::Train).collect()
+            cycle.filter(|partition| !seen.contains(partition)).map(UnitStep::Train).collect()
         }
     }
 }

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::fmt;
 
+pub use crate::deprecated::ids::*;
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident, $repr:ty, $prefix:literal) => {
         $(#[$doc])*
@@ -173,11 +175,11 @@ impl fmt::Debug for Digest {
 )]
 #[serde(transparent)]
 #[cbor(transparent)]
-pub struct Moment(pub u64);
+pub struct Timestamp(pub u64);
 
-impl Moment {
+impl Timestamp {
     /// Milliseconds from `earlier` to `self`, saturating at zero.
-    pub fn millis_since(self, earlier: Moment) -> u64 {
+    pub fn millis_since(self, earlier: Timestamp) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 }
@@ -187,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_survives_its_hexadecimal_form() {
+    fn a_digest_round_trips_through_hex() {
         let digest = Digest::of(b"wallaby");
         assert_eq!(Digest::from_hex(&digest.to_string()), Some(digest));
         assert_eq!(Digest::from_hex("12"), None);
@@ -195,9 +197,9 @@ mod tests {
 
     #[test]
     fn digests_are_in_the_order_of_their_bytes() {
-        let digest = |at: usize, byte| {
+        let digest = |index: usize, byte| {
             let mut bytes = [7; 32];
-            bytes[at] = byte;
+            bytes[index] = byte;
             Digest(bytes)
         };
         for (at, byte) in (0..32).flat_map(|at| [0, 7, 8, 255].map(|byte| (at, byte))) {

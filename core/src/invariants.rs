@@ -16,15 +16,15 @@ mod account;
 mod accounts;
 mod running;
 
-use crate::engine::{Command, Event, Start, Try};
+use crate::engine::{Command, Event, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, Seq};
 use crate::membership::Offer;
-use crate::record::{Entry, Record};
+use crate::record::{JournalEntry, Record};
 use crate::study::{Phase, Study};
-use crate::unit::Step;
+use crate::unit::UnitStep;
 use account::Account;
 use accounts::Accounts;
-use running::Running;
+use running::RunningAttempts;
 use std::collections::BTreeMap;
 use thiserror::Error;
 
@@ -49,9 +49,9 @@ pub struct Auditor {
     partitions: u32,
     /// The incarnation number and offer of each node.
     nodes: BTreeMap<NodeId, (u64, Offer)>,
-    running: Running,
+    running: RunningAttempts,
     accounts: Accounts,
-    standing_still: bool,
+    is_paused_or_ended: bool,
     next: Seq,
     durable: Option<Seq>,
 }
@@ -62,9 +62,9 @@ impl Auditor {
         Self {
             partitions: study.partitions(),
             nodes: BTreeMap::new(),
-            running: Running::default(),
+            running: RunningAttempts::default(),
             accounts: Accounts::of(study),
-            standing_still: study.phase != Phase::Running,
+            is_paused_or_ended: study.phase != Phase::Running,
             next: recorded,
             durable: recorded.0.checked_sub(1).map(Seq),
         }
@@ -73,8 +73,10 @@ impl Auditor {
     /// Checks an event that the engine receives.
     pub fn observe_event(&mut self, event: &Event) -> Result<(), Violation> {
         match event {
-            Event::NodeJoined { node, boot, offer } => self.join(*node, *boot, offer),
-            Event::NodeLeft { node, boot } => self.leave(*node, *boot),
+            Event::NodeJoined { node, boot: incarnation, offer } => {
+                self.join(*node, *incarnation, offer)
+            }
+            Event::NodeLeft { node, boot: incarnation } => self.leave(*node, *incarnation),
             Event::SlotLost(slot) => self.running.end(*slot),
             Event::UnitFinished(attempt, _) | Event::UnitFailed(attempt, _)
                 if self.running.on(attempt.slot) == Some(attempt) =>
@@ -91,42 +93,42 @@ impl Auditor {
         Ok(())
     }
 
-    fn join(&mut self, node: NodeId, boot: u64, offer: &Offer) {
-        let known = self.nodes.get(&node).map(|(known, _)| *known);
-        if known.is_some_and(|known| known > boot) {
+    fn join(&mut self, node: NodeId, incarnation: u64, offer: &Offer) {
+        let current = self.nodes.get(&node).map(|(current, _)| *current);
+        if current.is_some_and(|current| current > incarnation) {
             return;
         }
-        let same_life = known == Some(boot);
-        self.running.end_on(node, if same_life { offer.slots } else { 0 });
-        self.nodes.insert(node, (boot, offer.clone()));
+        let same_incarnation = current == Some(incarnation);
+        self.running.end_on(node, if same_incarnation { offer.slots } else { 0 });
+        self.nodes.insert(node, (incarnation, offer.clone()));
     }
 
-    fn leave(&mut self, node: NodeId, boot: u64) {
-        if self.nodes.get(&node).is_some_and(|(known, _)| *known == boot) {
+    fn leave(&mut self, node: NodeId, incarnation: u64) {
+        if self.nodes.get(&node).is_some_and(|(current, _)| *current == incarnation) {
             self.nodes.remove(&node);
             self.running.end_on(node, 0);
         }
     }
 
     /// Checks the adoption of a unit that an earlier leader started.
-    pub fn adopt(&mut self, attempt: &Try) -> Result<(), Violation> {
-        self.check_place(attempt)?;
-        self.running.begin(*attempt);
+    pub fn adopt(&mut self, attempt: &UnitAttempt) -> Result<(), Violation> {
+        self.check_placement(attempt)?;
+        self.running.start(*attempt);
         Ok(())
     }
 
     /// Notes that a node's copy of some data is unusable.
-    pub fn lose_data(&mut self, node: NodeId, step: Step) {
+    pub fn lose_data(&mut self, node: NodeId, step: UnitStep) {
         if let Some((_, offer)) = self.nodes.get_mut(&node) {
             match step {
-                Step::Train(partition) => drop(offer.partitions.remove(&partition)),
-                Step::Validate => offer.validation = false,
+                UnitStep::Train(partition) => drop(offer.partitions.remove(&partition)),
+                UnitStep::Validate => offer.validation = false,
             }
         }
     }
 
     /// Checks a record that the engine has decided.
-    pub fn observe_entry(&mut self, entry: &Entry) -> Result<(), Violation> {
+    pub fn observe_entry(&mut self, entry: &JournalEntry) -> Result<(), Violation> {
         let seq = self.next;
         self.next = Seq(seq.0 + 1);
         match &entry.record {
@@ -155,12 +157,12 @@ impl Auditor {
                 self.accounts.close(*trial);
             }
             Record::StudyPaused { .. } | Record::StudyEnded { .. } => {
-                self.standing_still = true;
+                self.is_paused_or_ended = true;
                 let busy = || "the study stands still while units run".to_owned();
                 require(7, self.running.is_empty(), busy)?;
             }
             Record::StudyResumed => {
-                self.standing_still = false;
+                self.is_paused_or_ended = false;
                 self.accounts.all_wait_for(seq);
             }
             _ => {}
@@ -169,8 +171,8 @@ impl Auditor {
     }
 
     /// Notes that record `seq` has started or reopened trials that already have checkpoints.
-    pub fn trials_go_on(&mut self, study: &Study, seq: Seq) {
-        self.standing_still = study.phase != Phase::Running;
+    pub fn activate_trials(&mut self, study: &Study, seq: Seq) {
+        self.is_paused_or_ended = study.phase != Phase::Running;
         self.accounts.open_others(study, seq);
     }
 
@@ -186,8 +188,10 @@ impl Auditor {
     fn check_start(&mut self, start: &Start) -> Result<(), Violation> {
         let attempt = &start.attempt;
         let unit = attempt.unit;
-        self.check_place(attempt)?;
-        require(7, !self.standing_still, || format!("{unit} starts while the study stands still"))?;
+        self.check_placement(attempt)?;
+        require(7, !self.is_paused_or_ended, || {
+            format!("{unit} starts while the study stands still")
+        })?;
         let durable = self.durable;
         let nodes = &self.nodes;
         let account = self.accounts.get(unit.trial).ok_or_else(|| Violation {
@@ -201,41 +205,43 @@ impl Auditor {
         require(5, attempt.input == account.state(), || {
             format!("{unit} starts from {:?}, expected {:?}", attempt.input, account.state())
         })?;
-        let at_hand = match (attempt.input, start.source) {
+        let is_available = match (attempt.input, start.source) {
             (None, None) => true,
             (Some(_), Some(node)) => nodes.contains_key(&node),
             _ => false,
         };
-        require(5, at_hand, || format!("{unit} starts, its state is on {:?}", start.source))?;
-        self.running.begin(*attempt);
+        require(5, is_available, || format!("{unit} starts, its state is on {:?}", start.source))?;
+        self.running.start(*attempt);
         Ok(())
     }
 
     /// Invariants 2, 3 and 4.
-    fn check_place(&self, attempt: &Try) -> Result<(), Violation> {
+    fn check_placement(&self, attempt: &UnitAttempt) -> Result<(), Violation> {
         let slot = attempt.slot;
         let unit = attempt.unit;
-        let twins = self.running.of(unit.trial);
-        let fits = match twins[..] {
+        let others = self.running.of(unit.trial);
+        let fits = match others[..] {
             [] => true,
-            [it] => (it.unit, it.input) == (unit, attempt.input) && it.slot.node != slot.node,
+            [other] => {
+                (other.unit, other.input) == (unit, attempt.input) && other.slot.node != slot.node
+            }
             _ => false,
         };
-        require(2, fits, || format!("{unit} starts beside {twins:?}"))?;
+        require(2, fits, || format!("{unit} starts beside {others:?}"))?;
         require(3, self.running.on(slot).is_none(), || format!("{unit} starts on busy {slot}"))?;
         let offer = self.nodes.get(&slot.node).map(|(_, offer)| offer);
         require(3, offer.is_some_and(|offer| slot.index < offer.slots), || {
             format!("{unit} starts on {slot}, which does not exist")
         })?;
         let holds = offer.is_some_and(|offer| match unit.step {
-            Step::Train(partition) => offer.partitions.contains_key(&partition),
-            Step::Validate => offer.validation,
+            UnitStep::Train(partition) => offer.partitions.contains_key(&partition),
+            UnitStep::Validate => offer.validation,
         });
         require(4, holds, || format!("{unit} starts on {slot}, which does not hold its data"))
     }
 
     fn check_release(&self, state: &Digest) -> Result<(), Violation> {
-        let needed = self.accounts.at(state);
+        let needed = self.accounts.trial_at(state);
         require(5, needed.is_none(), || format!("{state} is released, {needed:?} needs it"))
     }
 }

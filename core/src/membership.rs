@@ -2,14 +2,16 @@
 //! events, and does no failure detection of its own.
 
 use crate::ids::{NodeId, PartitionId, SlotId};
-use crate::unit::Step;
+use crate::unit::UnitStep;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use crate::deprecated::membership::*;
+
 /// Whether a node accepts new units, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum NodeStatus {
     /// It accepts units.
     Alive,
     /// Its heartbeats are late. Its running units continue, but it gets no new ones.
@@ -36,22 +38,22 @@ pub struct Offer {
 
 impl Offer {
     /// The node's rank among the holders of the data of `step`; `None` if it does not hold it.
-    pub fn rank(&self, step: Step) -> Option<u32> {
+    pub fn rank(&self, step: UnitStep) -> Option<u32> {
         match step {
-            Step::Train(partition) => self.partitions.get(&partition).copied(),
-            Step::Validate => self.validation.then_some(0),
+            UnitStep::Train(partition) => self.partitions.get(&partition).copied(),
+            UnitStep::Validate => self.validation.then_some(0),
         }
     }
 
     /// The steps whose data it holds.
-    pub fn steps(&self) -> impl Iterator<Item = Step> {
+    pub fn steps(&self) -> impl Iterator<Item = UnitStep> {
         self.data().map(|(step, _)| step)
     }
 
     /// Everything it holds, with its rank.
-    fn data(&self) -> impl Iterator<Item = (Step, u32)> {
-        let partitions = self.partitions.iter().map(|(id, rank)| (Step::Train(*id), *rank));
-        partitions.chain(self.validation.then_some((Step::Validate, 0)))
+    fn data(&self) -> impl Iterator<Item = (UnitStep, u32)> {
+        let partitions = self.partitions.iter().map(|(id, rank)| (UnitStep::Train(*id), *rank));
+        partitions.chain(self.validation.then_some((UnitStep::Validate, 0)))
     }
 }
 
@@ -60,7 +62,7 @@ impl Offer {
 pub struct Node {
     /// The incarnation number, which increases with every start of the process.
     pub boot: u64,
-    pub standing: Standing,
+    pub standing: NodeStatus,
     pub offer: Offer,
     /// The study does not use it at present: it is quarantined, or too slow.
     pub excluded: bool,
@@ -74,12 +76,12 @@ impl Node {
 
     /// Whether it would take units if it were not excluded.
     pub(crate) fn is_open(&self) -> bool {
-        self.standing == Standing::Alive && self.offer.slots > 0
+        self.standing == NodeStatus::Alive && self.offer.slots > 0
     }
 
     /// Whether it is alive, with exactly this incarnation and offer.
     pub(crate) fn is_alive_with(&self, boot: u64, offer: &Offer) -> bool {
-        self.standing == Standing::Alive && self.boot == boot && self.offer == *offer
+        self.standing == NodeStatus::Alive && self.boot == boot && self.offer == *offer
     }
 
     /// How many slots it has for new units.
@@ -90,32 +92,32 @@ impl Node {
 
 /// All nodes that have joined and not left.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct View {
+pub struct ClusterView {
     nodes: BTreeMap<NodeId, Node>,
     /// The holders of each step's data, by rank. An index over the offers.
-    holders: BTreeMap<Step, BTreeSet<(u32, NodeId)>>,
+    holders: BTreeMap<UnitStep, BTreeSet<(u32, NodeId)>>,
     /// The total slots of the nodes that accept units.
     slots: usize,
     /// Persists across the nodes' reports and incarnations.
     excluded: BTreeSet<NodeId>,
 }
 
-impl View {
+impl ClusterView {
     /// Adds a node, or replaces its offer. Returns false, and does nothing, for a stale
     /// incarnation.
     pub fn join(&mut self, id: NodeId, boot: u64, offer: Offer) -> bool {
-        let current = self.nodes.get(&id).is_none_or(|node| node.boot <= boot);
-        if current {
+        let is_current = self.nodes.get(&id).is_none_or(|node| node.boot <= boot);
+        if is_current {
             self.remove(id);
             for (step, rank) in offer.data() {
                 self.holders.entry(step).or_default().insert((rank, id));
             }
             let excluded = self.excluded.contains(&id);
-            let node = Node { boot, standing: Standing::Alive, offer, excluded };
+            let node = Node { boot, standing: NodeStatus::Alive, offer, excluded };
             self.slots += node.open_slots();
             self.nodes.insert(id, node);
         }
-        current
+        is_current
     }
 
     /// Removes this incarnation of a node. `None` if the node is unknown or in another incarnation.
@@ -133,17 +135,17 @@ impl View {
         Some(node)
     }
 
-    fn drop_holder(&mut self, step: Step, rank: u32, id: NodeId) {
+    fn drop_holder(&mut self, step: UnitStep, rank: u32, id: NodeId) {
         if let Some(holders) = self.holders.get_mut(&step) {
             holders.remove(&(rank, id));
         }
     }
 
     /// Sets a node's status. Unknown nodes are ignored.
-    pub fn set_standing(&mut self, id: NodeId, standing: Standing) {
+    pub fn set_status(&mut self, id: NodeId, status: NodeStatus) {
         if let Some(node) = self.nodes.get_mut(&id) {
             self.slots -= node.open_slots();
-            node.standing = standing;
+            node.standing = status;
             self.slots += node.open_slots();
         }
     }
@@ -165,39 +167,39 @@ impl View {
 
     /// A node's heartbeats are late. One that takes no units anyway stays as it is.
     pub fn suspect(&mut self, id: NodeId) {
-        self.change_standing(id, Standing::Alive, Standing::Suspected);
+        self.change_status(id, NodeStatus::Alive, NodeStatus::Suspected);
     }
 
     /// A suspected node's heartbeats are back. A draining or full one stays as it is.
     pub fn trust(&mut self, id: NodeId) {
-        self.change_standing(id, Standing::Suspected, Standing::Alive);
+        self.change_status(id, NodeStatus::Suspected, NodeStatus::Alive);
     }
 
     /// A node finishes its units and leaves.
     pub fn drain(&mut self, id: NodeId) {
-        self.set_standing(id, Standing::Draining);
+        self.set_status(id, NodeStatus::Draining);
     }
 
     /// A full node is given another chance.
     pub fn reopen(&mut self, id: NodeId) {
-        self.change_standing(id, Standing::Full, Standing::Alive);
+        self.change_status(id, NodeStatus::Full, NodeStatus::Alive);
     }
 
-    fn change_standing(&mut self, id: NodeId, from: Standing, to: Standing) {
+    fn change_status(&mut self, id: NodeId, from: NodeStatus, to: NodeStatus) {
         if self.nodes.get(&id).is_some_and(|node| node.standing == from) {
-            self.set_standing(id, to);
+            self.set_status(id, to);
         }
     }
 
     /// Forgets a node's copy of the data of `step`, because it is unusable.
-    pub fn drop_data(&mut self, id: NodeId, step: Step) {
+    pub fn drop_data(&mut self, id: NodeId, step: UnitStep) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(rank) = node.offer.rank(step) else { return };
         match step {
-            Step::Train(partition) => {
+            UnitStep::Train(partition) => {
                 node.offer.partitions.remove(&partition);
             }
-            Step::Validate => node.offer.validation = false,
+            UnitStep::Validate => node.offer.validation = false,
         }
         self.drop_holder(step, rank, id);
     }
@@ -239,30 +241,30 @@ impl View {
     }
 
     /// Whether `id` is a known node that holds the data of `step`, whatever its status.
-    pub fn holds(&self, id: NodeId, step: Step) -> bool {
+    pub fn holds(&self, id: NodeId, step: UnitStep) -> bool {
         self.nodes.get(&id).is_some_and(|node| node.offer.rank(step).is_some())
     }
 
     /// Whether `id` takes units and holds the data of `step`.
-    pub fn serves(&self, id: NodeId, step: Step) -> bool {
+    pub fn serves(&self, id: NodeId, step: UnitStep) -> bool {
         let node = self.nodes.get(&id).filter(|node| node.takes_units());
         node.is_some_and(|node| node.offer.rank(step).is_some())
     }
 
     /// The nodes that take units and hold the data of `step`, by rank, then by id.
-    pub fn holders(&self, step: Step) -> impl Iterator<Item = NodeId> {
+    pub fn holders(&self, step: UnitStep) -> impl Iterator<Item = NodeId> {
         self.holders_from(step, 0)
     }
 
-    /// Like [`View::holders`], starting at `rank`.
-    pub fn holders_from(&self, step: Step, rank: u32) -> impl Iterator<Item = NodeId> {
+    /// Like [`ClusterView::holders`], starting at `rank`.
+    pub fn holders_from(&self, step: UnitStep, rank: u32) -> impl Iterator<Item = NodeId> {
         let holders = self.holders.get(&step).into_iter();
         let ranked = holders.flat_map(move |holders| holders.range((rank, NodeId(0))..));
         ranked.map(|(_, id)| *id).filter(|id| self.nodes.get(id).is_some_and(Node::takes_units))
     }
 
     /// How many nodes hold the data of `step`, whatever their status.
-    pub fn holders_len(&self, step: Step) -> usize {
+    pub fn holders_len(&self, step: UnitStep) -> usize {
         self.holders.get(&step).map_or(0, BTreeSet::len)
     }
 }
@@ -276,8 +278,8 @@ mod tests {
         Offer { slots: 2, partitions, validation: true }
     }
 
-    fn view() -> View {
-        let mut view = View::default();
+    fn view() -> ClusterView {
+        let mut view = ClusterView::default();
         view.join(NodeId(1), 1, offer(&[(0, 1), (1, 0)]));
         view.join(NodeId(2), 1, offer(&[(0, 0)]));
         view
@@ -285,13 +287,13 @@ mod tests {
 
     #[test]
     fn holders_are_ordered_by_rank() {
-        let step = Step::Train(PartitionId(0));
+        let step = UnitStep::Train(PartitionId(0));
         assert_eq!(view().holders(step).collect::<Vec<_>>(), [NodeId(2), NodeId(1)]);
         assert_eq!(view().holders_from(step, 1).collect::<Vec<_>>(), [NodeId(1)]);
     }
 
     #[test]
-    fn news_of_an_earlier_life_is_ignored() {
+    fn events_of_an_earlier_incarnation_are_ignored() {
         let mut view = view();
         assert!(view.join(NodeId(1), 2, offer(&[])));
         assert!(!view.join(NodeId(1), 1, offer(&[(0, 0)])));
@@ -302,8 +304,8 @@ mod tests {
     #[test]
     fn a_suspected_node_keeps_its_data_and_offers_no_slot() {
         let mut view = view();
-        view.set_standing(NodeId(2), Standing::Suspected);
-        let step = Step::Train(PartitionId(0));
+        view.set_status(NodeId(2), NodeStatus::Suspected);
+        let step = UnitStep::Train(PartitionId(0));
         assert_eq!(view.holders(step).collect::<Vec<_>>(), [NodeId(1)]);
         assert!(view.holds(NodeId(2), step));
         assert!(view.slots().all(|slot| slot.node == NodeId(1)));
@@ -313,11 +315,11 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_a_damaged_copy_is_no_holder() {
+    fn node_with_a_corrupt_copy_is_no_holder() {
         let mut view = view();
-        view.drop_data(NodeId(1), Step::Train(PartitionId(1)));
-        assert_eq!(view.holders(Step::Train(PartitionId(1))).count(), 0);
-        view.drop_data(NodeId(1), Step::Validate);
-        assert_eq!(view.holders(Step::Validate).collect::<Vec<_>>(), [NodeId(2)]);
+        view.drop_data(NodeId(1), UnitStep::Train(PartitionId(1)));
+        assert_eq!(view.holders(UnitStep::Train(PartitionId(1))).count(), 0);
+        view.drop_data(NodeId(1), UnitStep::Validate);
+        assert_eq!(view.holders(UnitStep::Validate).collect::<Vec<_>>(), [NodeId(2)]);
     }
 }

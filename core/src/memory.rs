@@ -81,7 +81,7 @@ struct Rows {
     /// The number of units that are using them.
     users: u32,
     /// The logical time of their last use.
-    used: u64,
+    last_used: u64,
 }
 
 impl Units {
@@ -102,7 +102,7 @@ impl Units {
     ///
     /// # Errors
     /// The model would not fit even alone.
-    pub fn get_in_line(&mut self, bytes: u64) -> Result<Ticket, TooLarge> {
+    pub fn enqueue(&mut self, bytes: u64) -> Result<Ticket, TooLarge> {
         if bytes > self.shares.units {
             return Err(TooLarge { needed: bytes, shares: self.shares });
         }
@@ -116,10 +116,10 @@ impl Units {
     /// it. Rows in use are never evicted, so it may have to wait for them.
     pub fn admit(&mut self, ticket: Ticket) -> Option<Vec<Digest>> {
         let (first, bytes) = *self.waiting.front()?;
-        let gone = if first == ticket { self.make_room(bytes, 0)? } else { return None };
+        let evicted = if first == ticket { self.evict_for(bytes, 0)? } else { return None };
         self.waiting.pop_front();
         self.models.insert(ticket, bytes);
-        Some(gone)
+        Some(evicted)
     }
 
     /// Releases or cancels a unit's reservation.
@@ -131,27 +131,27 @@ impl Units {
     /// Adds a user to these rows. Returns whether they are in memory.
     pub fn reuse(&mut self, rows: &Digest) -> bool {
         self.uses += 1;
-        let Some(found) = self.rows.get_mut(rows) else { return false };
-        found.users += 1;
-        found.used = self.uses;
+        let Some(cached) = self.rows.get_mut(rows) else { return false };
+        cached.users += 1;
+        cached.last_used = self.uses;
         true
     }
 
     /// Adds rows to the cache if they fit, and returns the rows to evict for them. Each free slot
     /// keeps space for a model as large as the largest running one.
-    pub fn bring(&mut self, rows: Digest, bytes: u64) -> Option<Vec<Digest>> {
+    pub fn load_rows(&mut self, rows: Digest, bytes: u64) -> Option<Vec<Digest>> {
         let largest = self.models.values().copied().max().unwrap_or(0);
         let free = self.slots.saturating_sub(self.models.len()) as u64;
-        let gone = self.make_room(bytes, free.saturating_mul(largest))?;
+        let evicted = self.evict_for(bytes, free.saturating_mul(largest))?;
         self.uses += 1;
-        self.rows.insert(rows, Rows { bytes, users: 1, used: self.uses });
-        Some(gone)
+        self.rows.insert(rows, Rows { bytes, users: 1, last_used: self.uses });
+        Some(evicted)
     }
 
     /// Removes a user from these rows. They stay cached until the space is needed.
     pub fn release(&mut self, rows: &Digest) {
-        if let Some(found) = self.rows.get_mut(rows) {
-            found.users = found.users.saturating_sub(1);
+        if let Some(cached) = self.rows.get_mut(rows) {
+            cached.users = cached.users.saturating_sub(1);
         }
     }
 
@@ -166,23 +166,23 @@ impl Units {
     }
 
     /// Evicts the least recently used rows until `bytes` fit. Evicts nothing and returns `None` if
-    /// they cannot fit alongside `kept` reserved bytes.
-    fn make_room(&mut self, bytes: u64, kept: u64) -> Option<Vec<Digest>> {
+    /// they cannot fit alongside `reserved` reserved bytes.
+    fn evict_for(&mut self, bytes: u64, reserved: u64) -> Option<Vec<Digest>> {
         let models: u64 = self.models.values().sum();
         let in_use = self.rows.values().filter(|rows| rows.users > 0).map(|rows| rows.bytes);
         let taken = models + in_use.sum::<u64>();
-        if taken.saturating_add(bytes).saturating_add(kept) > self.shares.units {
+        if taken.saturating_add(bytes).saturating_add(reserved) > self.shares.units {
             return None;
         }
-        let mut gone = Vec::new();
-        let mut left = self.bytes();
-        while left + bytes > self.shares.units {
+        let mut evicted = Vec::new();
+        let mut used = self.bytes();
+        while used + bytes > self.shares.units {
             let idle = self.rows.iter().filter(|(_, rows)| rows.users == 0);
-            let oldest = idle.min_by_key(|(_, rows)| rows.used).map(|(rows, _)| *rows)?;
-            left -= self.rows.remove(&oldest).map_or(0, |rows| rows.bytes);
-            gone.push(oldest);
+            let oldest = idle.min_by_key(|(_, rows)| rows.last_used).map(|(rows, _)| *rows)?;
+            used -= self.rows.remove(&oldest).map_or(0, |rows| rows.bytes);
+            evicted.push(oldest);
         }
-        Some(gone)
+        Some(evicted)
     }
 }
 
@@ -213,38 +213,38 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_nobody_works_with_go_first_the_oldest_before_all() {
+    fn unused_rows_are_evicted_in_lru_order() {
         let mut units = units(1);
         for number in [1, 2, 3] {
-            assert_eq!(units.bring(rows(number), 30), Some(vec![]));
+            assert_eq!(units.load_rows(rows(number), 30), Some(vec![]));
         }
         units.release(&rows(1));
         units.release(&rows(2));
         assert!(units.reuse(&rows(1)));
         units.release(&rows(1));
-        assert_eq!(units.bring(rows(4), 50), Some(vec![rows(2), rows(1)]));
+        assert_eq!(units.load_rows(rows(4), 50), Some(vec![rows(2), rows(1)]));
         assert!(!units.reuse(&rows(2)) && units.reuse(&rows(3)));
-        assert_eq!(units.bring(rows(5), 21), None, "the others are at work");
+        assert_eq!(units.load_rows(rows(5), 21), None, "the others are at work");
         assert_eq!(units.bytes(), 80);
     }
 
     #[test]
-    fn a_model_that_never_fits_is_refused_with_both_sizes() {
+    fn a_model_that_never_fits_is_rejected_with_both_sizes() {
         let shares = Shares::of(1 << 30);
         let mut units = Units::new(shares, 1);
-        let error = units.get_in_line(5_000_000_000).unwrap_err().to_string();
+        let error = units.enqueue(5_000_000_000).unwrap_err().to_string();
         assert_eq!(
             error,
             "it needs about 5000 MB of memory besides its data, expected at most 906 MB, the \
              limit for units on a node with 1074 MB"
         );
-        assert!(units.get_in_line(shares.units).is_ok());
+        assert!(units.enqueue(shares.units).is_ok());
     }
 
     #[test]
-    fn a_model_waits_for_others_and_nobody_overtakes_it() {
+    fn models_are_admitted_in_arrival_order() {
         let mut units = units(3);
-        let [first, large, small] = [60, 70, 10].map(|bytes| units.get_in_line(bytes).unwrap());
+        let [first, large, small] = [60, 70, 10].map(|bytes| units.enqueue(bytes).unwrap());
         assert_eq!(units.admit(small), None);
         assert_eq!(units.admit(first), Some(vec![]));
         assert_eq!((units.admit(large), units.admit(small)), (None, None));
@@ -254,59 +254,59 @@ mod tests {
     }
 
     #[test]
-    fn a_model_takes_the_room_of_idle_rows_and_rows_leave_room_for_models() {
+    fn models_evict_idle_rows_and_rows_leave_space_for_models() {
         let mut units = units(2);
-        units.bring(rows(1), 90).unwrap();
+        units.load_rows(rows(1), 90).unwrap();
         units.release(&rows(1));
-        let model = units.get_in_line(20).unwrap();
+        let model = units.enqueue(20).unwrap();
         assert_eq!(units.admit(model), Some(vec![rows(1)]));
-        assert_eq!(units.bring(rows(1), 61), None, "the other slot has a model like it");
-        assert_eq!(units.bring(rows(1), 60), Some(vec![]));
-        let other = units.get_in_line(20).unwrap();
+        assert_eq!(units.load_rows(rows(1), 61), None, "the other slot has a model like it");
+        assert_eq!(units.load_rows(rows(1), 60), Some(vec![]));
+        let other = units.enqueue(20).unwrap();
         assert_eq!(units.admit(other), Some(vec![]));
     }
 
     #[derive(Debug, Clone)]
-    enum Happens {
-        Ask(u64),
+    enum Operation {
+        Enqueue(u64),
         Admit(usize),
         Leave(usize),
-        Bring(u8, u64),
+        Load(u8, u64),
         Release(u8),
     }
 
-    fn anything() -> impl Strategy<Value = Happens> {
+    fn any_operation() -> impl Strategy<Value = Operation> {
         prop_oneof![
-            (0u64..120).prop_map(Happens::Ask),
-            (0usize..9).prop_map(Happens::Admit),
-            (0usize..9).prop_map(Happens::Leave),
-            (0u8..6, 0u64..120).prop_map(|(rows, bytes)| Happens::Bring(rows, bytes)),
-            (0u8..6).prop_map(Happens::Release),
+            (0u64..120).prop_map(Operation::Enqueue),
+            (0usize..9).prop_map(Operation::Admit),
+            (0usize..9).prop_map(Operation::Leave),
+            (0u8..6, 0u64..120).prop_map(|(rows, bytes)| Operation::Load(rows, bytes)),
+            (0u8..6).prop_map(Operation::Release),
         ]
     }
 
     proptest! {
         #[test]
-        fn no_order_of_events_takes_more_than_there_is(all in prop::collection::vec(anything(), 0..60)) {
+        fn memory_use_never_exceeds_the_limit(all in prop::collection::vec(any_operation(), 0..60)) {
             let (mut units, mut tickets) = (units(2), Vec::new());
             for event in all {
                 match event {
-                    Happens::Ask(bytes) => tickets.extend(units.get_in_line(bytes)),
-                    Happens::Admit(at) => drop(tickets.get(at).map(|it| units.admit(*it))),
-                    Happens::Leave(at) => drop(tickets.get(at).map(|it| units.leave(*it))),
-                    Happens::Bring(number, bytes) => {
+                    Operation::Enqueue(bytes) => tickets.extend(units.enqueue(bytes)),
+                    Operation::Admit(at) => drop(tickets.get(at).map(|it| units.admit(*it))),
+                    Operation::Leave(at) => drop(tickets.get(at).map(|it| units.leave(*it))),
+                    Operation::Load(number, bytes) => {
                         if !units.reuse(&rows(number)) {
-                            units.bring(rows(number), bytes);
+                            units.load_rows(rows(number), bytes);
                         }
                     }
-                    Happens::Release(number) => units.release(&rows(number)),
+                    Operation::Release(number) => units.release(&rows(number)),
                 }
                 prop_assert!(units.bytes() <= 100);
             }
             // Once everything is released, all memory is available.
             tickets.into_iter().for_each(|ticket| units.leave(ticket));
             (0..6).for_each(|number| (0..60).for_each(|_| units.release(&rows(number))));
-            let all = units.get_in_line(100).unwrap();
+            let all = units.enqueue(100).unwrap();
             prop_assert!(units.admit(all).is_some());
         }
     }

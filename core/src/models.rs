@@ -22,8 +22,8 @@ impl Models {
     /// A trial's full configuration: the searched values, and the fixed ones of its family.
     pub fn complete(&self, searched: Config) -> Config {
         let family = searched.get(FAMILY);
-        let is_meant = |model: &&Config| family.is_none() || model.get(FAMILY) == family;
-        let mut config = self.0.iter().find(is_meant).cloned().unwrap_or_default();
+        let matches_family = |model: &&Config| family.is_none() || model.get(FAMILY) == family;
+        let mut config = self.0.iter().find(matches_family).cloned().unwrap_or_default();
         config.extend(searched);
         config
     }

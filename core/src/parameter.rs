@@ -50,7 +50,7 @@ impl Parameter {
 
     /// Whether both are equivalent, ignoring help text and default search range.
     pub fn is_like(&self, other: &Self) -> bool {
-        let meaning = |it: &Self| Self { help: "", search: None, ..it.clone() };
+        let meaning = |parameter: &Self| Self { help: "", search: None, ..parameter.clone() };
         meaning(self) == meaning(other)
     }
 
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_that_is_no_bound_is_not_spelt_out() {
+    fn an_unlimited_upper_bound_is_not_printed() {
         let float = |low, open| Accepts::Float { low, high: f64::MAX, open };
         assert_eq!(float(0.0, true).expected(), "a number above 0");
         assert_eq!(float(0.0, false).expected(), "a number from 0");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_space_has_what_is_searched_alone() {
+    fn the_default_space_has_only_searched_parameters() {
         let rates = Domain::Float { low: 0.0, high: 0.5, scale: Scale::Linear, points: Some(3) };
         let searched = Parameter { name: "rate", ..dropout().searched(rates.clone()) };
         let space = default_space(&[dropout(), searched]);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::constraint::Constraint;
-use crate::record::{End, Record};
+use crate::record::{Record, TrialEnd};
 use crate::spec::{Direction, Inputs, PolicyKind};
 use crate::testing::{creation, ended, epoch_of, proposed, rolled_back, study};
 use crate::unit::Failure;
@@ -50,13 +50,13 @@ fn verdicts(kind: PolicyKind, direction: Direction, objectives: &[f64]) -> Strin
 }
 
 #[test]
-fn without_a_policy_every_trial_goes_on() {
+fn without_a_policy_every_trial_continues() {
     let worst = [0.1, 0.2, 0.9, 5.0, 9.0];
     assert_eq!(verdicts(PolicyKind::None, Direction::Minimize, &worst), "+++++");
 }
 
 #[test]
-fn every_policy_lets_the_first_trial_go_on() {
+fn every_policy_continues_the_first_trial() {
     for kind in [PolicyKind::None, ASHA, MEDIAN] {
         for direction in [Direction::Minimize, Direction::Maximize] {
             assert_eq!(verdict(kind, direction, &[&[1e9]]), Decision::Continue, "{kind:?}");
@@ -66,7 +66,7 @@ fn every_policy_lets_the_first_trial_go_on() {
 }
 
 #[test]
-fn asha_lets_the_best_of_each_two_pass() {
+fn asha_promotes_the_better_half() {
     // n = 1: 1 place; 2: 1; 3: 1; 4: 2; 5: 2; 6: 3.
     let values = [0.5, 0.6, 0.4, 0.45, 0.44, 0.46];
     assert_eq!(verdicts(ASHA, Direction::Minimize, &values), "+-+++-");
@@ -76,7 +76,7 @@ fn asha_lets_the_best_of_each_two_pass() {
 }
 
 #[test]
-fn what_breaks_a_limit_is_worse_than_anything_else() {
+fn an_infeasible_result_ranks_last() {
     let mut creation = creation(99, 99, 1);
     creation.spec.limits = vec![Constraint::parse("loss >= 0.3").unwrap()];
     let mut records: Vec<Record> = (0..2).map(proposed).collect();
@@ -89,7 +89,7 @@ fn what_breaks_a_limit_is_worse_than_anything_else() {
 }
 
 #[test]
-fn asha_of_a_larger_eta_is_stricter() {
+fn asha_with_a_larger_eta_is_stricter() {
     let thirds = PolicyKind::Asha { min_epochs: 1, eta: 3 };
     // One place until six have come, then two.
     let values = [0.5, 0.4, 0.6, 0.45, 0.41, 0.405];
@@ -97,7 +97,7 @@ fn asha_of_a_larger_eta_is_stricter() {
 }
 
 #[test]
-fn asha_lets_equals_share_a_place() {
+fn asha_lets_ties_share_a_rank() {
     assert_eq!(verdicts(ASHA, Direction::Minimize, &[0.5, 0.5, 0.5]), "+++");
     assert_eq!(verdicts(ASHA, Direction::Minimize, &[0.4, 0.5, 0.5]), "+--");
 }
@@ -133,27 +133,27 @@ fn a_trial_that_never_reached_a_rung_does_not_count_there() {
 #[test]
 fn a_trial_that_failed_counts_at_the_rungs_it_reached_and_at_no_other() {
     let mut study = table(Direction::Minimize, &[&[0.1], &[0.5, 0.5]]);
-    let failed = ended(0, End::Failed(Failure::Diverged("loss is NaN".to_owned())));
-    let at = crate::ids::Moment(9);
-    study.apply(&crate::record::Entry { at, record: failed }).unwrap();
+    let failed = ended(0, TrialEnd::Failed(Failure::Diverged("loss is NaN".to_owned())));
+    let at = crate::ids::Timestamp(9);
+    study.apply(&crate::record::JournalEntry { at, record: failed }).unwrap();
     let decide = |epoch| decide(ASHA, &study, 1, epoch);
     assert_eq!((decide(1), decide(2)), (Decision::Stop, Decision::Continue));
 }
 
 #[test]
-fn a_trial_that_is_rolled_back_counts_no_more() {
+fn a_rolled_back_result_no_longer_counts() {
     for kind in [ASHA, MEDIAN] {
         let mut study = table(Direction::Minimize, &[&[0.1], &[0.5]]);
         let decide = |study: &Study| decide(kind, study, 1, 1);
         let before = decide(&study);
-        let at = crate::ids::Moment(9);
-        study.apply(&crate::record::Entry { at, record: rolled_back(0, 1, 0) }).unwrap();
+        let at = crate::ids::Timestamp(9);
+        study.apply(&crate::record::JournalEntry { at, record: rolled_back(0, 1, 0) }).unwrap();
         assert_eq!((before, decide(&study)), (Decision::Stop, Decision::Continue), "{kind:?}");
     }
 }
 
 #[test]
-fn the_median_rule_stops_what_is_worse_than_half_of_the_others() {
+fn the_median_rule_prunes_trials_worse_than_the_median() {
     // Medians of the others: none, 0.5, 0.55, 0.55, 0.525.
     let values = [0.5, 0.6, 0.55, 0.4, 0.5];
     assert_eq!(verdicts(MEDIAN, Direction::Minimize, &values), "+-+++");
@@ -185,7 +185,7 @@ fn the_median_rule_waits_for_its_epochs_and_for_enough_others() {
 }
 
 #[test]
-fn the_median_of_an_even_number_lies_between_the_two_in_the_middle() {
+fn the_median_of_an_even_count_is_the_midpoint() {
     let rows = |own: f64| [[0.2], [0.4], [own]];
     for (own, expected) in
         [(0.29, Decision::Continue), (0.3, Decision::Continue), (0.31, Decision::Stop)]
@@ -211,12 +211,12 @@ fn verdicts_by_front(kind: PolicyKind, by_front: Option<bool>, results: &[[f64; 
         }
     }
     let study = study(creation, records);
-    let goes_on = |trial| decide(kind, &study, trial, 1) == Decision::Continue;
-    (0..results.len() as u32).map(|trial| if goes_on(trial) { '+' } else { '-' }).collect()
+    let continues = |trial| decide(kind, &study, trial, 1) == Decision::Continue;
+    (0..results.len() as u32).map(|trial| if continues(trial) { '+' } else { '-' }).collect()
 }
 
 #[test]
-fn with_several_objectives_the_front_goes_on_and_stored_studies_keep_their_rule() {
+fn pareto_pruning_keeps_the_front_and_stored_studies_keep_their_rule() {
     // The front is 0, 3 and 5; the last has the worst loss of all.
     let results = [[1.0, 8.0], [2.0, 9.0], [3.0, 9.5], [4.0, 4.0], [5.0, 5.0], [9.0, 1.0]];
     for kind in [ASHA, MEDIAN, PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 6 }] {
@@ -226,7 +226,7 @@ fn with_several_objectives_the_front_goes_on_and_stored_studies_keep_their_rule(
 }
 
 #[test]
-fn of_a_front_that_is_too_large_halving_keeps_the_ends_and_the_median_keeps_all() {
+fn halving_keeps_the_extremes_of_a_large_front_and_the_median_rule_keeps_all() {
     let results = [[2.0, 3.0], [1.0, 4.0], [4.0, 1.0], [3.0, 2.0]];
     let halving = PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 4 };
     assert_eq!(verdicts_by_front(halving, Some(true), &results), "-++-");

@@ -1,6 +1,6 @@
 //! The engine's view of users' programs: their settings, and what their units report.
 
-use crate::record::End;
+use crate::record::TrialEnd;
 use crate::resources::Request;
 use crate::space::Domain;
 use crate::spec::Direction;
@@ -124,7 +124,7 @@ pub struct Exit {
 
 impl Exit {
     /// How it ends the trial.
-    pub fn end(&self) -> End {
-        if self.pruned == Some(true) { End::Stopped } else { End::Completed }
+    pub fn end(&self) -> TrialEnd {
+        if self.pruned == Some(true) { TrialEnd::Stopped } else { TrialEnd::Completed }
     }
 }

@@ -28,19 +28,19 @@ impl Random {
     }
 
     /// True with this probability.
-    pub fn chance(&mut self, probability: f64) -> bool {
-        self.real() < probability
+    pub fn bernoulli(&mut self, probability: f64) -> bool {
+        self.uniform() < probability
     }
 
     /// A uniform number in [0, 1).
-    pub fn real(&mut self) -> f64 {
+    pub fn uniform(&mut self) -> f64 {
         (self.0.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 
     /// A standard normal sample, by the Box-Muller transform.
     pub fn normal(&mut self) -> f64 {
-        let radius = libm::sqrt(-2.0 * libm::log(1.0 - self.real()));
-        radius * libm::cos(std::f64::consts::TAU * self.real())
+        let radius = libm::sqrt(-2.0 * libm::log(1.0 - self.uniform()));
+        radius * libm::cos(std::f64::consts::TAU * self.uniform())
     }
 
     /// One of `items`.

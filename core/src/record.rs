@@ -6,26 +6,28 @@ mod manifest;
 pub use manifest::{Blob, Manifest, Shard, Shards};
 
 use crate::encoding::{self, Format};
-use crate::ids::{Digest, Epoch, Fence, Moment, SlotId, Term, TrialId};
+use crate::ids::{Digest, Epoch, Fence, SlotId, Term, Timestamp, TrialId};
 use crate::program::Annotations;
 use crate::spec::{Budget, Spec};
 use crate::trouble::Others;
-use crate::unit::{Failure, Output, Unit};
+use crate::unit::{Failure, Unit, UnitOutput};
 use crate::value::Config;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use thiserror::Error;
 
+pub use crate::deprecated::record::*;
+
 /// The version of the record format that this build writes and reads.
 pub const FORMAT: u16 = Format::NEWEST as u16;
 
 /// A record and the time at which it was decided.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
-pub struct Entry {
+pub struct JournalEntry {
     /// The time on the leader's clock.
     #[n(0)]
-    pub at: Moment,
+    pub at: Timestamp,
     #[n(1)]
     pub record: Record,
 }
@@ -135,7 +137,7 @@ pub enum Record {
         #[n(0)]
         trial: TrialId,
         #[n(1)]
-        end: End,
+        end: TrialEnd,
     },
     /// No unit starts until the study is resumed.
     #[n(10)]
@@ -194,10 +196,10 @@ pub struct Commit {
     pub slot: SlotId,
     /// When it was started, on the leader's clock.
     #[n(3)]
-    pub started: Moment,
+    pub started: Timestamp,
     /// What it produced.
     #[n(4)]
-    pub output: Output,
+    pub output: UnitOutput,
     /// The numerics class of its node, if that is not the class of the term.
     #[n(5)]
     #[serde(skip)]
@@ -217,7 +219,7 @@ pub enum Decision {
 
 /// How a trial ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
-pub enum End {
+pub enum TrialEnd {
     /// It ran all its epochs.
     #[n(0)]
     Completed,
@@ -294,13 +296,13 @@ pub enum DecodeError {
     Malformed(String),
 }
 
-impl Entry {
+impl JournalEntry {
     /// The bytes to store: see [`crate::encoding`].
     pub fn encode(&self) -> Vec<u8> {
         encoding::encode(self, Format::NEWEST)
     }
 
-    /// Reads what [`Entry::encode`] wrote.
+    /// Reads what [`JournalEntry::encode`] wrote.
     ///
     /// # Errors
     /// A newer format, or bytes that are no record. Never panics.
@@ -313,12 +315,13 @@ impl Entry {
 mod tests {
     use super::*;
     use crate::ids::PartitionId;
-    use crate::unit::Step;
+    use crate::unit::UnitStep;
     use proptest::prelude::*;
 
-    fn committed() -> Entry {
-        let unit = Unit { trial: TrialId(3), epoch: Epoch(2), step: Step::Train(PartitionId(1)) };
-        let output = Output {
+    fn committed() -> JournalEntry {
+        let unit =
+            Unit { trial: TrialId(3), epoch: Epoch(2), step: UnitStep::Train(PartitionId(1)) };
+        let output = UnitOutput {
             state: Digest::of(b"state"),
             bytes: 5,
             metrics: [("loss".to_owned(), 0.25)].into(),
@@ -329,31 +332,31 @@ mod tests {
             unit,
             fence: Fence { term: Term(1), attempt: 9 },
             slot: SlotId { node: crate::ids::NodeId(1), index: 0 },
-            started: Moment(3),
+            started: Timestamp(3),
             output,
             numerics: None,
         };
-        Entry { at: Moment(10), record: Record::UnitCommitted(commit) }
+        JournalEntry { at: Timestamp(10), record: Record::UnitCommitted(commit) }
     }
 
     #[test]
-    fn a_record_survives_its_bytes() {
+    fn a_record_round_trips() {
         let entry = committed();
-        assert_eq!(Entry::decode(&entry.encode()), Ok(entry));
+        assert_eq!(JournalEntry::decode(&entry.encode()), Ok(entry));
     }
 
     #[test]
-    fn a_newer_format_is_named() {
+    fn a_newer_format_is_reported() {
         let mut bytes = committed().encode();
         bytes[..2].copy_from_slice(&(FORMAT + 1).to_le_bytes());
-        assert_eq!(Entry::decode(&bytes), Err(DecodeError::Newer { found: FORMAT + 1 }));
+        assert_eq!(JournalEntry::decode(&bytes), Err(DecodeError::Newer { found: FORMAT + 1 }));
     }
 
     #[test]
-    fn bytes_after_the_record_are_refused() {
+    fn trailing_bytes_are_rejected() {
         let mut bytes = committed().encode();
         bytes.push(0);
-        assert!(matches!(Entry::decode(&bytes), Err(DecodeError::Malformed(_))));
+        assert!(matches!(JournalEntry::decode(&bytes), Err(DecodeError::Malformed(_))));
     }
 
     proptest! {
@@ -361,15 +364,15 @@ mod tests {
         fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let mut versioned = FORMAT.to_le_bytes().to_vec();
             versioned.extend(&bytes);
-            let _ = Entry::decode(&bytes);
-            let _ = Entry::decode(&versioned);
+            let _ = JournalEntry::decode(&bytes);
+            let _ = JournalEntry::decode(&versioned);
         }
 
         #[test]
-        fn a_truncated_record_is_refused(keep in 0usize..60) {
+        fn a_truncated_record_is_rejected(keep in 0usize..60) {
             let bytes = committed().encode();
             prop_assume!(keep < bytes.len());
-            prop_assert!(Entry::decode(&bytes[..keep]).is_err());
+            prop_assert!(JournalEntry::decode(&bytes[..keep]).is_err());
         }
     }
 }

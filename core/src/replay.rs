@@ -6,13 +6,13 @@ mod curves;
 
 pub use curves::{Case, Curves};
 
-use crate::engine::{Command, Engine, Event, Start, Try};
-use crate::ids::{Digest, Moment, NodeId, PartitionId, Seq, Term};
+use crate::engine::{Command, Engine, Event, Start, UnitAttempt};
+use crate::ids::{Digest, NodeId, PartitionId, Seq, Term, Timestamp};
 use crate::membership::Offer;
 use crate::record::{Blob, Creation, Manifest};
 use crate::spec::Spec;
 use crate::study::{Phase, Study};
-use crate::unit::{Failure, Metrics, Output, Step};
+use crate::unit::{Failure, Metrics, UnitOutput, UnitStep};
 use crate::value::Config;
 use std::collections::BTreeMap;
 
@@ -56,13 +56,13 @@ impl Replay<'_> {
         self.spec.budget.compute_seconds = Some(self.epochs * EPOCH_MILLIS as u64 / 1_000);
         let creation = creation(self.spec.clone());
         let numerics = Digest::of(b"replay");
-        let engine = Engine::new(Study::new(creation), Seq(1), Term(1), numerics, Moment(0));
+        let engine = Engine::new(Study::new(creation), Seq(1), Term(1), numerics, Timestamp(0));
         let mut world = World {
             replay: self,
             engine,
-            now: Moment(0),
-            agenda: BTreeMap::new(),
-            planned: 0,
+            now: Timestamp(0),
+            event_queue: BTreeMap::new(),
+            scheduled: 0,
             busy: 0,
         };
         let offer = Offer {
@@ -70,16 +70,16 @@ impl Replay<'_> {
             partitions: [(PartitionId(0), 0)].into(),
             validation: true,
         };
-        world.plan(0, Event::NodeJoined { node: NODE, boot: 1, offer });
+        world.schedule(0, Event::NodeJoined { node: NODE, boot: 1, offer });
         while world.engine.study().phase == Phase::Running && world.step() {}
         world.outcome()
     }
 
     /// A trial's epoch time: pseudo-random, and independent of its configuration.
     fn epoch_millis(&self, trial: u32) -> u64 {
-        let chance = f64::from(trial.wrapping_mul(0x9E37_79B9) >> 8) / f64::from(1 << 24);
+        let uniform = f64::from(trial.wrapping_mul(0x9E37_79B9) >> 8) / f64::from(1 << 24);
         let least = 2.0 / (1.0 + self.unevenness);
-        (EPOCH_MILLIS * least * (1.0 + chance * (self.unevenness - 1.0))) as u64
+        (EPOCH_MILLIS * least * (1.0 + uniform * (self.unevenness - 1.0))) as u64
     }
 }
 
@@ -107,27 +107,27 @@ fn creation(spec: Spec) -> Creation {
 struct World<'a> {
     replay: Replay<'a>,
     engine: Engine,
-    now: Moment,
-    agenda: BTreeMap<(Moment, u64), Event>,
-    planned: u64,
+    now: Timestamp,
+    event_queue: BTreeMap<(Timestamp, u64), Event>,
+    scheduled: u64,
     /// The total compute time of all slots, in milliseconds.
     busy: u64,
 }
 
 impl World<'_> {
-    fn plan(&mut self, delay: u64, event: Event) {
-        self.planned += 1;
-        self.agenda.insert((Moment(self.now.0 + delay), self.planned), event);
+    fn schedule(&mut self, delay: u64, event: Event) {
+        self.scheduled += 1;
+        self.event_queue.insert((Timestamp(self.now.0 + delay), self.scheduled), event);
     }
 
     /// Delivers the next event and executes the engine's commands. Returns false if there are no
     /// more events.
     fn step(&mut self) -> bool {
-        let next = self.agenda.first_key_value().map(|((at, _), _)| *at);
+        let next = self.event_queue.first_key_value().map(|((at, _), _)| *at);
         let wake = self.engine.wake_at().filter(|wake| next.is_none_or(|next| *wake < next));
-        let event = match (wake, self.agenda.pop_first()) {
+        let event = match (wake, self.event_queue.pop_first()) {
             (Some(wake), event) => {
-                self.agenda.extend(event);
+                self.event_queue.extend(event);
                 self.now = self.now.max(wake);
                 Event::Ticked
             }
@@ -140,15 +140,15 @@ impl World<'_> {
         self.engine.handle(self.now, event);
         assert_eq!(self.engine.violation(), None);
         while let Some(command) = self.engine.poll() {
-            self.carry_out(command);
+            self.execute(command);
         }
         true
     }
 
-    fn carry_out(&mut self, command: Command) {
+    fn execute(&mut self, command: Command) {
         match command {
             Command::Append { first, entries } => {
-                self.plan(0, Event::Appended(Seq(first.0 + entries.len() as u64 - 1)));
+                self.schedule(0, Event::Appended(Seq(first.0 + entries.len() as u64 - 1)));
             }
             Command::StartUnit(start) => self.start(&start),
             Command::StopUnit(attempt) => self.stop(attempt),
@@ -161,11 +161,11 @@ impl World<'_> {
         let attempt = start.attempt;
         let unit = start.attempt.unit;
         let (millis, metrics, state) = match unit.step {
-            Step::Train(_) => {
-                let made = Digest::of(format!("{unit} {:?}", attempt.input).as_bytes());
-                (self.replay.epoch_millis(unit.trial.0), Metrics::new(), made)
+            UnitStep::Train(_) => {
+                let checkpoint = Digest::of(format!("{unit} {:?}", attempt.input).as_bytes());
+                (self.replay.epoch_millis(unit.trial.0), Metrics::new(), checkpoint)
             }
-            Step::Validate => {
+            UnitStep::Validate => {
                 let curve = (self.replay.curve)(&start.config);
                 let value = curve.get(unit.epoch.0 as usize - 1).copied().unwrap_or(f64::NAN);
                 let objective = self.replay.spec.objective.metric.clone();
@@ -177,24 +177,25 @@ impl World<'_> {
             }
         };
         self.busy += millis;
-        self.plan(
+        self.schedule(
             millis,
             Event::UnitFinished(
                 attempt,
-                Output { state, bytes: 1, metrics, millis, program: None },
+                UnitOutput { state, bytes: 1, metrics, millis, program: None },
             ),
         );
     }
 
     /// Stops a unit before its scheduled end.
-    fn stop(&mut self, attempt: Try) {
-        let is_it =
+    fn stop(&mut self, attempt: UnitAttempt) {
+        let finishes_attempt =
             |event: &Event| matches!(event, Event::UnitFinished(other, _) if *other == attempt);
-        let planned = self.agenda.iter().find(|(_, event)| is_it(event)).map(|(key, _)| *key);
+        let planned =
+            self.event_queue.iter().find(|(_, event)| finishes_attempt(event)).map(|(key, _)| *key);
         if let Some((end, place)) = planned {
-            self.agenda.remove(&(end, place));
+            self.event_queue.remove(&(end, place));
             self.busy -= end.0 - self.now.0;
-            self.plan(0, Event::UnitFailed(attempt, Failure::Stopped));
+            self.schedule(0, Event::UnitFailed(attempt, Failure::Stopped));
         }
     }
 
@@ -233,14 +234,14 @@ mod tests {
     }
 
     #[test]
-    fn as_many_epochs_are_trained_as_were_given() {
+    fn the_epoch_budget_is_used_fully() {
         let all = replayed(PolicyKind::None);
         assert!((20..40).contains(&all.trials), "{all:?}");
         assert!(all.idle.abs() < 1e-9, "{all:?}");
     }
 
     #[test]
-    fn whoever_stops_trials_early_sees_more_of_them() {
+    fn pruning_tries_more_trials() {
         let all = replayed(PolicyKind::None);
         let halved = replayed(PolicyKind::Halving { min_epochs: 3, eta: 3, cohort: 9 });
         assert!(halved.trials > all.trials && halved.best <= all.best, "{all:?} {halved:?}");

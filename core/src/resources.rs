@@ -64,9 +64,9 @@ impl Capacity {
         let gpus = u64::from(self.gpus);
         let limits = [
             per_gpu.map_or(u64::MAX, |shares| u64::from(shares) * gpus),
-            count(gpus * u64::from(WHOLE_GPU), &|it| self.milligpus(it).into()),
-            count(self.cpus.into(), &|it| it.cpus.unwrap_or(0).into()),
-            count(self.memory, &|it| it.memory.unwrap_or(0)),
+            count(gpus * u64::from(WHOLE_GPU), &|demand| self.milligpus(demand).into()),
+            count(self.cpus.into(), &|demand| demand.cpus.unwrap_or(0).into()),
+            count(self.memory, &|demand| demand.memory.unwrap_or(0)),
         ];
         limits.into_iter().fold(u32::MAX.into(), u64::min) as u32
     }
@@ -83,7 +83,8 @@ mod tests {
     #[test]
     fn the_scarcest_resource_limits_the_trials() {
         let node = Capacity::new(3, 8, 100, None);
-        let fits = [0, 400, 500, 1000, 2000, 4000].map(|it| node.fits(&gpus(it), &[]));
+        let fits =
+            [0, 400, 500, 1000, 2000, 4000].map(|milligpus| node.fits(&gpus(milligpus), &[]));
         assert_eq!(fits, [u32::MAX, 6, 6, 3, 1, 0]);
         assert_eq!(node.fits(&Request { cpus: Some(3), ..gpus(500) }, &[]), 2);
         assert_eq!(node.fits(&Request { memory: Some(60), ..gpus(0) }, &[]), 1);

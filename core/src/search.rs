@@ -29,12 +29,12 @@ use crate::space::{Point, Space};
 use crate::spec::SamplerKind;
 use crate::value::Config;
 
-pub use ask_and_tell::{AskAndTell, NotTold};
+pub use ask_and_tell::{AskAndTell, TellError};
 pub use cma_es::CmaEs;
 pub use gp::Gp;
-pub(crate) use gp::{Progress, Standpoint};
+pub(crate) use gp::{IntervalStart, Pb2Bandit};
 pub use grid::Grid;
-pub use history::{History, Measured, Outcome};
+pub use history::{History, Measurement, TrialOutcome};
 pub use lag::{Adaptation, LagRule, lag_for_slots};
 pub use nsga2::Nsga2;
 pub use problem::Problem;
@@ -43,12 +43,14 @@ pub use sobol::{MAX_DIMENSIONS, Sobol};
 pub use spread::Spread;
 pub use tpe::Tpe;
 
+pub use crate::deprecated::search::*;
+
 /// How often a point that violates a constraint is redrawn.
 const DRAWS_MAX: u32 = 10_000;
 
 /// The default size of the initial design: trials that cover the space evenly before results are
 /// used.
-pub const FIRST: usize = 10;
+pub const INITIAL_DESIGN_SIZE: usize = 10;
 
 /// The inputs of one proposal.
 #[derive(Debug, Clone, Copy)]
@@ -72,7 +74,7 @@ pub trait Sampler: Send + Sync {
     /// The searched part of the configuration of trial `ask.trial`; `None` if there is none left.
     fn propose(&self, ask: &Ask<'_>) -> Option<Config>;
 
-    /// Whether its proposals after the first [`FIRST`] depend on results, so that a study must wait
+    /// Whether its proposals after the first [`INITIAL_DESIGN_SIZE`] depend on results, so that a study must wait
     /// for some.
     fn learns(&self) -> bool {
         false
@@ -81,7 +83,7 @@ pub trait Sampler: Send + Sync {
 
 impl Ask<'_> {
     /// This trial's RNG for a named purpose.
-    pub fn dice(&self, purpose: &str) -> Rng {
+    pub fn rng(&self, purpose: &str) -> Rng {
         Seed::of_trial_number(self.seed, self.trial).child(purpose).into()
     }
 
@@ -97,26 +99,26 @@ impl Ask<'_> {
 
     /// Completes a user's partial configuration with random values, such that its parameters are
     /// active and the constraints hold, if possible.
-    pub fn completed(&self, wanted: &Config) -> Config {
-        let mut dice = self.dice("wanted");
+    pub fn completed(&self, partial: &Config) -> Config {
+        let mut rng = self.rng("wanted");
         let mut draw = || {
             let drawn = self.space.domains.iter();
-            let drawn = drawn.map(|(name, domain)| (name.clone(), domain.at(dice.real())));
+            let drawn = drawn.map(|(name, domain)| (name.clone(), domain.at(rng.uniform())));
             let mut config: Config = drawn.collect();
-            config.extend(wanted.clone());
-            self.space.leave_out(&mut config);
+            config.extend(partial.clone());
+            self.space.remove_inactive(&mut config);
             config
         };
-        let is_whole = |config: &Config| wanted.keys().all(|name| config.contains_key(name));
+        let has_all_given = |config: &Config| partial.keys().all(|name| config.contains_key(name));
         let first = draw();
         let mut others = (1..DRAWS_MAX).map(|_| draw());
-        let fits = |config: &Config| is_whole(config) && self.permits_config(config);
+        let fits = |config: &Config| has_all_given(config) && self.permits_config(config);
         if fits(&first) { first } else { others.find(fits).unwrap_or(first) }
     }
 
     /// Snaps a point to its configuration: discrete values move to the centre of their cell, and
     /// inactive parameters become NaN.
-    pub fn settled(&self, point: &[f64]) -> Point {
+    pub fn snapped(&self, point: &[f64]) -> Point {
         self.space.point_of(&self.space.config_at(point))
     }
 

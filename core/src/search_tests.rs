@@ -44,7 +44,7 @@ fn every_sampler_names_every_parameter_and_stays_in_its_domain() {
 }
 
 #[test]
-fn an_empty_space_has_one_grid_point_and_endless_random_ones() {
+fn an_empty_space_has_one_grid_point_and_unlimited_random_ones() {
     let empty = Space::default();
     assert_eq!(propose(SamplerKind::Grid, &empty, 0, 0), Some(Config::new()));
     assert_eq!(propose(SamplerKind::Grid, &empty, 0, 1), None);

@@ -7,30 +7,32 @@
 //! state.
 
 mod auditor;
-mod authority;
+mod bootstrap;
+mod checkpoints;
+mod consensus;
 mod disk;
 mod faults;
-mod founding;
+mod heterogeneity;
 mod leader;
 mod machine;
 mod network;
 mod node;
 mod oracle;
 mod scenario;
-mod states;
 mod study;
 mod transfers;
-mod unequal;
 mod users;
 mod world;
 
 pub(crate) use crate::random::Random;
+pub use heterogeneity::Heterogeneity;
 pub use scenario::{Kills, MachineSpec, Scenario};
 pub use study::StudyPlan;
-pub use unequal::Unequal;
 
 use std::collections::VecDeque;
 use thiserror::Error;
+
+pub use crate::deprecated::simulation::*;
 
 /// The default number of lines that a trace keeps.
 const TRACE_LINES: usize = 60;
@@ -38,7 +40,7 @@ const TRACE_LINES: usize = 60;
 /// A simulation that violated an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("seed {seed}: {what} (step {step}, {millis} ms)")]
-pub struct Failed {
+pub struct SimulationFailure {
     /// The seed that reproduces it.
     pub seed: u64,
     /// How many steps had been taken.
@@ -51,7 +53,7 @@ pub struct Failed {
 
 /// Statistics of a completed simulation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Outcome {
+pub struct SimulationStats {
     /// Events, messages and faults that were processed.
     pub steps: u64,
     /// Studies that ended.
@@ -96,7 +98,7 @@ pub struct Outcome {
     pub millis: u64,
 }
 
-impl std::ops::AddAssign for Outcome {
+impl std::ops::AddAssign for SimulationStats {
     fn add_assign(&mut self, other: Self) {
         self.steps += other.steps;
         self.studies += other.studies;
@@ -158,7 +160,7 @@ impl Trace {
 ///
 /// # Errors
 /// The first invariant violation.
-pub fn simulate(seed: u64) -> Result<Outcome, Failed> {
+pub fn simulate(seed: u64) -> Result<SimulationStats, SimulationFailure> {
     run(seed, Scenario::draw(seed), None)
 }
 
@@ -166,7 +168,10 @@ pub fn simulate(seed: u64) -> Result<Outcome, Failed> {
 ///
 /// # Errors
 /// The first invariant violation.
-pub fn retrace(seed: u64, trace: &mut Trace) -> Result<Outcome, Failed> {
+pub fn simulate_with_trace(
+    seed: u64,
+    trace: &mut Trace,
+) -> Result<SimulationStats, SimulationFailure> {
     run(seed, Scenario::draw(seed), Some(trace))
 }
 
@@ -178,19 +183,19 @@ pub fn run(
     seed: u64,
     scenario: Scenario,
     mut trace: Option<&mut Trace>,
-) -> Result<Outcome, Failed> {
-    let founded = founding::found(seed, trace.as_deref_mut())?;
+) -> Result<SimulationStats, SimulationFailure> {
+    let founded = bootstrap::simulate(seed, trace.as_deref_mut())?;
     let outcome = world::World::new(seed, scenario).run(trace)?;
-    Ok(Outcome { founded, ..outcome })
+    Ok(SimulationStats { founded, ..outcome })
 }
 
 /// The output of a simulated unit. Like real training, it is a pure function of its input.
 #[cfg(test)]
-pub(crate) fn computed(
+pub(crate) fn unit_output(
     unit: crate::unit::Unit,
     input: Option<crate::ids::Digest>,
-) -> crate::unit::Output {
-    states::output(unit, input, 10, false)
+) -> crate::unit::UnitOutput {
+    checkpoints::output(unit, input, 10, false)
 }
 
 #[cfg(test)]

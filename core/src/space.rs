@@ -56,26 +56,26 @@ impl Space {
     /// The configuration at a point of the unit cube, one coordinate for each parameter by name.
     /// Parameters whose conditions do not hold are left out.
     pub fn at(&self, mut unit: impl FnMut(usize, &str) -> f64) -> Config {
-        let place = |(at, (name, domain)): (usize, (&String, &Domain))| {
-            (name.clone(), domain.at(unit(at, name)))
+        let entry = |(index, (name, domain)): (usize, (&String, &Domain))| {
+            (name.clone(), domain.at(unit(index, name)))
         };
-        let mut config: Config = self.domains.iter().enumerate().map(place).collect();
-        self.leave_out(&mut config);
+        let mut config: Config = self.domains.iter().enumerate().map(entry).collect();
+        self.remove_inactive(&mut config);
         config
     }
 
     /// The configuration at a point. The coordinates of inactive parameters are ignored.
     pub fn config_at(&self, point: &[f64]) -> Config {
-        self.at(|at, _| if point[at].is_nan() { 0.5 } else { point[at] })
+        self.at(|index, _| if point[index].is_nan() { 0.5 } else { point[index] })
     }
 
     /// A configuration's point. Missing, out-of-range and inactive parameters are NaN.
     pub fn point_of(&self, config: &Config) -> Point {
-        let place = |(name, domain): (&String, &Domain)| {
-            let value = config.get(name).filter(|_| self.is_there(name, config));
+        let coordinate = |(name, domain): (&String, &Domain)| {
+            let value = config.get(name).filter(|_| self.is_active(name, config));
             value.and_then(|value| domain.unit_of(value)).unwrap_or(f64::NAN)
         };
-        self.domains.iter().map(place).collect()
+        self.domains.iter().map(coordinate).collect()
     }
 
     /// Whether a configuration, complete with the study's fixed settings, satisfies all constraints.
@@ -84,8 +84,8 @@ impl Space {
     }
 
     /// Removes the inactive parameters.
-    pub fn leave_out(&self, config: &mut Config) {
-        let absent = self.conditions.keys().filter(|name| !self.is_there(name, config));
+    pub fn remove_inactive(&self, config: &mut Config) {
+        let absent = self.conditions.keys().filter(|name| !self.is_active(name, config));
         let absent: Vec<&String> = absent.collect();
         for name in absent {
             drop(config.remove(name));
@@ -93,12 +93,12 @@ impl Space {
     }
 
     /// Whether a parameter's conditions hold, and those of its parents. Conditions must be acyclic,
-    /// see [`Space::circle`].
-    fn is_there(&self, name: &str, config: &Config) -> bool {
+    /// see [`Space::find_invalid_condition`].
+    fn is_active(&self, name: &str, config: &Config) -> bool {
         self.conditions.get(name).into_iter().flatten().all(|condition| {
             let value = config.get(&condition.parameter);
             value.is_some_and(|value| condition.values.contains(value))
-                && self.is_there(&condition.parameter, config)
+                && self.is_active(&condition.parameter, config)
         })
     }
 
@@ -110,8 +110,8 @@ impl Space {
     }
 
     /// A parameter whose conditions are cyclic, or refer to a parameter that is not searched.
-    pub fn circle(&self) -> Option<&str> {
-        let leads_nowhere = |name: &&String| {
+    pub fn find_invalid_condition(&self) -> Option<&str> {
+        let is_invalid = |name: &&String| {
             let mut reached = vec![name.as_str()];
             let mut at = 0;
             while let Some(next) = reached.get(at) {
@@ -128,7 +128,7 @@ impl Space {
             }
             false
         };
-        self.conditions.keys().find(leads_nowhere).map(String::as_str)
+        self.conditions.keys().find(is_invalid).map(String::as_str)
     }
 }
 
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_there_only_if_their_conditions_hold() {
+    fn parameters_are_active_only_if_their_conditions_hold() {
         let names = |point: &[f64]| {
             let config = branches().config_at(point);
             config.into_keys().collect::<Vec<String>>().join(" ")
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_has_a_point_that_leads_back_to_it() {
+    fn a_configuration_round_trips_through_its_point() {
         let space = branches();
         for at in 0..64 {
             let point: Point = (0..4).map(|axis| f64::from(at >> axis & 1) * 0.9).collect();
@@ -189,12 +189,12 @@ mod tests {
     }
 
     #[test]
-    fn conditions_in_a_circle_are_found() {
+    fn cyclic_conditions_are_found() {
         let mut space = branches();
-        assert_eq!(space.circle(), None);
+        assert_eq!(space.find_invalid_condition(), None);
         let values = vec![Value::Int(1)];
         let condition = Condition { parameter: "window".to_owned(), values };
         space.conditions.insert("family".to_owned(), vec![condition]);
-        assert_eq!(space.circle(), Some("family"));
+        assert_eq!(space.find_invalid_condition(), Some("family"));
     }
 }

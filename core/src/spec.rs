@@ -18,6 +18,8 @@ use crate::space::Space;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
+pub use crate::deprecated::spec::*;
+
 /// The specification of a study. With the data and the seed it determines the result.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Spec {
@@ -47,7 +49,7 @@ pub struct Spec {
     pub budget: Budget,
     /// The order in which a trial visits the partitions.
     #[n(8)]
-    pub order: Order,
+    pub order: PartitionOrder,
     /// Which of a trial's values ranks it; `None` for its best epoch.
     #[n(9)]
     #[serde(skip)]
@@ -107,7 +109,7 @@ impl Spec {
             others: Vec::new(),
             limits: Vec::new(),
             budget: Budget::new(trials, epochs),
-            order: Order::Rotation,
+            order: PartitionOrder::Rotation,
             ranking: None,
             keep: None,
             program: None,
@@ -121,10 +123,12 @@ impl Spec {
         self.trials_max_besides(0)
     }
 
-    /// The same with `wanted` enqueued configurations in addition to a grid's points.
-    pub(crate) fn trials_max_besides(&self, wanted: u64) -> u64 {
+    /// The same with `enqueued` enqueued configurations in addition to a grid's points.
+    pub(crate) fn trials_max_besides(&self, enqueued: u64) -> u64 {
         let grid = match self.search.sampler {
-            SamplerKind::Grid => self.search.space.grid_len().map(|it| it.saturating_add(wanted)),
+            SamplerKind::Grid => {
+                self.search.space.grid_len().map(|len| len.saturating_add(enqueued))
+            }
             _ => None,
         };
         if let Some(population) = Population::of(self) {
@@ -141,13 +145,13 @@ impl Spec {
 
     /// The epochs of a trial; `None` if each function reports as often as it likes.
     pub fn epochs(&self) -> Option<u32> {
-        Some(self.budget.epochs).filter(|it| self.dynamic().is_none() || it < EPOCHS.end())
+        Some(self.budget.epochs).filter(|epochs| self.dynamic().is_none() || epochs < EPOCHS.end())
     }
 
     /// Whether it runs on nodes of every numerics class. Users' programs bring their own numerics.
     pub fn runs_in_any_class(&self) -> bool {
         self.workload().is_scheduled_as_program()
-            || self.scheduling.as_ref().is_some_and(|it| it.mixed_numerics)
+            || self.scheduling.as_ref().is_some_and(|scheduling| scheduling.mixed_numerics)
     }
 
     /// The kind of device that its nodes must have, if any.
@@ -157,7 +161,7 @@ impl Spec {
 
     /// Whether slow units get backup attempts.
     pub fn speculates(&self) -> bool {
-        self.scheduling.as_ref().is_none_or(|it| !it.no_backups)
+        self.scheduling.as_ref().is_none_or(|scheduling| !scheduling.no_backups)
     }
 
     /// All objectives, the primary one first.
@@ -273,7 +277,7 @@ pub const STALL_SECONDS: u32 = 600;
 
 /// The order in which a trial visits the partitions in an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
-pub enum Order {
+pub enum PartitionOrder {
     /// A fixed cycle that starts at `trial mod partitions`: results do not depend on timing.
     #[n(0)]
     Rotation,

@@ -12,12 +12,12 @@ pub use apply::Contradiction;
 pub use health::Health;
 
 use crate::hop;
-use crate::ids::{Digest, Epoch, Moment, NodeId, Term, TrialId};
+use crate::ids::{Digest, Epoch, NodeId, Term, Timestamp, TrialId};
 use crate::program::History;
-use crate::record::{Conclusion, Creation, Entry, Pause, Record};
+use crate::record::{Conclusion, Creation, JournalEntry, Pause, Record};
 use crate::spec::Spec;
 use crate::trial::{Best, Trial};
-use crate::unit::Step;
+use crate::unit::UnitStep;
 use crate::value::Config;
 use standings::Standings;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,7 +36,7 @@ pub enum Phase {
 /// A unit that was lost with its node or trainer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Loss {
-    pub at: Moment,
+    pub at: Timestamp,
     pub node: NodeId,
     pub trial: TrialId,
     /// The unit had failed more than once before: it may have been the cause.
@@ -98,12 +98,12 @@ pub struct Study {
     /// The trial with the best objective.
     best: Option<(TrialId, Best)>,
     /// The time of the last record that counts for `active_millis`.
-    clock: Option<Moment>,
+    clock: Option<Timestamp>,
     /// With shards: the partitions at which consecutive trials start their cycle.
     starts: Vec<u32>,
     /// How many trials the last proposal before a change of the lag could see. Later proposals
     /// never see fewer.
-    rested_on: u32,
+    visible_trials_min: u32,
 }
 
 impl Study {
@@ -111,11 +111,12 @@ impl Study {
     pub fn new(creation: Creation) -> Self {
         let shards = creation.manifest.shards.as_ref();
         Self {
-            starts: shards.map_or(Vec::new(), |it| hop::spread_starts(it.partitions.len() as u32)),
+            starts: shards
+                .map_or(Vec::new(), |shards| hop::spread_starts(shards.partitions.len() as u32)),
             enqueued: creation.spec.search.first.iter().cloned().collect(),
             idempotency_keys: BTreeSet::new(),
             wanted: 0,
-            rested_on: 0,
+            visible_trials_min: 0,
             repeated_epochs: 0,
             warnings: BTreeMap::new(),
             top: Vec::new(),
@@ -144,22 +145,22 @@ impl Study {
     ///
     /// # Errors
     /// The index of the first contradicting record, and what is wrong with it.
-    pub fn replay(entries: &[Entry]) -> Result<Self, (usize, Contradiction)> {
+    pub fn replay(entries: &[JournalEntry]) -> Result<Self, (usize, Contradiction)> {
         let first = entries.first().map(|entry| &entry.record);
         let Some(Record::StudyCreated(creation)) = first else {
             return Err((0, Contradiction::Creation));
         };
         let mut study = Self::new((**creation).clone());
-        for (at, entry) in entries.iter().enumerate().skip(1) {
-            study.apply(entry).map_err(|contradiction| (at, contradiction))?;
+        for (index, entry) in entries.iter().enumerate().skip(1) {
+            study.apply(entry).map_err(|contradiction| (index, contradiction))?;
         }
         Ok(study)
     }
 
     /// The current maximum number of trials. Enqueued configurations come on top of a grid.
     pub fn trials_max(&self) -> u64 {
-        let wanted = u64::from(self.wanted) + self.enqueued.len() as u64;
-        self.creation.spec.trials_max_besides(wanted)
+        let enqueued = u64::from(self.wanted) + self.enqueued.len() as u64;
+        self.creation.spec.trials_max_besides(enqueued)
     }
 
     /// Whether it was migrated from format 1.
@@ -173,7 +174,7 @@ impl Study {
     }
 
     /// What a trial may do next: see [`hop::open_steps`].
-    pub fn open_steps(&self, trial: &Trial) -> Vec<Step> {
+    pub fn open_steps(&self, trial: &Trial) -> Vec<UnitStep> {
         let start = self.starts.get(trial.id.0 as usize % self.starts.len().max(1));
         let start = start.map_or(trial.id, |partition| TrialId(*partition));
         hop::open_steps(self.creation.spec.order, start, &trial.visited, self.partitions())
@@ -184,7 +185,8 @@ impl Study {
         if !self.creation.spec.workload().is_scheduled_as_program() || !trial.visited.is_empty() {
             return None;
         }
-        let donor = trial.from.filter(|_| trial.results.is_empty()).and_then(|it| self.trial(it.0));
+        let donor =
+            trial.from.filter(|_| trial.results.is_empty()).and_then(|origin| self.trial(origin.0));
         let mut results = donor.unwrap_or(trial).results.iter().rev();
         let previous = results.find(|result| result.epoch.0 + 1 == trial.epoch.0);
         let previous = previous.filter(|_| !self.creation.spec.workload().keeps_slots());
@@ -192,7 +194,7 @@ impl Study {
             metrics: previous.map(|result| result.metrics.clone()),
             donor: donor.map(|donor| donor.config.clone()),
         };
-        Some(history).filter(|it| *it != History::default())
+        Some(history).filter(|history| *history != History::default())
     }
 
     /// The trial of this number.
@@ -218,10 +220,10 @@ impl Study {
     /// Every blob that the study may still need: its data, the best checkpoint, and those from
     /// which trials may resume.
     pub fn blobs(&self) -> BTreeSet<Digest> {
-        let data = self.creation.manifest.blobs().map(|it| it.digest);
+        let data = self.creation.manifest.blobs().map(|blob| blob.digest);
         let lasting = self.trials.iter().flat_map(Trial::lasting);
         let states = self.active().flat_map(|trial| &trial.checkpoints).chain(lasting);
-        let states = states.map(|it| it.state);
+        let states = states.map(|checkpoint| checkpoint.state);
         data.chain(states).chain(self.best().map(|(_, best)| best.state)).collect()
     }
 
@@ -242,17 +244,17 @@ impl Study {
     }
 
     /// Running time at `now`.
-    pub fn active_millis_at(&self, now: Moment) -> u64 {
+    pub fn active_millis_at(&self, now: Timestamp) -> u64 {
         let since = self.clock.map_or(0, |last| now.millis_since(last));
         self.active_millis.saturating_add(since)
     }
 
     /// How many of the first trials the proposal of `trial` depends on, once past the initial
     /// design.
-    pub(crate) fn rests_on(&self, trial: u32) -> u32 {
+    pub(crate) fn visible_trials(&self, trial: u32) -> u32 {
         let Spec { search, budget, .. } = &self.creation.spec;
         let changed = budget.lag.map(|lag| trial.saturating_sub(lag));
-        changed.unwrap_or_else(|| search.rests_on(trial)).max(self.rested_on)
+        changed.unwrap_or_else(|| search.visible_trials(trial)).max(self.visible_trials_min)
     }
 
     /// How many trials the lag lets run at once at present; `None` without a limit.

@@ -8,7 +8,7 @@ mod roll_back;
 
 use super::*;
 use crate::ids::PartitionId;
-use crate::record::{Decision, End};
+use crate::record::{Decision, TrialEnd};
 use crate::spec::Direction;
 use crate::testing::{
     committed, creation, decided, ended, epoch_of, journal, proposed, state, study, term_began,
@@ -16,12 +16,12 @@ use crate::testing::{
 };
 use crate::trial::Checkpoint;
 
-fn at(millis: u64, record: Record) -> Entry {
-    Entry { at: Moment(millis), record }
+fn at(millis: u64, record: Record) -> JournalEntry {
+    JournalEntry { at: Timestamp(millis), record }
 }
 
 #[test]
-fn a_hand_made_journal_gives_the_study_it_tells_of() {
+fn replaying_a_journal_gives_the_expected_study() {
     let records = vec![
         term_began(3),
         proposed(0),
@@ -78,7 +78,7 @@ fn the_training_loss_of_an_epoch_weighs_partitions_by_their_rows() {
 }
 
 #[test]
-fn a_live_trial_needs_its_last_two_checkpoints_and_the_state_its_epoch_began_with() {
+fn an_active_trial_needs_its_last_two_checkpoints_and_its_epochs_input() {
     let kept = |records: usize| {
         let path = epochs(0, 2, 4, 0.5);
         let records = std::iter::once(proposed(0)).chain(path.into_iter().take(records));
@@ -95,7 +95,7 @@ fn a_live_trial_needs_its_last_two_checkpoints_and_the_state_its_epoch_began_wit
 }
 
 #[test]
-fn a_live_trial_remembers_what_it_could_go_on_from() {
+fn an_active_trial_remembers_the_checkpoints_it_could_resume_from() {
     let remembered = |partitions: u32, done: usize| {
         let path = epochs(0, 6, partitions, 0.5);
         let records = std::iter::once(proposed(0)).chain(path.into_iter().take(done));
@@ -146,7 +146,7 @@ fn the_ranking_follows_the_direction_and_puts_trials_without_results_last() {
 }
 
 #[test]
-fn of_equal_trials_the_lower_number_is_best_whichever_came_first() {
+fn ties_go_to_the_lower_trial_number_in_any_order() {
     let mut records = vec![proposed(0), proposed(1)];
     records.extend(epoch_of(1, 1, 1, 0.5));
     records.extend(epoch_of(0, 1, 1, 0.5));
@@ -156,7 +156,7 @@ fn of_equal_trials_the_lower_number_is_best_whichever_came_first() {
 }
 
 #[test]
-fn a_trial_counts_with_its_best_epoch_and_of_equal_ones_with_the_earlier() {
+fn a_trial_is_ranked_by_its_earliest_best_epoch() {
     let mut records = vec![proposed(0)];
     for (epoch, loss) in [(1, 0.5), (2, 0.25), (3, 0.25), (4, 0.75)] {
         records.extend(epoch_of(0, epoch, 1, loss));
@@ -184,7 +184,7 @@ fn the_best_trial_stays_the_best_when_it_ends_or_fails() {
     let mut records = vec![proposed(0)];
     records.extend(epoch_of(0, 1, 1, 0.5));
     let failure = crate::unit::Failure::Diverged("loss is NaN".to_owned());
-    records.push(ended(0, End::Failed(failure)));
+    records.push(ended(0, TrialEnd::Failed(failure)));
     let study = study(creation(1, 2, 1), records);
     assert_eq!(study.best().map(|(trial, _)| trial), Some(TrialId(0)));
     assert_eq!(study.active().count(), 0);
@@ -193,31 +193,35 @@ fn the_best_trial_stays_the_best_when_it_ends_or_fails() {
 #[test]
 fn running_time_excludes_pauses_and_the_gaps_between_terms() {
     let mut study = Study::new(creation(3, 1, 1));
-    let mut tell = |millis, record| {
+    let mut apply = |millis, record| {
         study.apply(&at(millis, record)).unwrap();
-        (study.active_millis, study.active_millis_at(Moment(millis + 7)))
+        (study.active_millis, study.active_millis_at(Timestamp(millis + 7)))
     };
-    assert_eq!(tell(1_000, term_began(1)), (0, 7));
-    assert_eq!(tell(1_250, proposed(0)), (250, 257));
+    assert_eq!(apply(1_000, term_began(1)), (0, 7));
+    assert_eq!(apply(1_250, proposed(0)), (250, 257));
     let cause = Pause::Requested;
-    assert_eq!(tell(1_300, Record::StudyPaused { cause }), (300, 300), "the pause stops the clock");
     assert_eq!(
-        tell(5_000, term_began(2)),
+        apply(1_300, Record::StudyPaused { cause }),
+        (300, 300),
+        "the pause stops the clock"
+    );
+    assert_eq!(
+        apply(5_000, term_began(2)),
         (300, 300),
         "a leader of a paused study does not start it"
     );
-    assert_eq!(tell(9_000, Record::StudyResumed), (300, 307));
-    assert_eq!(tell(9_010, proposed(1)), (310, 317));
-    assert_eq!(tell(70_000, term_began(3)), (310, 317), "nobody led in between");
-    assert_eq!(tell(70_005, proposed(2)), (315, 322));
+    assert_eq!(apply(9_000, Record::StudyResumed), (300, 307));
+    assert_eq!(apply(9_010, proposed(1)), (310, 317));
+    assert_eq!(apply(70_000, term_began(3)), (310, 317), "nobody led in between");
+    assert_eq!(apply(70_005, proposed(2)), (315, 322));
     assert_eq!(
-        tell(70_001, ended(2, End::Completed)),
+        apply(70_001, ended(2, TrialEnd::Completed)),
         (315, 322),
         "a step back takes nothing away"
     );
     let cause = Conclusion::TrialsSpent;
-    assert_eq!(tell(70_101, Record::StudyEnded { cause }), (415, 415));
-    assert_eq!(tell(99_000, term_began(4)), (415, 415));
+    assert_eq!(apply(70_101, Record::StudyEnded { cause }), (415, 415));
+    assert_eq!(apply(99_000, term_began(4)), (415, 415));
 }
 
 #[test]
@@ -227,7 +231,7 @@ fn a_leader_with_an_absurd_clock_cannot_overflow_the_running_time() {
         let millis = if trial % 2 == 0 { 0 } else { u64::MAX };
         study.apply(&at(millis, proposed(trial))).unwrap();
     }
-    assert_eq!(study.active_millis_at(Moment(u64::MAX)), u64::MAX);
+    assert_eq!(study.active_millis_at(Timestamp(u64::MAX)), u64::MAX);
 }
 
 /// The records of the first epochs of a trial.

@@ -1,14 +1,16 @@
 //! Builders for the tests of this crate: small studies, units, results and records.
 //! Values are chosen so that two different things never look alike; nothing here asserts.
 
-use crate::engine::{Event, Try};
-use crate::ids::{Digest, Epoch, Fence, Moment, NodeId, PartitionId, Seq, SlotId, Term, TrialId};
+use crate::engine::{Event, UnitAttempt};
+use crate::ids::{
+    Digest, Epoch, Fence, NodeId, PartitionId, Seq, SlotId, Term, Timestamp, TrialId,
+};
 use crate::membership::Offer;
-use crate::record::{Blob, Commit, Creation, Decision, End, Entry, Manifest, Record};
+use crate::record::{Blob, Commit, Creation, Decision, JournalEntry, Manifest, Record, TrialEnd};
 use crate::space::Space;
 use crate::spec::Spec;
 use crate::study::Study;
-use crate::unit::{Metrics, Output, Step, Unit};
+use crate::unit::{Metrics, Unit, UnitOutput, UnitStep};
 use crate::value::Config;
 
 /// A random search without parameters or pruning that minimises `loss`.
@@ -38,12 +40,12 @@ pub(crate) fn state(trial: u32, epoch: u32, visited: u32) -> Digest {
 }
 
 pub(crate) fn train(trial: u32, epoch: u32, partition: u32) -> Unit {
-    let step = Step::Train(PartitionId(partition));
+    let step = UnitStep::Train(PartitionId(partition));
     Unit { trial: TrialId(trial), epoch: Epoch(epoch), step }
 }
 
 pub(crate) fn validation(trial: u32, epoch: u32) -> Unit {
-    Unit { trial: TrialId(trial), epoch: Epoch(epoch), step: Step::Validate }
+    Unit { trial: TrialId(trial), epoch: Epoch(epoch), step: UnitStep::Validate }
 }
 
 pub(crate) fn slot(node: u64, index: u32) -> SlotId {
@@ -60,22 +62,27 @@ pub(crate) fn offer(slots: u32, partitions: impl IntoIterator<Item = u32>) -> Of
     Offer { slots, partitions, validation: true }
 }
 
-pub(crate) fn joined(node: u64, boot: u64, offer: Offer) -> Event {
-    Event::NodeJoined { node: NodeId(node), boot, offer }
+pub(crate) fn joined(node: u64, incarnation: u64, offer: Offer) -> Event {
+    Event::NodeJoined { node: NodeId(node), boot: incarnation, offer }
 }
 
-pub(crate) fn left(node: u64, boot: u64) -> Event {
-    Event::NodeLeft { node: NodeId(node), boot }
+pub(crate) fn left(node: u64, incarnation: u64) -> Event {
+    Event::NodeLeft { node: NodeId(node), boot: incarnation }
 }
 
 /// A result over ten rows, of a unit that took 100 ms.
-pub(crate) fn output(state: Digest, loss: f64) -> Output {
+pub(crate) fn output(state: Digest, loss: f64) -> UnitOutput {
     let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), 10.0)]);
-    Output { state, bytes: 5, metrics, millis: 100, program: None }
+    UnitOutput { state, bytes: 5, metrics, millis: 100, program: None }
 }
 
-pub(crate) fn attempt(slot: SlotId, unit: Unit, fence: Fence, input: Option<Digest>) -> Try {
-    Try { slot, unit, fence, input }
+pub(crate) fn attempt(
+    slot: SlotId,
+    unit: Unit,
+    fence: Fence,
+    input: Option<Digest>,
+) -> UnitAttempt {
+    UnitAttempt { slot, unit, fence, input }
 }
 
 pub(crate) fn proposed(trial: u32) -> Record {
@@ -86,7 +93,7 @@ pub(crate) fn proposed(trial: u32) -> Record {
 pub(crate) fn committed(unit: Unit, state: Digest, loss: f64) -> Record {
     let fence = fence(1, 1);
     let slot = slot(1, 0);
-    let started = Moment(0);
+    let started = Timestamp(0);
     Record::UnitCommitted(Commit {
         unit,
         fence,
@@ -105,7 +112,7 @@ pub(crate) fn rolled_back(trial: u32, epoch: u32, visited: u32) -> Record {
     Record::TrialRolledBack { trial: TrialId(trial), epoch: Epoch(epoch), visited }
 }
 
-pub(crate) fn ended(trial: u32, end: End) -> Record {
+pub(crate) fn ended(trial: u32, end: TrialEnd) -> Record {
     Record::TrialEnded { trial: TrialId(trial), end }
 }
 
@@ -126,10 +133,10 @@ pub(crate) fn epoch_of(trial: u32, epoch: u32, partitions: u32, loss: f64) -> Ve
 }
 
 /// A journal of these records, one each millisecond.
-pub(crate) fn journal(creation: Creation, records: Vec<Record>) -> Vec<Entry> {
+pub(crate) fn journal(creation: Creation, records: Vec<Record>) -> Vec<JournalEntry> {
     let created = Record::StudyCreated(Box::new(creation));
     let records = std::iter::once(created).chain(records);
-    records.zip(0..).map(|(record, at)| Entry { at: Moment(at), record }).collect()
+    records.zip(0..).map(|(record, at)| JournalEntry { at: Timestamp(at), record }).collect()
 }
 
 /// The study that results from a journal of these records.

@@ -9,16 +9,16 @@ pub use ranking::Best;
 
 use crate::ids::{Digest, Epoch, Fence, NodeId, PartitionId, TrialId};
 use crate::program::Exit;
-use crate::record::{Commit, Decision, End};
+use crate::record::{Commit, Decision, TrialEnd};
 use crate::spec::{Objective, Spec};
 use crate::study::standings::Standing;
-use crate::trouble::{Others, Trouble};
-use crate::unit::{Failure, Metrics, Step, Unit};
+use crate::trouble::{FailureCounts, Others};
+use crate::unit::{Failure, Metrics, Unit, UnitStep};
 use crate::value::Config;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many of its newest checkpoints a trial remembers; the leader decides which of them are kept.
-const RECENT: usize = 8;
+const RECENT_CHECKPOINTS: usize = 8;
 
 /// A trial's checkpoint, with the progress at which it was taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub struct Trial {
     /// from.
     pub from: Option<(TrialId, Epoch)>,
     /// How it ended; `None` while it is active.
-    pub end: Option<End>,
+    pub end: Option<TrialEnd>,
     /// The epoch it is in, from 1.
     pub epoch: Epoch,
     /// The partitions visited in this epoch, in order.
@@ -89,7 +89,7 @@ pub struct Trial {
     pub decided: Epoch,
     /// The failure counts of units that are still to be done, perhaps after older units that a
     /// rollback has reopened.
-    pub troubles: BTreeMap<Unit, Trouble>,
+    pub troubles: BTreeMap<Unit, FailureCounts>,
     /// The fence of the newest failed attempt; attempts up to it are superseded.
     pub failed: Option<Fence>,
     /// The attempt that was last lost with its node. If it is also `failed`, it may still be running.
@@ -118,7 +118,7 @@ pub struct Trial {
     /// Mean loss and rows of each visit of this epoch.
     losses: Vec<(f64, f64)>,
     /// Visits and losses of the epoch before, to which the trial may have to roll back.
-    earlier: (Vec<PartitionId>, Vec<(f64, f64)>),
+    previous_epoch: (Vec<PartitionId>, Vec<(f64, f64)>),
 }
 
 impl Trial {
@@ -151,12 +151,17 @@ impl Trial {
             resumable: false,
             best_override: None,
             losses: Vec::new(),
-            earlier: Default::default(),
+            previous_epoch: Default::default(),
         }
     }
 
     /// A trial that starts from a checkpoint of `donor`.
-    pub(crate) fn after(id: TrialId, config: Config, donor: TrialId, state: Checkpoint) -> Self {
+    pub(crate) fn from_donor(
+        id: TrialId,
+        config: Config,
+        donor: TrialId,
+        state: Checkpoint,
+    ) -> Self {
         let epoch = Epoch(state.epoch.0 + 1);
         let from = Some((donor, state.epoch));
         Self {
@@ -169,13 +174,13 @@ impl Trial {
     }
 
     /// The epoch after which its own results start: 0, or the epoch of its donor's checkpoint.
-    pub fn born(&self) -> Epoch {
+    pub fn start_epoch(&self) -> Epoch {
         self.from.map_or(Epoch(0), |(_, epoch)| epoch)
     }
 
     /// The last epoch that it has validated.
     pub fn last_epoch(&self) -> Epoch {
-        self.results.last().map_or(self.born(), |result| result.epoch)
+        self.results.last().map_or(self.start_epoch(), |result| result.epoch)
     }
 
     /// The metrics of the best checkpoint. An epoch that was retrained may have given other ones.
@@ -195,7 +200,7 @@ impl Trial {
     }
 
     /// Why `unit` cannot be this trial's next; `None` if it can.
-    pub fn objection(&self, unit: &Unit, partitions: u32) -> Option<String> {
+    pub fn rejection_reason(&self, unit: &Unit, partitions: u32) -> Option<String> {
         if self.end.is_some() {
             return Some("the trial has ended".to_owned());
         }
@@ -206,13 +211,13 @@ impl Trial {
             return Some(format!("{} is waiting for a decision", self.epoch));
         }
         match unit.step {
-            Step::Validate if !self.is_at_boundary(partitions) => {
+            UnitStep::Validate if !self.is_at_boundary(partitions) => {
                 Some(format!("only {} of {partitions} partitions are visited", self.visited.len()))
             }
-            Step::Train(partition) if partition.0 >= partitions => {
+            UnitStep::Train(partition) if partition.0 >= partitions => {
                 Some(format!("there are only {partitions} partitions"))
             }
-            Step::Train(partition) if self.visited.contains(&partition) => {
+            UnitStep::Train(partition) if self.visited.contains(&partition) => {
                 Some("it is already committed".to_owned())
             }
             _ => None,
@@ -221,17 +226,17 @@ impl Trial {
 
     /// The partitions visited in the previous epoch, while a rollback may need them.
     pub fn visited_before(&self) -> &[PartitionId] {
-        &self.earlier.0
+        &self.previous_epoch.0
     }
 
-    /// Applies a result that [`Trial::objection`] accepts.
+    /// Applies a result that [`Trial::rejection_reason`] accepts.
     pub(crate) fn commit(&mut self, commit: &Commit, spec: &Spec, loss_breaks_ties: bool) {
         self.troubles.remove(&commit.unit);
         self.failed_on.take_if(|(unit, _)| *unit == commit.unit);
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
         match commit.unit.step {
-            Step::Train(partition) => self.commit_training(partition, commit),
-            Step::Validate => self.commit_validation(commit, spec, loss_breaks_ties),
+            UnitStep::Train(partition) => self.commit_training(partition, commit),
+            UnitStep::Validate => self.commit_validation(commit, spec, loss_breaks_ties),
         }
     }
 
@@ -250,7 +255,7 @@ impl Trial {
             visited: self.visited.len() as u32,
             node: commit.slot.node,
         });
-        self.prune();
+        self.trim_checkpoints();
     }
 
     fn commit_validation(&mut self, commit: &Commit, spec: &Spec, loss_breaks_ties: bool) {
@@ -258,9 +263,9 @@ impl Trial {
         if let Some(loss) = self.training_loss() {
             metrics.insert("train_loss".to_owned(), loss);
         }
-        let is_usable = ranking::is_within_limits(&metrics, spec);
+        let is_feasible = ranking::is_within_limits(&metrics, spec);
         let state = commit.output.state;
-        let standing = self.standing(&metrics, is_usable, &spec.objective);
+        let standing = self.standing(&metrics, is_feasible, &spec.objective);
         self.results.push(EpochResult { epoch: self.epoch, metrics, state, standing });
         self.best_override.take_if(|undone| self.results.last() == Some(undone));
         self.undecided = true;
@@ -270,15 +275,15 @@ impl Trial {
     /// Keeps the recent checkpoints, and the one that this epoch started from. Visits are only
     /// known for this epoch and the previous one, so of older epochs only the final checkpoints are
     /// useful.
-    fn prune(&mut self) {
+    fn trim_checkpoints(&mut self) {
         let all = std::mem::take(&mut self.checkpoints);
         let boundary = all.iter().rposition(|c| c.epoch < self.epoch);
-        let recent = all.len().saturating_sub(RECENT);
-        let of_use = |at: usize| {
-            let ends = all.get(at + 1).is_none_or(|next| next.epoch > all[at].epoch);
-            ends || all[at].epoch.0 + 1 >= self.epoch.0
+        let recent = all.len().saturating_sub(RECENT_CHECKPOINTS);
+        let is_useful = |index: usize| {
+            let ends_epoch = all.get(index + 1).is_none_or(|next| next.epoch > all[index].epoch);
+            ends_epoch || all[index].epoch.0 + 1 >= self.epoch.0
         };
-        let kept = |at: &usize| Some(*at) == boundary || (*at >= recent && of_use(*at));
+        let kept = |at: &usize| Some(*at) == boundary || (*at >= recent && is_useful(*at));
         self.checkpoints = (0..all.len()).filter(kept).map(|at| all[at]).collect();
     }
 
@@ -296,7 +301,7 @@ impl Trial {
     pub fn lasting(&self) -> impl Iterator<Item = &Checkpoint> {
         let keeps_newest = match self.end {
             None => false,
-            Some(End::Completed | End::OutOfBudget) => true,
+            Some(TrialEnd::Completed | TrialEnd::OutOfBudget) => true,
             Some(_) => self.resumes_on_retry() || self.kept_best.is_some(),
         };
         self.pinned.iter().chain(&self.kept_best).chain(self.newest().filter(|_| keeps_newest))
@@ -305,7 +310,7 @@ impl Trial {
     /// Whether it has failed and can run again. A PBT successor cannot, because its starting
     /// checkpoint is gone.
     pub fn can_retry(&self) -> bool {
-        matches!(self.end, Some(End::Failed(_))) && self.from.is_none()
+        matches!(self.end, Some(TrialEnd::Failed(_))) && self.from.is_none()
     }
 
     pub(crate) fn resumes_on_retry(&self) -> bool {
@@ -321,14 +326,19 @@ impl Trial {
             let config = std::mem::take(&mut self.config);
             let definition = self.definition.take();
             *self = Self { failed: self.failed, definition, ..Self::new(self.id, config) };
-            self.settle_config();
+            self.update_config();
         }
     }
 
     /// The values that policies compare after one more epoch. An infeasible result is worse than
     /// any other.
-    fn standing(&self, new: &Metrics, is_usable: bool, objective: &Objective) -> Option<Standing> {
-        if !is_usable {
+    fn standing(
+        &self,
+        new: &Metrics,
+        is_feasible: bool,
+        objective: &Objective,
+    ) -> Option<Standing> {
+        if !is_feasible {
             let worst = objective.direction.worst();
             return Some(Standing { objective: worst, mean: worst });
         }
@@ -341,8 +351,8 @@ impl Trial {
 
     /// The trial's result at an epoch, if it has validated it.
     pub fn standing_at(&self, epoch: Epoch) -> Option<Standing> {
-        let own = epoch.0.checked_sub(self.born().0)?.checked_sub(1)?;
-        self.results.get(own as usize)?.standing
+        let index = epoch.0.checked_sub(self.start_epoch().0)?.checked_sub(1)?;
+        self.results.get(index as usize)?.standing
     }
 
     /// Pins its newest checkpoint, so that successors may start from it.
@@ -364,33 +374,33 @@ impl Trial {
     }
 
     /// Ends the trial and drops its rollback data.
-    pub(crate) fn finish(&mut self, end: End) {
-        let cut_short = end == End::OutOfBudget;
+    pub(crate) fn finish(&mut self, end: TrialEnd) {
+        let cut_short = end == TrialEnd::OutOfBudget;
         self.end = Some(end);
         self.undecided = false;
         self.checkpoints = self.newest().copied().into_iter().collect();
         if !cut_short {
             self.losses = Vec::new();
         }
-        self.earlier = Default::default();
+        self.previous_epoch = Default::default();
         self.troubles = BTreeMap::new();
         self.failed_on = None;
-        self.settle_config();
+        self.update_config();
     }
 
     /// Whether the trial has ended and would resume with a budget of `epochs`.
-    pub fn may_go_on(&self, epochs: u32) -> bool {
+    pub fn can_extend(&self, epochs: u32) -> bool {
         match self.end {
-            Some(End::OutOfBudget) => true,
-            Some(End::Completed) => self.last_epoch().0 < epochs && self.exit.is_none(),
+            Some(TrialEnd::OutOfBudget) => true,
+            Some(TrialEnd::Completed) => self.last_epoch().0 < epochs && self.exit.is_none(),
             _ => false,
         }
     }
 
     /// Reopens the trial if it had completed fewer than `epochs`, or was cut short by the study's
     /// end. Returns whether it was reopened.
-    pub(crate) fn go_on(&mut self, epochs: u32) -> bool {
-        if !self.may_go_on(epochs) {
+    pub(crate) fn extend(&mut self, epochs: u32) -> bool {
+        if !self.can_extend(epochs) {
             return false;
         }
         self.reopen();
@@ -399,7 +409,7 @@ impl Trial {
 
     fn reopen(&mut self) {
         self.end = None;
-        self.settle_config();
+        self.update_config();
         self.undecided = self.results.last().is_some_and(|result| result.epoch == self.epoch);
     }
 
@@ -426,7 +436,8 @@ impl Trial {
         self.decided = self.decided.max(self.epoch);
         if decision == Decision::Continue {
             self.epoch = Epoch(self.epoch.0 + 1);
-            self.earlier = (std::mem::take(&mut self.visited), std::mem::take(&mut self.losses));
+            self.previous_epoch =
+                (std::mem::take(&mut self.visited), std::mem::take(&mut self.losses));
         }
     }
 
@@ -450,7 +461,7 @@ impl Trial {
         self.last_state = self.newest().map(|checkpoint| checkpoint.state);
         if epoch < self.epoch {
             // Further back than one epoch, only its beginning is left to roll back to.
-            (self.visited, self.losses) = std::mem::take(&mut self.earlier);
+            (self.visited, self.losses) = std::mem::take(&mut self.previous_epoch);
         }
         self.epoch = epoch;
         self.visited.truncate(visited as usize);
@@ -465,17 +476,18 @@ impl Trial {
     /// Whether the trial can resume in `epoch` after `visited` partitions: there is a checkpoint
     /// with exactly that progress (or it is the very start), and the visited partitions are known.
     pub(crate) fn can_roll_back(&self, epoch: Epoch, visited: u32, partitions: u32) -> bool {
-        let known = match self.epoch.0.checked_sub(epoch.0) {
+        let known_visits = match self.epoch.0.checked_sub(epoch.0) {
             Some(0) => self.visited.len(),
-            Some(1) => self.earlier.0.len(),
+            Some(1) => self.previous_epoch.0.len(),
             Some(_) => 0,
             None => return false,
         };
-        let place = |c: &Checkpoint| {
+        let matches_target = |c: &Checkpoint| {
             (c.epoch, c.visited) == (epoch, visited) || c.resumes_at(partitions) == (epoch, visited)
         };
-        let beginning = (epoch, visited) == (Epoch(1), 0) && self.from.is_none();
-        visited as usize <= known && (beginning || self.checkpoints.iter().any(place))
+        let is_start = (epoch, visited) == (Epoch(1), 0) && self.from.is_none();
+        visited as usize <= known_visits
+            && (is_start || self.checkpoints.iter().any(matches_target))
     }
 
     /// Mean loss of the visits of this epoch so far, weighted by rows.

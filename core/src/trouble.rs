@@ -7,9 +7,11 @@ use crate::unit::Failure;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
+pub use crate::deprecated::trouble::*;
+
 /// A trial fails when its consecutive losses would happen by chance only once in this many cases:
 /// 16 losses if nothing else is known.
-const CASES: f64 = 65_536.0;
+const SIGNIFICANCE_ODDS: f64 = 65_536.0;
 
 /// How the other nodes fared around the time at which a unit was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
@@ -24,7 +26,7 @@ pub struct Others {
 
 /// The failures of a unit that is still to be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Trouble {
+pub struct FailureCounts {
     /// All failures.
     pub failures: u32,
     /// Those in the model's own code: panics, killed programs and hung attempts.
@@ -37,7 +39,7 @@ pub struct Trouble {
     others: Others,
 }
 
-impl Trouble {
+impl FailureCounts {
     /// Counts another failure.
     pub(crate) fn add(&mut self, failure: &Failure, others: Others) {
         self.failures += 1;
@@ -53,13 +55,13 @@ impl Trouble {
     }
 
     /// Whether this many consecutive losses are too unlikely to be chance.
-    pub(crate) fn is_no_accident(&self) -> bool {
+    pub(crate) fn losses_are_significant(&self) -> bool {
         let stayed = f64::from(self.others.stayed);
         let lost = f64::from(self.others.lost);
         // Laplace's rule of succession: the probability that a node is lost in such a period.
-        let likely = (lost + 1.0) / (lost + stayed + 2.0);
+        let loss_probability = (lost + 1.0) / (lost + stayed + 2.0);
         let losses = i32::try_from(self.losses).unwrap_or(i32::MAX);
-        likely.powi(losses) * CASES <= 1.0
+        loss_probability.powi(losses) * SIGNIFICANCE_ODDS <= 1.0
     }
 }
 
@@ -70,32 +72,32 @@ mod tests {
     /// The number of losses that fails a trial, if `stayed` other nodes survive and `lost` fail
     /// each time.
     fn ends_after(stayed: u32, lost: u32) -> Option<u32> {
-        let mut trouble = Trouble::default();
+        let mut trouble = FailureCounts::default();
         (1..=1_000).find(|_| {
             trouble.add(&Failure::TrainerLost, Others { stayed, lost });
-            trouble.is_no_accident()
+            trouble.losses_are_significant()
         })
     }
 
     #[test]
-    fn the_more_nodes_live_on_the_fewer_losses_end_a_trial() {
+    fn the_more_nodes_survive_the_fewer_losses_fail_a_trial() {
         let ends = [0, 1, 2, 3, 9].map(|stayed| ends_after(stayed, 0));
         assert_eq!(ends, [16, 6, 5, 5, 4].map(Some));
     }
 
     #[test]
-    fn where_others_die_as_well_it_takes_many_losses_to_end_a_trial() {
+    fn if_other_nodes_fail_too_it_takes_many_losses_to_fail_a_trial() {
         assert_eq!([ends_after(3, 1), ends_after(2, 2), ends_after(1, 2)], [9, 16, 27].map(Some));
         assert_eq!(ends_after(0, 1), None, "nothing is different where the trial does not run");
     }
 
     #[test]
     fn only_losses_count_as_losses() {
-        let mut trouble = Trouble::default();
+        let mut trouble = FailureCounts::default();
         for _ in 0..100 {
             trouble.add(&Failure::Panicked("no".to_owned()), Others::default());
         }
-        assert!(!trouble.is_no_accident());
+        assert!(!trouble.losses_are_significant());
         assert_eq!((trouble.failures, trouble.panics, trouble.losses), (100, 100, 0));
     }
 }

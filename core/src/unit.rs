@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub use crate::deprecated::unit::*;
+
 /// Named measurements of one unit or one epoch, for example `loss` or `accuracy`.
 pub type Metrics = BTreeMap<String, f64>;
 
@@ -15,7 +17,7 @@ pub type Metrics = BTreeMap<String, f64>;
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode,
 )]
-pub enum Step {
+pub enum UnitStep {
     /// One sequential training pass over a partition.
     #[n(0)]
     Train(#[n(0)] PartitionId),
@@ -24,11 +26,11 @@ pub enum Step {
     Validate,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for UnitStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Step::Train(partition) => write!(f, "{partition}"),
-            Step::Validate => f.write_str("validation"),
+            UnitStep::Train(partition) => write!(f, "{partition}"),
+            UnitStep::Validate => f.write_str("validation"),
         }
     }
 }
@@ -46,7 +48,7 @@ pub struct Unit {
     pub epoch: Epoch,
     /// Training on a partition, or validation.
     #[n(2)]
-    pub step: Step,
+    pub step: UnitStep,
 }
 
 impl fmt::Display for Unit {
@@ -57,7 +59,7 @@ impl fmt::Display for Unit {
 
 /// What a finished unit produced.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
-pub struct Output {
+pub struct UnitOutput {
     /// The output checkpoint; for a validation, the one that was evaluated.
     #[n(0)]
     pub state: Digest,
@@ -76,7 +78,7 @@ pub struct Output {
     pub program: Option<Box<ProgramOutput>>,
 }
 
-impl Output {
+impl UnitOutput {
     /// See [`ProgramOutput::failure`].
     pub fn failure(&self) -> Option<&Failure> {
         self.program.as_ref()?.failure.as_ref()
@@ -167,7 +169,7 @@ impl Failure {
     }
 
     /// Whether the model's code has failed in a way that the node's environment can cause.
-    pub(crate) fn may_be_the_nodes(&self) -> bool {
+    pub(crate) fn may_be_node_fault(&self) -> bool {
         match self {
             Failure::Refused(detail) => RejectionKind::decode(detail) == RejectionKind::Model,
             Failure::Panicked(_) | Failure::Program(_) | Failure::Hung(_) => true,
@@ -207,10 +209,10 @@ mod tests {
         let stored = "exceeded budget.trial_timeout of 90s";
         assert_eq!(Failure::timeout(90), Failure::Refused(stored.to_owned()));
         assert_eq!(RejectionKind::decode(stored), RejectionKind::TrialTimeout);
-        assert!(!Failure::timeout(90).may_be_the_nodes());
+        assert!(!Failure::timeout(90).may_be_node_fault());
 
         let printed = format!("exit code 1: {stored}");
         assert_eq!(RejectionKind::decode(&printed), RejectionKind::Model);
-        assert!(Failure::Refused(printed).may_be_the_nodes());
+        assert!(Failure::Refused(printed).may_be_node_fault());
     }
 }

@@ -1,7 +1,7 @@
 //! Values of hyper-parameters, and configurations: maps from parameter name to value.
 //! Names are the identity of parameters; a configuration has no order of declaration.
 
-mod reading;
+mod decoding;
 
 use minicbor::Encode;
 use serde::Serialize;
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_float_without_a_fraction_is_a_whole_number() {
+    fn a_float_without_a_fraction_is_an_integer() {
         assert_eq!(Value::Float(16.0).as_i64(), Some(16));
         assert_eq!(Value::Float(16.5).as_i64(), None);
         assert_eq!(Value::Text("16".into()).as_i64(), None);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Crates that do I/O, or use a clock or the operating system's randomness.
-const ACTING: [&str; 13] = [
+const IMPURE_CRATES: [&str; 13] = [
     "burn",
     "chrono",
     "fastrand",
@@ -23,7 +23,7 @@ const ACTING: [&str; 13] = [
 ];
 
 /// What would make a decision depend on the machine or on the order of a hash table.
-const IMPURE: [&str; 14] = [
+const IMPURE_PATTERNS: [&str; 14] = [
     "std::time::Instant",
     "SystemTime",
     "std::fs",
@@ -62,23 +62,24 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn core_links_nothing_that_acts() {
+fn core_links_no_impure_crate() {
     let linked = linked_crates();
     assert!(linked.contains("wallaby-core") && linked.contains("blake3"), "{linked:?}");
-    let acting: Vec<&str> = ACTING.into_iter().filter(|name| linked.contains(*name)).collect();
-    assert!(acting.is_empty(), "core links {acting:?}");
+    let impure: Vec<&str> =
+        IMPURE_CRATES.into_iter().filter(|name| linked.contains(*name)).collect();
+    assert!(impure.is_empty(), "core links {impure:?}");
     let ours: Vec<&String> = linked.iter().filter(|name| name.starts_with("wallaby")).collect();
     assert_eq!(ours, ["wallaby-core"], "core depends on no other room");
 }
 
 #[test]
-fn core_names_no_clock_no_file_no_thread_and_no_hash_table() {
+fn core_uses_no_clock_file_thread_or_hash_table() {
     let sources = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
     assert!(sources.len() > 40, "only {} sources were found", sources.len());
     for path in sources {
         let text = std::fs::read_to_string(&path).expect("a source is text");
-        for word in IMPURE {
-            assert!(!text.contains(word), "{} names {word}", path.display());
+        for pattern in IMPURE_PATTERNS {
+            assert!(!text.contains(pattern), "{} names {pattern}", path.display());
         }
     }
 }

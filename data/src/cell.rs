@@ -8,7 +8,7 @@ mod text;
 pub(crate) mod timestamp;
 
 pub(crate) use parser::{Detail, Parser, canonical};
-pub(crate) use text::{folded, normalised, shortened};
+pub(crate) use text::{case_folded, normalised, truncated};
 pub use timestamp::is_date_form;
 pub(crate) use timestamp::{as_iso, as_iso_day};
 
@@ -18,7 +18,7 @@ use std::ops::Not;
 use timestamp::TimeUnit;
 
 /// The default missing-value markers, besides the empty cell.
-pub(crate) const MISSING: [&str; 17] = [
+pub(crate) const DEFAULT_MISSING_MARKERS: [&str; 17] = [
     "-", "?", "#N/A", "<NA>", "N/A", "NA", "NULL", "NaN", "None", "n/a", "na", "nan", "null", ".",
     "\\N", "NaT", "-nan",
 ];
@@ -50,7 +50,7 @@ pub struct Notation {
 impl Default for Notation {
     fn default() -> Self {
         Self {
-            missing: MISSING.map(str::to_owned).into(),
+            missing: DEFAULT_MISSING_MARKERS.map(str::to_owned).into(),
             decimal: '.',
             dates: Vec::new(),
             stated_dates: Vec::new(),
@@ -92,7 +92,7 @@ impl Spelling {
 
 /// The parsed value of a cell.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Cell {
+pub(crate) enum CellValue {
     Missing,
     /// A finite number.
     Number(f64),
@@ -105,7 +105,7 @@ pub(crate) enum Cell {
 }
 
 /// From this magnitude on, an `f64` cannot represent every integer.
-pub(crate) const EXACT: f64 = (1u64 << 53) as f64;
+pub(crate) const EXACT_INTEGER_LIMIT: f64 = (1u64 << 53) as f64;
 
 pub(crate) fn is_exact(number: i128) -> bool {
     number.unsigned_abs() <= 1 << 53

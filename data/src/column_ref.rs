@@ -19,19 +19,19 @@ impl ColumnRef {
     ///
     /// # Errors
     /// [`DataError::NoColumn`], with the columns that `path` has.
-    pub(crate) fn place(&self, path: &str, names: &[&str]) -> Result<usize, DataError> {
+    pub(crate) fn resolve(&self, path: &str, names: &[&str]) -> Result<usize, DataError> {
         let last = names.len() as i64 - 1;
-        let (place, expected) = match self {
+        let (index, expected) = match self {
             ColumnRef::Name(name) => {
-                let alike = names.iter().find(|other| other.eq_ignore_ascii_case(name));
+                let similar = names.iter().find(|other| other.eq_ignore_ascii_case(name));
                 let has = |number: u32| names.contains(&&*format!("{name}_{number}"));
-                let expected = match alike {
-                    Some(alike) => format!("{alike:?}"),
+                let expected = match similar {
+                    Some(similar) => format!("{similar:?}"),
                     None if has(0) && has(1) => format!(
                         "one number per row in that array; numpy: {name}.argmax(1) converts \
                          one-hot columns to classes, and {name}_0 names one column"
                     ),
-                    None => format!("one of {}", listed(names)),
+                    None => format!("one of {}", join_names(names)),
                 };
                 let looks_same = |other: &&str| {
                     normalised(other.strip_prefix("# ").unwrap_or(other)) == normalised(name)
@@ -45,14 +45,14 @@ impl ColumnRef {
                 )
             }
             ColumnRef::Number(number) => {
-                let place = if *number < 0 { number + last + 1 } else { *number };
-                let place = usize::try_from(place).ok().filter(|place| *place < names.len());
+                let index = if *number < 0 { number + last + 1 } else { *number };
+                let place = usize::try_from(index).ok().filter(|place| *place < names.len());
                 (place, format!("from {} to {last}", -last - 1))
             }
         };
         let missing =
             || DataError::NoColumn { path: path.to_owned(), column: self.to_string(), expected };
-        place.ok_or_else(missing)
+        index.ok_or_else(missing)
     }
 }
 
@@ -66,7 +66,7 @@ impl fmt::Display for ColumnRef {
 }
 
 /// Joins the names with commas. A long list is cut to its first names and its last.
-pub(crate) fn listed(names: &[&str]) -> String {
+pub(crate) fn join_names(names: &[&str]) -> String {
     const SHOWN: usize = 20;
     if names.len() <= SHOWN {
         return names.join(", ");
@@ -83,26 +83,29 @@ mod tests {
     #[test]
     fn a_column_is_found_by_name_and_by_number_from_either_end() {
         for column in [ColumnRef::Name("b".into()), ColumnRef::Number(1), ColumnRef::Number(-2)] {
-            assert_eq!(column.place("t", &["a", "b", "c"]).unwrap(), 1, "{column}");
+            assert_eq!(column.resolve("t", &["a", "b", "c"]).unwrap(), 1, "{column}");
         }
     }
 
     #[test]
-    fn a_column_that_is_not_there_is_answered_with_those_that_are() {
-        let told = |column: ColumnRef| column.place("t", &["a", "b"]).unwrap_err().to_string();
-        assert_eq!(told(ColumnRef::Name("x".into())), "t: no column \"x\", expected one of a, b");
-        assert_eq!(told(ColumnRef::Name("B".into())), "t: no column \"B\", expected \"b\"");
+    fn missing_column_error_lists_the_existing_columns() {
+        let message = |column: ColumnRef| column.resolve("t", &["a", "b"]).unwrap_err().to_string();
+        assert_eq!(
+            message(ColumnRef::Name("x".into())),
+            "t: no column \"x\", expected one of a, b"
+        );
+        assert_eq!(message(ColumnRef::Name("B".into())), "t: no column \"B\", expected \"b\"");
         for number in [2, -3, i64::MIN, i64::MAX] {
             let expected = format!("t: no column {number}, expected from -2 to 1");
-            assert_eq!(told(ColumnRef::Number(number)), expected);
+            assert_eq!(message(ColumnRef::Number(number)), expected);
         }
     }
 
     #[test]
-    fn many_columns_are_listed_by_their_ends() {
+    fn long_column_lists_are_abbreviated() {
         let names: Vec<String> = (0..100).map(|number| format!("c{number}")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let shown = listed(&names);
+        let shown = join_names(&names);
         assert!(shown.starts_with("c0, c1,") && shown.ends_with("c18, … c99 (100 columns)"));
     }
 }

@@ -1,8 +1,8 @@
 //! Errors in data files, worded so that the user can fix them.
 //! Lines are counted from 1 as in an editor, columns from 0 as in [`crate::ColumnRef`].
 
+use crate::diagnostic::Diagnostics;
 use crate::examples::Examples;
-use crate::mistake::Mistakes;
 use crate::source::format::Format;
 use std::io;
 use thiserror::Error;
@@ -12,7 +12,7 @@ use thiserror::Error;
 pub enum DataError {
     /// Cells that cannot be used.
     #[error(transparent)]
-    Mistakes(#[from] Mistakes),
+    Mistakes(#[from] Diagnostics),
     /// A setting of the study does not fit the data.
     #[error("{problem}")]
     Key {
@@ -178,9 +178,9 @@ pub enum DataError {
 
 impl DataError {
     /// Combines `(key, problem)` pairs into one error.
-    pub(crate) fn several(wrong: Vec<(&'static str, String)>) -> Self {
+    pub(crate) fn from_key_problems(problems: Vec<(&'static str, String)>) -> Self {
         let one = |(key, problem)| DataError::Key { key, problem };
-        DataError::Keys(wrong.into_iter().map(one).collect())
+        DataError::Keys(problems.into_iter().map(one).collect())
     }
 
     /// Splits [`DataError::Keys`] into its errors. Any other error is returned alone.

@@ -23,7 +23,7 @@ impl Examples {
     }
 
     /// `None` if nothing was wrong.
-    pub(crate) fn any(self) -> Option<Self> {
+    pub(crate) fn non_empty(self) -> Option<Self> {
         (self.count > 0).then_some(self)
     }
 }

@@ -6,13 +6,14 @@
 
 mod cell;
 mod column_ref;
+mod deprecated;
+pub mod diagnostic;
 pub mod error;
 pub mod examples;
 mod inference;
 mod metric;
 #[cfg(test)]
 mod misread_tests;
-pub mod mistake;
 pub mod partition;
 pub mod plan;
 pub mod problem;
@@ -32,30 +33,32 @@ mod unlabelled;
 pub use cell::{Notation, Spelling, is_date_form};
 pub use column_ref::ColumnRef;
 pub use error::DataError;
-pub use inference::pass::Tell;
+pub use inference::pass::ProgressCallback;
 pub use metric::{METRICS, Metric, more_is_better};
-pub use partition::cut::{PartFile, Parts};
+pub use partition::file_format::PartitionError;
 pub use partition::folds::Folds;
-pub use partition::partition_file::PartitionError;
 pub use partition::partition_rows::{PartitionRows, RowsLost};
 pub use partition::stored_partition::{OpenError, open as open_partition};
+pub use partition::write::{PartitionFile, PartitionFiles};
 pub use partition::{Partition, Target, Width};
 pub use plan::{ColumnSummary, DataPlan};
 pub use problem::{Category, Image, Inputs, Problem, Task};
 pub use readers::delimited::dialect::delimiter_named;
 pub use readers::delimited::formula;
-pub use readers::images::picture::Tone;
+pub use readers::images::codec::Tone;
 pub use rows::ImageSize;
 pub use source::Source;
 pub use source::encoding::is_encoding;
 pub use source::files::Files;
 pub use source::format::Format;
-pub use spec::{DataSpec, HeldBack, KindName, ScalingKind, TaskKind};
+pub use spec::{ColumnKind, DataSpec, Holdout, ScalingKind, TaskKind};
 pub use transform::Transform;
 pub use transform::scaling;
 pub use transform::target_scaling;
 pub use transform::target_scaling::TargetScaling;
-pub use unlabelled::{Stated, Unlabelled};
+pub use unlabelled::{ParseOverrides, Unlabelled};
 // Re-exported because an earlier release had them here.
 #[doc(hidden)]
 pub use wallaby_http::{ask, send};
+
+pub use crate::deprecated::root::*;

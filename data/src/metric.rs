@@ -12,93 +12,113 @@ pub struct Metric {
     pub more_is_better: bool,
     /// A one-line description.
     pub about: &'static str,
-    of: Kind,
+    scope: MetricScope,
 }
 
 /// The problems that a metric applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Kind {
+enum MetricScope {
     /// Classification with a class count in this range.
-    Classes(RangeInclusive<usize>),
-    Values,
+    Classification(RangeInclusive<usize>),
+    Regression,
 }
 
 /// With more classes, ROC and precision-recall curves would take longer than training a small
 /// model.
-const CURVES_MAX: usize = 20;
+const CURVE_CLASSES_MAX: usize = 20;
 
-const ANY: RangeInclusive<usize> = 0..=usize::MAX;
-const CURVES: RangeInclusive<usize> = 0..=CURVES_MAX;
+const ANY_CLASS_COUNT: RangeInclusive<usize> = 0..=usize::MAX;
+const CURVE_CLASS_COUNTS: RangeInclusive<usize> = 0..=CURVE_CLASSES_MAX;
 
-const fn good(name: &'static str, of: RangeInclusive<usize>, about: &'static str) -> Metric {
-    Metric { name, more_is_better: true, about, of: Kind::Classes(of) }
+const fn classification_score(
+    name: &'static str,
+    class_counts: RangeInclusive<usize>,
+    about: &'static str,
+) -> Metric {
+    Metric { name, more_is_better: true, about, scope: MetricScope::Classification(class_counts) }
 }
 
-const fn error(name: &'static str, about: &'static str) -> Metric {
-    Metric { name, more_is_better: false, about, of: Kind::Values }
+const fn regression_error(name: &'static str, about: &'static str) -> Metric {
+    Metric { name, more_is_better: false, about, scope: MetricScope::Regression }
 }
 
 /// All metrics, sorted by name within each task.
 pub const METRICS: [Metric; 14] = [
-    good("accuracy", ANY, "fraction of rows classified correctly"),
-    good("auc", CURVES, "area under the ROC curve; one-vs-rest macro average if multiclass"),
-    good(
+    classification_score("accuracy", ANY_CLASS_COUNT, "fraction of rows classified correctly"),
+    classification_score(
+        "auc",
+        CURVE_CLASS_COUNTS,
+        "area under the ROC curve; one-vs-rest macro average if multiclass",
+    ),
+    classification_score(
         "average_precision",
-        CURVES,
+        CURVE_CLASS_COUNTS,
         "area under the precision-recall curve; macro average if multiclass",
     ),
-    good("balanced_accuracy", ANY, "mean per-class recall"),
-    good("f1", ANY, "F1 score of the positive class; macro average if multiclass"),
+    classification_score("balanced_accuracy", ANY_CLASS_COUNT, "mean per-class recall"),
+    classification_score(
+        "f1",
+        ANY_CLASS_COUNT,
+        "F1 score of the positive class; macro average if multiclass",
+    ),
     Metric {
         name: "loss",
         more_is_better: false,
         about: "cross-entropy (log loss)",
-        of: Kind::Classes(ANY),
+        scope: MetricScope::Classification(ANY_CLASS_COUNT),
     },
-    good("precision", ANY, "precision of the positive class; macro average if multiclass"),
-    good("recall", ANY, "recall of the positive class; macro average if multiclass"),
-    good(
+    classification_score(
+        "precision",
+        ANY_CLASS_COUNT,
+        "precision of the positive class; macro average if multiclass",
+    ),
+    classification_score(
+        "recall",
+        ANY_CLASS_COUNT,
+        "recall of the positive class; macro average if multiclass",
+    ),
+    classification_score(
         "top5_accuracy",
         6..=usize::MAX,
         "fraction of rows whose class is among the top five predictions",
     ),
-    error("loss", "mean squared error"),
-    error("mae", "mean absolute error"),
-    error("mape", "mean absolute percentage error as a fraction, over non-zero targets"),
+    regression_error("loss", "mean squared error"),
+    regression_error("mae", "mean absolute error"),
+    regression_error("mape", "mean absolute percentage error as a fraction, over non-zero targets"),
     Metric {
         name: "r2",
         more_is_better: true,
         about: "coefficient of determination (R²)",
-        of: Kind::Values,
+        scope: MetricScope::Regression,
     },
-    error("rmse", "root mean squared error"),
+    regression_error("rmse", "root mean squared error"),
 ];
 
 impl Metric {
     /// Whether it is a metric of classification, rather than of regression.
     pub fn is_for_classification(&self) -> bool {
-        matches!(self.of, Kind::Classes(_))
+        matches!(self.scope, MetricScope::Classification(_))
     }
 }
 
 impl Problem {
     /// The names of the validation metrics that a model of this problem reports, in their order.
     pub fn metrics(&self) -> Vec<&'static str> {
-        let has = |metric: &&Metric| match (&metric.of, &self.task) {
+        let applies = |metric: &&Metric| match (&metric.scope, &self.task) {
             // Without labels the task is all that is known.
-            (Kind::Classes(of), Task::Classification { labels }) => {
-                labels.is_empty() || of.contains(&labels.len())
+            (MetricScope::Classification(class_counts), Task::Classification { labels }) => {
+                labels.is_empty() || class_counts.contains(&labels.len())
             }
-            (Kind::Values, Task::Regression) => true,
+            (MetricScope::Regression, Task::Regression) => true,
             _ => false,
         };
-        METRICS.iter().filter(has).map(|metric| metric.name).collect()
+        METRICS.iter().filter(applies).map(|metric| metric.name).collect()
     }
 }
 
 /// Whether the named metric is maximised. False for an unknown name.
 pub fn more_is_better(metric: &str) -> bool {
-    METRICS.iter().any(|known| known.name == metric && known.more_is_better)
+    METRICS.iter().any(|candidate| candidate.name == metric && candidate.more_is_better)
 }
 
 #[cfg(test)]

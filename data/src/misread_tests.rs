@@ -3,7 +3,8 @@
 
 use crate::testing::{Folder, png};
 use crate::{
-    ColumnRef, DataPlan, DataSpec, HeldBack, KindName, Source, Stated, TaskKind, Unlabelled,
+    ColumnKind, ColumnRef, DataPlan, DataSpec, Holdout, ParseOverrides, Source, TaskKind,
+    Unlabelled,
 };
 use std::sync::Arc;
 
@@ -28,18 +29,18 @@ fn predict(plan: &DataPlan, text: &str) -> Result<Unlabelled, String> {
 fn predict_as(
     plan: &DataPlan,
     text: &str,
-    state: impl Fn(&mut Source, &mut Stated),
+    configure: impl Fn(&mut Source, &mut ParseOverrides),
 ) -> Result<Unlabelled, String> {
     let folder = Folder::with(&[("new.csv", text.as_bytes())]);
     let mut source = folder.source("new.csv");
-    let mut stated = Stated::default();
-    state(&mut source, &mut stated);
+    let mut overrides = ParseOverrides::default();
+    configure(&mut source, &mut overrides);
     source
-        .read_unlabelled_with(&stated, &plan.transform, &plan.problem, &[])
-        .map_err(|it| it.to_string())
+        .read_unlabelled_with(&overrides, &plan.transform, &plan.problem, &[])
+        .map_err(|error| error.to_string())
 }
 
-fn refusal(text: &str, change: impl Fn(&mut DataSpec)) -> String {
+fn plan_error(text: &str, change: impl Fn(&mut DataSpec)) -> String {
     let folder = Folder::with(&[("t.csv", text.as_bytes())]);
     let mut spec = DataSpec { target: Some("y".into()), ..DataSpec::of(folder.source("t.csv")) };
     change(&mut spec);
@@ -47,8 +48,8 @@ fn refusal(text: &str, change: impl Fn(&mut DataSpec)) -> String {
 }
 
 #[track_caller]
-fn says(messages: &[String], words: &str) {
-    assert!(matches!(messages, [only] if only.contains(words)), "{messages:?}");
+fn assert_single_message(messages: &[String], expected: &str) {
+    assert!(matches!(messages, [only] if only.contains(expected)), "{messages:?}");
 }
 
 fn sales() -> String {
@@ -88,29 +89,36 @@ fn an_empty_row_gets_a_prediction() {
         rows("region,x\nNA,NA\nnorth,1\nNA,NA\nsouth,2\n")
     );
     let warnings = predict(&plan, "region,x\nnorth,1\n,\n").unwrap().warnings;
-    says(&warnings[..1], "new.csv:3");
-    says(&warnings[1..], "column x: 1 value is missing, unlike in training");
-    says(&predict(&plan, "region,x\n,1\n,2\n").unwrap().warnings, "all 2 values are missing");
+    assert_single_message(&warnings[..1], "new.csv:3");
+    assert_single_message(&warnings[1..], "column x: 1 value is missing, unlike in training");
+    assert_single_message(
+        &predict(&plan, "region,x\n,1\n,2\n").unwrap().warnings,
+        "all 2 values are missing",
+    );
 }
 
 #[test]
 fn unseen_categories_are_counted() {
     let plan = plan(&sales(), |_| ());
     let warnings = |last| predict(&plan, &format!("{}{last},1,1\n", sales())).unwrap().warnings;
-    says(&warnings("South"), "new.csv:122; the nearest known value is \"south\"");
+    assert_single_message(&warnings("South"), "new.csv:122; the nearest known value is \"south\"");
     assert!(warnings("east").is_empty());
-    says(&predict(&plan, "region,x\nN,1\nS,1\n").unwrap().warnings, "2 of 2 values");
+    assert_single_message(
+        &predict(&plan, "region,x\nN,1\nS,1\n").unwrap().warnings,
+        "2 of 2 values",
+    );
 }
 
 #[test]
-fn dates_and_numbers_are_not_taken_for_each_other() {
+fn dates_and_numbers_are_not_confused() {
     let plan = plan(
         &table("day,x,y\n", |row| format!("{}.03.23,{},{}.5", 1 + row % 28, row % 5, row % 7)),
         |_| (),
     );
     assert_eq!(plan.columns()[0].holds, "dates from 2023-03-01 to 2023-03-28 (%d.%m.%y)");
-    says(&plan.remarks, "1970 to 2069");
-    let rows = |day: &str| predict(&plan, &format!("day,x\n{day},1\n")).map(|it| it.rows);
+    assert_single_message(&plan.remarks, "1970 to 2069");
+    let rows =
+        |day: &str| predict(&plan, &format!("day,x\n{day},1\n")).map(|unlabelled| unlabelled.rows);
     for day in ["44986", "1677628800", "20230301", "1 March 2023"] {
         assert_eq!(rows(day).unwrap(), rows("2023-03-01").unwrap(), "{day}");
     }
@@ -128,7 +136,7 @@ fn a_pandas_header_that_training_lacked_is_reported() {
     let plan = plan(&text, |spec| spec.target = Some(ColumnRef::Number(-1)));
     let clean = predict(&plan, "1.5,2\n").unwrap().rows;
     // With two columns, `0,1` is as likely a row.
-    says(&predict(&plan, "0,1\n1.5,2\n").unwrap().warnings, "--header true");
+    assert_single_message(&predict(&plan, "0,1\n1.5,2\n").unwrap().warnings, "--header true");
     assert_eq!(
         predict_as(&plan, "0,1\n1.5,2\n", |source, _| source.header = Some(true)).unwrap().rows,
         clean
@@ -145,7 +153,7 @@ fn title_rows_above_the_header_are_skipped_and_counted() {
         let text = title.to_owned() + &sales().replace(',', delimiter);
         let titled = plan(&text, |_| ());
         assert_eq!(titled.transform.columns, clean.transform.columns);
-        says(&titled.remarks, "2 rows above the header");
+        assert_single_message(&titled.remarks, "2 rows above the header");
         assert_eq!(predict(&clean, &text).unwrap().rows, predict(&clean, &sales()).unwrap().rows);
     }
 }
@@ -153,11 +161,11 @@ fn title_rows_above_the_header_are_skipped_and_counted() {
 #[test]
 fn total_rows_and_stray_quotes_are_reported_with_their_line() {
     let total = plan(&(sales() + "Total,9,999\n"), |_| ());
-    says(&total.remarks, "t.csv:122 (\"Total\")");
+    assert_single_message(&total.remarks, "t.csv:122 (\"Total\")");
     assert_eq!(total.problem, plan(&sales(), |_| ()).problem);
     let inches = sales() + "\"big,1,1\nnorth,1,1\n5\",1,1\n";
     let swallowed = plan(&inches, |_| ());
-    says(
+    assert_single_message(
         &swallowed.remarks,
         "t.csv:122 (3 lines); if quotes are part of the values, set data.quoting = false",
     );
@@ -178,31 +186,31 @@ fn total_rows_and_stray_quotes_are_reported_with_their_line() {
 }
 
 #[test]
-fn a_test_file_beside_the_training_file_stays_apart() {
+fn sibling_test_file_is_not_used_for_training() {
     let text = sales();
     let folder = Folder::with(
         &["d/train-0.csv", "d/train-1.csv", "d/test.csv"].map(|name| (name, text.as_bytes())),
     );
     let alone = plan_in(&folder, "d", |_| ());
     assert_eq!(alone.rows(), [192, 48, 0]);
-    says(&alone.remarks, "not used: d/test.csv");
+    assert_single_message(&alone.remarks, "not used: d/test.csv");
     let tested =
-        plan_in(&folder, "d", |spec| spec.test = HeldBack::File(folder.source("d/test.csv")));
+        plan_in(&folder, "d", |spec| spec.test = Holdout::File(folder.source("d/test.csv")));
     assert_eq!((tested.rows(), tested.remarks.len()), ([192, 48, 120], 0));
     assert_eq!(plan_in(&folder, "d/*.csv", |_| ()).rows(), [288, 72, 0]);
     folder.write("d/_delta_log/0.json", b"{}");
-    assert!(folder.mistake("d").contains("Delta table"));
+    assert!(folder.read_error("d").contains("Delta table"));
 }
 
 #[test]
-fn a_doubtful_task_is_reported() {
+fn ambiguous_task_is_reported() {
     let counts = table("x,y\n", |row| format!("{},{}", row % 7, 1 + row % 29));
-    says(&plan(&counts, |_| ()).remarks, "data.task = \"regression\"");
+    assert_single_message(&plan(&counts, |_| ()).remarks, "data.task = \"regression\"");
     assert!(plan(&counts, |spec| spec.task = Some(TaskKind::Regression)).remarks.is_empty());
     let censored = table("x,y\n", |row| {
         format!("{},{}{}.5", row % 7, if row % 10 == 0 { "<" } else { "" }, row % 10)
     });
-    assert!(refusal(&censored, |_| ()).contains("add \"<0.5\" to data.missing"));
+    assert!(plan_error(&censored, |_| ()).contains("add \"<0.5\" to data.missing"));
     assert_eq!(
         plan(&censored, |spec| spec.task = Some(TaskKind::Classification)).problem.outputs(),
         10
@@ -215,13 +223,13 @@ fn a_doubtful_task_is_reported() {
 
 #[test]
 fn a_gap_in_a_series_is_reported_and_a_weekend_is_not() {
-    let remarks = |time: fn(usize) -> usize| {
+    let warnings = |time: fn(usize) -> usize| {
         let text = table("t,y\n", |row| format!("{},{}.5", time(row), row % 7));
         plan(&text, |spec| (spec.time, spec.window, spec.horizon) = (Some("t".into()), 3, 1))
             .remarks
     };
-    says(&remarks(|row| row + row / 60 * 240), "from 59 to 300");
-    assert!(remarks(|row| row + row / 5 * 2).is_empty());
+    assert_single_message(&warnings(|row| row + row / 60 * 240), "from 59 to 300");
+    assert!(warnings(|row| row + row / 5 * 2).is_empty());
 }
 
 #[test]
@@ -245,7 +253,7 @@ fn text_that_looks_identical_is_one_class_and_declared_codes_stay_distinct() {
     let text = table("x,y\n", |row| format!("{},{}", codes[row % 3], codes[row / 3 % 3]));
     let declared = plan(&text, |spec| {
         spec.task = Some(TaskKind::Classification);
-        spec.kinds.insert("x".into(), KindName::Category);
+        spec.kinds.insert("x".into(), ColumnKind::Category);
     });
     assert_eq!(declared.problem.outputs(), 3);
     let ids = predict(&declared, "x\n3.1\n3.10\n3.2\n").unwrap().rows.categories;
@@ -253,7 +261,7 @@ fn text_that_looks_identical_is_one_class_and_declared_codes_stay_distinct() {
 }
 
 #[test]
-fn the_flags_that_predict_advises_work() {
+fn flags_suggested_by_predict_work() {
     let plan = plan(
         &table("day,x,y\n", |row| format!("2023-03-{},{}.5,{}.5", 1 + row % 28, row % 5, row % 7)),
         |_| (),
@@ -262,35 +270,40 @@ fn the_flags_that_predict_advises_work() {
     let dates = "day,x\n03/04/2023,1125\n03/04/2023,2.5\n";
     assert!(predict(&plan, dates).unwrap_err().ends_with("--dates \"%d/%m/%Y\" or \"%m/%d/%Y\""));
     assert_eq!(
-        predict_as(&plan, dates, |_, it| it.dates = vec!["%m/%d/%Y".into()]).unwrap().rows,
+        predict_as(&plan, dates, |_, overrides| overrides.dates = vec!["%m/%d/%Y".into()])
+            .unwrap()
+            .rows,
         clean
     );
     let marks = "day;x\n2023-03-04;1.125\n2023-03-04;2,5\n";
     assert!(predict(&plan, marks).unwrap_err().ends_with("--decimal ,"));
-    assert_eq!(predict_as(&plan, marks, |_, it| it.decimal = Some(',')).unwrap().rows, clean);
+    assert_eq!(
+        predict_as(&plan, marks, |_, overrides| overrides.decimal = Some(',')).unwrap().rows,
+        clean
+    );
 }
 
 #[test]
-fn the_keys_that_date_messages_advise_work() {
+fn keys_suggested_by_date_messages_work() {
     let holds = |plan: DataPlan| plan.columns()[0].holds.clone();
     let short =
         table("day,y\n", |row| format!("23/{:02}/{:02},{}.5", 1 + row % 12, 1 + row % 28, row % 7));
-    says(&plan(&short, |_| ()).remarks, "data.dates = \"%y/%m/%d\" would fit too");
+    assert_single_message(&plan(&short, |_| ()).remarks, "data.dates = \"%y/%m/%d\" would fit too");
     let stated = plan(&short, |spec| spec.dates = vec!["%y/%m/%d".into()]);
     assert_eq!(holds(stated), "dates from 2023-01-01 to 2023-12-28 (%y/%m/%d)");
     let serials = table("day,y\n", |row| format!("{},{}.5", 44_958 + row % 28, row % 7));
-    says(&plan(&serials, |_| ()).remarks, "set data.kinds.day = \"date\"");
+    assert_single_message(&plan(&serials, |_| ()).remarks, "set data.kinds.day = \"date\"");
     let serials = table("day,y\n", |row| match row {
         7 => "44986,1.5".to_owned(),
         _ => format!("2023-02-{},{}.5", 1 + row % 28, row % 7),
     });
-    assert!(refusal(&serials, |_| ()).contains("data.kinds.day = \"date\""));
-    let declared = plan(&serials, |spec| spec.kinds = [("day".into(), KindName::Date)].into());
+    assert!(plan_error(&serials, |_| ()).contains("data.kinds.day = \"date\""));
+    let declared = plan(&serials, |spec| spec.kinds = [("day".into(), ColumnKind::Date)].into());
     assert!(holds(declared).starts_with("dates from 2023-02-01 to 2023-03-01"));
 }
 
 #[test]
-fn a_version_1_transform_ignores_alpha_as_it_did() {
+fn version_1_transform_still_ignores_alpha() {
     let folder = Folder::with(&[]);
     for n in 0..20 {
         folder.write(&format!("p/{}/{n}.png", n % 2), &png(1, 1, &[n as u8, 0]));
@@ -310,14 +323,14 @@ fn a_version_1_transform_ignores_alpha_as_it_did() {
 }
 
 #[test]
-fn no_other_column_turns_points_between_commas_into_thousands() {
+fn other_columns_do_not_turn_decimal_points_into_thousands_in_csv() {
     let holds = |plan: &DataPlan| plan.columns()[0].holds.clone();
     let with =
         |other: &str| table("x,s,y\n", |row| format!("{}.125,{other},{}", 1 + row % 3, row * row));
     for other in ["\"1,2\"", "192.168.100.100"] {
         let doubtful = plan(&with(other), |_| ());
         assert_eq!(holds(&doubtful), "numbers from 1.125 to 3.125");
-        says(&doubtful.remarks, "another column has decimal commas");
+        assert_single_message(&doubtful.remarks, "another column has decimal commas");
         let tabs = with(other).replace(',', "\t").replace("1\t2", "1,2");
         let ignored = plan(&tabs, |spec| spec.leave_out = vec!["s".into()]);
         assert_eq!((holds(&ignored), ignored.remarks.len()), (holds(&doubtful), 0));
@@ -358,14 +371,14 @@ fn preambles_and_footers_of_any_width_are_skipped() {
         format!("Report\nBy,Ann,2024-01-01\n\n{}", sales()),
         sales() + "Total,1,999\nSource: ONS, 2024\nNotes\n© 2024\n______\n",
     ] {
-        let found = plan(&text, |_| ());
-        assert_eq!((&found.problem, found.rows()), (&clean.problem, clean.rows()));
-        says(&found.remarks, "excluded: ");
+        let skipped = plan(&text, |_| ());
+        assert_eq!((&skipped.problem, skipped.rows()), (&clean.problem, clean.rows()));
+        assert_single_message(&skipped.remarks, "excluded: ");
     }
     assert_eq!(plan(&sales().replacen("y\n", "y,\n", 1), |_| ()).problem, clean.problem);
-    assert!(refusal(&(sales() + "north,1"), |_| ()).contains("line 122 has 2"));
+    assert!(plan_error(&(sales() + "north,1"), |_| ()).contains("line 122 has 2"));
     let named = table("x,y\n", |row| format!("r{row},{},{}.5", row % 5, row % 7));
-    says(&plan(&named, |_| ()).remarks, "one cell short");
+    assert_single_message(&plan(&named, |_| ()).remarks, "one cell short");
 }
 
 #[test]
@@ -380,7 +393,7 @@ fn json_rows_must_agree_on_the_case_of_a_key() {
 }
 
 #[test]
-fn a_series_to_predict_is_held_to_the_step_of_training() {
+fn prediction_warns_if_the_time_step_differs_from_training() {
     let series =
         |time: fn(usize) -> usize| table("t,y\n", |row| format!("{},{}.5", time(row), row % 7));
     let plan = plan(&series(|row| row), |spec| {
@@ -388,13 +401,13 @@ fn a_series_to_predict_is_held_to_the_step_of_training() {
     });
     let warnings = |time| predict(&plan, &series(time)).unwrap().warnings;
     assert!(warnings(|row| row + 500).is_empty());
-    says(&warnings(|row| 7 * row), "a median step of 7, and training had 1");
-    says(&warnings(|row| row + row / 60 * 48), "from 59 to 108");
-    says(&warnings(|row| row / 2), "in 60 of 120 rows");
+    assert_single_message(&warnings(|row| 7 * row), "a median step of 7, and training had 1");
+    assert_single_message(&warnings(|row| row + row / 60 * 48), "from 59 to 108");
+    assert_single_message(&warnings(|row| row / 2), "in 60 of 120 rows");
 }
 
 #[test]
-fn a_stored_version_1_study_is_rebuilt_from_the_files_that_it_had() {
+fn stored_version_1_study_is_rebuilt_from_the_same_files() {
     let text = sales();
     let folder = Folder::with(&["d/train.csv", "d/test.csv"].map(|name| (name, text.as_bytes())));
     for n in 0..30 {

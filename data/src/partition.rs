@@ -1,15 +1,15 @@
 //! A partition: a fixed shard of the rows, as dense tensors in memory. Its file format is described
-//! in `partition_file`.
+//! in `file_format`.
 
-pub(crate) mod cut;
+pub(crate) mod file_format;
+pub(crate) mod file_reader;
 pub(crate) mod folds;
-pub(crate) mod partition_file;
-pub(crate) mod partition_reading;
 pub(crate) mod partition_rows;
 pub(crate) mod series;
 pub(crate) mod shuffle;
 pub(crate) mod split;
 pub(crate) mod stored_partition;
+pub(crate) mod write;
 
 /// The number of input values of each type in one step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Target {
 
     /// The targets of these examples.
     #[must_use]
-    pub fn of_rows(&self, rows: &[usize]) -> Self {
+    pub fn select(&self, rows: &[usize]) -> Self {
         match self {
             Target::Classes(all) => Target::Classes(rows.iter().map(|row| all[*row]).collect()),
             Target::Values(all) => Target::Values(rows.iter().map(|row| all[*row]).collect()),
@@ -79,7 +79,7 @@ impl Target {
 
 impl Partition {
     /// A table partition with only numeric features, `width` in each row.
-    pub fn of_numbers(width: usize, numbers: Vec<f32>, target: Target) -> Self {
+    pub fn from_numbers(width: usize, numbers: Vec<f32>, target: Target) -> Self {
         Self {
             width: Width { numbers: width, ..Width::default() },
             steps: 1,
@@ -102,18 +102,18 @@ impl Partition {
     }
 
     /// The lengths of the numeric, categorical and image tensors.
-    fn counts(&self) -> [usize; 3] {
+    fn tensor_lengths(&self) -> [usize; 3] {
         [self.numbers.len(), self.categories.len(), self.pixels.len()]
     }
 
     /// The total number of steps; `None` if the tensors disagree.
-    pub(crate) fn length(&self) -> Option<usize> {
-        length(self.width, self.counts())
+    pub(crate) fn total_steps(&self) -> Option<usize> {
+        total_steps(self.width, self.tensor_lengths())
     }
 
     /// Whether the tensor shapes agree and every window is in bounds.
     pub fn is_whole(&self) -> bool {
-        is_whole(self, self.counts())
+        is_consistent(self, self.tensor_lengths())
     }
 
     /// Its size in memory, in bytes.
@@ -127,16 +127,16 @@ impl Partition {
 }
 
 /// The total number of steps; `None` if the tensors disagree.
-fn length(width: Width, counts: [usize; 3]) -> Option<usize> {
+fn total_steps(width: Width, counts: [usize; 3]) -> Option<usize> {
     let all = counts.into_iter().zip([width.numbers, width.categories, width.pixels]);
-    let length = all.clone().map(|(found, width)| found / width.max(1)).max()?;
-    all.into_iter().all(|(found, width)| found == length * width).then_some(length)
+    let length = all.clone().map(|(count, width)| count / width.max(1)).max()?;
+    all.into_iter().all(|(count, width)| count == length * width).then_some(length)
 }
 
 /// As [`Partition::is_whole`], with the tensor lengths given by `counts`, since the tensors may be
 /// on disk.
-pub(crate) fn is_whole(partition: &Partition, counts: [usize; 3]) -> bool {
-    let Some(length) = length(partition.width, counts) else { return false };
+pub(crate) fn is_consistent(partition: &Partition, counts: [usize; 3]) -> bool {
+    let Some(length) = total_steps(partition.width, counts) else { return false };
     let steps = partition.steps;
     let starts = &partition.starts;
     let fits = |start: &i32| usize::try_from(*start).is_ok_and(|start| start + steps <= length);

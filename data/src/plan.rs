@@ -1,30 +1,33 @@
 //! The plan for a data set: its inferred schema, split and fitted transform. Two passes over the
 //! rows make it, and a third writes the partitions.
 
-use crate::cell::{Parser, as_iso_day, shortened};
+use crate::cell::{Parser, as_iso_day, truncated};
+use crate::diagnostic::with_thousands_separators;
 use crate::error::DataError;
-use crate::inference::kind::{Decided, decide, key};
+use crate::inference::kind::{InferredSchema, infer_schema, toml_key};
 use crate::inference::labels::{Labels, NO_LABEL};
-use crate::inference::look::{Look, look};
-use crate::inference::pass::Tell;
-use crate::inference::remarks::{alike, blank_images, copies, of_reading, unlearnt, unused_parts};
-use crate::inference::task::TaskSeen;
+use crate::inference::pass::ProgressCallback;
+use crate::inference::scan::{Scan, scan_data};
+use crate::inference::task::InferredTask;
 use crate::inference::time_steps::TimeSteps;
-use crate::mistake::grouped;
-use crate::partition::cut::{Cut, Parts};
+use crate::inference::warnings::{
+    blank_images, duplicate_holdout_files, from_readers, labels_missing_from_training,
+    similar_labels, unused_holdout_files,
+};
 use crate::partition::folds::{self, Folds};
 use crate::partition::split::Split;
+use crate::partition::write::{PartitionFiles, Partitioner};
 use crate::problem::{Problem, Task};
-use crate::rows::Form;
-use crate::spec::{DataSpec, HeldBack, TaskKind};
+use crate::rows::StorageType;
+use crate::spec::{DataSpec, Holdout, TaskKind};
 use crate::transform::fit::{Fitted, fit};
-use crate::transform::{Becomes, Column, Transform};
+use crate::transform::{Column, ColumnEncoding, Transform};
 use crate::unlabelled::text_of;
 use std::path::Path;
 
 /// An analysed data set, ready to be partitioned.
 pub struct DataPlan {
-    look: Look,
+    scan: Scan,
     split: Split,
     classes: Option<Vec<u32>>,
     /// The inputs and the task.
@@ -53,112 +56,113 @@ pub struct ColumnSummary {
 
 impl DataSpec {
     /// Reads the data twice: to infer the schema, and to fit the transform on the training rows.
-    /// `tell` receives the progress of each pass, including later ones.
+    /// `on_progress` receives the progress of each pass, including later ones.
     ///
     /// # Errors
     /// All diagnostics about cells together, or the first error that makes the data unreadable.
-    pub fn plan(&self, tell: Tell) -> Result<DataPlan, DataError> {
-        self.check_shares()?;
-        let mut look = look(self, tell)?;
-        let Decided { kinds, task: TaskSeen { task, why }, mut remarks } = match &self.stored {
-            Some(stored) => decided_before(stored, &look)?,
-            None => decide(self, &look)?,
-        };
+    pub fn plan(&self, on_progress: ProgressCallback) -> Result<DataPlan, DataError> {
+        self.check_holdout_fractions()?;
+        let mut scan = scan_data(self, on_progress)?;
+        let InferredSchema { kinds, task: InferredTask { task, reason: why }, mut warnings } =
+            match &self.stored {
+                Some(stored) => stored_schema(stored, &scan)?,
+                None => infer_schema(self, &scan)?,
+            };
         let (task, classes) = match task {
             TaskKind::Classification => {
-                let (mut labels, mut classes) = look.notes.labels.take_classes();
+                let (mut labels, mut classes) = scan.row_metadata.labels.take_classes();
                 if let Some(positive) = &self.positive {
-                    put_last(positive, &mut labels, &mut classes)?;
+                    move_positive_class_last(positive, &mut labels, &mut classes)?;
                 }
                 (Task::Classification { labels }, Some(classes))
             }
             TaskKind::Regression => {
-                look.notes.labels = Labels::default();
+                scan.row_metadata.labels = Labels::default();
                 (Task::Regression, None)
             }
         };
-        let split = Split::new(self, &look.notes, classes.as_deref())?;
+        let split = Split::new(self, &scan.row_metadata, classes.as_deref())?;
         let fitted = match self.stored.as_deref() {
             Some((problem, transform)) => Fitted {
                 transform: transform.clone(),
                 target_scaling: problem.target_scaling,
-                giveaways: Vec::new(),
+                leaking_columns: Vec::new(),
             },
-            None => fit(self, &look, &kinds, &split, classes.as_deref())?,
+            None => fit(self, &scan, &kinds, &split, classes.as_deref())?,
         };
-        let Fitted { mut transform, target_scaling, giveaways } = fitted;
-        remarks.extend(giveaways.iter().map(|name| {
+        let Fitted { mut transform, target_scaling, leaking_columns } = fitted;
+        warnings.extend(leaking_columns.iter().map(|name| {
             format!(
                 "column {name} leaks the target and is excluded; if it is known at prediction time, \
                  data.kinds.{} uses it",
-                key(name)
+                toml_key(name)
             )
         }));
         if let (Task::Classification { labels }, Some(classes)) = (&task, &classes) {
-            remarks.extend(unlearnt(labels, classes, &split));
-            remarks.extend(alike(labels));
+            warnings.extend(labels_missing_from_training(labels, classes, &split));
+            warnings.extend(similar_labels(labels));
         }
-        remarks.extend(of_reading(&look));
-        remarks.extend(unused_parts(self, &look));
-        remarks.extend(copies(&look));
-        if let (Some(at), true) = (look.roles.time, self.is_series())
-            && let Some(steps) = TimeSteps::of(&look.notes)
+        warnings.extend(from_readers(&scan));
+        warnings.extend(unused_holdout_files(self, &scan));
+        warnings.extend(duplicate_holdout_files(&scan));
+        if let (Some(at), true) = (scan.roles.time, self.is_series())
+            && let Some(steps) = TimeSteps::from_rows(&scan.row_metadata)
         {
-            let seen = &look.columns[at];
-            let has_dates = seen.dates > 0 || look.parsers[at].spelling.time_unit.is_some();
-            remarks.extend(steps.warnings(&seen.head.name, has_dates, None));
+            let stats = &scan.columns[at];
+            let has_dates = stats.dates > 0 || scan.parsers[at].spelling.time_unit.is_some();
+            warnings.extend(steps.warnings(&stats.head.name, has_dates, None));
             transform.step = steps.median().filter(|_| !transform.is_legacy());
         }
-        remarks.extend(blank_images(&transform));
+        warnings.extend(blank_images(&transform));
         let inputs = transform.inputs();
         if inputs.width().is_empty() {
             let unused = transform.columns.iter().filter_map(|column| match &column.becomes {
-                Becomes::Unused { why } => Some(format!("{}: {why}", column.name)),
+                ColumnEncoding::Unused { why } => Some(format!("{}: {why}", column.name)),
                 _ => None,
             });
-            let unused = unused.chain(look.rows.data().left_out().iter().cloned());
+            let unused = unused.chain(scan.rows.data().left_out().iter().cloned());
             return Err(DataError::NothingToLearnFrom(unused.collect::<Vec<_>>().join("; ")));
         }
-        let target = Some(look.columns[look.roles.target].head.name.clone());
+        let target = Some(scan.columns[scan.roles.target].head.name.clone());
         let folds =
             self.folds.map(|_| Folds { blocks: split.sizes.clone(), by_time: self.time.is_some() });
         let problem = Problem { inputs, task, target, target_scaling, folds };
-        let files = look.rows.data();
+        let files = scan.rows.data();
         let source = format!("{}: {files}", files.name());
-        Ok(DataPlan { look, split, classes, problem, transform, why, source, remarks })
+        Ok(DataPlan { scan, split, classes, problem, transform, why, source, remarks: warnings })
     }
 }
 
 /// The task of a stored study, if the data still has its columns.
-fn decided_before(
+fn stored_schema(
     (problem, transform): &(Problem, Transform),
-    look: &Look,
-) -> Result<Decided, DataError> {
-    let target = &look.columns[look.roles.target];
+    scan: &Scan,
+) -> Result<InferredSchema, DataError> {
+    let target = &scan.columns[scan.roles.target];
     let (task, has_targets) = match problem.task {
         Task::Classification { .. } => {
-            (TaskKind::Classification, look.notes.labels.len().is_some())
+            (TaskKind::Classification, scan.row_metadata.labels.distinct_count().is_some())
         }
         Task::Regression | Task::Own => (TaskKind::Regression, target.texts == 0),
     };
-    let is_there = |column: &Column| {
-        look.columns.get(column.place).is_some_and(|seen| {
-            let is_image = matches!(seen.head.form, Form::Image(_));
-            seen.head.name == column.name
-                && (is_image || !matches!(column.becomes, Becomes::Image { .. }))
+    let is_present = |column: &Column| {
+        scan.columns.get(column.place).is_some_and(|stats| {
+            let is_image = matches!(stats.head.storage_type, StorageType::Image(_));
+            stats.head.name == column.name
+                && (is_image || !matches!(column.becomes, ColumnEncoding::Image { .. }))
         })
     };
     let width = transform.columns.len() + usize::from(transform.horizon == 0);
-    if !has_targets || look.columns.len() != width || !transform.columns.iter().all(is_there) {
+    if !has_targets || scan.columns.len() != width || !transform.columns.iter().all(is_present) {
         let problem = "the data has changed since the study started".to_owned();
         return Err(DataError::Key { key: "path", problem });
     }
-    let task = TaskSeen { task, why: "as in the stored study".to_owned() };
-    Ok(Decided { kinds: Vec::new(), task, remarks: Vec::new() })
+    let task = InferredTask { task, reason: "as in the stored study".to_owned() };
+    Ok(InferredSchema { kinds: Vec::new(), task, warnings: Vec::new() })
 }
 
 /// Makes `positive` the last of two classes.
-pub(crate) fn put_last(
+pub(crate) fn move_positive_class_last(
     positive: &str,
     labels: &mut [String],
     classes: &mut [u32],
@@ -173,12 +177,12 @@ pub(crate) fn put_last(
             Ok(())
         }
         _ => {
-            let some: Vec<&str> = labels.iter().take(5).map(String::as_str).collect();
+            let first_labels: Vec<&str> = labels.iter().take(5).map(String::as_str).collect();
             let problem = format!(
                 "is {positive:?}, expected one of two classes; the target has {}: {}{}",
                 labels.len(),
-                some.join(", "),
-                if labels.len() > some.len() { ", …" } else { "" },
+                first_labels.join(", "),
+                if labels.len() > first_labels.len() { ", …" } else { "" },
             );
             Err(DataError::Key { key: "positive", problem })
         }
@@ -187,9 +191,9 @@ pub(crate) fn put_last(
 
 impl DataSpec {
     /// Checks that the holdout fractions leave some training rows.
-    pub(crate) fn check_shares(&self) -> Result<(), DataError> {
+    pub(crate) fn check_holdout_fractions(&self) -> Result<(), DataError> {
         match (&self.validation, &self.test) {
-            (HeldBack::Share(validation), HeldBack::Share(test))
+            (Holdout::Share(validation), Holdout::Share(test))
                 if validation + test >= 1.0 && self.split.is_none() && self.folds.is_none() =>
             {
                 let problem = format!(
@@ -215,48 +219,50 @@ impl DataPlan {
         if self.problem.folds.is_some() { 1 } else { self.split.sizes.len() }
     }
 
-    /// Up to `most` of the first rows, as they are in the file.
+    /// Up to `limit` of the first rows, as they are in the file.
     ///
     /// # Errors
     /// The data cannot be read again.
-    pub fn first_rows(&self, most: usize) -> Result<Vec<Vec<String>>, DataError> {
-        let mut rows = self.look.rows.data().open(false)?;
-        let forms: Vec<Form> = rows.heads().iter().map(|head| head.form).collect();
+    pub fn first_rows(&self, limit: usize) -> Result<Vec<Vec<String>>, DataError> {
+        let mut rows = self.scan.rows.data().open(false)?;
+        let forms: Vec<StorageType> = rows.headers().iter().map(|head| head.storage_type).collect();
         let Some(chunk) = rows.next()? else { return Ok(Vec::new()) };
         let row = |row| {
             let cells = forms.iter().enumerate();
             cells.map(|(column, form)| text_of(&chunk, column, row, *form)).collect()
         };
-        Ok((0..chunk.places.len().min(most)).map(row).collect())
+        Ok((0..chunk.locations.len().min(limit)).map(row).collect())
     }
 
     /// All columns in the order of the file.
     pub fn columns(&self) -> Vec<ColumnSummary> {
-        let summary = |(at, seen): (usize, &crate::inference::seen::Seen)| {
+        let summary = |(at, stats): (usize, &crate::inference::column_stats::ColumnStats)| {
             let columns = &self.transform.columns;
-            let column =
-                columns.binary_search_by_key(&at, |it| it.place).ok().map(|it| &columns[it]);
+            let column = columns
+                .binary_search_by_key(&at, |column| column.place)
+                .ok()
+                .map(|index| &columns[index]);
             let becomes = match column {
-                _ if at == self.look.roles.target => self.target_becomes(column),
-                Some(column) => becomes(&column.becomes),
+                _ if at == self.scan.roles.target => self.describe_target(column),
+                Some(column) => describe_encoding(&column.becomes),
                 None => "unused".to_owned(),
             };
             ColumnSummary {
-                name: seen.head.name.clone(),
-                holds: holds(seen, &self.look.parsers[at]),
-                missing: seen.missing,
+                name: stats.head.name.clone(),
+                holds: describe_values(stats, &self.scan.parsers[at]),
+                missing: stats.missing,
                 becomes,
             }
         };
-        self.look.columns.iter().enumerate().map(summary).collect()
+        self.scan.columns.iter().enumerate().map(summary).collect()
     }
 
-    fn target_becomes(&self, past: Option<&Column>) -> String {
+    fn describe_target(&self, history: Option<&Column>) -> String {
         let task = match &self.problem.task {
             Task::Classification { labels } => format!("the target: {} classes", labels.len()),
             Task::Regression | Task::Own => "the target: numeric".to_owned(),
         };
-        match past {
+        match history {
             Some(_) => format!("{task}; its history is an input"),
             None => task,
         }
@@ -266,88 +272,95 @@ impl DataPlan {
     ///
     /// # Errors
     /// The data cannot be read again, or the folder cannot be written.
-    pub fn cut(&self, folder: &Path) -> Result<Parts, DataError> {
+    pub fn write_partitions(&self, folder: &Path) -> Result<PartitionFiles, DataError> {
         let blocks = self.problem.folds.as_ref().map(|_| self.split.with_last_held_out());
-        let cut = Cut {
-            look: &self.look,
+        let partitioner = Partitioner {
+            scan: &self.scan,
             split: blocks.as_ref().unwrap_or(&self.split),
             transform: &self.transform,
             problem: &self.problem,
             classes: self.classes.as_deref(),
         };
         let parts = match self.transform.steps > 1 || self.transform.horizon > 0 {
-            true => cut.write_series(folder),
-            false => cut.write(folder),
+            true => partitioner.write_series(folder),
+            false => partitioner.write(folder),
         }?;
         if blocks.is_some() { folds::join(parts, &self.problem) } else { Ok(parts) }
     }
 }
 
 /// Formats a number, in scientific notation if it is very large or small.
-fn shown(number: f64) -> String {
+fn format_number(number: f64) -> String {
     let is_short = number == 0.0 || (1e-7..1e21).contains(&number.abs());
     if is_short { number.to_string() } else { format!("{number:e}") }
 }
 
 /// Describes the values of a column.
-fn holds(seen: &crate::inference::seen::Seen, parser: &Parser) -> String {
-    use crate::rows::Form;
-    let range = || match seen.is_whole {
-        true => format!("integers from {} to {}", shown(seen.low), shown(seen.high)),
-        false => format!("numbers from {} to {}", shown(seen.low), shown(seen.high)),
+fn describe_values(stats: &crate::inference::column_stats::ColumnStats, parser: &Parser) -> String {
+    use crate::rows::StorageType;
+    let range = || match stats.all_integers {
+        true => {
+            format!("integers from {} to {}", format_number(stats.min), format_number(stats.max))
+        }
+        false => {
+            format!("numbers from {} to {}", format_number(stats.min), format_number(stats.max))
+        }
     };
-    match seen.head.form {
-        Form::Image(size) => format!("images of {size}"),
-        _ if seen.filled() == 0 => "no values".to_owned(),
-        _ if seen.holds_codes() => {
-            format!("codes, such as {:?}", shortened(&seen.first_texts.cells[0].cell))
+    match stats.head.storage_type {
+        StorageType::Image(size) => format!("images of {size}"),
+        _ if stats.non_missing() == 0 => "no values".to_owned(),
+        _ if stats.holds_codes() => {
+            format!("codes, such as {:?}", truncated(&stats.first_texts.cells[0].cell))
         }
-        _ if 2 * seen.dates > seen.filled() || parser.spelling.time_unit.is_some() => {
-            dates(seen, parser)
+        _ if 2 * stats.dates > stats.non_missing() || parser.spelling.time_unit.is_some() => {
+            describe_dates(stats, parser)
         }
-        _ if 2 * seen.numbers > seen.filled() => range(),
-        _ if 2 * seen.flags > seen.filled() => "booleans".to_owned(),
-        _ => match seen.first_texts.cells.first() {
-            Some(first) => format!("strings, such as {:?}", shortened(&first.cell)),
+        _ if 2 * stats.numbers > stats.non_missing() => range(),
+        _ if 2 * stats.flags > stats.non_missing() => "booleans".to_owned(),
+        _ => match stats.first_texts.cells.first() {
+            Some(first) => format!("strings, such as {:?}", truncated(&first.cell)),
             None => "numbers, dates and others".to_owned(),
         },
     }
 }
 
 /// Describes the range of a date column, and its format.
-fn dates(seen: &crate::inference::seen::Seen, parser: &Parser) -> String {
+fn describe_dates(stats: &crate::inference::column_stats::ColumnStats, parser: &Parser) -> String {
     let unit = parser.spelling.time_unit;
-    let [low, high] =
-        [seen.low, seen.high].map(|it| unit.and_then(|unit| unit.time(it)).unwrap_or(f64::NAN));
-    let [from, to] = [seen.times[0].min(low), seen.times[1].max(high)].map(as_iso_day);
-    let format = seen
+    let [low, high] = [stats.min, stats.max]
+        .map(|bound| unit.and_then(|unit| unit.to_unix_seconds(bound)).unwrap_or(f64::NAN));
+    let [from, to] = [stats.time_range[0].min(low), stats.time_range[1].max(high)].map(as_iso_day);
+    let format = stats
         .date_evidence
         .format(parser.spelling.date_order)
-        .or(unit.map(|it| it.name().to_owned()));
-    format!("dates from {from} to {to}{}", format.map(|it| format!(" ({it})")).unwrap_or_default())
+        .or(unit.map(|unit| unit.name().to_owned()));
+    format!(
+        "dates from {from} to {to}{}",
+        format.map(|format| format!(" ({format})")).unwrap_or_default()
+    )
 }
 
 /// Describes how a column is encoded.
-fn becomes(becomes: &Becomes) -> String {
-    let with_gaps = |text: String, gaps: bool| match gaps {
+fn describe_encoding(encoding: &ColumnEncoding) -> String {
+    let with_indicator = |text: String, has_missing: bool| match has_missing {
         true => format!("{text}, with a missing indicator"),
         false => text,
     };
-    match becomes {
-        Becomes::Number { gaps, .. } => with_gaps("numeric".to_owned(), *gaps),
-        Becomes::Date { gaps, cycles, .. } => {
+    match encoding {
+        ColumnEncoding::Number { gaps, .. } => with_indicator("numeric".to_owned(), *gaps),
+        ColumnEncoding::Date { gaps, cycles, .. } => {
             let cycles = cycles.iter().map(|cycle| format!(" + {cycle:?}").to_lowercase());
-            let cycles = Some(cycles.collect::<String>()).filter(|it| !it.is_empty());
-            with_gaps(
-                format!("timestamp{}", cycles.map(|it| it + " cycle").unwrap_or_default()),
+            let cycles = Some(cycles.collect::<String>()).filter(|text| !text.is_empty());
+            with_indicator(
+                format!("timestamp{}", cycles.map(|text| text + " cycle").unwrap_or_default()),
                 *gaps,
             )
         }
-        Becomes::Category { words } => {
-            format!("categorical, {} levels", grouped(words.len() as u64))
+        ColumnEncoding::Category { words } => {
+            format!("categorical, {} levels", with_thousands_separators(words.len() as u64))
         }
-        Becomes::Image { .. } => "pixels".to_owned(),
-        Becomes::Unused { why } => format!("unused: {why}"),
+        ColumnEncoding::Image { .. } => "pixels".to_owned(),
+        ColumnEncoding::Unused { why } => format!("unused: {why}"),
     }
 }
 

@@ -1,11 +1,11 @@
 //! Tests of files that are easily misread: they are parsed correctly, or reported.
 
-use super::tests::{becomes, plan_of, table};
+use super::tests::{encoding_of, plan_of, table};
 use super::*;
 use crate::column_ref::ColumnRef;
 use crate::partition::Target;
 use crate::source::Source;
-use crate::spec::KindName;
+use crate::spec::ColumnKind;
 use crate::unlabelled::Unlabelled;
 use std::path::Path;
 
@@ -17,14 +17,14 @@ fn read(plan: &DataPlan, folder: &Path, name: &str, text: &str) -> Result<Unlabe
     source.read_unlabelled(&plan.transform, &plan.problem, &[])
 }
 
-fn told(text: &str, change: impl Fn(&mut DataSpec)) -> String {
+fn plan_error(text: &str, change: impl Fn(&mut DataSpec)) -> String {
     let (plan, folder) = plan_of(text, change);
-    let told = plan.err().expect("planning fails").to_string();
-    told.replace(&format!("{}/", folder.path().display()), "")
+    let message = plan.err().expect("planning fails").to_string();
+    message.replace(&format!("{}/", folder.path().display()), "")
 }
 
 #[test]
-fn points_between_thousands_are_told_by_the_numbers_beside_them() {
+fn thousands_points_are_inferred_from_other_columns() {
     let amount = |row: usize| match row % 3 {
         0 => (300 + row).to_string(),
         _ => format!("{}.{:03}", 1 + row % 9, row * 7 % 1000),
@@ -36,7 +36,7 @@ fn points_between_thousands_are_told_by_the_numbers_beside_them() {
 }
 
 #[test]
-fn numbers_that_can_be_read_in_two_ways_are_remarked() {
+fn ambiguous_numbers_get_a_warning() {
     let text = table("a;y", 90, |row| format!("{}.{:03};{}", 1 + row % 9, 100 + row * 7, row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
@@ -48,14 +48,14 @@ fn numbers_that_can_be_read_in_two_ways_are_remarked() {
 }
 
 #[test]
-fn other_files_have_a_decimal_mark_of_their_own() {
+fn other_files_have_their_own_decimal_mark() {
     let number = |row: usize| format!("{}.{:03}", 1 + row % 9, 101 + row * 7);
     let text = table("x,y", 90, |row| format!("{},{}.5", number(row), row % 7));
     let commas = table("x;y", 20, |row| format!("{};{},5", number(row).replace('.', ","), row % 7));
     let valid = tempfile::tempdir().unwrap();
     let path = valid.path().join("valid.csv").display().to_string();
     std::fs::write(&path, &commas).unwrap();
-    let (plan, folder) = plan_of(&text, |spec| spec.validation = HeldBack::File(Source::at(&path)));
+    let (plan, folder) = plan_of(&text, |spec| spec.validation = Holdout::File(Source::at(&path)));
     let plan = plan.unwrap();
     assert_eq!(plan.columns()[0].holds, "numbers from 1.101 to 9.724");
     let new = read(&plan, folder.path(), "new.csv", &commas).unwrap();
@@ -64,26 +64,26 @@ fn other_files_have_a_decimal_mark_of_their_own() {
 }
 
 #[test]
-fn one_odd_cell_does_not_take_a_column_from_the_others() {
+fn one_invalid_cell_does_not_change_the_column_type() {
     let text = table("price;version;day;y", 100, |row| {
         let day = if row == 3 { "unknown".to_owned() } else { format!("{}.03.2024", 1 + row % 28) };
         let price =
             if row == 5 { "n.n.".to_owned() } else { format!("{},{:02}", row, row * 7 % 100) };
         format!("{price};1.{};{day};{}", row % 4, row % 3)
     });
-    let told = told(&text, |_| ());
-    assert!(told.contains("column price holds numbers, except in 1 cell of 100"), "{told}");
-    assert!(told.contains("column day holds dates, except in 1 cell of 100"), "{told}");
+    let message = plan_error(&text, |_| ());
+    assert!(message.contains("column price holds numbers, except in 1 cell of 100"), "{message}");
+    assert!(message.contains("column day holds dates, except in 1 cell of 100"), "{message}");
     let missing = vec!["unknown".to_owned(), "n.n.".to_owned()];
     let (plan, _folder) = plan_of(&text, |spec| spec.missing = Some(missing.clone()));
     let plan = plan.unwrap();
-    assert_eq!(becomes(&plan, "price"), "numeric, with a missing indicator");
-    assert_eq!(becomes(&plan, "version"), "numeric");
-    assert!(becomes(&plan, "day").starts_with("timestamp"));
+    assert_eq!(encoding_of(&plan, "price"), "numeric, with a missing indicator");
+    assert_eq!(encoding_of(&plan, "version"), "numeric");
+    assert!(encoding_of(&plan, "day").starts_with("timestamp"));
 }
 
 #[test]
-fn what_is_said_of_some_dates_leaves_the_others_as_they_are() {
+fn configured_date_format_does_not_affect_other_formats() {
     let text = table("ordered,paid,shipped,y", 100, |row| {
         let day = 1 + row % 12;
         let month = 1 + row % 11;
@@ -92,34 +92,34 @@ fn what_is_said_of_some_dates_leaves_the_others_as_they_are() {
     });
     let (plan, _folder) = plan_of(&text, |_| ());
     assert!(
-        becomes(&plan.unwrap(), "ordered")
+        encoding_of(&plan.unwrap(), "ordered")
             .ends_with("set data.dates = \"%d/%m/%Y\" or \"%m/%d/%Y\"")
     );
     let (plan, _folder) = plan_of(&text, |spec| spec.dates = vec!["%d/%m/%Y".to_owned()]);
     let plan = plan.unwrap();
     for column in ["ordered", "paid", "shipped"] {
-        assert!(becomes(&plan, column).starts_with("timestamp"), "{column}");
+        assert!(encoding_of(&plan, column).starts_with("timestamp"), "{column}");
     }
 }
 
 #[test]
-fn large_numbers_are_told_apart() {
+fn large_integers_stay_distinct_categories() {
     let id = |row: usize| 1_712_345_678_901_234_567 + (row % 6) as u64;
     let text = table("user,a,y", 90, |row| format!("{},{},{}", id(row), row % 7, row % 2));
     let (plan, _folder) = plan_of(&text, |spec| {
-        spec.kinds.insert("user".to_owned(), KindName::Category);
+        spec.kinds.insert("user".to_owned(), ColumnKind::Category);
     });
-    assert_eq!(becomes(&plan.unwrap(), "user"), "categorical, 6 levels");
+    assert_eq!(encoding_of(&plan.unwrap(), "user"), "categorical, 6 levels");
 }
 
 #[test]
-fn codes_are_words_however_few_begin_with_a_zero() {
+fn one_leading_zero_makes_a_code_column_categorical() {
     let code =
         |row: usize| if row == 8 { "02139".to_owned() } else { (10_001 + row % 9).to_string() };
     let text = table("zip,a,y", 100, |row| format!("{},{},{}", code(row), row % 7, row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    assert_eq!(becomes(&plan, "zip"), "categorical, 9 levels");
+    assert_eq!(encoding_of(&plan, "zip"), "categorical, 9 levels");
     assert_eq!(plan.remarks, [""; 0]);
 }
 
@@ -127,61 +127,62 @@ fn codes_are_words_however_few_begin_with_a_zero() {
 fn advice_about_the_target_can_be_followed() {
     let target = |row: usize| if row == 8 { "old".to_owned() } else { (row % 9).to_string() };
     let text = table("a,y", 100, |row| format!("{},{}", row % 7, target(row)));
-    let told = told(&text, |_| ());
-    assert!(told.ends_with("(data.task = \"classification\")"), "{told}");
+    let message = plan_error(&text, |_| ());
+    assert!(message.ends_with("(data.task = \"classification\")"), "{message}");
     let (plan, _folder) = plan_of(&text, |spec| spec.task = Some(TaskKind::Classification));
     assert_eq!(plan.unwrap().problem.outputs(), 10);
 }
 
 #[test]
-fn a_class_may_be_called_as_a_missing_cell() {
+fn class_may_be_named_like_a_missing_marker() {
     let text = table("a,y", 90, |row| format!("{},{}", row % 7, ["None", "mild", "bad"][row % 3]));
     let (plan, _folder) = plan_of(&text, |_| ());
-    let remark = "30 rows have no target (column y) and are dropped; data.present = [\"None\"] \
+    let warning = "30 rows have no target (column y) and are dropped; data.present = [\"None\"] \
                   makes \"None\" a label";
-    assert_eq!(plan.unwrap().remarks, [remark]);
+    assert_eq!(plan.unwrap().remarks, [warning]);
     let (plan, _folder) = plan_of(&text, |spec| spec.present = vec!["None".to_owned()]);
     assert_eq!(plan.unwrap().problem.outputs(), 3);
 }
 
 #[test]
-fn all_columns_that_are_not_there_are_told_at_once() {
+fn all_missing_columns_are_reported_together() {
     let text = table("a,y", 90, |row| format!("{},{}", row % 7, row % 2));
-    let told = told(&text, |spec| {
+    let message = plan_error(&text, |spec| {
         spec.group = Some(ColumnRef::Name("shop".to_owned()));
         spec.leave_out = vec![ColumnRef::Name("id".to_owned())];
-        spec.kinds.insert("b".to_owned(), KindName::Number);
+        spec.kinds.insert("b".to_owned(), ColumnKind::Number);
     });
     let line = |name: &str| format!("t.csv: no column {name:?}, expected one of a, y");
-    assert_eq!(told, ["shop", "id", "b"].map(line).join("\n"));
+    assert_eq!(message, ["shop", "id", "b"].map(line).join("\n"));
 }
 
 #[test]
-fn two_columns_of_one_name_are_told_apart() {
+fn duplicate_column_names_are_made_unique() {
     let text = table("a,a,y", 90, |row| format!("{},{},{}", row % 7, row % 5, row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
     assert_eq!(plan.unwrap().problem.inputs.numbers, ["a", "a_2"]);
 }
 
 #[test]
-fn shares_that_leave_nothing_to_train_on_are_refused() {
+fn fractions_that_leave_no_training_rows_are_rejected() {
     let text = table("a,y", 90, |row| format!("{},{}", row % 7, row % 2));
-    let told = told(&text, |spec| {
-        (spec.validation, spec.test) = (HeldBack::Share(0.6), HeldBack::Share(0.5));
+    let message = plan_error(&text, |spec| {
+        (spec.validation, spec.test) = (Holdout::Share(0.6), Holdout::Share(0.5));
     });
     assert!(
-        told.starts_with("0.5 for test and 0.6 for validation leave no training rows"),
-        "{told}"
+        message.starts_with("0.5 for test and 0.6 for validation leave no training rows"),
+        "{message}"
     );
 }
 
 #[test]
-fn keys_that_no_row_has_are_refused() {
+fn feature_missing_from_every_json_row_is_rejected() {
     let text = table("age,y", 90, |row| format!("{},{}", row % 7, row % 2));
     let (plan, folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    let told = read(&plan, folder.path(), "new.jsonl", "{\"years\":3}\n").unwrap_err().to_string();
-    assert!(told.ends_with("of the model; null denotes a missing value"), "{told}");
+    let message =
+        read(&plan, folder.path(), "new.jsonl", "{\"years\":3}\n").unwrap_err().to_string();
+    assert!(message.ends_with("of the model; null denotes a missing value"), "{message}");
     assert!(read(&plan, folder.path(), "new.jsonl", "{\"age\":3}\n{}\n").is_ok());
 }
 
@@ -197,43 +198,42 @@ fn a_series_is_continued_from_its_last_known_target() {
     let new = "day,y\n60,1.5\n61,2.5\n62,3.5\n63,4.5\n64,\n65,\n";
     let read = read(&plan, folder.path(), "new.csv", new).unwrap();
     assert_eq!(read.rows.target, Target::Values(vec![0.0; 2]));
-    assert!(read.place(1).ends_with("new.csv:5"), "{}", read.place(1));
+    assert!(read.location(1).ends_with("new.csv:5"), "{}", read.location(1));
 }
 
 #[test]
-fn several_series_without_a_group_are_remarked() {
+fn several_series_without_a_group_get_a_warning() {
     let text = table("day,y", 60, |row| format!("{},{}.5", row / 3, row % 7));
     let (plan, _folder) = plan_of(&text, |spec| {
         spec.time = Some(ColumnRef::Name("day".to_owned()));
         (spec.window, spec.horizon) = (3, 1);
     });
-    let remark = plan.unwrap().remarks.remove(0);
-    assert!(remark.contains("in 40 of 60 rows") && remark.contains("data.group"), "{remark}");
+    let warning = plan.unwrap().remarks.remove(0);
+    assert!(warning.contains("in 40 of 60 rows") && warning.contains("data.group"), "{warning}");
 }
 
 #[test]
-fn a_file_without_names_must_have_as_many_columns() {
+fn headerless_file_must_have_the_same_column_count() {
     let text =
         table("5,1,9,0", 90, |row| format!("{},{},{},{}", row % 7, row % 5, row % 9, row % 2));
     let (plan, folder) = plan_of(&text, |spec| spec.target = Some(ColumnRef::Number(-1)));
     let plan = plan.unwrap();
     let read = |text: &str| read(&plan, folder.path(), "new.csv", text);
     assert_eq!(read("1,2,3\n").unwrap().rows, read("1,2,3,0\n").unwrap().rows);
-    let told = read("77,1,2,3,0\n").unwrap_err().to_string();
-    assert!(told.contains("has 5 columns, not 3 and the target as"), "{told}");
+    let message = read("77,1,2,3,0\n").unwrap_err().to_string();
+    assert!(message.contains("has 5 columns, not 3 and the target as"), "{message}");
 }
 
 #[test]
-fn labels_that_differ_by_a_capital_letter_and_copies_of_the_data_are_remarked() {
+fn similar_labels_and_duplicate_holdout_files_get_warnings() {
     let text = table("a,y", 90, |row| format!("{},{}", row % 7, ["Oak", "oak", "fir"][row % 3]));
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("same.csv").display().to_string();
     std::fs::write(&path, &text).unwrap();
-    let (plan, _folder) =
-        plan_of(&text, |spec| spec.validation = HeldBack::File(Source::at(&path)));
-    let remarks = plan.unwrap().remarks;
-    assert!(remarks[0].starts_with("\"Oak\" and \"oak\" are two classes"), "{remarks:?}");
-    assert!(remarks[1].contains("same.csv holds the same rows as the data"), "{remarks:?}");
+    let (plan, _folder) = plan_of(&text, |spec| spec.validation = Holdout::File(Source::at(&path)));
+    let warnings = plan.unwrap().remarks;
+    assert!(warnings[0].starts_with("\"Oak\" and \"oak\" are two classes"), "{warnings:?}");
+    assert!(warnings[1].contains("same.csv holds the same rows as the data"), "{warnings:?}");
 }
 
 #[test]

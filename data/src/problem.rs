@@ -69,7 +69,7 @@ pub enum Task {
 
 impl Inputs {
     /// The inputs of a table with only numeric features.
-    pub fn of_numbers(names: Vec<String>) -> Self {
+    pub fn from_numbers(names: Vec<String>) -> Self {
         Self { numbers: names, steps: 1, ..Self::default() }
     }
 
@@ -86,7 +86,7 @@ impl Inputs {
 impl Problem {
     /// The problem of a table of numbers whose target is as in the file.
     pub fn new(numbers: Vec<String>, task: Task) -> Self {
-        let inputs = Inputs::of_numbers(numbers);
+        let inputs = Inputs::from_numbers(numbers);
         Self { inputs, task, target: None, target_scaling: None, folds: None }
     }
 
@@ -98,8 +98,8 @@ impl Problem {
     }
 
     /// Converts a regression prediction to the original units.
-    pub fn restore(&self, answer: f32) -> f64 {
-        self.target_scaling.map_or(f64::from(answer), |scaling| scaling.restore(answer))
+    pub fn restore(&self, prediction: f32) -> f64 {
+        self.target_scaling.map_or(f64::from(prediction), |scaling| scaling.restore(prediction))
     }
 
     /// Whether a scaled target was 0 in the file. Unscaling it would leave a rounding error.

@@ -21,6 +21,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::io::{self, BufRead};
 
+pub use crate::deprecated::raw::*;
+
 /// A study's settings for a raw table, besides its [`DataSpec`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RawSpec {
@@ -33,7 +35,7 @@ pub struct RawSpec {
 /// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub enum ColumnType {
     /// 64-bit integers, none missing.
     Integer,
     /// Numbers; missing ones are NaN.
@@ -54,7 +56,7 @@ pub enum Kind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Column {
     pub name: String,
-    pub kind: Kind,
+    pub kind: ColumnType,
     /// Whether it is a feature, rather than a target, the weight or the split.
     pub is_input: bool,
 }
@@ -83,8 +85,8 @@ pub fn targets(partition: impl BufRead, task: &Task) -> io::Result<Target> {
     let values =
         partition.lines().skip(1).map(first).collect::<io::Result<Vec<f64>>>()?.into_iter();
     Ok(match task {
-        Task::Classification { .. } => Target::Classes(values.map(|it| it as _).collect()),
-        _ => Target::Values(values.map(|it| it as f32).collect()),
+        Task::Classification { .. } => Target::Classes(values.map(|value| value as _).collect()),
+        _ => Target::Values(values.map(|value| value as f32).collect()),
     })
 }
 
@@ -104,23 +106,24 @@ impl Schema {
     /// # Errors
     /// A column is missing, or a cell has another type.
     pub fn read(&self, source: &Source, keep: &[ColumnRef]) -> Result<RawRows, DataError> {
-        let inputs: Vec<Column> = self.columns.iter().filter(|it| it.is_input).cloned().collect();
-        let mut table = Table::open(source, inputs.iter().map(|it| &*it.name).collect())?;
+        let inputs: Vec<Column> =
+            self.columns.iter().filter(|column| column.is_input).cloned().collect();
+        let mut table = Table::open(source, inputs.iter().map(|column| &*column.name).collect())?;
         let names = table.columns()?;
         let all: Vec<&str> = names.iter().map(String::as_str).collect();
-        let mut wanted: Vec<String> = inputs.iter().map(|it| it.name.clone()).collect();
+        let mut requested: Vec<String> = inputs.iter().map(|column| column.name.clone()).collect();
         let mut kept = Vec::new();
         for column in keep {
-            kept.push((names[column.place(table.name(), &all)?].clone(), Vec::new()));
+            kept.push((names[column.resolve(table.name(), &all)?].clone(), Vec::new()));
         }
-        wanted.extend(kept.iter().map(|(name, _)| name.clone()));
+        requested.extend(kept.iter().map(|(name, _)| name.clone()));
         let schema = Self { columns: inputs, targets: Vec::new(), weight: None };
         let mut partition = writer::header(&schema);
         let mut rows = 0;
-        table.read(&wanted, |place, cells| {
-            let (own, others) = cells.split_at(schema.columns.len());
-            writer::row(&mut partition, &Value::Null, own, &schema, place)?;
-            for ((_, texts), cell) in kept.iter_mut().zip(others) {
+        table.read(&requested, |place, cells| {
+            let (input_cells, kept_cells) = cells.split_at(schema.columns.len());
+            writer::row(&mut partition, &Value::Null, input_cells, &schema, place)?;
+            for ((_, texts), cell) in kept.iter_mut().zip(kept_cells) {
                 texts.push(cell.text().into_owned());
             }
             rows += 1;
@@ -142,8 +145,12 @@ impl RawSpec {
     ///
     /// # Errors
     /// The first error that makes the table unusable.
-    pub fn plan(&self, spec: &DataSpec, tell: crate::Tell) -> Result<RawPlan, DataError> {
-        RawPlan::new(self, spec, tell)
+    pub fn plan(
+        &self,
+        spec: &DataSpec,
+        on_progress: crate::ProgressCallback,
+    ) -> Result<RawPlan, DataError> {
+        RawPlan::new(self, spec, on_progress)
     }
 }
 

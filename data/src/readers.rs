@@ -2,8 +2,8 @@
 
 pub(crate) mod arrays;
 pub(crate) mod chunk_rows;
+pub(crate) mod column_names;
 pub(crate) mod delimited;
-pub(crate) mod heads;
 pub(crate) mod images;
 pub(crate) mod json;
 pub(crate) mod parquet;

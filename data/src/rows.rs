@@ -11,15 +11,15 @@ pub(crate) const CHUNK_CELLS: usize = 1 << 16;
 
 /// A column's name and type, as the file declares them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ColumnHead {
+pub(crate) struct ColumnHeader {
     /// Its name, or `column_N` where the file names none.
     pub(crate) name: String,
-    pub(crate) form: Form,
+    pub(crate) storage_type: StorageType,
 }
 
 /// The type of a column's cells according to the file format, before any inference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum StorageType {
     /// Untyped text.
     Text,
     Number,
@@ -58,25 +58,25 @@ impl fmt::Display for ImageSize {
 /// Some consecutive rows of one file.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Chunk {
-    pub(crate) places: Places,
+    pub(crate) locations: RowLocations,
     /// The cells of each column, one per row.
     pub(crate) columns: Vec<Cells>,
 }
 
 /// The locations of a chunk's rows in their file, for messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Places {
+pub(crate) struct RowLocations {
     /// The path as given.
     pub(crate) path: Arc<str>,
     /// What the numbers count.
-    pub(crate) unit: PlaceUnit,
+    pub(crate) unit: LocationUnit,
     /// The number of each row, from 1.
     pub(crate) numbers: Vec<u64>,
 }
 
 /// How a row is located.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum PlaceUnit {
+pub(crate) enum LocationUnit {
     /// By its line, in a text file.
     Line,
     /// By its number among the rows.
@@ -85,7 +85,7 @@ pub(crate) enum PlaceUnit {
     File(Vec<String>),
 }
 
-impl Places {
+impl RowLocations {
     /// The number of rows.
     pub(crate) fn len(&self) -> usize {
         self.numbers.len()
@@ -96,9 +96,9 @@ impl Places {
         let path = &self.path;
         let number = self.numbers[row];
         match &self.unit {
-            PlaceUnit::Line => format!("{path}:{number}"),
-            PlaceUnit::Row => format!("{path}, row {number}"),
-            PlaceUnit::File(names) => names[row].clone(),
+            LocationUnit::Line => format!("{path}:{number}"),
+            LocationUnit::Row => format!("{path}, row {number}"),
+            LocationUnit::File(names) => names[row].clone(),
         }
     }
 }
@@ -106,7 +106,7 @@ impl Places {
 /// The cells of one column of a chunk.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Cells {
-    /// A [`Form::Text`] column, or integers too large for an `f64`.
+    /// A [`StorageType::Text`] column, or integers too large for an `f64`.
     Texts(Texts),
     /// Numbers, flags or dates; NaN is missing.
     Numbers(Vec<f64>),
@@ -117,13 +117,14 @@ pub(crate) enum Cells {
 impl Cells {
     /// Integers without loss: as numbers if all are exact in an `f64`, otherwise as text. `None` is
     /// missing.
-    pub(crate) fn of_wholes(numbers: &[Option<i128>]) -> Self {
+    pub(crate) fn from_integers(numbers: &[Option<i128>]) -> Self {
         if numbers.iter().flatten().all(|number| is_exact(*number)) {
             let number = |number: &Option<i128>| number.map_or(f64::NAN, |number| number as f64);
             return Cells::Numbers(numbers.iter().map(number).collect());
         }
         let mut texts = Texts::default();
-        let text = |number: &Option<i128>| number.map_or_else(String::new, |it| it.to_string());
+        let text =
+            |number: &Option<i128>| number.map_or_else(String::new, |number| number.to_string());
         for number in numbers.iter() {
             texts.push(&text(number));
         }
@@ -176,9 +177,9 @@ impl Texts {
 }
 
 /// A reader that yields chunks of rows.
-pub(crate) trait Rows {
+pub(crate) trait RowReader {
     /// The columns that every chunk has, in order.
-    fn heads(&self) -> &[ColumnHead];
+    fn headers(&self) -> &[ColumnHeader];
 
     /// The next rows, at least one; `None` at the end.
     ///
@@ -202,9 +203,9 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_named_as_an_editor_or_a_table_would_find_it() {
-        let places = |unit| Places { path: "t".into(), unit, numbers: vec![7] };
-        assert_eq!(places(PlaceUnit::Line).name(0), "t:7");
-        assert_eq!(places(PlaceUnit::Row).name(0), "t, row 7");
+    fn location_is_a_line_or_a_row_number() {
+        let places = |unit| RowLocations { path: "t".into(), unit, numbers: vec![7] };
+        assert_eq!(places(LocationUnit::Line).name(0), "t:7");
+        assert_eq!(places(LocationUnit::Row).name(0), "t, row 7");
     }
 }

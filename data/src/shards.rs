@@ -10,7 +10,7 @@ pub use hashes::hash;
 pub use listing::{Listing, find_object, is_allowed, list};
 pub use pattern::{SHARDS_MAX, full_name, natural_order, unmatched};
 
-use crate::source::web_file::{Cached, S3, cache_folder};
+use crate::source::download::{CachedDownload, S3, cache_folder};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -46,8 +46,8 @@ impl Shard {
     /// Its hash, if that is cached.
     pub fn known_hash(&self) -> Option<[u8; 32]> {
         match &self.location {
-            Location::File(path) => hashes::known(path),
-            Location::Object { .. } => hashes::recall(&self.object_key()?),
+            Location::File(path) => hashes::cached_hash(path),
+            Location::Object { .. } => hashes::cache_get(&self.object_key()?),
         }
     }
 
@@ -65,18 +65,19 @@ impl Shard {
         let path = match &self.location {
             Location::File(path) => path.clone(),
             Location::Object { address, .. } => {
-                let cached = Cached::of(address, downloads.unwrap_or(&cache_folder()))?;
-                if let Some(why) = cached.renew(address)? {
-                    return Err(io::Error::other(why));
+                let cached =
+                    CachedDownload::for_url(address, downloads.unwrap_or(&cache_folder()))?;
+                if let Some(reason) = cached.refresh(address)? {
+                    return Err(io::Error::other(reason));
                 }
-                cached.whole
+                cached.path
             }
         };
         let digest = hash(&path, false)?;
         if path.metadata()?.len() != self.bytes {
             return Err(io::Error::other("it changed while it was read"));
         }
-        self.object_key().inspect(|key| hashes::remember(key, digest, true));
+        self.object_key().inspect(|key| hashes::cache_put(key, digest, true));
         Ok((path, digest))
     }
 }

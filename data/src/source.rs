@@ -2,6 +2,7 @@
 
 pub(crate) mod archive;
 pub(crate) mod data_file;
+pub(crate) mod download;
 pub(crate) mod encoding;
 pub(crate) mod files;
 pub(crate) mod format;
@@ -11,23 +12,22 @@ pub(crate) mod locate;
 pub(crate) mod path_columns;
 pub(crate) mod standard_input;
 pub(crate) mod unzip;
-pub(crate) mod web_file;
 
-use crate::cell::folded;
+use crate::cell::case_folded;
 use crate::column_ref::ColumnRef;
+use crate::diagnostic::counted;
 use crate::error::DataError;
 use crate::examples::Examples;
-use crate::mistake::counted;
 use crate::readers::arrays::{idx, numpy};
 use crate::readers::delimited::dialect::Dialect;
 use crate::readers::delimited::workbook;
-use crate::readers::images::album::{Album, common_folder};
+use crate::readers::images::image_folder::{ImageFolder, common_folder};
 use crate::readers::json::json_rows;
 use crate::source::data_file::DataFile;
-use crate::source::files::{Files, Reading};
+use crate::source::download::is_url;
+use crate::source::files::{Files, ReaderConfig};
 use crate::source::format::Format;
 use crate::source::unzip::unzip;
-use crate::source::web_file::is_address;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -84,7 +84,7 @@ impl Source {
 
     /// The absolute path; `None` for a URL or standard input.
     pub fn absolute(&self) -> Option<String> {
-        if self.path == "-" || is_address(&self.path) {
+        if self.path == "-" || is_url(&self.path) {
             return None;
         }
         let path = std::path::absolute(self.folder.join(&self.path)).ok()?;
@@ -113,35 +113,36 @@ impl Source {
 
     pub(crate) fn find_with(&self, hints: &Hints<'_>) -> Result<Files, DataError> {
         if self.path == "-" {
-            return self.read_as(vec![standard_input::copy()?], hints);
+            return self.detect_reader(vec![standard_input::copy()?], hints);
         }
-        if is_address(&self.path) {
-            let labels = idx::labels_of(&self.path).map(|labels| web_file::fetch(&labels));
+        if is_url(&self.path) {
+            let labels = idx::labels_url(&self.path).map(|labels| download::fetch(&labels));
             let beside = labels.into_iter().collect::<Result<_, _>>()?;
-            let file = DataFile { beside, ..web_file::fetch(&self.path)? };
-            return self.read_as(vec![file], hints);
+            let file = DataFile { companions: beside, ..download::fetch(&self.path)? };
+            return self.detect_reader(vec![file], hints);
         }
         let path = self.folder.join(&self.path);
-        let may_be_album = match self.format {
+        let may_be_image_folder = match self.format {
             Some(format) => format == Format::Images,
             None => path.is_dir() && !locate::has_tables(&path)?,
         };
-        let album = match may_be_album && path.is_dir() {
-            true => Album::in_folder(&path, self.size, self.legacy_files)?,
+        let image_folder = match may_be_image_folder && path.is_dir() {
+            true => ImageFolder::in_folder(&path, self.size, self.legacy_files)?,
             false => None,
         };
-        let Some(album) = album else { return self.find_tables(&path, hints) };
-        let folder = DataFile::new(album.root.clone());
-        let others = self.within(&album.others);
-        Ok(Files::new(vec![folder], Reading::Images(album.into()), self)?.beside(others))
+        let Some(image_folder) = image_folder else { return self.find_tables(&path, hints) };
+        let folder = DataFile::new(image_folder.root.clone());
+        let others = self.child_paths(&image_folder.others);
+        Ok(Files::new(vec![folder], ReaderConfig::Images(image_folder.into()), self)?
+            .with_sibling_holdouts(others))
     }
 
     fn find_tables(&self, path: &Path, hints: &Hints<'_>) -> Result<Files, DataError> {
         let mut files = locate::files(path)?;
         if self.legacy_files {
-            return self.read_as(files, hints);
+            return self.detect_reader(files, hints);
         }
-        locate::refuse_versioned_tables(path, &files)?;
+        locate::reject_versioned_tables(path, &files)?;
         // Spark writes an empty file for an empty partition.
         let mut unread =
             if path.is_dir() { locate::unread(path, &files) } else { Examples::default() };
@@ -151,21 +152,25 @@ impl Source {
             }
         }
         let mut training = files.clone();
-        let mut held_out = locate::take_held_out(&mut training);
+        let mut held_out = locate::take_holdout_files(&mut training);
         if path.is_dir() {
             files = training;
         } else if !held_out.is_empty() {
             let names = std::mem::take(&mut held_out).join(", ");
             files[0].warnings.push(format!("{} merges {names} with the training files; name their folder instead to keep them apart", self.path));
         }
-        let mut files = self.read_as(files, hints)?;
-        if let Some(unread) = unread.any() {
-            files.leave_out(format!(
+        let mut files = self.detect_reader(files, hints)?;
+        if let Some(unread) = unread.non_empty() {
+            files.exclude(format!(
                 "{}: {unread}",
                 counted(unread.count, "file or folder", "files or folders")
             ));
         }
-        Ok(if held_out.is_empty() { files } else { files.beside(self.within(&held_out)) })
+        Ok(if held_out.is_empty() {
+            files
+        } else {
+            files.with_sibling_holdouts(self.child_paths(&held_out))
+        })
     }
 
     /// Extracts and decodes a file, and detects its format.
@@ -176,7 +181,7 @@ impl Source {
         texts: &[&str],
     ) -> Result<(DataFile, Format), DataError> {
         let file = unzip(file)?;
-        let format = |file: &DataFile| self.format.map_or_else(|| Format::notice(file), Ok);
+        let format = |file: &DataFile| self.format.map_or_else(|| Format::detect(file), Ok);
         match format(&file)? {
             Format::Xlsx => {
                 Ok((workbook::to_csv(file, self.sheet.as_deref(), names)?, Format::Xlsx))
@@ -196,34 +201,34 @@ impl Source {
         files: &[DataFile],
         names: &HashSet<String>,
     ) -> Result<Arc<[Dialect]>, DataError> {
-        let first = Dialect::notice(&files[0], self, names)?;
+        let first = Dialect::sniff(&files[0], self, names)?;
         let same = Source {
             delimiter: Some(first.syntax.delimiter.into()),
             header: Some(first.header),
             ..self.clone()
         };
         std::iter::once(Ok(first))
-            .chain(files[1..].iter().map(|file| Dialect::notice(file, &same, names)))
+            .chain(files[1..].iter().map(|file| Dialect::sniff(file, &same, names)))
             .collect()
     }
 
     /// The paths of `names` within the data's folder.
-    fn within(&self, names: &[String]) -> Arc<[String]> {
+    fn child_paths(&self, names: &[String]) -> Arc<[String]> {
         let folder = self.path.trim_end_matches('/');
         names.iter().map(|name| format!("{folder}/{name}")).collect()
     }
 
     /// Detects the format of `files`, of which there is at least one.
-    fn read_as(&self, files: Vec<DataFile>, hints: &Hints<'_>) -> Result<Files, DataError> {
-        let names = hints.names.iter().map(|name| folded(name)).collect();
+    fn detect_reader(&self, files: Vec<DataFile>, hints: &Hints<'_>) -> Result<Files, DataError> {
+        let names = hints.names.iter().map(|name| case_folded(name)).collect();
         let texts = [&*hints.names, &hints.categories].concat();
         let opened = files.into_iter().map(|file| self.open(file, &names, &texts));
         let (files, formats): (Vec<DataFile>, Vec<Format>) = opened.collect::<Result<_, _>>()?;
         let first = &files[0];
         let format = formats[0];
-        for (other, found) in files.iter().zip(formats) {
-            if found != format {
-                let difference = format!("is {found} rather than {format}, unlike");
+        for (other, other_format) in files.iter().zip(formats) {
+            if other_format != format {
+                let difference = format!("is {other_format} rather than {format}, unlike");
                 let path = other.name.to_string();
                 let other = first.name.to_string();
                 return Err(DataError::Different { path, difference, other });
@@ -233,36 +238,37 @@ impl Source {
             return Err(DataError::Missing { path: first.name.to_string() });
         }
         let mut others = Vec::new();
-        let (files, reading) = match format {
+        let (files, reader_config) = match format {
             Format::Csv => {
                 let dialects = self.dialects(&files, &names)?;
-                (files, Reading::Csv(dialects))
+                (files, ReaderConfig::Csv(dialects))
             }
             Format::Xlsx => {
                 let dialects = Source { delimiter: Some(','), quoting: None, ..self.clone() }
                     .dialects(&files, &names)?;
-                (files, Reading::Xlsx(dialects))
+                (files, ReaderConfig::Xlsx(dialects))
             }
-            Format::Parquet => (files, Reading::Parquet),
-            Format::JsonLines if self.raw => (files, Reading::JsonLines(Arc::default())),
+            Format::Parquet => (files, ReaderConfig::Parquet),
+            Format::JsonLines if self.raw => (files, ReaderConfig::JsonLines(Arc::default())),
             Format::JsonLines => {
                 let keys = json_rows::keys(&files)?;
-                (files, Reading::JsonLines(Arc::new(keys)))
+                (files, ReaderConfig::JsonLines(Arc::new(keys)))
             }
-            Format::Numpy => (numpy::beside_each_other(files), Reading::Numpy),
+            Format::Numpy => (numpy::group_column_files(files), ReaderConfig::Numpy),
             Format::Idx => {
                 let folder = Path::new(&self.folder).join(&self.path);
                 let (files, beside) = idx::pairs(files, folder.is_dir().then_some(&self.path))?;
                 others = beside;
-                (files, Reading::Idx)
+                (files, ReaderConfig::Idx)
             }
             Format::Images => {
                 let paths = files.iter().map(|file| file.path.clone()).collect();
-                let album = Album::of(&common_folder(&files), paths, self.size)?;
-                (files, Reading::Images(Arc::new(album)))
+                let image_folder =
+                    ImageFolder::from_paths(&common_folder(&files), paths, self.size)?;
+                (files, ReaderConfig::Images(Arc::new(image_folder)))
             }
         };
-        Ok(Files::new(files, reading, self)?.beside(self.within(&others)))
+        Ok(Files::new(files, reader_config, self)?.with_sibling_holdouts(self.child_paths(&others)))
     }
 }
 

@@ -10,6 +10,8 @@ use crate::transform::Transform;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+pub use crate::deprecated::spec::*;
+
 /// The data of a study: where it is, what to predict, and how it is split.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DataSpec {
@@ -21,11 +23,11 @@ pub struct DataSpec {
     /// The positive class for binary metrics; `None` for the last in order.
     pub positive: Option<String>,
     /// The validation holdout.
-    pub validation: HeldBack,
+    pub validation: Holdout,
     /// The number of cross-validation folds, instead of `validation` and `partitions`.
     pub folds: Option<u32>,
     /// The test holdout, on which the best model is scored once.
-    pub test: HeldBack,
+    pub test: Holdout,
     /// A column that assigns each row to `train`, `validation` or `test`.
     pub split: Option<ColumnRef>,
     /// A date or number that orders the rows; the latest are held out.
@@ -35,7 +37,7 @@ pub struct DataSpec {
     /// Columns to exclude.
     pub leave_out: Vec<ColumnRef>,
     /// Column types that override inference.
-    pub kinds: BTreeMap<String, KindName>,
+    pub kinds: BTreeMap<String, ColumnKind>,
     /// Missing-value markers besides the empty cell and the defaults, such as `NA`. An empty list
     /// disables the defaults.
     pub missing: Option<Vec<String>>,
@@ -73,9 +75,9 @@ impl DataSpec {
             target: None,
             task: None,
             positive: None,
-            validation: HeldBack::Share(0.2),
+            validation: Holdout::Share(0.2),
             folds: None,
-            test: HeldBack::Share(0.0),
+            test: Holdout::Share(0.0),
             split: None,
             time: None,
             group: None,
@@ -98,17 +100,17 @@ impl DataSpec {
 
     /// The notation as configured, before inference.
     pub(crate) fn notation(&self, files: &Files) -> Notation {
-        let usual = Notation::default();
+        let default = Notation::default();
         let mut missing = match &self.missing {
             Some(more) if more.is_empty() => Vec::new(),
             // A folder named `None` is a class.
             more if files.format() == Format::Images => more.clone().unwrap_or_default(),
-            more => more.iter().flatten().cloned().chain(usual.missing).collect(),
+            more => more.iter().flatten().cloned().chain(default.missing).collect(),
         };
-        missing.retain(|word| !self.present.contains(word));
+        missing.retain(|marker| !self.present.contains(marker));
         Notation {
             missing,
-            decimal: self.decimal.unwrap_or(usual.decimal),
+            decimal: self.decimal.unwrap_or(default.decimal),
             dates: self.dates.clone(),
             stated_dates: self.dates.clone(),
             delimiter: None,
@@ -124,7 +126,7 @@ impl DataSpec {
 
 /// A holdout set: rows that are not trained on.
 #[derive(Debug, Clone, PartialEq)]
-pub enum HeldBack {
+pub enum Holdout {
     /// A fraction of the rows, from 0 to below 1.
     Share(f64),
     /// The rows of another file.
@@ -144,7 +146,7 @@ pub enum TaskKind {
 /// A column type, as a study declares it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum KindName {
+pub enum ColumnKind {
     /// Numeric.
     Number,
     /// Categorical, whether strings or numbers.

@@ -1,7 +1,7 @@
 //! Helpers for reader tests: temporary files, and their rows as strings.
 
 use crate::error::DataError;
-use crate::rows::{Cells, Rows};
+use crate::rows::{Cells, RowReader};
 use crate::source::Source;
 use flate2::{Compression, write::DeflateEncoder};
 use png::{BitDepth, ColorType, Encoder};
@@ -41,48 +41,48 @@ impl Folder {
     }
 
     /// All rows of `path`.
-    pub(crate) fn read(&self, path: &str) -> Result<Read, DataError> {
+    pub(crate) fn read(&self, path: &str) -> Result<ReadTable, DataError> {
         read(&self.source(path))
     }
 
     /// The error message for reading `path`, without the folder's prefix.
-    pub(crate) fn mistake(&self, path: &str) -> String {
-        self.mistake_of(&self.source(path))
+    pub(crate) fn read_error(&self, path: &str) -> String {
+        self.source_error(&self.source(path))
     }
 
     /// The same for a source with options.
-    pub(crate) fn mistake_of(&self, source: &Source) -> String {
-        let told = read(source).unwrap_err().to_string();
-        told.replace(&format!("{}/", self.0.path().display()), "")
+    pub(crate) fn source_error(&self, source: &Source) -> String {
+        let message = read(source).unwrap_err().to_string();
+        message.replace(&format!("{}/", self.0.path().display()), "")
     }
 }
 
 /// The rows of a file, as strings.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Read {
+pub(crate) struct ReadTable {
     pub(crate) names: Vec<String>,
     pub(crate) rows: Vec<Vec<String>>,
     pub(crate) numbers: Vec<u64>,
 }
 
 /// Reads everything twice: nothing may be consumed.
-pub(crate) fn read(source: &Source) -> Result<Read, DataError> {
+pub(crate) fn read(source: &Source) -> Result<ReadTable, DataError> {
     let files = source.find(None)?;
     let first = read_all(&mut *files.open(true)?)?;
     assert_eq!(first, read_all(&mut *files.open(true)?)?);
     Ok(first)
 }
 
-fn read_all(rows: &mut dyn Rows) -> Result<Read, DataError> {
-    let names = rows.heads().iter().map(|head| head.name.clone()).collect();
-    let mut read = Read { names, rows: Vec::new(), numbers: Vec::new() };
+fn read_all(rows: &mut dyn RowReader) -> Result<ReadTable, DataError> {
+    let names = rows.headers().iter().map(|head| head.name.clone()).collect();
+    let mut read = ReadTable { names, rows: Vec::new(), numbers: Vec::new() };
     while let Some(chunk) = rows.next()? {
-        assert!(chunk.places.len() > 0);
+        assert!(chunk.locations.len() > 0);
         assert_eq!(chunk.columns.len(), read.names.len());
-        let length = chunk.places.len();
+        let length = chunk.locations.len();
         let cells = |row| chunk.columns.iter().map(|column| text(column, row, length)).collect();
         read.rows.extend((0..length).map(cells).collect::<Vec<_>>());
-        read.numbers.extend(chunk.places.numbers);
+        read.numbers.extend(chunk.locations.numbers);
     }
     Ok(read)
 }
@@ -117,14 +117,14 @@ pub(crate) fn png(width: u32, height: u32, pixel: &[u8]) -> Vec<u8> {
 }
 
 /// A ZIP archive of `files`.
-pub(crate) fn zip(files: &[(&str, Vec<u8>)], packed: bool) -> Vec<u8> {
+pub(crate) fn zip(files: &[(&str, Vec<u8>)], compressed: bool) -> Vec<u8> {
     let mut all = Vec::new();
     let mut archive = ZipArchiveWriter::new(&mut all);
     for (name, bytes) in files {
-        let method = if packed { CompressionMethod::DEFLATE } else { CompressionMethod::STORE };
+        let method = if compressed { CompressionMethod::DEFLATE } else { CompressionMethod::STORE };
         let (mut entry, config) =
             archive.new_file(*name).compression_method(method).start().unwrap();
-        let descriptor = if packed {
+        let descriptor = if compressed {
             let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::fast()));
             writer.write_all(bytes).unwrap();
             let (encoder, descriptor) = writer.finish().unwrap();
@@ -143,7 +143,7 @@ pub(crate) fn zip(files: &[(&str, Vec<u8>)], packed: bool) -> Vec<u8> {
 
 /// Reads truncated and bit-flipped copies of a file. Each may give rows or an error, but must not
 /// panic.
-pub(crate) fn damage(name: &str, whole: &[u8]) {
+pub(crate) fn read_corrupted(name: &str, original: &[u8]) {
     let folder = Folder::with(&[]);
     let read = |bytes: &[u8]| {
         folder.write(name, bytes);
@@ -153,12 +153,12 @@ pub(crate) fn damage(name: &str, whole: &[u8]) {
             while let Ok(Some(_)) = rows.next() {}
         }
     };
-    let step = (whole.len() / 1000).max(1);
-    for place in (0..whole.len()).step_by(step) {
-        read(&whole[..place]);
+    let step = (original.len() / 1000).max(1);
+    for offset in (0..original.len()).step_by(step) {
+        read(&original[..offset]);
         for change in [1, 0x80, 0xff] {
-            let mut changed = whole.to_vec();
-            changed[place] ^= change;
+            let mut changed = original.to_vec();
+            changed[offset] ^= change;
             read(&changed);
         }
     }

@@ -10,10 +10,12 @@ pub(crate) mod vocabulary;
 
 use crate::cell::{Notation, Spelling, as_iso, as_iso_day};
 use crate::problem::{Category, Image, Inputs};
-use crate::readers::images::picture::{ImageSpec, Tone};
-use crate::rows::{Form, ImageSize};
+use crate::readers::images::codec::{ImageSpec, Tone};
+use crate::rows::{ImageSize, StorageType};
 use crate::transform::scaling::Scale;
 use serde::{Deserialize, Serialize};
+
+pub use crate::deprecated::transform::*;
 
 /// The version that this build writes. It reads all earlier ones.
 pub const VERSION: u32 = 2;
@@ -70,13 +72,13 @@ pub struct Column {
     pub spelling: Spelling,
     /// How it is encoded.
     #[serde(flatten)]
-    pub becomes: Becomes,
+    pub becomes: ColumnEncoding,
 }
 
 /// How the cells of a column are encoded as model inputs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "becomes", rename_all = "lowercase")]
-pub enum Becomes {
+pub enum ColumnEncoding {
     /// A scaled number, 0 if it is missing. If `gaps` is set, a missing indicator follows.
     Number {
         scale: Scale,
@@ -138,19 +140,19 @@ impl Cycle {
     }
 
     /// The phase of a timestamp in this cycle, from 0 to 1.
-    pub(crate) fn share(self, moment: f64) -> f64 {
-        (moment / self.seconds()).rem_euclid(1.0)
+    pub(crate) fn phase(self, timestamp: f64) -> f64 {
+        (timestamp / self.seconds()).rem_euclid(1.0)
     }
 }
 
 impl Column {
     pub(crate) fn is_used(&self) -> bool {
-        !matches!(self.becomes, Becomes::Unused { .. })
+        !matches!(self.becomes, ColumnEncoding::Unused { .. })
     }
 
     pub(crate) fn categories(&self) -> &[String] {
         match &self.becomes {
-            Becomes::Category { words } => words,
+            ColumnEncoding::Category { words } => words,
             _ => &[],
         }
     }
@@ -165,7 +167,7 @@ impl Transform {
     pub(crate) fn image(&self) -> Option<ImageSpec> {
         let tone = (!self.is_legacy()).then(|| self.tone.unwrap_or_default());
         self.columns.iter().find_map(|column| match column.becomes {
-            Becomes::Image { size, .. } => Some(ImageSpec { size, tone }),
+            ColumnEncoding::Image { size, .. } => Some(ImageSpec { size, tone }),
             _ => None,
         })
     }
@@ -173,8 +175,8 @@ impl Transform {
     /// The same without the explanations of unused columns, whose wording may change between releases.
     pub fn without_reasons(mut self) -> Self {
         for column in &mut self.columns {
-            if let Becomes::Unused { why } = &mut column.becomes {
-                why.clear();
+            if let ColumnEncoding::Unused { why: reason } = &mut column.becomes {
+                reason.clear();
             }
         }
         self
@@ -188,20 +190,24 @@ impl Transform {
     /// The model's inputs.
     pub fn inputs(&self) -> Inputs {
         let mut inputs = Inputs { steps: self.steps, ..Inputs::default() };
-        for Column { name, becomes, .. } in &self.columns {
-            match becomes {
-                Becomes::Number { gaps, .. } => inputs.add_numbers(name, &[], *gaps),
-                Becomes::Date { gaps, cycles, .. } => inputs.add_numbers(name, cycles, *gaps),
-                Becomes::Category { words } => {
+        for Column { name, becomes: encoding, .. } in &self.columns {
+            match encoding {
+                ColumnEncoding::Number { gaps: has_missing, .. } => {
+                    inputs.add_numbers(name, &[], *has_missing)
+                }
+                ColumnEncoding::Date { gaps: has_missing, cycles, .. } => {
+                    inputs.add_numbers(name, cycles, *has_missing)
+                }
+                ColumnEncoding::Category { words } => {
                     let classes = words.len() as u32 + 1;
                     inputs.categories.push(Category { name: name.clone(), classes });
                 }
-                Becomes::Image { size, mean, deviation } => {
+                ColumnEncoding::Image { size, mean, deviation } => {
                     let mean = *mean;
                     let deviation = *deviation;
                     inputs.image = Some(Image { size: *size, mean, deviation });
                 }
-                Becomes::Unused { .. } => {}
+                ColumnEncoding::Unused { .. } => {}
             }
         }
         inputs
@@ -209,20 +215,20 @@ impl Transform {
 }
 
 impl Inputs {
-    fn add_numbers(&mut self, name: &str, cycles: &[Cycle], gaps: bool) {
+    fn add_numbers(&mut self, name: &str, cycles: &[Cycle], has_missing: bool) {
         self.numbers.push(name.to_owned());
         for cycle in cycles {
             let cycle = format!("{cycle:?}").to_lowercase();
             self.numbers.push(format!("{name} (sine of the {cycle})"));
             self.numbers.push(format!("{name} (cosine of the {cycle})"));
         }
-        if gaps {
+        if has_missing {
             self.numbers.push(format!("{name} (missing)"));
         }
     }
 }
 
 /// Formats a timestamp of a column of this type as a text table would have it.
-pub(crate) fn moment_as_text(form: Form, moment: f64) -> String {
-    if form == Form::Day { as_iso_day(moment) } else { as_iso(moment) }
+pub(crate) fn format_timestamp(form: StorageType, timestamp: f64) -> String {
+    if form == StorageType::Day { as_iso_day(timestamp) } else { as_iso(timestamp) }
 }

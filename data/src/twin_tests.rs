@@ -133,14 +133,14 @@ fn train(bytes: &[u8]) -> (DataPlan, Vec<[u8; 32]>) {
     let folder = Folder::with(&[("t.csv", bytes)]);
     let spec = DataSpec { target: Some("y".into()), ..DataSpec::of(folder.source("t.csv")) };
     let plan = spec.plan(Arc::new(|_| ())).unwrap();
-    let parts = plan.cut(&folder.path("")).unwrap();
-    (plan, parts.partitions.iter().chain([&parts.validation]).map(|it| it.digest).collect())
+    let parts = plan.write_partitions(&folder.path("")).unwrap();
+    (plan, parts.partitions.iter().chain([&parts.validation]).map(|file| file.digest).collect())
 }
 
 fn predict(plan: &DataPlan, bytes: &[u8]) -> Result<Partition, String> {
     let folder = Folder::with(&[("new.csv", bytes)]);
     let read = folder.source("new.csv").read_unlabelled(&plan.transform, &plan.problem, &[]);
-    read.map(|it| it.rows).map_err(|error| error.to_string())
+    read.map(|unlabelled| unlabelled.rows).map_err(|error| error.to_string())
 }
 
 const CELLS: [&str; 14] = [

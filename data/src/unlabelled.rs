@@ -5,30 +5,30 @@ mod decimals;
 mod layout;
 mod schema_check;
 
-use crate::cell::{Cell, Notation, Parser};
+use crate::cell::{CellValue, Notation, Parser};
 use crate::column_ref::ColumnRef;
+use crate::diagnostic::Diagnostics;
 use crate::error::DataError;
 use crate::examples::Examples;
-use crate::inference::look::{Notes, group_of, not_a_time};
-use crate::inference::seen::Seen;
+use crate::inference::column_stats::ColumnStats;
+use crate::inference::scan::{RowMetadata, group_hash, invalid_time_error};
 use crate::inference::time_steps::TimeSteps;
-use crate::mistake::Mistakes;
 use crate::partition::{Partition, Target};
 use crate::problem::{Problem, Task};
-use crate::rows::{Cells, Chunk, Form, Places};
+use crate::rows::{Cells, Chunk, RowLocations, StorageType};
 use crate::source::Source;
 use crate::source::files::{Files, at_most_ten};
-use crate::transform::encoder::{Encoded, Encoder};
-use crate::transform::{Becomes, Transform, VERSION, moment_as_text};
-use decimals::Decimals;
-use layout::Layout;
+use crate::transform::encoder::{EncodedRows, Encoder};
+use crate::transform::{ColumnEncoding, Transform, VERSION, format_timestamp};
+use decimals::DecimalResolver;
+use layout::ColumnMapping;
 use schema_check::SchemaCheck;
 
 const NO_QUOTING: &str = "pass --quoting false";
 
 /// Parsing options for a file to predict.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Stated {
+pub struct ParseOverrides {
     /// The decimal mark of this file.
     pub decimal: Option<char>,
     /// The decimal mark that the study configured. A file that contradicts it is rejected.
@@ -46,16 +46,16 @@ pub struct Unlabelled {
     pub kept: Vec<(String, Vec<String>)>,
     /// Where the rows differ from the training data, and what was skipped.
     pub warnings: Vec<String>,
-    places: Vec<Places>,
+    locations: Vec<RowLocations>,
     /// The row with which each example ends; empty if each row is an example.
     ends: Vec<u32>,
 }
 
 impl Unlabelled {
     /// The location of an example in the file; for a series, that of its last step.
-    pub fn place(&self, example: usize) -> String {
+    pub fn location(&self, example: usize) -> String {
         let mut row = self.ends.get(example).map_or(example, |end| *end as usize);
-        for places in &self.places {
+        for places in &self.locations {
             match row.checked_sub(places.len()) {
                 Some(after) => row = after,
                 None => return places.name(row),
@@ -77,7 +77,7 @@ impl Source {
         problem: &Problem,
         keep: &[ColumnRef],
     ) -> Result<Unlabelled, DataError> {
-        self.read_unlabelled_with(&Stated::default(), transform, problem, keep)
+        self.read_unlabelled_with(&ParseOverrides::default(), transform, problem, keep)
     }
 
     /// As [`Source::read_unlabelled`], with settings for this file.
@@ -86,7 +86,7 @@ impl Source {
     /// As [`Source::read_unlabelled`].
     pub fn read_unlabelled_with(
         &self,
-        stated: &Stated,
+        overrides: &ParseOverrides,
         transform: &Transform,
         problem: &Problem,
         keep: &[ColumnRef],
@@ -96,45 +96,55 @@ impl Source {
             let kind = "from a newer release";
             return Err(DataError::Foreign { path, kind, expected: "that release or a later one" });
         }
-        let base =
-            Parser::new(&with_formats(&transform.notation, &stated.dates), transform.is_legacy());
-        let layout = Layout::find(self, transform, &base)?;
+        let base = Parser::new(
+            &with_formats(&transform.notation, &overrides.dates),
+            transform.is_legacy(),
+        );
+        let layout = ColumnMapping::find(self, transform, &base)?;
         let files = &layout.files;
-        let heads = layout.files.heads();
+        let heads = layout.files.headers();
         let names: Vec<&str> = heads.iter().map(|head| &*head.name).collect();
         let mut kept = keep
             .iter()
-            .map(|column| Ok((column.place(files.name(), &names)?, Vec::new())))
+            .map(|column| Ok((column.resolve(files.name(), &names)?, Vec::new())))
             .collect::<Result<Vec<_>, DataError>>()?;
 
         let columns = || {
-            transform.columns.iter().filter_map(|it| Some((it, *layout.positions.get(&it.place)?)))
+            transform
+                .columns
+                .iter()
+                .filter_map(|column| Some((column, *layout.positions.get(&column.place)?)))
         };
         let mut parsers = base.for_columns(heads);
         for (column, at) in columns() {
             parsers[at].spelling = column.spelling;
-            parsers[at].spelling.numeric |= matches!(column.becomes, Becomes::Number { .. });
+            parsers[at].spelling.numeric |= matches!(column.becomes, ColumnEncoding::Number { .. });
         }
-        let seen = Seen::scan(files, &parsers, usize::MAX)?;
-        layout.refuse_unnamed_index(transform, &seen[0])?;
-        let numeric = columns().filter(|(it, _)| matches!(it.becomes, Becomes::Number { .. }));
-        let decimals = Decimals::new(stated, transform, files, &seen, numeric.map(|(_, at)| at));
+        let stats = ColumnStats::scan(files, &parsers, usize::MAX)?;
+        layout.reject_unnamed_index(transform, &stats[0])?;
+        let numeric =
+            columns().filter(|(column, _)| matches!(column.becomes, ColumnEncoding::Number { .. }));
+        let decimals =
+            DecimalResolver::new(overrides, transform, files, &stats, numeric.map(|(_, at)| at));
         for (column, at) in columns() {
-            parsers[at].spelling.decimal = Some(decimals.of_column(column, at))
+            parsers[at].spelling.decimal = Some(decimals.column_mark(column, at))
         }
         let encoder = Encoder::new(transform, |column| {
             let at = layout.positions[&column.place];
             (at, parsers[at].clone())
         });
-        let mut checks: Vec<_> =
-            encoder.columns.iter().map(|it| SchemaCheck::new(it, &seen[it.at])).collect();
-        let [time, group, past] =
+        let mut checks: Vec<_> = encoder
+            .columns
+            .iter()
+            .map(|bound| SchemaCheck::new(bound, &stats[bound.index]))
+            .collect();
+        let [time, group, history] =
             [&transform.time, &transform.group, &problem.target].map(|name| {
-                columns().find(|(it, _)| name.as_ref() == Some(&it.name)).map(|(_, at)| at)
+                columns().find(|(column, _)| name.as_ref() == Some(&column.name)).map(|(_, at)| at)
             });
-        let mut order = RowOrder { time, group, past, ..RowOrder::default() };
+        let mut order = RowOrder { time, group, history, ..RowOrder::default() };
 
-        let mut all = Encoded::default();
+        let mut all = EncodedRows::default();
         let mut places = Vec::new();
         let mut rows = files.open(true)?;
         while let Some(chunk) = rows.next()? {
@@ -142,57 +152,61 @@ impl Source {
             for check in checks.iter_mut() {
                 check.add(&chunk);
             }
-            order.add(&chunk, files, &parsers, &seen)?;
+            order.add(&chunk, files, &parsers, &stats)?;
             all.extend(encoder.encode(&chunk));
             for (at, cells) in &mut kept {
                 cells.extend(
-                    (0..chunk.places.len()).map(|row| text_of(&chunk, *at, row, heads[*at].form)),
+                    (0..chunk.locations.len())
+                        .map(|row| text_of(&chunk, *at, row, heads[*at].storage_type)),
                 );
             }
-            places.push(chunk.places);
+            places.push(chunk.locations);
         }
-        let RowOrder { notes, empty_rows, .. } = order;
+        let RowOrder { row_metadata, empty_rows, .. } = order;
         if let Some(problem) =
-            notes.suspects.swallowed(NO_QUOTING).filter(|_| self.quoting.is_none())
+            row_metadata.suspects.swallowed(NO_QUOTING).filter(|_| self.quoting.is_none())
         {
             return Err(DataError::Key {
                 key: "quoting",
                 problem: format!("{problem}, and otherwise --quoting true"),
             });
         }
-        let skipped = files.left_out().iter().chain(&*files.others).cloned().chain(files.skipped());
+        let skipped =
+            files.left_out().iter().chain(&*files.sibling_holdouts).cloned().chain(files.skipped());
         let mut warnings: Vec<String> =
             skipped.map(|what| format!("excluded: {what}")).chain(files.warnings()).collect();
-        warnings.extend(layout.warnings.iter().cloned().chain(notes.suspects.warnings(NO_QUOTING)));
         warnings.extend(
-            empty_rows.any().map(|rows| format!("empty rows get a prediction too: {rows}")),
+            layout.warnings.iter().cloned().chain(row_metadata.suspects.warnings(NO_QUOTING)),
+        );
+        warnings.extend(
+            empty_rows.non_empty().map(|rows| format!("empty rows get a prediction too: {rows}")),
         );
         warnings.extend(at_most_ten(
             encoder
                 .columns
                 .iter()
-                .filter_map(|it| decimals.warning(it))
+                .filter_map(|bound| decimals.warning(bound))
                 .chain(checks.iter().flat_map(SchemaCheck::warnings)),
         ));
-        if let Some((at, steps)) = time.zip(TimeSteps::of(&notes)) {
-            let has_dates = seen[at].dates > 0 || parsers[at].spelling.time_unit.is_some();
+        if let Some((at, steps)) = time.zip(TimeSteps::from_rows(&row_metadata)) {
+            let has_dates = stats[at].dates > 0 || parsers[at].spelling.time_unit.is_some();
             warnings.extend(steps.warnings(&heads[at].name, has_dates, transform.step));
         }
-        let mistakes: Vec<_> = checks.iter().filter_map(SchemaCheck::mistake).collect();
-        if !mistakes.is_empty() {
-            return Err(DataError::Mistakes(Mistakes(mistakes)));
+        let diagnostics: Vec<_> = checks.iter().filter_map(SchemaCheck::diagnostic).collect();
+        if !diagnostics.is_empty() {
+            return Err(DataError::Mistakes(Diagnostics(diagnostics)));
         }
-        let (rows, ends) = examples(all, &notes, transform, problem);
+        let (rows, ends) = examples(all, &row_metadata, transform, problem);
         if rows.rows() == 0 {
-            let (path, rows, expected) = (files.name().to_owned(), notes.rows, rows.steps);
+            let (path, rows, expected) = (files.name().to_owned(), row_metadata.rows, rows.steps);
             return Err(DataError::TooFewRows { path, rows, expected });
         }
-        let of_examples = |cells: Vec<String>| match ends.is_empty() {
+        let per_example = |cells: Vec<String>| match ends.is_empty() {
             true => cells,
             false => ends.iter().map(|end| cells[*end as usize].clone()).collect(),
         };
-        let kept = kept.into_iter().map(|(at, cells)| (heads[at].name.clone(), of_examples(cells)));
-        Ok(Unlabelled { kept: kept.collect(), rows, warnings, places, ends })
+        let kept = kept.into_iter().map(|(at, cells)| (heads[at].name.clone(), per_example(cells)));
+        Ok(Unlabelled { kept: kept.collect(), rows, warnings, locations: places, ends })
     }
 }
 
@@ -210,8 +224,8 @@ struct RowOrder {
     time: Option<usize>,
     group: Option<usize>,
     /// The target's column, if its history is an input.
-    past: Option<usize>,
-    notes: Notes,
+    history: Option<usize>,
+    row_metadata: RowMetadata,
     empty_rows: Examples,
 }
 
@@ -221,36 +235,42 @@ impl RowOrder {
         chunk: &Chunk,
         files: &Files,
         parsers: &[Parser],
-        seen: &[Seen],
+        stats: &[ColumnStats],
     ) -> Result<(), DataError> {
-        let notes = &mut self.notes;
-        notes.suspects.add(chunk, files);
-        for row in 0..chunk.places.len() {
+        let row_metadata = &mut self.row_metadata;
+        row_metadata.suspects.add(chunk, files);
+        for row in 0..chunk.locations.len() {
             let cell = |column: usize| parsers[column].cell(&chunk.columns[column], row);
             let is_empty =
                 |cells: &Cells| matches!(cells, Cells::Texts(texts) if texts.get(row).is_empty());
             if files.header().is_some() && chunk.columns.iter().all(is_empty) {
-                self.empty_rows.add(|| chunk.places.name(row));
+                self.empty_rows.add(|| chunk.locations.name(row));
             }
-            if self.past.is_some_and(|past| cell(past).0 == Cell::Missing) {
-                notes.lacking.push((notes.rows + row) as u32);
+            if self.history.is_some_and(|column| cell(column).0 == CellValue::Missing) {
+                row_metadata.rows_without_target.push((row_metadata.rows + row) as u32);
             }
-            notes.groups.extend(self.group.map(|at| group_of(cell(at), &parsers[at])));
+            row_metadata.groups.extend(self.group.map(|at| group_hash(cell(at), &parsers[at])));
             if let Some(at) = self.time {
-                let failed =
-                    || not_a_time(&chunk.places.name(row), cell(at).1, &seen[at], "pass --dates");
-                notes.times.push(parsers[at].value(cell(at)).ok_or_else(failed)?);
+                let failed = || {
+                    invalid_time_error(
+                        &chunk.locations.name(row),
+                        cell(at).1,
+                        &stats[at],
+                        "pass --dates",
+                    )
+                };
+                row_metadata.times.push(parsers[at].value(cell(at)).ok_or_else(failed)?);
             }
         }
-        notes.rows += chunk.places.len();
+        row_metadata.rows += chunk.locations.len();
         Ok(())
     }
 }
 
 /// The examples to predict and, for a series, the last row of each.
 fn examples(
-    all: Encoded,
-    notes: &Notes,
+    all: EncodedRows,
+    row_metadata: &RowMetadata,
     transform: &Transform,
     problem: &Problem,
 ) -> (Partition, Vec<u32>) {
@@ -260,17 +280,17 @@ fn examples(
         Task::Classification { .. } => Target::Classes(vec![0; examples]),
         Task::Regression | Task::Own => Target::Values(vec![0.0; examples]),
     };
-    let Encoded { numbers, categories, pixels } = all;
+    let EncodedRows { numbers, categories, pixels } = all;
     if steps == 1 && transform.horizon == 0 {
         let starts = Vec::new();
-        let target = target(notes.rows);
+        let target = target(row_metadata.rows);
         let rows = Partition { width, steps, starts, numbers, categories, pixels, target };
         return (rows, Vec::new());
     }
-    let mut series = notes.series();
+    let mut series = row_metadata.series();
     for rows in &mut series {
         // Trailing rows without a target are future steps, so the last window ends before them.
-        let is_known = |row: &u32| notes.lacking.binary_search(row).is_err();
+        let is_known = |row: &u32| row_metadata.rows_without_target.binary_search(row).is_err();
         rows.truncate(rows.iter().rposition(is_known).map_or(0, |last| last + 1));
     }
     let mut rows = Partition {
@@ -282,21 +302,21 @@ fn examples(
         pixels: Vec::new(),
         target: target(0),
     };
-    let ends = rows.push_windows(&Encoded { numbers, categories, pixels }, &series);
+    let ends = rows.push_windows(&EncodedRows { numbers, categories, pixels }, &series);
     rows.target = target(ends.len());
     (rows, ends)
 }
 
 /// A cell as in the file.
-pub(crate) fn text_of(chunk: &Chunk, column: usize, row: usize, form: Form) -> String {
+pub(crate) fn text_of(chunk: &Chunk, column: usize, row: usize, form: StorageType) -> String {
     match &chunk.columns[column] {
         Cells::Texts(texts) => texts.get(row).to_owned(),
         Cells::Numbers(numbers) if numbers[row].is_nan() => String::new(),
-        Cells::Numbers(numbers) if form == Form::Flag => (numbers[row] != 0.0).to_string(),
-        Cells::Numbers(numbers) if matches!(form, Form::Date | Form::Day) => {
-            moment_as_text(form, numbers[row])
+        Cells::Numbers(numbers) if form == StorageType::Flag => (numbers[row] != 0.0).to_string(),
+        Cells::Numbers(numbers) if matches!(form, StorageType::Date | StorageType::Day) => {
+            format_timestamp(form, numbers[row])
         }
         Cells::Numbers(numbers) => numbers[row].to_string(),
-        Cells::Pixels(_) => chunk.places.name(row),
+        Cells::Pixels(_) => chunk.locations.name(row),
     }
 }

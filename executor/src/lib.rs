@@ -7,24 +7,24 @@ mod progress;
 mod store;
 
 pub use progress::Progress;
-pub use store::{Source, Store, StoreError};
+pub use store::{RestoreBlob, Store, StoreError};
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use wallaby_core::engine::Start;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::seed::Seed;
-use wallaby_core::unit::{Failure, Output, Step};
+use wallaby_core::unit::{Failure, UnitOutput, UnitStep};
 use wallaby_core::value::Config;
 
 /// Runs the units of one study. One value serves all slots of a node at the same time.
 pub trait Executor: Send + Sync {
     /// Runs a unit on the calling thread. A training unit stores its checkpoint before it returns.
-    /// Metrics are in the units of the data file, and the caller fills in [`Output::millis`].
+    /// Metrics are in the units of the data file, and the caller fills in [`UnitOutput::millis`].
     ///
     /// # Errors
     /// Why the unit gave no result. The caller catches a panic.
-    fn run(&self, context: &UnitContext<'_>) -> Result<Output, Failure>;
+    fn run(&self, context: &UnitContext<'_>) -> Result<UnitOutput, Failure>;
 
     /// Whether a unit may leave a process behind, which needs this executor to stay alive.
     fn keeps_processes(&self) -> bool;
@@ -51,8 +51,10 @@ impl UnitContext<'_> {
     pub fn unit_seed(&self, study_seed: u64) -> Seed {
         let unit = self.start.attempt.unit;
         match unit.step {
-            Step::Train(partition) => Seed::of_unit(study_seed, unit.trial, unit.epoch, partition),
-            Step::Validate => Seed::of_trial(study_seed, unit.trial).child("validation"),
+            UnitStep::Train(partition) => {
+                Seed::of_unit(study_seed, unit.trial, unit.epoch, partition)
+            }
+            UnitStep::Validate => Seed::of_trial(study_seed, unit.trial).child("validation"),
         }
     }
 

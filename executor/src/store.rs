@@ -9,7 +9,7 @@ use wallaby_core::ids::Digest;
 use wallaby_core::unit::Failure;
 
 /// Restores a missing or corrupt data blob, from another node or from the data's source.
-pub type Source = dyn Fn(Digest) -> Result<(), String> + Send + Sync;
+pub type RestoreBlob = dyn Fn(Digest) -> Result<(), String> + Send + Sync;
 
 /// Partitions, shards and checkpoints by the digest of their bytes. Every call blocks.
 pub trait Store: Debug + Send + Sync {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use wallaby_core::engine::{Command, Engine, Event};
-use wallaby_core::ids::{Digest, Moment, NodeId, PartitionId, Seq, Term};
+use wallaby_core::ids::{Digest, NodeId, PartitionId, Seq, Term, Timestamp};
 use wallaby_core::membership::Offer;
 use wallaby_core::record::Creation;
 use wallaby_core::study::Study;
@@ -20,9 +20,9 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let partitions: BTreeMap<PartitionId, u32> =
         (0..creation.manifest.partitions.len() as u32).map(|p| (PartitionId(p), 0)).collect();
     let study = Study::new(creation);
-    let mut engine = Engine::new(study, Seq(1), Term(1), Digest::of(b"numerics"), Moment(1));
+    let mut engine = Engine::new(study, Seq(1), Term(1), Digest::of(b"numerics"), Timestamp(1));
     let offer = Offer { slots: 2, partitions, validation: true };
-    engine.handle(Moment(2), Event::NodeJoined { node: NodeId(1), boot: 1, offer });
+    engine.handle(Timestamp(2), Event::NodeJoined { node: NodeId(1), boot: 1, offer });
     for step in 3..40 {
         while let Some(command) = engine.poll() {
             let event = match command {
@@ -31,9 +31,9 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
                 }
                 _ => continue,
             };
-            engine.handle(Moment(step), event);
+            engine.handle(Timestamp(step), event);
         }
-        engine.handle(Moment(step), Event::Ticked);
+        engine.handle(Timestamp(step), Event::Ticked);
     }
     assert_eq!(engine.violation(), None);
 });

@@ -2,11 +2,14 @@
 //! round-trip.
 #![no_main]
 
-use wallaby_links::gossip::seal::{Refusal, Seal, Session};
+use wallaby_links::gossip::seal::{DatagramRejection, Seal, Session};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let seal = Seal::new(&[7; 32]);
-    assert!(matches!(seal.open(bytes), Err(Refusal::Foreign | Refusal::OtherSecret)));
+    assert!(matches!(
+        seal.open(bytes),
+        Err(DatagramRejection::Foreign | DatagramRejection::OtherSecret)
+    ));
     let session = Session([9; 16]);
     let mut datagram = seal.close([5; 24], session, 17, bytes).expect("it is short");
     let opened = seal.open(&datagram).expect("it was sealed with this key");

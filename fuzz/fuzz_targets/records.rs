@@ -2,13 +2,16 @@
 #![no_main]
 
 use wallaby_core::cluster::{Catalog, ClusterRecord, StudyId};
-use wallaby_core::record::Entry;
+use wallaby_core::record::JournalEntry;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     // Compared as bytes, because NaN differs from itself.
-    if let Ok(entry) = Entry::decode(bytes) {
+    if let Ok(entry) = JournalEntry::decode(bytes) {
         let again = entry.encode();
-        assert_eq!(Entry::decode(&again).expect("a record survives its bytes").encode(), again);
+        assert_eq!(
+            JournalEntry::decode(&again).expect("a record survives its bytes").encode(),
+            again
+        );
         let mut catalog = Catalog::default();
         let _ = catalog.apply(&ClusterRecord::Study { study: StudyId(0), entry });
     }

@@ -7,10 +7,10 @@ use std::fs;
 use std::path::Path;
 use wallaby_core::cluster::{ClusterRecord, StudyId};
 use wallaby_core::encoding::{Format, encode};
-use wallaby_core::ids::{Digest, Moment, NodeId};
-use wallaby_core::record::{Blob, Creation, Entry, Manifest, Record};
+use wallaby_core::ids::{Digest, NodeId, Timestamp};
+use wallaby_core::record::{Blob, Creation, JournalEntry, Manifest, Record};
 use wallaby_core::space::{Domain, Scale, Space};
-use wallaby_core::spec::{Order, PolicyKind, SamplerKind, Spec};
+use wallaby_core::spec::{PartitionOrder, PolicyKind, SamplerKind, Spec};
 use wallaby_core::value::Value;
 use wallaby_data::{Partition, Target};
 
@@ -25,7 +25,7 @@ fn write() {
         seeds
             .extend([Format::V2, Format::V3].map(|format| ("creation", encode(&creation, format))));
         let record = Record::StudyCreated(Box::new(creation));
-        let entry = Entry { at: Moment(3), record };
+        let entry = JournalEntry { at: Timestamp(3), record };
         seeds.push(("records", entry.encode()));
         let study = StudyId(number as u32);
         seeds.push(("records", ClusterRecord::Study { study, entry }.encode()));
@@ -68,7 +68,7 @@ fn creation(sampler: SamplerKind) -> Creation {
     spec.search.sampler = sampler;
     spec.search.policy = PolicyKind::Asha { min_epochs: 1, eta: 3 };
     spec.models.0 = vec![[("dropout".to_owned(), Value::Float(0.5))].into()];
-    spec.order = Order::Free;
+    spec.order = PartitionOrder::Free;
     let partitions = vec![blob("0"), blob("1")];
     let validation = blob("validation");
     let manifest = Manifest {

@@ -35,7 +35,7 @@ fn certificates() -> RootCerts {
     if all.is_empty() || std::env::var_os("SSL_CERT_FILE").is_none() {
         all.extend_from_slice(webpki_root_certs::TLS_SERVER_ROOT_CERTS);
     }
-    RootCerts::from(all.iter().map(|it| Certificate::from_der(it).to_owned()))
+    RootCerts::from(all.iter().map(|der| Certificate::from_der(der).to_owned()))
 }
 
 /// Without `follows_redirects`, a redirect is a response like any other.

@@ -13,17 +13,18 @@ pub(crate) fn for_url(
         [name.to_uppercase(), name]
             .iter()
             .rev()
-            .filter_map(|it| environment(it))
-            .find(|it| !it.is_empty())
+            .filter_map(|name| environment(name))
+            .find(|value| !value.is_empty())
     };
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_ascii_lowercase();
-    let is_local = host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
+    let is_local =
+        host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
     let exceptions = variable("no").unwrap_or_default().to_ascii_lowercase();
     if is_local || exceptions.split([',', ' ']).any(|entry| covers(entry, &host, url.port_u16())) {
         return Ok(None);
     }
     let proxy = url.scheme_str().and_then(variable).or_else(|| variable("all"));
-    proxy.map(|it| Proxy::new(&it)).transpose()
+    proxy.map(|address| Proxy::new(&address)).transpose()
 }
 
 /// Whether an entry of `no_proxy` is the host, one of its domains, or a network that holds it.
@@ -48,9 +49,13 @@ mod tests {
     use super::*;
 
     fn chosen(url: &str, variables: &[(&str, &str)]) -> Option<String> {
-        let environment =
-            |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        for_url(&url.parse().unwrap(), environment).unwrap().map(|it| it.host().to_owned())
+        let environment = |name: &str| {
+            variables
+                .iter()
+                .find(|variable| variable.0 == name)
+                .map(|variable| variable.1.to_owned())
+        };
+        for_url(&url.parse().unwrap(), environment).unwrap().map(|proxy| proxy.host().to_owned())
     }
 
     #[test]

@@ -130,8 +130,8 @@ impl Request<'_> {
         headers.retain(|(name, _)| {
             !name.eq_ignore_ascii_case("authorization") || origin(url) == origin(self.url)
         });
-        let left = redirects.checked_sub(1).ok_or(ureq::Error::TooManyRedirects)?;
-        Request { method, url, headers: &headers, payload }.follow(left)
+        let remaining = redirects.checked_sub(1).ok_or(ureq::Error::TooManyRedirects)?;
+        Request { method, url, headers: &headers, payload }.follow(remaining)
     }
 }
 

@@ -66,15 +66,18 @@ mod tests {
 
     fn delays(mut next: impl FnMut(&mut RetryPolicy) -> Option<Duration>) -> Vec<f64> {
         let mut policy = RetryPolicy::default();
-        std::iter::from_fn(|| next(&mut policy)).map(|it| it.as_secs_f64()).collect()
+        std::iter::from_fn(|| next(&mut policy)).map(|delay| delay.as_secs_f64()).collect()
     }
 
     #[test]
     fn delays_double_and_follow_retry_after() {
-        assert_eq!(delays(|it| it.after_status(None)), [0.5, 1.0, 2.0, 4.0, 8.0]);
+        assert_eq!(delays(|backoff| backoff.after_status(None)), [0.5, 1.0, 2.0, 4.0, 8.0]);
         assert_eq!(delays(RetryPolicy::without_response), [0.5, 1.0]);
-        assert_eq!(delays(|it| it.after_status(Some("50"))), [50.0, 50.0]);
-        assert!(delays(|it| it.after_status(Some("Fri, 01 Jan 2500 00:00:00 GMT"))).is_empty());
-        assert!(delays(|it| it.after_status(Some(&u64::MAX.to_string()))).is_empty());
+        assert_eq!(delays(|backoff| backoff.after_status(Some("50"))), [50.0, 50.0]);
+        assert!(
+            delays(|backoff| backoff.after_status(Some("Fri, 01 Jan 2500 00:00:00 GMT")))
+                .is_empty()
+        );
+        assert!(delays(|backoff| backoff.after_status(Some(&u64::MAX.to_string()))).is_empty());
     }
 }

@@ -46,7 +46,7 @@ struct Page {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Problem {
+struct ErrorResponse {
     code: String,
     #[serde(default)]
     message: String,
@@ -61,7 +61,7 @@ fn credential() -> io::Result<Option<Credential>> {
     let is_fresh = |(at, found): &(Instant, Option<Credential>)| {
         at.elapsed() < CREDENTIALS_REUSE && found.as_ref().is_none_or(SigningCredential::is_valid)
     };
-    if let Some((_, found)) = cached.as_ref().filter(|it| is_fresh(it)) {
+    if let Some((_, found)) = cached.as_ref().filter(|entry| is_fresh(entry)) {
         return Ok(found.clone());
     }
     let found = block_on(DefaultCredentialProvider::new().provide_credential(&platform::context()));
@@ -72,7 +72,7 @@ fn credential() -> io::Result<Option<Credential>> {
 
 /// A URL that gets `key`, or with an empty one lists the bucket. `query` is encoded already.
 fn signed(bucket: &str, key: &str, query: &str) -> io::Result<String> {
-    let is_name = |it: char| it.is_ascii_alphanumeric() || "-._".contains(it);
+    let is_name = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
     if bucket.is_empty() || !bucket.chars().all(is_name) {
         return Err(io::Error::other(format!("{bucket:?} is not the name of a bucket")));
     }
@@ -121,24 +121,25 @@ pub fn list(
         let query = format!("?list-type=2&prefix={}{continuation}", encoded(prefix));
         let url = &signed(bucket, "", &query)?;
         let request = Request { method: "GET", url, headers: &[], payload: Payload::Empty };
-        let body = request.bytes().map_err(explained)?;
+        let body = request.bytes().map_err(with_hint)?;
         let page: Page = quick_xml::de::from_reader(&body[..]).map_err(io::Error::other)?;
         page.contents.into_iter().try_for_each(&mut each)?;
-        let Some(token) = page.next_continuation_token.filter(|it| !it.is_empty()) else {
+        let Some(token) = page.next_continuation_token.filter(|token| !token.is_empty()) else {
             return Ok(());
         };
         continuation = format!("&continuation-token={}", encoded(&token));
     }
 }
 
-fn explained(error: Error) -> io::Error {
+fn with_hint(error: Error) -> io::Error {
     let Error::Status { status, body } = &error else { return io::Error::other(error) };
-    let problem = quick_xml::de::from_str::<Problem>(body);
-    let said = problem.map_or(String::new(), |it| format!(", {}: {}", it.code, it.message));
+    let problem = quick_xml::de::from_str::<ErrorResponse>(body);
+    let detail = problem
+        .map_or(String::new(), |response| format!(", {}: {}", response.code, response.message));
     let hint = match status.as_u16() {
         301 | 400 => "; AWS_REGION must be the bucket's region",
         401 | 403 if matches!(credential(), Ok(None)) => "; no AWS credentials were found",
         _ => "",
     };
-    io::Error::other(format!("{error}{said}{hint}"))
+    io::Error::other(format!("{error}{detail}{hint}"))
 }

@@ -12,7 +12,7 @@ use std::thread::{self, JoinHandle};
 pub fn serve(responses: &[&str]) -> (String, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let origin = format!("http://{}", listener.local_addr().expect("a bound socket"));
-    let responses: Vec<String> = responses.iter().map(|it| (*it).to_owned()).collect();
+    let responses: Vec<String> = responses.iter().map(|response| (*response).to_owned()).collect();
     let serve_one = move |response: String| respond(&listener, &response).expect("a whole request");
     (origin, thread::spawn(move || responses.into_iter().map(serve_one).collect()))
 }
@@ -22,7 +22,8 @@ fn respond(listener: &TcpListener, response: &str) -> io::Result<String> {
     let mut request = String::new();
     while stream.read_line(&mut request)? > 2 {}
     request.make_ascii_lowercase();
-    let length = request.lines().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+    let length =
+        request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     stream.by_ref().take(length.unwrap_or(0)).read_to_string(&mut request)?;
     let (head, body) = response.split_once('|').unwrap_or((response, ""));
     let head = head.replace(" / ", "\r\n");

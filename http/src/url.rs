@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_left_out() {
+    fn credentials_and_queries_are_redacted() {
         let url = "https://user:secret@host:1/a@b.csv?key=1";
         assert_eq!([origin(url), redacted(url)], ["https://host:1", "https://host:1/a@b.csv"]);
     }

@@ -1,9 +1,9 @@
 //! Runs openraft's storage conformance suite on this store.
 
-use super::journal_tests::{folder, in_folder};
+use super::journal_tests::{folder, journal_path};
 use super::log::Log;
-use super::machine::Machine;
 use super::raft::{StorageError, Types};
+use super::state_machine::StateMachine;
 use super::store::Store;
 use super::{opening, store};
 use openraft::testing::{StoreBuilder, Suite};
@@ -12,18 +12,18 @@ use tempfile::TempDir;
 
 struct Fresh;
 
-impl StoreBuilder<Types, Log, Machine, TempDir> for Fresh {
-    async fn build(&self) -> Result<(TempDir, Log, Machine), StorageError> {
+impl StoreBuilder<Types, Log, StateMachine, TempDir> for Fresh {
+    async fn build(&self) -> Result<(TempDir, Log, StateMachine), StorageError> {
         let folder = folder();
-        let path = in_folder(&folder);
+        let path = journal_path(&folder);
         opening::create_if_missing(&path).map_err(store::write_failed)?;
         let opened = opening::open(&path).map_err(store::write_failed)?;
         let store = Arc::new(Store::new(path, opened.database));
-        Ok((folder, Log::new(Arc::clone(&store)), Machine::new(store)))
+        Ok((folder, Log::new(Arc::clone(&store)), StateMachine::new(store)))
     }
 }
 
 #[test]
-fn log_and_state_machine_keep_every_promise_that_raft_relies_on() {
+fn store_passes_the_openraft_suite() {
     Suite::test_all(Fresh).unwrap();
 }

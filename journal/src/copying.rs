@@ -1,9 +1,9 @@
 //! Copies a journal's records into a backup or a new journal, without changing the records.
 
 use super::log::VOTE;
-use super::machine::{APPLIED, Progress};
 use super::raft::Vote;
-use super::snapshot::Body;
+use super::snapshot::SnapshotBody;
+use super::state_machine::{APPLIED, AppliedState};
 use super::store::blocking;
 use super::{Journal, JournalError, Record, open_checked, reading};
 use redb::Durability;
@@ -13,7 +13,7 @@ use wallaby_core::ids::{Seq, Term};
 
 /// A consistent snapshot of a journal's records, read in batches.
 pub struct Export {
-    body: Body,
+    body: SnapshotBody,
     next: u64,
 }
 
@@ -37,9 +37,9 @@ impl Journal {
     /// `Storage` or `Closed`.
     pub async fn export(&self) -> Result<Export, JournalError> {
         let body = blocking(&self.member.store, |store| {
-            let records = store.detached()?;
-            let progress: Progress = records.view().field(APPLIED)?.unwrap_or_default();
-            Ok(Body::Records(Arc::new(records), progress.extent))
+            let records = store.read_snapshot()?;
+            let progress: AppliedState = records.view().field(APPLIED)?.unwrap_or_default();
+            Ok(SnapshotBody::Records(Arc::new(records), progress.extent))
         });
         Ok(Export { body: body.await?, next: 0 })
     }

@@ -1,6 +1,6 @@
 //! Tests of crashes and full disks, with real processes and a real disk.
 
-use super::journal_tests::{NODE, entry, in_folder, numbered};
+use super::journal_tests::{NODE, entry, journal_path, numbered};
 use super::*;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -43,7 +43,7 @@ fn kill_after(path: &Path, acknowledgements: usize) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_process_loses_nothing_acknowledged() {
     let folder = TempDir::new().unwrap();
-    let path = in_folder(&folder);
+    let path = journal_path(&folder);
     for kill in 1..=8 {
         let last = kill_after(&path, 5 * kill);
         let (entries, recovery) = read_journal(&path).unwrap();
@@ -63,14 +63,14 @@ async fn a_full_disk_is_reported_and_loses_nothing_acknowledged() {
     let large = |number: u64| entry(number).repeat(200);
     let (journal, _) = Journal::open(&path, NODE).await.unwrap();
     let mut acknowledged = 0;
-    let refused = loop {
+    let error = loop {
         match journal.append(vec![large(acknowledged)]).await {
             Ok(seq) => assert_eq!(seq, Seq(acknowledged)),
-            Err(refused) => break refused,
+            Err(error) => break error,
         }
         acknowledged += 1;
     };
-    assert!(matches!(refused, JournalError::Full { .. }), "{refused:?}");
+    assert!(matches!(error, JournalError::Full { .. }), "{error:?}");
     assert!(acknowledged > 10, "only {acknowledged} fitted");
     let again = journal.append(vec![large(0)]).await;
     assert!(matches!(again, Err(JournalError::Full { .. })), "{again:?}");
@@ -89,13 +89,13 @@ async fn a_full_disk_is_reported_and_loses_nothing_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_journal_that_finds_no_space_at_birth_leaves_nothing_behind() {
+async fn creating_a_journal_on_a_full_disk_leaves_no_file() {
     let Some(disk) = SmallDisk::mount() else { return };
     let path = disk.path().join("journal.redb");
     let ballast = disk.path().join("ballast");
     let _ = std::fs::write(&ballast, vec![1; 8 << 20]);
-    let refused = Journal::open(&path, NODE).await.map(drop).unwrap_err();
-    assert!(matches!(refused, JournalError::Full { .. }), "{refused:?}");
+    let error = Journal::open(&path, NODE).await.map(drop).unwrap_err();
+    assert!(matches!(error, JournalError::Full { .. }), "{error:?}");
     assert_eq!(std::fs::read_dir(disk.path()).unwrap().count(), 1, "more than the ballast");
     std::fs::remove_file(&ballast).unwrap();
     Journal::open(&path, NODE).await.unwrap().0.close().await.unwrap();

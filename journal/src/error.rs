@@ -13,10 +13,10 @@ use wallaby_core::ids::{NodeId, Seq, Term};
 pub enum JournalError {
     /// Stored bytes differ from what was written, and must not be used.
     #[error("journal {place} {} is corrupt: {found}", path.display())]
-    Damaged {
+    Corrupt {
         path: PathBuf,
         /// The corrupt part.
-        place: Place,
+        place: JournalPart,
         /// A description of the corruption.
         found: String,
     },
@@ -116,7 +116,7 @@ pub enum JournalError {
 
 /// The location of corruption in a journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum JournalPart {
     /// An entry that was appended.
     Record(Seq),
     /// An entry of the Raft log, by its index; it carries a group of records.
@@ -127,13 +127,13 @@ pub enum Place {
     File,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for JournalPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Record(seq) => write!(f, "{seq} of"),
-            Place::LogEntry(index) => write!(f, "log entry {index} of"),
-            Place::Field(name) => write!(f, "field {name} of"),
-            Place::File => f.write_str("file"),
+            JournalPart::Record(seq) => write!(f, "{seq} of"),
+            JournalPart::LogEntry(index) => write!(f, "log entry {index} of"),
+            JournalPart::Field(name) => write!(f, "field {name} of"),
+            JournalPart::File => f.write_str("file"),
         }
     }
 }
@@ -147,14 +147,16 @@ impl JournalError {
                 Self::InUse { path }
             }
             redb::Error::DatabaseClosed => Self::Closed { path },
-            redb::Error::Corrupted(found) => Self::Damaged { path, place: Place::File, found },
+            redb::Error::Corrupted(found) => {
+                Self::Corrupt { path, place: JournalPart::File, found }
+            }
             redb::Error::Io(error) => Self::from_io(path, error),
             unexpected @ (redb::Error::TableTypeMismatch { .. }
             | redb::Error::TableIsMultimap(_)
             | redb::Error::TableDoesNotExist(_)
             | redb::Error::TypeDefinitionChanged { .. }
             | redb::Error::UpgradeRequired(_)) => {
-                Self::Damaged { path, place: Place::File, found: unexpected.to_string() }
+                Self::Corrupt { path, place: JournalPart::File, found: unexpected.to_string() }
             }
             other => Self::Storage { path, source: Arc::new(other) },
         }
@@ -165,14 +167,14 @@ impl JournalError {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::Full { path },
             ErrorKind::NotFound => Self::Missing { path },
             ErrorKind::InvalidData | ErrorKind::UnexpectedEof => {
-                Self::Damaged { path, place: Place::File, found: error.to_string() }
+                Self::Corrupt { path, place: JournalPart::File, found: error.to_string() }
             }
             _ => Self::Storage { path, source: Arc::new(redb::Error::Io(error)) },
         }
     }
 
     /// Whether this is corruption of the file as a whole, not of a known part.
-    pub(super) fn blames_the_file(&self) -> bool {
-        matches!(self, Self::Damaged { place: Place::File, .. })
+    pub(super) fn is_file_corruption(&self) -> bool {
+        matches!(self, Self::Corrupt { place: JournalPart::File, .. })
     }
 }

@@ -14,7 +14,7 @@ mod file;
 mod records;
 
 use super::JournalError;
-use file::Kind;
+use file::JournalKind;
 use serde_json::{Value as Json, json};
 use std::fs::{self, File};
 use std::io;
@@ -47,13 +47,13 @@ pub fn migrate_run(folder: &Path) -> Result<Option<PathBuf>, JournalError> {
     match read_json(&folder.join(RUN)) {
         // Format 1 always wrote this key, and no later format does.
         Some(study) if study["data"]["standardize"].is_boolean() => {
-            let original = migrate(folder, Kind::Run)?;
+            let original = migrate(folder, JournalKind::Run)?;
             replace(&folder.join(RUN), &creation::document(study))?;
             Ok(original)
         }
         Some(_) => Ok(None),
         // Only the journal can tell. Opening it reports any error.
-        None => Ok(migrate(folder, Kind::Run).unwrap_or_default()),
+        None => Ok(migrate(folder, JournalKind::Run).unwrap_or_default()),
     }
 }
 
@@ -65,7 +65,7 @@ pub fn migrate_node(folder: &Path) -> Result<Option<PathBuf>, JournalError> {
     if !folder.join(JOURNAL).exists() {
         keep_original(folder).map_err(|error| JournalError::from_storage(folder, error))?;
     }
-    migrate(folder, Kind::Node)?;
+    migrate(folder, JournalKind::Node)?;
     replace(&folder.join(NODE), &identity(&node))?;
     Ok(Some(folder.join(ORIGINAL)))
 }
@@ -75,7 +75,7 @@ pub fn migrate_node(folder: &Path) -> Result<Option<PathBuf>, JournalError> {
 /// # Errors
 /// A corrupt journal.
 pub fn convert_copy(journal: &Path) -> Result<(), JournalError> {
-    file::convert(journal, Kind::Run).map(drop)
+    file::convert(journal, JournalKind::Run).map(drop)
 }
 
 /// A `node.json` of format 1 as format 2.
@@ -86,7 +86,7 @@ pub fn identity(old: &Json) -> Json {
     })
 }
 
-fn migrate(folder: &Path, kind: Kind) -> Result<Option<PathBuf>, JournalError> {
+fn migrate(folder: &Path, kind: JournalKind) -> Result<Option<PathBuf>, JournalError> {
     let journal = folder.join(JOURNAL);
     let temporary = folder.join("journal.redb.new-0");
     if !journal.exists() {
@@ -106,8 +106,8 @@ fn migrate(folder: &Path, kind: Kind) -> Result<Option<PathBuf>, JournalError> {
     let migrated = migrate();
     let _ = fs::remove_file(&temporary);
     migrated.map_err(|error| match error {
-        JournalError::Damaged { place, found, .. } => {
-            JournalError::Damaged { path: journal, place, found }
+        JournalError::Corrupt { place, found, .. } => {
+            JournalError::Corrupt { path: journal, place, found }
         }
         error => error,
     })

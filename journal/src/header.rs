@@ -4,7 +4,7 @@
 //!
 //! Source: redb, `docs/design.md`, "Super-header" (file format 3, redb 4).
 
-use super::error::{JournalError, Place};
+use super::error::{JournalError, JournalPart};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -38,19 +38,19 @@ impl Header {
     pub(super) fn read(path: &Path) -> Result<Self, JournalError> {
         let (bytes, actual_bytes) =
             read_start(path).map_err(|error| JournalError::from_storage(path, error))?;
-        let refuse = |found: &str| JournalError::Damaged {
+        let corrupt = |found: &str| JournalError::Corrupt {
             path: path.to_owned(),
-            place: Place::File,
+            place: JournalPart::File,
             found: found.to_owned(),
         };
         if actual_bytes == 0 {
-            return Err(refuse("it is empty, expected a journal"));
+            return Err(corrupt("it is empty, expected a journal"));
         }
         if !bytes.starts_with(&MAGIC[..bytes.len().min(MAGIC.len())]) {
-            return Err(refuse("it does not start with a journal header"));
+            return Err(corrupt("it does not start with a journal header"));
         }
         if bytes.len() < HEADER_BYTES {
-            return Err(refuse(&format!("it ends after {actual_bytes} bytes, inside its header")));
+            return Err(corrupt(&format!("it ends after {actual_bytes} bytes, inside its header")));
         }
         Ok(Self::parse(&bytes, actual_bytes))
     }

@@ -13,7 +13,7 @@ pub(super) fn folder() -> TempDir {
     if memory.is_dir() { TempDir::new_in(memory) } else { TempDir::new() }.unwrap()
 }
 
-pub(super) fn in_folder(folder: &TempDir) -> PathBuf {
+pub(super) fn journal_path(folder: &TempDir) -> PathBuf {
     folder.path().join("journal.redb")
 }
 
@@ -28,14 +28,14 @@ pub(super) fn numbered(entries: impl IntoIterator<Item = u64>) -> Vec<(Seq, Vec<
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_come_back_in_order_after_a_reopening() {
     let folder = folder();
-    let (journal, recovery) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+    let (journal, recovery) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
     assert_eq!(recovery, Recovery { entries: 0, torn: None });
     assert_eq!(journal.append(vec![entry(0)]).await.unwrap(), Seq(0));
     assert_eq!(journal.append(vec![entry(1), entry(2), entry(3)]).await.unwrap(), Seq(3));
     assert_eq!(journal.read(Seq(0)).await.unwrap(), numbered(0..4));
     journal.close().await.unwrap();
 
-    let (journal, recovery) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+    let (journal, recovery) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
     assert_eq!(recovery, Recovery { entries: 4, torn: None });
     assert_eq!(journal.append(vec![entry(4)]).await.unwrap(), Seq(4));
     assert_eq!(journal.read(Seq(2)).await.unwrap(), numbered(2..5));
@@ -48,7 +48,7 @@ async fn the_term_rises_at_every_opening() {
     let folder = folder();
     let mut before = Term(0);
     for _ in 0..4 {
-        let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+        let (journal, _) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
         assert!(journal.term() > before, "{} after {before}", journal.term());
         before = journal.term();
         journal.close().await.unwrap();
@@ -58,23 +58,23 @@ async fn the_term_rises_at_every_opening() {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_appenders_lose_nothing_and_share_no_number() {
     let folder = folder();
-    let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+    let (journal, _) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
     let appenders = (0..8u64).map(|appender| {
         let journal = journal.clone();
         tokio::spawn(async move {
             let mut acknowledged = Vec::new();
-            for turn in 0..25 {
-                let own = entry(appender * 25 + turn);
-                acknowledged.push((journal.append(vec![own.clone()]).await.unwrap(), own));
+            for round in 0..25 {
+                let payload = entry(appender * 25 + round);
+                acknowledged.push((journal.append(vec![payload.clone()]).await.unwrap(), payload));
             }
             acknowledged
         })
     });
     let mut acknowledged = Vec::new();
     for appender in appenders.collect::<Vec<_>>() {
-        let own = appender.await.unwrap();
-        assert!(own.is_sorted_by_key(|(seq, _)| *seq), "an appender's entries changed places");
-        acknowledged.extend(own);
+        let appended = appender.await.unwrap();
+        assert!(appended.is_sorted_by_key(|(seq, _)| *seq), "an appender's entries changed places");
+        acknowledged.extend(appended);
     }
     acknowledged.sort();
     assert_eq!(journal.read(Seq(0)).await.unwrap(), acknowledged);
@@ -83,9 +83,9 @@ async fn concurrent_appenders_lose_nothing_and_share_no_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_cut_by_a_snapshot_takes_no_record_with_it() {
+async fn purging_the_log_after_a_snapshot_keeps_all_records() {
     let folder = folder();
-    let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+    let (journal, _) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
     for number in 0..50 {
         journal.append(vec![entry(number)]).await.unwrap();
     }
@@ -99,7 +99,7 @@ async fn a_log_cut_by_a_snapshot_takes_no_record_with_it() {
     journal.append(vec![entry(50)]).await.unwrap();
     journal.close().await.unwrap();
 
-    let (journal, recovery) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+    let (journal, recovery) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
     assert_eq!(recovery, Recovery { entries: 51, torn: None });
     assert_eq!(journal.append(vec![entry(51)]).await.unwrap(), Seq(51));
     assert_eq!(journal.read(Seq(0)).await.unwrap(), numbered(0..52));
@@ -109,16 +109,16 @@ async fn a_log_cut_by_a_snapshot_takes_no_record_with_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reader_sees_everything_and_raises_no_term() {
     let folder = folder();
-    let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+    let (journal, _) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
     journal.append((0..10).map(entry).collect()).await.unwrap();
     let term = journal.term();
     journal.close().await.unwrap();
     for _ in 0..2 {
-        let (entries, recovery) = read_journal(&in_folder(&folder)).unwrap();
+        let (entries, recovery) = read_journal(&journal_path(&folder)).unwrap();
         assert_eq!(entries, numbered(0..10));
         assert_eq!(recovery, Recovery { entries: 10, torn: None });
     }
-    let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+    let (journal, _) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
     assert_eq!(journal.term(), Term(term.0 + 1));
     journal.close().await.unwrap();
 }
@@ -126,7 +126,7 @@ async fn a_reader_sees_everything_and_raises_no_term() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_journal_opens_only_once_and_only_for_its_own_node() {
     let folder = folder();
-    let path = in_folder(&folder);
+    let path = journal_path(&folder);
     let (journal, _) = Journal::open(&path, NODE).await.unwrap();
     let second = Journal::open(&path, NODE).await.map(drop).unwrap_err();
     assert_eq!(second.to_string(), JournalError::InUse { path: path.clone() }.to_string());
@@ -138,29 +138,29 @@ async fn a_journal_opens_only_once_and_only_for_its_own_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_closed_journal_takes_and_gives_nothing() {
+async fn closed_journal_rejects_appends_and_reads() {
     let folder = folder();
-    let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+    let (journal, _) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
     let empty = journal.append(Vec::new()).await;
     assert!(matches!(empty, Err(JournalError::Empty { .. })), "{empty:?}");
     let other = journal.clone();
     journal.close().await.unwrap();
-    let refused = other.append(vec![entry(0)]).await;
-    assert!(matches!(refused, Err(JournalError::Closed { .. })), "{refused:?}");
-    let refused = other.read(Seq(0)).await;
-    assert!(matches!(refused, Err(JournalError::Closed { .. })), "{refused:?}");
-    let refused = other.close().await;
-    assert!(matches!(refused, Err(JournalError::Closed { .. })), "{refused:?}");
+    let result = other.append(vec![entry(0)]).await;
+    assert!(matches!(result, Err(JournalError::Closed { .. })), "{result:?}");
+    let result = other.read(Seq(0)).await;
+    assert!(matches!(result, Err(JournalError::Closed { .. })), "{result:?}");
+    let result = other.close().await;
+    assert!(matches!(result, Err(JournalError::Closed { .. })), "{result:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_journal_whose_handles_are_dropped_closes_by_itself() {
     let folder = folder();
-    let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
+    let (journal, _) = Journal::open(&journal_path(&folder), NODE).await.unwrap();
     journal.append(vec![entry(0)]).await.unwrap();
     drop(journal);
     let (entries, recovery) = loop {
-        match read_journal(&in_folder(&folder)) {
+        match read_journal(&journal_path(&folder)) {
             Err(JournalError::InUse { .. }) => tokio::task::yield_now().await,
             read => break read.unwrap(),
         }
@@ -169,8 +169,8 @@ async fn a_journal_whose_handles_are_dropped_closes_by_itself() {
 }
 
 #[test]
-fn what_is_not_there_cannot_be_read() {
+fn reading_a_missing_journal_fails() {
     let folder = folder();
-    let missing = read_journal(&in_folder(&folder)).unwrap_err();
+    let missing = read_journal(&journal_path(&folder)).unwrap_err();
     assert!(matches!(missing, JournalError::Missing { .. }), "{missing:?}");
 }

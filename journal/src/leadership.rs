@@ -14,7 +14,7 @@ pub struct Leadership {
     /// The leader of that term, once it is elected.
     pub leader: Option<NodeId>,
     /// Whether the leader is this member.
-    pub me: bool,
+    pub is_leader: bool,
     /// The voters; empty until the journal is bootstrapped.
     pub voters: Vec<NodeId>,
     /// The members that replicate the log but do not vote.
@@ -25,49 +25,49 @@ impl Leadership {
     pub(super) fn of(metrics: &RaftMetrics<u64, openraft::BasicNode>) -> Self {
         let membership = &metrics.membership_config;
         let learners = membership.membership().learner_ids().map(NodeId);
-        let mut seen = Self {
+        let mut view = Self {
             term: Term(metrics.current_term),
             leader: None,
-            me: false,
+            is_leader: false,
             voters: membership.voter_ids().map(NodeId).collect(),
             learners: learners.collect(),
         };
         if metrics.running_state.is_ok() && metrics.state != ServerState::Shutdown {
-            seen.leader = metrics.current_leader.map(NodeId);
-            seen.me = metrics.state == ServerState::Leader;
+            view.leader = metrics.current_leader.map(NodeId);
+            view.is_leader = metrics.state == ServerState::Leader;
         }
-        seen
+        view
     }
 }
 
-/// Publishes the member's view until it stops. While `misses` is true, a follower reports no
+/// Publishes the member's view until it stops. While `misses_leader` is true, a follower reports no
 /// leader.
 pub(super) fn watched(
     raft: &Raft,
-    mut misses: watch::Receiver<bool>,
+    mut misses_leader: watch::Receiver<bool>,
 ) -> watch::Receiver<Leadership> {
     let mut metrics = raft.metrics();
-    let told = watch::Sender::new(Leadership::of(&metrics.borrow_and_update()));
-    let watched = told.subscribe();
+    let sender = watch::Sender::new(Leadership::of(&metrics.borrow_and_update()));
+    let watched = sender.subscribe();
     tokio::spawn(async move {
         // Ends when the member stops, or the last receiver is dropped.
         while tokio::select! {
             changed = metrics.changed() => changed.is_ok(),
-            Ok(()) = misses.changed() => true,
-            () = told.closed() => false,
+            Ok(()) = misses_leader.changed() => true,
+            () = sender.closed() => false,
         } {
-            let mut seen = Leadership::of(&metrics.borrow_and_update());
-            if !seen.me && *misses.borrow_and_update() {
-                seen.leader = None;
+            let mut view = Leadership::of(&metrics.borrow_and_update());
+            if !view.is_leader && *misses_leader.borrow_and_update() {
+                view.leader = None;
             }
-            told.send_if_modified(|told| {
-                let differs = *told != seen;
-                *told = seen;
+            sender.send_if_modified(|current| {
+                let differs = *current != view;
+                *current = view;
                 differs
             });
         }
-        let last = Leadership { leader: None, me: false, ..told.borrow().clone() };
-        told.send_replace(last);
+        let last = Leadership { leader: None, is_leader: false, ..sender.borrow().clone() };
+        sender.send_replace(last);
     });
     watched
 }

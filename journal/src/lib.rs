@@ -4,13 +4,12 @@
 //! [`Journal::open`] creates a single-member journal, which is always the leader. [`Journal::join`]
 //! creates one member of a group. The group is bootstrapped once, by one member or by several with
 //! the same voter list. A member sends RPCs through a [`Transport`] and handles them with
-//! [`Journal::answer`]. A leader confirms its leadership, learns its term, and appends only in that
+//! [`Journal::handle_rpc`]. A leader confirms its leadership, learns its term, and appends only in that
 //! term.
 //!
 //! Every entry is fsynced before it is acknowledged, and opening verifies the checksum of every
 //! page of the file. A read returns what was appended, or an error that names the file.
 
-mod answering;
 mod audit;
 mod copying;
 mod elections;
@@ -19,27 +18,28 @@ pub mod format1;
 #[doc(hidden)]
 pub mod fuzzing;
 mod header;
+mod heartbeat;
 mod leadership;
 mod log;
-mod machine;
 mod member;
 mod network;
 mod opening;
-mod pulse;
 mod raft;
 mod reading;
+mod rpc_server;
 mod runtime;
 mod single_study;
 mod snapshot;
+mod state_machine;
 mod store;
 mod tables;
 mod transport;
 
 pub use copying::{Export, raise_term, read_written};
-pub use error::{JournalError, Place};
+pub use error::{JournalError, JournalPart};
 pub use leadership::Leadership;
-pub use raft::Useless;
-pub use reading::News;
+pub use raft::Obsolete;
+pub use reading::Changes;
 pub use single_study::journal_of;
 pub use transport::{BoxFuture, Call, Transport, TransportError};
 
@@ -51,13 +51,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use store::{Store, blocking};
-use tables::{VERSION, View};
+use tables::{ReadView, VERSION};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use wallaby_core::ids::{NodeId, Seq, Term};
 
 /// How long a replicated journal waits for a quorum.
-const PATIENCE: Duration = Duration::from_secs(10);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The field that stores the id of the journal's node.
 const OWNER: &str = "owner";
@@ -70,7 +70,7 @@ pub type Record = (Seq, Vec<u8>);
 #[derive(Clone)]
 pub struct Journal {
     member: Arc<Member>,
-    patience: Duration,
+    quorum_timeout: Duration,
 }
 
 /// The size of a journal.
@@ -101,8 +101,8 @@ impl Journal {
     /// is full.
     pub async fn open(path: &Path, node: NodeId) -> Result<(Self, Recovery), JournalError> {
         let (store, recovery) = open_file(path, node).await?;
-        let member = Member::alone(&store, node).await?;
-        Ok((Self { member: Arc::new(member), patience: PATIENCE }, recovery))
+        let member = Member::start_single(&store, node).await?;
+        Ok((Self { member: Arc::new(member), quorum_timeout: QUORUM_TIMEOUT }, recovery))
     }
 
     /// Opens or creates the journal at `path` as one member of a group that `transport` connects.
@@ -119,20 +119,20 @@ impl Journal {
         known: u64,
     ) -> Result<(Self, Recovery), JournalError> {
         let (store, recovery) = open_file(path, node).await?;
-        let ends = blocking(&store, |store| store.read(log::state)).await?.last_log_id;
-        let entries = ends.map_or(0, |last| last.index + 1);
+        let last_log_id = blocking(&store, |store| store.read(log::state)).await?.last_log_id;
+        let entries = last_log_id.map_or(0, |last| last.index + 1);
         if entries < known {
             blocking(&store, Store::close).await?;
             return Err(JournalError::Outdated { path: path.to_owned(), entries, known });
         }
-        let member = Member::among_others(&store, node, transport).await?;
-        Ok((Self { member: Arc::new(member), patience: PATIENCE }, recovery))
+        let member = Member::start_replicated(&store, node, transport).await?;
+        Ok((Self { member: Arc::new(member), quorum_timeout: QUORUM_TIMEOUT }, recovery))
     }
 
     /// A handle whose appends wait this long for a quorum.
     #[cfg(test)]
-    fn with_patience(&self, patience: Duration) -> Self {
-        Self { member: Arc::clone(&self.member), patience }
+    fn with_quorum_timeout(&self, quorum_timeout: Duration) -> Self {
+        Self { member: Arc::clone(&self.member), quorum_timeout }
     }
 
     /// Handles an RPC that another member sent through its [`Transport`].
@@ -140,8 +140,8 @@ impl Journal {
     /// # Errors
     /// `Undecodable` for a malformed request; `Full`, `Storage`, `Damaged` or `NotLeader` if this
     /// member has stopped. Never panics.
-    pub async fn answer(&self, call: Call, body: &[u8]) -> Result<Vec<u8>, JournalError> {
-        self.member.answer(call, body).await
+    pub async fn handle_rpc(&self, call: Call, body: &[u8]) -> Result<Vec<u8>, JournalError> {
+        self.member.handle_rpc(call, body).await
     }
 
     /// The node that owns the journal.
@@ -150,8 +150,8 @@ impl Journal {
     }
 
     /// Whether the journal has voters yet, as far as this member knows.
-    pub fn is_founded(&self) -> bool {
-        !self.member.beliefs().voters.is_empty()
+    pub fn is_bootstrapped(&self) -> bool {
+        !self.member.current_leadership().voters.is_empty()
     }
 
     /// Bootstraps a new journal with these voters, which must include this node. Several of them
@@ -159,8 +159,8 @@ impl Journal {
     ///
     /// # Errors
     /// `Members` if it is already bootstrapped, or this node is not in the list.
-    pub async fn found(&self, members: &[NodeId]) -> Result<(), JournalError> {
-        self.member.found(members).await
+    pub async fn bootstrap(&self, members: &[NodeId]) -> Result<(), JournalError> {
+        self.member.bootstrap(members).await
     }
 
     /// Watches this member's view of the leadership.
@@ -174,7 +174,7 @@ impl Journal {
     /// # Errors
     /// `NoQuorum` if too few voters respond within `limit`, `NotLeader` if this member is not the
     /// leader.
-    pub async fn confirm_lead(&self, limit: Duration) -> Result<Term, JournalError> {
+    pub async fn confirm_leadership(&self, limit: Duration) -> Result<Term, JournalError> {
         self.member.confirm(limit).await
     }
 
@@ -190,16 +190,16 @@ impl Journal {
         if entries.is_empty() {
             return Err(JournalError::Empty { path: self.path().to_owned() });
         }
-        self.commit(Group { term, entries, useless: Useless::default() }).await
+        self.commit(Group { term, entries, useless: Obsolete::default() }).await
     }
 
     /// Removes obsolete records on all members; the others keep their sequence numbers. A reader
-    /// that has read fewer than [`Useless::known_at`] records must restart, see [`Journal::news`].
+    /// that has read fewer than [`Obsolete::known_at`] records must restart, see [`Journal::changes_since`].
     ///
     /// # Errors
     /// As [`Journal::append_in`].
-    pub async fn clear(&self, term: Term, useless: Useless) -> Result<(), JournalError> {
-        self.commit(Group { term, entries: Vec::new(), useless }).await.map(drop)
+    pub async fn compact(&self, term: Term, obsolete: Obsolete) -> Result<(), JournalError> {
+        self.commit(Group { term, entries: Vec::new(), useless: obsolete }).await.map(drop)
     }
 
     async fn commit(&self, group: Group) -> Result<Seq, JournalError> {
@@ -208,7 +208,9 @@ impl Journal {
             return Err(JournalError::Deposed { path: self.path().to_owned(), term });
         }
         let appended = self.member.append(group);
-        timeout(self.patience, appended).await.unwrap_or_else(|_| Err(self.member.no_quorum()))
+        timeout(self.quorum_timeout, appended)
+            .await
+            .unwrap_or_else(|_| Err(self.member.no_quorum()))
     }
 
     /// The size of this member's journal.
@@ -251,15 +253,15 @@ impl Journal {
     /// `NotLeader`; `Members` if another membership change is in progress; `NoQuorum` as for
     /// [`Journal::append_in`].
     pub async fn add_learner(&self, node: NodeId) -> Result<(), JournalError> {
-        self.member.add_learner(node, self.patience).await
+        self.member.add_learner(node, self.quorum_timeout).await
     }
 
     /// Removes a learner. Leader only.
     ///
     /// # Errors
     /// As [`Journal::add_learner`].
-    pub async fn forget(&self, node: NodeId) -> Result<(), JournalError> {
-        self.member.forget(node, self.patience).await
+    pub async fn remove_learner(&self, node: NodeId) -> Result<(), JournalError> {
+        self.member.remove_learner(node, self.quorum_timeout).await
     }
 
     /// Makes exactly these members the voters; all must already be members. Other voters become
@@ -268,7 +270,7 @@ impl Journal {
     /// # Errors
     /// As [`Journal::add_learner`]; also `Members` if one of them is not a member.
     pub async fn change_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), JournalError> {
-        self.member.change_voters(voters, self.patience).await
+        self.member.change_voters(voters, self.quorum_timeout).await
     }
 
     /// Starts an election immediately, if this member is a voter and not the leader. Use it when
@@ -283,11 +285,11 @@ impl Journal {
 
     /// Transfers the leadership to another voter, if this member is the leader. It may be elected
     /// again later.
-    pub async fn abdicate(&self) {
-        self.member.abdicate().await;
+    pub async fn step_down(&self) {
+        self.member.step_down().await;
     }
 
-    /// Like [`Journal::abdicate`], and never stands for election again. For a node that is shutting
+    /// Like [`Journal::step_down`], and never stands for election again. For a node that is shutting
     /// down, so that the others need not wait for a timeout.
     pub async fn retire(&self) {
         self.member.retire().await;
@@ -296,7 +298,7 @@ impl Journal {
     /// The latest term that this member has seen. In a single-member journal it increases each time
     /// the journal is opened.
     pub fn term(&self) -> Term {
-        self.member.beliefs().term
+        self.member.current_leadership().term
     }
 
     /// Appends entries atomically and in order. Returns the sequence number of the last once they
@@ -315,9 +317,11 @@ impl Journal {
     ///
     /// # Errors
     /// As [`Journal::read`].
-    pub async fn news(&self, from: Seq) -> Result<News, JournalError> {
-        blocking(&self.member.store, move |store| store.read(|view| reading::news(view, from)))
-            .await
+    pub async fn changes_since(&self, from: Seq) -> Result<Changes, JournalError> {
+        blocking(&self.member.store, move |store| {
+            store.read(|view| reading::changes_since(view, from))
+        })
+        .await
     }
 
     /// All entries from `from` on that are applied here and were not removed, in order.
@@ -400,17 +404,17 @@ fn open_checked(path: &Path) -> Result<(Store, Recovery), JournalError> {
 fn audit(path: &Path, database: &Database) -> Result<u64, JournalError> {
     let transaction =
         database.begin_read().map_err(|error| JournalError::from_storage(path, error))?;
-    audit::audit(&View { path, transaction: &transaction })
+    audit::audit(&ReadView { path, transaction: &transaction })
 }
 
 #[cfg(test)]
-mod clearing_tests;
+mod compaction_tests;
 #[cfg(test)]
 mod conformance_tests;
 #[cfg(test)]
-mod crash_tests;
+mod corruption_tests;
 #[cfg(test)]
-mod damage_tests;
+mod crash_tests;
 #[cfg(test)]
 mod journal_tests;
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Storage of the Raft log and the vote. An entry counts as written once it is fsynced. This module
 //! never applies or interprets an entry.
 
-use super::error::{JournalError, Place};
-use super::machine;
+use super::error::{JournalError, JournalPart};
 use super::raft::{Entry, LogId, StorageError, Types, Vote};
+use super::state_machine;
 use super::store::{Store, blocking, read_failed, write_failed};
-use super::tables::{self, Change, LOG, View, decode};
+use super::tables::{self, LOG, ReadView, WriteView, decode};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use redb::Durability;
@@ -19,7 +19,7 @@ pub(super) const VOTE: &str = "vote";
 pub(super) const PURGED: &str = "purged";
 
 /// The maximum size of the entries in one RPC, unless a single entry is larger.
-const CALL_BYTES_MAX: usize = 1 << 20;
+const RPC_BYTES_MAX: usize = 1 << 20;
 
 /// The log of one member; a cheap handle.
 #[derive(Clone)]
@@ -37,7 +37,7 @@ impl Log {
 /// Marks the stored vote as uncommitted, so that no leader is assumed after a restart. This member
 /// must be re-elected in a later term; another leader will soon make contact, or need not be waited
 /// for. The vote itself is kept.
-pub(super) fn resign(store: &Store) -> Result<(), JournalError> {
+pub(super) fn forget_leader(store: &Store) -> Result<(), JournalError> {
     let Some(vote) = store.read(|view| view.field::<Vote>(VOTE))? else { return Ok(()) };
     if !vote.is_committed() {
         return Ok(());
@@ -47,39 +47,39 @@ pub(super) fn resign(store: &Store) -> Result<(), JournalError> {
 }
 
 /// The last purged and the last stored log id.
-pub(super) fn state(view: &View<'_>) -> Result<LogState<Types>, JournalError> {
+pub(super) fn state(view: &ReadView<'_>) -> Result<LogState<Types>, JournalError> {
     let purged: Option<LogId> = view.field(PURGED)?;
     let last = view.last(&LOG)?;
     let last = last.map(|(index, payload)| {
-        decode::<Entry>(view.path, Place::LogEntry(index), &payload).map(|entry| entry.log_id)
+        decode::<Entry>(view.path, JournalPart::LogEntry(index), &payload).map(|entry| entry.log_id)
     });
     Ok(LogState { last_purged_log_id: purged, last_log_id: last.transpose()?.or(purged) })
 }
 
 /// The entries of a range.
 pub(super) fn entries(
-    view: &View<'_>,
+    view: &ReadView<'_>,
     range: impl RangeBounds<u64>,
 ) -> Result<Vec<Entry>, JournalError> {
     let mut entries = Vec::new();
     view.visit(&LOG, range, |index, payload| {
-        entries.push(decode(view.path, Place::LogEntry(index), payload)?);
+        entries.push(decode(view.path, JournalPart::LogEntry(index), payload)?);
         Ok(())
     })?;
     Ok(entries)
 }
 
 /// The first entries of a range: as many as fit into one RPC, and at least one.
-fn some_entries(view: &View<'_>, range: Range<u64>) -> Result<Vec<Entry>, JournalError> {
-    let some = view.some(&LOG, range, CALL_BYTES_MAX)?;
+fn limited_entries(view: &ReadView<'_>, range: Range<u64>) -> Result<Vec<Entry>, JournalError> {
+    let some = view.batch(&LOG, range, RPC_BYTES_MAX)?;
     let decoded = some
         .into_iter()
-        .map(|(index, payload)| decode(view.path, Place::LogEntry(index), &payload));
+        .map(|(index, payload)| decode(view.path, JournalPart::LogEntry(index), &payload));
     decoded.collect()
 }
 
 /// Purges the log up to and including `last`, unless more is purged already.
-pub(super) fn cut(change: &Change<'_>, last: LogId) -> Result<(), JournalError> {
+pub(super) fn purge_up_to(change: &WriteView<'_>, last: LogId) -> Result<(), JournalError> {
     change.remove(&LOG, ..=last.index)?;
     let purged: Option<LogId> = change.field(PURGED)?;
     if purged.is_some_and(|purged| purged.index >= last.index) {
@@ -103,7 +103,7 @@ impl RaftLogReader<Types> for Log {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, StorageError> {
-        let read = move |store: &Store| store.read(|view| some_entries(view, start..end));
+        let read = move |store: &Store| store.read(|view| limited_entries(view, start..end));
         blocking(&self.store, read).await.map_err(read_failed)
     }
 }
@@ -163,13 +163,14 @@ impl RaftLogStorage<Types> for Log {
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
         // Raft may request a purge while the snapshot that covers these entries is still being
         // installed. Wait for it: a crash between the purge and the installation would leave a gap.
-        let applied = blocking(&self.store, |store| store.read(machine::last_applied)).await;
+        let applied = blocking(&self.store, |store| store.read(state_machine::last_applied)).await;
         if applied.map_err(read_failed)? < Some(log_id) {
             self.store.installed().await.map_err(write_failed)?;
         }
         // No fsync: losing a purge only costs space, because its snapshot is already durable.
-        let write =
-            move |store: &Store| store.write(Durability::None, |change| cut(change, log_id));
+        let write = move |store: &Store| {
+            store.write(Durability::None, |change| purge_up_to(change, log_id))
+        };
         blocking(&self.store, write).await.map_err(write_failed)
     }
 }

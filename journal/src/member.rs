@@ -1,17 +1,17 @@
 //! The Raft member behind a journal: startup, leadership and membership changes. It never accesses
 //! the file directly.
 
-use super::elections::{self, Candidacy};
+use super::elections::{self, ElectionTimer};
 use super::error::JournalError;
+use super::heartbeat::Liveness;
 use super::leadership::{self, Leadership};
 use super::log::{self, Log};
-use super::machine::Machine;
 use super::network::Connections;
-use super::pulse::Pulse;
 use super::raft::{Group, Raft, settings};
-use super::snapshot::Arrivals;
+use super::snapshot::SnapshotReceiver;
+use super::state_machine::StateMachine;
 use super::store::{Store, blocking};
-use super::transport::{Alone, Transport};
+use super::transport::{NoPeers, Transport};
 use openraft::error::{CheckIsLeaderError, ClientWriteError, InitializeError, RaftError};
 use openraft::{BasicNode, ChangeMembers, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,42 +22,45 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
-use wallaby_core::cluster::pace::Pace;
+use wallaby_core::cluster::pace::AdaptiveTimeouts;
 use wallaby_core::ids::{NodeId, Seq, Term};
 use wallaby_util::backoff::Backoff;
 
 /// A single member is elected in a few fsyncs; a disk slower than this is broken.
 const ELECTION_MS_MAX: u64 = 30_000;
 /// How long a leader that steps down waits for a successor to respond.
-const ABDICATION: Duration = Duration::from_millis(300);
+const STEP_DOWN_TIMEOUT: Duration = Duration::from_millis(300);
 /// The delay between attempts to confirm leadership with a quorum.
-const BETWEEN_TRIES: Duration = Duration::from_millis(20);
+const CONFIRM_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A running member.
 pub(super) struct Member {
     pub(super) node: NodeId,
     pub(super) raft: Raft,
     pub(super) store: Arc<Store>,
-    pub(super) arrivals: Mutex<Arrivals>,
+    pub(super) arrivals: Mutex<SnapshotReceiver>,
     pub(super) leadership: watch::Receiver<Leadership>,
     pub(super) applied: watch::Receiver<u64>,
     /// Whether the leader has been silent for too long.
     misses_leader: watch::Sender<bool>,
-    pub(super) pulse: Pulse,
+    pub(super) pulse: Liveness,
     /// The election timer task; `None` for a single member.
-    candidacy: Option<AbortHandle>,
+    election_timer: Option<AbortHandle>,
     /// The task that sends its heartbeats.
     heartbeats: Option<AbortHandle>,
 }
 
 /// The result of a membership change.
-type Changed<T> = Result<T, RaftError<u64, ClientWriteError<u64, BasicNode>>>;
+type MembershipResult<T> = Result<T, RaftError<u64, ClientWriteError<u64, BasicNode>>>;
 
 impl Member {
     /// Starts a single-member group, and returns once it is elected and has applied the whole log.
-    pub(super) async fn alone(store: &Arc<Store>, node: NodeId) -> Result<Self, JournalError> {
-        let member = Self::start(store, node, Arc::new(Alone), false).await?;
-        match member.lead(node).await {
+    pub(super) async fn start_single(
+        store: &Arc<Store>,
+        node: NodeId,
+    ) -> Result<Self, JournalError> {
+        let member = Self::start(store, node, Arc::new(NoPeers), false).await?;
+        match member.become_sole_leader(node).await {
             Ok(()) => Ok(member),
             Err(error) => {
                 member.stop().await;
@@ -67,21 +70,21 @@ impl Member {
     }
 
     /// Starts a member of a replicated group, without waiting for an election.
-    pub(super) async fn among_others(
+    pub(super) async fn start_replicated(
         store: &Arc<Store>,
         node: NodeId,
         transport: Arc<dyn Transport>,
     ) -> Result<Self, JournalError> {
-        blocking(store, Arrivals::clear).await?;
+        blocking(store, SnapshotReceiver::clear).await?;
         let mut member = Self::start(store, node, transport, true).await?;
-        let candidacy = Candidacy {
+        let election_timer = ElectionTimer {
             node,
             raft: member.raft.clone(),
             pulse: member.pulse.clone(),
             misses_leader: member.misses_leader.clone(),
         };
-        member.candidacy = Some(tokio::spawn(candidacy.keep()).abort_handle());
-        let heartbeats = member.pulse.clone().keep(member.raft.clone());
+        member.election_timer = Some(tokio::spawn(election_timer.run()).abort_handle());
+        let heartbeats = member.pulse.clone().run(member.raft.clone());
         member.heartbeats = Some(tokio::spawn(heartbeats).abort_handle());
         Ok(member)
     }
@@ -92,12 +95,12 @@ impl Member {
         transport: Arc<dyn Transport>,
         ticks: bool,
     ) -> Result<Self, JournalError> {
-        blocking(store, log::resign).await?;
+        blocking(store, log::forget_leader).await?;
         let config = settings(ticks).validate().map_err(|error| not_leader(store, &error))?;
         let log = Log::new(Arc::clone(store));
-        let machine = Machine::new(Arc::clone(store));
+        let machine = StateMachine::new(Arc::clone(store));
         let applied = machine.watched().await?;
-        let pulse = Pulse::new(Arc::clone(&transport));
+        let pulse = Liveness::new(Arc::clone(&transport));
         let connections = Connections { node, transport, pulse: pulse.clone() };
         let raft = Raft::new(node.0, Arc::new(config), connections, log, machine)
             .await
@@ -117,14 +120,14 @@ impl Member {
             applied,
             misses_leader,
             pulse,
-            candidacy: None,
+            election_timer: None,
             heartbeats: None,
         })
     }
 
-    async fn lead(&self, node: NodeId) -> Result<(), JournalError> {
-        match self.beliefs().voters.len() {
-            0 => self.found(&[node]).await?,
+    async fn become_sole_leader(&self, node: NodeId) -> Result<(), JournalError> {
+        match self.current_leadership().voters.len() {
+            0 => self.bootstrap(&[node]).await?,
             1 => self.elect().await?,
             voters => {
                 let found = format!("it has {voters} voters, expected this node alone");
@@ -142,19 +145,19 @@ impl Member {
     }
 
     /// The member's current view of the leadership.
-    pub(super) fn beliefs(&self) -> Leadership {
+    pub(super) fn current_leadership(&self) -> Leadership {
         Leadership::of(&self.raft.metrics().borrow())
     }
 
     /// Bootstraps a new journal with its first voters.
-    pub(super) async fn found(&self, members: &[NodeId]) -> Result<(), JournalError> {
+    pub(super) async fn bootstrap(&self, members: &[NodeId]) -> Result<(), JournalError> {
         let nodes = members.iter().map(|member| (member.0, BasicNode::default()));
         match self.raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await {
             Ok(()) => Ok(()),
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
-                Err(self.unchanged("it is already bootstrapped".to_owned()))
+                Err(self.membership_error("it is already bootstrapped".to_owned()))
             }
-            Err(RaftError::APIError(error)) => Err(self.unchanged(error.to_string())),
+            Err(RaftError::APIError(error)) => Err(self.membership_error(error.to_string())),
             Err(error) => Err(self.stopped(&error)),
         }
     }
@@ -164,30 +167,34 @@ impl Member {
         self.raft.trigger().elect().await.map_err(|error| self.stopped(&error))
     }
 
-    /// Like [`Member::abdicate`], and never stands for election again.
+    /// Like [`Member::step_down`], and never stands for election again.
     pub(super) async fn retire(&self) {
-        self.candidacy.as_ref().inspect(|candidacy| candidacy.abort());
-        self.abdicate().await;
+        self.election_timer.as_ref().inspect(|election_timer| election_timer.abort());
+        self.step_down().await;
     }
 
     /// Transfers the leadership, if this member has it.
-    pub(super) async fn abdicate(&self) {
-        let told = elections::abdicate(self.node, &self.raft, &self.pulse);
+    pub(super) async fn step_down(&self) {
+        let transfer = elections::transfer_leadership(self.node, &self.raft, &self.pulse);
         // A member with a hung disk may never respond; the others then time out.
-        let _ = timeout(ABDICATION + self.pulse.paced(Pace::election_delay), told).await;
+        let _ = timeout(
+            STEP_DOWN_TIMEOUT + self.pulse.paced(AdaptiveTimeouts::election_delay),
+            transfer,
+        )
+        .await;
     }
 
     /// Confirms the leadership with a quorum (ReadIndex), and waits until all earlier commits are
     /// applied. Returns the term.
     pub(super) async fn confirm(&self, limit: Duration) -> Result<Term, JournalError> {
-        let deadline = Instant::now() + limit + self.pulse.paced(Pace::election_delay);
-        let mut backoff = Backoff::constant(BETWEEN_TRIES);
+        let deadline = Instant::now() + limit + self.pulse.paced(AdaptiveTimeouts::election_delay);
+        let mut backoff = Backoff::constant(CONFIRM_RETRY_DELAY);
         loop {
             let confirmed = timeout_at(deadline, self.raft.ensure_linearizable()).await;
             match confirmed.map_err(|_| self.no_quorum())? {
                 // The read index is no earlier than this leader's first entry, so it has this
                 // leader's term.
-                Ok(Some(place)) => return Ok(Term(place.leader_id.term)),
+                Ok(Some(log_id)) => return Ok(Term(log_id.leader_id.term)),
                 Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {}
                 Ok(None) => return Err(self.stopped(&"nothing is committed")),
                 Err(error) => return Err(self.stopped(&error)),
@@ -207,13 +214,17 @@ impl Member {
         limit: Duration,
     ) -> Result<(), JournalError> {
         let added = self.raft.add_learner(node.0, BasicNode::default(), false);
-        self.changed(limit, added).await
+        self.await_membership_change(limit, added).await
     }
 
     /// Removes a learner.
-    pub(super) async fn forget(&self, node: NodeId, limit: Duration) -> Result<(), JournalError> {
+    pub(super) async fn remove_learner(
+        &self,
+        node: NodeId,
+        limit: Duration,
+    ) -> Result<(), JournalError> {
         let gone = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
-        self.changed(limit, self.raft.change_membership(gone, true)).await
+        self.await_membership_change(limit, self.raft.change_membership(gone, true)).await
     }
 
     /// How many log entries a member has stored, as far as this one knows.
@@ -237,8 +248,8 @@ impl Member {
         let membership = self.raft.metrics().borrow().membership_config.clone();
         let Some(told) = membership.log_id().map(|log_id| log_id.index) else { return false };
         let single = membership.membership().get_joint_config().len() == 1;
-        let has = |node| self.stored_by(NodeId(node)).is_some_and(|entries| entries > told);
-        single && self.beliefs().me && membership.voter_ids().all(has)
+        let has_stored = |node| self.stored_by(NodeId(node)).is_some_and(|entries| entries > told);
+        single && self.current_leadership().is_leader && membership.voter_ids().all(has_stored)
     }
 
     /// Makes these members the voters. Former voters become learners.
@@ -248,18 +259,18 @@ impl Member {
         limit: Duration,
     ) -> Result<(), JournalError> {
         let voters: BTreeSet<u64> = voters.into_iter().map(|voter| voter.0).collect();
-        self.changed(limit, self.raft.change_membership(voters, true)).await
+        self.await_membership_change(limit, self.raft.change_membership(voters, true)).await
     }
 
-    async fn changed<T>(
+    async fn await_membership_change<T>(
         &self,
         limit: Duration,
-        change: impl Future<Output = Changed<T>>,
+        change: impl Future<Output = MembershipResult<T>>,
     ) -> Result<(), JournalError> {
         match timeout(limit, change).await.map_err(|_| self.no_quorum())? {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
-                Err(self.unchanged(error.to_string()))
+                Err(self.membership_error(error.to_string()))
             }
             Err(error) => Err(self.stopped(&error)),
         }
@@ -269,7 +280,9 @@ impl Member {
     pub(super) async fn append(&self, group: Group) -> Result<Seq, JournalError> {
         let term = group.term;
         match self.raft.client_write(group).await {
-            Ok(answer) if !answer.data.deposed => Ok(Seq(answer.data.records.saturating_sub(1))),
+            Ok(response) if !response.data.deposed => {
+                Ok(Seq(response.data.records.saturating_sub(1)))
+            }
             Ok(_) | Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
                 Err(JournalError::Deposed { path: self.store.path().to_owned(), term })
             }
@@ -295,7 +308,7 @@ impl Member {
         JournalError::NoQuorum { path: self.store.path().to_owned() }
     }
 
-    fn unchanged(&self, found: String) -> JournalError {
+    fn membership_error(&self, found: String) -> JournalError {
         JournalError::Members { path: self.store.path().to_owned(), found }
     }
 }
@@ -311,6 +324,6 @@ fn not_leader(store: &Store, error: &dyn Display) -> JournalError {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        self.candidacy.iter().chain(&self.heartbeats).for_each(AbortHandle::abort);
+        self.election_timer.iter().chain(&self.heartbeats).for_each(AbortHandle::abort);
     }
 }

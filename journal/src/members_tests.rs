@@ -4,7 +4,7 @@
 //! because the machine is busy.
 
 use super::journal_tests::{entry, numbered};
-use super::test_members::{Members, PATIENCE_OF_TESTS, SHORT_PATIENCE, refused, within};
+use super::test_members::{Members, SHORT_TIMEOUT, TEST_TIMEOUT, expect_error, poll_until};
 use super::*;
 use tokio::time::Instant;
 use wallaby_core::cluster::pace::LEASE_MILLIS_MIN;
@@ -16,7 +16,7 @@ const TWO: NodeId = NodeId(2);
 const THREE: NodeId = NodeId(3);
 
 /// Waits until all members agree on the leader, so that no election is in progress.
-async fn agree(members: &Members) {
+async fn await_agreed_leader(members: &Members) {
     loop {
         let (leader, term) = members.leader().await;
         let agreed = async {
@@ -35,9 +35,9 @@ async fn agree(members: &Members) {
 /// Makes a leader step down until another is elected. One try may fail: a successor that has not
 /// heard from it recently does not stand.
 async fn successor_of(members: &Members, leader: NodeId) -> (NodeId, Term) {
-    within(PATIENCE_OF_TESTS, "another member leads", async || {
-        members.journal(leader).abdicate().await;
-        tokio::time::timeout(2 * LEASE, members.leader_but(&[leader])).await.ok()
+    poll_until(TEST_TIMEOUT, "another member leads", async || {
+        members.journal(leader).step_down().await;
+        tokio::time::timeout(2 * LEASE, members.leader_except(&[leader])).await.ok()
     })
     .await
 }
@@ -49,46 +49,49 @@ async fn append(members: &Members, numbers: std::ops::Range<u64>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_emerges_and_what_it_appends_is_on_all() {
-    let members = Members::founded(3).await;
+async fn leader_is_elected_and_its_entries_are_replicated() {
+    let members = Members::bootstrapped(3).await;
     let (leader, term) = members.leader().await;
     append(&members, 0..20).await;
     members.all_have(&numbered(0..20)).await;
     for node in &members.nodes {
         let mut leadership = members.journal(*node).leadership();
-        let agreed = leadership.wait_for(|seen| seen.leader == Some(leader));
-        let seen = tokio::time::timeout(PATIENCE_OF_TESTS, agreed).await.unwrap().unwrap().clone();
-        assert_eq!((seen.term, seen.me), (term, *node == leader));
-        assert_eq!((seen.voters, seen.learners), (members.nodes.clone(), vec![]));
+        let agreed = leadership.wait_for(|view| view.leader == Some(leader));
+        let view = tokio::time::timeout(TEST_TIMEOUT, agreed).await.unwrap().unwrap().clone();
+        assert_eq!((view.term, view.is_leader), (term, *node == leader));
+        assert_eq!((view.voters, view.learners), (members.nodes.clone(), vec![]));
     }
     members.stop_all().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_journal_is_founded_once_and_several_may_try_at_the_same_moment() {
-    let members = Members::waiting(3).await;
-    assert!(!members.journal(ONE).is_founded());
-    let stranger = members.journal(ONE).found(&[TWO, THREE]).await;
-    assert!(matches!(refused(stranger), JournalError::Members { .. }));
+async fn journal_is_bootstrapped_once_even_if_several_try() {
+    let members = Members::unbootstrapped(3).await;
+    assert!(!members.journal(ONE).is_bootstrapped());
+    let without_self = members.journal(ONE).bootstrap(&[TWO, THREE]).await;
+    assert!(matches!(expect_error(without_self), JournalError::Members { .. }));
     for node in [ONE, TWO] {
         // The second may have heard from the first already.
-        let founded = members.journal(node).found(&members.nodes).await;
-        assert!(matches!(founded, Ok(()) | Err(JournalError::Members { .. })), "{founded:?}");
+        let bootstrapped = members.journal(node).bootstrap(&members.nodes).await;
+        assert!(
+            matches!(bootstrapped, Ok(()) | Err(JournalError::Members { .. })),
+            "{bootstrapped:?}"
+        );
     }
     // Both may have started an election.
-    agree(&members).await;
+    await_agreed_leader(&members).await;
     append(&members, 0..3).await;
     members.all_have(&numbered(0..3)).await;
-    assert!(members.nodes.iter().all(|node| members.journal(*node).is_founded()));
-    let again = refused(members.journal(THREE).found(&members.nodes).await).to_string();
+    assert!(members.nodes.iter().all(|node| members.journal(*node).is_bootstrapped()));
+    let again = expect_error(members.journal(THREE).bootstrap(&members.nodes).await).to_string();
     assert!(again.starts_with("cannot change the members of journal"), "{again}");
     assert!(again.ends_with(": it is already bootstrapped"), "{again}");
     members.stop_all().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_the_leader_dies_another_leads_within_two_seconds_and_nothing_is_lost() {
-    let members = Members::founded(3).await;
+async fn dead_leader_is_replaced_within_two_seconds_without_loss() {
+    let members = Members::bootstrapped(3).await;
     let mut pauses = Vec::new();
     for death in 0..3 {
         append(&members, death * 10..death * 10 + 10).await;
@@ -109,11 +112,11 @@ async fn when_the_leader_dies_another_leads_within_two_seconds_and_nothing_is_lo
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_was_cut_off_comes_back_and_deposes_nobody() {
-    let members = Members::founded(3).await;
+async fn partitioned_follower_rejoins_without_deposing_the_leader() {
+    let members = Members::bootstrapped(3).await;
     let (leader, term) = members.leader().await;
-    let lonely = members.other_than(leader);
-    members.isolate(lonely);
+    let isolated = members.other_than(leader);
+    members.isolate(isolated);
     let cut = Instant::now();
     let mut number = 0;
     // Several election timeouts: without Pre-Vote it would have raised its term.
@@ -123,8 +126,8 @@ async fn a_member_that_was_cut_off_comes_back_and_deposes_nobody() {
         number += 1;
         tokio::time::sleep(LEASE / 10).await;
     }
-    assert_eq!(members.journal(lonely).term(), term, "it stood for election");
-    assert_eq!(members.journal(lonely).leadership().borrow().leader, None, "it knows better");
+    assert_eq!(members.journal(isolated).term(), term, "it stood for election");
+    assert_eq!(members.journal(isolated).leadership().borrow().leader, None, "it knows better");
     members.heal();
     members.all_have(&numbered(0..number)).await;
     assert_eq!(members.leader().await, (leader, term));
@@ -132,12 +135,12 @@ async fn a_member_that_was_cut_off_comes_back_and_deposes_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_abdicates_is_replaced_although_it_is_not_silent() {
-    let members = Members::founded(3).await;
+async fn leader_that_steps_down_is_replaced_without_a_timeout() {
+    let members = Members::bootstrapped(3).await;
     append(&members, 0..3).await;
     let (leader, term) = members.leader().await;
     let follower = members.other_than(leader);
-    members.journal(follower).abdicate().await;
+    members.journal(follower).step_down().await;
     assert_eq!(members.leader().await, (leader, term), "who does not lead lays down nothing");
     assert!(successor_of(&members, leader).await.1 > term);
     append(&members, 3..6).await;
@@ -146,35 +149,35 @@ async fn a_leader_that_abdicates_is_replaced_although_it_is_not_silent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_has_laid_down_the_lead_may_lead_again() {
-    let members = Members::founded(3).await;
+async fn former_leader_can_be_elected_again() {
+    let members = Members::bootstrapped(3).await;
     let (first, _) = members.leader().await;
     let (second, _) = successor_of(&members, first).await;
-    let third = members.nodes.iter().find(|it| ![first, second].contains(it)).unwrap();
+    let third = members.nodes.iter().find(|node| ![first, second].contains(node)).unwrap();
     members.isolate(*third);
     append(&members, 0..3).await;
     members.records(first, 3).await;
     members.stop(second).await;
     members.heal();
-    assert_eq!(members.leader_but(&[second]).await.0, first, "the third one lacks records");
+    assert_eq!(members.leader_except(&[second]).await.0, first, "the third one lacks records");
     members.all_have(&numbered(0..3)).await;
     members.stop_all().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_minority_commits_nothing_and_what_it_tried_is_overwritten() {
-    let members = Members::founded(3).await;
+async fn minority_commits_nothing_and_its_entries_are_overwritten() {
+    let members = Members::bootstrapped(3).await;
     append(&members, 0..5).await;
     let (old, term) = members.leader().await;
     members.isolate(old);
-    let cut_off = members.journal(old).with_patience(SHORT_PATIENCE);
+    let cut_off = members.journal(old).with_quorum_timeout(SHORT_TIMEOUT);
     let tried = cut_off.append_in(term, vec![entry(900), entry(901)]).await;
-    assert!(matches!(refused(tried), JournalError::NoQuorum { .. }));
-    let confirmed = cut_off.confirm_lead(Duration::from_millis(300)).await;
-    assert!(matches!(refused(confirmed), JournalError::NoQuorum { .. }));
-    assert!(cut_off.leadership().borrow().me, "it cannot know better");
+    assert!(matches!(expect_error(tried), JournalError::NoQuorum { .. }));
+    let confirmed = cut_off.confirm_leadership(Duration::from_millis(300)).await;
+    assert!(matches!(expect_error(confirmed), JournalError::NoQuorum { .. }));
+    assert!(cut_off.leadership().borrow().is_leader, "it cannot know better");
 
-    let (successor, later) = members.leader_but(&[old]).await;
+    let (successor, later) = members.leader_except(&[old]).await;
     assert!(later > term, "{later} after {term}");
     let appended = members.journal(successor).append_in(later, vec![entry(5)]).await;
     assert_eq!(appended.unwrap(), Seq(5));
@@ -183,35 +186,35 @@ async fn a_minority_commits_nothing_and_what_it_tried_is_overwritten() {
     members.heal();
     members.all_have(&numbered(0..6)).await;
     let too_late = cut_off.append_in(term, vec![entry(902)]).await;
-    assert!(matches!(refused(too_late), JournalError::Deposed { .. }));
+    assert!(matches!(expect_error(too_late), JournalError::Deposed { .. }));
     members.all_have(&numbered(0..6)).await;
     members.stop_all().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_old_term_is_refused_even_where_the_same_node_leads_again() {
-    let members = Members::founded(3).await;
+async fn stale_term_is_rejected_even_if_the_same_node_leads_again() {
+    let members = Members::bootstrapped(3).await;
     let (first, term) = members.leader().await;
     append(&members, 0..2).await;
     let journal = members.journal(first);
     // Isolate it until another is elected, then isolate that one, until the first is re-elected.
-    let later = within(PATIENCE_OF_TESTS, "the first leads again", async || {
+    let later = poll_until(TEST_TIMEOUT, "the first leads again", async || {
         members.isolate(first);
-        let (successor, _) = members.leader_but(&[first]).await;
+        let (successor, _) = members.leader_except(&[first]).await;
         members.heal();
         members.isolate(successor);
-        let (again, later) = members.leader_but(&[successor]).await;
+        let (again, later) = members.leader_except(&[successor]).await;
         members.heal();
         (again == first).then_some(later)
     })
     .await;
     assert!(later > term, "{later} after {term}");
-    let refusal = refused(journal.append_in(term, vec![entry(7)]).await);
-    assert!(matches!(refusal, JournalError::Deposed { .. }), "{refusal}");
+    let error = expect_error(journal.append_in(term, vec![entry(7)]).await);
+    assert!(matches!(error, JournalError::Deposed { .. }), "{error}");
     // The state machine rejects it too: an entry may be in flight when the leadership is lost.
-    let group = Group { term, entries: vec![entry(8)], useless: Useless::default() };
+    let group = Group { term, entries: vec![entry(8)], useless: Obsolete::default() };
     let slipped = journal.member.append(group).await;
-    assert!(matches!(refused(slipped), JournalError::Deposed { .. }));
+    assert!(matches!(expect_error(slipped), JournalError::Deposed { .. }));
     append(&members, 2..4).await;
     members.all_have(&numbered(0..4)).await;
     members.stop_all().await;
@@ -221,23 +224,23 @@ async fn an_old_term_is_refused_even_where_the_same_node_leads_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_hears_nobody_commits_nothing_and_one_that_loses_much_goes_on() {
-    let members = Members::founded(3).await;
+async fn leader_commits_nothing_without_responses_and_survives_message_loss() {
+    let members = Members::bootstrapped(3).await;
     append(&members, 0..3).await;
     let (deaf, term) = members.leader().await;
     for other in members.nodes.iter().filter(|other| **other != deaf) {
         members.cut(*other, deaf);
     }
-    let impatient = |node| members.journal(node).with_patience(SHORT_PATIENCE);
+    let impatient = |node| members.journal(node).with_quorum_timeout(SHORT_TIMEOUT);
     let tried = impatient(deaf).append_in(term, vec![entry(3)]).await;
-    let refusal = refused(tried);
-    assert!(matches!(refusal, JournalError::NoQuorum { .. }), "{refusal}");
+    let error = expect_error(tried);
+    assert!(matches!(error, JournalError::NoQuorum { .. }), "{error}");
     members.heal();
 
     members.lose(20);
     let mut acknowledged = numbered(0..3);
     for number in 4..24 {
-        let appended = within(PATIENCE_OF_TESTS, "an entry is acknowledged", async || {
+        let appended = poll_until(TEST_TIMEOUT, "an entry is acknowledged", async || {
             let (leader, term) = members.leader().await;
             match impatient(leader).append_in(term, vec![entry(number)]).await {
                 Ok(seq) => Some(seq),
@@ -252,14 +255,14 @@ async fn a_leader_that_hears_nobody_commits_nothing_and_one_that_loses_much_goes
     let last = acknowledged.last().map_or(0, |(seq, _)| seq.0);
     let (leader, _) = members.leader().await;
     let found = members.records(leader, last + 1).await;
-    assert!(acknowledged.iter().all(|known| found.get(known.0.0 as usize) == Some(known)));
+    assert!(acknowledged.iter().all(|record| found.get(record.0.0 as usize) == Some(record)));
     members.all_have(&found).await;
     members.stop_all().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_members_come_back_from_disk() {
-    let members = Members::founded(3).await;
+async fn all_members_recover_from_disk() {
+    let members = Members::bootstrapped(3).await;
     append(&members, 0..10).await;
     let (_, before) = members.leader().await;
     members.stop_all().await;
@@ -270,7 +273,7 @@ async fn all_members_come_back_from_disk() {
     }
     for node in &members.nodes {
         assert!(members.start(*node).await.entries <= 10);
-        assert!(members.journal(*node).is_founded());
+        assert!(members.journal(*node).is_bootstrapped());
     }
     let (_, term) = members.leader().await;
     assert!(term > before, "{term} after {before}");
@@ -279,21 +282,21 @@ async fn all_members_come_back_from_disk() {
     members.stop_all().await;
 
     let alone = Journal::open(&members.path(ONE), ONE).await.map(drop);
-    let alone = refused(alone).to_string();
+    let alone = expect_error(alone).to_string();
     assert!(alone.ends_with("it has 3 voters, expected this node alone"), "{alone}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_follows_first_and_then_votes_in_place_of_another() {
-    let members = Members::waiting(4).await;
+async fn learner_catches_up_and_replaces_a_voter() {
+    let members = Members::unbootstrapped(4).await;
     let three = [ONE, TWO, THREE];
-    members.journal(ONE).found(&three).await.unwrap();
+    members.journal(ONE).bootstrap(&three).await.unwrap();
     append(&members, 0..5).await;
     let (leader, _) = members.leader().await;
     let leading = members.journal(leader);
     let four = NodeId(4);
     let early = leading.change_voters(BTreeSet::from([leader, four])).await;
-    assert!(matches!(refused(early), JournalError::Members { .. }));
+    assert!(matches!(expect_error(early), JournalError::Members { .. }));
     leading.add_learner(four).await.unwrap();
     assert_eq!(members.records(four, 5).await, numbered(0..5));
     let gone = *three.iter().find(|node| **node != leader).unwrap();
@@ -301,16 +304,16 @@ async fn a_member_follows_first_and_then_votes_in_place_of_another() {
     leading.change_voters(voters.clone()).await.unwrap();
     let mut leadership = leading.leadership();
     let expected: Vec<_> = voters.into_iter().collect();
-    let changed = leadership.wait_for(|seen| seen.voters == expected && seen.learners == [gone]);
-    tokio::time::timeout(PATIENCE_OF_TESTS, changed).await.unwrap().unwrap();
-    leading.forget(gone).await.unwrap();
-    let forgotten = leadership.wait_for(|seen| seen.learners.is_empty());
-    tokio::time::timeout(PATIENCE_OF_TESTS, forgotten).await.unwrap().unwrap();
+    let changed = leadership.wait_for(|view| view.voters == expected && view.learners == [gone]);
+    tokio::time::timeout(TEST_TIMEOUT, changed).await.unwrap().unwrap();
+    leading.remove_learner(gone).await.unwrap();
+    let forgotten = leadership.wait_for(|view| view.learners.is_empty());
+    tokio::time::timeout(TEST_TIMEOUT, forgotten).await.unwrap().unwrap();
     members.stop(gone).await;
     members.stop(leader).await;
     let (successor, term) = {
         members.start(leader).await;
-        members.leader_but(&[gone]).await
+        members.leader_except(&[gone]).await
     };
     let appended = members.journal(successor).append_in(term, vec![entry(5)]).await;
     assert_eq!(appended.unwrap(), Seq(5));
@@ -319,17 +322,17 @@ async fn a_member_follows_first_and_then_votes_in_place_of_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bytes_that_mean_nothing_are_an_error_and_harm_nobody() {
-    let members = Members::founded(3).await;
+async fn malformed_rpcs_are_rejected_harmlessly() {
+    let members = Members::bootstrapped(3).await;
     append(&members, 0..2).await;
     let (leader, _) = members.leader().await;
     let journal = members.journal(leader);
-    let mut senseless = vec![Vec::new(), vec![0xff; 3], vec![0xff; 4096]];
-    senseless.push(b"POST /v1/raft/append HTTP/1.1\r\n".to_vec());
+    let mut malformed = vec![Vec::new(), vec![0xff; 3], vec![0xff; 4096]];
+    malformed.push(b"POST /v1/raft/append HTTP/1.1\r\n".to_vec());
     for call in Call::ALL {
-        for body in &senseless {
-            let refusal = refused(journal.answer(call, body).await);
-            assert!(matches!(refusal, JournalError::Undecodable { .. }), "{call:?}: {refusal}");
+        for body in &malformed {
+            let error = expect_error(journal.handle_rpc(call, body).await);
+            assert!(matches!(error, JournalError::Undecodable { .. }), "{call:?}: {error}");
         }
     }
     append(&members, 2..4).await;
@@ -338,15 +341,15 @@ async fn bytes_that_mean_nothing_are_an_error_and_harm_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_without_followers_closes_all_the_same() {
-    let members = Members::founded(3).await;
+async fn isolated_leader_can_be_closed() {
+    let members = Members::bootstrapped(3).await;
     append(&members, 0..1).await;
     let (leader, term) = members.leader().await;
     members.isolate(leader);
-    let journal = members.journal(leader).with_patience(SHORT_PATIENCE);
+    let journal = members.journal(leader).with_quorum_timeout(SHORT_TIMEOUT);
     let stuck = tokio::spawn(async move { journal.append_in(term, vec![entry(1)]).await });
-    let closed = tokio::time::timeout(PATIENCE_OF_TESTS, members.stop(leader));
+    let closed = tokio::time::timeout(TEST_TIMEOUT, members.stop(leader));
     closed.await.expect("it closes");
-    refused(stuck.await.unwrap());
+    expect_error(stuck.await.unwrap());
     members.stop_all().await;
 }

@@ -1,9 +1,9 @@
 //! The client side of the journal's RPCs: encodes Raft's requests and decodes the responses. It
 //! touches storage only to read the records of a snapshot that it sends.
 
-use super::pulse::Pulse;
+use super::heartbeat::Liveness;
 use super::raft::{SnapshotMeta, Types, Vote};
-use super::snapshot::{Body, Part, Piece, Taken};
+use super::snapshot::{PieceResponse, RecordRange, SnapshotBody, SnapshotPiece};
 use super::store::read_failed;
 use super::tables::encode;
 use super::transport::{Call, Transport, TransportError};
@@ -27,9 +27,9 @@ use wallaby_util::backoff::Backoff;
 /// How long to wait before retrying an unreachable member.
 const BACKOFF: Duration = Duration::from_millis(200);
 /// How many times a snapshot piece is sent before the failure is reported to Raft.
-const TRIES_OF_A_PIECE: u32 = 5;
+const PIECE_ATTEMPTS_MAX: u32 = 5;
 /// The delay between those attempts.
-const BETWEEN_TRIES: Duration = Duration::from_millis(50);
+const PIECE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Caps the exponential growth of the RPC timeout.
 const DOUBLINGS_MAX: u32 = 4;
@@ -38,7 +38,7 @@ const DOUBLINGS_MAX: u32 = 4;
 pub(super) struct Connections {
     pub(super) node: NodeId,
     pub(super) transport: Arc<dyn Transport>,
-    pub(super) pulse: Pulse,
+    pub(super) pulse: Liveness,
 }
 
 /// The connection to one other member.
@@ -46,15 +46,15 @@ pub(super) struct Peer {
     node: NodeId,
     peer: NodeId,
     transport: Arc<dyn Transport>,
-    pulse: Pulse,
+    pulse: Liveness,
     /// How many calls in a row have timed out while the peer was alive.
     timeouts: u32,
 }
 
 /// How an RPC failed.
-enum Failure {
-    NoAnswer(TransportError, Call, Duration),
-    Unreadable(postcard::Error),
+enum RpcFailure {
+    NoResponse(TransportError, Call, Duration),
+    Undecodable(postcard::Error),
 }
 
 impl RaftNetworkFactory<Types> for Connections {
@@ -73,10 +73,10 @@ impl Peer {
         call: Call,
         body: Vec<u8>,
         timeout: Duration,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RpcFailure> {
         let sent = self.transport.send(self.peer, call, body, timeout).await;
-        let answer = sent.map_err(|error| Failure::NoAnswer(error, call, timeout))?;
-        postcard::from_bytes(&answer).map_err(Failure::Unreadable)
+        let response = sent.map_err(|error| RpcFailure::NoResponse(error, call, timeout))?;
+        postcard::from_bytes(&response).map_err(RpcFailure::Undecodable)
     }
 
     /// [`Peer::call`] with a timeout adapted to the link and the request's size. The timeout
@@ -85,13 +85,15 @@ impl Peer {
         &mut self,
         call: Call,
         body: Vec<u8>,
-    ) -> Result<T, Failure> {
-        let usual = self.pulse.paced(|pace, now| pace.call_timeout(self.peer, body.len(), now));
-        let answer = self.call(call, body, usual * (1 << self.timeouts)).await;
-        let timed_out = matches!(answer, Err(Failure::NoAnswer(TransportError::TimedOut, ..)));
+    ) -> Result<T, RpcFailure> {
+        let base_timeout =
+            self.pulse.paced(|pace, now| pace.call_timeout(self.peer, body.len(), now));
+        let response = self.call(call, body, base_timeout * (1 << self.timeouts)).await;
+        let timed_out =
+            matches!(response, Err(RpcFailure::NoResponse(TransportError::TimedOut, ..)));
         let too_short = timed_out && self.pulse.is_alive(self.peer);
         self.timeouts = if too_short { (self.timeouts + 1).min(DOUBLINGS_MAX) } else { 0 };
-        answer
+        response
     }
 
     fn timed_out(&self, call: Call, timeout: Duration) -> Timeout<u64> {
@@ -104,21 +106,21 @@ impl Peer {
     }
 
     /// Converts a failure into openraft's error type.
-    fn failed<E>(&self, failure: &Failure) -> E
+    fn failed<E>(&self, failure: &RpcFailure) -> E
     where
         E: From<Timeout<u64>> + From<Unreachable> + From<NetworkError>,
     {
         match failure {
-            Failure::NoAnswer(TransportError::TimedOut, call, timeout) => {
+            RpcFailure::NoResponse(TransportError::TimedOut, call, timeout) => {
                 self.timed_out(*call, *timeout).into()
             }
-            Failure::NoAnswer(error @ TransportError::Unreachable(_), ..) => {
+            RpcFailure::NoResponse(error @ TransportError::Unreachable(_), ..) => {
                 Unreachable::new(error).into()
             }
-            Failure::NoAnswer(error @ TransportError::Refused(_), ..) => {
+            RpcFailure::NoResponse(error @ TransportError::Rejected(_), ..) => {
                 NetworkError::new(error).into()
             }
-            Failure::Unreadable(error) => NetworkError::new(error).into(),
+            RpcFailure::Undecodable(error) => NetworkError::new(error).into(),
         }
     }
 
@@ -128,20 +130,22 @@ impl Peer {
         &self,
         vote: Vote,
         meta: SnapshotMeta,
-        body: Body,
+        body: SnapshotBody,
         timeout: Duration,
     ) -> Result<SnapshotResponse<u64>, StreamingError<Types, Fatal<u64>>> {
         let extent = body.extent();
-        let part = Part::default();
-        let mut piece = Piece { vote, meta, extent, part };
+        let part = RecordRange::default();
+        let mut piece = SnapshotPiece { vote, meta, extent, part };
         loop {
-            match self.hand_over(&piece, timeout).await? {
-                Taken::All(vote) | Taken::Nothing(vote) => return Ok(SnapshotResponse::new(vote)),
-                Taken::UpTo(next) => {
+            match self.send_piece(&piece, timeout).await? {
+                PieceResponse::All(vote) | PieceResponse::Nothing(vote) => {
+                    return Ok(SnapshotResponse::new(vote));
+                }
+                PieceResponse::UpTo(next) => {
                     let storage = |error| StreamingError::StorageError(read_failed(error));
                     piece.part = body.part(next).await.map_err(storage)?;
                     if piece.part.end <= next {
-                        let found = TransportError::Refused(format!("it requested record {next}"));
+                        let found = TransportError::Rejected(format!("it requested record {next}"));
                         return Err(NetworkError::new(&found).into());
                     }
                 }
@@ -149,12 +153,13 @@ impl Peer {
         }
     }
 
-    async fn hand_over(
+    async fn send_piece(
         &self,
-        piece: &Piece,
+        piece: &SnapshotPiece,
         timeout: Duration,
-    ) -> Result<Taken, StreamingError<Types, Fatal<u64>>> {
-        let mut backoff = Backoff::constant(BETWEEN_TRIES).with_max_retries(TRIES_OF_A_PIECE - 1);
+    ) -> Result<PieceResponse, StreamingError<Types, Fatal<u64>>> {
+        let mut backoff =
+            Backoff::constant(PIECE_RETRY_DELAY).with_max_retries(PIECE_ATTEMPTS_MAX - 1);
         loop {
             let failure = match self.call(Call::Snapshot, encode(piece), timeout).await {
                 Ok(taken) => return Ok(taken),
@@ -172,8 +177,8 @@ impl RaftNetwork<Types> for Peer {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        let answer = self.paced_call(Call::Append, encode(&request)).await;
-        answer.map_err(|failure| self.failed(&failure))
+        let response = self.paced_call(Call::Append, encode(&request)).await;
+        response.map_err(|failure| self.failed(&failure))
     }
 
     async fn vote(
@@ -181,8 +186,8 @@ impl RaftNetwork<Types> for Peer {
         request: VoteRequest<u64>,
         _: RPCOption,
     ) -> Result<VoteResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        let answer = self.paced_call(Call::Vote, encode(&request)).await;
-        answer.map_err(|failure| self.failed(&failure))
+        let response = self.paced_call(Call::Vote, encode(&request)).await;
+        response.map_err(|failure| self.failed(&failure))
     }
 
     async fn full_snapshot(

@@ -2,9 +2,9 @@
 //! left unfinished. It never reads the contents, and never repairs corruption older than the latest
 //! commit.
 
-use super::error::{JournalError, Place};
+use super::error::{JournalError, JournalPart};
 use super::header::Header;
-use super::tables::{Change, VERSION};
+use super::tables::{VERSION, WriteView};
 use redb::{Builder, Database};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -16,7 +16,7 @@ use wallaby_util::private;
 /// The size of the storage layer's page cache.
 const CACHE_BYTES: usize = 32 << 20;
 /// No repair is attempted if more than this is missing at the end of the file.
-const MENDED_BYTES_MAX: u64 = 16 << 20;
+const REPAIR_BYTES_MAX: u64 = 16 << 20;
 
 /// An open file, and a description of its torn tail if it had one.
 pub(super) struct Opened {
@@ -32,36 +32,36 @@ pub(super) fn create_if_missing(path: &Path) -> Result<(), JournalError> {
     }
     // Create it under a temporary name and then link it, so that an empty or partial file under the
     // journal's name always means a lost journal, never a new one.
-    let aside = aside(path);
-    let created = fill_new(&aside).and_then(|()| name_it(&aside, path).map_err(fail));
-    let removed = if aside.exists() { fs::remove_file(&aside) } else { Ok(()) };
+    let temporary = temporary_path(path);
+    let created = initialise(&temporary).and_then(|()| publish(&temporary, path).map_err(fail));
+    let removed = if temporary.exists() { fs::remove_file(&temporary) } else { Ok(()) };
     created.and_then(|()| removed.map_err(fail))
 }
 
-fn aside(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".new-{}", std::process::id()));
     PathBuf::from(name)
 }
 
-fn fill_new(path: &Path) -> Result<(), JournalError> {
+fn initialise(path: &Path) -> Result<(), JournalError> {
     let fail = |error: redb::Error| JournalError::from_storage(path, error);
     // Create the file first: the storage layer keeps an existing file's permissions.
     private::create(path).map_err(|error| JournalError::from_storage(path, error))?;
     let database = Database::create(path).map_err(|error| fail(error.into()))?;
     let transaction = database.begin_write().map_err(|error| fail(error.into()))?;
-    Change { path, transaction: &transaction }.create_tables(VERSION)?;
+    WriteView { path, transaction: &transaction }.create_tables(VERSION)?;
     transaction.commit().map_err(|error| fail(error.into()))?;
     database.close().map_err(|error| fail(error.into()))
 }
 
 /// Publishes a complete file under its final name, unless another process did so first.
-fn name_it(aside: &Path, path: &Path) -> io::Result<()> {
-    match fs::hard_link(aside, path) {
+fn publish(temporary: &Path, path: &Path) -> io::Result<()> {
+    match fs::hard_link(temporary, path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
         // The file system has no hard links. The lock of the folder keeps other processes out.
         Err(_) if !path.try_exists()? => {
-            return atomic_file::replace(aside, path, Durability::Synced);
+            return atomic_file::replace(temporary, path, Durability::Synced);
         }
         done => done?,
     }
@@ -73,16 +73,18 @@ fn name_it(aside: &Path, path: &Path) -> io::Result<()> {
 /// # Errors
 /// `Damaged` if more than the latest commit is lost; the file's length is then unchanged.
 pub(super) fn open(path: &Path) -> Result<Opened, JournalError> {
-    let before = undisturbed_header(path)?;
-    match verified(path) {
+    let before = read_header_locked(path)?;
+    match open_verified(path) {
         Ok(database) => describe(path, database, before, None),
-        Err(refusal) if refusal.blames_the_file() => mend_length(path, before, refusal),
+        Err(original_error) if original_error.is_file_corruption() => {
+            repair_length(path, before, original_error)
+        }
         Err(error) => Err(error),
     }
 }
 
 /// Reads the header under a shared lock. A file that is still being closed would look unclean.
-fn undisturbed_header(path: &Path) -> Result<Header, JournalError> {
+fn read_header_locked(path: &Path) -> Result<Header, JournalError> {
     let file = File::open(path).map_err(|error| JournalError::from_storage(path, error))?;
     // Where files cannot be locked, only the storage layer notices another writer.
     match file.try_lock_shared() {
@@ -92,25 +94,29 @@ fn undisturbed_header(path: &Path) -> Result<Header, JournalError> {
 }
 
 /// Retries opening with each length that the file may have had.
-fn mend_length(path: &Path, before: Header, refusal: JournalError) -> Result<Opened, JournalError> {
+fn repair_length(
+    path: &Path,
+    before: Header,
+    original_error: JournalError,
+) -> Result<Opened, JournalError> {
     let fail = |error: io::Error| JournalError::from_storage(path, error);
-    for bytes in mended_bytes(before) {
+    for bytes in candidate_lengths(before) {
         set_length(path, bytes).map_err(fail)?;
-        if let Ok(database) = verified(path) {
+        if let Ok(database) = open_verified(path) {
             return describe(path, database, before, Some(bytes));
         }
         set_length(path, before.actual_bytes).map_err(fail)?;
     }
-    Err(refusal)
+    Err(original_error)
 }
 
 /// The lengths to try for a file of the wrong length. After an unclean shutdown the file may
 /// legitimately be longer than its header says, but never by part of a page: that part is either
 /// extraneous or truncated.
-fn mended_bytes(header: Header) -> Vec<u64> {
+fn candidate_lengths(header: Header) -> Vec<u64> {
     let Header { page_bytes, expected_bytes, actual_bytes, .. } = header;
     if actual_bytes < expected_bytes {
-        let is_near = expected_bytes - actual_bytes <= MENDED_BYTES_MAX;
+        let is_near = expected_bytes - actual_bytes <= REPAIR_BYTES_MAX;
         return if is_near { vec![expected_bytes] } else { Vec::new() };
     }
     match actual_bytes.checked_rem(page_bytes) {
@@ -126,16 +132,16 @@ fn set_length(path: &Path, bytes: u64) -> io::Result<()> {
     OpenOptions::new().write(true).open(path)?.set_len(bytes)
 }
 
-fn verified(path: &Path) -> Result<Database, JournalError> {
+fn open_verified(path: &Path) -> Result<Database, JournalError> {
     let open = || {
         let mut builder = Builder::new();
         builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true).open(path)
     };
     match catch_unwind(AssertUnwindSafe(open)) {
         Ok(opened) => opened.map_err(|error| JournalError::from_storage(path, error)),
-        Err(_) => Err(JournalError::Damaged {
+        Err(_) => Err(JournalError::Corrupt {
             path: path.to_owned(),
-            place: Place::File,
+            place: JournalPart::File,
             found: "the storage layer failed on it".to_owned(),
         }),
     }
@@ -147,29 +153,29 @@ fn describe(
     path: &Path,
     database: Database,
     before: Header,
-    mended: Option<u64>,
+    repaired_length: Option<u64>,
 ) -> Result<Opened, JournalError> {
     let after = Header::read(path)?;
-    let mut found = Vec::new();
+    let mut repairs = Vec::new();
     if before.unclean {
-        found.push("it was not closed".to_owned());
+        repairs.push("it was not closed".to_owned());
     }
-    match mended {
+    match repaired_length {
         Some(bytes) if bytes > before.actual_bytes => {
-            found.push(format!("{} bytes were missing at its end", bytes - before.actual_bytes));
+            repairs.push(format!("{} bytes were missing at its end", bytes - before.actual_bytes));
         }
         Some(bytes) => {
             let surplus = before.actual_bytes - bytes;
-            found.push(format!("{surplus} extraneous bytes were truncated from its end"));
+            repairs.push(format!("{surplus} extraneous bytes were truncated from its end"));
         }
         None if !before.unclean && before.actual_bytes != before.expected_bytes => {
-            found.push("its length has changed since it was closed".to_owned());
+            repairs.push("its length has changed since it was closed".to_owned());
         }
         None => {}
     }
     if before.primary == after.primary {
-        found.push("its newest commit was incomplete, the newest intact one is used".to_owned());
+        repairs.push("its newest commit was incomplete, the newest intact one is used".to_owned());
     }
-    let torn = Some(found.join("; ")).filter(|found| !found.is_empty());
+    let torn = Some(repairs.join("; ")).filter(|text| !text.is_empty());
     Ok(Opened { database, torn })
 }

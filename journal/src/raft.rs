@@ -1,7 +1,7 @@
 //! The journal's openraft type configuration and timing settings.
 
 use super::runtime::Runtime;
-use super::snapshot::Body;
+use super::snapshot::SnapshotBody;
 use openraft::{Config, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -16,7 +16,7 @@ openraft::declare_raft_types!(
         R = Applied,
         NodeId = u64,
         Node = openraft::BasicNode,
-        SnapshotData = Body,
+        SnapshotData = SnapshotBody,
         AsyncRuntime = Runtime,
 );
 
@@ -44,7 +44,7 @@ pub(super) struct Group {
     #[serde(deserialize_with = "byte_strings")]
     pub(super) entries: Vec<Vec<u8>>,
     /// Earlier records to remove from the journal.
-    pub(super) useless: Useless,
+    pub(super) useless: Obsolete,
 }
 
 /// Copies each entry as a whole; serde would read the same bytes one at a time.
@@ -54,14 +54,14 @@ fn byte_strings<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<Vec<u8>
 
 /// Records that can be compacted away.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Useless {
+pub struct Obsolete {
     /// Their sequence numbers, as ascending ranges.
     pub ranges: Vec<Range<u64>>,
     /// A reader that has read this many records does not need them.
     pub known_at: u64,
 }
 
-impl Useless {
+impl Obsolete {
     /// Whether this record is among them.
     pub(super) fn contains(&self, number: u64) -> bool {
         let at = self.ranges.partition_point(|range| range.end <= number);
@@ -72,8 +72,8 @@ impl Useless {
 impl Group {
     /// Whether the group takes effect at this log position: only in the term in which it was
     /// decided. Every member reaches the same result.
-    pub(super) fn counts_at(&self, place: &LogId) -> bool {
-        self.term.0 == place.leader_id.term
+    pub(super) fn is_valid_at(&self, log_id: &LogId) -> bool {
+        self.term.0 == log_id.leader_id.term
     }
 }
 

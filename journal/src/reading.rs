@@ -3,33 +3,33 @@
 use super::Record;
 use super::error::JournalError;
 use super::log;
-use super::machine::{APPLIED, Progress};
 use super::raft::{Entry, Group};
-use super::tables::{RECORDS, View};
+use super::state_machine::{APPLIED, AppliedState};
+use super::tables::{RECORDS, ReadView};
 use openraft::EntryPayload;
 use wallaby_core::ids::Seq;
 
 /// The changes for a reader that follows a journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct News {
+pub struct Changes {
     /// The sequence number to read from next.
     pub next: Seq,
     /// Whether the reader must discard its state and restart from these records, because records
     /// that it needed have been compacted away.
-    pub anew: bool,
+    pub restart: bool,
     pub records: Vec<Record>,
 }
 
 /// The changes for a reader that has read all records before `from`.
-pub(super) fn news(view: &View<'_>, from: Seq) -> Result<News, JournalError> {
-    let extent = view.field::<Progress>(APPLIED)?.unwrap_or_default().extent;
-    let anew = from.0 > 0 && from.0 < extent.known_at;
-    let records = records(view, if anew { Seq(0) } else { from })?;
-    Ok(News { next: Seq(extent.records), anew, records })
+pub(super) fn changes_since(view: &ReadView<'_>, from: Seq) -> Result<Changes, JournalError> {
+    let extent = view.field::<AppliedState>(APPLIED)?.unwrap_or_default().extent;
+    let restart = from.0 > 0 && from.0 < extent.known_at;
+    let records = records(view, if restart { Seq(0) } else { from })?;
+    Ok(Changes { next: Seq(extent.records), restart, records })
 }
 
 /// The applied records from `from` on.
-pub(super) fn records(view: &View<'_>, from: Seq) -> Result<Vec<Record>, JournalError> {
+pub(super) fn records(view: &ReadView<'_>, from: Seq) -> Result<Vec<Record>, JournalError> {
     let mut records = Vec::new();
     view.visit(&RECORDS, from.0.., |number, payload| {
         records.push((Seq(number), payload.to_vec()));
@@ -40,22 +40,22 @@ pub(super) fn records(view: &View<'_>, from: Seq) -> Result<Vec<Record>, Journal
 
 /// All records of a closed journal: the applied ones, and those that a crash left unapplied in the
 /// log, if they are known to be committed.
-pub(super) fn all_records(view: &View<'_>) -> Result<Vec<Record>, JournalError> {
-    with(view, waiting(view)?)
+pub(super) fn all_records(view: &ReadView<'_>) -> Result<Vec<Record>, JournalError> {
+    records_with(view, committed_unapplied(view)?)
 }
 
 /// Like [`all_records`], with the whole log. With several voters its tail may or may not be
 /// committed; only the others could tell.
-pub(super) fn all_written(view: &View<'_>) -> Result<Vec<Record>, JournalError> {
-    let progress: Progress = view.field(APPLIED)?.unwrap_or_default();
+pub(super) fn all_written(view: &ReadView<'_>) -> Result<Vec<Record>, JournalError> {
+    let progress: AppliedState = view.field(APPLIED)?.unwrap_or_default();
     let next = progress.last.map_or(0, |last| last.index + 1);
-    with(view, log::entries(view, next..)?.into_iter().filter_map(group).collect())
+    records_with(view, log::entries(view, next..)?.into_iter().filter_map(group).collect())
 }
 
 /// The applied records, after also applying `groups`.
-fn with(view: &View<'_>, groups: Vec<Group>) -> Result<Vec<Record>, JournalError> {
+fn records_with(view: &ReadView<'_>, groups: Vec<Group>) -> Result<Vec<Record>, JournalError> {
     let mut all = records(view, Seq(0))?;
-    let mut next = view.field::<Progress>(APPLIED)?.unwrap_or_default().extent.records;
+    let mut next = view.field::<AppliedState>(APPLIED)?.unwrap_or_default().extent.records;
     for group in groups {
         let length = group.entries.len() as u64;
         all.extend((next..).map(Seq).zip(group.entries));
@@ -69,23 +69,23 @@ fn with(view: &View<'_>, groups: Vec<Group>) -> Result<Vec<Record>, JournalError
 
 /// The groups in the log that are known to be committed but not applied. With a single voter,
 /// everything stored is committed; with several, that is unknown.
-pub(super) fn waiting(view: &View<'_>) -> Result<Vec<Group>, JournalError> {
-    let progress: Progress = view.field(APPLIED)?.unwrap_or_default();
+pub(super) fn committed_unapplied(view: &ReadView<'_>) -> Result<Vec<Group>, JournalError> {
+    let progress: AppliedState = view.field(APPLIED)?.unwrap_or_default();
     if progress.membership.voter_ids().count() > 1 {
         return Ok(Vec::new());
     }
     let next = progress.last.map_or(0, |last| last.index + 1);
     let entries = log::entries(view, next..)?;
-    let alone = |entry: &Entry| match &entry.payload {
+    let has_single_voter = |entry: &Entry| match &entry.payload {
         EntryPayload::Membership(membership) => membership.voter_ids().count() <= 1,
         EntryPayload::Normal(_) | EntryPayload::Blank => true,
     };
-    Ok(entries.into_iter().take_while(alone).filter_map(group).collect())
+    Ok(entries.into_iter().take_while(has_single_voter).filter_map(group).collect())
 }
 
 fn group(entry: Entry) -> Option<Group> {
     match entry.payload {
-        EntryPayload::Normal(group) if group.counts_at(&entry.log_id) => Some(group),
+        EntryPayload::Normal(group) if group.is_valid_at(&entry.log_id) => Some(group),
         EntryPayload::Normal(_) | EntryPayload::Blank | EntryPayload::Membership(_) => None,
     }
 }

@@ -5,11 +5,11 @@
 //! compaction, it needs all of them. Pieces are staged in their own table until all have arrived,
 //! so only one is in memory at a time. This module never decides who needs a snapshot.
 
-use super::error::{JournalError, Place};
-use super::machine::{APPLIED, Extent, Progress};
+use super::error::{JournalError, JournalPart};
 use super::raft::{SnapshotMeta, Vote};
-use super::store::{Detached, Store, blocking};
-use super::tables::{Change, INCOMING, RECORDS};
+use super::state_machine::{APPLIED, AppliedState, RecordsExtent};
+use super::store::{ReadSnapshot, Store, blocking};
+use super::tables::{INCOMING, RECORDS, WriteView};
 use redb::Durability;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -19,28 +19,28 @@ use std::sync::Arc;
 const PIECE_BYTES_MAX: usize = 1 << 20;
 
 /// The location of a snapshot's content.
-pub(super) enum Body {
+pub(super) enum SnapshotBody {
     /// In a read transaction of this store, from when the snapshot was taken.
-    Records(Arc<Detached>, Extent),
+    Records(Arc<ReadSnapshot>, RecordsExtent),
     /// In the staging table, which holds the records that this member lacks.
-    Incoming(Extent),
+    Incoming(RecordsExtent),
 }
 
 /// One request of a snapshot transfer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Piece {
+pub(super) struct SnapshotPiece {
     /// The vote of the sending leader.
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMeta,
     /// The extent of the whole snapshot.
-    pub(super) extent: Extent,
+    pub(super) extent: RecordsExtent,
     /// The records in this piece.
-    pub(super) part: Part,
+    pub(super) part: RecordRange,
 }
 
 /// The records of a snapshot with numbers in `first..end`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Part {
+pub(super) struct RecordRange {
     pub(super) first: u64,
     /// Equal to `first` in a piece that only asks where to start.
     pub(super) end: u64,
@@ -49,7 +49,7 @@ pub(super) struct Part {
 
 /// The response to a piece.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Taken {
+pub(super) enum PieceResponse {
     /// Send the records from this one on.
     UpTo(u64),
     /// The snapshot is complete and installed; carries the receiver's vote.
@@ -58,17 +58,17 @@ pub(super) enum Taken {
     Nothing(Vote),
 }
 
-impl Body {
-    pub(super) fn extent(&self) -> Extent {
+impl SnapshotBody {
+    pub(super) fn extent(&self) -> RecordsExtent {
         let (Self::Records(_, extent) | Self::Incoming(extent)) = self;
         *extent
     }
 
     /// One piece's worth of records from `first` on. Empty for an incoming snapshot, which is never
     /// forwarded.
-    pub(super) async fn part(&self, first: u64) -> Result<Part, JournalError> {
+    pub(super) async fn part(&self, first: u64) -> Result<RecordRange, JournalError> {
         let Self::Records(records, extent) = self else {
-            return Ok(Part { first, end: first, content: Vec::new() });
+            return Ok(RecordRange { first, end: first, content: Vec::new() });
         };
         let records = Arc::clone(records);
         let end = extent.records;
@@ -79,19 +79,19 @@ impl Body {
     }
 
     /// Copies the records that the store lacks into it, within this transaction.
-    pub(super) fn copy_into(&self, change: &Change<'_>) -> Result<(), JournalError> {
-        let own = change.field::<Progress>(APPLIED)?.unwrap_or_default().extent;
+    pub(super) fn copy_into(&self, change: &WriteView<'_>) -> Result<(), JournalError> {
+        let local = change.field::<AppliedState>(APPLIED)?.unwrap_or_default().extent;
         let extent = self.extent();
-        let mut next = first_lacking(&own, &extent);
+        let mut next = first_missing(&local, &extent);
         if next > extent.records {
             let found = extent.records;
-            let here = own.records;
-            return Err(refused(
+            let here = local.records;
+            return Err(corrupt_snapshot(
                 change,
                 format!("it has {found} records, fewer than the {here} here"),
             ));
         }
-        let mut kept = own.kept;
+        let mut kept = local.kept;
         if next == 0 {
             change.remove(&RECORDS, ..)?;
             kept = 0;
@@ -100,7 +100,7 @@ impl Body {
             let content = match self {
                 Self::Records(records, _) => part(records, next, extent.records)?.content,
                 Self::Incoming(_) => {
-                    change.some(&INCOMING, next..extent.records, PIECE_BYTES_MAX)?
+                    change.batch(&INCOMING, next..extent.records, PIECE_BYTES_MAX)?
                 }
             };
             let Some((last, _)) = content.last() else { break };
@@ -109,43 +109,46 @@ impl Body {
             change.put(&RECORDS, content)?;
         }
         if kept != extent.kept {
-            return Err(refused(change, format!("received {kept} of {} records", extent.kept)));
+            return Err(corrupt_snapshot(
+                change,
+                format!("received {kept} of {} records", extent.kept),
+            ));
         }
         change.remove(&INCOMING, ..).map(drop)
     }
 }
 
-fn refused(change: &Change<'_>, found: String) -> JournalError {
-    let place = Place::Field(super::machine::SNAPSHOT);
-    JournalError::Damaged { path: change.path.to_owned(), place, found }
+fn corrupt_snapshot(change: &WriteView<'_>, found: String) -> JournalError {
+    let place = JournalPart::Field(super::state_machine::SNAPSHOT);
+    JournalError::Corrupt { path: change.path.to_owned(), place, found }
 }
 
-/// The number of the first snapshot record that a member with the extent `own` needs.
-fn first_lacking(own: &Extent, snapshot: &Extent) -> u64 {
-    if own.cleared == snapshot.cleared { own.records } else { 0 }
+/// The number of the first snapshot record that a member with the extent `local` needs.
+fn first_missing(local: &RecordsExtent, snapshot: &RecordsExtent) -> u64 {
+    if local.cleared == snapshot.cleared { local.records } else { 0 }
 }
 
-fn part(records: &Detached, first: u64, end: u64) -> Result<Part, JournalError> {
+fn part(records: &ReadSnapshot, first: u64, end: u64) -> Result<RecordRange, JournalError> {
     if first >= end {
-        return Ok(Part { first, end: first, content: Vec::new() });
+        return Ok(RecordRange { first, end: first, content: Vec::new() });
     }
-    let content = records.view().some(&RECORDS, first..end, PIECE_BYTES_MAX)?;
+    let content = records.view().batch(&RECORDS, first..end, PIECE_BYTES_MAX)?;
     // The numbers after the last remaining record may belong to removed records.
     let end = content.last().map_or(end, |(last, _)| last + 1);
-    Ok(Part { first, end, content })
+    Ok(RecordRange { first, end, content })
 }
 
 /// The receiver's state for staging the pieces of a snapshot.
 #[derive(Default)]
-pub(super) struct Arrivals {
+pub(super) struct SnapshotReceiver {
     /// The number after the last staged record.
     end: u64,
-    /// [`Extent::cleared`] of the snapshots that the pieces are from. Pieces of different snapshots
+    /// [`RecordsExtent::cleared`] of the snapshots that the pieces are from. Pieces of different snapshots
     /// can be combined if it is equal.
     cleared: u64,
 }
 
-impl Arrivals {
+impl SnapshotReceiver {
     /// Discards the pieces that an earlier process staged.
     pub(super) fn clear(store: &Store) -> Result<(), JournalError> {
         store.write(Durability::None, |change| change.remove(&INCOMING, ..).map(drop))
@@ -154,11 +157,11 @@ impl Arrivals {
     /// Stages a piece if it continues the records that are here.
     ///
     /// Returns the number of the first record that is still missing.
-    pub(super) async fn take(
+    pub(super) async fn receive(
         &mut self,
         store: &Arc<Store>,
-        extent: Extent,
-        part: Part,
+        extent: RecordsExtent,
+        part: RecordRange,
     ) -> Result<u64, JournalError> {
         if self.cleared != extent.cleared {
             *self = Self { end: 0, cleared: extent.cleared };
@@ -169,15 +172,20 @@ impl Arrivals {
     }
 }
 
-fn put(store: &Store, end: u64, extent: &Extent, part: Part) -> Result<u64, JournalError> {
-    let progress = store.read(|view| view.field::<Progress>(APPLIED))?;
-    let own = first_lacking(&progress.unwrap_or_default().extent, extent);
-    let next = own.max(end);
+fn put(
+    store: &Store,
+    end: u64,
+    extent: &RecordsExtent,
+    part: RecordRange,
+) -> Result<u64, JournalError> {
+    let progress = store.read(|view| view.field::<AppliedState>(APPLIED))?;
+    let first_needed = first_missing(&progress.unwrap_or_default().extent, extent);
+    let next = first_needed.max(end);
     if part.first != next || part.end <= next {
         return Ok(next);
     }
     store.write(Durability::None, |change| {
-        if end <= own {
+        if end <= first_needed {
             change.remove(&INCOMING, ..)?;
         }
         change.put(&INCOMING, part.content)
@@ -185,7 +193,7 @@ fn put(store: &Store, end: u64, extent: &Extent, part: Part) -> Result<u64, Jour
     Ok(part.end)
 }
 
-impl fmt::Debug for Body {
+impl fmt::Debug for SnapshotBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Body({:?})", self.extent())
     }

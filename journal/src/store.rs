@@ -3,9 +3,9 @@
 
 use super::Size;
 use super::error::JournalError;
-use super::machine::{APPLIED, Progress};
 use super::raft::StorageError;
-use super::tables::{Change, View};
+use super::state_machine::{APPLIED, AppliedState};
+use super::tables::{ReadView, WriteView};
 use openraft::{AnyError, StorageIOError};
 use redb::{Database, Durability, ReadTransaction, ReadableDatabase};
 use std::path::{Path, PathBuf};
@@ -22,14 +22,14 @@ pub(super) struct Store {
 
 /// A long-lived read transaction, for reading a consistent snapshot in batches. Reads fail once the
 /// file is closed.
-pub(super) struct Detached {
+pub(super) struct ReadSnapshot {
     path: PathBuf,
     transaction: ReadTransaction,
 }
 
-impl Detached {
-    pub(super) fn view(&self) -> View<'_> {
-        View { path: &self.path, transaction: &self.transaction }
+impl ReadSnapshot {
+    pub(super) fn view(&self) -> ReadView<'_> {
+        ReadView { path: &self.path, transaction: &self.transaction }
     }
 
     /// The error for a read that did not finish.
@@ -73,25 +73,25 @@ impl Store {
     /// Reads under one consistent view.
     pub(super) fn read<T>(
         &self,
-        work: impl FnOnce(&View<'_>) -> Result<T, JournalError>,
+        work: impl FnOnce(&ReadView<'_>) -> Result<T, JournalError>,
     ) -> Result<T, JournalError> {
         self.with_database(|database| {
             let transaction = database.begin_read().map_err(|error| self.error(error))?;
-            work(&View { path: &self.path, transaction: &transaction })
+            work(&ReadView { path: &self.path, transaction: &transaction })
         })
     }
 
     /// Opens a long-lived read transaction. Space that is freed meanwhile is not reused until it is
     /// dropped.
-    pub(super) fn detached(&self) -> Result<Detached, JournalError> {
+    pub(super) fn read_snapshot(&self) -> Result<ReadSnapshot, JournalError> {
         self.with_database(|database| {
             let transaction = database.begin_read().map_err(|error| self.error(error))?;
-            Ok(Detached { path: self.path.clone(), transaction })
+            Ok(ReadSnapshot { path: self.path.clone(), transaction })
         })
     }
 
     pub(super) fn size(&self) -> Result<Size, JournalError> {
-        let progress: Progress = self.read(|view| view.field(APPLIED))?.unwrap_or_default();
+        let progress: AppliedState = self.read(|view| view.field(APPLIED))?.unwrap_or_default();
         let file = std::fs::metadata(&self.path);
         let file = file.map_err(|error| JournalError::from_storage(&self.path, error))?;
         Ok(Size { records: progress.extent.kept, bytes: file.len() })
@@ -101,7 +101,7 @@ impl Store {
     pub(super) fn write<T>(
         &self,
         durability: Durability,
-        work: impl FnOnce(&Change<'_>) -> Result<T, JournalError>,
+        work: impl FnOnce(&WriteView<'_>) -> Result<T, JournalError>,
     ) -> Result<T, JournalError> {
         let done = self.try_write(durability, work);
         if let Err(error) = &done {
@@ -115,12 +115,12 @@ impl Store {
     fn try_write<T>(
         &self,
         durability: Durability,
-        work: impl FnOnce(&Change<'_>) -> Result<T, JournalError>,
+        work: impl FnOnce(&WriteView<'_>) -> Result<T, JournalError>,
     ) -> Result<T, JournalError> {
         self.with_database(|database| {
             let mut transaction = database.begin_write().map_err(|error| self.error(error))?;
             transaction.set_durability(durability).map_err(|error| self.error(error))?;
-            let result = work(&Change { path: &self.path, transaction: &transaction })?;
+            let result = work(&WriteView { path: &self.path, transaction: &transaction })?;
             transaction.commit().map_err(|error| self.error(error))?;
             Ok(result)
         })

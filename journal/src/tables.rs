@@ -2,7 +2,7 @@
 //! verified every page's checksum when it opened the file. This module neither commits nor
 //! interprets entries.
 
-use super::error::{JournalError, Place};
+use super::error::{JournalError, JournalPart};
 use redb::{
     ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction,
 };
@@ -15,28 +15,28 @@ use wallaby_core::ids::Seq;
 pub(super) const VERSION: u32 = 3;
 
 /// A table of payloads keyed by ascending numbers.
-pub(super) struct Numbered {
+pub(super) struct NumberedTable {
     name: &'static str,
-    place: fn(u64) -> Place,
+    place: fn(u64) -> JournalPart,
 }
 
 /// The Raft log: index → entry.
-pub(super) const LOG: Numbered = Numbered { name: "log", place: Place::LogEntry };
+pub(super) const LOG: NumberedTable = NumberedTable { name: "log", place: JournalPart::LogEntry };
 /// The state machine: sequence number → record.
-pub(super) const RECORDS: Numbered =
-    Numbered { name: "records", place: |number| Place::Record(Seq(number)) };
+pub(super) const RECORDS: NumberedTable =
+    NumberedTable { name: "records", place: |number| JournalPart::Record(Seq(number)) };
 
 /// Staged records of a partially received snapshot: sequence number → record. Exists only in
 /// replicated journals.
-pub(super) const INCOMING: Numbered =
-    Numbered { name: "incoming", place: |number| Place::Record(Seq(number)) };
+pub(super) const INCOMING: NumberedTable =
+    NumberedTable { name: "incoming", place: |number| JournalPart::Record(Seq(number)) };
 
 /// Single values by name.
 const FIELDS: TableDefinition<&str, &[u8]> = TableDefinition::new("fields");
 /// The file's format version, which must be readable before anything else can be.
 const FORMAT: TableDefinition<&str, u32> = TableDefinition::new("format");
 
-impl Numbered {
+impl NumberedTable {
     const fn definition(&self) -> TableDefinition<'static, u64, &'static [u8]> {
         TableDefinition::new(self.name)
     }
@@ -44,17 +44,17 @@ impl Numbered {
     /// The error for a missing key in a table that must be contiguous.
     pub(super) fn gap(&self, path: &Path, expected: u64) -> JournalError {
         let place = (self.place)(expected);
-        JournalError::Damaged { path: path.to_owned(), place, found: "it is missing".to_owned() }
+        JournalError::Corrupt { path: path.to_owned(), place, found: "it is missing".to_owned() }
     }
 }
 
 /// A read transaction on the journal.
-pub(super) struct View<'a> {
+pub(super) struct ReadView<'a> {
     pub(super) path: &'a Path,
     pub(super) transaction: &'a ReadTransaction,
 }
 
-impl View<'_> {
+impl ReadView<'_> {
     /// The file's format version; an error if it is not known to this build.
     pub(super) fn check_format(&self) -> Result<u32, JournalError> {
         let path = self.path.to_owned();
@@ -68,7 +68,7 @@ impl View<'_> {
             }
             found => {
                 let found = format!("format version {found:?}, expected {}", VERSION);
-                Err(JournalError::Damaged { path, place: Place::File, found })
+                Err(JournalError::Corrupt { path, place: JournalPart::File, found })
             }
         }
     }
@@ -76,7 +76,7 @@ impl View<'_> {
     /// Visits the payloads of a range of numbers in ascending order, one at a time.
     pub(super) fn visit(
         &self,
-        table: &Numbered,
+        table: &NumberedTable,
         range: impl RangeBounds<u64>,
         mut visitor: impl FnMut(u64, &[u8]) -> Result<(), JournalError>,
     ) -> Result<(), JournalError> {
@@ -88,24 +88,27 @@ impl View<'_> {
     }
 
     /// The first payloads of a range: as many as fit in `bytes_max`, but at least one.
-    pub(super) fn some(
+    pub(super) fn batch(
         &self,
-        table: &Numbered,
+        table: &NumberedTable,
         range: Range<u64>,
         bytes_max: usize,
     ) -> Result<Vec<(u64, Vec<u8>)>, JournalError> {
         let stored = self.transaction.open_table(table.definition());
-        some(self.path, &stored.map_err(|error| self.error(error))?, range, bytes_max)
+        read_batch(self.path, &stored.map_err(|error| self.error(error))?, range, bytes_max)
     }
 
     /// How many payloads there are.
-    pub(super) fn len(&self, table: &Numbered) -> Result<u64, JournalError> {
+    pub(super) fn len(&self, table: &NumberedTable) -> Result<u64, JournalError> {
         let stored = self.transaction.open_table(table.definition());
         stored.map_err(|error| self.error(error))?.len().map_err(|error| self.error(error))
     }
 
     /// The highest number and its payload.
-    pub(super) fn last(&self, table: &Numbered) -> Result<Option<(u64, Vec<u8>)>, JournalError> {
+    pub(super) fn last(
+        &self,
+        table: &NumberedTable,
+    ) -> Result<Option<(u64, Vec<u8>)>, JournalError> {
         let stored = self.transaction.open_table(table.definition());
         let stored = stored.map_err(|error| self.error(error))?;
         let last = stored.last().map_err(|error| self.error(error))?;
@@ -134,12 +137,12 @@ impl View<'_> {
 }
 
 /// A write transaction on the journal.
-pub(super) struct Change<'a> {
+pub(super) struct WriteView<'a> {
     pub(super) path: &'a Path,
     pub(super) transaction: &'a WriteTransaction,
 }
 
-impl Change<'_> {
+impl WriteView<'_> {
     /// Creates the tables that the file lacks and marks it with the format version.
     pub(super) fn create_tables(&self, version: u32) -> Result<(), JournalError> {
         for table in [&LOG, &RECORDS] {
@@ -152,21 +155,21 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The first payloads of a range, like [`View::some`].
-    pub(super) fn some(
+    /// The first payloads of a range, like [`ReadView::batch`].
+    pub(super) fn batch(
         &self,
-        table: &Numbered,
+        table: &NumberedTable,
         range: Range<u64>,
         bytes_max: usize,
     ) -> Result<Vec<(u64, Vec<u8>)>, JournalError> {
         let stored = self.transaction.open_table(table.definition());
-        some(self.path, &stored.map_err(|error| self.error(error))?, range, bytes_max)
+        read_batch(self.path, &stored.map_err(|error| self.error(error))?, range, bytes_max)
     }
 
     /// Stores payloads under their numbers.
     pub(super) fn put(
         &self,
-        table: &Numbered,
+        table: &NumberedTable,
         payloads: impl IntoIterator<Item = (u64, Vec<u8>)>,
     ) -> Result<(), JournalError> {
         let stored = self.transaction.open_table(table.definition());
@@ -180,7 +183,7 @@ impl Change<'_> {
     /// Removes a range of keys, and returns how many existed.
     pub(super) fn remove(
         &self,
-        table: &Numbered,
+        table: &NumberedTable,
         range: impl RangeBounds<u64>,
     ) -> Result<u64, JournalError> {
         let stored = self.transaction.open_table(table.definition());
@@ -227,10 +230,10 @@ pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
 /// Deserialises bytes from [`encode`].
 pub(super) fn decode<T: DeserializeOwned>(
     path: &Path,
-    place: Place,
+    place: JournalPart,
     bytes: &[u8],
 ) -> Result<T, JournalError> {
-    postcard::from_bytes(bytes).map_err(|error| JournalError::Damaged {
+    postcard::from_bytes(bytes).map_err(|error| JournalError::Corrupt {
         path: path.to_owned(),
         place,
         found: format!("cannot be decoded: {error}"),
@@ -243,7 +246,7 @@ fn field<T: DeserializeOwned>(
     name: &'static str,
 ) -> Result<Option<T>, JournalError> {
     let stored = table.get(name).map_err(|error| JournalError::from_storage(path, error))?;
-    stored.map(|payload| decode(path, Place::Field(name), payload.value())).transpose()
+    stored.map(|payload| decode(path, JournalPart::Field(name), payload.value())).transpose()
 }
 
 fn visit_while(
@@ -262,21 +265,21 @@ fn visit_while(
     Ok(())
 }
 
-fn some(
+fn read_batch(
     path: &Path,
     stored: &impl ReadableTable<u64, &'static [u8]>,
     range: Range<u64>,
     bytes_max: usize,
 ) -> Result<Vec<(u64, Vec<u8>)>, JournalError> {
-    let mut some = Vec::new();
+    let mut batch = Vec::new();
     let mut bytes = 0;
     visit_while(path, stored, range, |number, payload| {
         bytes += payload.len();
-        if bytes > bytes_max && !some.is_empty() {
+        if bytes > bytes_max && !batch.is_empty() {
             return Ok(ControlFlow::Break(()));
         }
-        some.push((number, payload.to_vec()));
+        batch.push((number, payload.to_vec()));
         Ok(ControlFlow::Continue(()))
     })?;
-    Ok(some)
+    Ok(batch)
 }

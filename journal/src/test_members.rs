@@ -11,17 +11,17 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// The timeout of every wait in these tests.
-pub(super) const PATIENCE_OF_TESTS: Duration = Duration::from_secs(60);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The wait for a quorum where a test expects none. It is shorter than the timeout of one lost
 /// call, so it must not be used for an append that has to succeed.
-pub(super) const SHORT_PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) type Entries = Vec<Record>;
 
 /// A seeded pseudo-random number generator (xorshift64*).
-pub(super) struct Random(u64);
+pub(super) struct Rng(u64);
 
-impl Random {
+impl Rng {
     pub(super) fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
@@ -36,9 +36,9 @@ impl Random {
 
 /// Statistics of the messages between members.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Carried {
+pub(super) struct Traffic {
     pub(super) pieces: u64,
-    pub(super) bytes_of_pieces: usize,
+    pub(super) piece_bytes: usize,
     pub(super) largest: usize,
 }
 
@@ -46,12 +46,12 @@ pub(super) struct Carried {
 pub(super) struct Links {
     members: Mutex<BTreeMap<NodeId, Journal>>,
     cut: Mutex<BTreeSet<(NodeId, NodeId)>>,
-    lost_percent: Mutex<(u64, Random)>,
-    carried: Mutex<Carried>,
+    lost_percent: Mutex<(u64, Rng)>,
+    traffic: Mutex<Traffic>,
 }
 
 /// One member's transport.
-struct End {
+struct Endpoint {
     links: Arc<Links>,
     node: NodeId,
 }
@@ -64,16 +64,16 @@ impl Links {
     }
 
     fn count(&self, call: Call, bytes: usize) {
-        let mut carried = self.carried.lock().unwrap();
-        carried.largest = carried.largest.max(bytes);
+        let mut traffic = self.traffic.lock().unwrap();
+        traffic.largest = traffic.largest.max(bytes);
         if call == Call::Snapshot {
-            carried.pieces += 1;
-            carried.bytes_of_pieces += bytes;
+            traffic.pieces += 1;
+            traffic.piece_bytes += bytes;
         }
     }
 }
 
-impl Transport for End {
+impl Transport for Endpoint {
     fn send(
         &self,
         to: NodeId,
@@ -94,14 +94,14 @@ impl Transport for End {
             };
             links.count(call, body.len());
             // The receiver finishes handling the call even if the sender has timed out.
-            let work = tokio::spawn(async move { member.answer(call, &body).await });
-            let answer = timeout_at(deadline, work).await;
+            let work = tokio::spawn(async move { member.handle_rpc(call, &body).await });
+            let response = timeout_at(deadline, work).await;
             if !links.passes(to, from) {
                 sleep_until(deadline).await;
                 return Err(TransportError::TimedOut);
             }
-            let answer = answer.map_err(|_| TransportError::TimedOut)?;
-            answer.unwrap().map_err(|error| TransportError::Refused(error.to_string()))
+            let response = response.map_err(|_| TransportError::TimedOut)?;
+            response.unwrap().map_err(|error| TransportError::Rejected(error.to_string()))
         })
     }
 }
@@ -115,12 +115,12 @@ pub(super) struct Members {
 
 impl Members {
     /// Starts members without bootstrapping them.
-    pub(super) async fn waiting(count: u64) -> Self {
+    pub(super) async fn unbootstrapped(count: u64) -> Self {
         let links = Links {
             members: Mutex::default(),
             cut: Mutex::default(),
-            lost_percent: Mutex::new((0, Random::new(1))),
-            carried: Mutex::default(),
+            lost_percent: Mutex::new((0, Rng::new(1))),
+            traffic: Mutex::default(),
         };
         let nodes: Vec<NodeId> = (1..=count).map(NodeId).collect();
         let members = Self { nodes, links: Arc::new(links), folder: folder() };
@@ -131,9 +131,9 @@ impl Members {
     }
 
     /// Starts members and bootstraps them all as voters.
-    pub(super) async fn founded(count: u64) -> Self {
-        let members = Self::waiting(count).await;
-        members.journal(NodeId(1)).found(&members.nodes).await.unwrap();
+    pub(super) async fn bootstrapped(count: u64) -> Self {
+        let members = Self::unbootstrapped(count).await;
+        members.journal(NodeId(1)).bootstrap(&members.nodes).await.unwrap();
         members
     }
 
@@ -142,10 +142,10 @@ impl Members {
     }
 
     pub(super) async fn start(&self, node: NodeId) -> Recovery {
-        let end = End { links: Arc::clone(&self.links), node };
+        let end = Endpoint { links: Arc::clone(&self.links), node };
         let path = self.path(node);
         let (journal, recovery) = Journal::join(&path, node, Arc::new(end), 0).await.unwrap();
-        self.links.members.lock().unwrap().insert(node, journal.with_patience(PATIENCE_OF_TESTS));
+        self.links.members.lock().unwrap().insert(node, journal.with_quorum_timeout(TEST_TIMEOUT));
         recovery
     }
 
@@ -189,19 +189,19 @@ impl Members {
         self.links.lost_percent.lock().unwrap().0 = percent;
     }
 
-    pub(super) fn carried(&self) -> Carried {
-        self.links.carried.lock().unwrap().clone()
+    pub(super) fn traffic(&self) -> Traffic {
+        self.links.traffic.lock().unwrap().clone()
     }
 
-    /// Waits for a leader that a quorum confirms and that is not in `not`. Returns it and its term.
-    pub(super) async fn leader_but(&self, not: &[NodeId]) -> (NodeId, Term) {
-        within(PATIENCE_OF_TESTS, "a leader emerges", async || {
-            for node in self.nodes.iter().filter(|node| !not.contains(node)) {
+    /// Waits for a leader that a quorum confirms and that is not in `excluded`. Returns it and its term.
+    pub(super) async fn leader_except(&self, excluded: &[NodeId]) -> (NodeId, Term) {
+        poll_until(TEST_TIMEOUT, "a leader emerges", async || {
+            for node in self.nodes.iter().filter(|node| !excluded.contains(node)) {
                 let Some(journal) = self.running(*node) else { continue };
-                if !journal.leadership().borrow().me {
+                if !journal.leadership().borrow().is_leader {
                     continue;
                 }
-                if let Ok(term) = journal.confirm_lead(Duration::from_millis(300)).await {
+                if let Ok(term) = journal.confirm_leadership(Duration::from_millis(300)).await {
                     return Some((*node, term));
                 }
             }
@@ -211,12 +211,12 @@ impl Members {
     }
 
     pub(super) async fn leader(&self) -> (NodeId, Term) {
-        self.leader_but(&[]).await
+        self.leader_except(&[]).await
     }
 
     /// Commits `entry` as record `number`, across a change of leader.
     pub(super) async fn append(&self, number: u64, entry: Vec<u8>) {
-        within(PATIENCE_OF_TESTS, "a leader commits the entry", async || {
+        poll_until(TEST_TIMEOUT, "a leader commits the entry", async || {
             let (leader, term) = self.leader().await;
             let journal = self.journal(leader);
             // A deposed leader's entry is either committed by now, or never.
@@ -239,7 +239,7 @@ impl Members {
         let journal = self.journal(node);
         let mut applied = journal.applied();
         let enough = applied.wait_for(|applied| *applied >= count);
-        let waited = tokio::time::timeout(PATIENCE_OF_TESTS, enough).await;
+        let waited = tokio::time::timeout(TEST_TIMEOUT, enough).await;
         waited.unwrap_or_else(|_| panic!("{node} has no {count} records in time")).unwrap();
         journal.read(Seq(0)).await.unwrap()
     }
@@ -260,23 +260,23 @@ impl Members {
     }
 }
 
-/// Polls until `question` returns a value.
-pub(super) async fn within<T, F: Future<Output = Option<T>>>(
+/// Polls until `poll` returns a value.
+pub(super) async fn poll_until<T, F: Future<Output = Option<T>>>(
     limit: Duration,
-    what: &str,
-    mut question: impl FnMut() -> F,
+    description: &str,
+    mut poll: impl FnMut() -> F,
 ) -> T {
     let deadline = Instant::now() + limit;
     loop {
-        if let Some(answer) = question().await {
-            return answer;
+        if let Some(value) = poll().await {
+            return value;
         }
-        assert!(Instant::now() < deadline, "not within {limit:?}: {what}");
+        assert!(Instant::now() < deadline, "not within {limit:?}: {description}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 /// Asserts that a call failed, and returns its error.
-pub(super) fn refused<T: Debug>(result: Result<T, JournalError>) -> JournalError {
+pub(super) fn expect_error<T: Debug>(result: Result<T, JournalError>) -> JournalError {
     result.expect_err("it was refused")
 }

@@ -34,7 +34,7 @@ impl Call {
 }
 
 /// Sends RPCs to the other members of a journal. The receiver passes the body to
-/// [`Journal::answer`](super::Journal::answer).
+/// [`Journal::handle_rpc`](super::Journal::handle_rpc).
 ///
 /// A body is at most 1 MiB plus the largest single append. The journal tolerates lost, delayed,
 /// duplicated and reordered calls, but not corrupted bodies.
@@ -61,13 +61,13 @@ pub enum TransportError {
     TimedOut,
     /// The member responded with an error.
     #[error("rejected: {0}")]
-    Refused(String),
+    Rejected(String),
 }
 
 /// The transport of a single-member journal.
-pub(super) struct Alone;
+pub(super) struct NoPeers;
 
-impl Transport for Alone {
+impl Transport for NoPeers {
     fn send(
         &self,
         _: NodeId,

@@ -25,7 +25,7 @@ use std::{
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
-use self::worker::{Command, Setup, Shared};
+use self::worker::{Setup, Shared, WorkerCommand};
 
 /// The maximum length of a value. A 64 kB value would silently block all later updates from its
 /// node. With this limit and [`VALUES_MAX`], a node's whole state fits into one datagram.
@@ -38,7 +38,7 @@ pub const VALUES_MAX: usize = 48;
 pub const NAME_BYTES_MAX: usize = 200;
 
 /// How long [`Gossip::leave`] waits for the thread to end.
-const LEAVE: Duration = Duration::from_secs(3);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The configuration of a node's gossip.
 pub struct GossipArgs {
@@ -115,7 +115,7 @@ pub enum Liveness {
 
 /// A change of membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum MembershipChange {
     /// It is alive and was not known, or had left.
     Joined(Member),
     /// Its values or its address changed.
@@ -141,12 +141,12 @@ pub enum Change {
     },
     /// Another member has this node's name: a different node, or an earlier incarnation of this
     /// one.
-    Namesake(Member),
+    NameConflict(Member),
 }
 
 /// A handle to the gossip thread. Dropping it looks like a crash to other nodes.
 pub struct Gossip {
-    commands: mpsc::UnboundedSender<Command>,
+    commands: mpsc::UnboundedSender<WorkerCommand>,
     shared: Arc<Shared>,
     local_address: SocketAddr,
     ended: oneshot::Receiver<()>,
@@ -165,14 +165,14 @@ impl Gossip {
         if let Some(seed) = args.seeds.iter().find(|seed| !seeds::is_well_formed(seed)) {
             return Err(GossipError::Seed(seed.clone()));
         }
-        let listening = |source| GossipError::Listen { address: args.listen, source };
-        let socket = UdpSocket::bind(args.listen).map_err(listening)?;
-        socket.set_nonblocking(true).map_err(listening)?;
-        let local_address = socket.local_addr().map_err(listening)?;
-        let (advertise, advertised) = advertised(&args.advertise, local_address).await?;
+        let listen_error = |source| GossipError::Listen { address: args.listen, source };
+        let socket = UdpSocket::bind(args.listen).map_err(listen_error)?;
+        socket.set_nonblocking(true).map_err(listen_error)?;
+        let local_address = socket.local_addr().map_err(listen_error)?;
+        let (advertise, advertised) = resolve_advertised(&args.advertise, local_address).await?;
 
         let shared = Arc::new(Shared::default());
-        let (commands, orders) = mpsc::unbounded_channel();
+        let (commands, command_receiver) = mpsc::unbounded_channel();
         let (ready, started) = oneshot::channel();
         let (end, ended) = oneshot::channel();
         let setup = Setup {
@@ -184,7 +184,7 @@ impl Gossip {
         };
         thread::Builder::new()
             .name("gossip".to_owned())
-            .spawn(move || worker::run(setup, orders, ready, end))
+            .spawn(move || worker::run(setup, command_receiver, ready, end))
             .map_err(|error| GossipError::Start(error.to_string()))?;
         let died = |_| GossipError::Start("its thread exited immediately".to_owned());
         started.await.map_err(died)??;
@@ -195,11 +195,11 @@ impl Gossip {
     /// longer than [`KEY_BYTES_MAX`], more than [`VALUES_MAX`] keys, and the reserved key
     /// `address`. Setting `state` to `left` announces that the node is leaving.
     pub fn set(&self, key: &str, value: String) {
-        if let Err(problem) = acceptable(key, &value) {
+        if let Err(problem) = validate_entry(key, &value) {
             warn!(key, "cannot gossip a value: {problem}");
             return;
         }
-        let _ = self.commands.send(Command::Set(key.to_owned(), value));
+        let _ = self.commands.send(WorkerCommand::Set(key.to_owned(), value));
     }
 
     /// All known members by name, including this node, with one incarnation per name. Members that
@@ -212,9 +212,9 @@ impl Gossip {
     /// Subscribes to membership changes. The stream starts with `Joined` for each live member,
     /// including this node, and `Joined` then `Suspected` for each suspected one. There is one
     /// subscriber: a later call closes the previous receiver. It also closes when gossip stops.
-    pub fn changes(&mut self) -> mpsc::UnboundedReceiver<Change> {
+    pub fn changes(&mut self) -> mpsc::UnboundedReceiver<MembershipChange> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let _ = self.commands.send(Command::Subscribe(sender));
+        let _ = self.commands.send(WorkerCommand::Subscribe(sender));
         receiver
     }
 
@@ -226,44 +226,44 @@ impl Gossip {
 
     /// The number of rejected datagrams: unauthenticated, corrupt or replayed.
     #[must_use]
-    pub fn refused(&self) -> u64 {
-        self.shared.refused.load(Ordering::Relaxed)
+    pub fn rejected_datagrams(&self) -> u64 {
+        self.shared.rejected.load(Ordering::Relaxed)
     }
 
     /// Announces that the node is leaving, which takes a few hundred milliseconds, then stops and
     /// frees the port.
     pub async fn leave(self) {
-        let _ = self.commands.send(Command::Leave);
-        if tokio::time::timeout(LEAVE, self.ended).await.is_err() {
-            warn!("gossip did not stop within {} s", LEAVE.as_secs());
+        let _ = self.commands.send(WorkerCommand::Leave);
+        if tokio::time::timeout(LEAVE_TIMEOUT, self.ended).await.is_err() {
+            warn!("gossip did not stop within {} s", LEAVE_TIMEOUT.as_secs());
         }
     }
 }
 
 /// Returns `advertise` with its port filled in, and the resolved address to give to chitchat.
-async fn advertised(
+async fn resolve_advertised(
     advertise: &str,
     local: SocketAddr,
 ) -> Result<(String, SocketAddr), GossipError> {
-    let refused =
+    let invalid =
         |problem: String| GossipError::Advertise { advertise: advertise.to_owned(), problem };
     if !seeds::is_well_formed(advertise) {
-        return Err(refused("expected host:port".to_owned()));
+        return Err(invalid("expected host:port".to_owned()));
     }
     let advertise = match advertise.strip_suffix(":0") {
         Some(host) => format!("{host}:{}", local.port()),
         None => advertise.to_owned(),
     };
-    let addresses = seeds::resolve(&advertise).await.map_err(refused)?;
+    let addresses = seeds::resolve(&advertise).await.map_err(invalid)?;
     let same_family = addresses.iter().find(|address| address.is_ipv4() == local.is_ipv4());
     match same_family.or(addresses.first()) {
         Some(address) if !address.ip().is_unspecified() => Ok((advertise, *address)),
-        _ => Err(refused("expected an address at which others reach this node".to_owned())),
+        _ => Err(invalid("expected an address at which others reach this node".to_owned())),
     }
 }
 
 /// Checks that `key` and `value` may be gossiped.
-fn acceptable(key: &str, value: &str) -> Result<(), String> {
+fn validate_entry(key: &str, value: &str) -> Result<(), String> {
     if key == view::ADDRESS_KEY {
         return Err("the key is reserved".to_owned());
     }

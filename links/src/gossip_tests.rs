@@ -12,7 +12,7 @@ use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 use super::*;
 
 /// Longer than anything here takes on a machine that is busy with other things.
-const BOUND: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 const KEY: [u8; 32] = [7; 32];
 
 fn args(name: &str, seeds: &[SocketAddr]) -> GossipArgs {
@@ -40,15 +40,15 @@ async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    assert!(timeout(BOUND, polling).await.is_ok(), "not within {BOUND:?}: {what}");
+    assert!(timeout(TEST_TIMEOUT, polling).await.is_ok(), "not within {TEST_TIMEOUT:?}: {what}");
 }
 
 /// Collects changes up to and including the first that `last` matches.
 async fn changes_until(
-    changes: &mut UnboundedReceiver<Change>,
+    changes: &mut UnboundedReceiver<MembershipChange>,
     what: &str,
-    last: impl Fn(&Change) -> bool,
-) -> Vec<Change> {
+    last: impl Fn(&MembershipChange) -> bool,
+) -> Vec<MembershipChange> {
     let mut seen = Vec::new();
     let receiving = async {
         while let Some(change) = changes.recv().await {
@@ -59,8 +59,8 @@ async fn changes_until(
         }
         false
     };
-    let found = timeout(BOUND, receiving).await.unwrap_or(false);
-    assert!(found, "not within {BOUND:?}: {what}; seen: {seen:#?}");
+    let found = timeout(TEST_TIMEOUT, receiving).await.unwrap_or(false);
+    assert!(found, "not within {TEST_TIMEOUT:?}: {what}; seen: {seen:#?}");
     seen
 }
 
@@ -79,12 +79,12 @@ fn value(gossip: &Gossip, name: &str, key: &str) -> Option<String> {
     found.next().and_then(|(member, _)| member.values.get(key).cloned())
 }
 
-fn has_left(name: &str) -> impl Fn(&Change) -> bool {
-    move |change| matches!(change, Change::Left { name: who, .. } if who == name)
+fn has_left(name: &str) -> impl Fn(&MembershipChange) -> bool {
+    move |change| matches!(change, MembershipChange::Left { name: who, .. } if who == name)
 }
 
-fn has_joined(name: &str) -> impl Fn(&Change) -> bool {
-    move |change| matches!(change, Change::Joined(member) if member.name == name)
+fn has_joined(name: &str) -> impl Fn(&MembershipChange) -> bool {
+    move |change| matches!(change, MembershipChange::Joined(member) if member.name == name)
 }
 
 async fn pair() -> (Gossip, Gossip) {
@@ -100,7 +100,7 @@ async fn three_find_each_other_from_one_seed() {
     let seed = [a.local_address()];
     let b = start(args("b", &seed)).await;
     let c = start(args("c", &seed)).await;
-    let began = Instant::now();
+    let started = Instant::now();
     for gossip in [&a, &b, &c] {
         wait_until("everybody is alive", || {
             ["a", "b", "c"].iter().all(|name| is_alive(gossip, name))
@@ -112,7 +112,7 @@ async fn three_find_each_other_from_one_seed() {
         assert_eq!(addresses, expected);
         assert!(members.iter().all(|(member, _)| member.values["slots"] == "2"));
     }
-    println!("three know each other after {:?}", began.elapsed());
+    println!("three know each other after {:?}", started.elapsed());
 }
 
 #[tokio::test]
@@ -126,21 +126,23 @@ async fn the_seed_may_start_last_and_may_be_a_name() {
 }
 
 #[tokio::test]
-async fn changes_begin_with_all_who_are_known() {
+async fn change_stream_starts_with_all_known_members() {
     let (mut a, _b) = pair().await;
-    let known: Vec<_> = a.members().into_iter().map(|(member, _)| Change::Joined(member)).collect();
+    let known: Vec<_> =
+        a.members().into_iter().map(|(member, _)| MembershipChange::Joined(member)).collect();
     let mut changes = a.changes();
     assert_eq!(changes_until(&mut changes, "b joins", has_joined("b")).await, known);
 }
 
 #[tokio::test]
-async fn one_that_stops_without_a_word_is_suspected_and_then_has_left() {
+async fn crashed_member_is_suspected_and_then_has_left() {
     let (mut a, b) = pair().await;
     let mut changes = a.changes();
     changes_until(&mut changes, "b joins", has_joined("b")).await;
     let stopped = Instant::now();
     drop(b);
-    let is_suspected = |change: &Change| matches!(change, Change::Suspected { .. });
+    let is_suspected =
+        |change: &MembershipChange| matches!(change, MembershipChange::Suspected { .. });
     changes_until(&mut changes, "b is suspected", is_suspected).await;
     let suspected = stopped.elapsed();
     changes_until(&mut changes, "b has left", has_left("b")).await;
@@ -150,37 +152,42 @@ async fn one_that_stops_without_a_word_is_suspected_and_then_has_left() {
 }
 
 #[tokio::test]
-async fn who_leaves_is_not_suspected_and_frees_the_port() {
+async fn leaving_member_is_not_suspected_and_frees_the_port() {
     let (mut a, b) = pair().await;
     let mut changes = a.changes();
     changes_until(&mut changes, "b joins", has_joined("b")).await;
     let address = b.local_address();
-    let began = Instant::now();
+    let started = Instant::now();
     let leaving = async {
         b.leave().await;
-        began.elapsed()
+        started.elapsed()
     };
     let seeing = async {
         let seen = changes_until(&mut changes, "b has left", has_left("b")).await;
-        (began.elapsed(), seen)
+        (started.elapsed(), seen)
     };
     let (stopped, (left, seen)) = tokio::join!(leaving, seeing);
     println!("left {left:?} after it began to leave, which took {stopped:?}");
-    assert!(!seen.iter().any(|change| matches!(change, Change::Suspected { .. })), "{seen:#?}");
+    assert!(
+        !seen.iter().any(|change| matches!(change, MembershipChange::Suspected { .. })),
+        "{seen:#?}"
+    );
     UdpSocket::bind(address).expect("the port is free");
 }
 
 #[tokio::test]
-async fn a_new_boot_of_the_same_name_replaces_the_old_at_once() {
+async fn new_incarnation_replaces_the_old_at_once() {
     let (mut a, b) = pair().await;
     let mut changes = a.changes();
     changes_until(&mut changes, "b joins", has_joined("b")).await;
     drop(b);
     let again = start(args("b", &[a.local_address()])).await;
-    let began = Instant::now();
+    let started = Instant::now();
     let seen = changes_until(&mut changes, "the new b joins", has_joined("b")).await;
-    println!("the new life joined after {:?}", began.elapsed());
-    let Some([Change::Left { boot: old, .. }, Change::Joined(new)]) = seen.last_chunk() else {
+    println!("the new life joined after {:?}", started.elapsed());
+    let Some([MembershipChange::Left { boot: old, .. }, MembershipChange::Joined(new)]) =
+        seen.last_chunk()
+    else {
         panic!("not left and joined: {seen:#?}");
     };
     assert!(new.boot > *old);
@@ -189,31 +196,34 @@ async fn a_new_boot_of_the_same_name_replaces_the_old_at_once() {
 }
 
 #[tokio::test]
-async fn one_that_stood_still_joins_again_and_suspects_nobody_when_it_wakes() {
+async fn stalled_member_rejoins_and_suspects_no_peer_when_it_resumes() {
     let (mut a, mut b) = pair().await;
     let mut seen_by_a = a.changes();
     let mut seen_by_b = b.changes();
     changes_until(&mut seen_by_a, "b joins", has_joined("b")).await;
     changes_until(&mut seen_by_b, "a and b join", has_joined("b")).await;
     let (thaw, frozen) = std::sync::mpsc::channel();
-    b.commands.send(Command::Freeze(frozen)).expect("b runs");
+    b.commands.send(WorkerCommand::Freeze(frozen)).expect("b runs");
     changes_until(&mut seen_by_a, "b has left", has_left("b")).await;
     drop(thaw);
     changes_until(&mut seen_by_a, "b joins again", has_joined("b")).await;
-    assert!(b.shared.standstills.load(Ordering::Relaxed) > 0);
+    assert!(b.shared.stalls.load(Ordering::Relaxed) > 0);
     b.set("awake", "yes".to_owned());
     wait_until("a sees b's new value", || value(&a, "b", "awake").is_some()).await;
     while let Ok(change) = seen_by_b.try_recv() {
-        assert!(matches!(change, Change::Updated(_)), "{change:?}");
+        assert!(matches!(change, MembershipChange::Updated(_)), "{change:?}");
     }
 }
 
 #[tokio::test]
-async fn a_stranger_with_another_key_is_in_nobodys_list_and_is_counted() {
+async fn node_with_another_key_is_rejected_and_counted() {
     let (mut a, b) = pair().await;
     let seeds = [a.local_address(), b.local_address()];
-    let stranger = start(GossipArgs { key: [8; 32], ..args("stranger", &seeds) }).await;
-    wait_until("both refuse the stranger", || a.refused() > 5 && b.refused() > 5).await;
+    let outsider = start(GossipArgs { key: [8; 32], ..args("stranger", &seeds) }).await;
+    wait_until("both refuse the stranger", || {
+        a.rejected_datagrams() > 5 && b.rejected_datagrams() > 5
+    })
+    .await;
     let mut changes = a.changes();
     let third = start(args("c", &seeds)).await;
     let seen = changes_until(&mut changes, "c joins", has_joined("c")).await;
@@ -222,7 +232,7 @@ async fn a_stranger_with_another_key_is_in_nobodys_list_and_is_counted() {
     for gossip in [&a, &b, &third] {
         assert_eq!(liveness(gossip, "stranger"), None);
     }
-    assert_eq!(stranger.members().len(), 1);
+    assert_eq!(outsider.members().len(), 1);
 }
 
 #[tokio::test]
@@ -248,12 +258,15 @@ async fn ten_thousand_garbage_datagrams_are_counted_and_change_nothing() {
         garbage.send_to(&datagram[from..], a.local_address()).await.expect("sent");
     }
     // What the kernel dropped because the buffer was full cannot be counted.
-    wait_until("much of it is counted", || a.refused() > 100).await;
-    println!("{} of 10000 arrived and were refused", a.refused());
+    wait_until("much of it is counted", || a.rejected_datagrams() > 100).await;
+    println!("{} of 10000 arrived and were refused", a.rejected_datagrams());
     b.set("after", "yes".to_owned());
     wait_until("a value still arrives", || value(&a, "b", "after").is_some()).await;
     while let Ok(change) = changes.try_recv() {
-        assert!(matches!(change, Change::Joined(_) | Change::Updated(_)), "{change:?}");
+        assert!(
+            matches!(change, MembershipChange::Joined(_) | MembershipChange::Updated(_)),
+            "{change:?}"
+        );
     }
 }
 
@@ -264,8 +277,8 @@ async fn a_value_that_is_set_arrives_and_one_that_is_too_long_does_not() {
     b.set("too_long", "x".repeat(VALUE_BYTES_MAX + 1));
     b.set("address", "elsewhere:1".to_owned());
     b.set("slots", "4".to_owned());
-    let slots_are_4 = |change: &Change| match change {
-        Change::Updated(member) => member.name == "b" && member.values["slots"] == "4",
+    let slots_are_4 = |change: &MembershipChange| match change {
+        MembershipChange::Updated(member) => member.name == "b" && member.values["slots"] == "4",
         _ => false,
     };
     changes_until(&mut changes, "b's value arrives", slots_are_4).await;
@@ -276,7 +289,7 @@ async fn a_value_that_is_set_arrives_and_one_that_is_too_long_does_not() {
 }
 
 #[tokio::test]
-async fn more_values_than_a_datagram_holds_arrive_at_one_who_joins() {
+async fn new_member_receives_more_values_than_fit_in_a_datagram() {
     let first = start(args("n0", &[])).await;
     let mut many = vec![first];
     for number in 1..4 {
@@ -302,7 +315,7 @@ async fn more_values_than_a_datagram_holds_arrive_at_one_who_joins() {
 }
 
 #[tokio::test]
-async fn what_waiting_cannot_mend_is_an_error_that_names_it() {
+async fn permanent_startup_errors_name_their_cause() {
     let taken = UdpSocket::bind("127.0.0.1:0").expect("loopback");
     let listen = taken.local_addr().expect("bound");
     let cases = [

@@ -5,7 +5,6 @@
 //! connects processes that hold the same secret, and rejects all others cheaply. See
 //! `ARCHITECTURE.md`.
 
-pub mod complaints;
 pub mod gossip;
 pub mod peers;
 pub mod port;
@@ -13,6 +12,7 @@ pub mod protocol;
 pub mod secret;
 mod socket;
 pub mod tls;
+pub mod warning_limiter;
 
 #[cfg(test)]
 mod testing;

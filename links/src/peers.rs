@@ -3,7 +3,7 @@
 
 mod dial;
 mod error;
-mod paced;
+mod monitored_body;
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,13 +26,13 @@ pub use error::LinkError;
 use crate::protocol::{Protocols, negotiate};
 use crate::tls::Identity;
 use dial::Connector;
-use paced::{Paced, Progress};
+use monitored_body::{MonitoredBody, UploadProgress};
 
 /// The maximum size of a response to [`Peers::request`].
-pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How much of an error response is read for its message and, below, for how long.
-const WORDS_BYTES_MAX: usize = 64 * 1024;
-const WORDS_WAIT: Duration = Duration::from_secs(2);
+const ERROR_BODY_BYTES_MAX: usize = 64 * 1024;
+const ERROR_BODY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an idle connection is kept. It is shorter than the server's timeout.
 const POOL_IDLE: Duration = Duration::from_secs(60);
 /// How many unused connections are kept for each peer.
@@ -56,10 +56,10 @@ pub struct Peers {
 
 /// A fully read response with a 2xx status.
 #[derive(Debug)]
-pub struct Answer {
+pub struct PeerResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
-    /// At most [`ANSWER_BYTES_MAX`].
+    /// At most [`RESPONSE_BYTES_MAX`].
     pub body: Bytes,
 }
 
@@ -97,12 +97,13 @@ impl Peers {
         path_and_query: &str,
         body: Bytes,
         wait: Duration,
-    ) -> Result<Answer, LinkError> {
+    ) -> Result<PeerResponse, LinkError> {
         let whole = async {
-            let answer = self.send_again(address, &method, path_and_query, &[], body).await?;
-            let (parts, body) = answer.into_parts();
-            let body = collect(address, body, ANSWER_BYTES_MAX).await?;
-            Ok(Answer { status: parts.status, headers: parts.headers, body })
+            let response =
+                self.send_with_retry(address, &method, path_and_query, &[], body).await?;
+            let (parts, body) = response.into_parts();
+            let body = collect(address, body, RESPONSE_BYTES_MAX).await?;
+            Ok(PeerResponse { status: parts.status, headers: parts.headers, body })
         };
         timeout(wait, whole).await.unwrap_or_else(|_| Err(LinkError::timed_out(address, wait)))
     }
@@ -121,7 +122,7 @@ impl Peers {
         body: Bytes,
         wait: Duration,
     ) -> Result<Response<Incoming>, LinkError> {
-        let head = self.send_again(address, &method, path_and_query, headers, body);
+        let head = self.send_with_retry(address, &method, path_and_query, headers, body);
         timeout(wait, head).await.unwrap_or_else(|_| Err(LinkError::timed_out(address, wait)))
     }
 
@@ -138,20 +139,20 @@ impl Peers {
         length: u64,
         body: B,
         idle: Duration,
-    ) -> Result<Answer, LinkError>
+    ) -> Result<PeerResponse, LinkError>
     where
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: Into<BodyError>,
     {
-        let progress = Progress::default();
-        let body = Paced::new(body, length, progress.clone()).boxed_unsync();
+        let progress = UploadProgress::default();
+        let body = MonitoredBody::new(body, length, progress.clone()).boxed_unsync();
         let length = ("content-length", length.to_string());
         let request = request(address, &Method::PUT, path_and_query, &[length], body)?;
         let whole = async {
-            let answer = self.send(address, request).await?;
-            let (parts, body) = answer.into_parts();
-            let body = collect(address, body, ANSWER_BYTES_MAX).await?;
-            Ok(Answer { status: parts.status, headers: parts.headers, body })
+            let response = self.send(address, request).await?;
+            let (parts, body) = response.into_parts();
+            let body = collect(address, body, RESPONSE_BYTES_MAX).await?;
+            Ok(PeerResponse { status: parts.status, headers: parts.headers, body })
         };
         tokio::select! {
             answer = whole => answer,
@@ -176,7 +177,7 @@ impl Peers {
     }
 
     /// Sends a request, and retries it once if the connection broke and the method is idempotent.
-    async fn send_again(
+    async fn send_with_retry(
         &self,
         address: &str,
         method: &Method,
@@ -185,16 +186,16 @@ impl Peers {
         body: Bytes,
     ) -> Result<Response<Incoming>, LinkError> {
         let start = Instant::now();
-        let again = || {
+        let build_request = || {
             let body = Full::new(body.clone()).map_err(|never| match never {}).boxed_unsync();
             request(address, method, path_and_query, headers, body)
         };
-        match self.send(address, again()?).await {
+        match self.send(address, build_request()?).await {
             Err(LinkError::Broken { detail, .. }) if method.is_idempotent() => {
                 tracing::debug!(address, after = ?start.elapsed(), "retrying: {detail}");
-                self.send(address, again()?).await
+                self.send(address, build_request()?).await
             }
-            answer => answer,
+            response => response,
         }
     }
 
@@ -206,10 +207,10 @@ impl Peers {
         if let Some(user) = &self.user {
             request.headers_mut().insert(USER_HEADER, user.clone());
         }
-        let answer = self.client.request(request).await;
-        let answer =
-            answer.map_err(|error: ClientError| LinkError::from_client(address, &error))?;
-        check(address, answer).await
+        let response = self.client.request(request).await;
+        let response =
+            response.map_err(|error: ClientError| LinkError::from_client(address, &error))?;
+        check_response(address, response).await
     }
 }
 
@@ -239,32 +240,36 @@ fn request(
 }
 
 /// Accepts only a 2xx response in a supported protocol version.
-async fn check(address: &str, answer: Response<Incoming>) -> Result<Response<Incoming>, LinkError> {
-    let agreed = negotiate(answer.headers());
-    let ours = agreed.is_ok();
-    let status = answer.status();
-    if ours && status.is_success() {
-        return Ok(answer);
+async fn check_response(
+    address: &str,
+    response: Response<Incoming>,
+) -> Result<Response<Incoming>, LinkError> {
+    let agreed = negotiate(response.headers());
+    let is_compatible = agreed.is_ok();
+    let status = response.status();
+    if is_compatible && status.is_success() {
+        return Ok(response);
     }
-    let words = words(address, answer).await;
-    if !ours || status == StatusCode::UPGRADE_REQUIRED {
+    let message = error_message(address, response).await;
+    if !is_compatible || status == StatusCode::UPGRADE_REQUIRED {
         let other = |theirs| format!("it uses {theirs}, this binary uses {}", Protocols::own());
-        let words = agreed.err().map_or(words, other);
-        return Err(LinkError::OtherProtocol { address: address.to_owned(), words });
+        let message = agreed.err().map_or(message, other);
+        return Err(LinkError::OtherProtocol { address: address.to_owned(), message });
     }
-    Err(LinkError::Refused { address: address.to_owned(), status, words })
+    Err(LinkError::Rejected { address: address.to_owned(), status, message })
 }
 
 /// The message of an error response: the `error` field of its JSON, or its text.
-async fn words(address: &str, answer: Response<Incoming>) -> String {
+async fn error_message(address: &str, response: Response<Incoming>) -> String {
     #[derive(serde::Deserialize)]
-    struct Words {
+    struct ErrorBody {
         error: String,
     }
-    let body = collect(address, answer.into_body(), WORDS_BYTES_MAX);
-    let body = timeout(WORDS_WAIT, body).await.ok().and_then(Result::ok).unwrap_or_default();
-    match serde_json::from_slice::<Words>(&body) {
-        Ok(words) => words.error,
+    let body = collect(address, response.into_body(), ERROR_BODY_BYTES_MAX);
+    let body =
+        timeout(ERROR_BODY_TIMEOUT, body).await.ok().and_then(Result::ok).unwrap_or_default();
+    match serde_json::from_slice::<ErrorBody>(&body) {
+        Ok(message) => message.error,
         Err(_) => String::from_utf8_lossy(&body).trim().to_owned(),
     }
 }

@@ -11,10 +11,10 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::port::Port;
 use crate::secret::Secret;
-use crate::testing::{ANYWHERE, PATIENCE, identity};
+use crate::testing::{ANY_LOOPBACK_PORT, TEST_TIMEOUT, identity};
 
 fn routes() -> Router {
-    let refuse = || async {
+    let reject = || async {
         let body = axum::Json(serde_json::json!({ "error": "no leader at the moment" }));
         (StatusCode::SERVICE_UNAVAILABLE, body)
     };
@@ -25,11 +25,11 @@ fn routes() -> Router {
             "/range",
             get(|headers: Headers| async move { format!("{:?}", headers.get("range")) }),
         )
-        .route("/refuse", get(refuse))
+        .route("/refuse", get(reject))
         .route("/plain", get(|| async { (StatusCode::IM_A_TEAPOT, "short and stout\n") }))
         .route("/never", get(std::future::pending::<String>))
         .route("/half", get(|| async { AxumBody::new(Chunks(vec![Some(b"half"), None])) }))
-        .route("/huge", get(|| async { vec![0; ANSWER_BYTES_MAX + 1] }))
+        .route("/huge", get(|| async { vec![0; RESPONSE_BYTES_MAX + 1] }))
 }
 
 fn serve(identity: &Arc<Identity>, listen: std::net::SocketAddr) -> Port {
@@ -39,14 +39,14 @@ fn serve(identity: &Arc<Identity>, listen: std::net::SocketAddr) -> Port {
 
 fn pair() -> (Port, Peers, String) {
     let identity = identity(&Secret::generate());
-    let port = serve(&identity, ANYWHERE);
+    let port = serve(&identity, ANY_LOOPBACK_PORT);
     let address = port.local_addr().to_string();
     (port, Peers::new(identity), address)
 }
 
 impl Peers {
-    async fn get(&self, address: &str, path: &str) -> Result<Answer, LinkError> {
-        self.request(address, Method::GET, path, Bytes::new(), PATIENCE).await
+    async fn get(&self, address: &str, path: &str) -> Result<PeerResponse, LinkError> {
+        self.request(address, Method::GET, path, Bytes::new(), TEST_TIMEOUT).await
     }
 }
 
@@ -75,25 +75,26 @@ impl Body for Chunks {
 }
 
 #[tokio::test]
-async fn an_answer_comes_back_whole() {
+async fn response_is_read_completely() {
     let (_port, peers, address) = pair();
     let body = Bytes::from(vec![42; 1_000_000]);
-    let answer = peers.request(&address, Method::POST, "/echo?x=1", body.clone(), PATIENCE).await;
-    let answer = answer.unwrap();
-    assert_eq!((answer.status, answer.body), (StatusCode::OK, body));
-    assert_eq!(answer.headers.get(PROTOCOL_HEADER).unwrap(), PROTOCOL);
+    let response =
+        peers.request(&address, Method::POST, "/echo?x=1", body.clone(), TEST_TIMEOUT).await;
+    let response = response.unwrap();
+    assert_eq!((response.status, response.body), (StatusCode::OK, body));
+    assert_eq!(response.headers.get(PROTOCOL_HEADER).unwrap(), PROTOCOL);
 }
 
 #[tokio::test]
 async fn a_name_is_an_address_too() {
     let (_port, peers, address) = pair();
     let address = address.replace("127.0.0.1", "localhost");
-    let answer = peers.request(&address, Method::POST, "/echo", "x".into(), PATIENCE).await;
-    assert_eq!(answer.unwrap().body, "x");
+    let response = peers.request(&address, Method::POST, "/echo", "x".into(), TEST_TIMEOUT).await;
+    assert_eq!(response.unwrap().body, "x");
 }
 
 #[tokio::test]
-async fn a_refusal_brings_its_words() {
+async fn rejection_includes_the_servers_message() {
     let (_port, peers, address) = pair();
     let error = peers.get(&address, "/refuse").await.unwrap_err();
     assert_eq!(error.status(), Some(StatusCode::SERVICE_UNAVAILABLE));
@@ -105,26 +106,26 @@ async fn a_refusal_brings_its_words() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_unreachable() {
+async fn closed_port_or_bad_address_is_unreachable() {
     let (port, peers, address) = pair();
     port.close().await;
     for address in [&address, "no.such.host.invalid:7701", "127.0.0.1", "a b:1", ""] {
         let error = peers.get(address, "/echo").await.unwrap_err();
         assert!(matches!(error, LinkError::Unreachable { .. }), "{address}: {error:?}");
         assert_eq!(error.address(), address);
-        let error = peers.dial_actors(address, PATIENCE).await.unwrap_err();
+        let error = peers.dial_actors(address, TEST_TIMEOUT).await.unwrap_err();
         assert!(matches!(error, LinkError::Unreachable { .. }), "{address}: {error:?}");
     }
 }
 
 #[tokio::test]
-async fn a_peer_that_says_nothing_times_out() {
+async fn silent_peer_times_out() {
     let (_port, peers, address) = pair();
     let wait = Duration::from_millis(50);
     let error = peers.request(&address, Method::GET, "/never", Bytes::new(), wait).await;
     let error = error.unwrap_err();
     assert!(matches!(error, LinkError::TimedOut { .. }), "{error:?}");
-    let silent = tokio::net::TcpListener::bind(ANYWHERE).await.unwrap();
+    let silent = tokio::net::TcpListener::bind(ANY_LOOPBACK_PORT).await.unwrap();
     let address = silent.local_addr().unwrap().to_string();
     let error = peers.dial_actors(&address, wait).await.unwrap_err();
     assert!(matches!(error, LinkError::TimedOut { .. }), "{error:?}");
@@ -133,16 +134,18 @@ async fn a_peer_that_says_nothing_times_out() {
 }
 
 #[tokio::test]
-async fn an_answer_can_be_read_as_it_comes() {
+async fn response_can_be_streamed() {
     let (_port, peers, address) = pair();
     let range = [("range", "bytes=7-".to_owned())];
-    let mut answer =
-        peers.open(&address, Method::GET, "/range", &range, Bytes::new(), PATIENCE).await.unwrap();
-    let frame = answer.body_mut().frame().await.unwrap().unwrap();
+    let mut response = peers
+        .open(&address, Method::GET, "/range", &range, Bytes::new(), TEST_TIMEOUT)
+        .await
+        .unwrap();
+    let frame = response.body_mut().frame().await.unwrap().unwrap();
     assert_eq!(frame.into_data().unwrap(), r#"Some("bytes=7-")"#);
-    let mut answer =
-        peers.open(&address, Method::GET, "/half", &[], Bytes::new(), PATIENCE).await.unwrap();
-    let frame = answer.body_mut().frame().await.unwrap().unwrap();
+    let mut response =
+        peers.open(&address, Method::GET, "/half", &[], Bytes::new(), TEST_TIMEOUT).await.unwrap();
+    let frame = response.body_mut().frame().await.unwrap().unwrap();
     assert_eq!(frame.into_data().unwrap(), "half");
     let wait = Duration::from_millis(50);
     let error = peers.request(&address, Method::GET, "/half", Bytes::new(), wait).await;
@@ -150,30 +153,30 @@ async fn an_answer_can_be_read_as_it_comes() {
 }
 
 #[tokio::test]
-async fn an_answer_without_end_is_cut_off() {
+async fn oversized_response_is_cut_off() {
     let (_port, peers, address) = pair();
     let error = peers.get(&address, "/huge").await.unwrap_err();
     assert!(error.to_string().contains("more than 67108864 bytes"), "{error}");
 }
 
 #[tokio::test]
-async fn a_body_is_sent_as_it_comes() {
+async fn request_body_is_streamed() {
     let (_port, peers, address) = pair();
     let body = Chunks(vec![Some(b"abc"), Some(b"de"), Some(b"f")]);
-    let answer = peers.put(&address, "/put", 6, body, PATIENCE).await.unwrap();
-    assert_eq!(answer.body, "6");
-    let answer = peers.put(&address, "/put", 0, Chunks(vec![]), PATIENCE).await.unwrap();
-    assert_eq!(answer.body, "0");
+    let response = peers.put(&address, "/put", 6, body, TEST_TIMEOUT).await.unwrap();
+    assert_eq!(response.body, "6");
+    let response = peers.put(&address, "/put", 0, Chunks(vec![]), TEST_TIMEOUT).await.unwrap();
+    assert_eq!(response.body, "0");
 }
 
 #[tokio::test]
 async fn a_body_of_another_length_or_that_stops_is_an_error() {
     let (_port, peers, address) = pair();
     let short = Chunks(vec![Some(b"abc")]);
-    let error = peers.put(&address, "/put", 6, short, PATIENCE).await.unwrap_err();
+    let error = peers.put(&address, "/put", 6, short, TEST_TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("the body ends 3 bytes too early"), "{error}");
     let long = Chunks(vec![Some(b"abc"), Some(b"de")]);
-    let error = peers.put(&address, "/put", 4, long, PATIENCE).await.unwrap_err();
+    let error = peers.put(&address, "/put", 4, long, TEST_TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("longer than its declared length"), "{error}");
     let stuck = Chunks(vec![Some(b"abc"), None]);
     let idle = Duration::from_millis(50);
@@ -185,13 +188,13 @@ async fn a_body_of_another_length_or_that_stops_is_an_error() {
 async fn the_pool_survives_a_restart_of_its_peer() {
     let identity = identity(&Secret::generate());
     let peers = Peers::new(Arc::clone(&identity));
-    let mut port = serve(&identity, ANYWHERE);
+    let mut port = serve(&identity, ANY_LOOPBACK_PORT);
     let listen = port.local_addr();
     let address = port.local_addr().to_string();
     for _ in 0..5 {
         for _ in 0..4 {
-            let answer = peers.get(&address, "/range").await.unwrap();
-            assert_eq!(answer.body, "None");
+            let response = peers.get(&address, "/range").await.unwrap();
+            assert_eq!(response.body, "None");
         }
         port.close().await;
         port = serve(&identity, listen);
@@ -201,27 +204,27 @@ async fn the_pool_survives_a_restart_of_its_peer() {
 #[tokio::test]
 async fn another_protocol_is_named() {
     let identity = identity(&Secret::generate());
-    let listener = tokio::net::TcpListener::bind(ANYWHERE).await.unwrap();
+    let listener = tokio::net::TcpListener::bind(ANY_LOOPBACK_PORT).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let acceptor = identity.acceptor();
-    let answers = tokio::spawn(async move {
+    let server = tokio::spawn(async move {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         for header in ["wallaby-protocol: 9\r\n", ""] {
             let (stream, _) = listener.accept().await.unwrap();
             let mut stream = acceptor.accept(stream).await.unwrap();
             let _ = stream.read(&mut [0; 1024]).await.unwrap();
-            let answer = format!(
+            let response = format!(
                 "HTTP/1.1 200 OK\r\n{header}connection: close\r\ncontent-length: 0\r\n\r\n"
             );
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
             stream.shutdown().await.unwrap();
         }
     });
     let peers = Peers::new(identity);
-    for words in ["it uses protocol 9", "it uses no protocol version"] {
+    for message in ["it uses protocol 9", "it uses no protocol version"] {
         let error = peers.get(&address, "/").await.unwrap_err();
         assert!(matches!(error, LinkError::OtherProtocol { .. }), "{error:?}");
-        assert!(error.to_string().contains(words), "{error}");
+        assert!(error.to_string().contains(message), "{error}");
     }
-    answers.await.unwrap();
+    server.await.unwrap();
 }

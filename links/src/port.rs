@@ -3,7 +3,7 @@
 //! in time, number and memory, and never reach anything behind the handshake.
 
 mod handshakes;
-mod refusals;
+mod rejections;
 mod serving;
 
 use std::io;
@@ -19,7 +19,7 @@ use tokio_rustls::server::TlsStream;
 use crate::socket::tune;
 use crate::tls::{ALPN_ACTORS, ALPN_HTTP, Identity};
 use handshakes::{Handshake, Handshakes};
-use refusals::{Refusal, Refusals};
+use rejections::{ConnectionRejection, RejectionLog};
 
 /// The oldest protocol version of this build; see [`crate::protocol`].
 pub const PROTOCOL: &str = "1";
@@ -65,7 +65,7 @@ struct Limits {
     /// How long the head of the next request may take to arrive.
     head: Duration,
     /// How long requests in flight may still take when the port closes.
-    ending: Duration,
+    shutdown_grace: Duration,
 }
 
 const LIMITS: Limits = Limits {
@@ -73,7 +73,7 @@ const LIMITS: Limits = Limits {
     handshake: Duration::from_secs(3),
     connections: 1024,
     head: Duration::from_secs(90),
-    ending: Duration::from_secs(2),
+    shutdown_grace: Duration::from_secs(2),
 };
 
 /// The open port of a node. Closes when dropped.
@@ -116,7 +116,7 @@ impl Port {
             actors,
             handshakes: Handshakes::new(limits.handshakes),
             connections: Arc::new(Semaphore::new(limits.connections)),
-            refusals: Refusals::default(),
+            rejections: RejectionLog::default(),
             limits,
             closed,
         };
@@ -139,7 +139,7 @@ impl Port {
 }
 
 /// Resolves when the port closes.
-async fn until(closed: &mut watch::Receiver<bool>) {
+async fn until_closed(closed: &mut watch::Receiver<bool>) {
     // A port that was dropped is closed too.
     let _ = closed.wait_for(|closed| *closed).await;
 }
@@ -165,7 +165,7 @@ struct Acceptor {
     actors: mpsc::Sender<ActorStream>,
     handshakes: Handshakes,
     connections: Arc<Semaphore>,
-    refusals: Refusals,
+    rejections: RejectionLog,
     limits: Limits,
     closed: watch::Receiver<bool>,
 }
@@ -176,7 +176,7 @@ impl Acceptor {
         let mut closed = self.closed.clone();
         tokio::select! {
             () = self.accept(&listener) => {}
-            () = until(&mut closed) => {}
+            () = until_closed(&mut closed) => {}
         }
     }
 
@@ -184,11 +184,11 @@ impl Acceptor {
         loop {
             match listener.accept().await {
                 Ok((stream, peer)) => {
-                    let handshake = self.handshakes.begin();
+                    let handshake = self.handshakes.start();
                     tokio::spawn(Arc::clone(self).admit(stream, peer, handshake));
                 }
                 Err(error) => {
-                    self.refusals.report_accept(&error);
+                    self.rejections.report_accept(&error);
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -198,42 +198,47 @@ impl Acceptor {
     async fn admit(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, mut handshake: Handshake) {
         let mut closed = self.closed.clone();
         let connected = tokio::select! {
-            connected = self.shake_hands(stream) => connected,
-            () = handshake.given_up() => Err(Refusal::Full("handshakes, and this was the oldest")),
-            () = until(&mut closed) => return,
+            connected = self.tls_handshake(stream) => connected,
+            () = handshake.evicted() => Err(ConnectionRejection::Full("handshakes, and this was the oldest")),
+            () = until_closed(&mut closed) => return,
         };
         self.handshakes.end(&handshake);
         match connected {
-            Ok(stream) => self.hand_over(stream, peer).await,
-            Err(refusal) => self.refusals.report(peer.ip(), &refusal),
+            Ok(stream) => self.route(stream, peer).await,
+            Err(rejection) => self.rejections.report(peer.ip(), &rejection),
         }
     }
 
-    async fn shake_hands(&self, stream: TcpStream) -> Result<TlsStream<TcpStream>, Refusal> {
-        tune(&stream).map_err(Refusal::Lost)?;
+    async fn tls_handshake(
+        &self,
+        stream: TcpStream,
+    ) -> Result<TlsStream<TcpStream>, ConnectionRejection> {
+        tune(&stream).map_err(ConnectionRejection::Lost)?;
         match timeout(self.limits.handshake, self.tls.accept(stream)).await {
-            Ok(connected) => connected.map_err(Refusal::from_handshake),
-            Err(_) => Err(Refusal::Silent(self.limits.handshake)),
+            Ok(connected) => connected.map_err(ConnectionRejection::from_handshake),
+            Err(_) => Err(ConnectionRejection::HandshakeTimedOut(self.limits.handshake)),
         }
     }
 
-    async fn hand_over(&self, stream: TlsStream<TcpStream>, peer: SocketAddr) {
+    async fn route(&self, stream: TlsStream<TcpStream>, peer: SocketAddr) {
         let (socket, session) = stream.get_ref();
         match (session.alpn_protocol(), socket.local_addr()) {
             (Some(ALPN_ACTORS), Ok(local)) => {
                 if self.actors.try_send(ActorStream { peer, local, stream }).is_err() {
-                    self.refusals.report(peer.ip(), &Refusal::Full("actor sessions"));
+                    self.rejections.report(peer.ip(), &ConnectionRejection::Full("actor sessions"));
                 }
             }
             (Some(ALPN_HTTP), _) => self.serve(stream, peer).await,
-            (_, Err(error)) => self.refusals.report(peer.ip(), &Refusal::Lost(error)),
-            _ => self.refusals.report(peer.ip(), &Refusal::NoProtocol),
+            (_, Err(error)) => self.rejections.report(peer.ip(), &ConnectionRejection::Lost(error)),
+            _ => self.rejections.report(peer.ip(), &ConnectionRejection::NoProtocol),
         }
     }
 
     async fn serve(&self, stream: TlsStream<TcpStream>, peer: SocketAddr) {
         let Ok(_permit) = self.connections.try_acquire() else {
-            return self.refusals.report(peer.ip(), &Refusal::Full("HTTP connections"));
+            return self
+                .rejections
+                .report(peer.ip(), &ConnectionRejection::Full("HTTP connections"));
         };
         serving::serve(stream, peer, self.router.clone(), self.limits, self.closed.clone()).await;
     }

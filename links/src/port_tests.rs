@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::*;
 use crate::peers::{LinkError, Peers};
 use crate::secret::Secret;
-use crate::testing::{ANYWHERE, Log, PATIENCE, identity};
+use crate::testing::{ANY_LOOPBACK_PORT, Log, TEST_TIMEOUT, identity};
 
 struct Node {
     port: Port,
@@ -26,7 +26,7 @@ impl Node {
             .route("/hello", get(|| async { "hello" }));
         let identity = identity(&Secret::generate());
         let (sender, actors) = mpsc::channel(4);
-        let port = Port::bind_with(ANYWHERE, &identity, router, sender, limits).unwrap();
+        let port = Port::bind_with(ANY_LOOPBACK_PORT, &identity, router, sender, limits).unwrap();
         Self { port, actors, identity }
     }
 
@@ -37,8 +37,8 @@ impl Node {
     async fn hello(&self) -> Result<Bytes, LinkError> {
         let peers = Peers::new(Arc::clone(&self.identity));
         let address = self.address();
-        let answer = peers.request(&address, Method::GET, "/hello", Bytes::new(), PATIENCE);
-        answer.await.map(|answer| answer.body)
+        let response = peers.request(&address, Method::GET, "/hello", Bytes::new(), TEST_TIMEOUT);
+        response.await.map(|response| response.body)
     }
 
     /// An authenticated connection to write HTTP on by hand.
@@ -49,9 +49,9 @@ impl Node {
 }
 
 /// Everything that arrives until the other side closes.
-async fn rest(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> String {
+async fn read_until_closed(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> String {
     let mut bytes = Vec::new();
-    match timeout(PATIENCE, stream.read_to_end(&mut bytes)).await.expect("the port closes") {
+    match timeout(TEST_TIMEOUT, stream.read_to_end(&mut bytes)).await.expect("the port closes") {
         Ok(_) => {}
         Err(error) => assert!(
             matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof),
@@ -71,8 +71,8 @@ async fn a_peer_with_the_secret_is_served() {
 async fn a_stream_for_the_actors_carries_bytes_both_ways() {
     let mut node = Node::new(LIMITS);
     let peers = Peers::new(Arc::clone(&node.identity));
-    let mut ours = peers.dial_actors(&node.address(), PATIENCE).await.unwrap();
-    let mut theirs = timeout(PATIENCE, node.actors.recv()).await.unwrap().unwrap();
+    let mut ours = peers.dial_actors(&node.address(), TEST_TIMEOUT).await.unwrap();
+    let mut theirs = timeout(TEST_TIMEOUT, node.actors.recv()).await.unwrap().unwrap();
     assert_eq!(theirs.local, node.port.local_addr());
     assert_eq!(theirs.peer, ours.get_ref().0.local_addr().unwrap());
     let mut bytes = [0; 4];
@@ -85,45 +85,45 @@ async fn a_stream_for_the_actors_carries_bytes_both_ways() {
 }
 
 #[tokio::test]
-async fn actor_streams_that_nobody_takes_are_closed() {
+async fn actor_streams_beyond_the_channel_capacity_are_closed() {
     let node = Node::new(LIMITS);
     let peers = Peers::new(Arc::clone(&node.identity));
     let mut kept = Vec::new();
     for _ in 0..4 {
-        kept.push(peers.dial_actors(&node.address(), PATIENCE).await.unwrap());
+        kept.push(peers.dial_actors(&node.address(), TEST_TIMEOUT).await.unwrap());
     }
     while node.actors.len() < 4 {
         tokio::task::yield_now().await;
     }
-    let mut surplus = peers.dial_actors(&node.address(), PATIENCE).await.unwrap();
-    assert_eq!(rest(&mut surplus).await, "");
+    let mut surplus = peers.dial_actors(&node.address(), TEST_TIMEOUT).await.unwrap();
+    assert_eq!(read_until_closed(&mut surplus).await, "");
 }
 
 #[tokio::test]
-async fn another_secret_is_refused_and_said_once() {
+async fn another_secret_is_rejected_and_logged_once() {
     let log = Log::default();
     let _guard = tracing::subscriber::set_default(log.clone());
     let node = Node::new(LIMITS);
-    let stranger = Peers::new(identity(&Secret::generate()));
+    let outsider = Peers::new(identity(&Secret::generate()));
     for _ in 0..3 {
-        let error = stranger
-            .request(&node.address(), Method::GET, "/hello", Bytes::new(), PATIENCE)
+        let error = outsider
+            .request(&node.address(), Method::GET, "/hello", Bytes::new(), TEST_TIMEOUT)
             .await
             .unwrap_err();
         assert!(matches!(error, LinkError::OtherSecret { .. }), "{error:?}");
         assert_eq!(error.to_string(), format!("{} has another cluster secret", node.address()));
-        let error = stranger.dial_actors(&node.address(), PATIENCE).await.unwrap_err();
+        let error = outsider.dial_actors(&node.address(), TEST_TIMEOUT).await.unwrap_err();
         assert!(matches!(error, LinkError::OtherSecret { .. }), "{error:?}");
     }
     let line = log.line("rejected").await;
-    let words = "rejected a connection from 127.0.0.1: it has another cluster secret, or none";
-    assert!(line.contains(words), "{line}");
+    let message = "rejected a connection from 127.0.0.1: it has another cluster secret, or none";
+    assert!(line.contains(message), "{line}");
     assert_eq!(node.hello().await.unwrap(), "hello");
     assert_eq!(log.lines().len(), 1);
 }
 
 #[tokio::test]
-async fn who_shows_no_certificate_is_refused() {
+async fn client_without_a_certificate_is_rejected() {
     let log = Log::default();
     let _guard = tracing::subscriber::set_default(log.clone());
     let node = Node::new(LIMITS);
@@ -150,7 +150,7 @@ async fn who_shows_no_certificate_is_refused() {
 const ENDLESS: Duration = Duration::from_secs(3_600);
 
 #[tokio::test]
-async fn silent_strangers_do_not_delay_a_peer() {
+async fn silent_connections_do_not_delay_a_peer() {
     let node = Node::new(Limits { handshake: ENDLESS, ..LIMITS });
     let mut silent = Vec::new();
     for _ in 0..20 {
@@ -160,7 +160,7 @@ async fn silent_strangers_do_not_delay_a_peer() {
 }
 
 #[tokio::test]
-async fn more_silent_strangers_than_handshakes_delay_no_peer_and_the_oldest_are_cut_off() {
+async fn excess_silent_connections_evict_the_oldest_and_delay_no_peer() {
     let log = Log::default();
     let _guard = tracing::subscriber::set_default(log.clone());
     let node = Node::new(Limits { handshakes: 2, handshake: ENDLESS, ..LIMITS });
@@ -172,20 +172,20 @@ async fn more_silent_strangers_than_handshakes_delay_no_peer_and_the_oldest_are_
     let line = log.line("rejected").await;
     assert!(line.contains("there are too many handshakes, and this was the oldest"), "{line}");
     for stream in &mut silent[..4] {
-        assert_eq!(rest(stream).await, "", "a silent connection is closed");
+        assert_eq!(read_until_closed(stream).await, "", "a silent connection is closed");
     }
     assert_eq!(log.lines().len(), 1);
 }
 
 #[tokio::test]
-async fn a_silent_stranger_is_cut_off_when_its_handshake_times_out() {
+async fn silent_connection_is_closed_when_its_handshake_times_out() {
     let node = Node::new(Limits { handshake: Duration::from_millis(100), ..LIMITS });
     let mut silent = TcpStream::connect(node.port.local_addr()).await.unwrap();
-    assert_eq!(rest(&mut silent).await, "");
+    assert_eq!(read_until_closed(&mut silent).await, "");
 }
 
 #[tokio::test]
-async fn garbage_is_refused_and_does_no_harm() {
+async fn garbage_is_rejected_and_does_no_harm() {
     let log = Log::default();
     let _guard = tracing::subscriber::set_default(log.clone());
     let node = Node::new(LIMITS);
@@ -196,7 +196,7 @@ async fn garbage_is_refused_and_does_no_harm() {
         // The port may close before everything is written.
         let _ = stream.write_all(&bytes).await;
         let _ = stream.shutdown().await;
-        rest(&mut stream).await;
+        read_until_closed(&mut stream).await;
     }
     let line = log.line("rejected").await;
     assert!(line.contains("it does not use TLS 1.3"), "{line}");
@@ -204,24 +204,24 @@ async fn garbage_is_refused_and_does_no_harm() {
 }
 
 #[tokio::test]
-async fn an_oversized_head_is_refused() {
+async fn oversized_head_is_rejected() {
     let node = Node::new(LIMITS);
     let mut stream = node.dial().await;
     let head = format!("GET /hello HTTP/1.1\r\nhost: x\r\nlong: {}\r\n\r\n", "x".repeat(100_000));
     let _ = stream.write_all(head.as_bytes()).await;
-    let answer = rest(&mut stream).await;
-    assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
+    let response = read_until_closed(&mut stream).await;
+    assert!(response.is_empty() || response.starts_with("HTTP/1.1 431"), "{response}");
     assert_eq!(node.hello().await.unwrap(), "hello");
 }
 
 #[tokio::test]
-async fn a_body_beyond_the_bound_is_refused() {
+async fn oversized_body_is_rejected() {
     let node = Node::new(LIMITS);
     let peers = Peers::new(Arc::clone(&node.identity));
     let fits = Bytes::from(vec![7; BODY_BYTES_MAX]);
     let address = node.address();
-    let answer = peers.request(&address, Method::POST, "/echo", fits.clone(), PATIENCE);
-    assert_eq!(answer.await.unwrap().body, fits);
+    let response = peers.request(&address, Method::POST, "/echo", fits.clone(), TEST_TIMEOUT);
+    assert_eq!(response.await.unwrap().body, fits);
     let mut stream = node.dial().await;
     let head = format!(
         "POST /echo HTTP/1.1\r\nhost: x\r\n{PROTOCOL_HEADER}: {PROTOCOL}\r\n\
@@ -238,18 +238,20 @@ async fn a_body_beyond_the_bound_is_refused() {
 #[tokio::test]
 async fn another_protocol_is_answered_with_both_versions() {
     let node = Node::new(LIMITS);
-    for (header, spoken) in [("wallaby-protocol: 9\r\n", "protocol 9"), ("", "no protocol version")]
+    for (header, announced) in
+        [("wallaby-protocol: 9\r\n", "protocol 9"), ("", "no protocol version")]
     {
         for path in ["/hello", "/nowhere"] {
             let mut stream = node.dial().await;
             let head =
                 format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{header}\r\n");
             stream.write_all(head.as_bytes()).await.unwrap();
-            let answer = rest(&mut stream).await;
-            assert!(answer.starts_with("HTTP/1.1 426"), "{answer}");
-            assert!(answer.contains("\r\nwallaby-protocol: 1\r\n"), "{answer}");
-            let words = format!("the request uses {spoken}, this node uses protocol {PROTOCOL}");
-            assert!(answer.contains(&words), "{answer}");
+            let response = read_until_closed(&mut stream).await;
+            assert!(response.starts_with("HTTP/1.1 426"), "{response}");
+            assert!(response.contains("\r\nwallaby-protocol: 1\r\n"), "{response}");
+            let message =
+                format!("the request uses {announced}, this node uses protocol {PROTOCOL}");
+            assert!(response.contains(&message), "{response}");
         }
     }
 }
@@ -259,20 +261,20 @@ async fn a_head_that_does_not_end_is_cut_off() {
     let head = Duration::from_millis(100);
     let node = Node::new(Limits { head, ..LIMITS });
     let mut nothing = node.dial().await;
-    assert_eq!(rest(&mut nothing).await, "");
+    assert_eq!(read_until_closed(&mut nothing).await, "");
     let mut half = node.dial().await;
     half.write_all(b"GET /hello HTTP/1.1\r\nhost:").await.unwrap();
-    assert_eq!(rest(&mut half).await, "");
+    assert_eq!(read_until_closed(&mut half).await, "");
     // The same after a request that was answered.
     let mut again = node.dial().await;
     let whole = b"GET /hello HTTP/1.1\r\nhost: x\r\nwallaby-protocol: 1\r\n\r\n";
     again.write_all(whole).await.unwrap();
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"hello") {
-        answer.push(timeout(PATIENCE, again.read_u8()).await.unwrap().unwrap());
+    let mut response = Vec::new();
+    while !response.ends_with(b"hello") {
+        response.push(timeout(TEST_TIMEOUT, again.read_u8()).await.unwrap().unwrap());
     }
     again.write_all(b"GET /he").await.unwrap();
-    assert_eq!(rest(&mut again).await, "");
+    assert_eq!(read_until_closed(&mut again).await, "");
 }
 
 #[tokio::test]
@@ -283,9 +285,9 @@ async fn connections_beyond_the_bound_are_closed() {
     first.write_all(request).await.unwrap();
     first.read_u8().await.unwrap();
     let mut second = node.dial().await;
-    assert_eq!(rest(&mut second).await, "");
+    assert_eq!(read_until_closed(&mut second).await, "");
     drop(first);
-    timeout(PATIENCE, async { while node.hello().await.is_err() {} }).await.unwrap();
+    timeout(TEST_TIMEOUT, async { while node.hello().await.is_err() {} }).await.unwrap();
 }
 
 #[tokio::test]
@@ -293,7 +295,7 @@ async fn a_closed_port_frees_its_address() {
     let node = Node::new(LIMITS);
     assert_eq!(node.hello().await.unwrap(), "hello");
     let address = node.port.local_addr();
-    timeout(PATIENCE, node.port.close()).await.unwrap();
+    timeout(TEST_TIMEOUT, node.port.close()).await.unwrap();
     assert!(matches!(node.hello().await.unwrap_err(), LinkError::Unreachable { .. }));
     let (sender, _actors) = mpsc::channel(1);
     Port::bind(address, Arc::clone(&node.identity), Router::new(), sender).unwrap();

@@ -47,7 +47,8 @@ impl Protocols {
 
     /// The newest version in both ranges.
     pub fn agree(self, other: Self) -> Option<u32> {
-        Some(self.newest.min(other.newest)).filter(|it| *it >= self.oldest.max(other.oldest))
+        Some(self.newest.min(other.newest))
+            .filter(|version| *version >= self.oldest.max(other.oldest))
     }
 
     /// The headers that announce this range.

@@ -70,7 +70,7 @@ impl Secret {
         let text = String::from_utf8_lossy(&bytes);
         let secret = parse(&text)
             .map_err(|found| SecretError::NotInFile { path: path.to_owned(), found })?;
-        if is_open(path).unwrap_or(false) {
+        if is_readable_by_others(path).unwrap_or(false) {
             tracing::warn!(
                 path = %path.display(),
                 "the cluster secret is readable by other users; restrict it with chmod 600"
@@ -120,8 +120,8 @@ fn parse(text: &str) -> Result<[u8; SECRET_BYTES], String> {
     if digits.is_empty() {
         return Err("nothing".to_owned());
     }
-    if let Some(place) = digits.chars().position(|digit| !digit.is_ascii_hexdigit()) {
-        return Err(format!("a non-hex character at position {}", place + 1));
+    if let Some(index) = digits.chars().position(|digit| !digit.is_ascii_hexdigit()) {
+        return Err(format!("a non-hex character at position {}", index + 1));
     }
     let bytes = blake3::Hash::from_hex(digits);
     bytes.map(Into::into).map_err(|_| format!("{} hex digits", digits.len()))
@@ -130,7 +130,7 @@ fn parse(text: &str) -> Result<[u8; SECRET_BYTES], String> {
 /// Whether other users can read a file that this process's user owns. A file with another owner,
 /// such as one mounted into a container, is not reported.
 #[cfg(unix)]
-fn is_open(path: &Path) -> io::Result<bool> {
+fn is_readable_by_others(path: &Path) -> io::Result<bool> {
     use std::os::unix::fs::MetadataExt;
     let path = std::path::absolute(path)?;
     let file = path.metadata()?;
@@ -140,7 +140,7 @@ fn is_open(path: &Path) -> io::Result<bool> {
 }
 
 #[cfg(not(unix))]
-fn is_open(_: &Path) -> io::Result<bool> {
+fn is_readable_by_others(_: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
@@ -168,7 +168,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn a_secret_is_open_if_others_get_to_its_file_and_read_it() {
+    fn secret_is_exposed_if_others_can_reach_and_read_its_file() {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("cluster.secret");
@@ -176,13 +176,17 @@ mod tests {
         let set = |path: &Path, mode| {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
         };
-        for (of_folder, of_file, open) in [(0o755, 0o600, false), (0o755, 0o444, true)] {
-            set(folder.path(), of_folder);
-            set(&path, of_file);
-            assert_eq!(is_open(&path).unwrap(), open, "{of_folder:o} {of_file:o}");
+        for (folder_mode, file_mode, exposed) in [(0o755, 0o600, false), (0o755, 0o444, true)] {
+            set(folder.path(), folder_mode);
+            set(&path, file_mode);
+            assert_eq!(
+                is_readable_by_others(&path).unwrap(),
+                exposed,
+                "{folder_mode:o} {file_mode:o}"
+            );
         }
         set(folder.path(), 0o700);
-        assert!(!is_open(&path).unwrap(), "the folder is private");
+        assert!(!is_readable_by_others(&path).unwrap(), "the folder is private");
     }
 
     #[test]
@@ -195,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_secret_is_refused_without_being_shown() {
+    fn malformed_secret_is_rejected_without_being_shown() {
         for (text, found) in [
             ("", "nothing"),
             (" \n", "nothing"),

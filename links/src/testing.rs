@@ -13,11 +13,11 @@ use crate::secret::Secret;
 use crate::tls::Identity;
 
 /// Any free loopback port.
-pub(crate) const ANYWHERE: SocketAddr =
+pub(crate) const ANY_LOOPBACK_PORT: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
 /// How long a test waits for an expected event.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn identity(secret: &Secret) -> Arc<Identity> {
     Arc::new(Identity::new(secret).unwrap())
@@ -32,19 +32,19 @@ impl Log {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Waits for a line that contains `words`.
-    pub(crate) async fn line(&self, words: &str) -> String {
+    /// Waits for a line that contains `text`.
+    pub(crate) async fn line(&self, text: &str) -> String {
         let found = async {
             loop {
-                if let Some(line) = self.lines().into_iter().find(|line| line.contains(words)) {
+                if let Some(line) = self.lines().into_iter().find(|line| line.contains(text)) {
                     return line;
                 }
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, found)
+        tokio::time::timeout(TEST_TIMEOUT, found)
             .await
-            .unwrap_or_else(|_| panic!("no line with {words:?} in {:?}", self.lines()))
+            .unwrap_or_else(|_| panic!("no line with {text:?} in {:?}", self.lines()))
     }
 }
 

@@ -3,7 +3,7 @@
 //! connection that closes without one tells it to exit.
 
 use crate::Error;
-use crate::trial::annotations::Request;
+use crate::trial::annotations::SuggestRequest;
 use serde::Deserialize;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -17,14 +17,14 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Message {
+pub(crate) enum ProgramMessage {
     /// The program will use `wallaby.report`, so its prints are not epochs.
     Announce {},
     Report(Numbers),
     Returned(Numbers),
     /// The function has raised `TrialPruned`.
     Pruned {},
-    Suggest(Request),
+    Suggest(SuggestRequest),
     Attributes(BTreeMap<String, Json>),
 }
 
@@ -53,9 +53,9 @@ impl TryFrom<BTreeMap<String, Json>> for Numbers {
 pub(crate) struct Sender(UnixStream);
 
 impl Sender {
-    pub(crate) fn answer(mut self, answer: &Json) {
+    pub(crate) fn respond(mut self, response: &Json) {
         // As in `release`.
-        let _ = self.0.write_all(format!("{answer}\n").as_bytes());
+        let _ = self.0.write_all(format!("{response}\n").as_bytes());
     }
 
     pub(crate) fn release(mut self) {
@@ -65,7 +65,7 @@ impl Sender {
 }
 
 /// The next message, if one is waiting.
-pub(crate) fn receive(listener: &UnixListener) -> Result<Option<(Message, Sender)>, Error> {
+pub(crate) fn receive(listener: &UnixListener) -> Result<Option<(ProgramMessage, Sender)>, Error> {
     let Ok((stream, _)) = listener.accept() else { return Ok(None) };
     let mut line = Vec::new();
     stream

@@ -2,7 +2,7 @@
 
 use crate::job::seed_number;
 use crate::machine::Lease;
-use crate::place::Place;
+use crate::workspace::Workspace;
 use crate::{Hosting, Job, package};
 use std::collections::BTreeMap;
 use std::env;
@@ -34,23 +34,26 @@ const ALWAYS_PASSED: [&str; 15] = [
 ];
 
 /// What does not depend on the trial. `threads` overrides the trial's share of the cores.
-pub(crate) fn base(hosting: &Hosting, place: &Place, threads: Option<u32>) -> Variables {
+pub(crate) fn base(hosting: &Hosting, workspace: &Workspace, threads: Option<u32>) -> Variables {
     let mut all: Variables = env::vars_os().collect();
     if hosting.is_foreign {
-        restrict(&mut all, hosting, place);
+        restrict(&mut all, hosting, workspace);
     }
-    prepend(&mut all, "PYTHONPATH", &package::place(place.path()));
+    prepend(&mut all, "PYTHONPATH", &package::module_path(workspace.path()));
     all.insert("PYTHONUNBUFFERED".into(), "1".into());
-    all.insert(MARK.into(), place.path().into());
+    all.insert(MARK.into(), workspace.path().into());
     all.entry("USER".into()).or_insert("wallaby".into());
     // Without a terminal, rich wraps metrics at 80 columns.
     all.entry("COLUMNS".into()).or_insert("240".into());
-    if let Some(stale) = hosting.project.as_ref().and_then(|it| env::join_paths(&it.stale).ok()) {
-        if !stale.is_empty() {
-            all.insert("WALLABY_STALE".into(), stale);
-        }
+    if let Some(stale) =
+        hosting.project.as_ref().and_then(|project| env::join_paths(&project.stale).ok())
+        && !stale.is_empty()
+    {
+        all.insert("WALLABY_STALE".into(), stale);
     }
-    all.extend(objectives(hosting).map(|it| ("WALLABY_OBJECTIVES".into(), it.into())));
+    all.extend(
+        objectives(hosting).map(|objectives| ("WALLABY_OBJECTIVES".into(), objectives.into())),
+    );
     let capacity = hosting.machine().capacity();
     let request = hosting.request();
     let share = capacity.cpus.checked_div(hosting.slots.min(capacity.fits(&request, &[])));
@@ -67,32 +70,35 @@ pub(crate) fn base(hosting: &Hosting, place: &Place, threads: Option<u32>) -> Va
 /// Tells a define-by-run function's process the metric and direction of each value that it returns.
 fn objectives(hosting: &Hosting) -> Option<String> {
     let directions = hosting.spec.as_ref()?.dynamic.as_ref()?.directions.iter();
-    let directions = directions.map(|it| format!("{it:?}").to_lowercase());
+    let directions = directions.map(|direction| format!("{direction:?}").to_lowercase());
     Some(serde_json::json!(hosting.metrics.iter().zip(directions).collect::<Vec<_>>()).to_string())
 }
 
-fn restrict(all: &mut Variables, hosting: &Hosting, place: &Place) {
+fn restrict(all: &mut Variables, hosting: &Hosting, workspace: &Workspace) {
     let user = env::var_os("USER").unwrap_or("wallaby".into());
     let user = hosting.user.map_or(user, |id| format!("wallaby{id}").into());
     all.retain(|name, _| {
         let name = name.to_string_lossy();
         let mut passed = hosting.passed_variables.iter().map(String::as_str).chain(ALWAYS_PASSED);
-        passed.any(|it| it.strip_suffix('*').map_or(it == name, |prefix| name.starts_with(prefix)))
+        passed.any(|pattern| {
+            pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+        })
     });
-    let home = hosting.home.clone().unwrap_or_else(|| place.home());
+    let home = hosting.home.clone().unwrap_or_else(|| workspace.home());
     for (name, value) in [
         ("HOME", home.into()),
-        ("TMPDIR", place.home().into()),
+        ("TMPDIR", workspace.home().into()),
         ("USER", user.clone()),
         ("LOGNAME", user),
     ] {
         all.entry(name.into()).or_insert(value);
     }
     // `python` and `torchrun` in a command are those of the node's virtual environment.
-    let bin = hosting.interpreter.as_deref().and_then(Path::parent).filter(|it| it.is_absolute());
-    if let Some(bin) =
-        bin.filter(|bin| ["../pyvenv.cfg", "../conda-meta"].iter().any(|it| bin.join(it).exists()))
-    {
+    let bin =
+        hosting.interpreter.as_deref().and_then(Path::parent).filter(|folder| folder.is_absolute());
+    if let Some(bin) = bin.filter(|bin| {
+        ["../pyvenv.cfg", "../conda-meta"].iter().any(|marker| bin.join(marker).exists())
+    }) {
         prepend(all, "PATH", bin);
     }
 }
@@ -106,7 +112,7 @@ fn prepend(all: &mut Variables, name: &str, first: &Path) {
 }
 
 /// The variables that describe a process's trial.
-pub(crate) fn of_trial(job: &Job<'_>, place: &Place, lease: &Lease) -> Variables {
+pub(crate) fn of_trial(job: &Job<'_>, workspace: &Workspace, lease: &Lease) -> Variables {
     let hosting = job.hosting;
     let texts = [
         ("WALLABY_CONFIG", job.hyperparameters().to_string()),
@@ -117,8 +123,9 @@ pub(crate) fn of_trial(job: &Job<'_>, place: &Place, lease: &Lease) -> Variables
         ("WALLABY_GPUS", lease.gpus.len().to_string()),
     ];
     let texts =
-        texts.into_iter().chain(lease.variables.clone()).map(|(name, it)| (name, it.into()));
-    let texts = texts.chain(objectives(hosting).map(|it| ("WALLABY_OBJECTIVES", it.into())));
-    let paths = [(MARK, place.path().into()), ("WALLABY_FOLDER", place.files().into())];
+        texts.into_iter().chain(lease.variables.clone()).map(|(name, text)| (name, text.into()));
+    let texts = texts
+        .chain(objectives(hosting).map(|objectives| ("WALLABY_OBJECTIVES", objectives.into())));
+    let paths = [(MARK, workspace.path().into()), ("WALLABY_FOLDER", workspace.files().into())];
     texts.chain(paths).map(|(name, value)| (name.into(), value)).collect()
 }

@@ -2,8 +2,8 @@
 //! which takes a hundredth of the time and shares the memory.
 
 use crate::environment::Variables;
-use crate::place::Place;
 use crate::process::{POLL, Process};
+use crate::workspace::Workspace;
 use crate::{Error, FOLDER, Job, interrupted, locked, package};
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use serde_json::{Value as Json, json};
@@ -31,21 +31,21 @@ pub(crate) struct ForkServer {
 pub(crate) fn start_python(
     code: &str,
     job: &Job<'_>,
-    place: Place,
+    workspace: Workspace,
     threads: Option<u32>,
     variables: Variables,
 ) -> Result<Process, Error> {
     let hosting = job.hosting;
     let machine = job.hosting.machine();
-    let spawn = |place: Place, variables| {
-        let script = package::worker(place.path()).into();
+    let spawn = |workspace: Workspace, variables| {
+        let script = package::worker(workspace.path()).into();
         let arguments = [package::interpreter(hosting), "-u".into(), script, code.into()];
-        Process::spawn(&arguments, job, place, threads, variables)
+        Process::spawn(&arguments, job, workspace, threads, variables)
     };
     let caller = std::env::var_os(CALLER).filter(|_| !hosting.is_foreign);
     // Imports may count or initialise the GPUs, so they must see the trial's own.
     if caller.is_none() && machine.capacity().gpus > 0 {
-        return spawn(place, variables);
+        return spawn(workspace, variables);
     }
     let key = (hosting.study(), code.to_owned(), job.text(FOLDER).to_owned());
     let server = Arc::clone(locked(&machine.fork_servers).entry(key).or_default());
@@ -53,14 +53,14 @@ pub(crate) fn start_python(
     server.connect(job, || match caller {
         Some(socket) => Ok((None, UnixStream::connect(socket).map_err(interrupted)?)),
         None => {
-            let place = Place::new(hosting)?;
-            let (listener, path) = place.socket()?;
-            let mut process = spawn(place, [("WALLABY_FORKS".into(), path.into())].into())?;
+            let workspace = Workspace::new(hosting)?;
+            let (listener, path) = workspace.socket()?;
+            let mut process = spawn(workspace, [("WALLABY_FORKS".into(), path.into())].into())?;
             let stream = process.accept(&listener, job)?;
             Ok((Some(process), stream))
         }
     })?;
-    Process::fork(server, job, place, &variables)
+    Process::fork(server, job, workspace, &variables)
 }
 
 impl ForkServer {
@@ -76,7 +76,7 @@ impl ForkServer {
     ) -> Result<(), Error> {
         // Not a lock: imports can take minutes, and waiting threads must keep sending heartbeats.
         while self.is_starting.swap(true, SeqCst) {
-            job.beat(true)?;
+            job.send_heartbeat(true)?;
             std::thread::sleep(POLL / 20);
         }
         let is_connected = locked(&self.connection).is_some();
@@ -91,10 +91,10 @@ impl ForkServer {
     pub(crate) fn fork(&self, variables: &Variables, output: &[PipeWriter]) -> Result<u32, Error> {
         let variables: Json = variables
             .iter()
-            .map(|(name, it)| (name.to_string_lossy(), it.to_string_lossy()))
+            .map(|(name, value)| (name.to_string_lossy(), value.to_string_lossy()))
             .collect();
         let response = self.request(&json!({ "variables": variables }), output).ok();
-        let id = response.and_then(|it| u32::try_from(it["process"].as_u64()?).ok());
+        let id = response.and_then(|reply| u32::try_from(reply["process"].as_u64()?).ok());
         id.filter(|id| *id > 1)
             .ok_or_else(|| interrupted("the process that imported the code has died"))
     }

@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(inherited(CUDA, "3, GPU-ab,-1,5").ids, ["3", "GPU-ab"]);
         assert!(inherited(CUDA, "").ids.is_empty() && inherited(CUDA, "NoDevFiles").ids.is_empty());
         let expected =
-            [(ROCR, "6"), (CUDA, "0"), (HIP, "0")].map(|(name, it)| (name, it.to_owned()));
+            [(ROCR, "6"), (CUDA, "0"), (HIP, "0")].map(|(name, ids)| (name, ids.to_owned()));
         assert_eq!(inherited(ROCR, "4,6").variables(&[1]), expected);
     }
 

@@ -39,8 +39,8 @@ pub fn stored_name(name: &str) -> String {
 
 /// The name that user code knows a stored hyperparameter by.
 pub fn own_name(name: &str) -> &str {
-    let inner = name.strip_prefix('`').and_then(|it| it.strip_suffix('`'));
-    inner.filter(|it| RESERVED.contains(it)).unwrap_or(name)
+    let inner = name.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
+    inner.filter(|inner| RESERVED.contains(inner)).unwrap_or(name)
 }
 
 /// How a study's programs run on this node, and the context of the current unit.
@@ -185,7 +185,7 @@ pub struct Job<'a> {
 }
 
 impl Job<'_> {
-    pub(crate) fn beat(&self, is_active: bool) -> Result<(), Error> {
+    pub(crate) fn send_heartbeat(&self, is_active: bool) -> Result<(), Error> {
         if (self.heartbeat)(is_active) { Ok(()) } else { Err(Error::Stopped) }
     }
 
@@ -220,13 +220,13 @@ pub fn hyperparameters(config: &Config) -> Json {
     let groups = config.get(NESTED).and_then(Value::as_list).unwrap_or_default();
     let mut all = Json::Object(Default::default());
     for (name, value) in config.iter().filter(|(name, _)| !is_about_program(config, name)) {
-        let is_nested = name.split_once('.').is_some_and(|it| groups.contains(&it.0.into()));
+        let is_nested = name.split_once('.').is_some_and(|parts| groups.contains(&parts.0.into()));
         let path = if is_nested { name.split('.').collect() } else { vec![own_name(name)] };
-        let place = path.into_iter().try_fold(&mut all, |place, key| {
-            (place.is_object() || place.is_null()).then(|| &mut place[key])
+        let target = path.into_iter().try_fold(&mut all, |parent, key| {
+            (parent.is_object() || parent.is_null()).then(|| &mut parent[key])
         });
-        match place {
-            Some(place) => *place = json(value),
+        match target {
+            Some(target) => *target = json(value),
             None => all[name] = json(value),
         }
     }
@@ -249,8 +249,8 @@ pub fn value_of_json(json: &Json) -> Value {
     match json {
         Json::Null => Value::Null,
         Json::Bool(flag) => Value::Bool(*flag),
-        Json::Number(it) => {
-            it.as_i64().map_or(Value::Float(it.as_f64().unwrap_or(0.0)), Value::Int)
+        Json::Number(number) => {
+            number.as_i64().map_or(Value::Float(number.as_f64().unwrap_or(0.0)), Value::Int)
         }
         Json::String(text) => Value::Text(text.clone()),
         Json::Array(items) => Value::List(items.iter().map(value_of_json).collect()),

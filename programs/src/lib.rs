@@ -15,7 +15,6 @@ pub mod gpus;
 mod job;
 mod machine;
 mod package;
-mod place;
 pub mod printed;
 mod process;
 pub mod project;
@@ -24,12 +23,13 @@ mod saves;
 pub mod template;
 pub mod trial;
 pub mod worker;
+mod workspace;
 
 pub use job::{Checkpoints, Hosting, Job, NESTED, RESUMES};
 pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of_json};
 pub use machine::Machine;
-pub use place::is_inside;
 pub use wallaby_core::program::FOLDER;
+pub use workspace::is_inside;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use wallaby_core::ids::Digest;

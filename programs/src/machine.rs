@@ -62,7 +62,7 @@ impl Drop for Lease {
         for gpu in &self.gpus {
             usage.milligpus[*gpu] -= self.share;
         }
-        if let Some(at) = usage.requests.iter().position(|it| *it == self.request) {
+        if let Some(at) = usage.requests.iter().position(|request| *request == self.request) {
             usage.requests.swap_remove(at);
         }
     }
@@ -117,7 +117,9 @@ impl Machine {
 
     /// Whether the process of this unit's trial waits in its slot.
     pub fn has_resident(&self, hosting: &Hosting) -> bool {
-        locked(&self.residents).get(&hosting.slot).is_some_and(|(_, it)| it.belongs_to(hosting))
+        locked(&self.residents)
+            .get(&hosting.slot)
+            .is_some_and(|(_, process)| process.belongs_to(hosting))
     }
 
     /// Terminates the process that waits in a slot, and waits until it is gone.
@@ -147,11 +149,12 @@ impl Machine {
                 return Ok(lease);
             }
             if locked(&self.workers).pop().is_none() {
-                let is_idle = |_: &u32, it: &mut (Instant, _)| it.0.elapsed() > RESIDENT_IDLE;
+                let is_idle =
+                    |_: &u32, resident: &mut (Instant, _)| resident.0.elapsed() > RESIDENT_IDLE;
                 let idle = locked(&self.residents).extract_if(.., is_idle).next();
                 drop(idle);
                 self.check_terminating(POLL)?;
-                job.beat(true)?;
+                job.send_heartbeat(true)?;
             }
         }
     }
@@ -203,15 +206,15 @@ mod tests {
     use wallaby_core::program::ProgramSpec;
 
     #[test]
-    fn a_gpu_is_never_lent_beyond_its_whole() {
+    fn a_gpu_is_never_oversubscribed() {
         let machine = Machine::new(Gpus { ids: vec!["4".into(), "7".into()], source: "" }, 0, None);
         let lease = |milligpus| {
             let resources = Request { milligpus, ..Request::default() };
             let spec = Some(ProgramSpec { resources, ..ProgramSpec::default() });
             machine.try_lease(&Hosting { spec, ..Hosting::default() })
         };
-        let held = [None, Some(500), Some(500), Some(0)].map(|it| lease(it).unwrap());
-        assert_eq!(held.each_ref().map(|it| it.variables[0].1.as_str()), ["4", "7", "7", ""]);
+        let held = [None, Some(500), Some(500), Some(0)].map(|milligpus| lease(milligpus).unwrap());
+        assert_eq!(held.each_ref().map(|lease| lease.variables[0].1.as_str()), ["4", "7", "7", ""]);
         assert!(lease(Some(500)).is_none());
         drop(held);
         assert_eq!(lease(Some(2000)).unwrap().variables[0].1, "4,7");

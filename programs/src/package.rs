@@ -35,19 +35,20 @@ const FILES: &[(&str, &str)] = embedded![
 /// The Python interpreter: the node's setting, else `WALLABY_PYTHON`, else that of the virtual
 /// environment in which Wallaby is installed, else `python3` on the path.
 pub(crate) fn interpreter(hosting: &Hosting) -> OsString {
-    let beside = || {
+    let from_own_venv = || {
         let program = std::env::current_exe().ok()?;
         let environment = program.parent()?.parent()?.join("pyvenv.cfg");
         let is_other = std::env::var_os("VIRTUAL_ENV").is_some();
         (environment.exists() && !is_other).then(|| program.with_file_name("python3").into())
     };
-    let given = hosting.interpreter.clone().map(PathBuf::into_os_string);
-    let given = given.or_else(|| std::env::var_os("WALLABY_PYTHON")).or_else(beside);
-    given.unwrap_or_else(|| "python3".into())
+    let configured = hosting.interpreter.clone().map(PathBuf::into_os_string);
+    let configured =
+        configured.or_else(|| std::env::var_os("WALLABY_PYTHON")).or_else(from_own_venv);
+    configured.unwrap_or_else(|| "python3".into())
 }
 
 /// The directory that holds the package, within a process's folder.
-pub(crate) fn place(folder: &Path) -> PathBuf {
+pub(crate) fn module_path(folder: &Path) -> PathBuf {
     folder.join("module")
 }
 
@@ -56,12 +57,12 @@ pub(crate) fn place(folder: &Path) -> PathBuf {
 /// # Errors
 /// There is no disk space.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {
-    let package = place(folder).join("wallaby");
+    let package = module_path(folder).join("wallaby");
     fs::create_dir_all(&package)?;
     FILES.iter().try_for_each(|(name, text)| fs::write(package.join(name), text))
 }
 
 /// The package's script that runs users' code.
 pub(crate) fn worker(folder: &Path) -> PathBuf {
-    place(folder).join("wallaby/worker.py")
+    module_path(folder).join("wallaby/worker.py")
 }

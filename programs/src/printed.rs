@@ -11,8 +11,8 @@ pub use pattern::Pattern;
 
 use crate::reports::Epochs;
 use headings::Headings;
-use line::{Line, Pair, cells, split_after_bar, split_of, words};
-use series::{Kind, Reading, Series, Verdict, ambiguous};
+use line::{Pair, ParsedLine, cells, split_after_bar, split_of, words};
+use series::{PrintedValue, Series, SourceKind, Verdict, ambiguous};
 use std::collections::BTreeSet;
 use wallaby_core::unit::Metrics;
 
@@ -32,7 +32,7 @@ pub(crate) struct Options {
 
 /// A metric that the study needs.
 #[derive(Debug)]
-struct Wanted {
+struct TrackedMetric {
     name: String,
     pattern: Option<Pattern>,
     series: Series,
@@ -41,9 +41,9 @@ struct Wanted {
 }
 
 #[derive(Debug)]
-pub(crate) struct Reader {
+pub(crate) struct MetricReader {
     options: Options,
-    wanted: Vec<Wanted>,
+    tracked: Vec<TrackedMetric>,
     /// The last table header that contains a tracked metric.
     header: Vec<String>,
     headings: Headings,
@@ -61,20 +61,26 @@ fn quoted(text: &str) -> String {
     text.chars().take(QUOTED_MAX).collect()
 }
 
-impl Reader {
+impl MetricReader {
     pub(crate) fn new(options: Options) -> Result<Self, String> {
-        let patterns =
-            options.patterns.iter().map(|it| Pattern::new(it)).collect::<Result<Vec<_>, _>>()?;
-        let wanted = options.metrics.iter().enumerate().map(|(at, name)| {
-            let pattern =
-                patterns.iter().find(|it| it.has_group(name)).or(patterns.get(at)).cloned();
-            Wanted { name: name.clone(), pattern, series: Series::default(), mention: None }
+        let patterns = options
+            .patterns
+            .iter()
+            .map(|pattern| Pattern::new(pattern))
+            .collect::<Result<Vec<_>, _>>()?;
+        let tracked = options.metrics.iter().enumerate().map(|(at, name)| {
+            let pattern = patterns
+                .iter()
+                .find(|pattern| pattern.has_group(name))
+                .or(patterns.get(at))
+                .cloned();
+            TrackedMetric { name: name.clone(), pattern, series: Series::default(), mention: None }
         });
-        let wanted = wanted.collect();
+        let tracked = tracked.collect();
         let epochs = Epochs::new(&options);
         Ok(Self {
             options,
-            wanted,
+            tracked,
             header: Vec::new(),
             headings: Headings::default(),
             lags: false,
@@ -86,7 +92,7 @@ impl Reader {
     }
 
     pub(crate) fn has_found_all(&self) -> bool {
-        self.wanted.iter().all(|wanted| !wanted.series.is_empty())
+        self.tracked.iter().all(|tracked| !tracked.series.is_empty())
     }
 
     pub(crate) fn add_line(&mut self, text: &str) {
@@ -105,7 +111,7 @@ impl Reader {
 
     fn read_part(&mut self, text: &str) -> Result<(), String> {
         let row = self.as_named_row(text.trim());
-        let mut line = Line::parse(row.as_deref().unwrap_or(text.trim()));
+        let mut line = ParsedLine::parse(row.as_deref().unwrap_or(text.trim()));
         line.text = text.trim();
         line.is_bar |= text.ends_with('\r');
         // `Val: [3/10]` counts epochs if the study has ten.
@@ -118,18 +124,18 @@ impl Reader {
         }
         let mut values = Metrics::new();
         let mut is_result = !line.is_bar && !line.is_batch;
-        for at in 0..self.wanted.len() {
-            let wanted = &mut self.wanted[at];
-            let Some(reading) = wanted.find(&line, self.options.ignore_case)? else { continue };
-            let is_plain = reading.kind == Kind::Plain;
+        for at in 0..self.tracked.len() {
+            let tracked = &mut self.tracked[at];
+            let Some(reading) = tracked.find(&line, self.options.ignore_case)? else { continue };
+            let is_plain = reading.kind == SourceKind::Plain;
             is_result = false;
-            match wanted.series.add(&wanted.name, reading, &self.options)? {
+            match tracked.series.add(&tracked.name, reading, &self.options)? {
                 Verdict::Counts(reading) => {
                     is_result = is_plain;
                     values.extend([self.accept(at, &reading)]);
                 }
-                Verdict::Ignored(why) if is_plain => {
-                    self.note(format!("ignored ({why})"), line.text)
+                Verdict::Ignored(reason) if is_plain => {
+                    self.note(format!("ignored ({reason})"), line.text)
                 }
                 Verdict::Ignored(_) | Verdict::Deferred => {}
             }
@@ -145,28 +151,30 @@ impl Reader {
     }
 
     fn is_other_metric(&self, pair: &Pair<'_>) -> bool {
-        let is_wanted =
-            self.wanted.iter().any(|it| pair.matches(&it.name, self.options.ignore_case).is_some());
+        let is_tracked = self
+            .tracked
+            .iter()
+            .any(|metric| pair.matches(&metric.name, self.options.ignore_case).is_some());
         // `train.py:12:` is a source location in a warning.
         let is_name = pair.key.starts_with(char::is_alphabetic) && !pair.key.ends_with(".py");
         pair.is_explicit
             && is_name
-            && !is_wanted
+            && !is_tracked
             && !["epoch", "trial", "rank"].contains(&&*pair.key.to_lowercase())
     }
 
-    fn accept(&mut self, at: usize, reading: &Reading) -> (String, f64) {
-        let name = self.wanted[at].name.clone();
+    fn accept(&mut self, at: usize, reading: &PrintedValue) -> (String, f64) {
+        let name = self.tracked[at].name.clone();
         let source = match reading.kind {
-            Kind::Bar => Some("progress bars, which round it and may show one batch"),
-            Kind::Batch => Some("the last per-batch line of each epoch"),
-            Kind::Best | Kind::Plain => None,
+            SourceKind::Bar => Some("progress bars, which round it and may show one batch"),
+            SourceKind::Batch => Some("the last per-batch line of each epoch"),
+            SourceKind::Best | SourceKind::Plain => None,
         };
         self.lags |= source.is_some();
         self.epochs.number = reading.epoch;
-        self.warnings.extend(source.map(|it| {
+        self.warnings.extend(source.map(|source| {
             format!(
-                "{name:?} was read from {it}; print it once per epoch, or call `wallaby.report`"
+                "{name:?} was read from {source}; print it once per epoch, or call `wallaby.report`"
             )
         }));
         self.note(format!("{name} = {}", reading.value), &reading.line);
@@ -178,9 +186,9 @@ impl Reader {
         // Ultralytics prints its header as the label of a progress bar.
         let row = cells(text.split("%|").next().unwrap_or(text));
         let numbers = row.iter().filter(|cell| number::float(cell).is_some()).count();
-        let is_wanted =
-            |cell: &&str| self.wanted.iter().any(|it| it.name.eq_ignore_ascii_case(cell));
-        if numbers == 0 && row.len() > 1 && row.iter().any(is_wanted) {
+        let is_tracked =
+            |cell: &&str| self.tracked.iter().any(|metric| metric.name.eq_ignore_ascii_case(cell));
+        if numbers == 0 && row.len() > 1 && row.iter().any(is_tracked) {
             self.header = row.iter().map(|cell| (*cell).to_owned()).collect();
         }
         let pairs = self.header.iter().zip(&row).map(|(name, cell)| format!("{name}: {cell}; "));
@@ -188,8 +196,8 @@ impl Reader {
     }
 
     pub(crate) fn finish(&mut self) {
-        let values = (0..self.wanted.len()).filter_map(|at| {
-            let reading = self.wanted[at].series.finish()?;
+        let values = (0..self.tracked.len()).filter_map(|at| {
+            let reading = self.tracked[at].series.finish()?;
             let reading = reading.map_err(|error| self.error.get_or_insert(error)).ok()?;
             Some(self.accept(at, &reading))
         });
@@ -213,11 +221,11 @@ impl Reader {
 
     /// The end of the message for a metric that was never found.
     pub(crate) fn hint(&self, metric: &str) -> String {
-        match self.wanted.iter().find(|it| it.name == metric) {
-            Some(Wanted { pattern: Some(_), .. }) => {
+        match self.tracked.iter().find(|it| it.name == metric) {
+            Some(TrackedMetric { pattern: Some(_), .. }) => {
                 "; objective.pattern matched no line".to_owned()
             }
-            Some(Wanted { mention: Some(line), .. }) => {
+            Some(TrackedMetric { mention: Some(line), .. }) => {
                 format!(
                     "; the name appears in {line:?}: use the full name, or set objective.pattern"
                 )
@@ -227,13 +235,17 @@ impl Reader {
     }
 }
 
-impl Wanted {
-    fn find(&mut self, line: &Line<'_>, ignore_case: bool) -> Result<Option<Reading>, String> {
+impl TrackedMetric {
+    fn find(
+        &mut self,
+        line: &ParsedLine<'_>,
+        ignore_case: bool,
+    ) -> Result<Option<PrintedValue>, String> {
         let name = self.name.as_str();
         let reading = |value: Result<f64, String>| match value {
-            Ok(value) => Ok(Reading {
+            Ok(value) => Ok(PrintedValue {
                 value,
-                kind: if line.is_bar { Kind::Bar } else { Kind::Plain },
+                kind: if line.is_bar { SourceKind::Bar } else { SourceKind::Plain },
                 label: Vec::new(),
                 epoch: line.epoch,
                 has_step: line.is_batch,
@@ -254,7 +266,7 @@ impl Wanted {
             let epoch = line.epoch.filter(|_| line.is_bar);
             return pattern
                 .find(name, line.text)
-                .map(|it| Ok(Reading { epoch, ..reading(it)? }))
+                .map(|value| Ok(PrintedValue { epoch, ..reading(value)? }))
                 .transpose();
         }
         let mut found: Vec<_> = line
@@ -266,7 +278,7 @@ impl Wanted {
         found.retain(|(pair, (is_literal, _))| {
             *is_literal == has_literal && (pair.value.is_ok() || !line.is_bar)
         });
-        let mut best: Option<Reading> = None;
+        let mut best: Option<PrintedValue> = None;
         for (pair, (_, label)) in found {
             if label.iter().any(|word| word.starts_with("std")) {
                 continue;
@@ -274,7 +286,7 @@ impl Wanted {
             let average = pair.average.filter(|_| line.position.is_some());
             let kind = kind_of(name, &label, line);
             let is_explicit = pair.is_explicit;
-            let new = Reading {
+            let new = PrintedValue {
                 kind,
                 label,
                 is_explicit,
@@ -282,7 +294,7 @@ impl Wanted {
                 ..reading(average.map_or(pair.value.clone(), Ok))?
             };
             match &best {
-                Some(old) if old.kind == Kind::Plain && kind == Kind::Plain => {
+                Some(old) if old.kind == SourceKind::Plain && kind == SourceKind::Plain => {
                     return Err(ambiguous(name, old, &new));
                 }
                 Some(old) if old.kind >= kind => {}
@@ -296,18 +308,18 @@ impl Wanted {
     }
 }
 
-fn kind_of(name: &str, label: &[String], line: &Line<'_>) -> Kind {
+fn kind_of(name: &str, label: &[String], line: &ParsedLine<'_>) -> SourceKind {
     let mut all = words(name).chain(label.iter().map(String::as_str));
     let is_evaluation = all.any(|word| split_of(word).is_some_and(|split| split != "train"));
     let has = |words: &[&str]| label.iter().any(|word| words.contains(&word.as_str()));
     if has(&["best", "max", "min", "lowest", "highest", "previous"]) {
-        Kind::Best
+        SourceKind::Best
     } else if line.is_bar {
-        Kind::Bar
+        SourceKind::Bar
     } else if line.is_batch && (!is_evaluation || line.is_evaluation_batch()) || has(&["batch"]) {
-        Kind::Batch
+        SourceKind::Batch
     } else {
-        Kind::Plain
+        SourceKind::Plain
     }
 }
 

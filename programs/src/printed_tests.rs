@@ -3,11 +3,14 @@
 use super::*;
 use proptest::prelude::*;
 
-fn reader(metric: &str, patterns: &[&str], log: &str) -> Reader {
-    let patterns = patterns.iter().map(|it| (*it).to_owned()).collect();
-    let mut reader =
-        Reader::new(Options { metrics: vec![metric.to_owned()], patterns, ..Options::default() })
-            .unwrap();
+fn reader(metric: &str, patterns: &[&str], log: &str) -> MetricReader {
+    let patterns = patterns.iter().map(|pattern| (*pattern).to_owned()).collect();
+    let mut reader = MetricReader::new(Options {
+        metrics: vec![metric.to_owned()],
+        patterns,
+        ..Options::default()
+    })
+    .unwrap();
     for line in log.split_inclusive(['\r', '\n']) {
         reader.add_line(&without_escapes(line));
     }
@@ -17,7 +20,9 @@ fn reader(metric: &str, patterns: &[&str], log: &str) -> Reader {
 
 fn values_with(metric: &str, patterns: &[&str], log: &str) -> Result<Vec<f64>, String> {
     let reader = reader(metric, patterns, log);
-    reader.error.map_or(Ok(reader.epochs.ready.iter().map(|it| it[metric]).collect()), Err)
+    reader
+        .error
+        .map_or(Ok(reader.epochs.ready.iter().map(|metrics| metrics[metric]).collect()), Err)
 }
 
 fn values(metric: &str, log: &str) -> Result<Vec<f64>, String> {
@@ -84,7 +89,7 @@ fn names_may_have_several_words() {
 }
 
 #[test]
-fn a_number_is_read_whole_or_rejected() {
+fn a_number_is_parsed_completely_or_rejected() {
     assert!(values("params", "params: 101 K").is_err());
     for (text, value) in [
         ("1,234.5", 1234.5),

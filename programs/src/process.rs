@@ -6,10 +6,10 @@ mod tree;
 
 use crate::environment::{self, Variables};
 use crate::fork_server::ForkServer;
-use crate::place::Place;
 use crate::saves::Saves;
+use crate::workspace::Workspace;
 use crate::{Error, Job, interrupted, package};
-use output::Output;
+use output::ProcessOutput;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::Signal;
 use std::ffi::OsString;
@@ -52,8 +52,8 @@ pub(crate) struct Process {
     origin: Origin,
     tree: Tree,
     watchdog: Option<Child>,
-    pub(crate) place: Place,
-    pub(crate) output: Output,
+    pub(crate) workspace: Workspace,
+    pub(crate) output: ProcessOutput,
     /// Set once it has exited and its output has been read.
     pub(crate) status: Option<ExitStatus>,
     /// Between SIGTERM and SIGKILL.
@@ -67,19 +67,19 @@ impl Process {
     pub(crate) fn spawn(
         arguments: &[OsString],
         job: &Job<'_>,
-        place: Place,
+        workspace: Workspace,
         threads: Option<u32>,
         variables: Variables,
     ) -> Result<Self, Error> {
         let hosting = job.hosting;
         let folder = job.folder()?;
-        let (output, [stdout, stderr]) = Output::new().map_err(interrupted)?;
+        let (output, [stdout, stderr]) = ProcessOutput::new().map_err(interrupted)?;
         let mut command = Command::new(&arguments[0]);
         command.args(&arguments[1..]).current_dir(&folder).process_group(0);
-        command.env_clear().envs(environment::base(hosting, &place, threads)).envs(variables);
+        command.env_clear().envs(environment::base(hosting, &workspace, threads)).envs(variables);
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
-        package::write(place.path()).map_err(interrupted)?;
-        place.hand_over()?;
+        package::write(workspace.path()).map_err(interrupted)?;
+        workspace.grant_access()?;
         if let Some(user) = hosting.user {
             command.uid(user).gid(user);
         }
@@ -90,38 +90,44 @@ impl Process {
                 folder.display()
             ))
         })?;
-        Ok(Self::watched(child.id(), Origin::Spawned(child), place, output, job))
+        Ok(Self::watched(child.id(), Origin::Spawned(child), workspace, output, job))
     }
 
     pub(crate) fn fork(
         server: Arc<ForkServer>,
         job: &Job<'_>,
-        place: Place,
+        workspace: Workspace,
         variables: &Variables,
     ) -> Result<Self, Error> {
-        place.hand_over()?;
-        let (output, writers) = Output::new().map_err(interrupted)?;
+        workspace.grant_access()?;
+        let (output, writers) = ProcessOutput::new().map_err(interrupted)?;
         let id = server.fork(variables, &writers)?;
-        Ok(Self::watched(id, Origin::Forked(server), place, output, job))
+        Ok(Self::watched(id, Origin::Forked(server), workspace, output, job))
     }
 
-    fn watched(id: u32, origin: Origin, place: Place, mut output: Output, job: &Job<'_>) -> Self {
+    fn watched(
+        id: u32,
+        origin: Origin,
+        workspace: Workspace,
+        mut output: ProcessOutput,
+        job: &Job<'_>,
+    ) -> Self {
         // The OOM killer should pick a trial, not the node.
         let _ = std::fs::write(format!("/proc/{id}/oom_score_adj"), "1000");
         let mut watchdog = Command::new("sh");
-        watchdog.args(["-c", WATCHDOG, &id.to_string()]).args(place.folders()).process_group(0);
+        watchdog.args(["-c", WATCHDOG, &id.to_string()]).args(workspace.folders()).process_group(0);
         let watchdog =
             watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
         output.log_to(job.hosting.log.as_deref());
         let pipes = output.open_pipes().filter_map(|pipe| rustix::fs::fstat(pipe).ok());
         let pipes = pipes.map(|pipe| format!("pipe:[{}]", pipe.st_ino).into()).collect();
-        let tree = Tree::new(id, place.path(), pipes);
+        let tree = Tree::new(id, workspace.path(), pipes);
         let now = Instant::now();
         Self {
             origin,
             tree,
             watchdog,
-            place,
+            workspace,
             output,
             status: None,
             grace: Duration::ZERO,
@@ -200,7 +206,7 @@ impl Process {
         job: &Job<'_>,
     ) -> Result<UnixStream, Error> {
         loop {
-            job.beat(self.poll(Some(listener.as_fd()), POLL))?;
+            job.send_heartbeat(self.poll(Some(listener.as_fd()), POLL))?;
             match (listener.accept(), self.status) {
                 (Ok((stream, _)), _) => {
                     return stream.set_nonblocking(false).map(|()| stream).map_err(interrupted);
@@ -238,13 +244,14 @@ impl Process {
     /// Classifies an exit. Shells and launchers turn a child's death by signal N into code 128 + N.
     pub(crate) fn failure(&self, status: ExitStatus) -> Error {
         let cause = self.output.cause().unwrap_or_else(|| "it printed nothing".to_owned());
-        let from_shell = status.code().map(|code| code - 128).filter(|it| (1..32).contains(it));
+        let from_shell =
+            status.code().map(|code| code - 128).filter(|signal| (1..32).contains(signal));
         match status.signal().or(from_shell) {
             Some(9) => interrupted("killed by SIGKILL, perhaps by the OOM killer"),
             Some(signal) => interrupted(format!("{}: {cause}", ExitStatus::from_raw(signal))),
             None if self.output.mentions_kill() => interrupted(cause),
             None if status.code() == Some(1)
-                && ["Error", "Exception"].iter().any(|it| cause.contains(it)) =>
+                && ["Error", "Exception"].iter().any(|keyword| cause.contains(keyword)) =>
             {
                 Error::Failed(cause)
             }

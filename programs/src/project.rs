@@ -7,7 +7,7 @@ pub mod sources;
 
 pub use rules::Rules;
 
-use crate::{Error, interrupted, locked, place};
+use crate::{Error, interrupted, locked, workspace};
 use sources::Sources;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -23,10 +23,10 @@ pub(crate) const PREFIX: &str = "wallaby-project-";
 pub type Unpack = dyn Fn(&Path) -> Result<(), String> + Send + Sync;
 
 /// Size and change time: while these are the same, a file need not be hashed again.
-type Stamp = Option<(u64, i64, i64)>;
+type FileStamp = Option<(u64, i64, i64)>;
 
 enum Location {
-    InPlace { sources: Sources, originals: PathBuf, verified: Mutex<Vec<Stamp>> },
+    InPlace { sources: Sources, originals: PathBuf, verified: Mutex<Vec<FileStamp>> },
     Packed { unpack: Box<Unpack>, unpacked: Mutex<Option<TempDir>> },
 }
 
@@ -70,7 +70,7 @@ impl Project {
     pub fn originals(&self) -> Option<Self> {
         let Location::InPlace { sources, originals, .. } = &self.location else { return None };
         let stale: Vec<_> =
-            sources.changed(&self.folder).iter().map(|it| self.folder.join(it)).collect();
+            sources.changed(&self.folder).iter().map(|path| self.folder.join(path)).collect();
         let originals = std::path::absolute(originals).ok()?;
         let is_usable = !stale.is_empty() && sources.changed(&originals).is_empty();
         is_usable.then(|| Self {
@@ -87,9 +87,9 @@ impl Project {
         let stamp = |path| {
             fs::metadata(self.folder.join(path))
                 .ok()
-                .map(|it| (it.len(), it.ctime(), it.ctime_nsec()))
+                .map(|metadata| (metadata.len(), metadata.ctime(), metadata.ctime_nsec()))
         };
-        let stamps: Vec<Stamp> = sources.paths().map(stamp).collect();
+        let stamps: Vec<FileStamp> = sources.paths().map(stamp).collect();
         if *locked(verified) == stamps {
             return Ok(());
         }
@@ -118,8 +118,8 @@ impl Project {
         }
         let folder = TempDir::with_prefix_in(PREFIX, &self.folder).map_err(interrupted)?;
         unpack(folder.path())
-            .map_err(|why| interrupted(format!("cannot unpack the code: {why}")))?;
-        user.map_or(Ok(()), |user| place::share(folder.path(), Some(user), user))
+            .map_err(|reason| interrupted(format!("cannot unpack the code: {reason}")))?;
+        user.map_or(Ok(()), |user| workspace::share(folder.path(), Some(user), user))
             .map_err(interrupted)?;
         Ok(unpacked.insert(folder).path().to_owned())
     }

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 fn project(files: &[(&str, &str)]) -> TempDir {
     let folder = TempDir::with_prefix("project").unwrap();
     for (name, text) in files.iter() {
-        place::write(&folder.path().join(name), text.as_bytes()).unwrap();
+        workspace::write(&folder.path().join(name), text.as_bytes()).unwrap();
     }
     folder
 }
@@ -37,7 +37,7 @@ fn dependencies_are_tracked_and_outputs_and_other_scripts_are_not() {
         "made.yaml",
         "results.json",
     ]
-    .map(|it| (it, ""));
+    .map(|name| (name, ""));
     let folder = project(&[&tracked[..], &others].concat());
     let sources =
         Sources::find(folder.path(), &["sh run.sh results.json > made.yaml"], &Rules::default());

@@ -4,8 +4,8 @@ mod epochs;
 
 pub(crate) use epochs::Epochs;
 
-use crate::channel::{Message, Numbers};
-use crate::printed::{Options, Reader};
+use crate::channel::{Numbers, ProgramMessage};
+use crate::printed::{MetricReader, Options};
 use crate::{Error, Job};
 use std::collections::BTreeSet;
 use wallaby_core::unit::Metrics;
@@ -15,9 +15,9 @@ pub(crate) struct Reports {
     options: Options,
     channel: Epochs,
     /// `None` for functions, and from the first report on.
-    printed: Option<Reader>,
+    printed: Option<MetricReader>,
     /// The same, ignoring case. It counts only if the exact name never appears.
-    caseless: Option<Reader>,
+    caseless: Option<MetricReader>,
     /// Prints count only if the program exits without having used `wallaby.report`.
     expects_channel: bool,
     has_printed_epochs: bool,
@@ -46,7 +46,7 @@ impl Reports {
             trace: hosting.trace,
         };
         let reader = |options| {
-            reads_output.then(|| Reader::new(options)).transpose().map_err(Error::Misread)
+            reads_output.then(|| MetricReader::new(options)).transpose().map_err(Error::Misread)
         };
         Ok(Self {
             channel: Epochs::new(&options),
@@ -73,7 +73,7 @@ impl Reports {
         for reader in self.printed.iter_mut().chain(&mut self.caseless) {
             reader.add_line(line);
         }
-        if self.printed.as_ref().is_some_and(Reader::has_found_all) {
+        if self.printed.as_ref().is_some_and(MetricReader::has_found_all) {
             self.caseless = None;
         }
         self.check_printed()
@@ -88,29 +88,29 @@ impl Reports {
     }
 
     /// Returns a line for the log.
-    pub(crate) fn add_message(&mut self, message: Message) -> Result<String, Error> {
+    pub(crate) fn add_message(&mut self, message: ProgramMessage) -> Result<String, Error> {
         let (source, metrics) = match message {
-            Message::Announce {} => {
+            ProgramMessage::Announce {} => {
                 self.expects_channel = !self.has_printed_epochs;
                 return Ok(String::new());
             }
-            Message::Pruned {} => {
+            ProgramMessage::Pruned {} => {
                 self.is_pruned = true;
                 return Ok("pruned by the function\n".to_owned());
             }
-            Message::Suggest(_) | Message::Attributes(_) => return Ok(String::new()),
-            Message::Report(_) if self.has_printed_epochs => {
+            ProgramMessage::Suggest(_) | ProgramMessage::Attributes(_) => return Ok(String::new()),
+            ProgramMessage::Report(_) if self.has_printed_epochs => {
                 return Err(Error::Misread(
                     "a printed metric was counted as an epoch before the first `wallaby.report`; put \
                      `from wallaby import report` at the top of the script, so that prints are ignored".to_owned(),
                 ));
             }
-            Message::Report(Numbers(metrics)) => {
+            ProgramMessage::Report(Numbers(metrics)) => {
                 (self.printed, self.caseless) = (None, None);
                 self.channel.add(metrics.clone());
                 ("wallaby.report", metrics)
             }
-            Message::Returned(Numbers(metrics)) => {
+            ProgramMessage::Returned(Numbers(metrics)) => {
                 if self.returns_as_epoch && self.epochs_left > 0 && self.channel.count > 0 {
                     self.channel.add(metrics.clone());
                 }
@@ -124,10 +124,10 @@ impl Reports {
 
     /// The program has exited successfully.
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
-        self.printed.iter_mut().chain(&mut self.caseless).for_each(Reader::finish);
+        self.printed.iter_mut().chain(&mut self.caseless).for_each(MetricReader::finish);
         let mut is_late = std::mem::take(&mut self.expects_channel);
         if let Some(caseless) =
-            self.caseless.take().filter(|it| it.has_found_all() || it.error.is_some())
+            self.caseless.take().filter(|reader| reader.has_found_all() || reader.error.is_some())
         {
             (self.printed, is_late) = (Some(caseless), true);
         }
@@ -184,9 +184,10 @@ impl Reports {
 
     /// A function's return value, if it has the objective.
     pub(crate) fn returned(&mut self) -> Result<Option<Metrics>, Error> {
-        let has_objective =
-            |it: &Metrics| self.options.metrics.first().is_some_and(|name| it.contains_key(name));
-        self.returned.take().filter(has_objective).map(|it| self.finite(it)).transpose()
+        let has_objective = |metrics: &Metrics| {
+            self.options.metrics.first().is_some_and(|name| metrics.contains_key(name))
+        };
+        self.returned.take().filter(has_objective).map(|metrics| self.finite(metrics)).transpose()
     }
 
     /// Drops NaN and infinity, which fail the trial only in a metric that the study needs.
@@ -215,7 +216,7 @@ impl Reports {
         self.warnings
             .iter()
             .chain(printed)
-            .filter(|it| self.warned.insert((*it).clone()))
+            .filter(|warning| self.warned.insert((*warning).clone()))
             .cloned()
             .collect()
     }

@@ -5,7 +5,7 @@ mod context;
 
 use crate::Job;
 use crate::job::seed_number;
-use context::{Context, Quote};
+use context::{Quote, QuotingContext};
 use std::ops::Range;
 use wallaby_core::value::{Config, Value};
 
@@ -25,14 +25,15 @@ enum Form<'a> {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Filled {
+pub(crate) struct FilledCommand {
     pub(crate) command: String,
     pub(crate) variables: Vec<(String, String)>,
     pub(crate) has_pipe: bool,
 }
 
 fn is_word(text: &str, others: &str) -> bool {
-    !text.is_empty() && text.chars().all(|it| it.is_alphanumeric() || others.contains(it))
+    !text.is_empty()
+        && text.chars().all(|character| character.is_alphanumeric() || others.contains(character))
 }
 
 fn placeholders<'a>(
@@ -74,20 +75,26 @@ pub fn names(command: &str, is_known: &dyn Fn(&str) -> bool) -> Vec<String> {
 pub(crate) fn with_builtins(job: &Job<'_>) -> Config {
     // NumPy and scikit-learn reject larger seeds.
     let values = [job.hosting.trial, job.hosting.slot, (seed_number(job.seed) % (1 << 31)) as u32];
-    let builtins =
-        BUILTINS.iter().zip(values).map(|(name, it)| ((*name).to_owned(), i64::from(it).into()));
+    let builtins = BUILTINS
+        .iter()
+        .zip(values)
+        .map(|(name, number)| ((*name).to_owned(), i64::from(number).into()));
     let own = job.config.iter().filter(|(name, _)| crate::own_name(name) != *name);
     let own = own.map(|(name, value)| (crate::own_name(name).to_owned(), value.clone()));
     builtins.chain(job.config.clone()).chain(own).collect()
 }
 
-pub(crate) fn fill(command: &str, config: &Config) -> Filled {
-    let mut filled = Filled { has_pipe: Context::at_end_of(command).has_pipe, ..Filled::default() };
+pub(crate) fn fill(command: &str, config: &Config) -> FilledCommand {
+    let mut filled = FilledCommand {
+        has_pipe: QuotingContext::at_end_of(command).has_pipe,
+        ..FilledCommand::default()
+    };
     let mut done = 0;
     for (range, name, form) in placeholders(command, &|name| config.contains_key(name)) {
         let Some(value) = config.get(&name).filter(|_| range.start >= done) else { continue };
-        let words =
-            arguments(value, form).into_iter().map(|it| filled.embed(it, &command[..range.start]));
+        let words = arguments(value, form)
+            .into_iter()
+            .map(|argument| filled.embed(argument, &command[..range.start]));
         let words = words.collect::<Vec<_>>().join(" ");
         filled.command.extend([&command[done..range.start], &words]);
         done = range.end;
@@ -96,17 +103,19 @@ pub(crate) fn fill(command: &str, config: &Config) -> Filled {
     filled
 }
 
-impl Filled {
+impl FilledCommand {
     /// The shell text that expands to `text` when it follows `before`.
     fn embed(&mut self, mut text: String, before: &str) -> String {
         if is_plain(&text) {
             return text;
         }
-        let context = Context::at_end_of(before);
+        let context = QuotingContext::at_end_of(before);
         if let Some((Quote::Single | Quote::Double, start)) = context.open.last()
             && starts_shell(&before[..start - 1])
         {
-            text = match Context::at_end_of(&before[*start..].replace("\\\"", "\"")).innermost() {
+            text = match QuotingContext::at_end_of(&before[*start..].replace("\\\"", "\""))
+                .innermost()
+            {
                 Some(Quote::Single) => format!("'{}'", quoted(&text)),
                 Some(Quote::Double) => format!("\"{}\"", quoted(&text)),
                 _ => quoted(&text),
@@ -128,9 +137,11 @@ impl Filled {
 /// Whether the next word is parsed by another shell, as after `bash -c`.
 fn starts_shell(before: &str) -> bool {
     let last = before.rsplit([';', '&', '|', '\n']).next().unwrap_or_default();
-    let words: Vec<_> = last.split_whitespace().filter_map(|it| it.rsplit('/').next()).collect();
-    let program = words.iter().rev().find(|it| !it.starts_with('-') && **it != "pipefail");
-    let takes_script = words.last().is_some_and(|it| it.starts_with('-') && it.ends_with('c'));
+    let words: Vec<_> =
+        last.split_whitespace().filter_map(|word| word.rsplit('/').next()).collect();
+    let program = words.iter().rev().find(|word| !word.starts_with('-') && **word != "pipefail");
+    let takes_script =
+        words.last().is_some_and(|word| word.starts_with('-') && word.ends_with('c'));
     matches!(words.first(), Some(&"eval" | &"ssh"))
         || takes_script && matches!(program, Some(&"sh" | &"bash" | &"dash" | &"zsh"))
 }
@@ -145,7 +156,10 @@ fn arguments(value: &Value, form: Form<'_>) -> Vec<String> {
         Value::List(items) => items.as_slice(),
         value => std::slice::from_ref(value),
     };
-    [option.to_owned()].into_iter().chain(values.iter().map(|it| text(it, Form::Plain))).collect()
+    [option.to_owned()]
+        .into_iter()
+        .chain(values.iter().map(|item| text(item, Form::Plain)))
+        .collect()
 }
 
 fn text(value: &Value, form: Form<'_>) -> String {

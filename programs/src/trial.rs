@@ -5,17 +5,17 @@ pub(crate) mod annotations;
 mod capture;
 mod restart;
 
-use crate::channel::{self, Message, Sender};
+use crate::channel::{self, ProgramMessage, Sender};
 use crate::checkpoint::Checkpoint;
 use crate::fork_server::start_python;
 use crate::machine::Lease;
-use crate::place::Place;
 use crate::process::{POLL, Process};
 use crate::reports::Reports;
 use crate::saves::Saves;
+use crate::workspace::Workspace;
 use crate::{Error, Hosting, Job, environment, interrupted, locked, template};
 use annotations::Annotator;
-use capture::History;
+use capture::SaveHistory;
 use rustix::process::Signal;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener;
@@ -136,7 +136,7 @@ pub(crate) struct TrialProcess {
     /// It has not reported yet.
     is_new: bool,
     started: Instant,
-    history: History,
+    history: SaveHistory,
     reports: Reports,
     annotator: Annotator,
     listener: UnixListener,
@@ -155,29 +155,31 @@ impl TrialProcess {
     ) -> Result<Self, Error> {
         let hosting = job.hosting;
         let lease = hosting.machine().lease(job)?;
-        let place = Place::new(hosting)?;
+        let workspace = Workspace::new(hosting)?;
         let resumed = previous
             .filter(|_| job.resumes())
             .map(|previous| Checkpoint::decode(&(previous.load)()?))
             .transpose()?
             .filter(|checkpoint| !checkpoint.is_inexact)
             .unwrap_or_default();
-        place.restore(&resumed.files)?;
-        let history = History::new(Saves::of(&place.files()));
-        let (listener, path) = place.socket()?;
-        let mut variables = environment::of_trial(job, &place, &lease);
+        workspace.restore(&resumed.files)?;
+        let history = SaveHistory::new(Saves::of(&workspace.files()));
+        let (listener, path) = workspace.socket()?;
+        let mut variables = environment::of_trial(job, &workspace, &lease);
         variables.insert("WALLABY_REPORT".into(), path.into());
         variables.insert("WALLABY_EPOCH".into(), resumed.reports.to_string().into());
-        variables.extend(job.donor().map(|it| ("WALLABY_DONOR".into(), it.to_string().into())));
+        variables
+            .extend(job.donor().map(|donor| ("WALLABY_DONOR".into(), donor.to_string().into())));
         let reports = Reports::new(job, kind == "command", epochs)?;
         let mut process = if kind == "command" {
             let filled = template::fill(job.text(kind), &template::with_builtins(job));
-            variables
-                .extend(filled.variables.into_iter().map(|(name, it)| (name.into(), it.into())));
+            variables.extend(
+                filled.variables.into_iter().map(|(name, value)| (name.into(), value.into())),
+            );
             let arguments = ["sh", "-c", WRAPPER, &filled.command, &filled.has_pipe.to_string()];
-            Process::spawn(&arguments.map(Into::into), job, place, None, variables)?
+            Process::spawn(&arguments.map(Into::into), job, workspace, None, variables)?
         } else {
-            start_python(job.text(kind), job, place, None, variables)?
+            start_python(job.text(kind), job, workspace, None, variables)?
         };
         process.grace = hosting.grace();
         let owner = (hosting.study(), hosting.trial);
@@ -211,8 +213,9 @@ impl TrialProcess {
         let report = self.next_new_report(job, &before, &mut output.repeated_epochs)?;
         let first_number =
             self.reports.number.and_then(|number| number.checked_sub(before.reports));
-        let first_number = first_number
-            .filter(|it| *it <= 1 && (before.reports == 0 || before.first_number == Some(*it)));
+        let first_number = first_number.filter(|number| {
+            *number <= 1 && (before.reports == 0 || before.first_number == Some(*number))
+        });
         let is_early = report.is_none() && (before.reports > 0 || self.reports.is_pruned);
         let mut checkpoint = match report {
             Some(metrics) => Checkpoint { first_number, ..self.capture(job, metrics)? },
@@ -250,8 +253,11 @@ impl TrialProcess {
             self.process.signal(Signal::CONT);
         }
         loop {
-            let failure =
-                self.process.status.filter(|it| !it.success()).map(|it| self.process.failure(it));
+            let failure = self
+                .process
+                .status
+                .filter(|status| !status.success())
+                .map(|status| self.process.failure(status));
             match (self.reports.next(), failure) {
                 // What it printed last may come from a signal handler.
                 (_, Some(error @ Error::Interrupted(_))) | (None, Some(error)) => {
@@ -263,15 +269,18 @@ impl TrialProcess {
             if let Some(sender) = self.blocked.take() {
                 sender.release();
             }
-            job.beat(true).and(job.hosting.machine().check_terminating(Duration::ZERO))?;
+            job.send_heartbeat(true)
+                .and(job.hosting.machine().check_terminating(Duration::ZERO))?;
             let mut is_active = self.read_output(POLL)?;
             if let Some((message, sender)) = channel::receive(&self.listener)? {
                 is_active = true;
-                self.take_message(job, message, sender)?;
+                self.handle_message(job, message, sender)?;
             }
             if is_active {
                 last_active = Instant::now();
-            } else if let Some(stall) = job.hosting.stall.filter(|it| last_active.elapsed() > *it) {
+            } else if let Some(stall) =
+                job.hosting.stall.filter(|limit| last_active.elapsed() > *limit)
+            {
                 return Err(interrupted(format!(
                     "no output and no CPU use for {stall:?} (budget.stall)"
                 )));
@@ -279,31 +288,31 @@ impl TrialProcess {
         }
     }
 
-    fn take_message(
+    fn handle_message(
         &mut self,
         job: &Job<'_>,
-        message: Message,
+        message: ProgramMessage,
         sender: Sender,
     ) -> Result<(), Error> {
         let mut sender = Some(sender);
         // Its earlier output comes first in the log.
         self.read_output(Duration::ZERO)?;
         let line = match message {
-            Message::Suggest(request) => {
-                let (answer, line) = self.annotator.suggest(job, request);
+            ProgramMessage::Suggest(request) => {
+                let (response, line) = self.annotator.suggest(job, request);
                 if let Some(sender) = sender.take() {
-                    sender.answer(&answer);
+                    sender.respond(&response);
                 }
                 Ok(line)
             }
-            Message::Attributes(all) => {
-                for it in self.annotator.store(all) {
-                    self.reports.warn(it);
+            ProgramMessage::Attributes(all) => {
+                for warning in self.annotator.store(all) {
+                    self.reports.warn(warning);
                 }
                 Ok(String::new())
             }
             message => {
-                if matches!(message, Message::Returned(_) | Message::Pruned {}) {
+                if matches!(message, ProgramMessage::Returned(_) | ProgramMessage::Pruned {}) {
                     self.process.note_children();
                 }
                 self.reports.add_message(message)
@@ -318,9 +327,9 @@ impl TrialProcess {
         if self.process.status.is_some() {
             return Ok(false);
         }
-        let began = Instant::now();
+        let start = Instant::now();
         let is_active = self.process.poll(Some(self.listener.as_fd()), timeout);
-        self.history.running += began.elapsed();
+        self.history.running += start.elapsed();
         for line in &self.process.output.lines {
             self.reports.add_line(line)?;
         }
@@ -355,14 +364,15 @@ impl TrialProcess {
         checkpoint: &mut Checkpoint,
         returned: Option<&Metrics>,
     ) -> Result<(), Error> {
-        let mut at_report = std::mem::replace(&mut checkpoint.files, self.process.place.kept()?);
+        let mut at_report =
+            std::mem::replace(&mut checkpoint.files, self.process.workspace.read_saved_files()?);
         // A different return value describes the final files, and a print is not synchronised with
         // any files.
-        let stands = returned
+        let matches_last_report = returned
             .into_iter()
             .flatten()
-            .all(|(name, it)| checkpoint.metrics.get(name) == Some(it));
-        if stands && self.reports.uses_channel() {
+            .all(|(name, value)| checkpoint.metrics.get(name) == Some(value));
+        if matches_last_report && self.reports.uses_channel() {
             at_report.retain(|path, bytes| checkpoint.files.get(path) != Some(bytes));
             checkpoint.overwritten = at_report;
         }

@@ -156,7 +156,7 @@ fn a_cancelled_program_gets_sigterm_and_time_and_then_nothing_is_left() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_save_that_is_under_way_at_the_print_is_kept_whole() {
+fn a_save_in_progress_at_the_print_is_kept_whole() {
     let command =
         "exec 3> $WALLABY_FOLDER/a; echo loss: 1; sleep 0.3; echo whole >&3; exec 3>&-; sleep 1000";
     let (checkpoint, output) = Trial::command(command, 2).epoch().unwrap();
@@ -170,7 +170,7 @@ fn a_save_right_after_the_print_belongs_to_that_epoch() {
 }
 
 #[test]
-fn a_restarted_program_is_lined_up_by_its_epoch_numbers_or_fails() {
+fn a_restarted_program_is_aligned_by_its_epoch_numbers_or_fails() {
     let third = |label: &str, restarts_at: u32, resumes: bool| {
         let command =
             format!("for n in $(seq $(cat start || echo 1) 4); do echo {label} loss: $n; done");
@@ -193,7 +193,7 @@ fn a_restarted_program_is_lined_up_by_its_epoch_numbers_or_fails() {
 }
 
 #[test]
-fn nothing_resumes_from_files_that_were_taken_too_late() {
+fn nothing_resumes_from_files_that_were_captured_too_late() {
     let command =
         "echo $WALLABY_EPOCH | tee start > $WALLABY_FOLDER/a; env printf 'loss: 1\\nloss: 2\\n'";
     let mut trial = Trial::command(command, 2);

@@ -9,9 +9,9 @@ use crate::channel::{MESSAGE_BYTES_MAX, Numbers};
 use crate::fork_server::start_python;
 use crate::job::seed_number;
 use crate::machine::Lease;
-use crate::place::Place;
 use crate::process::{POLL, Process};
 use crate::trial::SIGNAL_DELAY;
+use crate::workspace::Workspace;
 use crate::{Error, FOLDER, Job, environment, interrupted, locked};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -32,7 +32,7 @@ const PROTOCOL: u32 = 1;
 const EXIT_WAIT: Duration = Duration::from_secs(10);
 
 /// One unit for a worker.
-struct Order<'a> {
+struct WorkRequest<'a> {
     /// The setting that names the code: `class` or `worker`.
     kind: &'a str,
     /// `train` or `scores`.
@@ -55,7 +55,7 @@ struct Order<'a> {
 
 /// The result of a unit.
 #[derive(Debug)]
-struct Done {
+struct WorkResult {
     /// What the worker has reported.
     metrics: Metrics,
     /// The scores or the checkpoint; empty if [`crate::Hosting::checkpoints`] has taken it.
@@ -65,19 +65,20 @@ struct Done {
 }
 
 /// Runs a unit on an idle worker or a new one.
-fn run(job: &Job<'_>, order: &Order<'_>) -> Result<Done, Error> {
+fn run(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
     let hosting = job.hosting;
     let machine = job.hosting.machine();
     hosting.check_code()?;
-    let key = (hosting.study(), job.text(order.kind).to_owned(), job.text(FOLDER).to_owned());
+    let key = (hosting.study(), job.text(work.kind).to_owned(), job.text(FOLDER).to_owned());
     let idle = {
         let mut workers = locked(&machine.workers);
         let fitting = workers.iter().enumerate().filter(|(_, (_, other, _))| *other == key);
-        let best = fitting.filter_map(|(at, (.., worker))| Some((worker.distance(job)?, at))).min();
+        let best =
+            fitting.filter_map(|(at, (.., worker))| Some((worker.affinity_rank(job)?, at))).min();
         best.map(|(_, at)| workers.remove(at))
     };
-    let worker = idle.map_or_else(|| Worker::start(job, order.kind), |(.., worker)| Ok(worker));
-    let done = worker.and_then(|mut worker| Ok((worker.work(job, order)?, worker)));
+    let worker = idle.map_or_else(|| Worker::start(job, work.kind), |(.., worker)| Ok(worker));
+    let done = worker.and_then(|mut worker| Ok((worker.work(job, work)?, worker)));
     hosting.check_code()?;
     let (result, worker) =
         done.or_else(|error| machine.check_terminating(SIGNAL_DELAY).and(Err(error)))?;
@@ -121,18 +122,22 @@ enum Response {
 impl Worker {
     fn start(job: &Job<'_>, kind: &str) -> Result<Self, Error> {
         let lease = job.hosting.machine().lease(job)?;
-        let place = Place::for_worker(job.hosting)?;
-        let (listener, path) = place.socket()?;
-        let mut variables = environment::of_trial(job, &place, &lease);
+        let workspace = Workspace::for_worker(job.hosting)?;
+        let (listener, path) = workspace.socket()?;
+        let mut variables = environment::of_trial(job, &workspace, &lease);
         variables.insert("WALLABY_SOCKET".into(), path.into());
         // The order of sums, and with it the result, depends on the number of threads.
         let code = job.text(kind);
         let threads = Some(1);
         let mut process = match kind {
-            "class" => start_python(code, job, place, threads, variables)?,
-            _ => {
-                Process::spawn(&["sh", "-c", code].map(Into::into), job, place, threads, variables)?
-            }
+            "class" => start_python(code, job, workspace, threads, variables)?,
+            _ => Process::spawn(
+                &["sh", "-c", code].map(Into::into),
+                job,
+                workspace,
+                threads,
+                variables,
+            )?,
         };
         let stream = BufReader::new(process.accept(&listener, job)?);
         let mut worker =
@@ -149,32 +154,32 @@ impl Worker {
     }
 
     fn has_loaded(&self, job: &Job<'_>) -> bool {
-        let input = job.hosting.checkpoints.as_ref().and_then(|it| it.input());
+        let input = job.hosting.checkpoints.as_ref().and_then(|store| store.input());
         input.is_some_and(|input| self.loaded == Some((job.hosting.trial, input)))
     }
 
     /// Lower is better for this unit; `None` if another slot's trial is likely to return to it.
-    fn distance(&self, job: &Job<'_>) -> Option<u8> {
+    fn affinity_rank(&self, job: &Job<'_>) -> Option<u8> {
         let choices = [self.has_loaded(job), self.slot == job.hosting.slot, self.loaded.is_none()];
         choices.iter().position(|fits| *fits).map(|at| at as u8)
     }
 
-    fn work(&mut self, job: &Job<'_>, order: &Order<'_>) -> Result<Done, Error> {
+    fn work(&mut self, job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
         self.process.output.log_to(job.hosting.log.as_deref());
-        let request = self.request(job, order)?;
+        let request = self.request(job, work)?;
         let stream = self.stream.get_mut();
         let sent =
             stream.set_nonblocking(false).and_then(|()| stream.write_all(request.as_bytes()));
         sent.map_err(|_| self.disconnected())?;
         let (metrics, loaded, stays, warnings) = loop {
             match self.receive(job)? {
-                Response::Progress { done, of } => (order.progress)(done, of),
+                Response::Progress { done, of } => (work.progress)(done, of),
                 Response::Done { metrics, loaded, stays, warnings } => {
                     break (metrics, loaded, stays, warnings);
                 }
                 Response::Ready { .. } => return Err(interrupted("it restarted within a unit")),
             }
-            job.beat(false)?;
+            job.send_heartbeat(false)?;
         };
         // Its last output belongs in this trial's log.
         self.process.poll(None, Duration::ZERO);
@@ -183,71 +188,76 @@ impl Worker {
             return Err(Error::Diverged(format!("{name} is {value}")));
         }
         let hosting = job.hosting;
-        let made = self.process.place.made()?;
-        self.process.place.clear();
+        let output = self.process.workspace.open_output()?;
+        self.process.workspace.clear();
         (self.slot, self.loaded) = (hosting.slot, None);
         for warning in warnings {
             self.process.output.log(format!("wallaby: {warning}\n").as_bytes());
             hosting.checkpoints.as_ref().inspect(|store| store.warn(warning));
         }
-        let written = match (made, hosting.checkpoints.as_ref().filter(|_| order.action == "train"))
-        {
-            (Some((file, bytes)), Some(store)) => {
-                let digest = while_beating(job, || store.keep(file, bytes))?;
-                self.loaded = loaded.then_some((hosting.trial, digest));
-                Some(Vec::new())
-            }
-            (Some((file, bytes)), None) => {
-                let mut content = Vec::new();
-                file.take(bytes).read_to_end(&mut content).map_err(interrupted)?;
-                Some(content)
-            }
-            (None, _) => None,
-        };
-        Ok(Done { metrics, written, stays })
+        let written =
+            match (output, hosting.checkpoints.as_ref().filter(|_| work.action == "train")) {
+                (Some((file, bytes)), Some(store)) => {
+                    let digest = with_heartbeats(job, || store.keep(file, bytes))?;
+                    self.loaded = loaded.then_some((hosting.trial, digest));
+                    Some(Vec::new())
+                }
+                (Some((file, bytes)), None) => {
+                    let mut content = Vec::new();
+                    file.take(bytes).read_to_end(&mut content).map_err(interrupted)?;
+                    Some(content)
+                }
+                (None, _) => None,
+            };
+        Ok(WorkResult { metrics, written, stays })
     }
 
-    fn request(&self, job: &Job<'_>, order: &Order<'_>) -> Result<String, Error> {
+    fn request(&self, job: &Job<'_>, work: &WorkRequest<'_>) -> Result<String, Error> {
         let hosting = job.hosting;
-        let place = &self.process.place;
+        let workspace = &self.process.workspace;
         let loaded = self.has_loaded(job);
-        let state = match hosting.checkpoints.as_ref().filter(|it| it.input().is_some()) {
+        let state = match hosting.checkpoints.as_ref().filter(|store| store.input().is_some()) {
             Some(_) if loaded => None,
             Some(store) => {
-                let path = place.give("state", |path| fs::write(path, []))?;
-                Some(while_beating(job, || store.restore(&path)).map(|()| path))
+                let path = workspace.stage_input("state", |path| fs::write(path, []))?;
+                Some(with_heartbeats(job, || store.restore(&path)).map(|()| path))
             }
-            None => order.state.map(|state| place.give("state", |path| fs::write(path, state))),
+            None => work
+                .state
+                .map(|state| workspace.stage_input("state", |path| fs::write(path, state))),
         };
-        let shards = hosting.shards.as_ref().map(|shards| place.give_shards(shards)).transpose()?;
+        let shards =
+            hosting.shards.as_ref().map(|shards| workspace.stage_shards(shards)).transpose()?;
         let rows = match &hosting.rows {
             _ if shards.is_some() => None,
             Some(rows) if hosting.user.is_none() => {
                 Some(std::path::absolute(rows).map_err(interrupted)?)
             }
             // Another user cannot read the blob store.
-            Some(rows) => Some(place.give("rows", |path| fs::copy(rows, path).map(drop))?),
-            None => Some(place.give("rows", |path| fs::write(path, order.rows))?),
+            Some(rows) => {
+                Some(workspace.stage_input("rows", |path| fs::copy(rows, path).map(drop))?)
+            }
+            None => Some(workspace.stage_input("rows", |path| fs::write(path, work.rows))?),
         };
         let request = json!({
-            "do": order.action,
+            "do": work.action,
             "config": job.hyperparameters(),
-            "data": order.data,
+            "data": work.data,
             "trial": hosting.trial,
             "slot": hosting.slot,
             "trial_seed": seed_number(job.seed),
-            "unit_seed": seed_number(order.unit_seed),
+            "unit_seed": seed_number(work.unit_seed),
             "epoch": hosting.epoch,
             "epochs": hosting.epochs,
-            "previous": hosting.history.as_ref().and_then(|it| it.metrics.as_ref()),
+            "previous": hosting.history.as_ref().and_then(|history| history.metrics.as_ref()),
             "donor": job.donor(),
             "rows": rows,
             "shards": shards,
             "state": state.transpose()?,
             "loaded": loaded,
-            "stays": order.stays,
-            "next": place.wanted(),
-            "check": order.check,
+            "stays": work.stays,
+            "next": workspace.output_path(),
+            "check": work.check,
         });
         Ok(format!("{request}\n"))
     }
@@ -256,16 +266,18 @@ impl Worker {
         self.stream.get_ref().set_nonblocking(true).map_err(interrupted)?;
         let mut line = Vec::new();
         loop {
-            let left = MESSAGE_BYTES_MAX - line.len() as u64;
-            match self.stream.by_ref().take(left).read_until(b'\n', &mut line) {
+            let remaining = MESSAGE_BYTES_MAX - line.len() as u64;
+            match self.stream.by_ref().take(remaining).read_until(b'\n', &mut line) {
                 Ok(_) if line.ends_with(b"\n") => break,
-                Ok(count) if count as u64 == left => {
+                Ok(count) if count as u64 == remaining => {
                     return Err(Error::Failed("its response exceeds 1 MiB".to_owned()));
                 }
                 Err(error)
                     if error.kind() == ErrorKind::WouldBlock && self.process.status.is_none() =>
                 {
-                    job.beat(self.process.poll(Some(self.stream.get_ref().as_fd()), POLL))?;
+                    job.send_heartbeat(
+                        self.process.poll(Some(self.stream.get_ref().as_fd()), POLL),
+                    )?;
                 }
                 _ => return Err(self.disconnected()),
             }
@@ -283,14 +295,15 @@ impl Worker {
         while self.process.status.is_none() && since.elapsed() < EXIT_WAIT {
             self.process.poll(None, POLL);
         }
-        self.process
-            .status
-            .map_or_else(|| interrupted("it closed its connection"), |it| self.process.failure(it))
+        self.process.status.map_or_else(
+            || interrupted("it closed its connection"),
+            |status| self.process.failure(status),
+        )
     }
 }
 
 /// Runs `copy` while sending heartbeats: copying a large checkpoint is progress, not a stall.
-fn while_beating<T: Send>(
+fn with_heartbeats<T: Send>(
     job: &Job<'_>,
     copy: impl FnOnce() -> Result<T, Error> + Send,
 ) -> Result<T, Error> {
@@ -300,7 +313,7 @@ fn while_beating<T: Send>(
         loop {
             match result.recv_timeout(POLL) {
                 Ok(result) => return result,
-                Err(RecvTimeoutError::Timeout) => drop(job.beat(true)),
+                Err(RecvTimeoutError::Timeout) => drop(job.send_heartbeat(true)),
                 Err(error) => return Err(interrupted(error)),
             }
         }

@@ -3,13 +3,13 @@
 mod cluster_client;
 mod failure;
 pub(crate) mod folder;
-mod refusal;
+mod io_message;
 
 pub use cluster_client::ClusterError;
-pub use failure::Failure;
-pub(crate) use failure::Kind;
+pub(crate) use failure::ErrorClass;
+pub use failure::ErrorSummary;
 
-use crate::study_file::Mistakes;
+use crate::study_file::Diagnostics;
 use clap::ValueEnum;
 use folder::{FolderError, resume_command};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 use wallaby_actors::cluster::node::ClusterNodeError;
-use wallaby_actors::cluster::node::refounding::RefoundingError;
+use wallaby_actors::cluster::node::forced_recovery::ForcedRecoveryError;
 use wallaby_actors::history::HistoryError;
 use wallaby_actors::node::NodeError;
 use wallaby_blobs::BlobError;
@@ -27,6 +27,8 @@ use wallaby_core::unit::{Failure as UnitFailure, Unit};
 use wallaby_data::DataError;
 use wallaby_journal::JournalError;
 use wallaby_train::DeviceError;
+
+pub use crate::deprecated::error::*;
 
 /// The exit codes. `wallaby --help` shows the doc comments of the variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -77,10 +79,10 @@ pub enum Code {
 pub enum Error {
     /// Errors in the study file, one per line.
     #[error("{0}")]
-    Mistakes(Mistakes),
+    Mistakes(Diagnostics),
     /// Errors in a cluster's configuration, one per line.
     #[error("{0}")]
-    Configuration(Mistakes),
+    Configuration(Diagnostics),
     /// A request to the cluster failed.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
@@ -99,12 +101,12 @@ pub enum Error {
         line: usize,
     },
     /// A file could not be read or written.
-    #[error("{path}: {words}", path = path.display(), words = refusal::words(source))]
+    #[error("{path}: {words}", path = path.display(), words = io_message::describe(source))]
     File { path: PathBuf, source: io::Error },
     /// The output could not be written to the path that the user chose.
     #[error(
         "{path}: {words}, expected {expected}{remedy}",
-        path = path.display(), words = refusal::words(source), remedy = remedy(source)
+        path = path.display(), words = io_message::describe(source), remedy = remedy(source)
     )]
     Out {
         path: PathBuf,
@@ -184,7 +186,7 @@ pub enum Error {
     DamagedBackup { path: PathBuf, why: String },
     /// Forced recovery of a cluster failed.
     #[error(transparent)]
-    Refounding(#[from] RefoundingError),
+    Refounding(#[from] ForcedRecoveryError),
     /// The local node failed.
     #[error(transparent)]
     Node(#[from] NodeError),
@@ -224,7 +226,7 @@ pub enum Error {
     NotFound(String),
     /// An error received from another process.
     #[error("{}", .0.message)]
-    Relayed(Failure),
+    Relayed(ErrorSummary),
     /// A bug or a system failure.
     #[error("{0}")]
     Unexpected(String),
@@ -264,8 +266,8 @@ impl Error {
             Error::NotRedone { failure: UnitFailure::StorageFull(_), .. } => Code::StorageFull,
             Error::NotRedone { failure: UnitFailure::DataUnusable(_), .. } => Code::Damaged,
             Error::StateUnknown { .. } | Error::DamagedBackup { .. } => Code::Damaged,
-            Error::Refounding(RefoundingError::Node(error)) => code_of_node(error),
-            Error::Refounding(RefoundingError::Journal(error)) => code_of_journal(error),
+            Error::Refounding(ForcedRecoveryError::Node(error)) => code_of_node(error),
+            Error::Refounding(ForcedRecoveryError::Journal(error)) => code_of_journal(error),
             Error::Refounding(_) => Code::RunFolder,
             Error::StoodStill { code, .. } => *code,
             Error::NoResult { .. } => Code::NoResult,
@@ -334,7 +336,7 @@ fn code_of_node(error: &ClusterNodeError) -> Code {
         ClusterNodeError::Blobs(BlobError::Full { .. }) => Code::StorageFull,
         ClusterNodeError::Folder { source, .. } => code_of_io(source),
         ClusterNodeError::Port(_) => Code::Usage,
-        ClusterNodeError::Refused(_)
+        ClusterNodeError::Rejected(_)
         | ClusterNodeError::NameTaken { .. }
         | ClusterNodeError::Copied { .. } => Code::NotAdmitted,
         _ => Code::Unexpected,
@@ -343,7 +345,7 @@ fn code_of_node(error: &ClusterNodeError) -> Code {
 
 fn code_of_journal(error: &JournalError) -> Code {
     match error {
-        JournalError::Damaged { .. } => Code::Damaged,
+        JournalError::Corrupt { .. } => Code::Damaged,
         JournalError::Newer { .. } | JournalError::InUse { .. } => Code::RunFolder,
         JournalError::Foreign { .. } | JournalError::Missing { .. } => Code::RunFolder,
         JournalError::Format1 { .. } => Code::RunFolder,

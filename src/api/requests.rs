@@ -7,7 +7,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value as Json};
 use std::path::PathBuf;
-use wallaby_core::cluster::user::Rights;
+use wallaby_core::cluster::user::UserRole;
 
 /// How long a token is valid by default.
 pub(crate) const TOKEN_DAYS: u64 = 365;
@@ -77,7 +77,7 @@ pub(crate) struct FiguresRequest {
     pub(crate) time: Option<String>,
     /// Trials to include in full, such as 3,17
     #[arg(long, value_name = "N", requires = "brief")]
-    #[serde(deserialize_with = "one")]
+    #[serde(deserialize_with = "single_value")]
     #[schemars(with = "Option<String>")]
     pub(crate) trials: Vec<String>,
 }
@@ -93,7 +93,7 @@ pub(crate) struct TrialsRequest {
     pub(crate) descending: bool,
     /// Filter, such as accuracy>0.95 or end=completed
     #[arg(long = "where", value_name = "COMPARISON")]
-    #[serde(rename = "where", deserialize_with = "one")]
+    #[serde(rename = "where", deserialize_with = "single_value")]
     #[schemars(with = "Option<String>")]
     pub(crate) filters: Vec<String>,
     /// Only trials on the Pareto front
@@ -240,7 +240,7 @@ pub(crate) struct BackupRequest {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct UserRequest {
     /// The user's role
-    pub(crate) role: Rights,
+    pub(crate) role: UserRole,
     /// Days until the token expires
     #[schemars(range(min = 1, max = 36500))]
     pub(crate) days: u64,
@@ -248,12 +248,12 @@ pub(crate) struct UserRequest {
 
 impl Default for UserRequest {
     fn default() -> Self {
-        Self { role: Rights::User, days: TOKEN_DAYS }
+        Self { role: UserRole::User, days: TOKEN_DAYS }
     }
 }
 
 /// A repeatable flag has a single value in a query string.
-fn one<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
+fn single_value<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
     Ok(vec![String::deserialize(input)?])
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_actors::cluster::api_types::RunningInfo;
 use wallaby_core::cluster::label::Label;
-use wallaby_core::cluster::user::Rights;
+use wallaby_core::cluster::user::UserRole;
 
 /// The acknowledgement of a change.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -309,7 +309,7 @@ pub(crate) struct Running {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct User {
     pub(crate) name: String,
-    pub(crate) role: Rights,
+    pub(crate) role: UserRole,
     /// When the token expires (RFC 3339).
     pub(crate) until: String,
 }

@@ -4,7 +4,7 @@
 use crate::error::Error;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
-use wallaby_core::cluster::user::Rights;
+use wallaby_core::cluster::user::UserRole;
 
 pub(crate) use wallaby_actors::cluster::operations::Operation;
 
@@ -14,7 +14,7 @@ pub(crate) enum Caller {
     /// The user who started this process: the CLI, Python, or the holder of `wallaby ui`'s URL.
     Owner,
     /// A cluster user at a node. Runs no code in the service, and reads no file outside `uploads`.
-    User { name: String, role: Rights, uploads: PathBuf },
+    User { name: String, role: UserRole, uploads: PathBuf },
 }
 
 impl Caller {
@@ -36,8 +36,8 @@ impl Caller {
         Some(name)
     }
 
-    pub(crate) fn role(&self) -> Rights {
-        let Self::User { role, .. } = self else { return Rights::Admin };
+    pub(crate) fn role(&self) -> UserRole {
+        let Self::User { role, .. } = self else { return UserRole::Admin };
         *role
     }
 
@@ -56,12 +56,13 @@ mod tests {
     fn each_role_includes_the_lower_ones_and_none_includes_the_owner() {
         use Operation::*;
         let allowed = |caller: Caller| {
-            [ListTrials, ExtendStudy, DrainNode, VerifyTrial].map(|it| caller.authorize(it).is_ok())
+            [ListTrials, ExtendStudy, DrainNode, VerifyTrial]
+                .map(|operation| caller.authorize(operation).is_ok())
         };
         let user = |role| Caller::User { name: "ann".to_owned(), role, uploads: PathBuf::new() };
-        assert_eq!(allowed(user(Rights::Viewer)), [true, false, false, false]);
-        assert_eq!(allowed(user(Rights::User)), [true, true, false, false]);
-        assert_eq!(allowed(user(Rights::Admin)), [true, true, true, false]);
+        assert_eq!(allowed(user(UserRole::Viewer)), [true, false, false, false]);
+        assert_eq!(allowed(user(UserRole::User)), [true, true, false, false]);
+        assert_eq!(allowed(user(UserRole::Admin)), [true, true, true, false]);
         assert_eq!(allowed(Caller::Owner), [true; 4]);
     }
 }

@@ -1,24 +1,26 @@
 //! Disaster recovery for clusters: `wallaby backup`, `restore` and `recover`.
 
-use super::{Outcome, acknowledge, connect, report, show};
+use super::{CommandResult, acknowledge, connect, report, show};
 use crate::api::requests::BackupRequest;
-use crate::cluster::backup::Told;
+use crate::cluster::backup::CatalogReplay;
 use crate::cluster::client::forget_cluster;
-use crate::cluster::config::{NodeConfig, Settings};
+use crate::cluster::config::{ConfigFlags, NodeConfig};
 use crate::cluster::{Client, ClusterArgs, ClusterError, backup};
 use crate::error::{Code, Error};
-use crate::format::moment;
+use crate::format::timestamp;
 use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::{MemberInfo, NodeState, Role};
-use wallaby_actors::cluster::node::refounding::{Founder, Refounding, RefoundingError};
+use wallaby_actors::cluster::node::forced_recovery::{
+    ForcedRecovery, ForcedRecoveryError, RecoveryTarget,
+};
 use wallaby_actors::cluster::operations;
 use wallaby_links::secret::Secret;
 use wallaby_train::Registry;
 
 /// How long `recover` waits for a leader to respond before it assumes that there is none.
-const LEADER: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Back up a cluster to a single file
 #[derive(Debug, Args)]
@@ -39,31 +41,31 @@ pub(super) struct BackupArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn backup(args: &BackupArgs, registry: &Registry) -> Outcome {
+pub(super) fn backup(args: &BackupArgs, registry: &Registry) -> CommandResult {
     acknowledge(&connect(&args.cluster, registry)?.back_up(&args.file, &args.request)?)
 }
 
 /// Which node a command is about.
 #[derive(Debug, Args)]
-struct ThisNode {
+struct LocalNodeArgs {
     /// The node's configuration file [variable: WALLABY_CLUSTER]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
-    settings: Settings,
+    settings: ConfigFlags,
 }
 
-impl ThisNode {
+impl LocalNodeArgs {
     /// Returns the node's configuration and the cluster id derived from the secret.
     fn read(&self) -> Result<(NodeConfig, String), Error> {
-        let config = NodeConfig::of_command_line(self.config.as_deref(), &self.settings)?;
+        let config = NodeConfig::from_command_line(self.config.as_deref(), &self.settings)?;
         let secret = Secret::read(&config.cluster.secret_file).map_err(ClusterError::from)?;
         Ok((config, secret.cluster_id()))
     }
 }
 
-fn founder((config, secret): &(NodeConfig, String)) -> Founder<'_> {
-    Founder { data: &config.data, name: &config.name, secret }
+fn bootstrap_node((config, secret): &(NodeConfig, String)) -> RecoveryTarget<'_> {
+    RecoveryTarget { data: &config.data, name: &config.name, secret }
 }
 
 /// Restore a backup as the first node of a new cluster
@@ -80,15 +82,15 @@ pub(super) struct RestoreArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
-    node: ThisNode,
+    node: LocalNodeArgs,
 }
 
-pub(super) fn restore(args: &RestoreArgs) -> Outcome {
+pub(super) fn restore(args: &RestoreArgs) -> CommandResult {
     let node = args.node.read()?;
-    let restored = on_threads(backup::restore(&args.file, founder(&node)))?;
+    let restored = block_on_multi_thread(backup::restore(&args.file, bootstrap_node(&node)))?;
     forget_cluster(&node.0.cluster.secret_file);
     let data = node.0.data.display();
-    let at = moment::iso(restored.at);
+    let at = timestamp::iso(restored.at);
     show(&format!(
         "{data} has {} studies and {} blobs, as they were at {at}\n",
         restored.studies, restored.blobs
@@ -121,33 +123,33 @@ pub(super) struct RecoverArgs {
     #[arg(long)]
     lose_newest_records: bool,
     #[command(flatten)]
-    node: ThisNode,
+    node: LocalNodeArgs,
 }
 
-pub(super) fn recover(args: &RecoverArgs) -> Outcome {
+pub(super) fn recover(args: &RecoverArgs) -> CommandResult {
     let node = args.node.read()?;
-    let told = on_threads(async {
-        let (begun, records) = Refounding::of_survivor(founder(&node)).await?;
-        let needless = match begun.needless() {
-            None => lives(&node.0).await?,
-            needless => needless,
+    let replayed = block_on_multi_thread(async {
+        let (recovery, records) = ForcedRecovery::of_survivor(bootstrap_node(&node)).await?;
+        let objection = match recovery.already_recovered() {
+            None => check_for_live_leader(&node.0).await?,
+            objection => objection,
         };
-        if let Some(why) = needless {
-            begun.give_up().await?;
-            return Err(why.into());
+        if let Some(reason) = objection {
+            recovery.abort().await?;
+            return Err(reason.into());
         }
-        let mut told = Told::default();
-        let folded = records.iter().try_for_each(|record| told.add(record));
+        let mut replayed = CatalogReplay::default();
+        let folded = records.iter().try_for_each(|record| replayed.add(record));
         if folded.is_ok() && args.lose_newest_records {
-            begun.finish(told.catalog.members()).await?;
+            recovery.finish(replayed.catalog.members()).await?;
         } else {
-            begun.give_up().await?;
+            recovery.abort().await?;
         }
-        folded.map(|()| told)
+        folded.map(|()| replayed)
     })?;
     let name = &node.0.name;
-    let studies = told.catalog.studies().count();
-    let newest = moment::iso(told.newest);
+    let studies = replayed.catalog.studies().count();
+    let newest = timestamp::iso(replayed.newest);
     show(&format!("{name} has {studies} studies, and its newest record is of {newest}\n"));
     if args.lose_newest_records {
         forget_cluster(&node.0.cluster.secret_file);
@@ -159,19 +161,19 @@ pub(super) fn recover(args: &RecoverArgs) -> Outcome {
 }
 
 /// Returns an error value if the cluster still has a leader: recovery would cause split brain.
-async fn lives(node: &NodeConfig) -> Result<Option<RefoundingError>, Error> {
-    let client = Client::new(node.cluster.clone())?.with_patience(LEADER);
+async fn check_for_live_leader(node: &NodeConfig) -> Result<Option<ForcedRecoveryError>, Error> {
+    let client = Client::new(node.cluster.clone())?.with_leader_timeout(LEADER_TIMEOUT);
     let Ok(members) = client.call(operations::list_members()).await else { return Ok(None) };
-    let votes = |it: &&MemberInfo| matches!(it.role, Role::Leader | Role::Voter);
-    let voters: Vec<&MemberInfo> = members.members.iter().filter(votes).collect();
-    let there = voters.iter().filter(|it| it.state != NodeState::Left).count();
-    let leader = voters.iter().find(|it| it.role == Role::Leader);
+    let is_voter = |member: &&MemberInfo| matches!(member.role, Role::Leader | Role::Voter);
+    let voters: Vec<&MemberInfo> = members.members.iter().filter(is_voter).collect();
+    let there = voters.iter().filter(|voter| voter.state != NodeState::Left).count();
+    let leader = voters.iter().find(|voter| voter.role == Role::Leader);
     let leader = leader.map_or_else(String::new, |leader| leader.name.clone());
-    Ok(Some(RefoundingError::Lives { leader, there, voters: voters.len() }))
+    Ok(Some(ForcedRecoveryError::ClusterAlive { leader, there, voters: voters.len() }))
 }
 
 /// Runs `work` on a multi-threaded runtime, which the journal needs.
-fn on_threads<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+fn block_on_multi_thread<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     runtime.map_err(|error| Error::Unexpected(error.to_string()))?.block_on(work)
 }

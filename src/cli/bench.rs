@@ -10,7 +10,7 @@ mod search;
 mod tables;
 mod train;
 
-use super::{Outcome, show};
+use super::{CommandResult, show};
 use clap::{Args, Subcommand};
 use wallaby_train::Registry;
 
@@ -23,11 +23,11 @@ Example:
   wallaby bench train")]
 pub(super) struct BenchArgs {
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Benchmark {
     Schedule(schedule::ScheduleArgs),
     Dispatch(dispatch::DispatchArgs),
     Cluster(live_cluster::ClusterBenchArgs),
@@ -36,13 +36,13 @@ enum What {
     Train(train::TrainArgs),
 }
 
-pub(super) fn bench(args: &BenchArgs, registry: &Registry) -> Outcome {
+pub(super) fn bench(args: &BenchArgs, registry: &Registry) -> CommandResult {
     match &args.what {
-        What::Schedule(args) => schedule::schedule(args),
-        What::Dispatch(args) => dispatch::dispatch(args),
-        What::Cluster(args) => live_cluster::cluster(args, registry),
-        What::Python(args) => python::python(args),
-        What::Search(args) => search::search(args),
-        What::Train(args) => train::train(args, registry),
+        Benchmark::Schedule(args) => schedule::schedule(args),
+        Benchmark::Dispatch(args) => dispatch::dispatch(args),
+        Benchmark::Cluster(args) => live_cluster::cluster(args, registry),
+        Benchmark::Python(args) => python::python(args),
+        Benchmark::Search(args) => search::search(args),
+        Benchmark::Train(args) => train::train(args, registry),
     }
 }

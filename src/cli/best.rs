@@ -1,6 +1,6 @@
 //! `wallaby best RUN`.
 
-use super::{Outcome, RunPath, show};
+use super::{CommandResult, RunPath, show};
 use crate::error::Code;
 use clap::Args;
 use serde_json::{Value as Json, json};
@@ -22,7 +22,7 @@ pub(super) struct BestArgs {
     json: bool,
 }
 
-pub(super) fn best(args: &BestArgs, registry: &Registry) -> Outcome {
+pub(super) fn best(args: &BestArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     let best = json!(service.best(&study)?);
     show(&if args.json { format!("{best:#}\n") } else { lines(&best) });

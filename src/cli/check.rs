@@ -2,12 +2,12 @@
 
 mod trial;
 
-use super::reading::reading;
-use super::{Outcome, Overrides, show};
+use super::read_progress::progress_callback;
+use super::{CommandResult, Overrides, show};
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::json;
-use crate::report::data_table::{checked, data_table, search_line};
+use crate::report::data_table::{check_response, data_table, search_line};
 use crate::run::launch::read_study;
 use crate::service::Service;
 use clap::Args;
@@ -37,21 +37,24 @@ pub(super) struct CheckArgs {
     json: bool,
 }
 
-pub(super) fn check(args: &CheckArgs, registry: &Registry) -> Outcome {
+pub(super) fn check(args: &CheckArgs, registry: &Registry) -> CommandResult {
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
     let client = args.data_of.as_ref().map(|_| args.cluster.client()).transpose()?;
-    let understood =
-        Service::new(None, client, registry).check(file, args.data_of.as_deref(), reading())?;
+    let analysis = Service::new(None, client, registry).check(
+        file,
+        args.data_of.as_deref(),
+        progress_callback(),
+    )?;
     if args.json {
-        show(&json::text(checked(&understood)));
+        show(&json::text(check_response(&analysis)));
         return Ok(Code::Done);
     }
     let path = args.file.display();
-    let table = data_table(&understood);
-    let search = search_line(&understood);
+    let table = data_table(&analysis);
+    let search = search_line(&analysis);
     show(&format!("{table}{search}\n"));
     if args.trial {
-        trial::run(understood, registry)?;
+        trial::run(analysis, registry)?;
     }
     show(&format!("{path}: no errors\n"));
     Ok(Code::Done)

@@ -1,9 +1,9 @@
 //! `wallaby clean`.
 
-use super::{Outcome, report, show};
+use super::{CommandResult, report, show};
 use crate::error::{Code, Error};
 use crate::format::text::bytes_text;
-use crate::run::clean::{Extent, Plan, Stays};
+use crate::run::clean::{CleanPlan, CleanScope, SkipReason};
 use crate::run::folder::{FolderError, RunFolder};
 use crate::run::overview::runs_in;
 use clap::Args;
@@ -42,42 +42,42 @@ pub(super) struct CleanArgs {
 }
 
 /// The result of cleaning one run.
-struct Line {
+struct CleanResult {
     run: String,
     files: u64,
     bytes: u64,
     removed: bool,
     /// Why the run is kept, if it is.
-    why: Option<String>,
+    kept_because: Option<String>,
 }
 
 /// A run and its deletion plan, or the reason to keep it.
-struct Planned {
+struct PlannedRun {
     run: String,
-    plan: Result<Plan, Stays>,
+    plan: Result<CleanPlan, SkipReason>,
 }
 
-pub(super) fn clean(args: &CleanArgs) -> Outcome {
+pub(super) fn clean(args: &CleanArgs) -> CommandResult {
     let named = !args.runs.is_empty();
     let extent = match (args.all, named) {
-        (false, _) => Extent::Blobs,
-        (true, false) => Extent::EndedRun,
-        (true, true) => Extent::AnyRun,
+        (false, _) => CleanScope::Blobs,
+        (true, false) => CleanScope::EndedRun,
+        (true, true) => CleanScope::AnyRun,
     };
     let runs = match named {
-        true => once_each(&args.runs),
+        true => deduplicate(&args.runs),
         false => runs_in(&args.dir)?,
     };
-    let plans = runs.into_iter().filter_map(move |run| planned(run, extent, named).transpose());
+    let plans = runs.into_iter().filter_map(move |run| plan_run(run, extent, named).transpose());
     // Plan all named runs first, so that an error in any of them prevents every deletion.
-    let plans: Box<dyn Iterator<Item = Result<Planned, Error>>> = match named {
+    let plans: Box<dyn Iterator<Item = Result<PlannedRun, Error>>> = match named {
         true => Box::new(plans.collect::<Result<Vec<_>, _>>()?.into_iter().map(Ok)),
         false => Box::new(plans),
     };
     let mut lines = Vec::new();
     let mut first_error = None;
     for planned in plans {
-        let (line, failed) = carry_out(planned?, args.yes);
+        let (line, failed) = execute(planned?, args.yes);
         if !args.json {
             show(&line.text(args.yes));
         }
@@ -85,16 +85,16 @@ pub(super) fn clean(args: &CleanArgs) -> Outcome {
         first_error = first_error.or(failed);
     }
     if args.json {
-        let lines: Json = lines.iter().map(Line::json).collect();
+        let lines: Json = lines.iter().map(CleanResult::json).collect();
         show(&format!("{lines:#}\n"));
     } else {
-        conclude(&lines, args.yes);
+        print_total(&lines, args.yes);
     }
     first_error.map_or(Ok(Code::Done), Err)
 }
 
 /// The runs, without duplicates.
-fn once_each(runs: &[PathBuf]) -> Vec<RunFolder> {
+fn deduplicate(runs: &[PathBuf]) -> Vec<RunFolder> {
     let mut seen = BTreeSet::new();
     let is_new = |run: &&PathBuf| seen.insert(run.canonicalize().unwrap_or((*run).clone()));
     runs.iter().filter(is_new).map(|run| RunFolder::at(run)).collect()
@@ -102,45 +102,45 @@ fn once_each(runs: &[PathBuf]) -> Vec<RunFolder> {
 
 /// Plans the cleaning of a run. Returns `None` for a folder that is not a run, unless the user
 /// named it.
-fn planned(run: RunFolder, extent: Extent, named: bool) -> Result<Option<Planned>, Error> {
+fn plan_run(run: RunFolder, extent: CleanScope, named: bool) -> Result<Option<PlannedRun>, Error> {
     let path = run.path().display().to_string();
-    match Plan::new(run, extent) {
+    match CleanPlan::new(run, extent) {
         // A run that the user named must not be skipped silently.
-        Err(Stays::Unusable(error)) if named => Err(error),
-        Err(Stays::Unusable(error)) if is_no_run(&error) => Ok(None),
-        plan => Ok(Some(Planned { run: path, plan })),
+        Err(SkipReason::Unusable(error)) if named => Err(error),
+        Err(SkipReason::Unusable(error)) if is_not_a_run(&error) => Ok(None),
+        plan => Ok(Some(PlannedRun { run: path, plan })),
     }
 }
 
 /// Executes the plan if `yes` is set. Also returns the error if the deletion failed.
-fn carry_out(planned: Planned, yes: bool) -> (Line, Option<Error>) {
-    let Planned { run, plan } = planned;
+fn execute(planned: PlannedRun, yes: bool) -> (CleanResult, Option<Error>) {
+    let PlannedRun { run, plan } = planned;
     let plan = match plan {
         Ok(plan) => plan,
-        Err(stays) => return (Line::staying(run, stays.to_string()), None),
+        Err(stays) => return (CleanResult::kept(run, stays.to_string()), None),
     };
     let files = plan.files;
     let bytes = plan.bytes;
     match if yes { plan.remove() } else { Ok(()) } {
-        Ok(()) => (Line { run, files, bytes, removed: yes, why: None }, None),
-        Err(error) => (Line::staying(run, format!("in part, {error}")), Some(error)),
+        Ok(()) => (CleanResult { run, files, bytes, removed: yes, kept_because: None }, None),
+        Err(error) => (CleanResult::kept(run, format!("in part, {error}")), Some(error)),
     }
 }
 
-fn is_no_run(error: &Error) -> bool {
+fn is_not_a_run(error: &Error) -> bool {
     matches!(error, Error::Folder(FolderError::NotARun { .. }))
 }
 
-impl Line {
-    fn staying(run: String, why: String) -> Self {
-        Self { run, files: 0, bytes: 0, removed: false, why: Some(why) }
+impl CleanResult {
+    fn kept(run: String, reason: String) -> Self {
+        Self { run, files: 0, bytes: 0, removed: false, kept_because: Some(reason) }
     }
 
     fn text(&self, done: bool) -> String {
-        let Line { run, files, bytes, why, .. } = self;
+        let CleanResult { run, files, bytes, kept_because: reason, .. } = self;
         let verb = if done { "removed" } else { "would remove" };
-        match why {
-            Some(why) => format!("{run}: stays, {why}\n"),
+        match reason {
+            Some(reason) => format!("{run}: stays, {reason}\n"),
             None => format!("{run}: {verb} {files} files, {}\n", bytes_text(*bytes)),
         }
     }
@@ -148,12 +148,12 @@ impl Line {
     fn json(&self) -> Json {
         json!({
             "run": self.run, "files": self.files, "bytes": self.bytes, "removed": self.removed,
-            "why": self.why,
+            "why": self.kept_because,
         })
     }
 }
 
-fn conclude(lines: &[Line], done: bool) {
+fn print_total(lines: &[CleanResult], done: bool) {
     let bytes: u64 = lines.iter().map(|line| line.bytes).sum();
     show(&format!("{} in all\n", bytes_text(bytes)));
     if !done && bytes > 0 {

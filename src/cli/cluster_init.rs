@@ -1,6 +1,6 @@
 //! `wallaby cluster init`.
 
-use super::{Outcome, show};
+use super::{CommandResult, show};
 use crate::cluster::{ClusterArgs, ClusterError};
 use crate::error::Code;
 use crate::node::create;
@@ -48,7 +48,7 @@ The key grants full control of the cluster. For a less trusted scraper, serve th
     },
 }
 
-pub(super) fn cluster(args: &ClusterCommand) -> Outcome {
+pub(super) fn cluster(args: &ClusterCommand) -> CommandResult {
     let files = match &args.action {
         Action::Init { dir } => create::cluster(dir)?.to_vec(),
         Action::Certificate { dir, cluster } => {

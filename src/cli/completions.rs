@@ -1,6 +1,6 @@
 //! `wallaby completions SHELL`.
 
-use super::{Cli, Outcome, show_bytes};
+use super::{Cli, CommandResult, show_bytes};
 use crate::error::Code;
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
@@ -18,7 +18,7 @@ pub(super) struct CompletionsArgs {
     shell: Shell,
 }
 
-pub(super) fn completions(args: &CompletionsArgs) -> Outcome {
+pub(super) fn completions(args: &CompletionsArgs) -> CommandResult {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "wallaby", &mut script);
     show_bytes(&script);

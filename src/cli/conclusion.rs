@@ -1,24 +1,24 @@
 //! Prints the summary of a run that has ended or paused, and chooses the exit code. Writes no
 //! files.
 
-use super::{Manner, Outcome, report, show, width};
+use super::{CommandResult, OutputMode, report, show, terminal_width};
 use crate::error::{Code, Error};
-use crate::format::text::{duration, number, pause_words};
+use crate::format::text::{duration, number, pause_reason};
 use crate::report::progress::{event_now, problem_lines};
-use crate::report::ranking::{self, without_best};
-use crate::run::best_model::kept_test;
+use crate::report::ranking::{self, no_best_reason};
+use crate::run::best_model::saved_test_scores;
 use crate::run::code::python_host::{PythonHost, resume_advice};
 use crate::run::folder::RunFolder;
 use crate::run::open::OpenRun;
 use crate::run::results;
-use wallaby_core::record::{Conclusion, End, Pause};
+use wallaby_core::record::{Conclusion, Pause, TrialEnd};
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::unit::Failure;
 
 /// Prints the run's result and problems, and returns its exit code.
-pub(super) fn conclude(run: &OpenRun, study: &Study, manner: Manner) -> Outcome {
-    present(&run.folder, study, manner);
-    let host = PythonHost::of_study(&study.creation, &run.folder.blobs());
+pub(super) fn conclude(run: &OpenRun, study: &Study, output_mode: OutputMode) -> CommandResult {
+    present(&run.folder, study, output_mode);
+    let host = PythonHost::for_study(&study.creation, &run.folder.blobs());
     let resume = resume_advice(host.as_ref(), run.folder.path());
     report(&problem_lines(study, &run.folder.path().to_string_lossy(), host.as_ref()).join("\n"));
     match &study.phase {
@@ -28,38 +28,38 @@ pub(super) fn conclude(run: &OpenRun, study: &Study, manner: Manner) -> Outcome 
         }
         Phase::Ended(_) if study.best().is_none() => Err(no_result(&run.folder, study)),
         Phase::Ended(_) => Ok(Code::Done),
-        Phase::Paused(Pause::StorageBroken(why)) => {
-            Err(Error::StoodStill { why: why.clone(), code: Code::Unexpected })
+        Phase::Paused(Pause::StorageBroken(reason)) => {
+            Err(Error::StoodStill { why: reason.clone(), code: Code::Unexpected })
         }
-        Phase::Paused(Pause::StorageFull(why)) => {
-            Err(Error::StoodStill { why: why.clone(), code: Code::StorageFull })
+        Phase::Paused(Pause::StorageFull(reason)) => {
+            Err(Error::StoodStill { why: reason.clone(), code: Code::StorageFull })
         }
-        Phase::Paused(Pause::CodeChanged(why)) => {
-            Err(Error::StoodStill { why: why.clone(), code: Code::Paused })
+        Phase::Paused(Pause::CodeChanged(reason)) => {
+            Err(Error::StoodStill { why: reason.clone(), code: Code::Paused })
         }
-        Phase::Paused(Pause::DataLost(why)) => {
-            Err(Error::StoodStill { why: data_lost(run, why, &resume), code: Code::Damaged })
+        Phase::Paused(Pause::DataLost(reason)) => {
+            Err(Error::StoodStill { why: data_lost(run, reason, &resume), code: Code::Damaged })
         }
         Phase::Paused(cause @ Pause::Requested) => {
-            report(&format!("paused ({}); {resume} resumes it", pause_words(cause)));
+            report(&format!("paused ({}); {resume} resumes it", pause_reason(cause)));
             Ok(Code::Paused)
         }
         Phase::Running => Ok(Code::Paused),
     }
 }
 
-fn present(folder: &RunFolder, study: &Study, manner: Manner) {
+fn present(folder: &RunFolder, study: &Study, output_mode: OutputMode) {
     let path = folder.path();
-    if manner.quiet {
+    if output_mode.quiet {
         show(&format!("{}\n", path.display()));
-    } else if manner.json {
+    } else if output_mode.json {
         let best = results::best_trial(folder, study, results::weights_digest(folder));
         let phase = if matches!(study.phase, Phase::Ended(_)) { "ended" } else { "paused" };
         let event = serde_json::json!({"event": "run_finished", "run": path.to_string_lossy(),
             "phase": phase, "seconds": study.active_millis as f64 / 1000.0, "best": best});
         show(&event_now(event));
     } else {
-        show(&format!("\n{}\n", ranking::table(study, width())));
+        show(&format!("\n{}\n", ranking::table(study, terminal_width())));
         show(&summary(folder, study));
     }
 }
@@ -70,11 +70,12 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
     let metric = &study.creation.spec.objective.metric;
     let best = match study.best() {
         Some((id, best)) => {
-            let test = kept_test(folder).and_then(|test| test.get(metric)?.as_f64());
-            let test = test.map_or(String::new(), |it| format!(", {} on the test rows", fixed(it)));
+            let test = saved_test_scores(folder).and_then(|test| test.get(metric)?.as_f64());
+            let test =
+                test.map_or(String::new(), |score| format!(", {} on the test rows", fixed(score)));
             format!("best: {id}, {metric} {} at {}{test}", fixed(best.value), best.epoch)
         }
-        None => without_best(study),
+        None => no_best_reason(study),
     };
     let path = folder.path().display();
     let front =
@@ -92,7 +93,7 @@ fn selection(study: &Study, folder: &RunFolder) -> Option<String> {
     study.creation.manifest.test.is_none().then(|| {
         format!(
             "a selection score: {}\nit is optimistic; data.test holds out rows for an unbiased score\n",
-            ranking::selection_words(&selection)
+            ranking::selection_text(&selection)
         )
     })
 }
@@ -126,37 +127,39 @@ fn front(study: &Study, folder: &RunFolder) -> String {
     format!("trials on the Pareto front: {count}; `wallaby trials {path} --pareto` shows them\n")
 }
 
-fn data_lost(run: &OpenRun, why: &str, resume: &str) -> String {
+fn data_lost(run: &OpenRun, reason: &str, resume: &str) -> String {
     let source = &run.file.data.spec.source.path;
     if run.study.began_in_format_1() {
         return format!(
-            "{why}, and partitions of format 1 cannot be rebuilt; restore blobs/, then {resume}"
+            "{reason}, and partitions of format 1 cannot be rebuilt; restore blobs/, then {resume}"
         );
     }
     format!(
-        "{why}, and {} is not the data that the study started with; once it is back, \
+        "{reason}, and {} is not the data that the study started with; once it is back, \
          {resume} resumes it",
         source
     )
 }
 
 fn no_result(folder: &RunFolder, study: &Study) -> Error {
-    Error::NoResult { run: folder.path().to_owned(), why: without_result(study) }
+    Error::NoResult { run: folder.path().to_owned(), why: no_result_reason(study) }
 }
 
 /// Explains why no trial has a result, if the cause is known.
-pub(super) fn without_result(study: &Study) -> String {
+pub(super) fn no_result_reason(study: &Study) -> String {
     let misread = study.trials.iter().find_map(|trial| match &trial.end {
-        Some(End::Failed(Failure::Misread(why))) => Some(format!("; it was stopped because {why}")),
+        Some(TrialEnd::Failed(Failure::Misread(reason))) => {
+            Some(format!("; it was stopped because {reason}"))
+        }
         _ => None,
     });
     let failed = study.trials.iter().find_map(|trial| match &trial.end {
-        Some(End::Failed(failure)) => Some(format!(": {} {failure}", trial.id)),
+        Some(TrialEnd::Failed(failure)) => Some(format!(": {} {failure}", trial.id)),
         _ => None,
     });
     let late = ": the wall-clock budget was spent before an epoch was validated";
     let late = (study.phase == Phase::Ended(Conclusion::WallClockSpent)).then(|| late.to_owned());
     let limits = !study.creation.spec.limits.is_empty();
-    let limits = limits.then(|| format!(" that counts: {}", without_best(study)));
+    let limits = limits.then(|| format!(" that counts: {}", no_best_reason(study)));
     misread.or(failed).or(late).or(limits).unwrap_or_default()
 }

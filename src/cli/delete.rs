@@ -1,6 +1,6 @@
 //! `wallaby delete STUDY`.
 
-use super::{Outcome, acknowledge, connect, report, show};
+use super::{CommandResult, acknowledge, connect, report, show};
 use crate::api::requests::StudyRef;
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
@@ -27,15 +27,15 @@ pub(super) struct DeleteArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn delete(args: &DeleteArgs, registry: &Registry) -> Outcome {
+pub(super) fn delete(args: &DeleteArgs, registry: &Registry) -> CommandResult {
     let service = connect(&args.cluster, registry)?;
     let name = &args.study;
     if args.yes {
         return acknowledge(&service.delete(&StudyRef::Cluster(name.clone()))?);
     }
-    for found in service.status(Some(name))? {
-        let trials = found.trials_done;
-        let units = found.units_done;
+    for study in service.status(Some(name))? {
+        let trials = study.trials_done;
+        let units = study.units_done;
         show(&format!("{name}: would remove {trials} trials that took {units} units\n"));
     }
     report("nothing is removed yet; add --yes to do it");

@@ -3,10 +3,10 @@
 #[cfg(unix)]
 mod foreground;
 
-use super::Outcome;
+use super::CommandResult;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
-use wallaby_core::cluster::is_voters;
+use wallaby_core::cluster::is_valid_voter_count;
 
 /// Run a local multi-node cluster for development
 #[derive(Debug, Args)]
@@ -60,8 +60,8 @@ struct Folder {
 
 impl Folder {
     fn path(&self) -> PathBuf {
-        let of_variable = || std::env::var_os("WALLABY_CLUSTER").map(PathBuf::from);
-        let named = self.dir.clone().or_else(|| of_variable().filter(|path| path.is_dir()));
+        let from_env = || std::env::var_os("WALLABY_CLUSTER").map(PathBuf::from);
+        let named = self.dir.clone().or_else(|| from_env().filter(|path| path.is_dir()));
         named.unwrap_or_else(|| DIR.into())
     }
 }
@@ -104,21 +104,21 @@ enum Action {
 
 fn voters(text: &str) -> Result<u32, String> {
     match text.parse() {
-        Ok(number) if is_voters(number) => Ok(number),
+        Ok(number) if is_valid_voter_count(number) => Ok(number),
         _ => Err("expected 1, 3, 5 or 7".to_owned()),
     }
 }
 
 #[cfg(not(unix))]
-pub(super) fn dev(args: &DevArgs) -> Outcome {
+pub(super) fn dev(args: &DevArgs) -> CommandResult {
     let _ = (&args.action, args.nodes, &args.dir, args.slots, args.voters, args.replicas);
     let _ = (args.timeout, args.detach);
-    let why = "`wallaby dev` needs a system with signals; `wallaby node` starts a node anywhere";
-    Err(crate::Error::Usage(why.to_owned()))
+    let reason = "`wallaby dev` needs a system with signals; `wallaby node` starts a node anywhere";
+    Err(crate::Error::Usage(reason.to_owned()))
 }
 
 #[cfg(unix)]
-pub(super) fn dev(args: &DevArgs) -> Outcome {
+pub(super) fn dev(args: &DevArgs) -> CommandResult {
     use crate::cluster::block_on;
     use foreground as run;
     match &args.action {

@@ -1,6 +1,6 @@
 //! `wallaby devices`.
 
-use super::{Outcome, show};
+use super::{CommandResult, show};
 use crate::api::responses::Device;
 use crate::error::Code;
 use crate::format::json;
@@ -24,15 +24,15 @@ pub(super) struct DevicesArgs {
     json: bool,
 }
 
-pub(super) fn devices(args: &DevicesArgs, registry: &Registry) -> Outcome {
+pub(super) fn devices(args: &DevicesArgs, registry: &Registry) -> CommandResult {
     let devices = Service::new(None, None, registry).devices()?;
-    let row = |it: &Device| {
-        let state = match &it.problem {
+    let row = |device: &Device| {
+        let state = match &device.problem {
             Some(problem) => format!("not used: {problem}"),
-            None if it.auto => "ready, selected by `auto`".to_owned(),
+            None if device.auto => "ready, selected by `auto`".to_owned(),
             None => "ready".to_owned(),
         };
-        vec![it.device.clone(), it.name.clone(), state]
+        vec![device.device.clone(), device.name.clone(), state]
     };
     let rows: Vec<_> = devices.iter().map(row).collect();
     show(&if args.json { json::text(&devices) } else { aligned(&rows) });

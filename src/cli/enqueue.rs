@@ -1,6 +1,6 @@
 //! `wallaby enqueue RUN NAME=VALUE…`: a configuration to be tried next.
 
-use super::{Idempotency, Outcome, RunPath, acknowledge, key_and_value};
+use super::{CommandResult, Idempotency, RunPath, acknowledge, parse_override};
 use clap::Args;
 use wallaby_train::Registry;
 
@@ -16,14 +16,14 @@ pub(super) struct EnqueueArgs {
     #[command(flatten)]
     path: RunPath,
     /// A hyperparameter and its value, in study-file syntax
-    #[arg(value_name = "NAME=VALUE", required = true, value_parser = key_and_value)]
+    #[arg(value_name = "NAME=VALUE", required = true, value_parser = parse_override)]
     values: Vec<String>,
     #[command(flatten)]
-    once: Idempotency,
+    idempotency: Idempotency,
 }
 
-pub(super) fn enqueue(args: &EnqueueArgs, registry: &Registry) -> Outcome {
+pub(super) fn enqueue(args: &EnqueueArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
-    let service = service.with_idempotency_key(args.once.idempotency_key.clone());
+    let service = service.with_idempotency_key(args.idempotency.idempotency_key.clone());
     acknowledge(&service.enqueue(&study, &args.values)?)
 }

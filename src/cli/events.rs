@@ -1,24 +1,24 @@
 //! `wallaby events`.
 
-use super::{Outcome, connect, report};
+use super::{CommandResult, connect, report};
 use crate::cluster::ClusterArgs;
 use crate::error::{Code, Error};
-use crate::format::moment;
+use crate::format::timestamp;
 use clap::Args;
 use serde_json::json;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::EventInfo;
-use wallaby_core::ids::Moment;
+use wallaby_core::ids::Timestamp;
 use wallaby_train::Registry;
 use wallaby_util::backoff::Backoff;
 
 /// The long-poll timeout of one request for events.
-const WAIT: Duration = Duration::from_secs(5);
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The delay before retrying an unreachable cluster.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Show a cluster's event log
 #[derive(Debug, Args)]
@@ -42,14 +42,16 @@ pub(super) struct EventsArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn events(args: &EventsArgs, registry: &Registry) -> Outcome {
+pub(super) fn events(args: &EventsArgs, registry: &Registry) -> CommandResult {
     let service = connect(&args.cluster, registry)?;
     // Discover the other nodes, so that the client can fail over to them.
     service.nodes()?;
     let mut next = 0;
-    let mut backoff = Backoff::constant(PAUSE);
+    let mut backoff = Backoff::constant(RETRY_DELAY);
     loop {
-        let events = match service.events(next, if args.follow { WAIT } else { Duration::ZERO }) {
+        let events = match service
+            .events(next, if args.follow { LONG_POLL_TIMEOUT } else { Duration::ZERO })
+        {
             Err(Error::Cluster(error)) if args.follow && error.is_outage() => {
                 if backoff.retries() == 0 {
                     report(&error.to_string());
@@ -84,7 +86,7 @@ fn line(event: &EventInfo, json: bool) -> String {
         0 => String::new(),
         repeats => format!(" ({repeats} times more shortly before)"),
     };
-    format!("{}  {}{by}{repeats}\n", moment::iso(Moment(event.at)), event.text)
+    format!("{}  {}{by}{repeats}\n", timestamp::iso(Timestamp(event.at)), event.text)
 }
 
 #[cfg(test)]
@@ -92,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_when_what_who_and_how_often() {
+    fn event_line_shows_time_text_user_and_repeats() {
         let mut event = EventInfo {
             number: 3,
             at: 951_782_399_999,

@@ -1,6 +1,6 @@
 //! `wallaby export RUN`.
 
-use super::{Outcome, RunPath, show};
+use super::{CommandResult, RunPath, show};
 use crate::api::requests::ExportRequest;
 use crate::error::Code;
 use crate::format::json;
@@ -37,13 +37,13 @@ pub(super) struct ExportArgs {
     json: bool,
 }
 
-pub(super) fn export(args: &ExportArgs, registry: &Registry) -> Outcome {
+pub(super) fn export(args: &ExportArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     show(&match service.export(&study, &args.request, args.out.as_deref(), args.follow)? {
-        Exported::Tracker(place) => place + "\n",
+        Exported::Tracker(location) => location + "\n",
         Exported::Tables(tables) if args.json => json::text(tables),
         Exported::Tables(tables) => {
-            tables.iter().map(|it| format!("{}: {} rows\n", it.path, it.rows)).collect()
+            tables.iter().map(|table| format!("{}: {} rows\n", table.path, table.rows)).collect()
         }
     });
     Ok(Code::Done)

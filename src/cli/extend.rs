@@ -1,7 +1,7 @@
 //! `wallaby extend RUN`: continues a study with a larger budget.
 
-use super::foreground::Continuation;
-use super::{Idempotency, Outcome, RunPath};
+use super::foreground::ContinueArgs;
+use super::{CommandResult, Idempotency, RunPath};
 use crate::api::requests::ExtendRequest;
 use clap::Args;
 use wallaby_train::Registry;
@@ -22,13 +22,13 @@ pub(super) struct ExtendArgs {
     #[command(flatten)]
     request: ExtendRequest,
     #[command(flatten)]
-    once: Idempotency,
+    idempotency: Idempotency,
     #[command(flatten)]
-    continuation: Continuation,
+    continuation: ContinueArgs,
 }
 
-pub(super) fn extend(args: &ExtendArgs, registry: &Registry) -> Outcome {
+pub(super) fn extend(args: &ExtendArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
-    let service = service.with_idempotency_key(args.once.idempotency_key.clone());
+    let service = service.with_idempotency_key(args.idempotency.idempotency_key.clone());
     args.continuation.finish(service.extend(&study, &args.request)?, registry)
 }

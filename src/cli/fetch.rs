@@ -1,11 +1,11 @@
 //! `wallaby fetch STUDY DIR`.
 
-use super::{Outcome, connect, report, show};
+use super::{CommandResult, connect, report, show};
 use crate::api::requests::StudyRef;
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::text::bytes_text;
-use crate::service::Extent;
+use crate::service::FetchOptions;
 use clap::Args;
 use serde_json::json;
 use std::path::PathBuf;
@@ -40,15 +40,15 @@ pub(super) struct FetchArgs {
     json: bool,
 }
 
-pub(super) fn fetch(args: &FetchArgs, registry: &Registry) -> Outcome {
-    let extent = Extent { data: !args.no_data, computed: !args.stored };
+pub(super) fn fetch(args: &FetchArgs, registry: &Registry) -> CommandResult {
+    let extent = FetchOptions { data: !args.no_data, computed: !args.stored };
     let study = StudyRef::Cluster(args.study.clone());
     let fetched = connect(&args.cluster, registry)?.fetch(&study, &args.dir, extent)?;
     let dir = args.dir.display();
     if args.json {
-        let told = json!({"study": args.study, "run": dir.to_string(), "records": fetched.records,
+        let summary = json!({"study": args.study, "run": dir.to_string(), "records": fetched.records,
             "bytes": fetched.bytes, "ended": fetched.ended});
-        show(&format!("{told:#}\n"));
+        show(&format!("{summary:#}\n"));
     } else {
         let records = fetched.records;
         let bytes = bytes_text(fetched.bytes);

@@ -1,38 +1,39 @@
 //! Shows a study on the terminal while it runs.
 
 use super::conclusion::conclude;
-use super::{LOG, Manner, Outcome, acknowledge, report, show};
+use super::{CommandResult, LOG_VARIABLE, OutputMode, acknowledge, report, show};
 use crate::error::{Code, Error};
 use crate::report::progress::{
-    Events, Live, Plain, Progress, Stage, Surroundings, Warnings, event_now,
+    JsonReporter, LiveReporter, PlainReporter, ProgressReporter, QuietReporter, SharedTerminal,
+    SlotActivity, event_now,
 };
 use crate::run::code::python_host::{PythonHost, resume_advice};
 use crate::run::open::OpenRun;
 use crate::service::Accepted;
-use crate::service::training::{Runnable, View, restart_if_hung, train};
+use crate::service::training::{Frontend, Runnable, restart_if_hung, train};
 use clap::Args;
 use std::io::{stderr, stdout};
 use std::sync::Arc;
 use wallaby_core::study::Study;
-use wallaby_data::mistake::counted;
+use wallaby_data::diagnostic::counted;
 use wallaby_train::Registry;
 
 /// The flags of commands that may continue a run.
 #[derive(Debug, Args)]
-pub(super) struct Continuation {
+pub(super) struct ContinueArgs {
     /// Number of concurrent units [default: from the study file]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(super) slots: Option<u32>,
     #[command(flatten)]
-    manner: Manner,
+    output_mode: OutputMode,
 }
 
-impl Continuation {
+impl ContinueArgs {
     /// Runs the study, unless another process or a cluster does.
-    pub(super) fn finish(&self, accepted: Accepted, registry: &Registry) -> Outcome {
+    pub(super) fn finish(&self, accepted: Accepted, registry: &Registry) -> CommandResult {
         match accepted.runnable {
-            Some(runnable) => foreground(runnable, self.slots, self.manner, registry),
-            None if self.manner.json || self.manner.quiet => {
+            Some(runnable) => foreground(runnable, self.slots, self.output_mode, registry),
+            None if self.output_mode.json || self.output_mode.quiet => {
                 report(&accepted.ack.message);
                 Ok(Code::Done)
             }
@@ -45,21 +46,25 @@ impl Continuation {
 pub(super) fn foreground(
     mut runnable: Runnable,
     slots: Option<u32>,
-    manner: Manner,
+    output_mode: OutputMode,
     registry: &Registry,
-) -> Outcome {
+) -> CommandResult {
     runnable.slots = slots.or(runnable.slots);
     let path = runnable.folder.path().to_owned();
-    let view = Arc::new(Terminal::new(manner));
+    let view = Arc::new(Terminal::new(output_mode));
     let folder = runnable.folder.clone();
-    train(runnable, registry, view, |run, study| conclude(run, study, manner)).or_else(
+    train(runnable, registry, view, |run, study| conclude(run, study, output_mode)).or_else(
         |error: Error| {
-            let flags =
-                [(manner.quiet, "--quiet"), (manner.json, "--json"), (manner.plain, "--plain")];
-            let flags: Vec<_> = flags.into_iter().filter(|it| it.0).map(|it| it.1).collect();
+            let flags = [
+                (output_mode.quiet, "--quiet"),
+                (output_mode.json, "--json"),
+                (output_mode.plain, "--plain"),
+            ];
+            let flags: Vec<_> =
+                flags.into_iter().filter(|flag| flag.0).map(|flag| flag.1).collect();
             let error = restart_if_hung(error, &path, &flags);
             report(&error.to_string());
-            let resume = resume_advice(PythonHost::of_run(&folder).as_ref(), &path);
+            let resume = resume_advice(PythonHost::for_run(&folder).as_ref(), &path);
             if let Some(hint) = error.hint_with(&resume) {
                 report(&hint);
             }
@@ -69,17 +74,17 @@ pub(super) fn foreground(
 }
 
 pub(super) struct Terminal {
-    manner: Manner,
+    output_mode: OutputMode,
     /// Where the live view is drawn, if there is one.
-    stage: Option<Stage>,
+    stage: Option<SharedTerminal>,
 }
 
 impl Terminal {
-    pub(super) fn new(manner: Manner) -> Self {
+    pub(super) fn new(output_mode: OutputMode) -> Self {
         // Log lines and the live view would overwrite each other.
-        let is_live =
-            !(manner.plain || manner.quiet || manner.json) && std::env::var_os(LOG).is_none();
-        Self { manner, stage: is_live.then(Stage::of_stdout).flatten() }
+        let is_live = !(output_mode.plain || output_mode.quiet || output_mode.json)
+            && std::env::var_os(LOG_VARIABLE).is_none();
+        Self { output_mode, stage: is_live.then(SharedTerminal::from_stdout).flatten() }
     }
 
     pub(super) fn is_live(&self) -> bool {
@@ -87,19 +92,19 @@ impl Terminal {
     }
 }
 
-impl View for Terminal {
+impl Frontend for Terminal {
     fn started(&self, run: &OpenRun, trials: u64, epochs: u32) {
         let path = run.folder.path().display();
         let name = &run.study.creation.spec.name;
-        let resumed = run.recorded > 1;
+        let resumed = run.record_count > 1;
         let partitions = run.study.partitions();
-        let slots = run.site.slots;
-        if self.manner.json {
+        let slots = run.host.slots;
+        if self.output_mode.json {
             show(&event_now(serde_json::json!({
                 "event": if resumed { "run_resumed" } else { "run_started" }, "run": path.to_string(),
                 "study": name, "trials": trials, "epochs": epochs, "partitions": partitions, "slots": slots,
             })));
-        } else if !self.manner.quiet {
+        } else if !self.output_mode.quiet {
             let verb = if resumed { "resuming" } else { "running" };
             let partitions = counted(partitions.into(), "partition", "partitions");
             let slots = counted(slots.into(), "slot", "slots");
@@ -107,21 +112,26 @@ impl View for Terminal {
                 "{verb} {name} in {path}: {trials} trials × {epochs} epochs over {partitions} on {slots}\n"
             ));
         }
-        self.stage.iter().for_each(Stage::make_way_for_panics);
+        self.stage.iter().for_each(SharedTerminal::install_panic_hook);
     }
 
-    fn progress(&self, study: &Study, slots: u32, around: Surroundings) -> Box<dyn Progress> {
+    fn progress(
+        &self,
+        study: &Study,
+        slots: u32,
+        surroundings: SlotActivity,
+    ) -> Box<dyn ProgressReporter> {
         match &self.stage {
-            Some(stage) => Box::new(Live::start(stage.clone(), study, slots, around)),
-            None if self.manner.json => Box::new(Events(stdout())),
-            None if self.manner.quiet => Box::new(Warnings(stderr())),
-            None => Box::new(Plain::new(stdout())),
+            Some(stage) => Box::new(LiveReporter::start(stage.clone(), study, slots, surroundings)),
+            None if self.output_mode.json => Box::new(JsonReporter(stdout())),
+            None if self.output_mode.quiet => Box::new(QuietReporter(stderr())),
+            None => Box::new(PlainReporter::new(stdout())),
         }
     }
 
-    fn aside(&self, action: &dyn Fn()) {
+    fn suspend(&self, action: &dyn Fn()) {
         match &self.stage {
-            Some(stage) => stage.aside(action),
+            Some(stage) => stage.suspend(action),
             None => action(),
         }
     }

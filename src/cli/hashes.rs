@@ -1,6 +1,6 @@
 //! `wallaby hashes RUN`.
 
-use super::{Outcome, RunPath, show};
+use super::{CommandResult, RunPath, show};
 use crate::api::responses::TrialHash;
 use crate::error::Code;
 use crate::format::json;
@@ -23,11 +23,11 @@ pub(super) struct HashesArgs {
     json: bool,
 }
 
-pub(super) fn hashes(args: &HashesArgs, registry: &Registry) -> Outcome {
+pub(super) fn hashes(args: &HashesArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     let hashes = service.hashes(&study)?;
-    let line = |it: &TrialHash| {
-        format!("{} {} {}\n", it.trial, it.epochs, it.state.as_deref().unwrap_or("-"))
+    let line = |hash: &TrialHash| {
+        format!("{} {} {}\n", hash.trial, hash.epochs, hash.state.as_deref().unwrap_or("-"))
     };
     show(&if args.json { json::text(&hashes) } else { hashes.iter().map(line).collect() });
     Ok(Code::Done)

@@ -22,10 +22,10 @@ pub(super) fn grouped(command: Command) -> Command {
     let mut list = String::new();
     for (title, names) in GROUPS {
         list += &format!(" {heading}{title}{heading:#}\n");
-        for it in names.split(' ') {
-            let about = command.find_subcommand(it).and_then(Command::get_about);
+        for subcommand in names.split(' ') {
+            let about = command.find_subcommand(subcommand).and_then(Command::get_about);
             let about = about.map_or("Print the help of a command".to_owned(), ToString::to_string);
-            list += &format!("  {name}{it:<12}{name:#} {about}\n");
+            list += &format!("  {name}{subcommand:<12}{name:#} {about}\n");
         }
     }
     let template = format!(

@@ -1,6 +1,6 @@
 //! `wallaby label RUN`.
 
-use super::{Outcome, RunPath, acknowledge};
+use super::{CommandResult, RunPath, acknowledge};
 use crate::api::requests::LabelRequest;
 use clap::Args;
 use wallaby_train::Registry;
@@ -21,7 +21,7 @@ pub(super) struct LabelArgs {
     request: LabelRequest,
 }
 
-pub(super) fn label(args: &LabelArgs, registry: &Registry) -> Outcome {
+pub(super) fn label(args: &LabelArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     acknowledge(&service.label(&study, &args.request)?)
 }

@@ -1,13 +1,13 @@
 //! `wallaby list`.
 
-use super::{Outcome, report, show};
+use super::{CommandResult, report, show};
 use crate::api::requests::ListRequest;
 use crate::api::responses::ListedStudy;
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::table::aligned;
 use crate::format::text::number;
-use crate::format::{json, moment};
+use crate::format::{json, timestamp};
 use crate::run::folder::RUNS;
 use crate::service::Service;
 use clap::Args;
@@ -39,7 +39,7 @@ pub(super) struct ListArgs {
     json: bool,
 }
 
-pub(super) fn list(args: &ListArgs, registry: &Registry) -> Outcome {
+pub(super) fn list(args: &ListArgs, registry: &Registry) -> CommandResult {
     let is_named = args.cluster.is_named();
     let dir = args.dir.clone().or_else(|| (!is_named).then(|| RUNS.into()));
     let cluster =
@@ -75,18 +75,18 @@ pub(super) fn list(args: &ListArgs, registry: &Registry) -> Outcome {
     invalid.or(unreachable).map_or(Ok(Code::Done), Err)
 }
 
-fn row(it: &ListedStudy) -> Vec<String> {
-    let best = it.best.as_ref();
+fn row(study: &ListedStudy) -> Vec<String> {
+    let best = study.best.as_ref();
     let cells = [
-        Some(it.run.clone()),
-        Some(if it.cluster { "in the cluster".to_owned() } else { it.study.clone() }),
-        Some(it.state.to_owned()),
-        it.trials_ended.zip(it.trials).map(|(ended, all)| format!("{ended}/{all}")),
+        Some(study.run.clone()),
+        Some(if study.cluster { "in the cluster".to_owned() } else { study.study.clone() }),
+        Some(study.state.to_owned()),
+        study.trials_ended.zip(study.trials).map(|(ended, all)| format!("{ended}/{all}")),
         best.map(|best| {
             format!("{} {}", best.metric, number(best.objective)).trim_start().to_owned()
         }),
         best.map(|best| best.trial.to_string()),
-        it.last.as_deref().map(moment::minute_of_iso),
+        study.last.as_deref().map(timestamp::minute_of_iso),
     ];
-    cells.map(|cell| cell.filter(|it| !it.is_empty()).unwrap_or_else(|| "-".to_owned())).into()
+    cells.map(|cell| cell.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned())).into()
 }

@@ -1,6 +1,6 @@
 //! `wallaby login` and `wallaby logout`.
 
-use super::{Outcome, report, show};
+use super::{CommandResult, report, show};
 use crate::cluster::config::ClusterConfig;
 use crate::cluster::login::{Login, forget};
 use crate::cluster::{Client, block_on};
@@ -35,25 +35,25 @@ pub(super) struct LogoutArgs {}
 /// The maximum number of ports probed in a node's port range.
 const PORTS_MAX: usize = 64;
 
-pub(super) fn login(args: &LoginArgs) -> Outcome {
+pub(super) fn login(args: &LoginArgs) -> CommandResult {
     let address = args.address.trim_end_matches('/');
     if !address.starts_with("http://") && !address.starts_with("https://") {
         let expected = "expected the URL of a node's dashboard, such as http://10.0.0.1:7780";
         return Err(Error::Usage(format!("{address:?}: {expected}")));
     }
-    let file = file()?;
-    let mut login = Login { addresses: vec![address.to_owned()], token: token()? };
+    let file = login_file()?;
+    let mut login = Login { addresses: vec![address.to_owned()], token: read_token()? };
     // Test the token from a temporary file, so that a failure keeps the previous login.
-    let trial = file.with_file_name("login-new.json");
-    login.write(&trial)?;
-    let config = ClusterConfig { secret_file: trial.clone(), seeds: login.addresses.clone() };
+    let candidate = file.with_file_name("login-new.json");
+    login.write(&candidate)?;
+    let config = ClusterConfig { secret_file: candidate.clone(), seeds: login.addresses.clone() };
     let nodes = Client::new(config).map_err(Error::from);
     let nodes = nodes.and_then(|client| Ok(block_on(client.nodes())?));
-    forget(&trial)?;
+    forget(&candidate)?;
     let nodes = nodes?;
-    let sign = Sign::of(address, &login.token)?;
+    let challenge = Challenge::fetch(address, &login.token)?;
     for other in nodes.iter().filter_map(|node| node.web.as_deref()).flat_map(addresses) {
-        if !login.addresses.contains(&other) && sign.is_given_by(&other) {
+        if !login.addresses.contains(&other) && challenge.is_answered_by(&other) {
             login.addresses.push(other);
         }
     }
@@ -68,25 +68,29 @@ pub(super) fn login(args: &LoginArgs) -> Outcome {
 
 /// A challenge that only nodes of this cluster can answer, so that the token is sent to no other
 /// server.
-struct Sign {
+struct Challenge {
     nonce: String,
-    answer: String,
+    expected_response: String,
 }
 
-impl Sign {
-    fn of(address: &str, token: &str) -> Result<Self, Error> {
+impl Challenge {
+    fn fetch(address: &str, token: &str) -> Result<Self, Error> {
         let headers = [("Authorization", format!("Bearer {token}"))];
-        let said = ask("GET", &format!("{address}/session"), &headers, std::io::empty(), 0);
-        let said = said.map_err(|error| Error::Unexpected(format!("{address}: {error}")))?;
-        let said: Json = serde_json::from_slice(said.body()).unwrap_or_default();
-        let text = |name: &str| said[name].as_str().unwrap_or_default().to_owned();
-        Ok(Self { nonce: text("nonce"), answer: text("answer") })
+        let response = ask("GET", &format!("{address}/session"), &headers, std::io::empty(), 0);
+        let response =
+            response.map_err(|error| Error::Unexpected(format!("{address}: {error}")))?;
+        let response: Json = serde_json::from_slice(response.body()).unwrap_or_default();
+        let text = |name: &str| response[name].as_str().unwrap_or_default().to_owned();
+        Ok(Self { nonce: text("nonce"), expected_response: text("answer") })
     }
 
-    fn is_given_by(&self, address: &str) -> bool {
-        let asked = format!("{address}/alive?{}", self.nonce);
-        let said = ask("GET", &asked, &[], std::io::empty(), 0);
-        said.is_ok_and(|said| !self.answer.is_empty() && *said.body() == self.answer.as_bytes())
+    fn is_answered_by(&self, address: &str) -> bool {
+        let url = format!("{address}/alive?{}", self.nonce);
+        let response = ask("GET", &url, &[], std::io::empty(), 0);
+        response.is_ok_and(|response| {
+            !self.expected_response.is_empty()
+                && *response.body() == self.expected_response.as_bytes()
+        })
     }
 }
 
@@ -98,27 +102,27 @@ fn addresses(web: &str) -> Vec<String> {
     (from..=to).take(PORTS_MAX).map(|port| format!("{host}:{port}")).collect()
 }
 
-pub(super) fn logout(_: &LogoutArgs) -> Outcome {
-    let words = if forget(&file()?)? { "logged out\n" } else { "there is no login\n" };
-    show(words);
+pub(super) fn logout(_: &LogoutArgs) -> CommandResult {
+    let message = if forget(&login_file()?)? { "logged out\n" } else { "there is no login\n" };
+    show(message);
     Ok(Code::Done)
 }
 
-fn file() -> Result<PathBuf, Error> {
-    let lacking = "no place for a login, expected a folder in the variable HOME or XDG_CONFIG_HOME";
-    Login::file().ok_or_else(|| Error::Usage(lacking.to_owned()))
+fn login_file() -> Result<PathBuf, Error> {
+    let message = "no place for a login, expected a folder in the variable HOME or XDG_CONFIG_HOME";
+    Login::file().ok_or_else(|| Error::Usage(message.to_owned()))
 }
 
 /// Reads the token from standard input: arguments are visible to other users of the machine.
-fn token() -> Result<String, Error> {
-    let refused = |source| Error::file("standard input".as_ref(), source);
+fn read_token() -> Result<String, Error> {
+    let read_error = |source| Error::file("standard input".as_ref(), source);
     let mut text = String::new();
     if std::io::stdin().is_terminal() {
         let term = Term::stderr();
-        term.write_str("token: ").map_err(refused)?;
-        text = term.read_secure_line().map_err(refused)?;
+        term.write_str("token: ").map_err(read_error)?;
+        text = term.read_secure_line().map_err(read_error)?;
     } else {
-        std::io::stdin().read_line(&mut text).map_err(refused)?;
+        std::io::stdin().read_line(&mut text).map_err(read_error)?;
     }
     match text.trim() {
         "" => {

@@ -1,6 +1,6 @@
 //! `wallaby logs RUN TRIAL`.
 
-use super::{Outcome, RunPath, show};
+use super::{CommandResult, RunPath, show};
 use crate::error::Code;
 use clap::Args;
 use wallaby_train::Registry;
@@ -25,7 +25,7 @@ pub(super) struct LogsArgs {
     follow: bool,
 }
 
-pub(super) fn logs(args: &LogsArgs, registry: &Registry) -> Outcome {
+pub(super) fn logs(args: &LogsArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     service.log(&study, args.trial, args.follow, show)?;
     Ok(Code::Done)

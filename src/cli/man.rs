@@ -1,6 +1,6 @@
 //! `wallaby man`.
 
-use super::{Cli, Outcome, show_bytes};
+use super::{Cli, CommandResult, show_bytes};
 use crate::error::{Code, Error};
 use clap::{Args, CommandFactory};
 use clap_mangen::Man;
@@ -18,7 +18,7 @@ pub(super) struct ManArgs {
     out: Option<PathBuf>,
 }
 
-pub(super) fn man(args: &ManArgs) -> Outcome {
+pub(super) fn man(args: &ManArgs) -> CommandResult {
     let Some(folder) = &args.out else {
         let mut page = Vec::new();
         let rendered = Man::new(Cli::command()).render(&mut page);

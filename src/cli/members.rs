@@ -1,14 +1,14 @@
 //! `wallaby members`: shows and changes a cluster's membership and voters.
 
-use super::{Outcome, connect, show};
+use super::{CommandResult, connect, show};
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::table::aligned;
-use crate::format::{json, moment};
+use crate::format::{json, timestamp};
 use crate::service::{MemberChange, voters};
 use clap::{Args, Subcommand};
 use wallaby_actors::cluster::api_types::{MemberInfo, MembersInfo, NodeState};
-use wallaby_core::ids::Moment;
+use wallaby_core::ids::Timestamp;
 use wallaby_train::Registry;
 
 /// Show or change a cluster's members and voters
@@ -69,21 +69,24 @@ struct Node {
     cluster: ClusterArgs,
 }
 
-pub(super) fn members(args: &MembersArgs, registry: &Registry) -> Outcome {
+pub(super) fn members(args: &MembersArgs, registry: &Registry) -> CommandResult {
     let (cluster, change) = match &args.action {
         None => (&args.cluster, None),
         Some(Action::Target { voters, cluster }) => (cluster, Some(MemberChange::Voters(*voters))),
-        Some(Action::Promote(it)) => (&it.cluster, Some(MemberChange::Promote(&it.node))),
-        Some(Action::Demote(it)) => (&it.cluster, Some(MemberChange::Demote(&it.node))),
-        Some(Action::Remove(it)) => (&it.cluster, Some(MemberChange::Remove(&it.node))),
+        Some(Action::Promote(target)) => {
+            (&target.cluster, Some(MemberChange::Promote(&target.node)))
+        }
+        Some(Action::Demote(target)) => (&target.cluster, Some(MemberChange::Demote(&target.node))),
+        Some(Action::Remove(target)) => (&target.cluster, Some(MemberChange::Remove(&target.node))),
     };
     let service = connect(cluster, registry)?;
-    let members = change.map_or_else(|| service.members(), |it| service.change_members(it))?;
+    let members =
+        change.map_or_else(|| service.members(), |change| service.change_members(change))?;
     show(&if args.json { json::text(&members) } else { table(&members) });
     Ok(Code::Done)
 }
 
-fn table(now: &MembersInfo) -> String {
+fn table(info: &MembersInfo) -> String {
     let head = ["node", "number", "role", "state", "joined", "behind", "last heard"];
     let row = |member: &MemberInfo| {
         let text = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
@@ -92,7 +95,7 @@ fn table(now: &MembersInfo) -> String {
             member.id.to_string(),
             member.role.to_string(),
             member.state.to_string(),
-            text(member.since.map(|at| moment::minute(Moment(at)))),
+            text(member.since.map(|at| timestamp::minute(Timestamp(at)))),
             text(member.behind.map(|entries| entries.to_string())),
             match member.silent_seconds {
                 Some(seconds) => format!("{seconds} s ago"),
@@ -102,18 +105,18 @@ fn table(now: &MembersInfo) -> String {
         ]
     };
     let head = head.map(str::to_owned).to_vec();
-    let rows: Vec<_> = std::iter::once(head).chain(now.members.iter().map(row)).collect();
-    let there = voters(now).filter(|it| it.state != NodeState::Left).count();
-    let voters = voters(now).count();
-    let wanted = now.voters;
-    let more = match voters < wanted as usize {
-        true => format!("; the target is {wanted}, once more nodes join"),
+    let rows: Vec<_> = std::iter::once(head).chain(info.members.iter().map(row)).collect();
+    let online = voters(info).filter(|voter| voter.state != NodeState::Left).count();
+    let voters = voters(info).count();
+    let target = info.voters;
+    let more = match voters < target as usize {
+        true => format!("; the target is {target}, once more nodes join"),
         false => String::new(),
     };
-    let needed = voters / 2 + 1;
+    let quorum = voters / 2 + 1;
     format!(
-        "{}cluster {}: {there} of {voters} voters are online, quorum is {needed}{more}\n",
+        "{}cluster {}: {online} of {voters} voters are online, quorum is {quorum}{more}\n",
         aligned(&rows),
-        now.cluster
+        info.cluster
     )
 }

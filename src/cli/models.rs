@@ -1,6 +1,6 @@
 //! `wallaby models [FAMILY]`.
 
-use super::{Outcome, show};
+use super::{CommandResult, show};
 use crate::api::responses::Parameter;
 use crate::error::Code;
 use crate::format::json;
@@ -28,9 +28,9 @@ pub(super) struct ModelsArgs {
     json: bool,
 }
 
-pub(super) fn models(args: &ModelsArgs, registry: &Registry) -> Outcome {
+pub(super) fn models(args: &ModelsArgs, registry: &Registry) -> CommandResult {
     let models = Service::new(None, None, registry).models(args.family.as_deref())?;
-    let parameter = |it: Parameter| vec![it.name, it.default, it.searched, it.meaning];
+    let parameter = |info: Parameter| vec![info.name, info.default, info.searched, info.meaning];
     let head = ["parameter", "default", "searched", "meaning"].map(str::to_owned).to_vec();
     let rows: Vec<_> = match args.family {
         _ if args.json => {
@@ -39,9 +39,9 @@ pub(super) fn models(args: &ModelsArgs, registry: &Registry) -> Outcome {
         }
         Some(_) => [head]
             .into_iter()
-            .chain(models.into_iter().flat_map(|it| it.parameters).map(parameter))
+            .chain(models.into_iter().flat_map(|model| model.parameters).map(parameter))
             .collect(),
-        None => models.into_iter().map(|it| vec![it.family, it.about]).collect(),
+        None => models.into_iter().map(|model| vec![model.family, model.about]).collect(),
     };
     show(&aligned(&rows));
     Ok(Code::Done)

@@ -1,7 +1,7 @@
 //! `wallaby node`.
 
-use super::{Outcome, show};
-use crate::cluster::config::{NodeConfig, Settings};
+use super::{CommandResult, show};
+use crate::cluster::config::{ConfigFlags, NodeConfig};
 use crate::node::serve;
 use clap::Args;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use wallaby_train::Registry;
 /// whole messages, and they warn about routine events such as elections and closed sessions.
 /// chitchat's transport is silenced: its socket only decodes gossip, any local process can send to
 /// it, and each stray datagram would be logged.
-pub(super) const DIAGNOSTICS: &str = "warn,chitchat::transport=off,openraft=off,ractor=error,ractor_cluster=error,\
+pub(super) const DEFAULT_LOG_FILTER: &str = "warn,chitchat::transport=off,openraft=off,ractor=error,ractor_cluster=error,\
     wallaby=info,wallaby_actors=info,wallaby_links=info,wallaby_core=info";
 
 /// Run a cluster node
@@ -39,10 +39,10 @@ pub(super) struct NodeArgs {
     #[arg(long = "rejoin")]
     _rejoin: bool,
     #[command(flatten)]
-    settings: Settings,
+    settings: ConfigFlags,
 }
 
-pub(super) fn node(args: &NodeArgs, registry: &Registry) -> Outcome {
-    let config = NodeConfig::of_command_line(args.config.as_deref(), &args.settings)?;
+pub(super) fn node(args: &NodeArgs, registry: &Registry) -> CommandResult {
+    let config = NodeConfig::from_command_line(args.config.as_deref(), &args.settings)?;
     serve::serve(&config, registry, show)
 }

@@ -1,6 +1,6 @@
 //! `wallaby nodes`.
 
-use super::{Outcome, connect, show};
+use super::{CommandResult, connect, show};
 use crate::cluster::{ClusterArgs, LEADERLESS};
 use crate::error::Code;
 use crate::format::json;
@@ -28,7 +28,7 @@ pub(super) struct NodesArgs {
     json: bool,
 }
 
-pub(super) fn nodes(args: &NodesArgs, registry: &Registry) -> Outcome {
+pub(super) fn nodes(args: &NodesArgs, registry: &Registry) -> CommandResult {
     let nodes = connect(&args.cluster, registry)?.nodes()?;
     show(&if args.json { json::text(&nodes) } else { table(&nodes) });
     Ok(Code::Done)
@@ -71,6 +71,6 @@ fn table(nodes: &[NodeInfo]) -> String {
     };
     let head = head.map(str::to_owned).to_vec();
     let table = aligned(&std::iter::once(head).chain(nodes.iter().map(row)).collect::<Vec<_>>());
-    let led = nodes.iter().any(|node| node.role == Role::Leader);
-    if led { table } else { table + LEADERLESS }
+    let has_leader = nodes.iter().any(|node| node.role == Role::Leader);
+    if has_leader { table } else { table + LEADERLESS }
 }

@@ -1,13 +1,13 @@
 //! `wallaby predict RUN`.
 
-use super::{Outcome, RunPath, report, show_bytes};
+use super::{CommandResult, RunPath, report, show_bytes};
 use crate::error::{Code, Error};
-use crate::format::sheet::Formulas;
-use crate::run::predict::Input;
-use crate::system::whole_file::write_out;
+use crate::format::data_frame::Formulas;
+use crate::run::predict::PredictionInput;
+use crate::system::atomic_file::write_out;
 use clap::Args;
 use std::path::{Path, PathBuf};
-use wallaby_data::{Source, Stated, delimiter_named, is_date_form};
+use wallaby_data::{ParseOverrides, Source, delimiter_named, is_date_form};
 use wallaby_train::Registry;
 
 /// Predict on new data with a run's best model
@@ -73,7 +73,7 @@ fn delimiter(text: &str) -> Result<char, &'static str> {
 }
 
 impl PredictArgs {
-    fn input(&self) -> Input {
+    fn input(&self) -> PredictionInput {
         let source = Source {
             encoding: self.encoding.clone(),
             sheet: self.sheet.clone(),
@@ -83,33 +83,33 @@ impl PredictArgs {
             ..Source::at(&self.data)
         };
         let decimal = self.decimal.as_ref().and_then(|mark| mark.chars().next());
-        Input {
+        PredictionInput {
             source,
-            stated: Stated { decimal, dates: self.dates.clone(), trained_decimal: None },
+            stated: ParseOverrides { decimal, dates: self.dates.clone(), trained_decimal: None },
         }
     }
 }
 
-pub(super) fn predict(args: &PredictArgs, registry: &Registry) -> Outcome {
-    refuse_the_rows_themselves(args)?;
+pub(super) fn predict(args: &PredictArgs, registry: &Registry) -> CommandResult {
+    reject_overwriting_input(args)?;
     let (service, study) = args.path.open(registry)?;
     if let Some(path) = &args.rows {
         write_out(path, &service.preprocess(&study, args.input())?)?;
         return Ok(Code::Done);
     }
-    let answers = service.predict(&study, args.input(), &args.keep)?;
+    let predictions = service.predict(&study, args.input(), &args.keep)?;
     match &args.out {
-        None => show_bytes(&answers.to_csv(args.formulas)),
+        None => show_bytes(&predictions.to_csv(args.formulas)),
         Some(path) => {
-            write_out(path, &answers.to_csv(args.formulas))?;
-            report(&format!("{} predictions written to {}", answers.rows(), path.display()));
+            write_out(path, &predictions.to_csv(args.formulas))?;
+            report(&format!("{} predictions written to {}", predictions.rows(), path.display()));
         }
     }
     Ok(Code::Done)
 }
 
 /// Rejects an `--out` that would overwrite the input file.
-fn refuse_the_rows_themselves(args: &PredictArgs) -> Result<(), Error> {
+fn reject_overwriting_input(args: &PredictArgs) -> Result<(), Error> {
     let Some(out) = &args.out else { return Ok(()) };
     match (Path::new(&args.data).canonicalize(), out.canonicalize()) {
         (Ok(data), Ok(out_file)) if data == out_file && data.is_file() => {

@@ -1,6 +1,6 @@
 //! `wallaby report RUN`.
 
-use super::{Outcome, RunPath, show};
+use super::{CommandResult, RunPath, show};
 use crate::api::requests::FiguresRequest;
 use crate::error::Code;
 use clap::Args;
@@ -32,7 +32,7 @@ pub(super) struct ReportArgs {
     request: FiguresRequest,
 }
 
-pub(super) fn report(args: &ReportArgs, registry: &Registry) -> Outcome {
+pub(super) fn report(args: &ReportArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     show(&match args.json {
         true => format!("{}\n", json!(service.figures(&study, &args.request, args.brief)?)),

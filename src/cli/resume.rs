@@ -1,7 +1,7 @@
 //! `wallaby resume RUN`, for a run folder or a cluster study.
 
-use super::foreground::Continuation;
-use super::{Outcome, RunPath};
+use super::foreground::ContinueArgs;
+use super::{CommandResult, RunPath};
 use crate::error::Error;
 use clap::Args;
 use wallaby_train::Registry;
@@ -16,10 +16,10 @@ pub(super) struct ResumeArgs {
     #[command(flatten)]
     path: RunPath,
     #[command(flatten)]
-    continuation: Continuation,
+    continuation: ContinueArgs,
 }
 
-pub(super) fn resume(args: &ResumeArgs, registry: &Registry) -> Outcome {
+pub(super) fn resume(args: &ResumeArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     if args.continuation.slots.is_some() && service.has_cluster() {
         let why = "--slots is for a run folder: the nodes of a cluster have their own";

@@ -1,7 +1,7 @@
 //! `wallaby retry STUDY [TRIAL…]`.
 
-use super::foreground::Continuation;
-use super::{Outcome, RunPath};
+use super::foreground::ContinueArgs;
+use super::{CommandResult, RunPath};
 use crate::api::requests::RetryRequest;
 use clap::Args;
 use wallaby_train::Registry;
@@ -21,10 +21,10 @@ pub(super) struct RetryArgs {
     #[command(flatten)]
     request: RetryRequest,
     #[command(flatten)]
-    continuation: Continuation,
+    continuation: ContinueArgs,
 }
 
-pub(super) fn retry(args: &RetryArgs, registry: &Registry) -> Outcome {
+pub(super) fn retry(args: &RetryArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     args.continuation.finish(service.retry(&study, &args.request)?, registry)
 }

@@ -1,13 +1,13 @@
 //! `wallaby run FILE`.
 
 use super::foreground::foreground;
-use super::reading::reading;
-use super::ui::runs_of;
-use super::{Manner, Outcome, Overrides, report, show};
+use super::read_progress::progress_callback;
+use super::ui::parent_folder;
+use super::{CommandResult, OutputMode, Overrides, report, show};
 use crate::api::requests::StudyRef;
 use crate::error::Error;
 use crate::run::launch::read_study;
-use crate::service::{Ensured, Placement, Service};
+use crate::service::{Ensured, RunPlacement, Service};
 use crate::web::Server;
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -45,10 +45,10 @@ pub(super) struct RunArgs {
     #[arg(long)]
     open: bool,
     #[command(flatten)]
-    manner: Manner,
+    output_mode: OutputMode,
 }
 
-pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
+pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
     let service = Service::new(args.dir.clone(), None, registry);
     let mut run = args.run.clone();
@@ -58,7 +58,7 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
         match service.ensure(&file, &StudyRef::Local(first))? {
             Ensured::Start(study) | Ensured::Restore(study) => run = Some(study.to_string().into()),
             Ensured::Exists(_, Some(runnable)) => {
-                return foreground(runnable, file.run.slots, args.manner, registry);
+                return foreground(runnable, file.run.slots, args.output_mode, registry);
             }
             Ensured::Exists(study, None) => {
                 return Err(Error::Usage(format!(
@@ -67,23 +67,23 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
             }
         }
     }
-    let placement = Placement { run: run.as_deref(), new: args.new };
-    let (runnable, table) = service.start(file, &placement, reading())?;
+    let placement = RunPlacement { run: run.as_deref(), new: args.new };
+    let (runnable, table) = service.start(file, &placement, progress_callback())?;
     if let Some(table) = table
-        && !args.manner.quiet
-        && !args.manner.json
+        && !args.output_mode.quiet
+        && !args.output_mode.json
     {
         show(&(table + "\n"));
     }
-    let page = args.open.then(|| open_page(runnable.folder.path(), registry)).transpose()?;
-    let outcome = foreground(runnable, None, args.manner, registry);
+    let page = args.open.then(|| open_dashboard(runnable.folder.path(), registry)).transpose()?;
+    let outcome = foreground(runnable, None, args.output_mode, registry);
     page.into_iter().for_each(Server::finish);
     outcome
 }
 
 /// Serves the dashboard until this process exits, and opens the run in a browser.
-fn open_page(run: &Path, registry: &Registry) -> Result<Server, Error> {
-    let mut page = Server::start(&runs_of(run), None, 0, registry)?;
+fn open_dashboard(run: &Path, registry: &Registry) -> Result<Server, Error> {
+    let mut page = Server::start(&parent_folder(run), None, 0, registry)?;
     report(&page.address(Some(run)));
     page.open(Some(run));
     Ok(page)

@@ -1,6 +1,6 @@
 //! `wallaby show RUN`.
 
-use super::{Outcome, RunPath, show as print};
+use super::{CommandResult, RunPath, show as print};
 use crate::error::Code;
 use crate::format::json;
 use clap::Args;
@@ -20,7 +20,7 @@ pub(super) struct ShowArgs {
     json: bool,
 }
 
-pub(super) fn show(args: &ShowArgs, registry: &Registry) -> Outcome {
+pub(super) fn show(args: &ShowArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     print(&if args.json { json::text(service.show(&study)?) } else { service.summary(&study)? });
     Ok(Code::Done)

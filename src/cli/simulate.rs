@@ -1,11 +1,11 @@
 //! `wallaby simulate`.
 
-use super::{Outcome, show};
+use super::{CommandResult, show};
 use crate::error::{Code, Error};
 use clap::Args;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
-use wallaby_core::simulation::{self, Failed, Trace, retrace};
+use wallaby_core::simulation::{self, SimulationFailure, Trace, simulate_with_trace};
 
 /// Test Wallaby's logic in simulated clusters with crashes and network faults
 #[derive(Debug, Args)]
@@ -25,17 +25,17 @@ pub(super) struct SimulateArgs {
     _cluster: bool,
 }
 
-pub(super) fn simulate(args: &SimulateArgs) -> Outcome {
-    let began = Instant::now();
-    let mut total = simulation::Outcome::default();
+pub(super) fn simulate(args: &SimulateArgs) -> CommandResult {
+    let started = Instant::now();
+    let mut total = simulation::SimulationStats::default();
     let mut failed = 0u64;
     let seeds = usize::try_from(args.seeds).unwrap_or(usize::MAX);
     for seed in (args.first_seed..=u64::MAX).take(seeds) {
         match catch_unwind(|| simulation::simulate(seed)) {
             Ok(Ok(history)) => total += history,
-            broken => {
+            failure => {
                 failed += 1;
-                show_broken(seed, broken.ok().and_then(Result::err));
+                print_failure(seed, failure.ok().and_then(Result::err));
             }
         }
     }
@@ -59,7 +59,7 @@ pub(super) fn simulate(args: &SimulateArgs) -> Outcome {
         total.rollbacks,
         total.elections,
         total.millis / 3_600_000,
-        began.elapsed().as_secs_f64(),
+        started.elapsed().as_secs_f64(),
     ));
     if failed > 0 {
         let seeds = args.seeds;
@@ -69,11 +69,12 @@ pub(super) fn simulate(args: &SimulateArgs) -> Outcome {
 }
 
 /// Replays a failing seed with tracing, and prints its last steps.
-fn show_broken(seed: u64, failed: Option<Failed>) {
+fn print_failure(seed: u64, failed: Option<SimulationFailure>) {
     let mut trace = Trace::default();
     // The failure is already known; only the trace is needed.
-    let _ = catch_unwind(AssertUnwindSafe(|| retrace(seed, &mut trace)));
-    let what = failed.map_or_else(|| format!("seed {seed}: it panicked"), |f| f.to_string());
+    let _ = catch_unwind(AssertUnwindSafe(|| simulate_with_trace(seed, &mut trace)));
+    let message =
+        failed.map_or_else(|| format!("seed {seed}: it panicked"), |failure| failure.to_string());
     let steps: String = trace.lines().map(|line| format!("  {line}\n")).collect();
-    show(&format!("{steps}{what}\n  replay: wallaby simulate --seeds 1 --first-seed {seed}\n"));
+    show(&format!("{steps}{message}\n  replay: wallaby simulate --seeds 1 --first-seed {seed}\n"));
 }

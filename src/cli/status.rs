@@ -1,17 +1,17 @@
 //! `wallaby status [STUDY]`.
 
-use super::{Outcome, connect, show};
+use super::{CommandResult, connect, show};
 use crate::api::responses::Running;
 use crate::cluster::{ClusterArgs, LEADERLESS};
 use crate::error::Code;
 use crate::format::table::aligned;
 use crate::format::text::{bytes_text, number};
-use crate::format::{json, moment};
+use crate::format::{json, timestamp};
 use crate::report::progress::failure_lines;
 use crate::service::idle_slots;
 use clap::Args;
 use wallaby_actors::cluster::api_types::{RunningInfo, StudyInfo, StudyPhase, WantedPhase};
-use wallaby_core::ids::Moment;
+use wallaby_core::ids::Timestamp;
 use wallaby_train::Registry;
 
 /// Show the status of a cluster's studies, or of one
@@ -38,7 +38,7 @@ pub(super) struct StatusArgs {
     json: bool,
 }
 
-pub(super) fn status(args: &StatusArgs, registry: &Registry) -> Outcome {
+pub(super) fn status(args: &StatusArgs, registry: &Registry) -> CommandResult {
     let service = connect(&args.cluster, registry)?;
     if args.units {
         let units = service.units(args.study.as_deref())?;
@@ -48,7 +48,7 @@ pub(super) fn status(args: &StatusArgs, registry: &Registry) -> Outcome {
     let studies = service.status(args.study.as_deref())?;
     show(&match (&args.study, studies.as_slice()) {
         (Some(_), [study]) if args.json => json::text(study),
-        (Some(_), [study]) => facts(study),
+        (Some(_), [study]) => details(study),
         (_, studies) if args.json => json::text(studies),
         (_, []) => "no studies; `wallaby submit FILE` starts one\n".to_owned(),
         (_, studies) => table(studies),
@@ -67,7 +67,7 @@ pub(super) fn status(args: &StatusArgs, registry: &Registry) -> Outcome {
 fn table_of_units(units: &[Running]) -> String {
     let head = ["node", "slot", "study", "trial", "epoch", "partition"].map(str::to_owned);
     let row = |Running { study, unit: RunningInfo { slot, node, unit, .. } }: &Running| {
-        let partition = unit.partition.map_or("validation".to_owned(), |it| it.0.to_string());
+        let partition = unit.partition.map_or("validation".to_owned(), |id| id.0.to_string());
         let trial = unit.trial.0.to_string();
         let epoch = unit.epoch.0.to_string();
         vec![node.clone(), slot.index.to_string(), study.clone(), trial, epoch, partition]
@@ -81,24 +81,24 @@ fn best(study: &StudyInfo) -> String {
 }
 
 fn phase(study: &StudyInfo) -> String {
-    let soon = match study.wanted {
+    let pending = match study.wanted {
         _ if study.phase != StudyPhase::Running => None,
         WantedPhase::Running => None,
         WantedPhase::Paused => Some("pauses after its running units"),
         WantedPhase::Cancelled => Some("ends after its running units"),
     };
-    match study.cause.as_deref().or(soon) {
-        Some(words) => format!("{} ({words})", study.phase),
+    match study.cause.as_deref().or(pending) {
+        Some(note) => format!("{} ({note})", study.phase),
         None => study.phase.to_string(),
     }
 }
 
 /// One line for each reason why a study is blocked.
-fn waits(study: &StudyInfo) -> impl Iterator<Item = String> {
+fn blocked_reasons(study: &StudyInfo) -> impl Iterator<Item = String> {
     study.causes.iter().map(|cause| format!("{}; {}", cause.words, cause.help))
 }
 
-fn data(study: &StudyInfo) -> String {
+fn replication_status(study: &StudyInfo) -> String {
     match study.data_lacking {
         None => "unknown without a leader".to_owned(),
         Some(0) if study.nodes_lacking.is_some_and(|nodes| nodes > 0) => {
@@ -135,7 +135,7 @@ fn table(studies: &[StudyInfo]) -> String {
         for line in excluded(study) {
             table += &format!("{}: {line}\n", study.name);
         }
-        for why in waits(study) {
+        for why in blocked_reasons(study) {
             table += &format!("{} waits: {why}\n", study.name);
         }
     }
@@ -145,10 +145,12 @@ fn table(studies: &[StudyInfo]) -> String {
 }
 
 fn excluded(study: &StudyInfo) -> impl Iterator<Item = String> {
-    study.excluded.iter().map(|it| format!("{} is {}: {}", it.node, it.reason, it.detail))
+    study.excluded.iter().map(|exclusion| {
+        format!("{} is {}: {}", exclusion.node, exclusion.reason, exclusion.detail)
+    })
 }
 
-fn facts(study: &StudyInfo) -> String {
+fn details(study: &StudyInfo) -> String {
     let mut facts = vec![
         ("study", study.name.clone()),
         ("phase", phase(study)),
@@ -164,14 +166,14 @@ fn facts(study: &StudyInfo) -> String {
                 bytes_text(study.bytes_copied)
             ),
         ),
-        ("data", data(study)),
-        ("started", format!("{} (UTC)", moment::minute(Moment(study.created_at)))),
+        ("data", replication_status(study)),
+        ("started", format!("{} (UTC)", timestamp::minute(Timestamp(study.created_at)))),
     ];
     facts.extend(
         failure_lines(&study.failures, &study.name).into_iter().map(|line| ("failed", line)),
     );
     facts.extend(excluded(study).map(|line| ("excluded", line)));
-    facts.extend(waits(study).map(|why| ("waits", why)));
+    facts.extend(blocked_reasons(study).map(|why| ("waits", why)));
     let rows = facts.into_iter().map(|(name, fact)| vec![name.to_owned(), fact]);
     aligned(&rows.collect::<Vec<_>>())
 }

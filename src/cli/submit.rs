@@ -1,14 +1,14 @@
 //! `wallaby submit FILE`.
 
-use super::reading::reading;
-use super::{Outcome, Overrides, connect, report, show};
+use super::read_progress::progress_callback;
+use super::{CommandResult, Overrides, connect, report, show};
 use crate::api::requests::StudyRef;
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::json;
 use crate::format::text::bytes_text;
 use crate::run::launch::read_study;
-use crate::service::{Ensured, SubmitOptions, Upload};
+use crate::service::{Ensured, SubmitOptions, UploadProgress};
 use clap::Args;
 use console::Term;
 use std::path::PathBuf;
@@ -57,7 +57,7 @@ fn study_name(text: &str) -> Result<String, String> {
     is_name(text).then(|| text.to_owned()).ok_or_else(expected)
 }
 
-pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
+pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
     let service = connect(&args.cluster, registry)?;
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
     let mut name = args.name.clone();
@@ -76,7 +76,7 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
     }
     let options =
         SubmitOptions { name, priority: args.priority, data_of: args.data_of.clone(), restores };
-    let submitted = service.submit(file, options, reading(), show_upload);
+    let submitted = service.submit(file, options, progress_callback(), show_upload);
     update_line("");
     let submitted = submitted?;
     if args.json {
@@ -90,11 +90,11 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
     Ok(Code::Done)
 }
 
-fn show_upload(upload: Upload) {
+fn show_upload(upload: UploadProgress) {
     let bytes = bytes_text(upload.bytes);
-    let all = bytes_text(upload.bytes_max);
-    let progress = format!("{} of {} blobs, {bytes} of {all}", upload.blobs, upload.blobs_max);
-    update_line(if upload.blobs < upload.blobs_max { &progress } else { "" });
+    let all = bytes_text(upload.bytes_total);
+    let progress = format!("{} of {} blobs, {bytes} of {all}", upload.blobs, upload.blobs_total);
+    update_line(if upload.blobs < upload.blobs_total { &progress } else { "" });
 }
 
 /// Replaces the last line of a terminal; does nothing elsewhere.

@@ -1,12 +1,12 @@
 //! `wallaby trials RUN`.
 
-use super::{Outcome, RunPath, show};
+use super::{CommandResult, RunPath, show};
 use crate::api::requests::TrialsRequest;
 use crate::error::Code;
-use crate::format::sheet::{Cell, Formulas, Sheet};
+use crate::format::data_frame::{DataFrame, Formulas, FrameCell};
 use crate::format::table::aligned;
-use crate::report::ranking::{is_about, short};
-use crate::service::Trials;
+use crate::report::ranking::{is_key_metric, short_value};
+use crate::service::TrialsTable;
 use clap::Args;
 use wallaby_core::policy::Population;
 use wallaby_core::spec::Spec;
@@ -41,9 +41,9 @@ pub(super) struct TrialsArgs {
     formulas: Formulas,
 }
 
-pub(super) fn trials(args: &TrialsArgs, registry: &Registry) -> Outcome {
+pub(super) fn trials(args: &TrialsArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
-    let Trials { sheet, spec } = service.trials(&study, &args.request)?;
+    let TrialsTable { sheet, spec } = service.trials(&study, &args.request)?;
     show(&match (args.json, args.csv) {
         (true, _) => sheet.to_json(),
         (_, true) => String::from_utf8_lossy(&sheet.to_csv_with(args.formulas)).into_owned(),
@@ -53,15 +53,17 @@ pub(super) fn trials(args: &TrialsArgs, registry: &Registry) -> Outcome {
 }
 
 /// Formats the trials with only the study's metrics and searched hyperparameters.
-fn table(sheet: Sheet, spec: &Spec) -> String {
+fn table(sheet: DataFrame, spec: &Spec) -> String {
     let is_metric = |name: &str| METRICS.iter().any(|metric| metric.name == name);
     let is_shown = |name: &String| match name.strip_prefix("config.") {
-        Some(parameter) => spec.search.space.domains.keys().any(|it| own_name(it) == parameter),
+        Some(parameter) => spec.search.space.domains.keys().any(|key| own_name(key) == parameter),
         None if name == "from" => Population::of(spec).is_some(),
-        None => name != "state" && name != "failure" && (is_about(spec, name) || !is_metric(name)),
+        None => {
+            name != "state" && name != "failure" && (is_key_metric(spec, name) || !is_metric(name))
+        }
     };
     let shown: Vec<bool> = sheet.columns.iter().map(is_shown).collect();
-    let text = |cell: &Cell| cell.as_ref().map_or_else(|| "-".to_owned(), short);
+    let text = |cell: &FrameCell| cell.as_ref().map_or_else(|| "-".to_owned(), short_value);
     let name = |name: &String| name.strip_prefix("config.").unwrap_or(name).to_owned();
     let names = sheet.columns.iter().map(name).collect();
     let rows = sheet.rows.iter().map(|row| row.iter().map(text).collect());

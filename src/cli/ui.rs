@@ -1,6 +1,6 @@
 //! `wallaby ui`.
 
-use super::{Outcome, report, show};
+use super::{CommandResult, report, show};
 use crate::cluster::ClusterArgs;
 use crate::run::folder::{RUNS, RunFolder};
 use crate::web::Server;
@@ -35,11 +35,11 @@ pub(super) struct UiArgs {
     no_open: bool,
 }
 
-pub(super) fn ui(args: &UiArgs, registry: &Registry) -> Outcome {
+pub(super) fn ui(args: &UiArgs, registry: &Registry) -> CommandResult {
     if let Some(run) = &args.run {
         RunFolder::at(run).require()?;
     }
-    let parent = args.run.as_deref().map(runs_of);
+    let parent = args.run.as_deref().map(parent_folder);
     let runs = parent.or_else(|| args.dir.clone()).unwrap_or_else(|| RUNS.into());
     let mut server = Server::start(&runs, args.cluster.client_if_any()?, args.port, registry)?;
     show(&format!("{}\n", server.address(args.run.as_deref())));
@@ -53,7 +53,7 @@ pub(super) fn ui(args: &UiArgs, registry: &Registry) -> Outcome {
 }
 
 /// The folder that contains a run.
-pub(super) fn runs_of(run: &Path) -> PathBuf {
+pub(super) fn parent_folder(run: &Path) -> PathBuf {
     match run.parent() {
         Some(parent) if parent != Path::new("") => parent.to_owned(),
         _ => PathBuf::from("."),

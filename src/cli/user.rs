@@ -1,14 +1,14 @@
 //! `wallaby user`: manages access to a cluster's dashboard and REST API.
 
-use super::{Outcome, acknowledge, connect, show};
+use super::{CommandResult, acknowledge, connect, show};
 use crate::api::requests::{TOKEN_DAYS, UserRequest};
 use crate::api::responses::User;
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::table::aligned;
-use crate::format::{json, moment};
+use crate::format::{json, timestamp};
 use clap::{Args, Subcommand, ValueEnum};
-use wallaby_core::cluster::user::Rights;
+use wallaby_core::cluster::user::UserRole;
 use wallaby_train::Registry;
 
 /// Manage a cluster's users and their access tokens
@@ -73,13 +73,13 @@ enum Role {
     Admin,
 }
 
-pub(super) fn user(args: &UserCommand, registry: &Registry) -> Outcome {
+pub(super) fn user(args: &UserCommand, registry: &Registry) -> CommandResult {
     match &args.action {
         Action::Add { name, role, days, cluster } => {
             let role = match role {
-                Role::Viewer => Rights::Viewer,
-                Role::User => Rights::User,
-                Role::Admin => Rights::Admin,
+                Role::Viewer => UserRole::Viewer,
+                Role::User => UserRole::User,
+                Role::Admin => UserRole::Admin,
             };
             acknowledge(
                 &connect(cluster, registry)?.add_user(name, &UserRequest { role, days: *days })?,
@@ -97,8 +97,9 @@ pub(super) fn user(args: &UserCommand, registry: &Registry) -> Outcome {
 }
 
 fn table(users: &[User]) -> String {
-    let row =
-        |it: &User| vec![it.name.clone(), it.role.to_string(), moment::minute_of_iso(&it.until)];
+    let row = |user: &User| {
+        vec![user.name.clone(), user.role.to_string(), timestamp::minute_of_iso(&user.until)]
+    };
     let head = ["user", "role", "until"].map(str::to_owned).to_vec();
     aligned(&std::iter::once(head).chain(users.iter().map(row)).collect::<Vec<_>>())
 }

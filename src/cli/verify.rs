@@ -1,6 +1,6 @@
 //! `wallaby verify RUN`.
 
-use super::{Outcome, RunPath, show};
+use super::{CommandResult, RunPath, show};
 use crate::error::Code;
 use clap::Args;
 use wallaby_train::Registry;
@@ -18,7 +18,7 @@ pub(super) struct VerifyArgs {
     trial: Option<u32>,
 }
 
-pub(super) fn verify(args: &VerifyArgs, registry: &Registry) -> Outcome {
+pub(super) fn verify(args: &VerifyArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     service.verify(&study, args.trial, |line| show(&(line + "\n")))?;
     Ok(Code::Done)

@@ -1,10 +1,10 @@
 //! `wallaby wait STUDY`.
 
-use super::{Outcome, connect, report, watch};
+use super::{CommandResult, connect, report, watch};
 use crate::cluster::{ClusterArgs, block_on};
 use crate::error::{Code, Error};
-use crate::format::text::pause_words;
-use crate::report::progress::All;
+use crate::format::text::pause_reason;
+use crate::report::progress::CompositeReporter;
 use clap::Args;
 use std::time::Duration;
 use wallaby_core::record::Pause;
@@ -33,29 +33,29 @@ pub(super) struct WaitArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn wait(args: &WaitArgs, registry: &Registry) -> Outcome {
+pub(super) fn wait(args: &WaitArgs, registry: &Registry) -> CommandResult {
     let service = connect(&args.cluster, registry)?;
     let name = &args.study;
-    let waited = async {
+    let completion = async {
         let mut watching = service.watch(name).await?;
-        let rests = |phase: &Phase| *phase != Phase::Running;
-        watching.follow(&mut All(Vec::new()), rests, report).await?;
+        let is_stopped = |phase: &Phase| *phase != Phase::Running;
+        watching.follow(&mut CompositeReporter(Vec::new()), is_stopped, report).await?;
         match &watching.study().phase {
             Phase::Paused(cause) => paused(name, cause),
-            _ => watch::end_code(name, watching.study()),
+            _ => watch::exit_code(name, watching.study()),
         }
     };
     block_on(async {
-        let Some(seconds) = args.timeout else { return waited.await };
-        let over = || Error::TimedOut(format!("{name} has not ended within {seconds} s"));
-        let limit = tokio::time::timeout(Duration::from_secs(seconds), waited);
-        limit.await.unwrap_or_else(|_| Err(over()))
+        let Some(seconds) = args.timeout else { return completion.await };
+        let timed_out = || Error::TimedOut(format!("{name} has not ended within {seconds} s"));
+        let limit = tokio::time::timeout(Duration::from_secs(seconds), completion);
+        limit.await.unwrap_or_else(|_| Err(timed_out()))
     })
 }
 
-fn paused(name: &str, cause: &Pause) -> Outcome {
-    let words = pause_words(cause);
-    report(&format!("{name} is paused ({words}); `wallaby resume {name}` resumes it"));
+fn paused(name: &str, cause: &Pause) -> CommandResult {
+    let reason = pause_reason(cause);
+    report(&format!("{name} is paused ({reason}); `wallaby resume {name}` resumes it"));
     Ok(match cause {
         Pause::Requested | Pause::CodeChanged(_) => Code::Paused,
         Pause::StorageFull(_) => Code::StorageFull,

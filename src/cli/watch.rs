@@ -1,13 +1,13 @@
 //! `wallaby watch STUDY`.
 
-use super::conclusion::without_result;
+use super::conclusion::no_result_reason;
 use super::foreground::Terminal;
-use super::{Manner, Outcome, connect, report, show, width};
+use super::{CommandResult, OutputMode, connect, report, show, terminal_width};
 use crate::cluster::{ClusterArgs, block_on};
 use crate::error::{Code, Error};
-use crate::report::progress::{Surroundings, event_now, problem_lines};
+use crate::report::progress::{SlotActivity, event_now, problem_lines};
 use crate::report::ranking;
-use crate::service::training::View;
+use crate::service::training::Frontend;
 use clap::Args;
 use tokio::sync::watch::channel;
 use wallaby_core::record::Conclusion;
@@ -30,44 +30,44 @@ pub(super) struct WatchArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
-    manner: Manner,
+    output_mode: OutputMode,
 }
 
-pub(super) fn watch(args: &WatchArgs, registry: &Registry) -> Outcome {
+pub(super) fn watch(args: &WatchArgs, registry: &Registry) -> CommandResult {
     let service = connect(&args.cluster, registry)?;
     let mut watching = block_on(service.watch(&args.study))?;
     if let Phase::Paused(_) = watching.study().phase {
         report("the study is paused; `wallaby resume` resumes it");
     }
     block_on(async {
-        let view = Terminal::new(args.manner);
+        let view = Terminal::new(args.output_mode);
         // Only the live view polls the nodes.
-        let idle = || Surroundings::of_node(channel(Vec::new()).1, channel(false).1);
-        let around = if view.is_live() { watching.surroundings() } else { idle() };
-        let mut progress = view.progress(watching.study(), 0, around);
+        let idle = || SlotActivity::single_node(channel(Vec::new()).1, channel(false).1);
+        let surroundings = if view.is_live() { watching.slot_activity() } else { idle() };
+        let mut progress = view.progress(watching.study(), 0, surroundings);
         let ended = |phase: &Phase| matches!(phase, Phase::Ended(_));
-        watching.follow(&mut *progress, ended, |warning| view.aside(&|| report(warning))).await
+        watching.follow(&mut *progress, ended, |warning| view.suspend(&|| report(warning))).await
     })?;
-    conclude(&args.study, watching.study(), args.manner)
+    conclude(&args.study, watching.study(), args.output_mode)
 }
 
-fn conclude(name: &str, study: &Study, manner: Manner) -> Outcome {
-    if manner.json {
+fn conclude(name: &str, study: &Study, output_mode: OutputMode) -> CommandResult {
+    if output_mode.json {
         let best = study.best().map(|(id, best)| {
             serde_json::json!({"trial": id.0, "epoch": best.epoch.0, "objective": best.value})
         });
         let event = serde_json::json!({"event": "run_finished", "study": name, "phase": "ended",
             "seconds": study.active_millis as f64 / 1000.0, "best": best});
         show(&event_now(event));
-    } else if !manner.quiet {
-        show(&format!("\n{}\n", ranking::table(study, width())));
+    } else if !output_mode.quiet {
+        show(&format!("\n{}\n", ranking::table(study, terminal_width())));
         show(&format!("`wallaby fetch {name} DIR` fetches it with its best model\n"));
     }
-    end_code(name, study)
+    exit_code(name, study)
 }
 
 /// The exit code of a study that has ended.
-pub(super) fn end_code(name: &str, study: &Study) -> Outcome {
+pub(super) fn exit_code(name: &str, study: &Study) -> CommandResult {
     report(&problem_lines(study, name, None).join("\n"));
     if study.phase == Phase::Ended(Conclusion::Cancelled) {
         report(&format!("{name} was cancelled"));
@@ -75,6 +75,6 @@ pub(super) fn end_code(name: &str, study: &Study) -> Outcome {
     }
     match study.best() {
         Some(_) => Ok(Code::Done),
-        None => Err(Error::NoResult { run: name.into(), why: without_result(study) }),
+        None => Err(Error::NoResult { run: name.into(), why: no_result_reason(study) }),
     }
 }

@@ -1,8 +1,8 @@
 //! `wallaby weights RUN TRIAL`.
 
-use super::{Outcome, RunPath, report, show_bytes};
+use super::{CommandResult, RunPath, report, show_bytes};
 use crate::error::{Code, Error};
-use crate::system::whole_file::write_out;
+use crate::system::atomic_file::write_out;
 use clap::Args;
 use std::path::{Path, PathBuf};
 use wallaby_programs::checkpoint::Checkpoint;
@@ -38,21 +38,21 @@ pub(super) struct WeightsArgs {
     last: bool,
 }
 
-pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> Outcome {
+pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
     let weights = match args.stored || args.last {
         true => service.stored_weights(&study, args.trial, args.last)?,
         false => service.weights(&study, args.trial)?,
     };
     match (&args.files, &args.out) {
-        (Some(folder), _) => return write_files(folder, &weights.state, args.last),
+        (Some(folder), _) => return write_files(folder, &weights.checkpoint, args.last),
         (_, Some(path)) => write_out(path, &weights.export()?)?,
         _ => show_bytes(&weights.export()?),
     }
     Ok(Code::Done)
 }
 
-fn write_files(folder: &Path, state: &[u8], is_last: bool) -> Outcome {
+fn write_files(folder: &Path, state: &[u8], is_last: bool) -> CommandResult {
     let checkpoint = Checkpoint::decode(state)
         .map_err(|_| Error::Usage("--files is for commands and functions; use --out".to_owned()))?;
     let files = if is_last { checkpoint.files } else { checkpoint.into_epoch_files() };
@@ -64,7 +64,7 @@ fn write_files(folder: &Path, state: &[u8], is_last: bool) -> Outcome {
         let path = folder.join(name);
         path.parent()
             .map_or(Ok(()), std::fs::create_dir_all)
-            .map_err(|it| Error::file(&path, it))?;
+            .map_err(|error| Error::file(&path, error))?;
         write_out(&path, &bytes)?;
     }
     Ok(Code::Done)

@@ -1,6 +1,6 @@
 //! `wallaby worker check -- COMMAND`.
 
-use super::{Outcome, key_and_value, show};
+use super::{CommandResult, parse_override, show};
 use crate::error::{Code, Error};
 use clap::{Args, Subcommand};
 use serde_json::Value as Json;
@@ -15,11 +15,11 @@ Example:
   wallaby worker check -- ./my-worker --fast")]
 pub(super) struct WorkerArgs {
     #[command(subcommand)]
-    what: What,
+    what: WorkerAction,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum WorkerAction {
     Check(CheckArgs),
 }
 
@@ -35,24 +35,26 @@ identical states, even across processes; the loss must decrease; and the worker 
 progress. docs/worker.md describes the protocol.")]
 struct CheckArgs {
     /// A hyperparameter that the worker expects, such as width=32
-    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = key_and_value)]
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = parse_override)]
     set: Vec<String>,
     /// The shell command that starts the worker
     #[arg(value_name = "COMMAND", required = true, last = true)]
     command: Vec<String>,
 }
 
-pub(super) fn worker(args: &WorkerArgs) -> Outcome {
-    let What::Check(CheckArgs { set, command }) = &args.what;
+pub(super) fn worker(args: &WorkerArgs) -> CommandResult {
+    let WorkerAction::Check(CheckArgs { set, command }) = &args.what;
     // A single argument is taken as a complete shell command line.
     let command = match &command[..] {
         [line] => line.clone(),
-        words => words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
+        arguments => {
+            arguments.iter().map(|argument| quoted(argument)).collect::<Vec<_>>().join(" ")
+        }
     };
     let config: Config = set
         .iter()
         .filter_map(|text| text.split_once('='))
-        .map(|(name, text)| (name.trim().to_owned(), value(text.trim())))
+        .map(|(name, text)| (name.trim().to_owned(), parse_value(text.trim())))
         .collect();
     let checked = check_worker(&command, config);
     checked.map_err(|error| Error::CheckFailed(error.to_string()))?;
@@ -61,14 +63,14 @@ pub(super) fn worker(args: &WorkerArgs) -> Outcome {
 }
 
 /// Parses a Boolean, number or string, as in a study file.
-fn value(text: &str) -> Value {
+fn parse_value(text: &str) -> Value {
     match serde_json::from_str(text) {
         Ok(Json::Bool(flag)) => flag.into(),
         Ok(Json::Number(number)) => match number.as_i64() {
-            Some(whole) => whole.into(),
+            Some(integer) => integer.into(),
             None => number.as_f64().unwrap_or_default().into(),
         },
-        Ok(Json::String(word)) => (&*word).into(),
+        Ok(Json::String(string)) => (&*string).into(),
         _ => text.into(),
     }
 }

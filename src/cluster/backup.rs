@@ -3,12 +3,12 @@
 //! The file holds the header `backup.json`, then the records in chunks, then the blobs by digest,
 //! and finally the trailer `end.json`, whose counts and digest verify the rest.
 
+mod replay;
 mod restoring;
-mod told;
 mod writing;
 
+pub(crate) use replay::CatalogReplay;
 pub(crate) use restoring::restore;
-pub(crate) use told::Told;
 pub(crate) use writing::back_up;
 
 use serde::{Deserialize, Serialize};
@@ -17,14 +17,14 @@ use serde::{Deserialize, Serialize};
 const FORMAT: u32 = 2;
 
 /// The names of the archive's entries.
-const ABOUT: &str = "backup.json";
+const HEADER: &str = "backup.json";
 const RECORDS: &str = "records/";
 const BLOBS: &str = "blobs/";
-const END: &str = "end.json";
+const TRAILER: &str = "end.json";
 
 /// The content of `backup.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct About {
+struct BackupHeader {
     format: u32,
     /// The Wallaby version that wrote it.
     wallaby: String,
@@ -36,7 +36,7 @@ struct About {
 
 /// The content of `end.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct End {
+struct BackupTrailer {
     /// The number of records.
     records: u64,
     /// The BLAKE3 of all record chunks, concatenated.

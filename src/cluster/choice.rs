@@ -1,6 +1,6 @@
 //! Resolves which cluster a command refers to. Never connects.
 
-use super::config::{ClusterConfig, Given, Settings};
+use super::config::{ClusterConfig, ConfigFlags, ConfigOverrides};
 use super::login::Login;
 use super::{Client, ClusterError};
 use crate::error::Error;
@@ -32,12 +32,12 @@ impl ClusterArgs {
     /// The configuration is unreadable or invalid.
     pub(crate) fn config(&self) -> Result<Option<ClusterConfig>, Error> {
         if let Some(path) = &self.cluster {
-            return ClusterConfig::read(path, &Given::nothing()).map(Some);
+            return ClusterConfig::read(path, &ConfigOverrides::none()).map(Some);
         }
-        let given = Given::of_process(&Settings::default());
+        let overrides = ConfigOverrides::from_environment(&ConfigFlags::default());
         match std::env::var_os(VARIABLE).filter(|path| !path.is_empty()) {
-            Some(path) => ClusterConfig::read(&PathBuf::from(path), &given).map(Some),
-            None => Ok(ClusterConfig::from_variables(&given)?.or_else(Login::cluster)),
+            Some(path) => ClusterConfig::read(&PathBuf::from(path), &overrides).map(Some),
+            None => Ok(ClusterConfig::from_variables(&overrides)?.or_else(Login::cluster)),
         }
     }
 

@@ -6,8 +6,8 @@
 
 mod access;
 mod backup;
-mod memory;
 mod nodes;
+mod pin;
 pub(crate) mod studies;
 
 use super::config::{ClusterConfig, host_name};
@@ -16,8 +16,8 @@ use access::Access;
 pub(crate) use access::BODY_BYTES_MAX;
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use memory::Memory;
-pub(crate) use memory::forget_cluster;
+use pin::ClusterPin;
+pub(crate) use pin::forget_cluster;
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -25,52 +25,52 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use wallaby_actors::cluster::format_of;
 use wallaby_actors::cluster::operations::{Body, Request, ResponseBody};
-use wallaby_links::peers::{Answer, LinkError};
+use wallaby_links::peers::{LinkError, PeerResponse};
 use wallaby_links::protocol::Protocols;
 use wallaby_util::backoff::Backoff;
 
 /// The default time to wait for a leader.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The timeout of a read request to one node.
-const ANSWER_WAIT: Duration = Duration::from_secs(6);
+const READ_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The delay before a read is hedged to the next node.
-const HEDGE_WAIT: Duration = Duration::from_millis(1_000);
+const HEDGE_DELAY: Duration = Duration::from_millis(1_000);
 
 /// The timeout of a write request, which goes through the leader into the journal.
-const ORDER_WAIT: Duration = Duration::from_secs(15);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The delay before all nodes are tried again.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 const ADDRESSES_MAX: usize = 1024;
 
 /// A request to a cluster. It must be idempotent, since it may be retried.
-struct Question<'a> {
+struct ApiRequest<'a> {
     method: Method,
     path: &'a str,
     body: Bytes,
     /// The timeout per node.
     wait: Duration,
     /// For a write: the command that shows whether it was applied.
-    tells: Option<&'a str>,
+    status_command: Option<&'a str>,
 }
 
-impl Question<'_> {
+impl ApiRequest<'_> {
     /// Sends the request to one node.
-    fn put_to(
+    fn send_to(
         &self,
         access: Access,
         address: String,
-    ) -> impl Future<Output = (String, Result<Answer, LinkError>)> + Send + 'static {
+    ) -> impl Future<Output = (String, Result<PeerResponse, LinkError>)> + Send + 'static {
         let method = self.method.clone();
         let path = self.path.to_owned();
         let body = self.body.clone();
         let wait = self.wait;
         async move {
-            let answer = access.request(&address, method, &path, body, wait).await;
-            (address, answer)
+            let response = access.request(&address, method, &path, body, wait).await;
+            (address, response)
         }
     }
 }
@@ -80,10 +80,10 @@ impl Question<'_> {
 pub(crate) struct Client {
     access: Access,
     config: ClusterConfig,
-    memory: Arc<Memory>,
+    cluster_pin: Arc<ClusterPin>,
     /// Known node addresses, most recently responsive first.
     addresses: Arc<Mutex<Vec<String>>>,
-    patience: Duration,
+    leader_timeout: Duration,
 }
 
 impl Client {
@@ -94,12 +94,12 @@ impl Client {
     pub(crate) fn new(config: ClusterConfig) -> Result<Self, ClusterError> {
         let access = Access::of(&config, &user())?;
         let addresses = Arc::new(Mutex::new(config.seeds.clone()));
-        let memory = Arc::new(Memory::of(&config.secret_file));
-        Ok(Self { access, config, memory, addresses, patience: PATIENCE })
+        let memory = Arc::new(ClusterPin::of(&config.secret_file));
+        Ok(Self { access, config, cluster_pin: memory, addresses, leader_timeout: LEADER_TIMEOUT })
     }
 
-    pub(crate) fn with_patience(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub(crate) fn with_leader_timeout(mut self, timeout: Duration) -> Self {
+        self.leader_timeout = timeout;
         self
     }
 
@@ -117,7 +117,7 @@ impl Client {
     }
 
     /// Adds node addresses that a node has reported.
-    fn learn<'a>(&self, addresses: impl Iterator<Item = &'a str>) {
+    fn add_addresses<'a>(&self, addresses: impl Iterator<Item = &'a str>) {
         // Token users reach the nodes at other addresses.
         if matches!(self.access, Access::Token(_)) {
             return;
@@ -132,8 +132,8 @@ impl Client {
 
     fn prefer(&self, address: &str) {
         let mut known = self.addresses();
-        if let Some(at) = known.iter().position(|other| other == address) {
-            known[..=at].rotate_right(1);
+        if let Some(index) = known.iter().position(|other| other == address) {
+            known[..=index].rotate_right(1);
         }
     }
 
@@ -168,16 +168,16 @@ impl Client {
                 encode(format_of(protocol.min(Protocols::own().newest))).into()
             }
         };
-        let timeout = if request.method == Method::GET { ANSWER_WAIT } else { ORDER_WAIT };
-        let question = Question {
+        let timeout = if request.method == Method::GET { READ_TIMEOUT } else { WRITE_TIMEOUT };
+        let call = ApiRequest {
             method: request.method,
             path: &request.path,
             body,
             wait: timeout + extra_wait,
-            tells: request.verify_command.as_deref(),
+            status_command: request.verify_command.as_deref(),
         };
-        let (address, answer) = self.ask(question).await?;
-        match R::decode(answer.body) {
+        let (address, response) = self.send(call).await?;
+        match R::decode(response.body) {
             Ok(response) => Ok((address, response)),
             Err(error) => Err(ClusterError::Garbled { address, what: error.to_string() }),
         }
@@ -185,39 +185,40 @@ impl Client {
 
     /// Sends a request, retrying until the leader timeout. Returns the responding node's address
     /// and its response.
-    async fn ask(&self, question: Question<'_>) -> Result<(String, Answer), ClusterError> {
-        let began = Instant::now();
+    async fn send(&self, call: ApiRequest<'_>) -> Result<(String, PeerResponse), ClusterError> {
+        let started_at = Instant::now();
         // Set once a write may have been applied without confirmation.
-        let mut doubt: Option<String> = None;
-        let mut backoff = Backoff::constant(PAUSE);
+        let mut unconfirmed: Option<String> = None;
+        let mut backoff = Backoff::constant(RETRY_DELAY);
         loop {
             let round = Instant::now();
-            let said = match self.ask_each(&question).await {
-                Ok(Round::Answered(address, answer)) => return Ok((address, answer)),
-                Ok(Round::Leaderless(words)) => words,
-                Ok(Round::Doubtful(words)) => doubt.insert(words).clone(),
-                Err(error) if doubt.is_some() && error.is_outage() => error.to_string(),
+            let last_message = match self.try_each_node(&call).await {
+                Ok(Round::Responded(address, response)) => return Ok((address, response)),
+                Ok(Round::Leaderless(message)) => message,
+                Ok(Round::Unconfirmed(message)) => unconfirmed.insert(message).clone(),
+                Err(error) if unconfirmed.is_some() && error.is_outage() => error.to_string(),
                 // An earlier attempt has deleted it.
                 Err(ClusterError::Refused { status: 404, .. })
-                    if doubt.is_some() && question.method == Method::DELETE =>
+                    if unconfirmed.is_some() && call.method == Method::DELETE =>
                 {
                     let (headers, body) = Default::default();
                     return Ok((
                         String::new(),
-                        Answer { status: StatusCode::NO_CONTENT, headers, body },
+                        PeerResponse { status: StatusCode::NO_CONTENT, headers, body },
                     ));
                 }
                 Err(error) => return Err(error),
             };
-            let waited = began.elapsed();
+            let waited = started_at.elapsed();
             // A leader without a quorum is slow to fail, and another round would take as long.
-            let more = if doubt.is_some() { round.elapsed() } else { Duration::ZERO };
-            if waited + more >= self.patience {
-                return Err(match (doubt, question.tells) {
-                    (Some(words), Some(tells)) => {
-                        ClusterError::OutcomeUnknown { words, tells: tells.to_owned() }
-                    }
-                    _ => ClusterError::NoLeader { waited, words: said },
+            let next_round = if unconfirmed.is_some() { round.elapsed() } else { Duration::ZERO };
+            if waited + next_round >= self.leader_timeout {
+                return Err(match (unconfirmed, call.status_command) {
+                    (Some(message), Some(status_command)) => ClusterError::OutcomeUnknown {
+                        words: message,
+                        tells: status_command.to_owned(),
+                    },
+                    _ => ClusterError::NoLeader { waited, words: last_message },
                 });
             }
             sleep(backoff.next_delay()).await;
@@ -225,85 +226,92 @@ impl Client {
     }
 
     /// Tries each node once. Reads are hedged: if a node is slow, the next is queried in parallel.
-    async fn ask_each(&self, question: &Question<'_>) -> Result<Round, ClusterError> {
+    async fn try_each_node(&self, call: &ApiRequest<'_>) -> Result<Round, ClusterError> {
         let mut addresses = self.addresses().clone().into_iter().peekable();
-        let mut asking = JoinSet::new();
-        let mut troubles = Vec::new();
+        let mut in_flight = JoinSet::new();
+        let mut failures = Vec::new();
         let mut leaderless = None;
-        let mut doubt = None;
-        let mut stranger = None;
+        let mut unconfirmed = None;
+        let mut other_cluster = None;
         // Long polls get their extra time before they are hedged.
-        let alone = question.wait.saturating_sub(ANSWER_WAIT) + HEDGE_WAIT;
+        let hedge_delay = call.wait.saturating_sub(READ_TIMEOUT) + HEDGE_DELAY;
         loop {
             if let Some(address) = addresses.next() {
-                asking.spawn(question.put_to(self.access.clone(), address));
+                in_flight.spawn(call.send_to(self.access.clone(), address));
             }
             let others = addresses.peek().is_some();
-            let hedges = question.method == Method::GET && (others || leaderless.is_some());
-            let answered = tokio::select! {
-                answered = asking.join_next() => answered,
-                () = sleep(alone), if hedges => if others { continue } else { break },
+            let hedges = call.method == Method::GET && (others || leaderless.is_some());
+            let result = tokio::select! {
+                answered = in_flight.join_next() => answered,
+                () = sleep(hedge_delay), if hedges => if others { continue } else { break },
             };
-            let Some(answered) = answered else { break };
-            let (address, answer) =
-                answered.expect("request tasks neither panic nor are cancelled");
-            match answer {
-                Ok(answer) => match self.memory.check(&address, &answer) {
+            let Some(result) = result else { break };
+            let (address, response) =
+                result.expect("request tasks neither panic nor are cancelled");
+            match response {
+                Ok(response) => match self.cluster_pin.check(&address, &response) {
                     Ok(()) => {
                         self.prefer(&address);
-                        return Ok(Round::Answered(address, answer));
+                        return Ok(Round::Responded(address, response));
                     }
-                    Err(other) => stranger = Some(other),
+                    Err(other) => other_cluster = Some(other),
                 },
-                Err(LinkError::Refused {
-                    status: StatusCode::SERVICE_UNAVAILABLE, words, ..
+                Err(LinkError::Rejected {
+                    status: StatusCode::SERVICE_UNAVAILABLE,
+                    message,
+                    ..
                 }) => {
-                    leaderless = Some(words);
+                    leaderless = Some(message);
                 }
                 // A leader has received the request, and may still apply it.
-                Err(LinkError::Refused { status: StatusCode::GATEWAY_TIMEOUT, words, .. }) => {
-                    doubt = Some(words);
+                Err(LinkError::Rejected {
+                    status: StatusCode::GATEWAY_TIMEOUT, message, ..
+                }) => {
+                    unconfirmed = Some(message);
                 }
-                Err(LinkError::Refused { status, words, .. }) => {
+                Err(LinkError::Rejected { status, message, .. }) => {
                     self.prefer(&address);
-                    return Err(refused(status, words));
+                    return Err(rejection(status, message));
                 }
-                Err(trouble) => {
-                    if question.tells.is_some() && may_be_done(&trouble) {
-                        doubt = Some(format!("{address}: {}", words(&trouble)));
+                Err(link_error) => {
+                    if call.status_command.is_some() && may_have_applied(&link_error) {
+                        unconfirmed =
+                            Some(format!("{address}: {}", describe_link_error(&link_error)));
                     }
-                    troubles.push((address, trouble));
+                    failures.push((address, link_error));
                 }
             }
         }
-        if let Some(words) = doubt {
-            return Ok(Round::Doubtful(words));
+        if let Some(message) = unconfirmed {
+            return Ok(Round::Unconfirmed(message));
         }
-        match (leaderless, stranger) {
+        match (leaderless, other_cluster) {
             (_, Some(other)) => Err(other),
-            (Some(words), _) => Ok(Round::Leaderless(words)),
-            (None, None) => Err(self.unanswered(troubles)),
+            (Some(message), _) => Ok(Round::Leaderless(message)),
+            (None, None) => Err(self.combine_errors(failures)),
         }
     }
 
     /// The most significant of the nodes' errors. A wrong secret or protocol outranks unreachable
     /// nodes.
-    fn unanswered(&self, troubles: Vec<(String, LinkError)>) -> ClusterError {
-        for (address, trouble) in &troubles {
-            match trouble {
+    fn combine_errors(&self, failures: Vec<(String, LinkError)>) -> ClusterError {
+        for (address, link_error) in &failures {
+            match link_error {
                 LinkError::OtherSecret { .. } => {
                     let secret_file = self.config.secret_file.clone();
                     return ClusterError::OtherSecret { address: address.clone(), secret_file };
                 }
-                LinkError::OtherProtocol { words, .. } => {
+                LinkError::OtherProtocol { message, .. } => {
                     let address = address.clone();
-                    let words = words.clone();
-                    return ClusterError::OtherProtocol { address, words };
+                    let message = message.clone();
+                    return ClusterError::OtherProtocol { address, words: message };
                 }
                 _ => {}
             }
         }
-        let tried = troubles.into_iter().map(|(address, trouble)| (address, words(&trouble)));
+        let tried = failures
+            .into_iter()
+            .map(|(address, link_error)| (address, describe_link_error(&link_error)));
         ClusterError::NoAnswer { tried: tried.collect() }
     }
 }
@@ -332,29 +340,29 @@ fn user_number() -> String {
 
 /// The outcome of trying every node once.
 enum Round {
-    Answered(String, Answer),
+    Responded(String, PeerResponse),
     /// Nodes respond, but there is no leader. Holds the last node's message.
     Leaderless(String),
     /// The write was not confirmed, but may have been applied.
-    Doubtful(String),
+    Unconfirmed(String),
 }
 
 /// Whether the node may have applied the request despite this error.
-fn may_be_done(trouble: &LinkError) -> bool {
-    matches!(trouble, LinkError::TimedOut { .. } | LinkError::Broken { .. })
+fn may_have_applied(link_error: &LinkError) -> bool {
+    matches!(link_error, LinkError::TimedOut { .. } | LinkError::Broken { .. })
 }
 
-fn refused(status: StatusCode, words: String) -> ClusterError {
-    let words = match words.is_empty() {
+fn rejection(status: StatusCode, message: String) -> ClusterError {
+    let message = match message.is_empty() {
         true => format!("the cluster rejects the request with {status}"),
-        false => words,
+        false => message,
     };
-    ClusterError::Refused { status: status.as_u16(), words }
+    ClusterError::Refused { status: status.as_u16(), words: message }
 }
 
 /// Describes an error without the address, which the caller prefixes.
-fn words(trouble: &LinkError) -> String {
-    match trouble {
+fn describe_link_error(link_error: &LinkError) -> String {
+    match link_error {
         LinkError::Unreachable { source, .. } if source.kind() == ErrorKind::ConnectionRefused => {
             "connection refused".to_owned()
         }

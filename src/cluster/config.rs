@@ -5,21 +5,21 @@
 //! the file. `wallaby cluster init` writes a sample (`create.rs`).
 
 mod address;
-mod given;
 mod keys;
 mod names;
 mod node;
+mod overrides;
 
-pub(crate) use given::{Given, Settings};
 pub(crate) use names::host as host_name;
 pub(crate) use node::NodeConfig;
+pub(crate) use overrides::{ConfigFlags, ConfigOverrides};
 
 use crate::error::Error;
 use crate::study_file::field::Field;
-use crate::study_file::node::{Content, Node, Origin, Table};
-use crate::study_file::report::Report;
-use crate::study_file::section::{Section, refuse_other_sections};
-use crate::study_file::{Mistakes, toml_tree};
+use crate::study_file::section::{Section, reject_unknown_sections};
+use crate::study_file::sink::DiagnosticSink;
+use crate::study_file::tree::{NodeValue, Origin, Table, TreeNode};
+use crate::study_file::{Diagnostics, toml_tree};
 use keys::SECTIONS;
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
@@ -32,7 +32,7 @@ pub(crate) const FILE: &str = "cluster.toml";
 const NO_FILE: &str = "configuration";
 
 /// The default number of voters in a new cluster.
-pub(crate) const VOTERS: u32 = 3;
+pub(crate) const DEFAULT_VOTERS: u32 = 3;
 
 const SEEDS_MAX: usize = 64;
 
@@ -49,10 +49,10 @@ impl ClusterConfig {
     ///
     /// # Errors
     /// The file is missing or invalid.
-    pub(crate) fn read(path: &Path, given: &Given) -> Result<Self, Error> {
+    pub(crate) fn read(path: &Path, overrides: &ConfigOverrides) -> Result<Self, Error> {
         let path = if path.is_dir() { path.join(FILE) } else { path.to_owned() };
         let text = read_text(&path)?;
-        Self::parse(&text, &path.to_string_lossy(), given).map_err(Error::Configuration)
+        Self::parse(&text, &path.to_string_lossy(), overrides).map_err(Error::Configuration)
     }
 
     /// A configuration from environment variables alone. `None` unless both the seeds and the
@@ -60,23 +60,28 @@ impl ClusterConfig {
     ///
     /// # Errors
     /// The variables are invalid.
-    pub(crate) fn from_variables(given: &Given) -> Result<Option<Self>, Error> {
-        if !given.names("cluster", "seeds") || !given.names("cluster", "secret_file") {
+    pub(crate) fn from_variables(overrides: &ConfigOverrides) -> Result<Option<Self>, Error> {
+        if !overrides.contains("cluster", "seeds") || !overrides.contains("cluster", "secret_file")
+        {
             return Ok(None);
         }
-        Self::parse("", NO_FILE, given).map(Some).map_err(Error::Configuration)
+        Self::parse("", NO_FILE, overrides).map(Some).map_err(Error::Configuration)
     }
 
     /// Parses `text`, the content of the file `name`, with overrides. Also accepts a node's file.
-    pub(crate) fn parse(text: &str, name: &str, given: &Given) -> Result<Self, Mistakes> {
-        let mut report = Report::new(name, SECTIONS);
-        let Some(root) = tree(text, given, &mut report) else {
-            return Err(report.into_mistakes());
+    pub(crate) fn parse(
+        text: &str,
+        name: &str,
+        overrides: &ConfigOverrides,
+    ) -> Result<Self, Diagnostics> {
+        let mut report = DiagnosticSink::new(name, SECTIONS);
+        let Some(root) = merged_tree(text, overrides, &mut report) else {
+            return Err(report.into_diagnostics());
         };
-        refuse_other_sections(&root, &mut report);
+        reject_unknown_sections(&root, &mut report);
         let section = Section::of(&root, "cluster", &mut report);
-        section.refuse_unknown(&mut report);
-        Section::of(&root, "node", &mut report).refuse_unknown(&mut report);
+        section.reject_unknown_keys(&mut report);
+        Section::of(&root, "node", &mut report).reject_unknown_keys(&mut report);
         let cluster = cluster(&section, folder_of(name), &mut report);
         report.finish(cluster)
     }
@@ -96,10 +101,14 @@ fn read_text(path: &Path) -> Result<String, Error> {
 }
 
 /// Merges the file, variables and flags into one tree, keeping each value's origin.
-fn tree(text: &str, given: &Given, report: &mut Report) -> Option<Table> {
+fn merged_tree(
+    text: &str,
+    overrides: &ConfigOverrides,
+    report: &mut DiagnosticSink,
+) -> Option<Table> {
     match toml_tree::parse(text) {
-        Ok(Node { content: Content::Table(mut root), .. }) => {
-            given.overlay(&mut root);
+        Ok(TreeNode { content: NodeValue::Table(mut root), .. }) => {
+            overrides.overlay(&mut root);
             Some(root)
         }
         // A TOML document is always a table.
@@ -117,7 +126,7 @@ fn folder_of(file: &str) -> &Path {
 
 /// Missing values become empty placeholders, which never escape, because `report` then has an
 /// error.
-fn cluster(section: &Section<'_>, folder: &Path, report: &mut Report) -> ClusterConfig {
+fn cluster(section: &Section<'_>, folder: &Path, report: &mut DiagnosticSink) -> ClusterConfig {
     let expected = "the file that holds the cluster's secret; `wallaby cluster init` makes one";
     let seeds = section.require("seeds", address::SEEDS, report);
     ClusterConfig {
@@ -132,13 +141,13 @@ fn path(
     key: &str,
     expected: &str,
     folder: &Path,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> PathBuf {
     let field = section.require(key, expected, report);
     let read = |field: Field<'_>| {
         let text = field.text(expected, report)?;
-        let of_file = matches!(field.node.origin, Origin::Line(..) | Origin::File);
-        Some(if of_file { folder.join(text) } else { PathBuf::from(text) })
+        let is_from_file = matches!(field.node.origin, Origin::Line(..) | Origin::File);
+        Some(if is_from_file { folder.join(text) } else { PathBuf::from(text) })
     };
     field.and_then(read).unwrap_or_default()
 }

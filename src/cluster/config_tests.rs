@@ -17,23 +17,24 @@ listen = "127.0.0.1:7701"
 slots = 1
 "#;
 
-fn node(text: &str, given: &Given) -> Result<NodeConfig, String> {
+fn node(text: &str, overrides: &ConfigOverrides) -> Result<NodeConfig, String> {
     let host = Some("here".to_owned());
-    NodeConfig::parse(text, "etc/node.toml", given, host).map_err(|mistakes| mistakes.to_string())
+    NodeConfig::parse(text, "etc/node.toml", overrides, host)
+        .map_err(|diagnostics| diagnostics.to_string())
 }
 
 /// Each case is a line of the file, its replacement, and the expected message.
 fn assert_messages(cases: &[(&str, &str, &str)]) {
     for (old, new, expected) in cases {
         assert!(NODE.contains(old), "{old}");
-        let said = node(&NODE.replacen(old, new, 1), &Given::nothing()).unwrap_err();
-        assert_eq!(said, format!("etc/node.toml:{expected}"), "{new}");
+        let message = node(&NODE.replacen(old, new, 1), &ConfigOverrides::none()).unwrap_err();
+        assert_eq!(message, format!("etc/node.toml:{expected}"), "{new}");
     }
 }
 
 #[test]
-fn a_file_without_mistakes_says_where_everything_is() {
-    let config = node(NODE, &Given::nothing()).unwrap();
+fn valid_file_resolves_paths_and_addresses() {
+    let config = node(NODE, &ConfigOverrides::none()).unwrap();
     assert_eq!(config.cluster.secret_file, Path::new("etc/cluster.secret"));
     assert_eq!(config.cluster.seeds, ["127.0.0.1:7701", "127.0.0.1:7702"]);
     assert_eq!((config.voters, config.replace_after), (3, Duration::from_secs(600)));
@@ -46,23 +47,23 @@ fn a_file_without_mistakes_says_where_everything_is() {
 }
 
 #[test]
-fn what_may_be_absent_has_a_default() {
+fn optional_keys_have_defaults() {
     let text = NODE.replace("replicas = 2\n", "").replace("name = \"node1\"\n", "");
-    let config = node(&text.replace("slots = 1\n", ""), &Given::nothing()).unwrap();
+    let config = node(&text.replace("slots = 1\n", ""), &ConfigOverrides::none()).unwrap();
     assert_eq!((config.name.as_str(), config.replicas, config.slots), ("here", 2, None));
-    let cluster = ClusterConfig::parse(NODE, "etc/node.toml", &Given::nothing()).unwrap();
+    let cluster = ClusterConfig::parse(NODE, "etc/node.toml", &ConfigOverrides::none()).unwrap();
     assert_eq!(cluster, config.cluster);
-    let least = "[cluster]\nsecret_file = \"/s\"\nseeds = [\"a:1\"]\n";
-    let cluster = ClusterConfig::parse(least, "etc/node.toml", &Given::nothing()).unwrap();
+    let minimal = "[cluster]\nsecret_file = \"/s\"\nseeds = [\"a:1\"]\n";
+    let cluster = ClusterConfig::parse(minimal, "etc/node.toml", &ConfigOverrides::none()).unwrap();
     assert_eq!(cluster.secret_file, Path::new("/s"));
 }
 
 #[test]
 fn many_nodes_share_a_configuration_by_the_numbers_of_their_folders() {
     let named = NODE.replace("name = \"node1\"", "name = \"node{n}\"");
-    let said = node(&named, &Given::nothing()).unwrap_err();
-    assert!(said.contains("node.name = \"node{n}\": expected a name"), "{said}");
-    let config = node(&named.replace("data/node1", "data/{n}"), &Given::nothing()).unwrap();
+    let message = node(&named, &ConfigOverrides::none()).unwrap_err();
+    assert!(message.contains("node.name = \"node{n}\": expected a name"), "{message}");
+    let config = node(&named.replace("data/node1", "data/{n}"), &ConfigOverrides::none()).unwrap();
     assert_eq!(
         (config.data.as_path(), config.name.as_str()),
         (Path::new("etc/data/{n}"), "node{n}")
@@ -70,7 +71,7 @@ fn many_nodes_share_a_configuration_by_the_numbers_of_their_folders() {
 }
 
 #[test]
-fn every_mistake_names_its_line_its_value_and_what_was_expected() {
+fn every_error_names_its_line_value_and_expectation() {
     let seeds = "seeds = [\"127.0.0.1:7701\", \"127.0.0.1:7702\"]";
     let voters = "voters = 3";
     let listen = "listen = \"127.0.0.1:7701\"";
@@ -142,51 +143,59 @@ fn every_mistake_names_its_line_its_value_and_what_was_expected() {
 }
 
 #[test]
-fn an_advertised_port_alone_is_one_of_the_host() {
+fn advertised_port_alone_uses_the_hostname() {
     let text = NODE.replace("[node]", "[node]\nadvertise = \":7701\"");
     let text = text.replace("listen = \"127.0.0.1:7701\"", "listen = \"0.0.0.0:7701\"");
     let parse = |host: Option<&str>| {
-        NodeConfig::parse(&text, "etc/node.toml", &Given::nothing(), host.map(str::to_owned))
+        NodeConfig::parse(&text, "etc/node.toml", &ConfigOverrides::none(), host.map(str::to_owned))
     };
     assert_eq!(parse(Some("3f2a")).unwrap().advertise, "3f2a:7701");
     for unusable in [None, Some("no host")] {
-        let mistakes = parse(unusable).unwrap_err().to_string();
-        assert!(mistakes.contains("node.advertise = \":7701\": expected an address"), "{mistakes}");
+        let diagnostics = parse(unusable).unwrap_err().to_string();
+        assert!(
+            diagnostics.contains("node.advertise = \":7701\": expected an address"),
+            "{diagnostics}"
+        );
     }
 }
 
 #[test]
-fn browsers_find_the_pages_where_others_reach_the_node_unless_it_says_otherwise() {
-    let pages = |more: &str| {
+fn dashboard_url_defaults_to_the_advertised_host() {
+    let dashboard_url = |more: &str| {
         let advertise = "advertise = \"10.0.0.1:7701\"\nslots = 1";
         let text = NODE.replace("slots = 1", &format!("{advertise}\n{more}"));
-        node(&text, &Given::nothing()).map(|config| config.web_advertise)
+        node(&text, &ConfigOverrides::none()).map(|config| config.web_advertise)
     };
-    let told = |address: &str| Ok(Some(address.to_owned()));
-    assert_eq!(pages(""), Ok(None));
-    assert_eq!(pages("web = \"0.0.0.0:7780\""), told("http://10.0.0.1:7780"));
-    let elsewhere =
-        |address: &str| pages(&format!("web = \"0.0.0.0:7780\"\nweb_advertise = \"{address}\""));
-    assert_eq!(elsewhere("a.example:80-95"), told("http://a.example:80-95"));
+    let url = |address: &str| Ok(Some(address.to_owned()));
+    assert_eq!(dashboard_url(""), Ok(None));
+    assert_eq!(dashboard_url("web = \"0.0.0.0:7780\""), url("http://10.0.0.1:7780"));
+    let elsewhere = |address: &str| {
+        dashboard_url(&format!("web = \"0.0.0.0:7780\"\nweb_advertise = \"{address}\""))
+    };
+    assert_eq!(elsewhere("a.example:80-95"), url("http://a.example:80-95"));
     assert_eq!(elsewhere("127.0.0.1:0"), Ok(None), "port 0 is not known in advance");
     let wrong = elsewhere("a/b:80").unwrap_err();
     assert!(wrong.contains("expected host:port or host:from-to"), "{wrong}");
 }
 
 #[test]
-fn a_misspelt_section_is_told_from_one_that_is_missing() {
-    let said = node(&NODE.replace("[node]", "[nodes]"), &Given::nothing()).unwrap_err();
-    let last = said.lines().last().unwrap();
-    assert!(last.starts_with("etc/node.toml:7: nodes = { "), "{said}");
+fn misspelt_section_is_reported_with_its_missing_keys() {
+    let message = node(&NODE.replace("[node]", "[nodes]"), &ConfigOverrides::none()).unwrap_err();
+    let last = message.lines().last().unwrap();
+    assert!(last.starts_with("etc/node.toml:7: nodes = { "), "{message}");
     let guess = "unknown key; did you mean `node`?";
-    assert!(last.ends_with(guess), "{said}");
-    assert!(said.starts_with("etc/node.toml: node.data: missing, expected a folder"), "{said}");
+    assert!(last.ends_with(guess), "{message}");
+    assert!(
+        message.starts_with("etc/node.toml: node.data: missing, expected a folder"),
+        "{message}"
+    );
 }
 
 #[test]
-fn an_error_of_syntax_names_its_line() {
-    let said = node(&NODE.replace("slots = 1", "slots = "), &Given::nothing()).unwrap_err();
-    assert!(said.starts_with("etc/node.toml:11: "), "{said}");
+fn syntax_error_names_its_line() {
+    let message =
+        node(&NODE.replace("slots = 1", "slots = "), &ConfigOverrides::none()).unwrap_err();
+    assert!(message.starts_with("etc/node.toml:11: "), "{message}");
 }
 
 #[test]
@@ -199,8 +208,8 @@ fn a_flag_beats_a_variable_and_a_variable_beats_the_file() {
         "WALLABY_CLUSTER_SEEDS" => Some("a:1, b:2".to_owned()),
         _ => None,
     };
-    let settings = Settings([("slots", "4".to_owned())].into());
-    let config = node(NODE, &Given::of(&settings, variable)).unwrap();
+    let settings = ConfigFlags([("slots", "4".to_owned())].into());
+    let config = node(NODE, &ConfigOverrides::new(&settings, variable)).unwrap();
     assert_eq!((config.slots, config.name.as_str()), (Some(4), "of-variable"));
     assert_eq!(config.data, Path::new("elsewhere"));
     assert_eq!(config.listen, "127.0.0.1:7701");
@@ -208,11 +217,11 @@ fn a_flag_beats_a_variable_and_a_variable_beats_the_file() {
 }
 
 #[test]
-fn mistakes_of_flags_and_variables_name_them() {
+fn errors_name_the_flag_or_variable() {
     let variable = |name: &str| (name == "WALLABY_NODE_SLOTS").then(|| "many".to_owned());
-    let settings = Settings([("listen", "nowhere".to_owned())].into());
+    let settings = ConfigFlags([("listen", "nowhere".to_owned())].into());
     assert_eq!(
-        node(NODE, &Given::of(&settings, variable)).unwrap_err(),
+        node(NODE, &ConfigOverrides::new(&settings, variable)).unwrap_err(),
         "--listen: node.listen = \"nowhere\": expected an address, host:port, for example \
          127.0.0.1:7701\nWALLABY_NODE_SLOTS: node.slots = \"many\": expected an integer from 0 \
          to 1024"
@@ -231,26 +240,27 @@ fn every_setting_can_be_given_without_a_file() {
             _ => return None,
         })
     };
-    let given = Given::of(&Settings::default(), all);
-    let config = NodeConfig::parse("", NO_FILE, &given, Some("a".to_owned())).unwrap();
+    let overrides = ConfigOverrides::new(&ConfigFlags::default(), all);
+    let config = NodeConfig::parse("", NO_FILE, &overrides, Some("a".to_owned())).unwrap();
     assert_eq!((config.listen.as_str(), config.advertise.as_str()), ("0.0.0.0:1", "a:1"));
     assert_eq!(config.cluster.secret_file, Path::new("/run/secrets/wallaby"));
-    assert_eq!(ClusterConfig::from_variables(&given).unwrap(), Some(config.cluster));
-    assert_eq!(ClusterConfig::from_variables(&Given::nothing()).unwrap(), None);
-    let nothing = NodeConfig::parse("", NO_FILE, &Given::nothing(), None).unwrap_err().to_string();
-    assert_eq!(nothing.lines().count(), 5, "{nothing}");
+    assert_eq!(ClusterConfig::from_variables(&overrides).unwrap(), Some(config.cluster));
+    assert_eq!(ClusterConfig::from_variables(&ConfigOverrides::none()).unwrap(), None);
+    let errors =
+        NodeConfig::parse("", NO_FILE, &ConfigOverrides::none(), None).unwrap_err().to_string();
+    assert_eq!(errors.lines().count(), 5, "{errors}");
     assert!(
-        nothing.starts_with("configuration: cluster.secret_file: missing, expected "),
-        "{nothing}"
+        errors.starts_with("configuration: cluster.secret_file: missing, expected "),
+        "{errors}"
     );
 }
 
 #[test]
 fn a_list_of_voters_means_its_length() {
     let file = NODE.replace("voters = 3", "voters = ['a', 'b', 'c', 'd', 'e']");
-    assert_eq!(node(&file, &Given::nothing()).unwrap().voters, 5);
+    assert_eq!(node(&file, &ConfigOverrides::none()).unwrap().voters, 5);
     for (names, count) in [("node1", 1), ("a,b,c", 3)] {
-        let flag = Settings([("voters", names.to_owned())].into());
-        assert_eq!(node(&file, &Given::of(&flag, |_| None)).unwrap().voters, count);
+        let flag = ConfigFlags([("voters", names.to_owned())].into());
+        assert_eq!(node(&file, &ConfigOverrides::new(&flag, |_| None)).unwrap().voters, count);
     }
 }

@@ -19,9 +19,9 @@ pub(crate) struct Login {
 impl Login {
     /// The path of the current user's login file.
     pub(crate) fn file() -> Option<PathBuf> {
-        let named = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty());
-        let own = || Some(PathBuf::from(named("HOME")?).join(".config"));
-        let folder = named("XDG_CONFIG_HOME").map(PathBuf::from).or_else(own)?;
+        let variable = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty());
+        let home_config = || Some(PathBuf::from(variable("HOME")?).join(".config"));
+        let folder = variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home_config)?;
         Some(folder.join("wallaby").join("login.json"))
     }
 
@@ -33,9 +33,9 @@ impl Login {
     }
 
     /// The login behind `config`, if it came from one: its seeds are then URLs.
-    pub(super) fn of(config: &ClusterConfig) -> Option<Self> {
-        let is_one = config.seeds.first().is_some_and(|address| address.contains("://"));
-        is_one.then(|| Self::read(&config.secret_file))?
+    pub(super) fn for_config(config: &ClusterConfig) -> Option<Self> {
+        let is_login = config.seeds.first().is_some_and(|address| address.contains("://"));
+        is_login.then(|| Self::read(&config.secret_file))?
     }
 
     fn read(file: &Path) -> Option<Self> {
@@ -47,14 +47,14 @@ impl Login {
     /// # Errors
     /// An I/O error.
     pub(crate) fn write(&self, file: &Path) -> Result<(), Error> {
-        let refused = |source| Error::file(file, source);
+        let file_error = |source| Error::file(file, source);
         let folder = file.parent().unwrap_or(Path::new("."));
-        std::fs::create_dir_all(folder).map_err(refused)?;
+        std::fs::create_dir_all(folder).map_err(file_error)?;
         forget(file)?;
         let text = serde_json::to_string_pretty(self).expect("texts are JSON");
-        let mut private = AtomicFile::unique_in(folder).map_err(refused)?;
-        private.write_all(text.as_bytes()).map_err(refused)?;
-        private.commit(file, Durability::Unsynced).map(drop).map_err(refused)
+        let mut private = AtomicFile::unique_in(folder).map_err(file_error)?;
+        private.write_all(text.as_bytes()).map_err(file_error)?;
+        private.commit(file, Durability::Unsynced).map(drop).map_err(file_error)
     }
 }
 

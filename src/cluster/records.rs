@@ -5,7 +5,7 @@ use crate::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::StudyInfo;
-use wallaby_core::record::Entry;
+use wallaby_core::record::JournalEntry;
 use wallaby_core::study::Study;
 use wallaby_util::backoff::Backoff;
 
@@ -13,7 +13,7 @@ use wallaby_util::backoff::Backoff;
 pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// The delay before an unreachable cluster is tried again.
-pub(crate) const PAUSE: Duration = Duration::from_millis(500);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// A cluster study, with the client to poll it.
 pub(crate) struct RemoteStudy {
@@ -21,7 +21,7 @@ pub(crate) struct RemoteStudy {
     /// The study's last reported status.
     pub(crate) info: StudyInfo,
     /// All records so far.
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<JournalEntry>,
     /// The result of replaying `entries`.
     pub(crate) study: Study,
 }
@@ -33,7 +33,7 @@ impl RemoteStudy {
     /// No node responds, there is no such study, or its records are inconsistent.
     pub(crate) async fn read(client: Arc<Client>, name: &str) -> Result<Self, Error> {
         let info = client.study(name).await?;
-        let mut entries: Vec<Entry> = Vec::new();
+        let mut entries: Vec<JournalEntry> = Vec::new();
         while (entries.len() as u64) < info.records {
             let more = client.records(name, entries.len() as u64, Duration::ZERO).await?;
             if more.is_empty() {
@@ -50,20 +50,24 @@ impl RemoteStudy {
     ///
     /// # Errors
     /// The outage lasts longer, or the study no longer exists.
-    pub(crate) async fn more(
+    pub(crate) async fn poll(
         &mut self,
         wait: Duration,
         warn: impl Fn(&ClusterError),
-    ) -> Result<Vec<Entry>, Error> {
+    ) -> Result<Vec<JournalEntry>, Error> {
         let from = self.entries.len() as u64;
-        Ok(patiently(async || self.client.records(&self.info.name, from, wait).await, warn).await?)
+        Ok(retry_through_outage(
+            async || self.client.records(&self.info.name, from, wait).await,
+            warn,
+        )
+        .await?)
     }
 
     /// Applies the next record.
     ///
     /// # Errors
     /// It contradicts the earlier ones.
-    pub(crate) fn apply(&mut self, entry: Entry) -> Result<(), Error> {
+    pub(crate) fn apply(&mut self, entry: JournalEntry) -> Result<(), Error> {
         let at = self.entries.len();
         self.study.apply(&entry).map_err(|why| contradiction(&self.info.name, at, &why))?;
         self.entries.push(entry);
@@ -72,19 +76,19 @@ impl RemoteStudy {
 }
 
 /// How requests are retried during an outage.
-pub(super) const OUTAGE_BACKOFF: Backoff = Backoff::constant(PAUSE).with_timeout(OUTAGE_MAX);
+pub(super) const OUTAGE_BACKOFF: Backoff = Backoff::constant(RETRY_DELAY).with_timeout(OUTAGE_MAX);
 
-/// Retries `ask` through an outage of up to [`OUTAGE_MAX`], and calls `warn` once.
+/// Retries `request` through an outage of up to [`OUTAGE_MAX`], and calls `warn` once.
 ///
 /// # Errors
 /// A longer outage, or any other error.
-pub(crate) async fn patiently<T>(
-    ask: impl AsyncFn() -> Result<T, ClusterError>,
+pub(crate) async fn retry_through_outage<T>(
+    request: impl AsyncFn() -> Result<T, ClusterError>,
     warn: impl Fn(&ClusterError),
 ) -> Result<T, ClusterError> {
     let mut backoff = OUTAGE_BACKOFF;
     loop {
-        match ask().await {
+        match request().await {
             Err(error) if error.is_outage() => {
                 if backoff.retries() == 0 {
                     warn(&error);
@@ -92,7 +96,7 @@ pub(crate) async fn patiently<T>(
                 let Some(delay) = backoff.try_next_delay() else { return Err(error) };
                 tokio::time::sleep(delay).await;
             }
-            answered => return answered,
+            result => return result,
         }
     }
 }

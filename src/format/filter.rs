@@ -1,14 +1,14 @@
 //! `--where`: a comparison that selects rows of a table, like `accuracy>0.95` or `end=completed`.
 
-use crate::format::sheet::{Cell, Sheet};
+use crate::format::data_frame::{DataFrame, FrameCell};
 use std::cmp::Ordering::{self, Equal};
 use wallaby_core::value::Value;
 
 /// Tests how a cell compares with the value. `None` means unequal but unordered.
-type Accepts = fn(Option<Ordering>) -> bool;
+type OrderingPredicate = fn(Option<Ordering>) -> bool;
 
 /// Longer operators come before their prefixes, so that the first match is the right one.
-const OPERATORS: [(&str, Accepts); 7] = [
+const OPERATORS: [(&str, OrderingPredicate); 7] = [
     ("==", |compared| compared == Some(Equal)),
     ("=", |compared| compared == Some(Equal)),
     ("!=", |compared| compared != Some(Equal)),
@@ -21,7 +21,7 @@ const OPERATORS: [(&str, Accepts); 7] = [
 /// A comparison of one column with a value.
 pub(crate) struct Filter {
     column: usize,
-    accepts: Accepts,
+    accepts: OrderingPredicate,
     value: String,
 }
 
@@ -31,18 +31,18 @@ impl Filter {
     ///
     /// # Errors
     /// A missing operator, or an unknown column, with a suggestion.
-    pub(crate) fn parse(text: &str, sheet: &Sheet) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, frame: &DataFrame) -> Result<Self, String> {
         let (name, rest) = text.split_at(text.find(['=', '!', '<', '>']).unwrap_or(text.len()));
         let operator = |&(sign, accepts)| Some((accepts, rest.strip_prefix(sign)?.trim()));
         let Some((accepts, value)) = OPERATORS.iter().find_map(operator) else {
             return Err("expected a comparison, as in accuracy>0.95 or end=completed".to_owned());
         };
-        let column = sheet.require(name.trim()).map_err(|unknown| unknown.to_string());
+        let column = frame.column_index(name.trim()).map_err(|unknown| unknown.to_string());
         Ok(Self { column: column?, accepts, value: value.to_owned() })
     }
 
     /// Whether `row` matches. It must come from the table that the filter was parsed for.
-    pub(crate) fn accepts(&self, row: &[Cell]) -> bool {
+    pub(crate) fn accepts(&self, row: &[FrameCell]) -> bool {
         let cell = row[self.column].as_ref();
         let text = cell.map(Value::to_string).unwrap_or_default();
         (self.accepts)(match cell.and_then(Value::as_f64).zip(self.value.parse::<f64>().ok()) {
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_comparison_chooses_rows() {
+    fn comparisons_select_matching_rows() {
         let row = |trial: i64, end: &str, accuracy: Option<f64>, width: i64| {
             let hidden = Value::List(vec![Value::Int(width), Value::Int(64)]);
             vec![Some(trial.into()), Some(end.into()), accuracy.map(Value::Float), Some(hidden)]
@@ -69,7 +69,7 @@ mod tests {
             row(3, "failed", None, 256),
         ];
         let columns = ["trial", "end", "accuracy", "config.hidden"].map(str::to_owned).into();
-        let sheet = Sheet { columns, rows };
+        let frame = DataFrame { columns, rows };
         for (text, expected) in [
             ("accuracy > 0.95", vec![0, 1]),
             ("accuracy>=0.96", vec![0, 1]),
@@ -82,13 +82,14 @@ mod tests {
             ("accuracy=", vec![3]),
             ("accuracy!=0.8", vec![0, 1, 3]),
         ] {
-            let filter = Filter::parse(text, &sheet).unwrap_or_else(|error| panic!("{error}"));
-            let accepted = (0..4).filter(|row| filter.accepts(&sheet.rows[*row]));
+            let filter = Filter::parse(text, &frame).unwrap_or_else(|error| panic!("{error}"));
+            let accepted = (0..4).filter(|row| filter.accepts(&frame.rows[*row]));
             assert_eq!(accepted.collect::<Vec<_>>(), expected, "{text}");
         }
-        for (text, words) in [("accuracy", "expected a comparison"), ("acuracy>0", "accuracy?")] {
-            let refused = Filter::parse(text, &sheet).map(drop).unwrap_err();
-            assert!(refused.contains(words), "{text}: {refused}");
+        for (text, expected) in [("accuracy", "expected a comparison"), ("acuracy>0", "accuracy?")]
+        {
+            let error = Filter::parse(text, &frame).map(drop).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

@@ -10,16 +10,17 @@ pub(crate) fn nearest<'a>(
     candidates: impl Iterator<Item = &'a str> + Clone,
 ) -> Option<&'a str> {
     let word = word.to_lowercase();
-    let letters = word.chars().count();
-    let limit = (letters / 3).max(1);
+    let length = word.chars().count();
+    let limit = (length / 3).max(1);
     let distance = |candidate: &str| strsim::damerau_levenshtein(&word, candidate);
     let near = candidates
         .clone()
         .map(|candidate| (distance(candidate), candidate))
         .filter(|(distance, candidate)| *distance <= limit && *distance < candidate.len())
         .min_by_key(|(distance, candidate)| (*distance, !candidate.contains(&word)));
-    let begun = || candidates.clone().find(|candidate| letters > 2 && candidate.starts_with(&word));
-    near.map(|(_, candidate)| candidate).or_else(begun)
+    let by_prefix =
+        || candidates.clone().find(|candidate| length > 2 && candidate.starts_with(&word));
+    near.map(|(_, candidate)| candidate).or_else(by_prefix)
 }
 
 #[cfg(test)]
@@ -27,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_and_beginnings_are_understood_and_nonsense_is_not() {
+    fn typos_and_prefixes_get_suggestions_but_unrelated_words_do_not() {
         let known = ["grid", "random", "sobol", "learning_rate"];
         let guess = |word| nearest(word, known.into_iter());
         assert_eq!(guess("randm"), Some("random"));

@@ -1,7 +1,7 @@
 //! Human-readable numbers, sizes and states.
 
 use wallaby_core::ids::Digest;
-use wallaby_core::record::{End, Pause};
+use wallaby_core::record::{Pause, TrialEnd};
 use wallaby_core::space::{Domain, Scale};
 use wallaby_core::study::{FORMAT_1_CLASS, Study};
 use wallaby_core::value::Value;
@@ -45,10 +45,10 @@ pub(crate) fn bytes_text(bytes: u64) -> String {
 }
 
 /// `a, b, c and 4 more`.
-pub(crate) fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+pub(crate) fn truncated_list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     let mut items = items.into_iter();
     let first =
-        items.by_ref().take(LISTED_MAX).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
+        items.by_ref().take(LISTED_MAX).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
     match items.count() {
         0 => first,
         more => format!("{first} and {more} more"),
@@ -56,19 +56,19 @@ pub(crate) fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String 
 }
 
 /// The name of a trial's final state.
-pub(crate) fn end_word(end: Option<&End>) -> &'static str {
+pub(crate) fn end_name(end: Option<&TrialEnd>) -> &'static str {
     match end {
         None => "unfinished",
-        Some(End::Completed) => "completed",
-        Some(End::Stopped) => "stopped",
-        Some(End::OutOfBudget) => "out_of_budget",
-        Some(End::Failed(_)) => "failed",
-        Some(End::Cancelled) => "cancelled",
+        Some(TrialEnd::Completed) => "completed",
+        Some(TrialEnd::Stopped) => "stopped",
+        Some(TrialEnd::OutOfBudget) => "out_of_budget",
+        Some(TrialEnd::Failed(_)) => "failed",
+        Some(TrialEnd::Cancelled) => "cancelled",
     }
 }
 
 /// Why a study is paused.
-pub(crate) fn pause_words(cause: &Pause) -> String {
+pub(crate) fn pause_reason(cause: &Pause) -> String {
     match cause {
         Pause::Requested => "requested".to_owned(),
         Pause::StorageFull(why)
@@ -114,20 +114,24 @@ pub(crate) fn one_of(values: &[Value]) -> String {
 }
 
 /// Describes the rows and folds of a cross-validated study.
-pub(crate) fn folds_words(folds: &wallaby_data::Folds) -> String {
+pub(crate) fn folds_text(folds: &wallaby_data::Folds) -> String {
     let rows = folds.blocks.iter().sum::<usize>();
     let count = folds.validation().count();
     format!("{rows} rows in {count} folds{}", if folds.by_time { " by time" } else { "" })
 }
 
 /// The `/10` after an epoch number. Empty if the number of epochs is unlimited.
-pub(crate) fn of_epochs(epochs: u32) -> String {
+pub(crate) fn epoch_limit_suffix(epochs: u32) -> String {
     if epochs < *wallaby_core::spec::EPOCHS.end() { format!("/{epochs}") } else { String::new() }
 }
 
 /// The ` × 10 epochs` after a trial count. Empty if the number of epochs is unlimited.
 pub(crate) fn times_epochs(epochs: u32) -> String {
-    if of_epochs(epochs).is_empty() { String::new() } else { format!(" × {epochs} epochs") }
+    if epoch_limit_suffix(epochs).is_empty() {
+        String::new()
+    } else {
+        format!(" × {epochs} epochs")
+    }
 }
 
 #[cfg(test)]
@@ -135,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_short_and_in_steps_of_a_thousand() {
+    fn sizes_use_decimal_units() {
         let texts = [999, 1000, 999_949, 999_950, 3_400_000_000, u64::MAX].map(bytes_text);
         assert_eq!(texts, ["999 B", "1.0 kB", "999.9 kB", "1.0 MB", "3.4 GB", "18446744.1 TB"]);
     }

@@ -43,7 +43,7 @@ pub(crate) fn cluster(folder: &Path) -> Result<[PathBuf; 2], Error> {
     let config = folder.join(FILE);
     for path in [&secret, &config] {
         if path.symlink_metadata().is_ok() {
-            return Err(there_already(path));
+            return Err(already_exists(path));
         }
     }
     std::fs::create_dir_all(folder).map_err(|source| Error::file(folder, source))?;
@@ -65,7 +65,7 @@ pub(crate) fn certificate(config: &ClusterConfig, folder: &Path) -> Result<[Path
     for (path, text) in paths.iter().zip(&texts) {
         let new = private::options().create_new(true).open(path);
         let written = new.and_then(|mut file| file.write_all(text.as_bytes()));
-        written.map_err(|source| refused(path, source))?;
+        written.map_err(|source| create_error(path, source))?;
     }
     Ok(paths)
 }
@@ -75,7 +75,7 @@ pub(crate) fn certificate(config: &ClusterConfig, folder: &Path) -> Result<[Path
 /// # Errors
 /// The file already exists or cannot be written.
 pub(super) fn secret(path: &Path) -> Result<(), Error> {
-    Secret::generate().write_new(path).map_err(|source| refused(path, source))
+    Secret::generate().write_new(path).map_err(|source| create_error(path, source))
 }
 
 /// Creates a file and syncs it to disk.
@@ -88,17 +88,17 @@ pub(super) fn write_new(path: &Path, text: &str) -> Result<(), Error> {
         file.write_all(text.as_bytes())?;
         file.sync_all()
     };
-    write().map_err(|source| refused(path, source))
+    write().map_err(|source| create_error(path, source))
 }
 
-fn refused(path: &Path, source: std::io::Error) -> Error {
+fn create_error(path: &Path, source: std::io::Error) -> Error {
     match source.kind() {
-        ErrorKind::AlreadyExists => there_already(path),
+        ErrorKind::AlreadyExists => already_exists(path),
         _ => Error::file(path, source),
     }
 }
 
-fn there_already(path: &Path) -> Error {
+fn already_exists(path: &Path) -> Error {
     let path = path.display();
     Error::Usage(format!("{path} already exists, and is not overwritten: choose another folder"))
 }
@@ -106,17 +106,17 @@ fn there_already(path: &Path) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::config::{Given, NodeConfig};
+    use crate::cluster::config::{ConfigOverrides, NodeConfig};
 
     #[test]
-    fn the_sample_is_without_mistakes_and_its_secret_is_one() {
+    fn sample_config_and_secret_are_valid() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path().join("new");
         let [secret, config] = cluster(&folder).unwrap();
-        let client = ClusterConfig::read(&folder, &Given::nothing()).unwrap();
+        let client = ClusterConfig::read(&folder, &ConfigOverrides::none()).unwrap();
         assert_eq!(client.secret_file, secret);
         assert!(Secret::read(&client.secret_file).is_ok());
-        let node = NodeConfig::read(Some(&config), &Given::nothing()).unwrap();
+        let node = NodeConfig::read(Some(&config), &ConfigOverrides::none()).unwrap();
         assert_eq!((node.name.as_str(), node.cluster), ("node1", client));
     }
 

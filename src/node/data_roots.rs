@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thiserror::Error;
-use wallaby_actors::cluster::api_types::{ShardInfo, ShardsAnswer, ShardsRequest};
+use wallaby_actors::cluster::api_types::{ShardInfo, ShardsRequest, ShardsResponse};
 use wallaby_actors::origins::ShardReader;
 use wallaby_blobs::{BlobError, BlobStore};
 use wallaby_core::cluster::Origin;
@@ -22,8 +22,8 @@ impl ShardReader for DataRoots {
         &self,
         request: &ShardsRequest,
         blobs: &Arc<BlobStore>,
-    ) -> Result<ShardsAnswer, String> {
-        answer(request, &self.0, blobs)
+    ) -> Result<ShardsResponse, String> {
+        list_and_register(request, &self.0, blobs)
     }
 
     fn download(
@@ -36,16 +36,17 @@ impl ShardReader for DataRoots {
     }
 }
 
-fn answer(
+fn list_and_register(
     request: &ShardsRequest,
     roots: &[String],
     blobs: &Arc<BlobStore>,
-) -> Result<ShardsAnswer, String> {
+) -> Result<ShardsResponse, String> {
     let listing = shards::list(&request.pattern, Some(roots))?;
     let mut registered = BTreeMap::new();
     for name in &request.register {
         let shard = listing.shards.get(name).ok_or_else(|| format!("shard {name} is gone"))?;
-        registered.insert(name, hold(shard, blobs).map_err(|why| format!("shard {name}: {why}"))?);
+        registered
+            .insert(name, store_shard(shard, blobs).map_err(|why| format!("shard {name}: {why}"))?);
     }
     let info = |shard: &Shard| {
         let held = || shard.known_hash().map(Digest).filter(|digest| blobs.contains(digest));
@@ -53,11 +54,11 @@ fn answer(
         ShardInfo {
             name: shard.name.clone(),
             bytes: shard.bytes,
-            digest: digest.map(|it| it.to_string()),
+            digest: digest.map(|digest| digest.to_string()),
         }
     };
     let shards = listing.shards.values().map(info).collect();
-    Ok(ShardsAnswer {
+    Ok(ShardsResponse {
         allowed: true,
         done: true,
         shards,
@@ -65,13 +66,18 @@ fn answer(
     })
 }
 
-fn hold(shard: &Shard, blobs: &Arc<BlobStore>) -> Result<Digest, Box<dyn std::error::Error>> {
+fn store_shard(
+    shard: &Shard,
+    blobs: &Arc<BlobStore>,
+) -> Result<Digest, Box<dyn std::error::Error>> {
     if let Location::File(_) = shard.location {
         let (path, digest) = shard.open(None)?;
         blobs.link(&path, Digest(digest))?;
         return Ok(Digest(digest));
     }
-    if let Some(digest) = shard.known_hash().map(Digest).filter(|it| blobs.renew(it).is_some()) {
+    if let Some(digest) =
+        shard.known_hash().map(Digest).filter(|digest| blobs.renew(digest).is_some())
+    {
         return Ok(digest);
     }
     let downloads = blobs.scratch()?;

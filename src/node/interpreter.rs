@@ -131,7 +131,7 @@ impl AccessCheck {
     }
 
     /// Programs run with a group of the same number as their user, and no other.
-    fn is_denied(&self, path: &Path, wanted: u32) -> bool {
+    fn is_denied(&self, path: &Path, required_mode: u32) -> bool {
         let Ok(metadata) = fs::metadata(path) else { return false };
         let shift = if metadata.uid() == self.user {
             6
@@ -140,7 +140,7 @@ impl AccessCheck {
         } else {
             0
         };
-        (metadata.mode() >> shift) & wanted != wanted
+        (metadata.mode() >> shift) & required_mode != required_mode
     }
 
     /// The interpreter, and the files that it starts with. A virtual environment has two prefixes:
@@ -180,9 +180,9 @@ impl AccessCheck {
         self.check_folders_above(folder, LINKS_MAX);
     }
 
-    fn check_path(&mut self, file: &Path, wanted: u32) {
+    fn check_path(&mut self, file: &Path, required_mode: u32) {
         let Ok(real) = file.canonicalize() else { return };
-        if self.is_denied(&real, wanted) {
+        if self.is_denied(&real, required_mode) {
             self.obstacles.insert(Obstacle::File(real));
         }
         self.check_folders_above(file, LINKS_MAX);

@@ -3,14 +3,14 @@
 use super::interpreter;
 use crate::cluster::config::NodeConfig;
 use crate::error::Error;
-use crate::run::launch::{Execution, Site};
-use crate::run::recorded::{Facts, facts_of};
+use crate::run::launch::{Execution, ExecutionHost};
+use crate::run::recorded::{StudyMetadata, metadata_of};
 use rustix::process::geteuid;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
-use wallaby_actors::workbench::Source;
+use wallaby_actors::executor::RestoreBlob;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::Creation;
@@ -20,12 +20,12 @@ use wallaby_train::Registry;
 const SYSTEM_CACHE: &str = "/var/cache/wallaby";
 
 /// This node's settings for running user code.
-pub(super) struct Programs {
+pub(super) struct ProgramHost {
     python: PathBuf,
     /// The first uid of the range that programs run as.
     user: Option<u32>,
     /// The versions of Python and of its ML frameworks.
-    pub(super) found: String,
+    pub(super) versions: String,
     variables: Vec<String>,
     cache: Option<PathBuf>,
     /// Clears the projects that an earlier process has left.
@@ -34,22 +34,22 @@ pub(super) struct Programs {
 
 /// The default start and the size of the uid range for programs. Each submitter is hashed to a uid,
 /// so that their studies cannot reach each other's processes and files.
-const USERS: u32 = 60_000;
-const USERS_LEN: u32 = 1_000;
+const DEFAULT_BASE_UID: u32 = 60_000;
+const UID_COUNT: u32 = 1_000;
 
-impl Programs {
+impl ProgramHost {
     /// `None` if this node does not run user code.
-    pub(super) fn of(config: &NodeConfig) -> Result<Option<Self>, Error> {
+    pub(super) fn from_config(config: &NodeConfig) -> Result<Option<Self>, Error> {
         let Some(python) = config.python.clone() else { return Ok(None) };
         let own = geteuid().as_raw();
         let is_root = geteuid().is_root();
-        let user = config.user.or(is_root.then_some(USERS)).filter(|user| *user != own);
+        let user = config.user.or(is_root.then_some(DEFAULT_BASE_UID)).filter(|user| *user != own);
         if let Some(user) = user.filter(|_| !is_root) {
             return Err(Error::Usage(format!(
                 "node.user = {user}: only root can start programs as another user, expected {own} or nothing"
             )));
         }
-        let found = interpreter::versions(&python, user)?;
+        let versions = interpreter::versions(&python, user)?;
         if user.is_none() {
             tracing::warn!(
                 "user code runs as the node's own user and can read the cluster's secret"
@@ -58,7 +58,7 @@ impl Programs {
         Ok(Some(Self {
             python,
             user,
-            found,
+            versions,
             variables: config.env.clone(),
             cache: config.cache.clone(),
             cleared: Once::new(),
@@ -68,18 +68,18 @@ impl Programs {
     /// Sets up a study that runs a program.
     pub(super) fn execution(
         &self,
-        mut site: Site,
+        mut site: ExecutionHost,
         creation: &Creation,
         blobs: Arc<BlobStore>,
-        source: Box<Source>,
+        source: Box<RestoreBlob>,
         registry: &Registry,
     ) -> Result<Execution, Error> {
         // A submitter's paths mean nothing here.
-        let facts = Facts { sources: Default::default(), ..facts_of(creation)? };
+        let facts = StudyMetadata { sources: Default::default(), ..metadata_of(creation)? };
         let [first, second, ..] =
             facts.owner.as_deref().and_then(Digest::from_hex).unwrap_or(creation.fingerprint).0;
         let user =
-            self.user.map(|base| base + u32::from(u16::from_le_bytes([first, second])) % USERS_LEN);
+            self.user.map(|base| base + u32::from(u16::from_le_bytes([first, second])) % UID_COUNT);
         let folders = self.folders(blobs.folder(), user).inspect_err(|error| {
             tracing::warn!(%error, "programs get temporary home directories; set node.cache to a writable folder");
         });
@@ -97,11 +97,11 @@ impl Programs {
 
     /// The user's home directory, and this node's folder for unpacked projects.
     fn folders(&self, blobs: &Path, user: Option<u32>) -> std::io::Result<(PathBuf, PathBuf)> {
-        let own = blobs.canonicalize()?.with_file_name("cache");
-        let default = if user.is_some() { Path::new(SYSTEM_CACHE) } else { &own };
+        let node_cache = blobs.canonicalize()?.with_file_name("cache");
+        let default = if user.is_some() { Path::new(SYSTEM_CACHE) } else { &node_cache };
         let cache = std::path::absolute(self.cache.as_deref().unwrap_or(default))?;
         // Nodes on one host may share the cache.
-        let node = Digest::of(own.as_os_str().as_encoded_bytes()).to_string();
+        let node = Digest::of(node_cache.as_os_str().as_encoded_bytes()).to_string();
         let projects = cache.join(format!("projects-{}", &node[..16]));
         let home = cache.join(user.map_or("home".to_owned(), |id| format!("home-{id}")));
         self.cleared.call_once(|| drop(fs::remove_dir_all(&projects)));

@@ -1,23 +1,23 @@
 //! Runs a cluster node from its configuration, until it is signalled or fails.
 
 use super::data_roots::DataRoots;
-use super::programs::Programs;
+use super::programs::ProgramHost;
 use super::webhooks;
 use crate::cluster::config::{ClusterConfig, NodeConfig};
 use crate::cluster::{Client, ClusterError};
 use crate::error::{Code, Error};
-use crate::run::launch::Site;
-use crate::run::recorded::facts_of;
-use crate::system::anew;
+use crate::run::launch::ExecutionHost;
+use crate::run::recorded::metadata_of;
+use crate::system::reexec;
 use crate::system::signals::Signals;
 use crate::system::version;
-use crate::web::{Pages, Served};
+use crate::web::{NodeBackend, NodeDashboard};
 use rustix::process::geteuid;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
-use wallaby_actors::MakeBench;
+use wallaby_actors::MakeExecutor;
 use wallaby_actors::cluster::node::{ClusterNode, ClusterNodeArgs, ClusterNodeError};
 use wallaby_actors::memory::granted;
 use wallaby_actors::trainer::quiet_panics_of_trainers;
@@ -30,20 +30,20 @@ use wallaby_train::executor::Memory;
 use wallaby_train::{DeviceKind, Devices, Registry, canary};
 
 /// How long a node may take to hand over its work at shutdown. Docker kills after ten seconds.
-const HAND_OVER: Duration = Duration::from_secs(8);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Marks the line that a node prints once it is ready. Released Python packages wait for it, so it is
 /// never reworded.
 const READY_MARKER: &str = "takes part";
 
-/// Runs a node. Status lines, such as when it looks for its cluster and when it joins, go to `say`.
+/// Runs a node. Status lines, such as when it looks for its cluster and when it joins, go to `print_status`.
 ///
 /// # Errors
 /// The node fails to start, or fails while running.
 pub(crate) fn serve(
     config: &NodeConfig,
     registry: &Registry,
-    say: impl Fn(&str),
+    print_status: impl Fn(&str),
 ) -> Result<Code, Error> {
     let memory = config.memory.unwrap_or_else(granted);
     let machine = config.python.as_ref().map(|_| {
@@ -55,18 +55,19 @@ pub(crate) fn serve(
         )
     });
     let args = node_args(config, machine.clone(), registry)?;
-    let pages = pages(config)?;
+    let pages = dashboard(config)?;
     quiet_panics_of_trainers();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::Unexpected(error.to_string()))?;
-    let code = runtime.block_on(run(config, args, machine.as_deref(), pages, registry, &say));
+    let code =
+        runtime.block_on(run(config, args, machine.as_deref(), pages, registry, &print_status));
     machine.inspect(|machine| machine.shut_down());
     if let Err(Error::ClusterNode(
-        error @ (ClusterNodeError::WornOut | ClusterNodeError::BeginsAgain(_)),
+        error @ (ClusterNodeError::TooManyHungUnits | ClusterNodeError::MustRestart(_)),
     )) = &code
     {
-        say(&format!("{error}\n"));
-        return Err(anew::start(std::env::args_os().skip(1)));
+        print_status(&format!("{error}\n"));
+        return Err(reexec::start(std::env::args_os().skip(1)));
     }
     // Trainer threads may still be running. Their units are retried elsewhere.
     runtime.shutdown_background();
@@ -77,26 +78,26 @@ async fn run(
     config: &NodeConfig,
     args: ClusterNodeArgs,
     machine: Option<&Machine>,
-    pages: Option<Pages>,
+    pages: Option<NodeDashboard>,
     registry: &Registry,
-    say: impl Fn(&str),
+    print_status: impl Fn(&str),
 ) -> Result<Code, Error> {
     let mut signals =
         Signals::listen_for(machine).map_err(|error| Error::Unexpected(error.to_string()))?;
-    say(&format!("{} looks for its cluster from {}\n", config.name, config.listen));
+    print_status(&format!("{} looks for its cluster from {}\n", config.name, config.listen));
     let start = ClusterNode::start(args);
     let mut node = tokio::select! {
-        node = start => node.map_err(|error| refused(config, error))?,
+        node = start => node.map_err(|error| explain_bind_error(config, error))?,
         () = signals.next() => return Ok(Code::Done),
     };
     let name = node.name().to_owned();
     tokio::select! {
         ready = node.ready() => {
             ready?;
-            let served = served(config)?;
-            tokio::spawn(webhooks::tell(Arc::new(served.client.clone()), name.clone()));
-            pages.map_or(Ok(()), |pages| pages.serve(served, &node.folder().join("web"), registry))?;
-            say(&format!("{name} {READY_MARKER} as node {} at {}\n", node.id().0, config.advertise));
+            let dashboard_backend = dashboard_backend(config)?;
+            tokio::spawn(webhooks::deliver_while_leader(Arc::new(dashboard_backend.client.clone()), name.clone()));
+            pages.map_or(Ok(()), |pages| pages.serve(dashboard_backend, &node.folder().join("web"), registry))?;
+            print_status(&format!("{name} {READY_MARKER} as node {} at {}\n", node.id().0, config.advertise));
         }
         () = signals.next() => return Ok(Code::Done),
     }
@@ -105,15 +106,15 @@ async fn run(
         // The node may never return, so it hands over. An archive node need not: its folder
         // outlasts the others.
         () = signals.next() => !config.archive && {
-            say(&format!("{name} hands over; on a second signal, it exits immediately\n"));
+            print_status(&format!("{name} hands over; on a second signal, it exits immediately\n"));
             tokio::select! {
-                done = node.hand_over(HAND_OVER) => done,
+                done = node.hand_over(HANDOVER_TIMEOUT) => done,
                 () = signals.next() => false,
             }
         },
     };
     if handed_over {
-        say(&format!("{name} has handed over and leaves\n"));
+        print_status(&format!("{name} has handed over and leaves\n"));
     }
     tokio::select! {
         () = node.stop() => Ok(Code::Done),
@@ -122,14 +123,14 @@ async fn run(
 }
 
 /// The dashboard server, if `node.web` is set.
-fn pages(config: &NodeConfig) -> Result<Option<Pages>, Error> {
+fn dashboard(config: &NodeConfig) -> Result<Option<NodeDashboard>, Error> {
     let Some(web) = &config.web else { return Ok(None) };
-    let keys = config.web_keys.as_ref().map(|(certificate, key)| (&**certificate, &**key));
-    Pages::at(resolve("web", web)?, keys).map(Some)
+    let keys = config.web_tls.as_ref().map(|(certificate, key)| (&**certificate, &**key));
+    NodeDashboard::bind(resolve("web", web)?, keys).map(Some)
 }
 
 /// The cluster client and settings that the dashboard needs.
-fn served(config: &NodeConfig) -> Result<Served, Error> {
+fn dashboard_backend(config: &NodeConfig) -> Result<NodeBackend, Error> {
     let secret = &config.cluster.secret_file;
     let secret = std::path::absolute(secret).map_err(|source| Error::file(secret, source))?;
     // This node is always reachable, so it is the first seed.
@@ -138,11 +139,11 @@ fn served(config: &NodeConfig) -> Result<Served, Error> {
     let session_key = Secret::read(&secret).map_err(ClusterError::from)?.derive("browser sessions");
     let client = Client::new(ClusterConfig { seeds, secret_file: secret })?;
     let isolates_programs = geteuid().is_root() && config.user != Some(0);
-    Ok(Served { client, session_key, isolates_programs })
+    Ok(NodeBackend { client, session_key, isolates_programs })
 }
 
 /// Turns a TCP or UDP bind failure into an error that names the configuration key.
-fn refused(config: &NodeConfig, error: ClusterNodeError) -> Error {
+fn explain_bind_error(config: &NodeConfig, error: ClusterNodeError) -> Error {
     let source = match &error {
         ClusterNodeError::Port(PortError { source, .. })
         | ClusterNodeError::Gossip(GossipError::Listen { source, .. }) => source,
@@ -156,10 +157,10 @@ fn refused(config: &NodeConfig, error: ClusterNodeError) -> Error {
         }
         _ => source.to_string(),
     };
-    let of_metrics = matches!((&error, &config.metrics), (ClusterNodeError::Port(error), Some(it))
-        if resolve("metrics", it).is_ok_and(|it| it == error.listen));
+    let is_metrics_port = matches!((&error, &config.metrics), (ClusterNodeError::Port(error), Some(address))
+        if resolve("metrics", address).is_ok_and(|resolved| resolved == error.listen));
     let (key, address) = match &config.metrics {
-        Some(metrics) if of_metrics => ("metrics", metrics),
+        Some(metrics) if is_metrics_port => ("metrics", metrics),
         _ => ("listen", &config.listen),
     };
     Error::Usage(format!("node.{key} = {address:?}: {why}; choose another with --{key} HOST:PORT"))
@@ -175,13 +176,14 @@ fn node_args(
     let numerics = canary(devices.first()).map_err(|error| Error::Unexpected(error.to_string()))?;
     let device = devices.kind().to_string();
     let capacity = machine.as_ref().map(|machine| machine.capacity());
-    let of_devices =
+    let device_slots =
         config.cpus.filter(|_| devices.kind() == DeviceKind::Cpu).unwrap_or(devices.slots());
-    let slots = config.slots.unwrap_or(of_devices.max(capacity.map_or(0, |it| it.gpus)));
+    let slots =
+        config.slots.unwrap_or(device_slots.max(capacity.map_or(0, |capacity| capacity.gpus)));
     let memory = Memory::new(config.memory.unwrap_or_else(granted), slots.max(1));
-    let programs = Programs::of(config)?;
-    let found = programs.as_ref().map(|programs| programs.found.clone());
-    let site = Site {
+    let programs = ProgramHost::from_config(config)?;
+    let versions = programs.as_ref().map(|programs| programs.versions.clone());
+    let site = ExecutionHost {
         devices,
         memory: Arc::clone(&memory),
         slots: slots.max(1),
@@ -192,7 +194,11 @@ fn node_args(
         name: config.name.clone(),
         data: config.data.clone(),
         listen: resolve("listen", &config.listen)?,
-        metrics: config.metrics.as_deref().map(|it| resolve("metrics", it)).transpose()?,
+        metrics: config
+            .metrics
+            .as_deref()
+            .map(|address| resolve("metrics", address))
+            .transpose()?,
         advertise: config.advertise.clone(),
         seeds: config.cluster.seeds.clone(),
         voters: config.voters,
@@ -205,10 +211,10 @@ fn node_args(
         secret,
         version: version::VERSION.to_owned(),
         commit: version::COMMIT.to_owned(),
-        make_bench: bench_maker(site, registry.clone(), programs),
+        make_executor: executor_factory(site, registry.clone(), programs),
         data_roots: Arc::new(DataRoots(config.data_roots.clone())),
         capacity,
-        programs: found,
+        programs: versions,
         web: config.web_advertise.clone(),
         memory: memory.shares(),
     })
@@ -216,30 +222,34 @@ fn node_args(
 
 /// Resolves the value of `node.{key}` to a socket address.
 fn resolve(key: &str, address: &str) -> Result<SocketAddr, Error> {
-    let wrong = |why: String| {
+    let invalid = |why: String| {
         Error::Usage(format!("node.{key} = {address:?}: {why}, expected an address of this host"))
     };
-    let mut addresses = address.to_socket_addrs().map_err(|error| wrong(error.to_string()))?;
-    addresses.next().ok_or_else(|| wrong("the name has no address".to_owned()))
+    let mut addresses = address.to_socket_addrs().map_err(|error| invalid(error.to_string()))?;
+    addresses.next().ok_or_else(|| invalid("the name has no address".to_owned()))
 }
 
 /// Builds executors on this node's devices, whichever device the study file names.
-fn bench_maker(site: Site, registry: Registry, programs: Option<Programs>) -> Arc<MakeBench> {
+fn executor_factory(
+    site: ExecutionHost,
+    registry: Registry,
+    programs: Option<ProgramHost>,
+) -> Arc<MakeExecutor> {
     // Missing data comes from other nodes, never from the paths in the study.
-    Arc::new(move |creation, blobs, others| {
-        let made = if creation.spec.workload().is_user_code() {
+    Arc::new(move |creation, blobs, peers| {
+        let executor = if creation.spec.workload().is_user_code() {
             programs.as_ref().ok_or(NO_PROGRAMS)?.execution(
                 site.clone(),
                 creation,
                 blobs,
-                others,
+                peers,
                 &registry,
             )
         } else {
-            facts_of(creation)
-                .and_then(|facts| site.execution(creation, &facts, blobs, others, &registry))
+            metadata_of(creation)
+                .and_then(|facts| site.execution(creation, &facts, blobs, peers, &registry))
         };
-        made.map(|execution| execution.workbench()).map_err(|error| error.to_string())
+        executor.map(|execution| execution.executor()).map_err(|error| error.to_string())
     })
 }
 

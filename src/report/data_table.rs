@@ -3,14 +3,14 @@
 
 use crate::api::responses::{Checked, Column};
 use crate::format::table::aligned;
-use crate::format::text::{folds_words, listed, times_epochs};
-use crate::run::advice::doubts;
+use crate::format::text::{folds_text, times_epochs, truncated_list};
+use crate::run::advice::study_warnings;
 use crate::run::code::sources_of;
-use crate::run::launch::{Data, Understood};
+use crate::run::launch::{InspectedData, InspectedStudy};
 use crate::run::shards;
-use crate::study_file::search_words;
+use crate::study_file::search_summary;
 use wallaby_core::value::Value;
-use wallaby_data::mistake::counted;
+use wallaby_data::diagnostic::counted;
 use wallaby_data::{ColumnSummary, Problem, Task};
 use wallaby_train::program::FOLDER;
 
@@ -18,41 +18,47 @@ use wallaby_train::program::FOLDER;
 const LINES_MAX: usize = 40;
 
 /// How many raw rows are previewed.
-const FIRST_ROWS: usize = 5;
+const PREVIEW_ROWS: usize = 5;
 
 /// The data summary as text: the source, the columns, the task and the split.
-pub(crate) fn data_table(understood: &Understood) -> String {
-    let Some(Table { source, mut columns, why, rows: [training, validation, test] }) =
-        Table::of(understood)
+pub(crate) fn data_table(inspection: &InspectedStudy) -> String {
+    let Some(TableSummary {
+        source,
+        mut columns,
+        task_reason: why,
+        rows: [training, validation, test],
+    }) = TableSummary::of(inspection)
     else {
-        return of_program(understood);
+        return program_summary(inspection);
     };
     if columns.len() > LINES_MAX {
-        columns = merged(columns);
+        columns = merge_adjacent(columns);
     }
-    let head = ["column", "values", "missing", "encoding"].map(str::to_owned).to_vec();
+    let header = ["column", "values", "missing", "encoding"].map(str::to_owned).to_vec();
     let row = |column: ColumnSummary| {
         let missing = if column.missing > 0 { column.missing.to_string() } else { "-".to_owned() };
         vec![column.name, column.holds, missing, column.becomes]
     };
     let rows: Vec<Vec<String>> =
-        std::iter::once(head).chain(columns.into_iter().map(row)).collect();
-    let target = understood.problem.target.as_deref().unwrap_or("no target");
-    let task = task(&understood.problem);
+        std::iter::once(header).chain(columns.into_iter().map(row)).collect();
+    let target = inspection.problem.target.as_deref().unwrap_or("no target");
+    let task = task_text(&inspection.problem);
     let test = if test > 0 { format!(", {test} test rows") } else { String::new() };
     let held_out = || format!("{training} training rows, {validation} validation rows");
-    let split = understood.problem.folds.as_ref().map_or_else(held_out, folds_words);
+    let split = inspection.problem.folds.as_ref().map_or_else(held_out, folds_text);
     format!("{source}\n\n{}\n{task} of {target}: {why}\n{split}{test}\n", aligned(&rows),)
 }
 
 /// The data summary in machine-readable form, with the search.
-pub(crate) fn checked(understood: &Understood) -> Checked {
-    let search = search_line(understood);
-    let code = sources_of(&understood.file).paths().map(str::to_owned).collect();
-    let warnings = doubts(understood);
-    let Some(Table { source, columns, why, rows }) = Table::of(understood) else {
+pub(crate) fn check_response(inspection: &InspectedStudy) -> Checked {
+    let search = search_line(inspection);
+    let code = sources_of(&inspection.file).paths().map(str::to_owned).collect();
+    let warnings = study_warnings(inspection);
+    let Some(TableSummary { source, columns, task_reason: why, rows }) =
+        TableSummary::of(inspection)
+    else {
         return Checked {
-            source: of_program(understood),
+            source: program_summary(inspection),
             search,
             code,
             warnings,
@@ -64,13 +70,13 @@ pub(crate) fn checked(understood: &Understood) -> Checked {
     Checked {
         source,
         columns: columns.into_iter().map(column).collect(),
-        first: match &understood.data {
+        first: match &inspection.data {
             // The preview is optional, so a read error is ignored.
-            Data::Preprocessed(plan) => plan.first_rows(FIRST_ROWS).unwrap_or_default(),
+            InspectedData::Preprocessed(plan) => plan.first_rows(PREVIEW_ROWS).unwrap_or_default(),
             _ => Vec::new(),
         },
-        target: understood.problem.target.clone(),
-        task: Some(task(&understood.problem)),
+        target: inspection.problem.target.clone(),
+        task: Some(task_text(&inspection.problem)),
         why: Some(why),
         rows: Some(rows),
         search,
@@ -80,32 +86,32 @@ pub(crate) fn checked(understood: &Understood) -> Checked {
 }
 
 /// What was inferred from tabular data.
-struct Table {
+struct TableSummary {
     source: String,
     columns: Vec<ColumnSummary>,
-    why: String,
+    task_reason: String,
     rows: [usize; 3],
 }
 
-impl Table {
-    fn of(understood: &Understood) -> Option<Self> {
-        let (source, columns, why, rows) = match &understood.data {
-            Data::Preprocessed(plan) => {
+impl TableSummary {
+    fn of(inspection: &InspectedStudy) -> Option<Self> {
+        let (source, columns, why, rows) = match &inspection.data {
+            InspectedData::Preprocessed(plan) => {
                 (plan.source.clone(), plan.columns(), &*plan.why, plan.rows())
             }
-            Data::Raw(plan) if plan.problem.task == Task::Own => {
+            InspectedData::Raw(plan) if plan.problem.task == Task::Own => {
                 (plan.source(), plan.columns(), "the class computes the metrics", plan.rows())
             }
-            Data::Raw(plan) => {
+            InspectedData::Raw(plan) => {
                 (plan.source(), plan.columns(), "data.task overrides it", plan.rows())
             }
             _ => return None,
         };
-        Some(Self { source, columns, why: why.to_owned(), rows })
+        Some(Self { source, columns, task_reason: why.to_owned(), rows })
     }
 }
 
-fn task(problem: &Problem) -> String {
+fn task_text(problem: &Problem) -> String {
     match &problem.task {
         Task::Classification { labels } => format!("classification into {} classes", labels.len()),
         Task::Regression => "regression".to_owned(),
@@ -114,32 +120,35 @@ fn task(problem: &Problem) -> String {
 }
 
 /// The summary for a study without a table: which program runs, and in which folder.
-fn of_program(understood: &Understood) -> String {
-    match &understood.data {
-        Data::Reused(_) => return "data of another study\n".to_owned(),
-        Data::Files(files) => {
+fn program_summary(inspection: &InspectedStudy) -> String {
+    match &inspection.data {
+        InspectedData::Reused(_) => return "data of another study\n".to_owned(),
+        InspectedData::Files(files) => {
             return shards::summary(&files.manifest().1).unwrap_or_default() + "\n";
         }
         _ => {}
     }
-    let setting = |name: &str| understood.spec.models.0.iter().find_map(|model| model.get(name));
+    let setting = |name: &str| inspection.spec.models.0.iter().find_map(|model| model.get(name));
     let program =
-        understood.spec.workload().program_kind().and_then(|kind| setting(kind.setting()));
-    let [program, folder] = [program, setting(FOLDER)].map(|it| it.and_then(Value::as_text));
-    let sources = sources_of(&understood.file);
+        inspection.spec.workload().program_kind().and_then(|kind| setting(kind.setting()));
+    let [program, folder] = [program, setting(FOLDER)].map(|value| value.and_then(Value::as_text));
+    let sources = sources_of(&inspection.file);
     let folder = folder.unwrap_or_default();
-    let place = match understood.archive {
+    let location = match inspection.archive {
         Some(_) => format!("a snapshot of {folder}"),
         None if sources.is_empty() => folder.to_owned(),
         None => {
-            format!("{folder}, and pauses if one of these changes: {}", listed(sources.paths()))
+            format!(
+                "{folder}, and pauses if one of these changes: {}",
+                truncated_list(sources.paths())
+            )
         }
     };
-    format!("{}\nruns in {place}\n", program.unwrap_or_default())
+    format!("{}\nruns in {location}\n", program.unwrap_or_default())
 }
 
 /// Merges adjacent columns with the same encoding into one line: `pixel_0 … pixel_783`.
-fn merged(columns: Vec<ColumnSummary>) -> Vec<ColumnSummary> {
+fn merge_adjacent(columns: Vec<ColumnSummary>) -> Vec<ColumnSummary> {
     let mut lines: Vec<(ColumnSummary, usize, String)> = Vec::new();
     for column in columns {
         match lines.last_mut() {
@@ -166,18 +175,18 @@ fn merged(columns: Vec<ColumnSummary>) -> Vec<ColumnSummary> {
 }
 
 /// A one-line summary of the search.
-pub(crate) fn search_line(understood: &Understood) -> String {
-    let spec = &understood.spec;
-    let partitions = understood.data.partitions();
+pub(crate) fn search_line(inspection: &InspectedStudy) -> String {
+    let spec = &inspection.spec;
+    let partitions = inspection.data.partitions();
     let names: Vec<&str> =
-        spec.search.space.domains.keys().map(|it| wallaby_programs::own_name(it)).collect();
+        spec.search.space.domains.keys().map(|name| wallaby_programs::own_name(name)).collect();
     format!(
         "{} trials of {}{} over {}; {}; searched: {}",
         spec.trials_max(),
         spec.models.families().collect::<Vec<_>>().join(" or "),
         times_epochs(spec.budget.epochs),
         counted(partitions as u64, "partition", "partitions"),
-        search_words(spec),
+        search_summary(spec),
         match names.is_empty() {
             true if spec.dynamic().is_some() => "what the function suggests".to_owned(),
             true => "nothing".to_owned(),

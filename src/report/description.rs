@@ -2,21 +2,21 @@
 
 use crate::api::responses::{self, Sizes};
 use crate::error::Error;
-use crate::format::moment;
 use crate::format::table::aligned;
 use crate::format::text::{
-    bytes_text, domain_text, duration, end_word, folds_words, number, numerics_text, one_of,
+    bytes_text, domain_text, duration, end_name, folds_text, number, numerics_text, one_of,
     times_epochs,
 };
+use crate::format::timestamp;
 use crate::report::progress::problem_lines;
-use crate::report::ranking::without_best;
+use crate::report::ranking::no_best_reason;
 use crate::run::code::python_host::PythonHost;
-use crate::run::folder::weigh;
-use crate::run::overview::{Progress, State};
-use crate::run::recorded::{Facts, Recorded};
+use crate::run::folder::disk_usage;
+use crate::run::overview::{RunProgress, RunState};
+use crate::run::recorded::{RecordedStudy, StudyMetadata};
 use crate::run::results;
 use crate::run::shards;
-use crate::study_file::search_words;
+use crate::study_file::search_summary;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use wallaby_actors::cluster::api_types::FailureGroup;
@@ -31,10 +31,10 @@ use wallaby_programs::own_name;
 
 /// A study with its metadata, status and disk usage.
 pub(crate) struct Description<'a> {
-    recorded: &'a Recorded,
-    facts: Facts,
-    state: State,
-    progress: Progress,
+    recorded: &'a RecordedStudy,
+    facts: StudyMetadata,
+    state: RunState,
+    progress: RunProgress,
     sizes: Option<Sizes>,
 }
 
@@ -43,14 +43,14 @@ impl<'a> Description<'a> {
     ///
     /// # Errors
     /// The study's stored metadata cannot be decoded.
-    pub(crate) fn of(recorded: &'a Recorded) -> Result<Self, Error> {
+    pub(crate) fn of(recorded: &'a RecordedStudy) -> Result<Self, Error> {
         let facts = recorded.facts()?;
-        let state = State::of(recorded);
-        let progress = Progress::of(recorded);
+        let state = RunState::of(recorded);
+        let progress = RunProgress::of(recorded);
         let sizes = recorded.run_folder().map(|folder| {
-            let (blob_count, blobs) = weigh(&folder.blobs());
+            let (blob_count, blobs) = disk_usage(&folder.blobs());
             let journal = std::fs::metadata(folder.journal()).map_or(0, |file| file.len());
-            Sizes { journal, blobs, blob_count, whole: weigh(folder.path()).1 }
+            Sizes { journal, blobs, blob_count, whole: disk_usage(folder.path()).1 }
         });
         Ok(Self { recorded, facts, state, progress, sizes })
     }
@@ -58,11 +58,11 @@ impl<'a> Description<'a> {
     /// The text form: one labelled fact per line.
     pub(crate) fn text(&self) -> String {
         let study = &self.recorded.study;
-        let (done, all) = study.extent();
+        let (done, total) = study.progress_units();
         let best = self.recorded.study.best().map(|(id, best)| {
             format!("{} {} ({id}, {})", self.progress.metric, number(best.value), best.epoch)
         });
-        let percent = (100.0 * done / all.max(1.0)).floor();
+        let percent = (100.0 * done / total.max(1.0)).floor();
         let mut facts = vec![
             ("run", self.recorded.title()),
             ("study", format!("{}, seed {}", study.creation.spec.name, study.creation.spec.seed)),
@@ -70,12 +70,12 @@ impl<'a> Description<'a> {
             ("label", self.label_text()),
             ("progress", format!("{percent}%, {} units", study.commits)),
             ("trials", self.trials_text()),
-            ("best", best.unwrap_or_else(|| without_best(study))),
+            ("best", best.unwrap_or_else(|| no_best_reason(study))),
             ("data", self.data_text()),
         ];
-        let heads = std::iter::once("problems").chain(std::iter::repeat(""));
-        let host = PythonHost::of_recorded(self.recorded);
-        facts.extend(heads.zip(problem_lines(study, &self.recorded.title(), host.as_ref())));
+        let labels = std::iter::once("problems").chain(std::iter::repeat(""));
+        let host = PythonHost::for_recorded(self.recorded);
+        facts.extend(labels.zip(problem_lines(study, &self.recorded.title(), host.as_ref())));
         facts.extend(self.model_lines());
         facts.push(("search", self.search_text()));
         facts.extend(self.space_lines());
@@ -92,11 +92,11 @@ impl<'a> Description<'a> {
 
     fn state_text(&self) -> String {
         match &self.state {
-            State::Running(process) if !process.is_empty() => {
+            RunState::Running(process) if !process.is_empty() => {
                 format!("running, process {process}")
             }
-            State::Paused(why) => format!("paused ({why})"),
-            state => state.word().to_owned(),
+            RunState::Paused(why) => format!("paused ({why})"),
+            state => state.name().to_owned(),
         }
     }
 
@@ -108,16 +108,17 @@ impl<'a> Description<'a> {
     }
 
     /// The number of trials in each final state.
-    fn ends(&self) -> BTreeMap<&'static str, u64> {
+    fn trial_counts_by_end(&self) -> BTreeMap<&'static str, u64> {
         let mut ends = BTreeMap::new();
         for trial in &self.recorded.study.trials {
-            *ends.entry(end_word(trial.end.as_ref())).or_default() += 1;
+            *ends.entry(end_name(trial.end.as_ref())).or_default() += 1;
         }
         ends
     }
 
     fn trials_text(&self) -> String {
-        let ends = self.ends().into_iter().map(|(word, count)| format!("{count} {word}"));
+        let ends =
+            self.trial_counts_by_end().into_iter().map(|(state, count)| format!("{count} {state}"));
         let epochs = times_epochs(self.recorded.study.creation.spec.budget.epochs);
         let ends = ends.collect::<Vec<_>>().join(", ");
         format!("{}{epochs}: {ends}", self.progress.trials)
@@ -135,7 +136,7 @@ impl<'a> Description<'a> {
             }
         };
         if let Some(folds) = &self.facts.problem.folds {
-            return format!("{}, {} features, {task}", folds_words(folds), self.facts.features());
+            return format!("{}, {} features, {task}", folds_text(folds), self.facts.features());
         }
         format!(
             "{rows} training rows in {} partitions, {} validation rows, {} features, {task}",
@@ -153,12 +154,12 @@ impl<'a> Description<'a> {
             let colon = if fixed.is_empty() { "" } else { ": " };
             format!("{}{colon}{}", family_of(model).unwrap_or_default(), fixed.join(", "))
         };
-        let heads = std::iter::once("model").chain(std::iter::repeat(""));
-        heads.zip(self.recorded.study.creation.spec.models.0.iter().map(line))
+        let labels = std::iter::once("model").chain(std::iter::repeat(""));
+        labels.zip(self.recorded.study.creation.spec.models.0.iter().map(line))
     }
 
     fn search_text(&self) -> String {
-        search_words(&self.recorded.study.creation.spec)
+        search_summary(&self.recorded.study.creation.spec)
     }
 
     fn space_lines(&self) -> impl Iterator<Item = (&'static str, String)> {
@@ -169,8 +170,8 @@ impl<'a> Description<'a> {
             format!("{}: {}{conditions}", own_name(name), domain_text(domain))
         };
         let limits = space.constraints.iter().map(ToString::to_string);
-        let heads = std::iter::once("space").chain(std::iter::repeat(""));
-        heads.zip(space.domains.iter().map(line).chain(limits))
+        let labels = std::iter::once("space").chain(std::iter::repeat(""));
+        labels.zip(space.domains.iter().map(line).chain(limits))
     }
 
     /// Hyperparameter importances in percent, highest first.
@@ -186,9 +187,9 @@ impl<'a> Description<'a> {
 
     fn time_text(&self) -> String {
         let seconds = duration(self.recorded.study.active_millis as f64 / 1000.0);
-        let began = moment::minute(self.progress.began);
-        let last = moment::minute(self.progress.last);
-        format!("{seconds} of running, started {began}, last {last} (UTC)")
+        let started = timestamp::minute(self.progress.started_at);
+        let last = timestamp::minute(self.progress.updated_at);
+        format!("{seconds} of running, started {started}, last {last} (UTC)")
     }
 
     fn size_text(sizes: Sizes) -> String {
@@ -200,7 +201,7 @@ impl<'a> Description<'a> {
     }
 
     /// The machine-readable form.
-    pub(crate) fn printed(&self) -> responses::Study {
+    pub(crate) fn to_response(&self) -> responses::Study {
         let recorded = self.recorded;
         let study = &self.recorded.study;
         let manifest = &study.creation.manifest;
@@ -210,7 +211,7 @@ impl<'a> Description<'a> {
         let causes: Vec<String> =
             causes.map(|cause| format!("{}; {}", cause.words, cause.help)).collect();
         let why = match (&self.state, &study.phase) {
-            (State::Paused(why), _) => Some(why.clone()),
+            (RunState::Paused(why), _) => Some(why.clone()),
             (_, Phase::Ended(Conclusion::Cancelled)) => Some("it was cancelled".to_owned()),
             _ => (!causes.is_empty()).then(|| causes.join("\n")),
         };
@@ -220,14 +221,14 @@ impl<'a> Description<'a> {
             run: recorded.title(),
             study: study.creation.spec.name.clone(),
             fingerprint: study.creation.fingerprint.to_string(),
-            state: self.state.word(),
+            state: self.state.name(),
             process: self.state.process(),
             why,
             done: self.progress.done,
             units: study.commits,
             trials: self.progress.trials,
             epochs: study.creation.spec.budget.epochs,
-            trials_by_end: self.ends(),
+            trials_by_end: self.trial_counts_by_end(),
             grid_points: search.space.grid_len().filter(|_| search.sampler == SamplerKind::Grid),
             failures: FailureGroup::all_of(study),
             warnings: study.warnings.keys().cloned().collect(),
@@ -243,8 +244,8 @@ impl<'a> Description<'a> {
             document,
             label: recorded.label(),
             priority: recorded.priority(),
-            began: moment::iso(self.progress.began),
-            last: moment::iso(self.progress.last),
+            began: timestamp::iso(self.progress.started_at),
+            last: timestamp::iso(self.progress.updated_at),
             seconds: self.progress.seconds,
             sizes: self.sizes,
         }

@@ -5,12 +5,16 @@ use super::progress::metrics_csv;
 use super::ranking::trials;
 use crate::error::Error;
 use crate::run::folder::RunFolder;
-use crate::run::recorded::Facts;
-use wallaby_core::record::Entry;
+use crate::run::recorded::StudyMetadata;
+use wallaby_core::record::JournalEntry;
 use wallaby_core::study::Study;
 
 /// Writes `trials.csv` and `metrics.csv`.
-pub(crate) fn write_tables(folder: &RunFolder, study: &Study, facts: &Facts) -> Result<(), Error> {
+pub(crate) fn write_tables(
+    folder: &RunFolder,
+    study: &Study,
+    facts: &StudyMetadata,
+) -> Result<(), Error> {
     let metrics = &facts.metrics(study);
     folder.write("trials.csv", &trials(study, metrics).to_csv())?;
     Ok(folder.write("metrics.csv", metrics_csv(study, metrics).as_bytes())?)
@@ -19,10 +23,10 @@ pub(crate) fn write_tables(folder: &RunFolder, study: &Study, facts: &Facts) -> 
 /// Writes `report.html`; `entries` is the whole journal.
 pub(crate) fn write_report(
     folder: &RunFolder,
-    entries: &[Entry],
+    entries: &[JournalEntry],
     study: &Study,
-    facts: &Facts,
+    facts: &StudyMetadata,
 ) -> Result<(), Error> {
-    let page = html::html(study, &html::Past::of(entries), facts, folder.label());
+    let page = html::html(study, &html::Timeline::from_entries(entries), facts, folder.label());
     Ok(folder.write(html::FILE, page.as_bytes())?)
 }

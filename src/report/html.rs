@@ -6,15 +6,15 @@ mod facts;
 mod numbers;
 mod objectives;
 mod parameters;
-mod past;
 mod rungs;
 mod running_time;
+mod timeline;
 mod trials;
 mod units;
-mod view;
+mod viewport;
 
-use crate::report::ranking::selection_words;
-use crate::run::recorded::Facts;
+use crate::report::ranking::selection_text;
+use crate::run::recorded::StudyMetadata;
 use crate::run::results::selection;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -24,11 +24,11 @@ use wallaby_core::ids::TrialId;
 use wallaby_core::spec::{Direction, Objective};
 use wallaby_core::study::Study;
 
-pub(crate) use past::Past;
-pub(crate) use view::View;
+pub(crate) use timeline::Timeline;
+pub(crate) use viewport::Viewport;
 
 use facts::{Best, Fact};
-use numbers::short;
+use numbers::round_significant;
 use objectives::ObjectiveResults;
 use parameters::Axis;
 use trials::Trials;
@@ -38,7 +38,7 @@ use units::Units;
 pub(crate) const FILE: &str = "report.html";
 
 pub(crate) const STYLE: &str = include_str!("page/page.css");
-const FRAME: &str = include_str!("page/page.html");
+const TEMPLATE: &str = include_str!("page/page.html");
 pub(crate) const LIBRARY: &str = include_str!("vendor/echarts-5.5.1.min.js");
 const CHOSEN: &str = include_str!("page/chosen.js");
 const TABS: &str = include_str!("page/tabs.js");
@@ -106,10 +106,15 @@ struct Goal {
 }
 
 /// Renders the report of a study.
-pub(crate) fn html(study: &Study, past: &Past, facts: &Facts, label: Label) -> String {
+pub(crate) fn html(
+    study: &Study,
+    timeline: &Timeline,
+    facts: &StudyMetadata,
+    label: Label,
+) -> String {
     // User text could close the script element only with `<`, so that is escaped in the JSON. The
     // scripts insert everything as text, never as HTML.
-    let content = content(study, past, facts, label, &View::default());
+    let content = content(study, timeline, facts, label, &Viewport::default());
     let json = serde_json::to_string(&content)
         .expect("strings and numbers are JSON")
         .replace('<', "\\u003c");
@@ -126,13 +131,13 @@ pub(crate) fn scripts() -> String {
 /// The data that the page renders.
 pub(crate) fn content(
     study: &Study,
-    past: &Past,
-    facts: &Facts,
+    timeline: &Timeline,
+    facts: &StudyMetadata,
     label: Label,
-    view: &View,
+    view: &Viewport,
 ) -> Content {
     let spec = &study.creation.spec;
-    let units = Units::of(past, view);
+    let units = Units::of(timeline, view);
     let front = if spec.others.is_empty() { Vec::new() } else { study.front() };
     Content {
         name: spec.name.clone(),
@@ -140,21 +145,27 @@ pub(crate) fn content(
         metric: spec.objective.metric.clone(),
         maximize: spec.objective.direction == Direction::Maximize,
         others: spec.others.iter().map(goal).collect(),
-        other_results: spec.others.iter().map(|it| ObjectiveResults::of(study, it)).collect(),
+        other_results: spec
+            .others
+            .iter()
+            .map(|objective| ObjectiveResults::of(study, objective))
+            .collect(),
         trials_max: study.trials_max(),
         epochs: spec.epochs(),
         facts: facts::facts(study, facts, units.slots().len()),
         best: facts::best(study),
-        selection: selection(study, None).as_ref().map(selection_words),
+        selection: selection(study, None).as_ref().map(selection_text),
         parameters: parameters::axes(study),
-        importance: study.importance().map(|shares| shares.into_values().map(short).collect()),
-        trials: Trials::of(study, past, view),
+        importance: study
+            .importance()
+            .map(|shares| shares.into_values().map(round_significant).collect()),
+        trials: Trials::of(study, timeline, view),
         notes: label.trials,
         front: front.iter().map(|trial| trial.id.0).collect(),
         rungs: rungs::rungs(study),
         units,
-        last: past.last,
-        interruptions: past.time.interruptions(),
+        last: timeline.end_millis,
+        interruptions: timeline.time.interruptions(),
     }
 }
 
@@ -172,9 +183,10 @@ pub(crate) fn page(library: &str, json: &str, scripts: &str) -> String {
         ("/*scripts*/", scripts),
     ];
     let mut page = String::with_capacity(library.len() + json.len() + (1 << 17));
-    let mut rest = FRAME;
-    for (place, text) in parts {
-        let (before, after) = rest.split_once(place).expect("the template has all placeholders");
+    let mut rest = TEMPLATE;
+    for (placeholder, text) in parts {
+        let (before, after) =
+            rest.split_once(placeholder).expect("the template has all placeholders");
         page += before;
         page += text;
         rest = after;

@@ -1,15 +1,15 @@
 //! The ranking of a study's trials, as a text table and as exportable tables.
 
 use crate::api::responses::Selection;
-use crate::format::sheet::{Cell, Sheet};
-use crate::format::table::{aligned, fitting};
-use crate::format::text::{end_word, number};
+use crate::format::data_frame::{DataFrame, FrameCell};
+use crate::format::table::{aligned, columns_that_fit};
+use crate::format::text::{end_name, number};
 use crate::run::results::{attributes, best_result};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 use wallaby_core::ids::TrialId;
-use wallaby_core::record::End;
+use wallaby_core::record::TrialEnd;
 use wallaby_core::spec::Spec;
 use wallaby_core::study::Study;
 use wallaby_core::trial::{EpochResult, Trial};
@@ -27,17 +27,17 @@ pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     let objective = &study.creation.spec.objective;
     let searched: Vec<&str> =
         study.creation.spec.search.space.domains.keys().map(String::as_str).collect();
-    let mut head = vec!["rank", "trial", objective.metric.as_str(), "epoch", "end"];
-    head.extend(searched.iter().map(|name| own_name(name)));
+    let mut header = vec!["rank", "trial", objective.metric.as_str(), "epoch", "end"];
+    header.extend(searched.iter().map(|name| own_name(name)));
     let ranking = study.ranking();
     let over_limits = |trial: &&Trial| trial.best.is_none() && !trial.results.is_empty();
     let is_any_over = ranking.iter().take(ROWS_MAX).any(over_limits);
-    let mut rows = vec![head.into_iter().map(str::to_owned).collect::<Vec<String>>()];
+    let mut rows = vec![header.into_iter().map(str::to_owned).collect::<Vec<String>>()];
     for (rank, trial) in ranking.iter().take(ROWS_MAX).enumerate() {
         rows.push(row(rank + 1, trial, &objective.metric, &searched));
     }
     let columns = rows[0].len();
-    let shown = width.map_or(columns, |width| fitting(&rows, width).max(COLUMNS_MIN));
+    let shown = width.map_or(columns, |width| columns_that_fit(&rows, width).max(COLUMNS_MIN));
     for row in rows.iter_mut() {
         row.truncate(shown);
     }
@@ -58,20 +58,20 @@ fn row(rank: usize, trial: &Trial, metric: &str, searched: &[&str]) -> Vec<Strin
     let dash = || "-".to_owned();
     let result = best_result(trial);
     let value = result.and_then(|result| result.metrics.get(metric)).map(|value| number(*value));
-    let value = value.map(|it| if trial.best.is_some() { it } else { format!("({it})") });
+    let value = value.map(|text| if trial.best.is_some() { text } else { format!("({text})") });
     let mut row = vec![
         rank.to_string(),
         trial.id.0.to_string(),
         value.unwrap_or_else(dash),
         result.map_or_else(dash, |result| result.epoch.0.to_string()),
-        end_word(trial.end.as_ref()).to_owned(),
+        end_name(trial.end.as_ref()).to_owned(),
     ];
-    row.extend(searched.iter().map(|name| trial.config.get(*name).map_or_else(dash, short)));
+    row.extend(searched.iter().map(|name| trial.config.get(*name).map_or_else(dash, short_value)));
     row
 }
 
 /// A value short enough for a table.
-pub(crate) fn short(value: &Value) -> String {
+pub(crate) fn short_value(value: &Value) -> String {
     match value {
         Value::Float(value) => number(*value),
         other => other.to_string(),
@@ -81,7 +81,7 @@ pub(crate) fn short(value: &Value) -> String {
 /// The content of `trials.csv`. Every trial, best first, with its number, donor trial, end, epochs,
 /// best objective and epoch, that epoch's metrics, configuration, attributes, the BLAKE3 of its
 /// last checkpoint, and its failure.
-pub(crate) fn trials(study: &Study, metrics: &[&str]) -> Sheet {
+pub(crate) fn trials(study: &Study, metrics: &[&str]) -> DataFrame {
     let metrics = with_train_loss(metrics);
     let names: BTreeSet<&String> =
         study.trials.iter().flat_map(|trial| settings(&trial.config)).collect();
@@ -91,14 +91,15 @@ pub(crate) fn trials(study: &Study, metrics: &[&str]) -> Sheet {
             .into();
     columns.extend(metrics.iter().cloned());
     columns.extend(names.iter().map(|name| format!("config.{}", own_name(name))));
-    let stored: BTreeSet<&String> =
-        study.trials.iter().flat_map(|it| it.attributes.keys()).collect();
-    columns.extend(stored.iter().map(|name| format!("attribute.{name}")));
+    let attribute_names: BTreeSet<&String> =
+        study.trials.iter().flat_map(|trial| trial.attributes.keys()).collect();
+    columns.extend(attribute_names.iter().map(|name| format!("attribute.{name}")));
     columns.extend(["state", "failure"].map(str::to_owned));
     let ranking = study.ranking().into_iter().enumerate();
-    let rows =
-        ranking.map(|(at, trial)| cells(at + 1, trial, &metrics, [&names, &stored])).collect();
-    Sheet { columns, rows }
+    let rows = ranking
+        .map(|(index, trial)| cells(index + 1, trial, &metrics, [&names, &attribute_names]))
+        .collect();
+    DataFrame { columns, rows }
 }
 
 /// The JSON schema of [`trials`]. Written by hand, since the columns depend on the study.
@@ -128,59 +129,59 @@ fn settings(config: &Config) -> impl Iterator<Item = &String> {
 }
 
 /// Like [`trials`], restricted to the Pareto front.
-pub(crate) fn front(study: &Study, metrics: &[&str]) -> Sheet {
+pub(crate) fn pareto_front(study: &Study, metrics: &[&str]) -> DataFrame {
     let front: BTreeSet<TrialId> = study.front().iter().map(|trial| trial.id).collect();
-    let mut sheet = trials(study, metrics);
+    let mut frame = trials(study, metrics);
     let mut is_in_front = study.ranking().into_iter().map(|trial| front.contains(&trial.id));
-    sheet.rows.retain(|_| is_in_front.next() == Some(true));
-    sheet
+    frame.rows.retain(|_| is_in_front.next() == Some(true));
+    frame
 }
 
 fn cells(
     rank: usize,
     trial: &Trial,
     metrics: &[String],
-    [names, stored]: [&BTreeSet<&String>; 2],
-) -> Vec<Cell> {
+    [names, attribute_names]: [&BTreeSet<&String>; 2],
+) -> Vec<FrameCell> {
     let best = best_result(trial);
     let mut cells = vec![
-        whole(rank),
-        whole(trial.id.0),
-        trial.from.and_then(|(donor, _)| whole(donor.0)),
-        Some(Value::Text(end_word(trial.end.as_ref()).to_owned())),
-        whole(trial.last_epoch().0),
+        int_cell(rank),
+        int_cell(trial.id.0),
+        trial.from.and_then(|(donor, _)| int_cell(donor.0)),
+        Some(Value::Text(end_name(trial.end.as_ref()).to_owned())),
+        int_cell(trial.last_epoch().0),
         trial.best.map(|best| Value::Float(best.value)),
-        trial.best.and_then(|best| whole(best.epoch.0)),
+        trial.best.and_then(|best| int_cell(best.epoch.0)),
     ];
     cells.extend(metrics.iter().map(|name| best.and_then(|result| metric(result, name))));
     cells.extend(names.iter().map(|name| trial.config.get(*name).cloned()));
-    let own: BTreeMap<&String, Json> = attributes(trial).collect();
-    cells.extend(stored.iter().map(|name| own.get(name).map(value_of_json)));
+    let trial_attributes: BTreeMap<&String, Json> = attributes(trial).collect();
+    cells.extend(attribute_names.iter().map(|name| trial_attributes.get(name).map(value_of_json)));
     cells.push(trial.last_state.map(|state| Value::Text(state.to_string())));
     cells.push(match &trial.end {
-        Some(End::Failed(failure)) => Some(Value::Text(failure.to_string())),
+        Some(TrialEnd::Failed(failure)) => Some(Value::Text(failure.to_string())),
         _ => None,
     });
     cells
 }
 
 /// The content of `metrics.csv`: the metrics of every validated epoch, by trial.
-pub(crate) fn epochs(study: &Study, metrics: &[&str]) -> Sheet {
+pub(crate) fn epochs(study: &Study, metrics: &[&str]) -> DataFrame {
     let metrics = with_train_loss(metrics);
     let mut columns: Vec<String> = ["trial", "epoch"].map(str::to_owned).into();
     columns.extend(metrics.iter().cloned());
     let results =
         study.trials.iter().flat_map(|trial| trial.results.iter().map(move |r| (trial, r)));
     let row = |(trial, result): (&Trial, &EpochResult)| {
-        let mut cells = vec![whole(trial.id.0), whole(result.epoch.0)];
+        let mut cells = vec![int_cell(trial.id.0), int_cell(result.epoch.0)];
         cells.extend(metrics.iter().map(|name| metric(result, name)));
         cells
     };
-    Sheet { columns, rows: results.map(row).collect() }
+    DataFrame { columns, rows: results.map(row).collect() }
 }
 
 /// Explains why a study has no best trial.
-pub(crate) fn without_best(study: &Study) -> String {
+pub(crate) fn no_best_reason(study: &Study) -> String {
     let spec = &study.creation.spec;
     if study.trials.iter().all(|trial| trial.results.is_empty()) {
         return "no trial has a result yet".to_owned();
@@ -190,30 +191,33 @@ pub(crate) fn without_best(study: &Study) -> String {
 }
 
 /// How a best score was selected, and how uncertain it is.
-pub(crate) fn selection_words(selection: &Selection) -> String {
+pub(crate) fn selection_text(selection: &Selection) -> String {
     let Selection { candidates, rows, folds, standard_error } = selection;
     let rows = match folds {
         Some(folds) => format!("{rows} rows in {folds} folds"),
         None => format!("{rows} validation rows"),
     };
-    let shown = |it: f64| if (1e-3..1.0).contains(&it) { format!("{it:.4}") } else { number(it) };
-    let error = standard_error.map(|it| format!(", standard error {}", shown(it)));
+    let format_error = |error: f64| {
+        if (1e-3..1.0).contains(&error) { format!("{error:.4}") } else { number(error) }
+    };
+    let error = standard_error.map(|error| format!(", standard error {}", format_error(error)));
     format!("the best of {candidates} on {rows}{}", error.unwrap_or_default())
 }
 
 /// Whether progress lines show this metric: the losses and the objectives.
-pub(crate) fn is_about(spec: &Spec, metric: &str) -> bool {
-    ["loss", "train_loss"].contains(&metric) || spec.objectives().any(|it| it.metric == metric)
+pub(crate) fn is_key_metric(spec: &Spec, metric: &str) -> bool {
+    ["loss", "train_loss"].contains(&metric)
+        || spec.objectives().any(|objective| objective.metric == metric)
 }
 
 fn with_train_loss(metrics: &[&str]) -> Vec<String> {
     metrics.iter().chain(&["train_loss"]).map(|name| (*name).to_owned()).collect()
 }
 
-fn metric(result: &EpochResult, name: &str) -> Cell {
+fn metric(result: &EpochResult, name: &str) -> FrameCell {
     result.metrics.get(name).copied().map(Value::Float)
 }
 
-fn whole(number: impl TryInto<i64>) -> Cell {
+fn int_cell(number: impl TryInto<i64>) -> FrameCell {
     number.try_into().ok().map(Value::Int)
 }

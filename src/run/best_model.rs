@@ -18,10 +18,10 @@ use wallaby_train::executor::{Input, PredictError, Predictor};
 use wallaby_train::scoring::{of_predictions, standard_error};
 
 /// The best model's scores on the test set.
-const TEST: &str = "best/test.json";
+const TEST_FILE: &str = "best/test.json";
 
 /// The best trial's standard error, with the checkpoint that it was measured for.
-const STANDARD_ERROR: &str = "best/standard-error.json";
+const STANDARD_ERROR_FILE: &str = "best/standard-error.json";
 
 /// A study's predictor: its best trial, or the average of its ensemble.
 pub(crate) struct BestModel<'a> {
@@ -53,9 +53,9 @@ impl BestModel<'_> {
         }))
     }
 
-    fn model(&self, (trial, state): (TrialId, Digest)) -> TrainedModel<'_> {
+    fn model(&self, (trial, checkpoint): (TrialId, Digest)) -> TrainedModel<'_> {
         let config = &self.study.trial(trial).expect("a member is one of the study").config;
-        TrainedModel { trial, config, state }
+        TrainedModel { trial, config, state: checkpoint }
     }
 
     fn predictor(&self) -> Option<Box<dyn Predictor>> {
@@ -75,15 +75,15 @@ impl BestModel<'_> {
     ///
     /// # Errors
     /// The data is missing, or the folder is not writable.
-    pub(crate) fn keep_scores(&self, folder: &RunFolder) -> Result<(), Error> {
+    pub(crate) fn save_scores(&self, folder: &RunFolder) -> Result<(), Error> {
         let Some(predictor) = self.predictor() else { return Ok(()) };
         if let Some(metrics) = self.test(&*predictor)? {
-            folder.write(TEST, format!("{:#}\n", json::metrics(&metrics)).as_bytes())?;
+            folder.write(TEST_FILE, format!("{:#}\n", json::metrics(&metrics)).as_bytes())?;
         }
         if let Some(error) = self.standard_error(&*predictor)? {
-            let kept =
+            let saved =
                 json!({"state_blake3": self.members[0].1.to_string(), "standard_error": error});
-            folder.write(STANDARD_ERROR, json::text(kept).as_bytes())?;
+            folder.write(STANDARD_ERROR_FILE, json::text(saved).as_bytes())?;
         }
         Ok(())
     }
@@ -120,7 +120,7 @@ impl BestModel<'_> {
         let rows = data.rows(data.manifest.validation).map_err(failed)?;
         let predicted = predictions.len() / data.problem.outputs();
         let last: Vec<usize> = (rows.rows() - predicted..rows.rows()).collect();
-        let targets = rows.target().of_rows(&last);
+        let targets = rows.target().select(&last);
         Ok(standard_error(&spec.objective.metric, &predictions, &data.problem, &targets))
     }
 }
@@ -130,13 +130,13 @@ fn failed(trial: TrialId, failure: &Failure) -> Error {
 }
 
 /// The objective's stored standard error, if it was measured for this checkpoint.
-pub(crate) fn kept_standard_error(folder: &RunFolder, state: Digest) -> Option<f64> {
-    let kept: Json =
-        serde_json::from_slice(&std::fs::read(folder.join(STANDARD_ERROR)).ok()?).ok()?;
-    kept["standard_error"].as_f64().filter(|_| kept["state_blake3"] == state.to_string())
+pub(crate) fn saved_standard_error(folder: &RunFolder, checkpoint: Digest) -> Option<f64> {
+    let saved: Json =
+        serde_json::from_slice(&std::fs::read(folder.join(STANDARD_ERROR_FILE)).ok()?).ok()?;
+    saved["standard_error"].as_f64().filter(|_| saved["state_blake3"] == checkpoint.to_string())
 }
 
 /// The best model's stored test scores.
-pub(crate) fn kept_test(folder: &RunFolder) -> Option<Json> {
-    serde_json::from_slice(&std::fs::read(folder.join(TEST)).ok()?).ok()
+pub(crate) fn saved_test_scores(folder: &RunFolder) -> Option<Json> {
+    serde_json::from_slice(&std::fs::read(folder.join(TEST_FILE)).ok()?).ok()
 }

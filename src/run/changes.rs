@@ -8,7 +8,7 @@ use std::path::Path;
 use wallaby_core::study::Study;
 
 /// Keys that do not affect results, and so may change at any time.
-const FREE: [&str; 8] = [
+const IGNORED_KEYS: [&str; 8] = [
     "run.slots",
     "run.device",
     "run.memory",
@@ -19,7 +19,7 @@ const FREE: [&str; 8] = [
     "model.folder",
 ];
 /// Budget keys, with the flag of `wallaby extend` that changes each.
-const BUDGET: [(&str, &str); 6] = [
+const BUDGET_FLAGS: [(&str, &str); 6] = [
     ("budget.trials", "--trials"),
     ("budget.epochs", "--epochs"),
     ("budget.wall_clock", "--wall-clock"),
@@ -32,16 +32,16 @@ const BUDGET: [(&str, &str); 6] = [
 pub(crate) type Change = (String, Option<Json>, Option<Json>);
 
 /// The keys that differ between two studies in canonical JSON.
-pub(crate) fn changes(then: &str, now: &str) -> Vec<Change> {
-    let then = leaves(then);
-    let now = leaves(now);
-    let keys: std::collections::BTreeSet<&String> = then.keys().chain(now.keys()).collect();
-    let change = |key: &String| (key.clone(), then.get(key).cloned(), now.get(key).cloned());
+pub(crate) fn changes(old: &str, new: &str) -> Vec<Change> {
+    let old = flatten(old);
+    let new = flatten(new);
+    let keys: std::collections::BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    let change = |key: &String| (key.clone(), old.get(key).cloned(), new.get(key).cloned());
     let changes = keys.into_iter().map(change);
-    changes.filter(|(key, then, now)| then != now && !FREE.contains(&key.as_str())).collect()
+    changes.filter(|(key, old, new)| old != new && !IGNORED_KEYS.contains(&key.as_str())).collect()
 }
 
-fn leaves(document: &str) -> BTreeMap<String, Json> {
+fn flatten(document: &str) -> BTreeMap<String, Json> {
     fn collect(key: String, value: Json, leaves: &mut BTreeMap<String, Json>) {
         // A searched parameter is compared as a whole, even if it is a table.
         let is_parameter = key.starts_with("search.space.");
@@ -61,27 +61,27 @@ fn leaves(document: &str) -> BTreeMap<String, Json> {
 }
 
 /// A run's study in canonical JSON, with its current budget. `file` can be any study file.
-pub(crate) fn with_its_budget(study: &Study, file: &StudyFile) -> String {
+pub(crate) fn with_current_budget(study: &Study, file: &StudyFile) -> String {
     let mut file = file.clone();
     file.budget = study.creation.spec.budget;
     let read = |text: &str| serde_json::from_str(text).unwrap_or(Json::Null);
-    let mut then: Json = read(&study.creation.document);
-    let now: Json = read(&file.canonical());
-    if let Some(budget) = then.get_mut("budget") {
-        *budget = now["budget"].clone();
+    let mut old: Json = read(&study.creation.document);
+    let new: Json = read(&file.canonical());
+    if let Some(budget) = old.get_mut("budget") {
+        *budget = new["budget"].clone();
     }
-    then.to_string()
+    old.to_string()
 }
 
 /// Explains how the study differs from the unfinished run in `run`, and lists the user's options.
-pub(crate) fn choices(run: &Path, then: &str, now: &str) -> String {
+pub(crate) fn explain_changes(run: &Path, old: &str, new: &str) -> String {
     let path = run.display();
-    let changes = changes(then, now);
+    let changes = changes(old, new);
     let mut text = format!("{path} is not finished, and its study has changed since:\n");
-    let word =
+    let describe =
         |value: &Option<Json>| value.as_ref().map_or("not given".to_owned(), Json::to_string);
-    for (key, then, now) in &changes {
-        text += &format!("  {key} was {}, now {}\n", word(then), word(now));
+    for (key, old, new) in &changes {
+        text += &format!("  {key} was {}, now {}\n", describe(old), describe(new));
     }
     if changes.is_empty() {
         text += "  the data has changed\n";
@@ -97,9 +97,9 @@ pub(crate) fn choices(run: &Path, then: &str, now: &str) -> String {
 
 /// The `wallaby extend` flags for the new budget. `None` if anything else has changed.
 fn budget_flags(changes: &[Change]) -> Option<String> {
-    let flag = |(key, _, now): &Change| {
-        let (_, flag) = BUDGET.iter().find(|(name, _)| name == key)?;
-        let value = match now {
+    let flag = |(key, _, new): &Change| {
+        let (_, flag) = BUDGET_FLAGS.iter().find(|(name, _)| name == key)?;
+        let value = match new {
             None => "none".to_owned(),
             Some(Json::String(text)) => text.clone(),
             Some(value) => value.to_string(),
@@ -114,12 +114,12 @@ fn budget_flags(changes: &[Change]) -> Option<String> {
 mod tests {
     use super::*;
 
-    const THEN: &str = r#"{"budget": {"trials": 16, "epochs": 3}, "run": {"slots": 2}}"#;
+    const ORIGINAL: &str = r#"{"budget": {"trials": 16, "epochs": 3}, "run": {"slots": 2}}"#;
 
     #[test]
-    fn another_budget_can_be_given_to_the_run() {
-        let now = r#"{"budget": {"trials": 32, "epochs": 3, "wall_clock": "3600s"}, "run": {}}"#;
-        let text = choices(Path::new("runs/a-1"), THEN, now);
+    fn budget_change_suggests_extend() {
+        let new = r#"{"budget": {"trials": 32, "epochs": 3, "wall_clock": "3600s"}, "run": {}}"#;
+        let text = explain_changes(Path::new("runs/a-1"), ORIGINAL, new);
         assert!(text.contains("budget.trials was 16, now 32"), "{text}");
         assert!(
             text.contains("`wallaby extend runs/a-1 --trials 32 --wall-clock 3600s`"),
@@ -129,11 +129,14 @@ mod tests {
     }
 
     #[test]
-    fn another_search_is_another_run() {
-        let now = r#"{"budget": {"trials": 32, "epochs": 3}, "search": {"sampler": "tpe"}}"#;
-        let text = choices(Path::new("runs/a-1"), THEN, now);
+    fn search_change_suggests_a_new_run() {
+        let new = r#"{"budget": {"trials": 32, "epochs": 3}, "search": {"sampler": "tpe"}}"#;
+        let text = explain_changes(Path::new("runs/a-1"), ORIGINAL, new);
         assert!(text.contains("search.sampler was not given, now \"tpe\""), "{text}");
         assert!(!text.contains("wallaby extend") && text.contains("--new"), "{text}");
-        assert!(choices(Path::new("runs/a-1"), THEN, THEN).contains("the data has changed"));
+        assert!(
+            explain_changes(Path::new("runs/a-1"), ORIGINAL, ORIGINAL)
+                .contains("the data has changed")
+        );
     }
 }

@@ -3,9 +3,9 @@
 
 use crate::error::Error;
 use crate::run::code::ORIGINALS;
-use crate::run::folder::{LABEL, LOGS, Lock, RunFolder, TENSORBOARD, weigh};
-use crate::run::orders::{self, is_order};
-use crate::run::recorded::Recorded;
+use crate::run::folder::{LABEL, LOGS, Lock, RunFolder, TENSORBOARD, disk_usage};
+use crate::run::inbox::{self, is_request_file};
+use crate::run::recorded::RecordedStudy;
 use crate::run::results;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -19,7 +19,7 @@ use wallaby_util::atomic_file::temporary_path;
 
 /// The subfolders that Wallaby creates in a run folder. They may also hold the user's files.
 const FOLDERS: [&str; 9] =
-    ["blobs", "running", orders::FOLDER, "best", "export", TENSORBOARD, LOGS, ORIGINAL, ORIGINALS];
+    ["blobs", "running", inbox::FOLDER, "best", "export", TENSORBOARD, LOGS, ORIGINAL, ORIGINALS];
 
 /// The files that Wallaby writes, apart from `blobs/` and `running/`. `run.json` is deleted last,
 /// just before the lock, so that an interrupted removal can be repeated.
@@ -49,7 +49,7 @@ const FILES: [&str; 21] = [
 
 /// How much of a run to delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Extent {
+pub(crate) enum CleanScope {
     /// The blobs of an ended run, except its best model's checkpoint.
     Blobs,
     /// The whole run, if it has ended.
@@ -60,7 +60,7 @@ pub(crate) enum Extent {
 
 /// Why a run is not cleaned.
 #[derive(Debug, Error)]
-pub(crate) enum Stays {
+pub(crate) enum SkipReason {
     /// It can still be resumed.
     #[error("it has not ended")]
     Unfinished,
@@ -72,14 +72,14 @@ pub(crate) enum Stays {
     Unusable(Error),
 }
 
-impl<E: Into<Error>> From<E> for Stays {
+impl<E: Into<Error>> From<E> for SkipReason {
     fn from(error: E) -> Self {
-        Stays::Unusable(error.into())
+        SkipReason::Unusable(error.into())
     }
 }
 
 /// The files to delete from one run. Holds the run's lock.
-pub(crate) struct Plan {
+pub(crate) struct CleanPlan {
     folder: RunFolder,
     unneeded: Unneeded,
     /// The number of files to delete.
@@ -94,25 +94,25 @@ enum Unneeded {
     Paths(Vec<PathBuf>),
 }
 
-impl Plan {
+impl CleanPlan {
     /// Finds what to delete, without deleting anything.
     ///
     /// # Errors
     /// The reason to skip this run.
-    pub(crate) fn new(folder: RunFolder, extent: Extent) -> Result<Self, Stays> {
-        let about = folder.require()?;
+    pub(crate) fn new(folder: RunFolder, scope: CleanScope) -> Result<Self, SkipReason> {
+        let metadata = folder.require()?;
         let lock = folder.lock()?;
-        match extent {
-            Extent::Blobs => Self::of_blobs(folder, lock),
-            Extent::EndedRun if !about.ended => Err(Stays::Unfinished),
-            Extent::EndedRun | Extent::AnyRun => Ok(Self::of_run(folder, lock)),
+        match scope {
+            CleanScope::Blobs => Self::for_blobs(folder, lock),
+            CleanScope::EndedRun if !metadata.ended => Err(SkipReason::Unfinished),
+            CleanScope::EndedRun | CleanScope::AnyRun => Ok(Self::for_whole_run(folder, lock)),
         }
     }
 
-    fn of_blobs(folder: RunFolder, lock: Lock) -> Result<Self, Stays> {
-        let recorded = Recorded::read_locked(folder.clone(), &lock)?;
+    fn for_blobs(folder: RunFolder, lock: Lock) -> Result<Self, SkipReason> {
+        let recorded = RecordedStudy::read_locked(folder.clone(), &lock)?;
         if !matches!(recorded.study.phase, Phase::Ended(_)) {
-            return Err(Stays::Unfinished);
+            return Err(SkipReason::Unfinished);
         }
         let store = BlobStore::open(&folder.blobs())?;
         let mut bytes = store.bytes_used()?;
@@ -120,15 +120,15 @@ impl Plan {
         if let Some((_, best)) = recorded.study.best() {
             // Reading verifies the best checkpoint. Only then are the other blobs safe to delete.
             let read = store.copy_to(&best.state, &mut io::sink(), store.folder());
-            bytes = bytes.saturating_sub(read.map_err(|_| Stays::NoBestModel)?);
+            bytes = bytes.saturating_sub(read.map_err(|_| SkipReason::NoBestModel)?);
             digests.retain(|digest| *digest != best.state);
         }
         // Partitions of format 1 cannot be rebuilt from their source.
         let data = recorded.study.creation.manifest.blobs();
         let data = data.filter(|_| recorded.study.began_in_format_1()).map(|blob| blob.digest);
         for kept in data.chain(results::irreplaceable(&recorded.study)) {
-            if let Some(at) = digests.iter().position(|digest| *digest == kept) {
-                digests.swap_remove(at);
+            if let Some(index) = digests.iter().position(|digest| *digest == kept) {
+                digests.swap_remove(index);
                 bytes = bytes.saturating_sub(store.len(&kept).unwrap_or_default());
             }
         }
@@ -142,10 +142,10 @@ impl Plan {
         })
     }
 
-    fn of_run(folder: RunFolder, lock: Lock) -> Self {
-        let paths = own(&folder);
-        let weights = paths.iter().map(|path| weigh(path));
-        let (files, bytes) = weights.fold((0, 0), |(files, bytes), (f, b)| (files + f, bytes + b));
+    fn for_whole_run(folder: RunFolder, lock: Lock) -> Self {
+        let paths = wallaby_files(&folder);
+        let sizes = paths.iter().map(|path| disk_usage(path));
+        let (files, bytes) = sizes.fold((0, 0), |(files, bytes), (f, b)| (files + f, bytes + b));
         Self { folder, unneeded: Unneeded::Paths(paths), files, bytes, _lock: lock }
     }
 
@@ -166,7 +166,7 @@ impl Plan {
                     remove_file(path).map_err(|source| Error::file(path, source))?;
                 }
                 // Folders that still hold the user's files fail to delete, and stay.
-                let folders = FOLDERS.iter().flat_map(|name| below(&self.folder.join(name)));
+                let folders = FOLDERS.iter().flat_map(|name| walk(&self.folder.join(name)));
                 for folder in folders.chain([self.folder.path().to_owned()]) {
                     let _ = fs::remove_dir(folder);
                 }
@@ -178,36 +178,38 @@ impl Plan {
 
 /// Wallaby's files in a run folder, in deletion order. If a subfolder is a symlink, the link is
 /// deleted, not its target.
-fn own(folder: &RunFolder) -> Vec<PathBuf> {
+fn wallaby_files(folder: &RunFolder) -> Vec<PathBuf> {
     let links = FOLDERS.map(|name| folder.join(name)).into_iter().filter(|path| path.is_symlink());
     let mut paths: Vec<PathBuf> = links.collect();
     let is_linked = |path: &PathBuf| paths.iter().any(|link| path.starts_with(link));
     let parts = entries(&folder.blobs()).into_iter().filter(|part| !part.is_symlink());
     let blobs = parts.flat_map(|part| match name_of(&part).starts_with(".unfinished-") {
-        true => below(&part),
+        true => walk(&part),
         false => entries(&part).into_iter().filter(|path| is_blob(path)).collect(),
     });
     let slots = entries(&folder.join("running")).into_iter().filter(|path| is_slot(path));
-    let orders = entries(&folder.join(orders::FOLDER)).into_iter().filter(|it| is_order(it));
-    let journals = entries(folder.path()).into_iter().filter(|path| is_journal_aside(path));
+    let orders =
+        entries(&folder.join(inbox::FOLDER)).into_iter().filter(|path| is_request_file(path));
+    let journals = entries(folder.path()).into_iter().filter(|path| is_temporary_journal(path));
     let files = FILES
         .map(|name| folder.join(name))
         .into_iter()
         .flat_map(|path| [temporary_path(&path), path]);
-    let of_best = [results::FILES, results::FINAL, results::CODE, ORIGINALS]
+    let model_files = [results::FILES, results::FINAL, results::CODE, ORIGINALS]
         .into_iter()
-        .flat_map(|name| below(&folder.join(name)));
-    let events =
-        below(&folder.join(TENSORBOARD)).into_iter().filter(|it| name_of(it).ends_with(".wallaby"));
+        .flat_map(|name| walk(&folder.join(name)));
+    let events = walk(&folder.join(TENSORBOARD))
+        .into_iter()
+        .filter(|path| name_of(path).ends_with(".wallaby"));
     let logs = entries(&folder.join(LOGS)).into_iter().filter(|path| is_log(path));
     let original = Some(folder.join(ORIGINAL)).filter(|path| path.is_dir() && !path.is_symlink());
-    let original = original.into_iter().flat_map(|path| own(&RunFolder::at(&path)));
-    let written = of_best.chain(events).chain(logs).chain(original);
+    let original = original.into_iter().flat_map(|path| wallaby_files(&RunFolder::at(&path)));
+    let written = model_files.chain(events).chain(logs).chain(original);
     let all = blobs.chain(slots).chain(orders).chain(journals).chain(written).chain(files);
-    let own: Vec<PathBuf> = all.filter(|path| !is_linked(path)).collect();
-    paths.extend(own);
+    let unlinked: Vec<PathBuf> = all.filter(|path| !is_linked(path)).collect();
+    paths.extend(unlinked);
     // A folder with one of these file names is not Wallaby's.
-    paths.retain(|path| path.symlink_metadata().is_ok_and(|about| !about.is_dir()));
+    paths.retain(|path| path.symlink_metadata().is_ok_and(|metadata| !metadata.is_dir()));
     paths
 }
 
@@ -217,9 +219,9 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// `path` and everything below it, in post-order. Does not follow symlinks.
-fn below(path: &Path) -> Vec<PathBuf> {
+fn walk(path: &Path) -> Vec<PathBuf> {
     let inside = if path.is_symlink() { Vec::new() } else { entries(path) };
-    inside.iter().flat_map(|entry| below(entry)).chain([path.to_owned()]).collect()
+    inside.iter().flat_map(|entry| walk(entry)).chain([path.to_owned()]).collect()
 }
 
 /// Whether the file is named like a blob, a chunk or an unfinished write.
@@ -243,7 +245,7 @@ fn is_slot(path: &Path) -> bool {
 }
 
 /// Whether the file is a temporary journal left by a crash.
-fn is_journal_aside(path: &Path) -> bool {
+fn is_temporary_journal(path: &Path) -> bool {
     name_of(path).starts_with("journal.redb.new-")
 }
 

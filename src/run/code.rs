@@ -4,25 +4,25 @@ mod entry_point;
 pub(crate) mod python_host;
 pub(crate) mod resources;
 
-pub(crate) use entry_point::missing;
+pub(crate) use entry_point::missing_entry_point;
 
 use crate::error::Error;
-use crate::format::text::{bytes_text, listed};
-use crate::run::recorded::Facts;
+use crate::format::text::{bytes_text, truncated_list};
+use crate::run::recorded::StudyMetadata;
 use crate::study_file::StudyFile;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use wallaby_actors::workbench::Source;
+use wallaby_actors::executor::RestoreBlob;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_core::models::Models;
 use wallaby_core::record::Creation;
 use wallaby_core::space::Domain;
 use wallaby_core::value::Value;
-use wallaby_data::mistake::counted;
+use wallaby_data::diagnostic::counted;
 use wallaby_programs::project::Project;
 use wallaby_programs::project::archive::{self, Selection};
 use wallaby_programs::project::sources::Sources;
@@ -85,7 +85,7 @@ pub(crate) fn sources_of(file: &StudyFile) -> Sources {
 }
 
 /// The files in `folder` that changed since the stored study started.
-pub(crate) fn changed<'a>(stored: &'a Facts, folder: &Path) -> Vec<&'a str> {
+pub(crate) fn changed<'a>(stored: &'a StudyMetadata, folder: &Path) -> Vec<&'a str> {
     let inline =
         stored.code.0.iter().filter(|(name, text)| {
             fs::read_to_string(folder.join(name)).ok().as_ref() != Some(text)
@@ -102,9 +102,9 @@ pub(crate) fn pack(file: &StudyFile, private: &[&Path]) -> Result<Option<Packed>
         return Ok(None);
     };
     let data = &file.data.spec.source;
-    let elsewhere: Vec<_> =
+    let excluded: Vec<_> =
         private.iter().map(PathBuf::from).chain([data.folder.join(&data.path)]).collect();
-    let selection = Selection::of(folder, &program.rules, &elsewhere).map_err(Error::Unfit)?;
+    let selection = Selection::of(folder, &program.rules, &excluded).map_err(Error::Unfit)?;
     let files = counted(selection.files.len() as u64, "file", "files");
     let bytes = bytes_text(selection.bytes());
     let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -118,7 +118,9 @@ pub(crate) fn pack(file: &StudyFile, private: &[&Path]) -> Result<Option<Packed>
     let mut lines =
         vec![format!("code snapshot: {files}, {bytes}; see code.include and code.exclude")];
     lines.extend(
-        reasons.iter().map(|(reason, names)| format!("excluded ({reason}): {}", listed(names))),
+        reasons
+            .iter()
+            .map(|(reason, names)| format!("excluded ({reason}): {}", truncated_list(names))),
     );
     Ok(Some((selection.pack(folder).map_err(Error::Unfit)?, lines)))
 }
@@ -133,9 +135,9 @@ pub(crate) fn owner() -> String {
 /// The code that a study's units run. A snapshot is unpacked under `parent`.
 pub(crate) fn project(
     creation: &Creation,
-    facts: &Facts,
+    facts: &StudyMetadata,
     blobs: &Arc<BlobStore>,
-    source: &Arc<Source>,
+    source: &Arc<RestoreBlob>,
     parent: PathBuf,
 ) -> Option<Project> {
     let folder = folder_of(&creation.spec.models)?.to_owned();
@@ -159,7 +161,7 @@ pub(crate) fn project(
         ),
         None => Project::packed(
             parent,
-            Box::new(move |target| inline.unpack(target).map_err(|it| it.to_string())),
+            Box::new(move |target| inline.unpack(target).map_err(|error| error.to_string())),
         ),
     })
 }

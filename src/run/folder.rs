@@ -30,6 +30,8 @@ use wallaby_core::ids::Digest;
 use wallaby_util::atomic_file::{self, Access};
 use wallaby_util::backoff::Backoff;
 
+pub use crate::deprecated::run_folder::*;
+
 /// The default parent folder of runs.
 pub(crate) const RUNS: &str = "runs";
 
@@ -48,13 +50,13 @@ pub(crate) const LABEL: &str = "label.json";
 const LOCK: &str = "run.lock";
 
 /// Whether this file is written before `run.json`, and so may be left by an early crash.
-fn is_early(name: &OsStr) -> bool {
+fn precedes_run_json(name: &OsStr) -> bool {
     [LOCK, "study.json", "study.json.new", "run.json.new"].iter().any(|early| name == *early)
 }
 
 /// The content of `run.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct About {
+pub struct RunMetadata {
     /// The version of the layout.
     pub format: u32,
     /// The Wallaby version that created the folder.
@@ -120,7 +122,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// The format is newer, the file is corrupt, or the folder holds something else.
-    pub fn about(&self) -> Result<Option<About>, FolderError> {
+    pub fn metadata(&self) -> Result<Option<RunMetadata>, FolderError> {
         let path = self.join("run.json");
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
@@ -135,26 +137,26 @@ impl RunFolder {
             }
             Err(source) => return Err(FolderError::File { path, source }),
         };
-        let damaged = |why: String| FolderError::Damaged { path: path.clone(), why };
+        let corrupt = |why: String| FolderError::Damaged { path: path.clone(), why };
         let json: serde_json::Value =
-            serde_json::from_str(&text).map_err(|error| damaged(error.to_string()))?;
+            serde_json::from_str(&text).map_err(|error| corrupt(error.to_string()))?;
         let found = json.get("format").and_then(serde_json::Value::as_u64);
-        let found = found.ok_or_else(|| damaged("it has no format".to_owned()))?;
+        let found = found.ok_or_else(|| corrupt("it has no format".to_owned()))?;
         if found > u64::from(FORMAT) {
             return Err(FolderError::Newer { path: self.0.clone(), found });
         }
-        let about = serde_json::from_value(json).map_err(|error| damaged(error.to_string()))?;
-        Ok(Some(about))
+        let metadata = serde_json::from_value(json).map_err(|error| corrupt(error.to_string()))?;
+        Ok(Some(metadata))
     }
 
-    /// Like [`RunFolder::about`], for commands that need an existing run.
+    /// Like [`RunFolder::metadata`], for commands that need an existing run.
     ///
     /// # Errors
     /// Also if the folder holds no run.
-    pub fn require(&self) -> Result<About, FolderError> {
+    pub fn require(&self) -> Result<RunMetadata, FolderError> {
         let none = || FolderError::NotARun { path: self.0.clone() };
-        match self.about() {
-            Ok(about) => about.ok_or_else(none),
+        match self.metadata() {
+            Ok(metadata) => metadata.ok_or_else(none),
             Err(FolderError::Occupied { .. } | FolderError::NotAFolder { .. }) => Err(none()),
             Err(error) => Err(error),
         }
@@ -170,7 +172,7 @@ impl RunFolder {
         };
         let names: Vec<_> = entries.flatten().map(|entry| entry.file_name()).collect();
         let locked = names.iter().any(|name| name == LOCK);
-        Ok(names.is_empty() || locked && names.iter().all(|name| is_early(name)))
+        Ok(names.is_empty() || locked && names.iter().all(|name| precedes_run_json(name)))
     }
 
     fn occupied(&self) -> FolderError {
@@ -182,21 +184,21 @@ impl RunFolder {
     /// # Errors
     /// [`FolderError::InUse`] while another process holds it.
     pub fn lock(&self) -> Result<Lock, FolderError> {
-        self.create().map_err(|source| self.trouble(source))?;
+        self.create().map_err(|source| self.io_error(source))?;
         let path = self.join(LOCK);
         let open = File::options().create(true).truncate(false).read(true).write(true).open(&path);
-        let mut file = open.map_err(|source| self.trouble(source))?;
+        let mut file = open.map_err(|source| self.io_error(source))?;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) if wait_for_readers(&file) => {}
             Err(TryLockError::WouldBlock) => return Err(self.in_use(file)),
             Err(TryLockError::Error(source)) => {
-                return Err(self.trouble(wallaby_util::private::cannot_lock(&source, "--run")));
+                return Err(self.io_error(wallaby_util::private::cannot_lock(&source, "--run")));
             }
         }
         // The pid is only for error messages; the lock provides the exclusion.
         let note = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-        note.map_err(|source| self.trouble(source))?;
+        note.map_err(|source| self.io_error(source))?;
         Ok(Lock(file))
     }
 
@@ -205,7 +207,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// [`FolderError::InUse`] while another process holds the lock.
-    pub(crate) fn lock_to_read(&self) -> Result<Option<Lock>, FolderError> {
+    pub(crate) fn lock_shared(&self) -> Result<Option<Lock>, FolderError> {
         let Ok(file) = File::open(self.join(LOCK)) else { return Ok(None) };
         match file.try_lock_shared() {
             Ok(()) => Ok(Some(Lock(file))),
@@ -236,8 +238,8 @@ impl RunFolder {
     ///
     /// # Errors
     /// An I/O error.
-    pub fn set_about(&self, about: &About) -> Result<(), FolderError> {
-        let text = serde_json::to_string_pretty(about).expect("texts and numbers are JSON");
+    pub fn set_metadata(&self, metadata: &RunMetadata) -> Result<(), FolderError> {
+        let text = serde_json::to_string_pretty(metadata).expect("texts and numbers are JSON");
         self.write("run.json", (text + "\n").as_bytes())
     }
 
@@ -274,7 +276,7 @@ impl RunFolder {
     /// An I/O error.
     pub fn change_label(&self, change: LabelChange) -> Result<Label, FolderError> {
         // Locking the folder, where supported, prevents lost updates from concurrent writers.
-        let folder = fs::File::open(&self.0).map_err(|source| self.trouble(source))?;
+        let folder = fs::File::open(&self.0).map_err(|source| self.io_error(source))?;
         let _ = folder.lock();
         let mut label = self.label();
         label.change(change);
@@ -283,7 +285,7 @@ impl RunFolder {
         Ok(label)
     }
 
-    fn trouble(&self, source: io::Error) -> FolderError {
+    fn io_error(&self, source: io::Error) -> FolderError {
         FolderError::File { path: self.0.clone(), source }
     }
 
@@ -297,7 +299,7 @@ impl RunFolder {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             Err(source) => return Err(FolderError::File { path: root.to_owned(), source }),
         };
-        let number = |name: &str| number_in(name.strip_prefix(study)?.strip_prefix('-')?);
+        let number = |name: &str| parse_run_number(name.strip_prefix(study)?.strip_prefix('-')?);
         let mut runs: Vec<(u64, RunFolder)> = entries
             .flatten()
             .filter_map(|entry| {
@@ -315,11 +317,11 @@ impl RunFolder {
 }
 
 /// Parses a run number only in the exact form that [`RunFolder::numbered`] writes.
-fn number_in(text: &str) -> Option<u64> {
+fn parse_run_number(text: &str) -> Option<u64> {
     text.parse().ok().filter(|number: &u64| number.to_string() == text)
 }
 
-impl About {
+impl RunMetadata {
     /// The metadata of a new run.
     pub fn new(study: &str, fingerprint: Digest) -> Self {
         Self {
@@ -334,14 +336,14 @@ impl About {
 
 /// The number of files under `path` and their total bytes. Skips files that vanish meanwhile, and
 /// does not follow symlinks.
-pub(crate) fn weigh(path: &Path) -> (u64, u64) {
-    let Ok(about) = std::fs::symlink_metadata(path) else { return (0, 0) };
-    if !about.is_dir() {
-        return (1, about.len());
+pub(crate) fn disk_usage(path: &Path) -> (u64, u64) {
+    let Ok(metadata) = std::fs::symlink_metadata(path) else { return (0, 0) };
+    if !metadata.is_dir() {
+        return (1, metadata.len());
     }
     let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
     entries.fold((0, 0), |(files, bytes), entry| {
-        let (more_files, more_bytes) = weigh(&entry.path());
+        let (more_files, more_bytes) = disk_usage(&entry.path());
         (files + more_files, bytes + more_bytes)
     })
 }
@@ -351,16 +353,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_numbers_as_they_are_written_are_numbers_of_runs() {
-        assert_eq!(number_in("7"), Some(7));
-        assert_eq!(number_in("18446744073709551615"), Some(u64::MAX));
+    fn only_canonical_numbers_are_run_numbers() {
+        assert_eq!(parse_run_number("7"), Some(7));
+        assert_eq!(parse_run_number("18446744073709551615"), Some(u64::MAX));
         for other in ["", "+1", "-1", "07", " 1", "1 ", "18446744073709551616", "best"] {
-            assert_eq!(number_in(other), None, "{other:?}");
+            assert_eq!(parse_run_number(other), None, "{other:?}");
         }
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_leaves_nothing_aside() {
+    fn failed_write_leaves_no_temporary_file() {
         let root = tempfile::tempdir().unwrap();
         let folder = RunFolder::at(&root.path().join("deep/down"));
         let _lock = folder.lock().unwrap();

@@ -2,42 +2,45 @@
 //! Chooses the folder, checks that it belongs to this study, and recovers from an earlier process.
 
 use crate::error::Error;
-use crate::format::text::listed;
-use crate::run::changes::{choices, with_its_budget};
+use crate::format::text::truncated_list;
+use crate::run::changes::{explain_changes, with_current_budget};
 use crate::run::code;
-use crate::run::folder::{About, FolderError, LOGS, Lock, RunFolder, resume_command};
+use crate::run::folder::{FolderError, LOGS, Lock, RunFolder, RunMetadata, resume_command};
 use crate::run::launch::{
-    Execution, Prepared, Site, THIS_NODE, read_study, restore_data, source_of, understand,
+    Execution, ExecutionHost, PreparedStudy, THIS_NODE, blob_restorer, inspect, read_study,
+    restore_data,
 };
-use crate::run::recorded::{Facts, Recorded, facts, facts_of, migrate, replay, study_file};
+use crate::run::recorded::{
+    RecordedStudy, StudyMetadata, decode_metadata, metadata_of, migrate, replay, study_file,
+};
 use crate::run::same_study::adopt;
 use crate::run::shards;
-use crate::study_file::{Layout, StudyFile};
+use crate::study_file::{DataLayout, StudyFile};
 use std::path::Path;
 use std::sync::Arc;
-use wallaby_actors::MakeBench;
+use wallaby_actors::MakeExecutor;
 use wallaby_actors::history::entries_of;
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::Seq;
-use wallaby_core::record::{Creation, Entry};
+use wallaby_core::record::{Creation, JournalEntry};
 use wallaby_core::study::Study;
 use wallaby_journal::{Journal, Recovery};
 use wallaby_train::Registry;
 
 /// The id of the only study in a run folder.
-pub(crate) const THE_STUDY: StudyId = StudyId(0);
+pub(crate) const LOCAL_STUDY: StudyId = StudyId(0);
 
 /// Chooses and locks the run folder: `run` if given, else an unfinished run of the same study in
 /// `runs`, else a new one.
 pub(crate) fn choose_folder(
-    prepared: &mut Prepared,
+    prepared: &mut PreparedStudy,
     run: Option<&Path>,
     runs: &Path,
     new: bool,
 ) -> Result<(RunFolder, Lock), Error> {
     if !new {
-        recognise(prepared, run, runs)?;
+        adopt_resumable_study(prepared, run, runs)?;
     }
     let study = &prepared.creation.spec.name;
     let fingerprint = prepared.creation.fingerprint.to_string();
@@ -45,15 +48,15 @@ pub(crate) fn choose_folder(
         let folder = RunFolder::at(path);
         // Check before locking, so that no lock file is created in an unrelated folder. Check again
         // afterwards, because another process may have claimed the folder in between.
-        require_ours(&folder, &fingerprint, new)?;
+        require_same_study(&folder, &fingerprint, new)?;
         let lock = folder.lock()?;
-        require_ours(&folder, &fingerprint, new)?;
+        require_same_study(&folder, &fingerprint, new)?;
         return Ok((folder, lock));
     }
-    let known = RunFolder::runs_of(runs, study)?;
-    let last = known.last().map_or(0, |(number, _)| *number);
-    let newest = known.last().map(|(_, folder)| folder.clone());
-    for (_, folder) in known.into_iter().rev().filter(|_| !new) {
+    let existing = RunFolder::runs_of(runs, study)?;
+    let last = existing.last().map_or(0, |(number, _)| *number);
+    let newest = existing.last().map(|(_, folder)| folder.clone());
+    for (_, folder) in existing.into_iter().rev().filter(|_| !new) {
         if is_unfinished(&folder, &fingerprint) {
             let lock = folder.lock()?;
             if is_unfinished(&folder, &fingerprint) {
@@ -61,14 +64,14 @@ pub(crate) fn choose_folder(
             }
         }
     }
-    if let Some(run) = newest.filter(|run| !new && waits_for_its_user(run)) {
+    if let Some(run) = newest.filter(|run| !new && is_idle_and_unfinished(run)) {
         let lock = run.lock()?;
         let document = &prepared.creation.document;
-        let then = match Recorded::read_locked(run.clone(), &lock) {
-            Ok(Recorded { study, .. }) => with_its_budget(&study, &prepared.file),
+        let stored_document = match RecordedStudy::read_locked(run.clone(), &lock) {
+            Ok(RecordedStudy { study, .. }) => with_current_budget(&study, &prepared.file),
             Err(_) => std::fs::read_to_string(run.join("study.json")).unwrap_or_default(),
         };
-        let choices = choices(run.path(), &then, document);
+        let choices = explain_changes(run.path(), &stored_document, document);
         return Err(FolderError::Changed { choices }.into());
     }
     new_folder(runs, study, last)
@@ -76,31 +79,38 @@ pub(crate) fn choose_folder(
 
 /// Replaces the study in `prepared` with that of a resumable run, if they differ only in defaults
 /// or in a budget that was extended since.
-fn recognise(prepared: &mut Prepared, run: Option<&Path>, runs: &Path) -> Result<(), Error> {
+fn adopt_resumable_study(
+    prepared: &mut PreparedStudy,
+    run: Option<&Path>,
+    runs: &Path,
+) -> Result<(), Error> {
     let folders = match run {
         Some(path) => vec![(0, RunFolder::at(path))],
         None => RunFolder::runs_of(runs, &prepared.creation.spec.name)?,
     };
     let fingerprint = prepared.creation.fingerprint.to_string();
     for (age, (_, folder)) in folders.into_iter().rev().enumerate() {
-        match folder.about() {
-            Ok(Some(about)) if about.ended && run.is_none() => continue,
-            Ok(Some(about)) if about.fingerprint == fingerprint => break,
+        match folder.metadata() {
+            Ok(Some(metadata)) if metadata.ended && run.is_none() => continue,
+            Ok(Some(metadata)) if metadata.fingerprint == fingerprint => break,
             _ => {}
         }
-        let Ok(Recorded { entries, study, folder, .. }) = Recorded::look(folder) else { continue };
+        let Ok(RecordedStudy { entries, study, folder, .. }) = RecordedStudy::read_snapshot(folder)
+        else {
+            continue;
+        };
         if adopt(prepared, &entries, Some(&study)) {
             break;
         }
-        if age == 0 && (run.is_some() || waits_for_its_user(&folder)) {
-            refuse_changed_code(prepared, &study, &folder, run.is_some())?;
-            if let Some(what) =
+        if age == 0 && (run.is_some() || is_idle_and_unfinished(&folder)) {
+            require_unchanged_code(prepared, &study, &folder, run.is_some())?;
+            if let Some(differences) =
                 shards::differences(&study.creation.manifest, &prepared.creation.manifest)
             {
                 let path = folder.path().display();
                 let other = if run.is_some() { "another `--run`" } else { "`--new`" };
                 let choices = format!(
-                    "the shards differ from those that {path} started with ({what})\nrestore them to \
+                    "the shards differ from those that {path} started with ({differences})\nrestore them to \
                      resume it; {other} starts a run with these"
                 );
                 return Err(FolderError::Changed { choices }.into());
@@ -120,8 +130,8 @@ fn recognise(prepared: &mut Prepared, run: Option<&Path>, runs: &Path) -> Result
     Ok(())
 }
 
-fn refuse_changed_code(
-    prepared: &Prepared,
+fn require_unchanged_code(
+    prepared: &PreparedStudy,
     study: &Study,
     folder: &RunFolder,
     is_named: bool,
@@ -133,39 +143,39 @@ fn refuse_changed_code(
     else {
         return Ok(());
     };
-    let facts = facts_of(stored)?;
+    let facts = metadata_of(stored)?;
     let path = folder.path().display();
     let changed = code::changed(&facts, project);
     let resume = resume_command(folder.path());
-    let what = match stored.manifest.code {
+    let detail = match stored.manifest.code {
         Some(snapshot) if Some(snapshot) != new.manifest.code => {
             format!("\n`{resume}` resumes it from its snapshot")
         }
         _ if changed.is_empty() => return Ok(()),
         _ => format!(
             ": {}\nto resume it, restore that from {path}/{}",
-            listed(changed),
+            truncated_list(changed),
             code::ORIGINALS
         ),
     };
     let other = if is_named { "another `--run`" } else { "`--new`" };
     let choices = format!(
-        "the code has changed since {path} started{what}\n{other} starts a run with the new code"
+        "the code has changed since {path} started{detail}\n{other} starts a run with the new code"
     );
     Err(FolderError::Changed { choices }.into())
 }
 
 /// Fails if the folder belongs to another study, or to any study when a `new` run is requested.
-pub(crate) fn require_ours(
+pub(crate) fn require_same_study(
     folder: &RunFolder,
     fingerprint: &str,
     new: bool,
 ) -> Result<(), FolderError> {
     let path = || folder.path().to_owned();
-    match folder.about()? {
+    match folder.metadata()? {
         Some(_) if new => Err(FolderError::Taken { path: path() }),
-        Some(about) if about.fingerprint != fingerprint => {
-            Err(FolderError::OtherStudy { path: path(), found: about.study })
+        Some(metadata) if metadata.fingerprint != fingerprint => {
+            Err(FolderError::OtherStudy { path: path(), found: metadata.study })
         }
         _ => Ok(()),
     }
@@ -174,12 +184,12 @@ pub(crate) fn require_ours(
 /// Whether the folder holds an unfinished run of this study. An unreadable or unrelated folder does
 /// not, so it never blocks a new run.
 fn is_unfinished(folder: &RunFolder, fingerprint: &str) -> bool {
-    matches!(folder.about(), Ok(Some(about)) if about.fingerprint == fingerprint && !about.ended)
+    matches!(folder.metadata(), Ok(Some(metadata)) if metadata.fingerprint == fingerprint && !metadata.ended)
 }
 
 /// Whether a run has started but not ended, and no process is running it.
-fn waits_for_its_user(run: &RunFolder) -> bool {
-    let is_open = matches!(run.about(), Ok(Some(about)) if !about.ended);
+fn is_idle_and_unfinished(run: &RunFolder) -> bool {
+    let is_open = matches!(run.metadata(), Ok(Some(metadata)) if !metadata.ended);
     is_open && run.journal().exists() && run.lock().is_ok()
 }
 
@@ -195,7 +205,7 @@ fn new_folder(runs: &Path, study: &str, last: u64) -> Result<(RunFolder, Lock), 
         let folder = RunFolder::numbered(runs, study, number);
         // Two processes may race for a number; the lock decides.
         match folder.lock() {
-            Ok(lock) if folder.about()?.is_none() => return Ok((folder, lock)),
+            Ok(lock) if folder.metadata()?.is_none() => return Ok((folder, lock)),
             Ok(_) | Err(FolderError::InUse { .. }) => {}
             Err(error) => return Err(error.into()),
         }
@@ -211,10 +221,10 @@ pub(crate) struct OpenRun {
     /// The study as replayed from its journal, or a new one.
     pub(crate) study: Study,
     /// The number of its records in the journal.
-    pub(crate) recorded: usize,
-    pub(crate) facts: Facts,
+    pub(crate) record_count: usize,
+    pub(crate) facts: StudyMetadata,
     pub(crate) file: StudyFile,
-    pub(crate) site: Site,
+    pub(crate) host: ExecutionHost,
     pub(crate) registry: Registry,
     /// Whether the folder has blobs but no journal. The study then starts from scratch.
     pub(crate) journal_lost: bool,
@@ -227,31 +237,34 @@ impl OpenRun {
     pub(crate) async fn open(
         folder: RunFolder,
         lock: Lock,
-        prepared: Option<Prepared>,
+        prepared: Option<PreparedStudy>,
         slots: Option<u32>,
         registry: &Registry,
     ) -> Result<Self, Error> {
-        let begun = folder.about()?;
+        let stored_metadata = folder.metadata()?;
         let is_restated = prepared.is_some();
         migrate(&folder, &lock)?;
-        if let (None, Some(prepared)) = (&begun, &prepared) {
+        if let (None, Some(prepared)) = (&stored_metadata, &prepared) {
             folder.write("study.json", prepared.creation.document.as_bytes())?;
-            folder.set_about(&About::new(&prepared.file.name, prepared.creation.fingerprint))?;
+            folder.set_metadata(&RunMetadata::new(
+                &prepared.file.name,
+                prepared.creation.fingerprint,
+            ))?;
         }
         let journal_lost = !folder.journal().exists() && has_blobs(&folder);
         let (journal, recovery) = Journal::open(&folder.journal(), THIS_NODE).await?;
-        let entries = entries_of(THE_STUDY, &journal.read(Seq(0)).await?)?;
+        let entries = entries_of(LOCAL_STUDY, &journal.read(Seq(0)).await?)?;
         let blobs = Arc::new(BlobStore::open(&folder.blobs())?);
         let mut study = if entries.is_empty() {
-            let prepared = match (prepared, begun) {
+            let prepared = match (prepared, stored_metadata) {
                 (Some(prepared), _) => prepared,
-                (None, about) => prepare_again(&folder, about, registry)?,
+                (None, metadata) => prepare_again(&folder, metadata, registry)?,
             };
-            begin(prepared, &blobs)?
+            create_study(prepared, &blobs)?
         } else {
             // The shards may have moved.
             if let Some(prepared) = &prepared
-                && prepared.file.data.layout == Layout::Files
+                && prepared.file.data.layout == DataLayout::Files
             {
                 prepared.store(&blobs)?;
             }
@@ -259,7 +272,7 @@ impl OpenRun {
         };
         remove_leftovers(&study, &blobs)?;
         let mut file = study_file(&study, registry)?;
-        let facts = facts(&folder, &study)?;
+        let facts = decode_metadata(&folder, &study)?;
         file.run.slots = slots.or(file.run.slots.filter(|_| !is_restated));
         if let Some(project) = code::folder_of(&file.models).filter(|_| entries.is_empty()) {
             let originals = folder.join(code::ORIGINALS);
@@ -271,13 +284,13 @@ impl OpenRun {
         if !entries.is_empty() {
             restore_data(&file, &study.creation.manifest, &blobs)?;
         }
-        let site = Site::local(&file)?;
+        let host = ExecutionHost::local(&file)?;
         if entries.is_empty() {
-            study.creation.spec.search.fit_lag(site.slots);
+            study.creation.spec.search.fit_lag(host.slots);
         }
         let run = Self {
-            site,
-            recorded: entries.len(),
+            host,
+            record_count: entries.len(),
             registry: registry.clone(),
             folder,
             journal,
@@ -295,14 +308,14 @@ impl OpenRun {
     }
 
     /// The study's current journal entries.
-    pub(crate) async fn entries(&self) -> Result<Vec<Entry>, Error> {
-        Ok(entries_of(THE_STUDY, &self.journal.read(Seq(0)).await?)?)
+    pub(crate) async fn entries(&self) -> Result<Vec<JournalEntry>, Error> {
+        Ok(entries_of(LOCAL_STUDY, &self.journal.read(Seq(0)).await?)?)
     }
 
     /// An executor for the study's units.
     pub(crate) fn execution(&self) -> Result<Execution, Error> {
         execution(
-            &self.site,
+            &self.host,
             &self.folder,
             &self.file,
             &self.registry,
@@ -312,29 +325,29 @@ impl OpenRun {
     }
 
     /// An executor factory for the node.
-    pub(crate) fn make_bench(&self) -> Arc<MakeBench> {
-        let site = self.site.clone();
+    pub(crate) fn executor_factory(&self) -> Arc<MakeExecutor> {
+        let host = self.host.clone();
         let folder = self.folder.clone();
         let file = self.file.clone();
         let registry = self.registry.clone();
         Arc::new(move |creation, blobs, _| {
-            let execution = execution(&site, &folder, &file, &registry, creation, &blobs);
-            execution.map(|execution| execution.workbench()).map_err(|error| error.to_string())
+            let execution = execution(&host, &folder, &file, &registry, creation, &blobs);
+            execution.map(|execution| execution.executor()).map_err(|error| error.to_string())
         })
     }
 }
 
 fn execution(
-    site: &Site,
+    host: &ExecutionHost,
     folder: &RunFolder,
     file: &StudyFile,
     registry: &Registry,
     creation: &Creation,
     blobs: &Arc<BlobStore>,
 ) -> Result<Execution, Error> {
-    let facts = facts_of(creation)?;
+    let facts = metadata_of(creation)?;
     let mut execution =
-        site.execution(creation, &facts, Arc::clone(blobs), source_of(file, blobs), registry)?;
+        host.execution(creation, &facts, Arc::clone(blobs), blob_restorer(file, blobs), registry)?;
     execution.log_folder = Some(folder.join(LOGS));
     Ok(execution)
 }
@@ -348,14 +361,15 @@ fn has_blobs(folder: &RunFolder) -> bool {
 /// changed since.
 fn prepare_again(
     folder: &RunFolder,
-    about: Option<About>,
+    metadata: Option<RunMetadata>,
     registry: &Registry,
-) -> Result<Prepared, Error> {
+) -> Result<PreparedStudy, Error> {
     let study = folder.join("study.json");
-    let understood = understand(read_study(&study, &[], registry)?, Arc::new(|_| ()))?;
-    let prepared = understood.with_known()?.for_local_run()?.prepare(&std::env::temp_dir())?;
-    match about {
-        Some(about) if about.fingerprint != prepared.creation.fingerprint.to_string() => {
+    let inspection = inspect(read_study(&study, &[], registry)?, Arc::new(|_| ()))?;
+    let prepared =
+        inspection.with_prior_results()?.for_local_run()?.prepare(&std::env::temp_dir())?;
+    match metadata {
+        Some(metadata) if metadata.fingerprint != prepared.creation.fingerprint.to_string() => {
             let data = prepared.file.data.spec.source.path.clone().into();
             Err(Error::DataChanged { data, study })
         }
@@ -364,7 +378,7 @@ fn prepare_again(
 }
 
 /// Stores the data of a new study.
-fn begin(prepared: Prepared, blobs: &Arc<BlobStore>) -> Result<Study, Error> {
+fn create_study(prepared: PreparedStudy, blobs: &Arc<BlobStore>) -> Result<Study, Error> {
     prepared.store(blobs)?;
     Ok(Study::new(prepared.creation))
 }

@@ -3,18 +3,18 @@
 
 use crate::api::responses::{ListedBest, ListedStudy};
 use crate::error::Error;
-use crate::format::moment;
-use crate::format::text::pause_words;
+use crate::format::text::pause_reason;
+use crate::format::timestamp;
 use crate::run::folder::{FolderError, RunFolder};
-use crate::run::recorded::Recorded;
+use crate::run::recorded::RecordedStudy;
 use std::io::ErrorKind;
 use std::path::Path;
-use wallaby_core::ids::Moment;
+use wallaby_core::ids::Timestamp;
 use wallaby_core::study::{Phase, Study};
 use wallaby_journal::JournalError;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum RunState {
     /// Running in the process with this pid. Empty for a cluster study.
     Running(String),
     Ended,
@@ -26,38 +26,38 @@ pub(crate) enum State {
     Unreadable(String),
 }
 
-impl State {
-    pub(crate) fn word(&self) -> &'static str {
+impl RunState {
+    pub(crate) fn name(&self) -> &'static str {
         match self {
-            State::Running(_) => "running",
-            State::Ended => "ended",
-            State::Paused(_) => "paused",
-            State::Interrupted => "interrupted",
-            State::Unreadable(_) => "unreadable",
+            RunState::Running(_) => "running",
+            RunState::Ended => "ended",
+            RunState::Paused(_) => "paused",
+            RunState::Interrupted => "interrupted",
+            RunState::Unreadable(_) => "unreadable",
         }
     }
 
     /// The pid of the process that runs the study.
     pub(crate) fn process(&self) -> Option<u32> {
         match self {
-            State::Running(process) => process.parse().ok(),
+            RunState::Running(process) => process.parse().ok(),
             _ => None,
         }
     }
 
-    pub(crate) fn of(recorded: &Recorded) -> Self {
+    pub(crate) fn of(recorded: &RecordedStudy) -> Self {
         match (recorded.runner(), &recorded.study.phase) {
-            (Some(process), _) => State::Running(process),
-            (None, Phase::Ended(_)) => State::Ended,
-            (None, Phase::Paused(cause)) => State::Paused(pause_words(cause)),
-            (None, Phase::Running) => State::Interrupted,
+            (Some(process), _) => RunState::Running(process),
+            (None, Phase::Ended(_)) => RunState::Ended,
+            (None, Phase::Paused(cause)) => RunState::Paused(pause_reason(cause)),
+            (None, Phase::Running) => RunState::Interrupted,
         }
     }
 }
 
 /// The part of a run's summary that comes from its journal.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Progress {
+pub(crate) struct RunProgress {
     /// Trials that have ended.
     pub(crate) ended: usize,
     /// The maximum number of trials.
@@ -72,9 +72,9 @@ pub(crate) struct Progress {
     pub(crate) best: Option<(u32, f64)>,
     /// The best objective so far, by number of trials.
     pub(crate) curve: Vec<(u32, f64)>,
-    pub(crate) began: Moment,
+    pub(crate) started_at: Timestamp,
     /// The time of the last record.
-    pub(crate) last: Moment,
+    pub(crate) updated_at: Timestamp,
 }
 
 /// A run's summary.
@@ -83,43 +83,45 @@ pub(crate) struct Overview {
     pub(crate) folder: RunFolder,
     /// The study's name; empty if it cannot be read.
     pub(crate) study: String,
-    pub(crate) state: State,
+    pub(crate) state: RunState,
     /// `None` if the journal is unreadable or empty.
-    pub(crate) progress: Option<Progress>,
+    pub(crate) progress: Option<RunProgress>,
 }
 
 impl Overview {
     /// Summarises a folder, using `read` for its journal. `None` if it holds no run.
-    pub(crate) fn read_by(
+    pub(crate) fn read_with(
         folder: RunFolder,
-        read: impl FnOnce(&RunFolder) -> Result<(State, Progress), Error>,
+        read: impl FnOnce(&RunFolder) -> Result<(RunState, RunProgress), Error>,
     ) -> Option<Self> {
-        let study = match folder.about() {
-            Ok(Some(about)) => about.study,
+        let study = match folder.metadata() {
+            Ok(Some(metadata)) => metadata.study,
             Ok(None) | Err(FolderError::Occupied { .. }) => return None,
-            Err(error) => return Some(Self::unread(folder, String::new(), unreadable(error))),
+            Err(error) => {
+                return Some(Self::without_progress(folder, String::new(), unreadable(error)));
+            }
         };
         match read(&folder) {
             Ok((state, progress)) => Some(Self { folder, study, state, progress: Some(progress) }),
             Err(Error::Folder(FolderError::InUse { process, .. })) => {
-                Some(Self::unread(folder, study, State::Running(process)))
+                Some(Self::without_progress(folder, study, RunState::Running(process)))
             }
             Err(Error::Folder(FolderError::NotARun { .. })) => None,
-            Err(error) if is_not_begun(&error) => {
-                Some(Self::unread(folder, study, State::Interrupted))
+            Err(error) if died_before_first_record(&error) => {
+                Some(Self::without_progress(folder, study, RunState::Interrupted))
             }
-            Err(error) => Some(Self::unread(folder, study, unreadable(error))),
+            Err(error) => Some(Self::without_progress(folder, study, unreadable(error))),
         }
     }
 
-    fn unread(folder: RunFolder, study: String, state: State) -> Self {
+    fn without_progress(folder: RunFolder, study: String, state: RunState) -> Self {
         Self { folder, study, state, progress: None }
     }
 
     /// The machine-readable form.
-    pub(crate) fn printed(&self) -> ListedStudy {
+    pub(crate) fn to_response(&self) -> ListedStudy {
         let why = match &self.state {
-            State::Unreadable(why) | State::Paused(why) => Some(why.clone()),
+            RunState::Unreadable(why) | RunState::Paused(why) => Some(why.clone()),
             _ => None,
         };
         let progress = self.progress.as_ref();
@@ -131,7 +133,7 @@ impl Overview {
             run: self.folder.path().display().to_string(),
             study: self.study.clone(),
             cluster: false,
-            state: self.state.word(),
+            state: self.state.name(),
             process: self.state.process(),
             why,
             trials_ended: progress.map(|progress| progress.ended as u64),
@@ -143,34 +145,36 @@ impl Overview {
             label: self.folder.label(),
             priority: None,
             slots: None,
-            began: progress.map(|progress| moment::iso(progress.began)),
-            last: progress.map(|progress| moment::iso(progress.last)),
+            began: progress.map(|progress| timestamp::iso(progress.started_at)),
+            last: progress.map(|progress| timestamp::iso(progress.updated_at)),
         }
     }
 }
 
-impl Progress {
-    pub(crate) fn of(recorded: &Recorded) -> Self {
+impl RunProgress {
+    pub(crate) fn of(recorded: &RecordedStudy) -> Self {
         let study: &Study = &recorded.study;
-        let at = |entry: Option<&wallaby_core::record::Entry>| entry.map_or(Moment(0), |e| e.at);
-        let (done, all) = study.extent();
+        let timestamp_of = |entry: Option<&wallaby_core::record::JournalEntry>| {
+            entry.map_or(Timestamp(0), |entry| entry.at)
+        };
+        let (done, total) = study.progress_units();
         Self {
-            done: done / all.max(1.0),
+            done: done / total.max(1.0),
             seconds: study.active_millis as f64 / 1000.0,
             ended: study.trials.iter().filter(|trial| trial.end.is_some()).count(),
             trials: study.trials_max().max(study.trials.len() as u64),
             metric: study.creation.spec.objective.metric.clone(),
             best: study.best().map(|(id, best)| (id.0, best.value)),
             curve: study.best_so_far(),
-            began: at(recorded.entries.first()),
-            last: at(recorded.entries.last()),
+            started_at: timestamp_of(recorded.entries.first()),
+            updated_at: timestamp_of(recorded.entries.last()),
         }
     }
 }
 
 /// The parts of an overview that come from the journal.
-pub(crate) fn state_and_progress(recorded: &Recorded) -> (State, Progress) {
-    (State::of(recorded), Progress::of(recorded))
+pub(crate) fn state_and_progress(recorded: &RecordedStudy) -> (RunState, RunProgress) {
+    (RunState::of(recorded), RunProgress::of(recorded))
 }
 
 /// The subfolders of `root` in natural order.
@@ -185,22 +189,22 @@ pub(crate) fn runs_in(root: &Path) -> Result<Vec<RunFolder>, Error> {
     };
     let paths = entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir());
     let mut runs: Vec<RunFolder> = paths.map(|path| RunFolder::at(&path)).collect();
-    runs.sort_by_cached_key(|run| order_of(&run.path().to_string_lossy()));
+    runs.sort_by_cached_key(|run| natural_sort_key(&run.path().to_string_lossy()));
     Ok(runs)
 }
 
 /// Splits off a trailing number, so that `digits-9` sorts before `digits-10`.
-fn order_of(name: &str) -> (String, u64) {
+fn natural_sort_key(name: &str) -> (String, u64) {
     let numbered = name.rsplit_once('-').and_then(|(name, n)| Some((name, n.parse().ok()?)));
     numbered.map_or((name.to_owned(), 0), |(name, number)| (name.to_owned(), number))
 }
 
-fn unreadable(error: impl Into<Error>) -> State {
-    State::Unreadable(error.into().to_string())
+fn unreadable(error: impl Into<Error>) -> RunState {
+    RunState::Unreadable(error.into().to_string())
 }
 
 /// Whether a process died between `run.json` and the first record.
-fn is_not_begun(error: &Error) -> bool {
+fn died_before_first_record(error: &Error) -> bool {
     matches!(
         error,
         Error::Contradiction { at: 0, .. }
@@ -214,9 +218,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_in_names_go_by_size() {
+    fn run_numbers_sort_numerically() {
         let mut names = ["runs/b-2", "runs/a-10", "runs/a-9", "runs/a"];
-        names.sort_by_key(|name| order_of(name));
+        names.sort_by_key(|name| natural_sort_key(name));
         assert_eq!(names, ["runs/a", "runs/a-9", "runs/a-10", "runs/b-2"]);
     }
 }

@@ -2,45 +2,46 @@
 //! restore a lost best checkpoint from the journal.
 
 use crate::error::Error;
-use crate::format::sheet::{CsvWriter, Formulas};
+use crate::format::data_frame::{CsvWriter, Formulas};
+use crate::run::best_checkpoint::recorded_best_checkpoints;
 use crate::run::best_model::BestModel;
-use crate::run::best_state::recorded_best_states;
 use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::launch::local_execution;
-use crate::run::recorded::{Facts, Recorded};
-use crate::study_file::Layout;
-use crate::system::scratch::Scratch;
+use crate::run::recorded::{RecordedStudy, StudyMetadata};
+use crate::study_file::DataLayout;
+use crate::system::scratch::ScratchDir;
 use std::path::Path;
 use std::sync::Arc;
 use wallaby_blobs::BlobStore;
 use wallaby_data::raw::{RawRows, Schema};
 use wallaby_data::{
-    ColumnRef, DataError, DataSpec, Partition, Problem, Source, Stated, Target, Task, Unlabelled,
+    ColumnRef, DataError, DataSpec, ParseOverrides, Partition, Problem, Source, Target, Task,
+    Unlabelled,
 };
 use wallaby_train::Registry;
 
 /// A file of rows to predict, with the format options that the user gave for it.
-pub(crate) struct Input {
+pub(crate) struct PredictionInput {
     pub(crate) source: Source,
-    pub(crate) stated: Stated,
+    pub(crate) stated: ParseOverrides,
 }
 
 const NO_TARGET: &str = "predictions need a table with one target of classes or numbers; for this \
      study, call the model from Python: wallaby.Study(RUN).best.model()";
 
-impl Input {
+impl PredictionInput {
     fn read_raw(
         &self,
         study: &DataSpec,
         schema: &Schema,
         keep: &[ColumnRef],
     ) -> Result<RawRows, DataError> {
-        let own = &self.source;
+        let input = &self.source;
         let trained = &study.source;
-        let encoding = own.encoding.clone().or(trained.encoding.clone());
-        let _input = own.retain_input()?;
+        let encoding = input.encoding.clone().or(trained.encoding.clone());
+        let _input = input.retain_input()?;
         schema.read(
-            &Source { encoding, quoting: own.quoting.or(trained.quoting), ..own.clone() },
+            &Source { encoding, quoting: input.quoting.or(trained.quoting), ..input.clone() },
             keep,
         )
     }
@@ -50,24 +51,24 @@ impl Input {
     fn read(
         &self,
         study: &DataSpec,
-        facts: &Facts,
+        facts: &StudyMetadata,
         keep: &[ColumnRef],
         warn: impl Fn(&str),
     ) -> Result<Unlabelled, DataError> {
-        let own = &self.source;
+        let input = &self.source;
         let trained = &study.source;
         let inferred = Source {
-            encoding: own.encoding.clone().or(trained.encoding.clone()),
-            quoting: own.quoting.or(trained.quoting),
-            ..own.clone()
+            encoding: input.encoding.clone().or(trained.encoding.clone()),
+            quoting: input.quoting.or(trained.quoting),
+            ..input.clone()
         };
         let inherited = Source {
-            delimiter: own.delimiter.or(trained.delimiter),
-            sheet: own.sheet.clone().or(trained.sheet.clone()),
+            delimiter: input.delimiter.or(trained.delimiter),
+            sheet: input.sheet.clone().or(trained.sheet.clone()),
             ..inferred.clone()
         };
-        let stated = Stated { trained_decimal: study.decimal, ..self.stated.clone() };
-        let _input = own.retain_input()?;
+        let stated = ParseOverrides { trained_decimal: study.decimal, ..self.stated.clone() };
+        let _input = input.retain_input()?;
         let read = |source: &Source| {
             source.read_unlabelled_with(&stated, &facts.transform, &facts.problem, keep)
         };
@@ -86,8 +87,8 @@ impl Input {
 }
 
 /// Predictions in row order.
-pub(crate) struct Answers {
-    facts: Facts,
+pub(crate) struct Predictions {
+    facts: StudyMetadata,
     /// Probabilities of all classes, or one value, for each row.
     numbers: Vec<f32>,
     /// Input columns that are copied to the output.
@@ -100,12 +101,12 @@ pub(crate) struct Answers {
 /// # Errors
 /// There is no result yet, the rows are invalid, the family cannot predict, or the model is lost.
 pub(crate) fn predict(
-    recorded: &Recorded,
+    recorded: &RecordedStudy,
     registry: &Registry,
-    data: &Input,
+    data: &PredictionInput,
     keep: &[ColumnRef],
     warn: impl Fn(&str),
-) -> Result<Answers, Error> {
+) -> Result<Predictions, Error> {
     let mut file = recorded.study_file(registry)?;
     let facts = recorded.facts()?;
     file.data.confine(data.source.confined_to.clone());
@@ -115,28 +116,28 @@ pub(crate) fn predict(
             false => NO_TARGET.to_owned(),
         }));
     }
-    if let Some(host) = PythonHost::of_recorded(recorded) {
+    if let Some(host) = PythonHost::for_recorded(recorded) {
         host.require(&recorded.title(), Purpose::Predict)?;
     }
-    let ask = |rows: &Partition, table: Option<&Path>| {
-        recorded.bring_best()?;
+    let run_model = |rows: &Partition, table: Option<&Path>| {
+        recorded.fetch_best()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
         let execution = local_execution(&recorded.study.creation, &file, &facts, blobs, registry)?;
-        let members = recorded_best_states(recorded, &execution, &warn)?;
+        let members = recorded_best_checkpoints(recorded, &execution, &warn)?;
         BestModel { study: &recorded.study, execution: &execution, members }.predict(rows, table)
     };
     if let Some(schema) = &facts.table {
         let RawRows { partition, rows, kept } = data.read_raw(&file.data.spec, schema, keep)?;
-        let scratch = Scratch::new(&std::env::temp_dir())?;
+        let scratch = ScratchDir::new(&std::env::temp_dir())?;
         let path = scratch.join("rows.jsonl");
         std::fs::write(&path, partition).map_err(|source| Error::file(&path, source))?;
-        let numbers = ask(
-            &Partition::of_numbers(0, Vec::new(), Target::Values(vec![0.0; rows])),
+        let numbers = run_model(
+            &Partition::from_numbers(0, Vec::new(), Target::Values(vec![0.0; rows])),
             Some(&path),
         )?;
-        let answers = Answers { facts, numbers, kept };
-        return match answers.unanswered() {
-            None => Ok(answers),
+        let predictions = Predictions { facts, numbers, kept };
+        return match predictions.first_non_finite_row() {
+            None => Ok(predictions),
             Some(row) => {
                 Err(Error::Usage(format!("the model has no finite prediction for row {}", row + 1)))
             }
@@ -148,13 +149,13 @@ pub(crate) fn predict(
         1 => warn("each prediction is for the step after its row"),
         steps => warn(&format!("each prediction is for {steps} steps after its row")),
     }
-    let numbers = ask(&rows.rows, None)?;
-    let answers = Answers { facts, numbers, kept: rows.kept.clone() };
-    match answers.unanswered() {
-        None => Ok(answers),
+    let numbers = run_model(&rows.rows, None)?;
+    let predictions = Predictions { facts, numbers, kept: rows.kept.clone() };
+    match predictions.first_non_finite_row() {
+        None => Ok(predictions),
         Some(row) => {
-            let column = furthest(&rows.rows, &answers.facts.problem, row);
-            Err(DataError::NoAnswer { place: rows.place(row), column }.into())
+            let column = most_extreme_column(&rows.rows, &predictions.facts.problem, row);
+            Err(DataError::NoAnswer { place: rows.location(row), column }.into())
         }
     }
 }
@@ -163,10 +164,10 @@ pub(crate) fn predict(
 ///
 /// # Errors
 /// The rows are invalid.
-pub(crate) fn rows_for(
-    recorded: &Recorded,
+pub(crate) fn preprocess_rows(
+    recorded: &RecordedStudy,
     registry: &Registry,
-    data: &Input,
+    data: &PredictionInput,
     warn: impl Fn(&str),
 ) -> Result<Vec<u8>, Error> {
     let file = recorded.study_file(registry)?;
@@ -174,14 +175,14 @@ pub(crate) fn rows_for(
     if let Some(schema) = &facts.table {
         return Ok(data.read_raw(&file.data.spec, schema, &[])?.partition);
     }
-    if file.data.layout == Layout::Files {
+    if file.data.layout == DataLayout::Files {
         return Err(Error::Usage(NO_TARGET.to_owned()));
     }
     let rows = data.read(&file.data.spec, &facts, &[], warn)?;
     Ok(rows.rows.to_bytes(facts.problem.inputs.image.map(|image| image.size)))
 }
 
-impl Answers {
+impl Predictions {
     /// As CSV with a header: the columns that were kept, then `class` and `probability_LABEL` for
     /// each label, or `value`.
     pub(crate) fn to_csv(&self, formulas: Formulas) -> Vec<u8> {
@@ -204,7 +205,7 @@ impl Answers {
                 let probabilities = labels.iter().map(|label| format!("probability_{label}"));
                 write(0, std::iter::once("class".to_owned()).chain(probabilities).collect());
                 for (row, numbers) in (1..).zip(self.numbers.chunks_exact(labels.len().max(1))) {
-                    let label = labels[likeliest(numbers)].clone();
+                    let label = labels[argmax(numbers)].clone();
                     let numbers = numbers.iter().map(|number| format!("{number:?}"));
                     write(row, std::iter::once(label).chain(numbers).collect());
                 }
@@ -214,14 +215,14 @@ impl Answers {
     }
 
     /// The zero-based index of the first row with a non-finite prediction.
-    fn unanswered(&self) -> Option<usize> {
+    fn first_non_finite_row(&self) -> Option<usize> {
         let problem = &self.facts.problem;
-        let said = |number: &f32| match problem.task {
+        let is_finite = |number: &f32| match problem.task {
             Task::Regression | Task::Own => problem.restore(*number).is_finite(),
             Task::Classification { .. } => number.is_finite(),
         };
-        let at = self.numbers.iter().position(|number| !said(number))?;
-        Some(at / problem.outputs().max(1))
+        let index = self.numbers.iter().position(|number| !is_finite(number))?;
+        Some(index / problem.outputs().max(1))
     }
 
     /// The number of predicted rows.
@@ -231,15 +232,15 @@ impl Answers {
 }
 
 /// The name of the row's input with the largest magnitude.
-fn furthest(rows: &Partition, problem: &Problem, row: usize) -> String {
+fn most_extreme_column(rows: &Partition, problem: &Problem, row: usize) -> String {
     let names = &problem.inputs.numbers;
     let numbers = &rows.numbers[rows.start(row) * names.len()..][..rows.steps * names.len()];
     let largest = (0..numbers.len()).max_by(|a, b| numbers[*a].abs().total_cmp(&numbers[*b].abs()));
-    largest.map_or_else(|| "content".to_owned(), |at| names[at % names.len()].clone())
+    largest.map_or_else(|| "content".to_owned(), |index| names[index % names.len()].clone())
 }
 
 /// The most probable class. Ties go to the first, as in validation.
-fn likeliest(row: &[f32]) -> usize {
+fn argmax(row: &[f32]) -> usize {
     let mut best = 0;
     for (class, probability) in row.iter().enumerate() {
         if *probability > row[best] {

@@ -1,14 +1,14 @@
 //! A study replayed from its journal, for read-only commands.
 
 use crate::api::responses::BestTrial;
-use crate::cluster::{Distant, RemoteStudy};
+use crate::cluster::{RemoteSource, RemoteStudy};
 use crate::error::Error;
 use crate::run::code::InlineCode;
 use crate::run::folder::{FolderError, Lock, RunFolder};
-use crate::run::open::THE_STUDY;
+use crate::run::open::LOCAL_STUDY;
 use crate::run::results::best_trial;
 use crate::study_file::StudyFile;
-use crate::system::scratch::Scratch;
+use crate::system::scratch::ScratchDir;
 use crate::system::stderr::report;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -19,7 +19,7 @@ use wallaby_actors::cluster::api_types::{CauseInfo, StudyInfo};
 use wallaby_actors::history::entries_of;
 use wallaby_core::cluster::label::Label;
 use wallaby_core::ids::Digest;
-use wallaby_core::record::{Creation, Entry, Manifest};
+use wallaby_core::record::{Creation, JournalEntry, Manifest};
 use wallaby_core::study::{Contradiction, Phase, Study};
 use wallaby_data::raw::Schema;
 use wallaby_data::{Problem, Task, Transform};
@@ -30,7 +30,7 @@ use wallaby_util::private;
 
 /// Metadata about the data and code. The manifest stores it as JSON that is opaque to core.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Facts {
+pub(crate) struct StudyMetadata {
     /// The task, and the model's inputs and outputs.
     pub(crate) problem: Problem,
     /// The fitted preprocessing.
@@ -53,7 +53,7 @@ pub(crate) struct Facts {
     pub(crate) epochs: Option<u32>,
 }
 
-impl Facts {
+impl StudyMetadata {
     /// Without code.
     pub(crate) fn new(problem: Problem, transform: Transform) -> Self {
         Self {
@@ -69,32 +69,35 @@ impl Facts {
 
     /// The number of a model's inputs.
     pub(crate) fn features(&self) -> usize {
-        let columns = |table: &Schema| table.columns.iter().filter(|it| it.is_input).count();
+        let columns =
+            |table: &Schema| table.columns.iter().filter(|column| column.is_input).count();
         self.table.as_ref().map_or(self.transform.inputs_len(), columns)
     }
 
     /// The dataset description for a class or worker. It extends or overrides `problem`.
     pub(crate) fn dataset(&self, manifest: &Manifest) -> Option<Json> {
         let rows: u64 = manifest.partitions.iter().map(|blob| blob.rows).sum();
-        let mut all = json!({
+        let mut description = json!({
             "format": "preprocessed",
             "rows": Some(rows).filter(|rows| *rows > 0),
             "partitions": manifest.partitions.len(),
             "epochs": self.epochs?,
         });
         if self.problem.task == Task::Own {
-            (all["format"], all["task"]) = (json!("files"), Json::Null);
+            (description["format"], description["task"]) = (json!("files"), Json::Null);
         }
         if let Some(table) = &self.table {
-            let inputs = table.columns.iter().filter(|it| it.is_input).map(|it| &it.name);
+            let inputs =
+                table.columns.iter().filter(|column| column.is_input).map(|column| &column.name);
             let inputs: Vec<&String> = inputs.collect();
-            (all["format"], all["inputs"]) = (json!("raw"), json!(inputs.len()));
-            (all["columns"], all["targets"]) = (json!(inputs), json!(table.targets));
+            (description["format"], description["inputs"]) = (json!("raw"), json!(inputs.len()));
+            (description["columns"], description["targets"]) =
+                (json!(inputs), json!(table.targets));
             if table.targets.len() > 1 {
-                all["outputs"] = json!(table.targets.len());
+                description["outputs"] = json!(table.targets.len());
             }
         }
-        Some(all)
+        Some(description)
     }
 
     /// The names of the validation metrics. For a program: the objectives, plus everything else
@@ -103,9 +106,9 @@ impl Facts {
         if !study.creation.spec.workload().is_user_code() {
             return self.problem.metrics();
         }
-        let asked = study.creation.spec.objectives().map(|objective| &objective.metric);
+        let objectives = study.creation.spec.objectives().map(|objective| &objective.metric);
         let results = study.trials.iter().flat_map(|trial| &trial.results);
-        let names = asked.chain(results.flat_map(|result| result.metrics.keys()));
+        let names = objectives.chain(results.flat_map(|result| result.metrics.keys()));
         let names = names.map(String::as_str);
         names.filter(|name| *name != "train_loss").collect::<BTreeSet<_>>().into_iter().collect()
     }
@@ -117,9 +120,9 @@ impl Facts {
 }
 
 /// A study loaded from its journal.
-pub(crate) struct Recorded {
+pub(crate) struct RecordedStudy {
     pub(crate) folder: RunFolder,
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<JournalEntry>,
     pub(crate) study: Study,
     pub(crate) recovery: Recovery,
     /// The pid of the process that runs it, if any.
@@ -128,13 +131,13 @@ pub(crate) struct Recorded {
     /// caller holds the lock.
     pub(crate) lock: Option<Lock>,
     /// Set for a cluster study, whose `folder` is then temporary.
-    distant: Option<Distant>,
+    remote: Option<RemoteSource>,
 }
 
 /// Keeps a study's blobs available: the lock of a run folder, or a cluster study's temporary folder.
 pub(crate) struct BlobGuard {
     _lock: Option<Lock>,
-    _distant: Option<Distant>,
+    _distant: Option<RemoteSource>,
 }
 
 /// Attempts to copy a live journal. A copy that races with a commit is corrupt, but the next one is
@@ -145,7 +148,7 @@ const COPIES_MAX: usize = 5;
 const START_WAIT: Duration = Duration::from_secs(5);
 const START_POLL: Duration = Duration::from_millis(50);
 
-impl Recorded {
+impl RecordedStudy {
     /// Reads a run. The folder must not be in use. Where this process may not write, it reads
     /// a copy of the journal, because opening a journal writes to it.
     ///
@@ -155,7 +158,7 @@ impl Recorded {
         folder.require()?;
         let lock = match folder.lock() {
             Err(error) if error.is_denied() => {
-                let _lock = folder.lock_to_read()?;
+                let _lock = folder.lock_shared()?;
                 return Self::from_copy(&folder);
             }
             lock => lock?,
@@ -164,7 +167,7 @@ impl Recorded {
         Ok(Self { lock: Some(lock), ..recorded })
     }
 
-    /// Like [`Recorded::read`], for a caller that holds the lock.
+    /// Like [`RecordedStudy::read`], for a caller that holds the lock.
     ///
     /// # Errors
     /// The journal is corrupt or too new.
@@ -181,15 +184,15 @@ impl Recorded {
         }
     }
 
-    /// Like [`Recorded::read`], but reads a copy of the journal, so it works while the run is in
+    /// Like [`RecordedStudy::read`], but reads a copy of the journal, so it works while the run is in
     /// use. Changes nothing, and blocks other processes only during the copy.
     ///
     /// # Errors
-    /// As [`Recorded::read`]. A run in use is an error only if no copy can be read.
-    pub(crate) fn look(folder: RunFolder) -> Result<Self, Error> {
+    /// As [`RecordedStudy::read`]. A run in use is an error only if no copy can be read.
+    pub(crate) fn read_snapshot(folder: RunFolder) -> Result<Self, Error> {
         let deadline = Instant::now() + START_WAIT;
         loop {
-            match Self::look_once(folder.clone()) {
+            match Self::try_read_snapshot(folder.clone()) {
                 Err(Error::Folder(FolderError::InUse { .. })) if Instant::now() < deadline => {
                     std::thread::sleep(START_POLL);
                 }
@@ -198,9 +201,9 @@ impl Recorded {
         }
     }
 
-    fn look_once(folder: RunFolder) -> Result<Self, Error> {
+    fn try_read_snapshot(folder: RunFolder) -> Result<Self, Error> {
         folder.require()?;
-        let mut recorded = match folder.lock_to_read() {
+        let mut recorded = match folder.lock_shared() {
             Ok(lock) => match Self::from_copy(&folder) {
                 Ok(recorded) => recorded,
                 // Report the error of the journal itself, not of its copy.
@@ -210,9 +213,9 @@ impl Recorded {
                 }
             },
             Err(FolderError::InUse { path, process }) => {
-                let looked = (0..COPIES_MAX).find_map(|_| Self::from_copy(&folder).ok());
+                let copied = (0..COPIES_MAX).find_map(|_| Self::from_copy(&folder).ok());
                 let mut recorded =
-                    looked.ok_or(FolderError::InUse { path, process: process.clone() })?;
+                    copied.ok_or(FolderError::InUse { path, process: process.clone() })?;
                 recorded.in_use = Some(process);
                 recorded
             }
@@ -224,7 +227,7 @@ impl Recorded {
     }
 
     fn from_copy(folder: &RunFolder) -> Result<Self, Error> {
-        let scratch = Scratch::new(&std::env::temp_dir())?;
+        let scratch = ScratchDir::new(&std::env::temp_dir())?;
         let journal = folder.journal();
         let copy = scratch.join("journal.redb");
         // Not `fs::copy`, which would make the copy of a read-only journal read-only.
@@ -245,9 +248,9 @@ impl Recorded {
 
     fn from_journal(folder: RunFolder, journal: &Path) -> Result<Self, Error> {
         let (records, recovery) = read_journal(journal)?;
-        let entries = entries_of(THE_STUDY, &records)?;
+        let entries = entries_of(LOCAL_STUDY, &records)?;
         let study = replay(&folder, &entries)?;
-        Ok(Self { folder, entries, study, recovery, in_use: None, lock: None, distant: None })
+        Ok(Self { folder, entries, study, recovery, in_use: None, lock: None, remote: None })
     }
 
     /// Wraps a cluster study as if it had a local run folder.
@@ -255,19 +258,27 @@ impl Recorded {
     /// # Errors
     /// The cluster does not respond, the study does not exist, or there is no space for temporary
     /// files.
-    pub(crate) fn of_cluster(remote: RemoteStudy) -> Result<Self, Error> {
-        let (entries, study, distant) = Distant::new(remote)?;
-        let folder = RunFolder::at(&distant.folder());
+    pub(crate) fn from_cluster(remote: RemoteStudy) -> Result<Self, Error> {
+        let (entries, study, remote_study) = RemoteSource::new(remote)?;
+        let folder = RunFolder::at(&remote_study.folder());
         let recovery = Recovery { entries: entries.len() as u64, torn: None };
-        let distant = Some(distant);
-        Ok(Self { folder, entries, study, recovery, in_use: None, lock: None, distant })
+        let remote_study = Some(remote_study);
+        Ok(Self {
+            folder,
+            entries,
+            study,
+            recovery,
+            in_use: None,
+            lock: None,
+            remote: remote_study,
+        })
     }
 
     /// Applies a new entry. Only the first and last entries are retained.
     ///
     /// # Errors
     /// The entry contradicts the earlier ones.
-    pub(crate) fn apply(&mut self, entry: Entry) -> Result<(), Error> {
+    pub(crate) fn apply(&mut self, entry: JournalEntry) -> Result<(), Error> {
         let contradiction = |why: Contradiction| Error::Contradiction {
             path: self.folder.journal(),
             at: self.recovery.entries as usize,
@@ -289,28 +300,28 @@ impl Recorded {
 
     /// The name shown to users: the run folder's path, or a cluster study's name.
     pub(crate) fn title(&self) -> String {
-        match &self.distant {
-            Some(distant) => distant.info.name.clone(),
+        match &self.remote {
+            Some(remote_study) => remote_study.info.name.clone(),
             None => self.folder.path().display().to_string(),
         }
     }
 
     /// The user's tags and notes.
     pub(crate) fn label(&self) -> Label {
-        match &self.distant {
-            Some(distant) => distant.info.label.clone(),
+        match &self.remote {
+            Some(remote_study) => remote_study.info.label.clone(),
             None => self.folder.label(),
         }
     }
 
     /// The folder that stores the study. `None` for a cluster study, whose `folder` is temporary.
     pub(crate) fn run_folder(&self) -> Option<&RunFolder> {
-        self.distant.is_none().then_some(&self.folder)
+        self.remote.is_none().then_some(&self.folder)
     }
 
     /// The ID of the process that runs it; empty if a cluster does. `None` if nothing runs it.
     pub(crate) fn runner(&self) -> Option<String> {
-        match &self.distant {
+        match &self.remote {
             Some(_) => matches!(self.study.phase, Phase::Running).then(String::new),
             None => self.in_use.clone(),
         }
@@ -318,30 +329,30 @@ impl Recorded {
 
     /// Its share of a cluster's slots.
     pub(crate) fn priority(&self) -> Option<u32> {
-        self.distant.as_ref().map(|distant| distant.info.priority)
+        self.remote.as_ref().map(|remote_study| remote_study.info.priority)
     }
 
     /// Why a cluster makes no progress on it.
     pub(crate) fn causes(&self) -> &[CauseInfo] {
-        self.distant.as_ref().map_or(&[], |distant| &distant.info.causes)
+        self.remote.as_ref().map_or(&[], |remote_study| &remote_study.info.causes)
     }
 
     /// Replaces the cluster's latest description of the study.
     pub(crate) fn update_info(&mut self, info: StudyInfo) {
-        if let Some(distant) = &mut self.distant {
-            distant.info = info;
+        if let Some(remote_study) = &mut self.remote {
+            remote_study.info = info;
         }
     }
 
     /// Takes what keeps the blobs in `folder` available, for a caller that outlives `self`.
     pub(crate) fn take_blob_guard(&mut self) -> BlobGuard {
-        BlobGuard { _lock: self.lock.take(), _distant: self.distant.take() }
+        BlobGuard { _lock: self.lock.take(), _distant: self.remote.take() }
     }
 
     /// The best trial in machine-readable form. A cluster study has no local weights file.
     pub(crate) fn best_trial(&self, weights: Option<Digest>) -> Option<BestTrial> {
         let best = best_trial(&self.folder, &self.study, weights)?;
-        Some(BestTrial { weights: best.weights.filter(|_| self.distant.is_none()), ..best })
+        Some(BestTrial { weights: best.weights.filter(|_| self.remote.is_none()), ..best })
     }
 
     /// Downloads a cluster study's best checkpoints and code.
@@ -349,9 +360,9 @@ impl Recorded {
     /// # Errors
     /// The cluster does not respond. A checkpoint that no node has is not an error: it can be
     /// retrained.
-    pub(crate) fn bring_best(&self) -> Result<(), Error> {
+    pub(crate) fn fetch_best(&self) -> Result<(), Error> {
         let best = self.study.ensemble().into_iter().map(|(_, best)| best.state);
-        self.bring(best.chain(self.study.creation.manifest.code.map(|it| it.digest)))
+        self.fetch_blobs(best.chain(self.study.creation.manifest.code.map(|blob| blob.digest)))
     }
 
     /// Downloads a cluster study's data.
@@ -359,17 +370,17 @@ impl Recorded {
     /// # Errors
     /// The cluster does not respond. Data that no node has is not an error: it can be read from its
     /// source.
-    pub(crate) fn bring_data(&self) -> Result<(), Error> {
-        self.bring(self.study.creation.manifest.blobs().map(|blob| blob.digest))
+    pub(crate) fn fetch_data(&self) -> Result<(), Error> {
+        self.fetch_blobs(self.study.creation.manifest.blobs().map(|blob| blob.digest))
     }
 
     /// Downloads blobs of a cluster study. Does nothing for a local run.
     ///
     /// # Errors
     /// The cluster does not respond. A blob that no node has is not an error.
-    pub(crate) fn bring(&self, digests: impl Iterator<Item = Digest>) -> Result<(), Error> {
-        match &self.distant {
-            Some(distant) => distant.bring(digests, &self.folder.blobs()),
+    pub(crate) fn fetch_blobs(&self, digests: impl Iterator<Item = Digest>) -> Result<(), Error> {
+        match &self.remote {
+            Some(remote_study) => remote_study.fetch(digests, &self.folder.blobs()),
             None => Ok(()),
         }
     }
@@ -380,8 +391,8 @@ impl Recorded {
     }
 
     /// The metadata stored in the manifest.
-    pub(crate) fn facts(&self) -> Result<Facts, Error> {
-        facts(&self.folder, &self.study)
+    pub(crate) fn facts(&self) -> Result<StudyMetadata, Error> {
+        decode_metadata(&self.folder, &self.study)
     }
 }
 
@@ -396,7 +407,7 @@ pub(crate) fn migrate(folder: &RunFolder, _lock: &Lock) -> Result<(), Error> {
 }
 
 /// Replays a journal, and checks that it matches `run.json`.
-pub(crate) fn replay(folder: &RunFolder, entries: &[Entry]) -> Result<Study, Error> {
+pub(crate) fn replay(folder: &RunFolder, entries: &[JournalEntry]) -> Result<Study, Error> {
     if entries.is_empty() {
         let why = " yet: nothing is recorded, the same run or resume continues it".to_owned();
         return Err(Error::NoResult { run: folder.path().to_owned(), why });
@@ -419,14 +430,14 @@ pub(crate) fn study_file(study: &Study, registry: &Registry) -> Result<StudyFile
     let file = StudyFile::parse(&study.creation.document, "study.json", &[], &families);
     let mut file = file.map_err(Error::Mistakes)?;
     file.data.pin_defaults(study.partitions());
-    if let Ok(Facts { problem, transform, .. }) = facts_of(&study.creation) {
+    if let Ok(StudyMetadata { problem, transform, .. }) = metadata_of(&study.creation) {
         file.data.pin_transform(problem, transform);
     }
     Ok(file)
 }
 
 /// Decodes the manifest's metadata. An error names the run's journal.
-pub(crate) fn facts(folder: &RunFolder, study: &Study) -> Result<Facts, Error> {
+pub(crate) fn decode_metadata(folder: &RunFolder, study: &Study) -> Result<StudyMetadata, Error> {
     serde_json::from_str(&study.creation.manifest.problem).map_err(|error| Error::Contradiction {
         path: folder.journal(),
         at: 0,
@@ -435,7 +446,7 @@ pub(crate) fn facts(folder: &RunFolder, study: &Study) -> Result<Facts, Error> {
 }
 
 /// Decodes the manifest's metadata for a study that is already validated, or has no run folder.
-pub(crate) fn facts_of(creation: &Creation) -> Result<Facts, Error> {
+pub(crate) fn metadata_of(creation: &Creation) -> Result<StudyMetadata, Error> {
     serde_json::from_str(&creation.manifest.problem)
         .map_err(|error| Error::Unexpected(format!("the description of the data: {error}")))
 }

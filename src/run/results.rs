@@ -3,9 +3,9 @@
 use crate::api::responses::{BestTrial, Selection};
 use crate::error::Error;
 use crate::format::json;
-use crate::run::best_model::{kept_standard_error, kept_test};
+use crate::run::best_model::{saved_standard_error, saved_test_scores};
 use crate::run::folder::RunFolder;
-use crate::run::recorded::{Facts, facts_of};
+use crate::run::recorded::{StudyMetadata, metadata_of};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use wallaby_programs::{FOLDER, hyperparameters};
 use wallaby_train::{described_with, exported, kept_files};
 
 /// The possible names of the best model's file, one per format.
-pub(crate) const MODELS: [&str; 4] =
+pub(crate) const MODEL_FILES: [&str; 4] =
     ["best/model.safetensors", "best/model.json", "best/model.state", "best/model.tar"];
 const CONFIG: &str = "best/config.json";
 /// The folder of the best model.
@@ -42,38 +42,40 @@ pub(crate) fn is_opaque(study: &Study) -> bool {
 pub(crate) fn write_best(
     folder: &RunFolder,
     study: &Study,
-    facts: &Facts,
-    state: Digest,
+    facts: &StudyMetadata,
+    checkpoint: Digest,
     blobs: &BlobStore,
 ) -> Result<(), Error> {
     let (name, weights, files) = if is_opaque(study) {
         let name = "best/model.state".to_owned();
-        let (mut content, _) = blobs.reader(&state, 0)?;
+        let (mut content, _) = blobs.reader(&checkpoint, 0)?;
         folder.write_from(&name, &mut content)?;
-        (name, state, Default::default())
+        (name, checkpoint, Default::default())
     } else {
-        let state = blobs.get(&state)?;
+        let state = blobs.get(&checkpoint)?;
         let model = exported(&state)
             .map_err(|error| Error::Unexpected(format!("the state of the best model: {error}")))?;
         let name = format!("best/model.{}", model.ending);
         folder.write(&name, &model.bytes)?;
         (name, Digest::of(&model.bytes), kept_files(&state))
     };
-    for other in MODELS.iter().filter(|other| **other != name) {
+    for other in MODEL_FILES.iter().filter(|other| **other != name) {
         // An earlier best model may have been of another family.
         let _ = std::fs::remove_file(folder.join(other));
     }
-    let last = final_state(study).map(|state| blobs.get(&state));
+    let last = final_checkpoint(study).map(|state| blobs.get(&state));
     let last = last.and_then(|state| {
         state
-            .map_err(|it| crate::system::stderr::report(&format!("{FINAL} is not written: {it}")))
+            .map_err(|error| {
+                crate::system::stderr::report(&format!("{FINAL} is not written: {error}"))
+            })
             .ok()
     });
     let last = last.and_then(|state| Checkpoint::decode(&state).ok()).unwrap_or_default();
-    for (place, files) in [(FILES, files), (FINAL, last.files)] {
-        let _ = std::fs::remove_dir_all(folder.join(place));
+    for (subfolder, files) in [(FILES, files), (FINAL, last.files)] {
+        let _ = std::fs::remove_dir_all(folder.join(subfolder));
         for (path, bytes) in &files {
-            folder.write(&format!("{place}/{path}"), bytes)?;
+            folder.write(&format!("{subfolder}/{path}"), bytes)?;
         }
     }
     let code = folder.join(CODE);
@@ -83,14 +85,14 @@ pub(crate) fn write_best(
         None => facts.code.unpack(&code),
     };
     unpacked.map_err(|source| Error::file(&code, source))?;
-    if let Some(description) = for_use_elsewhere(folder, study, weights, facts) {
+    if let Some(description) = model_description(folder, study, weights, facts) {
         folder.write(CONFIG, json::text(description).as_bytes())?;
     }
     Ok(())
 }
 
 /// The last checkpoint of the best trial, if that is a command or function.
-pub(crate) fn final_state(study: &Study) -> Option<Digest> {
+pub(crate) fn final_checkpoint(study: &Study) -> Option<Digest> {
     study
         .trial(study.best()?.0)?
         .last_state
@@ -100,7 +102,12 @@ pub(crate) fn final_state(study: &Study) -> Option<Digest> {
 /// The blobs besides the best checkpoint that cannot be rebuilt: top trials' files, and the code.
 pub(crate) fn irreplaceable(study: &Study) -> impl Iterator<Item = Digest> {
     let code = study.creation.manifest.code.map(|blob| blob.digest);
-    study.top_states().chain(final_state(study)).chain(code).collect::<BTreeSet<_>>().into_iter()
+    study
+        .top_states()
+        .chain(final_checkpoint(study))
+        .chain(code)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
 }
 
 /// The best trial in machine-readable form.
@@ -120,7 +127,7 @@ pub(crate) fn best_trial(
         metric: spec.objective.metric.clone(),
         direction: format!("{:?}", spec.objective.direction).to_lowercase(),
         metrics: best_result(trial).map(|result| result.metrics.clone()),
-        test: kept_test(folder),
+        test: saved_test_scores(folder),
         family: family_of(&trial.config).map(str::to_owned),
         // Only what the program received, so that it can be passed on as it is.
         config: hyperparameters(&trial.config),
@@ -149,24 +156,25 @@ pub(crate) fn selection(study: &Study, folder: Option<&RunFolder>) -> Option<Sel
     if creation.spec.workload().is_scheduled_as_program() || candidates < 2 {
         return None;
     }
-    let folds = facts_of(creation).ok().and_then(|facts| facts.problem.folds);
-    let rows = folds.as_ref().map_or(creation.manifest.validation.rows, |it| it.rows() as u64);
+    let folds = metadata_of(creation).ok().and_then(|facts| facts.problem.folds);
+    let rows =
+        folds.as_ref().map_or(creation.manifest.validation.rows, |folds| folds.rows() as u64);
     // The Agresti-Coull standard error, which stays positive at 100% accuracy.
-    let of_accuracy = (creation.spec.objective.metric == "accuracy").then(|| {
-        let share = (best.value * rows as f64 + 2.0) / (rows as f64 + 4.0);
-        (share * (1.0 - share) / (rows as f64 + 4.0)).sqrt()
+    let accuracy_error = (creation.spec.objective.metric == "accuracy").then(|| {
+        let proportion = (best.value * rows as f64 + 2.0) / (rows as f64 + 4.0);
+        (proportion * (1.0 - proportion) / (rows as f64 + 4.0)).sqrt()
     });
-    let standard_error = of_accuracy.or_else(|| kept_standard_error(folder?, best.state));
-    let folds = folds.map(|it| it.validation().count());
+    let standard_error = accuracy_error.or_else(|| saved_standard_error(folder?, best.state));
+    let folds = folds.map(|folds| folds.validation().count());
     Some(Selection { candidates, rows, folds, standard_error })
 }
 
 /// The content of `best/config.json`: the best trial, with everything needed to use its weights.
-fn for_use_elsewhere(
+fn model_description(
     folder: &RunFolder,
     study: &Study,
     weights: Digest,
-    facts: &Facts,
+    facts: &StudyMetadata,
 ) -> Option<Json> {
     let config = &study.trial(study.best()?.0)?.config;
     let name = model_file(folder).and_then(|path| Some(path.file_name()?.to_str()?.to_owned()));
@@ -188,7 +196,7 @@ fn for_use_elsewhere(
 
 /// The file of the best model, if there is one.
 fn model_file(folder: &RunFolder) -> Option<PathBuf> {
-    MODELS.iter().map(|name| folder.join(name)).find(|path| path.exists())
+    MODEL_FILES.iter().map(|name| folder.join(name)).find(|path| path.exists())
 }
 
 /// The digest of the file of the best model, if there is one.

@@ -3,14 +3,14 @@
 //! A fingerprint covers the effective settings, defaults included. Where fingerprints differ, two
 //! studies are still the same if the user set none of the keys that differ, then or now.
 
-use crate::run::changes::{Change, changes, with_its_budget};
+use crate::run::changes::{Change, changes, with_current_budget};
 use crate::run::code;
-use crate::run::launch::{Prepared, prepare_quietly};
-use crate::run::recorded::facts_of;
+use crate::run::launch::{PreparedStudy, prepare_quietly};
+use crate::run::recorded::metadata_of;
 use crate::system::stderr::report;
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
-use wallaby_core::record::{Creation, Entry, Record};
+use wallaby_core::record::{Creation, JournalEntry, Record};
 use wallaby_core::spec::{PolicyKind, SamplerKind, Spec};
 use wallaby_core::study::Study;
 
@@ -19,16 +19,20 @@ const FORMAT_2_DEFAULTS: &str = include_str!("same_study/format_2_defaults.json"
 
 /// Replaces the study of `prepared` by the one that `entries` start with, if it is the same one.
 /// `current` is that study as it stands, whose budget may have been extended.
-pub(crate) fn adopt(prepared: &mut Prepared, entries: &[Entry], current: Option<&Study>) -> bool {
-    let Some(Record::StudyCreated(stored)) = entries.first().map(|it| &it.record) else {
+pub(crate) fn adopt(
+    prepared: &mut PreparedStudy,
+    entries: &[JournalEntry],
+    current: Option<&Study>,
+) -> bool {
+    let Some(Record::StudyCreated(stored)) = entries.first().map(|entry| &entry.record) else {
         return false;
     };
     let new = &prepared.creation;
-    let extended = current.map(|study| with_its_budget(study, &prepared.file));
+    let extended = current.map(|study| with_current_budget(study, &prepared.file));
     let documents = std::iter::once(&stored.document).chain(&extended);
     let kept = documents
-        .map(|then| changes(then, &new.document))
-        .find(|all| all.iter().all(|change| is_changed_default(change, stored, new)));
+        .map(|document| changes(document, &new.document))
+        .find(|changed| changed.iter().all(|change| is_changed_default(change, stored, new)));
     let same_inputs =
         stored.spec.search.known == new.spec.search.known && has_same_code(stored, new);
     let Some(kept) = kept.filter(|_| same_inputs && match_data(prepared, stored)) else {
@@ -47,20 +51,23 @@ pub(crate) fn adopt(prepared: &mut Prepared, entries: &[Entry], current: Option<
 /// For code that runs in place, files added since, such as the program's output, are ignored.
 fn has_same_code(stored: &Creation, new: &Creation) -> bool {
     let Some(folder) = code::folder_of(&new.spec.models) else { return true };
-    let is_unchanged = facts_of(stored).is_ok_and(|facts| code::changed(&facts, folder).is_empty());
-    is_unchanged && stored.manifest.code.is_none_or(|it| Some(it) == new.manifest.code)
+    let is_unchanged =
+        metadata_of(stored).is_ok_and(|facts| code::changed(&facts, folder).is_empty());
+    is_unchanged && stored.manifest.code.is_none_or(|snapshot| Some(snapshot) == new.manifest.code)
 }
 
 /// Whether the data yields the stored partitions, retrying with the study's original defaults if
 /// needed.
-pub(crate) fn match_data(prepared: &mut Prepared, stored: &Creation) -> bool {
+pub(crate) fn match_data(prepared: &mut PreparedStudy, stored: &Creation) -> bool {
     // The same partitions can come from data in other units, or with other labels.
-    let matches = |it: &Prepared| {
+    let matches = |candidate: &PreparedStudy| {
         let fitted = |creation| {
-            facts_of(creation).ok().map(|facts| (facts.problem, facts.transform.without_reasons()))
+            metadata_of(creation)
+                .ok()
+                .map(|facts| (facts.problem, facts.transform.without_reasons()))
         };
-        it.creation.manifest.data().eq(stored.manifest.data())
-            && (it.file.data.is_absent() || fitted(&it.creation) == fitted(stored))
+        candidate.creation.manifest.data().eq(stored.manifest.data())
+            && (candidate.file.data.is_absent() || fitted(&candidate.creation) == fitted(stored))
     };
     if matches(prepared) {
         return true;
@@ -69,23 +76,24 @@ pub(crate) fn match_data(prepared: &mut Prepared, stored: &Creation) -> bool {
     let mut pinned = prepared.file.clone();
     used.spec.partitions = Some(prepared.creation.manifest.partitions.len() as u32);
     pinned.data.pin_defaults(stored.manifest.partitions.len() as u32);
-    if let Ok(facts) = facts_of(stored) {
+    if let Ok(facts) = metadata_of(stored) {
         pinned.data.pin_transform(facts.problem, facts.transform);
     }
-    let again = (pinned.data != used).then(|| prepare_quietly(pinned).ok()).flatten();
-    let Some(again) = again.filter(matches) else { return false };
-    if again.file.data.spec.stored.is_some()
+    let retried = (pinned.data != used).then(|| prepare_quietly(pinned).ok()).flatten();
+    let Some(retried) = retried.filter(matches) else { return false };
+    if retried.file.data.spec.stored.is_some()
         && !prepared.creation.manifest.data().eq(stored.manifest.data())
     {
         report(
             "this study keeps an earlier release's reading of its data, which differs from today's; a new study (--new) reads it as `wallaby check` shows",
         );
     }
-    let [then, now] = [stored, &prepared.creation].map(|it| it.manifest.partitions.len());
+    let [then, now] =
+        [stored, &prepared.creation].map(|creation| creation.manifest.partitions.len());
     if then != now {
         report(&format!("this study keeps data.partitions = {then}; the default is now {now}"));
     }
-    *prepared = again;
+    *prepared = retried;
     true
 }
 
@@ -136,8 +144,10 @@ fn unconditional(domain: &Json) -> Option<Json> {
 fn sampler_in_format_2(spec: &Spec) -> SamplerKind {
     let space = &spec.search.space;
     let trials = spec.budget.trials.unwrap_or(u32::MAX);
-    let sizes =
-        space.domains.values().map(|it| it.values_len().filter(|n| Some(*n) == it.grid_len()));
+    let sizes = space
+        .domains
+        .values()
+        .map(|domain| domain.values_len().filter(|n| Some(*n) == domain.grid_len()));
     let points = sizes.map(|size| size.unwrap_or(u64::MAX)).fold(1, u64::saturating_mul);
     let is_small = trials <= 200 && space.len() <= 20 && space.conditions.is_empty();
     match spec.search.policy {

@@ -2,23 +2,23 @@
 //! validation and test.
 
 use crate::error::Error;
-use crate::format::text::listed;
-use crate::run::launch::blamed;
+use crate::format::text::truncated_list;
+use crate::run::launch::locate_data_error;
 use crate::study_file::StudyFile;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{self, Blob, Manifest, Shards};
-use wallaby_data::mistake::counted;
+use wallaby_data::diagnostic::counted;
 use wallaby_data::shards::{self, Arranged, full_name, natural_order, unmatched};
-use wallaby_data::{DataError, HeldBack, PartFile};
+use wallaby_data::{DataError, Holdout, PartitionFile};
 
 /// Above this, checkpoints are likely to cost more than the training between them.
-const PARTITIONS_MANY: usize = 256;
+const MANY_PARTITIONS: usize = 256;
 
 /// A file that one of a study's patterns matches.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Match {
+pub(crate) struct MatchedFile {
     /// The key in `[data]`.
     pub(crate) key: &'static str,
     pub(crate) pattern: String,
@@ -26,7 +26,7 @@ pub(crate) struct Match {
     pub(crate) bytes: u64,
 }
 
-impl Match {
+impl MatchedFile {
     pub(crate) fn path(&self) -> String {
         full_name(&self.pattern, &self.name)
     }
@@ -36,8 +36,8 @@ impl Match {
 pub(crate) type Matches = (BTreeMap<String, u64>, BTreeSet<u32>);
 
 /// A shard with its content hash.
-pub(crate) struct Hashed {
-    pub(crate) found: Match,
+pub(crate) struct HashedShard {
+    pub(crate) matched: MatchedFile,
     pub(crate) digest: Digest,
     /// `None` if it is on a cluster's nodes.
     pub(crate) path: Option<PathBuf>,
@@ -45,35 +45,35 @@ pub(crate) struct Hashed {
 
 /// A study's shards.
 pub(crate) struct StudyShards {
-    pub(crate) shards: Arranged<Hashed>,
+    pub(crate) shards: Arranged<HashedShard>,
     /// Whether they stay on the nodes that have them.
     pub(crate) in_place: bool,
     pub(crate) replicas: Option<u32>,
-    pub(crate) remarks: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
-pub(crate) fn wrong(file: &StudyFile, key: &'static str, problem: String) -> Error {
-    blamed(file, DataError::Key { key, problem })
+pub(crate) fn data_key_error(file: &StudyFile, key: &'static str, problem: String) -> Error {
+    locate_data_error(file, DataError::Key { key, problem })
 }
 
 /// Lists each pattern with `list`, and assigns each file to a split.
 pub(crate) fn arrange(
     file: &StudyFile,
-    remarks: &mut Vec<String>,
+    warnings: &mut Vec<String>,
     mut list: impl FnMut(&'static str, &str) -> Result<Matches, Error>,
-) -> Result<Arranged<Match>, Error> {
+) -> Result<Arranged<MatchedFile>, Error> {
     let spec = &file.data.spec;
     let mut matches = |key, source: &wallaby_data::Source| {
         let pattern = source.absolute().unwrap_or_else(|| source.path.clone());
         let (mut sizes, matched) = list(key, &pattern)?;
         let empty: Vec<String> =
-            sizes.extract_if(.., |_, bytes| *bytes == 0).map(|it| it.0).collect();
-        remarks.extend(
-            (!empty.is_empty()).then(|| format!("skipped empty files: {}", listed(&empty))),
+            sizes.extract_if(.., |_, bytes| *bytes == 0).map(|entry| entry.0).collect();
+        warnings.extend(
+            (!empty.is_empty()).then(|| format!("skipped empty files: {}", truncated_list(&empty))),
         );
         if sizes.is_empty() {
             let hint = "`wallaby submit` also looks on a cluster's nodes, under node.data_roots";
-            return Err(wrong(
+            return Err(data_key_error(
                 file,
                 key,
                 format!(
@@ -83,35 +83,39 @@ pub(crate) fn arrange(
         }
         let missing = unmatched(&pattern, &matched);
         if !missing.is_empty() && !std::path::Path::new(&pattern).exists() {
-            return Err(wrong(file, key, format!("missing: {}", listed(&missing))));
+            return Err(data_key_error(
+                file,
+                key,
+                format!("missing: {}", truncated_list(&missing)),
+            ));
         }
-        let found = |(name, bytes)| Match { key, pattern: pattern.clone(), name, bytes };
-        let mut all: Vec<Match> = sizes.into_iter().map(found).collect();
+        let to_match = |(name, bytes)| MatchedFile { key, pattern: pattern.clone(), name, bytes };
+        let mut all: Vec<MatchedFile> = sizes.into_iter().map(to_match).collect();
         all.sort_by(|a, b| natural_order(&a.name, &b.name));
         Ok(all)
     };
     let mut training = matches("path", &spec.source)?;
-    let mut held_out = |key, part: &HeldBack| match part {
-        HeldBack::File(source) => matches(key, source),
-        HeldBack::Share(_) => Ok(Vec::new()),
+    let mut held_out = |key, part: &Holdout| match part {
+        Holdout::File(source) => matches(key, source),
+        Holdout::Share(_) => Ok(Vec::new()),
     };
     let validation = held_out("validation", &spec.validation)?;
     let test = held_out("test", &spec.test)?;
-    let held: BTreeSet<String> = validation.iter().chain(&test).map(Match::path).collect();
-    remarks.extend(gap(training.iter().chain(&validation).chain(&test)));
-    if training.iter().any(|it| !held.contains(&it.path())) {
-        training.retain(|it| !held.contains(&it.path()));
+    let held: BTreeSet<String> = validation.iter().chain(&test).map(MatchedFile::path).collect();
+    warnings.extend(numbering_gap(training.iter().chain(&validation).chain(&test)));
+    if training.iter().any(|shard| !held.contains(&shard.path())) {
+        training.retain(|shard| !held.contains(&shard.path()));
     }
-    let arranged =
-        Arranged::new(spec, training, validation, test).map_err(|error| blamed(file, error))?;
+    let arranged = Arranged::new(spec, training, validation, test)
+        .map_err(|error| locate_data_error(file, error))?;
     if !file.stated.contains("data.validation") {
-        let names = listed(arranged.validation.iter().map(|it| &it.name));
-        remarks.push(format!(
+        let names = truncated_list(arranged.validation.iter().map(|shard| &shard.name));
+        warnings.push(format!(
             "data.validation is not set, so these shards are held out for it: {names}"
         ));
     }
-    if arranged.partitions.len() > PARTITIONS_MANY && spec.partitions.is_none() {
-        remarks.push(format!(
+    if arranged.partitions.len() > MANY_PARTITIONS && spec.partitions.is_none() {
+        warnings.push(format!(
             "each of the {} training shards is a partition, with a checkpoint after it; data.partitions groups them",
             arranged.partitions.len()
         ));
@@ -120,16 +124,17 @@ pub(crate) fn arrange(
 }
 
 /// A warning if otherwise consecutive shard numbers have a gap.
-fn gap<'a>(shards: impl Iterator<Item = &'a Match>) -> Option<String> {
+fn numbering_gap<'a>(shards: impl Iterator<Item = &'a MatchedFile>) -> Option<String> {
     let mut series: BTreeMap<(&str, usize, &str), BTreeSet<u64>> = BTreeMap::new();
-    for Match { name, .. } in shards {
+    for MatchedFile { name, .. } in shards {
         // `train-00003-of-00016.tar` counts by its first number.
         let file = name.rfind('/').map_or(0, |slash| slash + 1);
-        let Some(start) = name[file..].find(|it: char| it.is_ascii_digit()).map(|at| file + at)
+        let Some(start) =
+            name[file..].find(|c: char| c.is_ascii_digit()).map(|offset| file + offset)
         else {
             continue;
         };
-        let end = name[start..].trim_start_matches(|it: char| it.is_ascii_digit());
+        let end = name[start..].trim_start_matches(|c: char| c.is_ascii_digit());
         let digits = &name[start..name.len() - end.len()];
         series
             .entry((&name[..start], digits.len(), end))
@@ -140,9 +145,11 @@ fn gap<'a>(shards: impl Iterator<Item = &'a Match>) -> Option<String> {
         let first = *numbers.first()?;
         let last = *numbers.last()?;
         let is_dense = last - first < 3 * numbers.len() as u64 / 2;
-        let holes = is_dense.then(|| (first..last).filter(|it| !numbers.contains(it)))?;
-        let holes: Vec<String> = holes.map(|it| format!("{start}{it:0width$}{end}")).collect();
-        (!holes.is_empty()).then(|| format!("the numbered shards have a gap: {}", listed(&holes)))
+        let holes = is_dense.then(|| (first..last).filter(|number| !numbers.contains(number)))?;
+        let holes: Vec<String> =
+            holes.map(|number| format!("{start}{number:0width$}{end}")).collect();
+        (!holes.is_empty())
+            .then(|| format!("the numbered shards have a gap: {}", truncated_list(&holes)))
     })
 }
 
@@ -153,72 +160,76 @@ pub(crate) struct LocalShards(BTreeMap<String, shards::Listing>);
 impl LocalShards {
     pub(crate) fn list(&mut self, pattern: &str) -> Result<Matches, String> {
         let listing = shards::list(pattern, None)?;
-        let sizes = listing.shards.values().map(|it| (it.name.clone(), it.bytes)).collect();
+        let sizes =
+            listing.shards.values().map(|shard| (shard.name.clone(), shard.bytes)).collect();
         let matches = (sizes, listing.matched.clone());
         self.0.insert(pattern.to_owned(), listing);
         Ok(matches)
     }
 
     /// Hashes a file that [`LocalShards::list`] has listed.
-    pub(crate) fn hash(&self, file: &StudyFile, found: &Match) -> Result<Hashed, Error> {
+    pub(crate) fn hash(&self, file: &StudyFile, found: &MatchedFile) -> Result<HashedShard, Error> {
         let opened = self.0[&found.pattern].shards[&found.name].open(None);
-        let (path, digest) =
-            opened.map_err(|why| wrong(file, found.key, format!("{}: {why}", found.path())))?;
-        Ok(Hashed { found: found.clone(), digest: Digest(digest), path: Some(path) })
+        let (path, digest) = opened
+            .map_err(|why| data_key_error(file, found.key, format!("{}: {why}", found.path())))?;
+        Ok(HashedShard { matched: found.clone(), digest: Digest(digest), path: Some(path) })
     }
 }
 
 impl StudyShards {
     /// Finds and hashes the shards on this machine. S3 objects are downloaded to the user's cache.
-    pub(crate) fn here(file: &StudyFile) -> Result<Self, Error> {
+    pub(crate) fn find_local(file: &StudyFile) -> Result<Self, Error> {
         let mut local = LocalShards::default();
-        let mut remarks = Vec::new();
+        let mut warnings = Vec::new();
         let list = |key, pattern: &str| {
-            local.list(pattern).map_err(|why| wrong(file, key, format!("{pattern}: {why}")))
+            local
+                .list(pattern)
+                .map_err(|why| data_key_error(file, key, format!("{pattern}: {why}")))
         };
-        let shards = arrange(file, &mut remarks, list)?.try_map(|found| local.hash(file, found))?;
-        Ok(Self::new(shards, false, file.data.replicas, remarks))
+        let shards =
+            arrange(file, &mut warnings, list)?.try_map(|found| local.hash(file, found))?;
+        Ok(Self::new(shards, false, file.data.replicas, warnings))
     }
 
     pub(crate) fn new(
-        shards: Arranged<Hashed>,
+        shards: Arranged<HashedShard>,
         in_place: bool,
         replicas: Option<u32>,
-        mut remarks: Vec<String>,
+        mut warnings: Vec<String>,
     ) -> Self {
         let mut first = BTreeMap::new();
         let pairs = shards
             .all()
-            .map(|shard| (*first.entry(shard.digest).or_insert(&shard.found), &shard.found));
-        let twins: Vec<_> = pairs.filter(|(a, b)| !std::ptr::eq(*a, *b)).collect();
-        let twins = twins
+            .map(|shard| (*first.entry(shard.digest).or_insert(&shard.matched), &shard.matched));
+        let duplicates: Vec<_> = pairs.filter(|(a, b)| !std::ptr::eq(*a, *b)).collect();
+        let duplicates = duplicates
             .iter()
             .map(|(a, b)| format!("{} (data.{}) and {} (data.{})", a.name, a.key, b.name, b.key));
-        let twins: Vec<String> = twins.collect();
-        remarks.extend((!twins.is_empty()).then(|| {
+        let duplicates: Vec<String> = duplicates.collect();
+        warnings.extend((!duplicates.is_empty()).then(|| {
             format!(
                 "identical shards count twice, and inflate the metrics if one is held out: {}",
-                listed(&twins)
+                truncated_list(&duplicates)
             )
         }));
-        Self { shards, in_place, replicas, remarks }
+        Self { shards, in_place, replicas, warnings }
     }
 
     /// The local files, and the manifest of all shards.
-    pub(crate) fn manifest(&self) -> (Vec<PartFile>, Manifest) {
-        let part = |it: &Hashed| {
-            Some(PartFile {
-                path: it.path.clone()?,
-                digest: it.digest.0,
+    pub(crate) fn manifest(&self) -> (Vec<PartitionFile>, Manifest) {
+        let part = |hashed: &HashedShard| {
+            Some(PartitionFile {
+                path: hashed.path.clone()?,
+                digest: hashed.digest.0,
                 rows: 0,
-                bytes: it.found.bytes,
+                bytes: hashed.matched.bytes,
             })
         };
-        let shard = |it: &Hashed| record::Shard {
-            name: it.found.name.clone(),
-            blob: Blob { digest: it.digest, rows: 0, bytes: it.found.bytes },
+        let shard = |hashed: &HashedShard| record::Shard {
+            name: hashed.matched.name.clone(),
+            blob: Blob { digest: hashed.digest, rows: 0, bytes: hashed.matched.bytes },
         };
-        let all = |shards: &Vec<Hashed>| shards.iter().map(shard).collect();
+        let all = |shards: &Vec<HashedShard>| shards.iter().map(shard).collect();
         let Arranged { partitions, validation, test } = &self.shards;
         let shards = Shards {
             partitions: partitions.iter().map(all).collect(),
@@ -234,38 +245,39 @@ impl StudyShards {
 /// Shard counts and sizes per split, if the data is the user's own files.
 pub(crate) fn summary(manifest: &Manifest) -> Option<String> {
     let shards = manifest.shards.as_ref().filter(|_| manifest.validation.rows == 0)?;
-    let told = |kind: &str, shards: Vec<&record::Shard>| {
-        let megabytes = shards.iter().map(|it| it.blob.bytes).sum::<u64>() as f64 / 1e6;
+    let describe = |kind: &str, shards: Vec<&record::Shard>| {
+        let megabytes = shards.iter().map(|shard| shard.blob.bytes).sum::<u64>() as f64 / 1e6;
         let count =
             counted(shards.len() as u64, &format!("{kind} shard"), &format!("{kind} shards"));
         (!shards.is_empty()).then(|| format!("{count} ({megabytes:.1} MB)"))
     };
     let parts = [
-        told("training", shards.partitions.iter().flatten().collect()),
-        told("validation", shards.validation.iter().collect()),
-        told("test", shards.test.iter().collect()),
+        describe("training", shards.partitions.iter().flatten().collect()),
+        describe("validation", shards.validation.iter().collect()),
+        describe("test", shards.test.iter().collect()),
     ];
     Some(parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
 }
 
 /// Names the users' files that differ between two studies; `None` if none do.
-pub(crate) fn differences(then: &Manifest, now: &Manifest) -> Option<String> {
+pub(crate) fn differences(before: &Manifest, after: &Manifest) -> Option<String> {
     let files = |manifest: &Manifest| {
         summary(manifest)?;
-        let all = manifest.shards.as_ref()?.all().map(|it| (it.name.clone(), it.blob.digest));
+        let all =
+            manifest.shards.as_ref()?.all().map(|shard| (shard.name.clone(), shard.blob.digest));
         Some(all.collect::<BTreeSet<_>>())
     };
-    let then = files(then)?;
-    let now = files(now)?;
+    let before = files(before)?;
+    let after = files(after)?;
     let names = |a: &BTreeSet<(String, Digest)>, b| {
-        a.difference(b).map(|it| it.0.clone()).collect::<BTreeSet<_>>()
+        a.difference(b).map(|entry| entry.0.clone()).collect::<BTreeSet<_>>()
     };
-    let gone = names(&then, &now);
-    let new = names(&now, &then);
+    let gone = names(&before, &after);
+    let new = names(&after, &before);
     let kinds = [("changed", &gone & &new), ("missing", &gone - &new), ("new", &new - &gone)];
-    let told = kinds
+    let parts = kinds
         .iter()
-        .filter(|it| !it.1.is_empty())
-        .map(|(kind, names)| format!("{kind}: {}", listed(names)));
-    Some(told.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
+        .filter(|group| !group.1.is_empty())
+        .map(|(kind, names)| format!("{kind}: {}", truncated_list(names)));
+    Some(parts.collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
 }

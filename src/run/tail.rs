@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use wallaby_core::encoding::{Format, encode};
-use wallaby_core::record::Entry;
+use wallaby_core::record::JournalEntry;
 use wallaby_util::atomic_file::{Access, AtomicFile, Durability, temporary_path};
 
 pub(crate) const FILE: &str = "journal.tail";
@@ -35,7 +35,7 @@ impl TailWriter {
         writer
     }
 
-    pub(crate) fn append(&mut self, entry: &Entry) {
+    pub(crate) fn append(&mut self, entry: &JournalEntry) {
         if self.bytes >= BYTES_MAX {
             self.rotate();
         }
@@ -92,7 +92,7 @@ impl TailReader {
         folder: &RunFolder,
         process: &str,
         from: u64,
-    ) -> Option<Vec<Entry>> {
+    ) -> Option<Vec<JournalEntry>> {
         // Opened first: if it is a new file, the previous one is complete.
         let newest = Segment::open(folder, process)?;
         let mut entries = Vec::new();
@@ -123,7 +123,7 @@ impl Segment {
 
     /// Appends the records that follow `entries`, whose first index is `from`. `None` on a gap or a
     /// read error.
-    fn drain(&mut self, from: u64, entries: &mut Vec<Entry>) -> Option<()> {
+    fn drain(&mut self, from: u64, entries: &mut Vec<JournalEntry>) -> Option<()> {
         if self.next > from + entries.len() as u64 {
             return None;
         }
@@ -134,7 +134,7 @@ impl Segment {
                 body.split_at_checked(u32::from_le_bytes(*length) as usize)
         {
             if self.next == from + entries.len() as u64 {
-                entries.push(Entry::decode(record).ok()?);
+                entries.push(JournalEntry::decode(record).ok()?);
             }
             (self.next, rest) = (self.next + 1, after);
         }
@@ -146,11 +146,11 @@ impl Segment {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use wallaby_core::ids::Moment;
+    use wallaby_core::ids::Timestamp;
     use wallaby_core::record::Record;
 
     #[test]
-    fn a_reader_gets_each_new_record_once_or_is_told_of_a_gap() {
+    fn reader_gets_each_record_once_or_detects_a_gap() {
         let root = tempfile::tempdir().unwrap();
         let folder = RunFolder::at(root.path());
         let process = std::process::id().to_string();
@@ -160,7 +160,7 @@ mod tests {
         };
         let append = |writer: &mut TailWriter, indices: std::ops::Range<u64>| {
             for at in indices {
-                writer.append(&Entry { at: Moment(at), record: Record::StudyResumed })
+                writer.append(&JournalEntry { at: Timestamp(at), record: Record::StudyResumed })
             }
         };
         let mut writer = TailWriter::new(&folder, 5);

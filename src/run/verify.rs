@@ -5,17 +5,17 @@ use crate::error::Error;
 use crate::format::text::class_name;
 use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::launch::{Execution, local_execution};
-use crate::run::recorded::{BlobGuard, Recorded};
+use crate::run::recorded::{BlobGuard, RecordedStudy};
 use std::sync::Arc;
 use tempfile::TempDir;
-use wallaby_actors::workbench::Workbench;
+use wallaby_actors::executor::Workbench;
 use wallaby_blobs::BlobStore;
-use wallaby_core::engine::{Start, Try, check_decisions};
+use wallaby_core::engine::{Start, UnitAttempt, check_decisions};
 use wallaby_core::ids::{Digest, SlotId, TrialId};
-use wallaby_core::record::{Commit, Entry, Record};
+use wallaby_core::record::{Commit, JournalEntry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
-use wallaby_core::unit::{Failure, Output, Step, Unit};
+use wallaby_core::unit::{Failure, Unit, UnitOutput, UnitStep};
 use wallaby_train::{Devices, Registry, canary};
 
 /// The result of verifying a trial.
@@ -29,20 +29,20 @@ pub(crate) enum Verdict {
 }
 
 /// How far retraining a trial got.
-enum Retraced {
+enum ReplayOutcome {
     /// To the trial's end, after this many units.
-    Whole(usize),
+    Completed(usize),
     /// To the requested checkpoint.
-    Found,
+    ReachedTarget,
     /// To the first difference, after `equal` units, in a unit that was computed in `class`.
     Different { what: String, equal: usize, unit: Unit, class: Option<Digest> },
 }
 
 /// Verifies trials of one run.
 pub(crate) struct Verifier {
-    entries: Vec<Entry>,
+    entries: Vec<JournalEntry>,
     study: Study,
-    workbench: Workbench,
+    executor: Workbench,
     devices: Devices,
     host: Option<PythonHost>,
     _blob_guard: Option<BlobGuard>,
@@ -50,16 +50,16 @@ pub(crate) struct Verifier {
 
 impl Verifier {
     /// `study` is the result of replaying `entries`.
-    pub(crate) fn new(entries: Vec<Entry>, study: Study, execution: &Execution) -> Self {
-        let workbench = execution.workbench();
+    pub(crate) fn new(entries: Vec<JournalEntry>, study: Study, execution: &Execution) -> Self {
+        let executor = execution.executor();
         let devices = execution.devices.clone();
-        let host = PythonHost::of_study(&study.creation, workbench.blobs.folder());
-        Self { entries, study, workbench, devices, host, _blob_guard: None }
+        let host = PythonHost::for_study(&study.creation, executor.blobs.folder());
+        Self { entries, study, executor, devices, host, _blob_guard: None }
     }
 
     /// A verifier for a loaded study. Downloads a cluster study's data.
-    pub(crate) fn of_run(mut recorded: Recorded, registry: &Registry) -> Result<Self, Error> {
-        recorded.bring_data()?;
+    pub(crate) fn for_run(mut recorded: RecordedStudy, registry: &Registry) -> Result<Self, Error> {
+        recorded.fetch_data()?;
         let file = recorded.study_file(registry)?;
         let facts = recorded.facts()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
@@ -78,7 +78,7 @@ impl Verifier {
     }
 
     /// The numerics class of this machine.
-    pub(crate) fn own_class(&self) -> Result<Digest, Error> {
+    pub(crate) fn local_class(&self) -> Result<Digest, Error> {
         canary(self.devices.first()).map_err(|error| Error::Unexpected(error.to_string()))
     }
 
@@ -87,37 +87,39 @@ impl Verifier {
         check_decisions(&self.entries).map_err(|deviation| deviation.to_string())
     }
 
-    /// Retrains a trial on this machine, whose numerics class is `own`, and compares the results.
-    pub(crate) fn verify(&self, id: TrialId, own: Digest) -> Result<Verdict, Error> {
-        Ok(match self.retrace(id, None, &self.scratch()?.1)? {
-            Retraced::Whole(units) => Verdict::Equal(units),
-            Retraced::Different { equal, unit, class: Some(class), .. } if class != own => {
+    /// Retrains a trial on this machine, whose numerics class is `local_class`, and compares the results.
+    pub(crate) fn verify(&self, id: TrialId, local_class: Digest) -> Result<Verdict, Error> {
+        Ok(match self.replay_trial(id, None, &self.scratch()?.1)? {
+            ReplayOutcome::Completed(units) => Verdict::Equal(units),
+            ReplayOutcome::Different { equal, unit, class: Some(class), .. }
+                if class != local_class =>
+            {
                 Verdict::OtherClass(equal, unit, class)
             }
-            Retraced::Different { what, .. } => Verdict::Different(what),
-            Retraced::Found => unreachable!("there was no target checkpoint"),
+            ReplayOutcome::Different { what, .. } => Verdict::Different(what),
+            ReplayOutcome::ReachedTarget => unreachable!("there was no target checkpoint"),
         })
     }
 
     /// A store for intermediate checkpoints, on the run's disk if that is writable.
     fn scratch(&self) -> Result<(TempDir, Arc<BlobStore>), Error> {
-        let folder = self.workbench.blobs.scratch().or_else(|_| TempDir::new());
+        let folder = self.executor.blobs.scratch().or_else(|_| TempDir::new());
         let folder = folder.map_err(|source| Error::file(&std::env::temp_dir(), source))?;
         let store = BlobStore::open(folder.path())?;
         Ok((folder, Arc::new(store)))
     }
 
-    /// Retrains a trial until it reaches the checkpoint `wanted`, and stores that. The inner error
+    /// Retrains a trial until it reaches the checkpoint `target`, and stores that. The inner error
     /// explains why it was not reached.
-    pub(crate) fn restore(&self, id: TrialId, wanted: Digest) -> Result<Result<(), String>, Error> {
-        let (_folder, states) = self.scratch()?;
-        Ok(match self.retrace(id, Some(wanted), &states) {
-            Ok(Retraced::Found) => {
-                let (state, bytes) = states.reader(&wanted, 0)?;
-                Ok(self.workbench.blobs.put_state(state, bytes, true).map(drop)?)
+    pub(crate) fn restore(&self, id: TrialId, target: Digest) -> Result<Result<(), String>, Error> {
+        let (_folder, checkpoints) = self.scratch()?;
+        Ok(match self.replay_trial(id, Some(target), &checkpoints) {
+            Ok(ReplayOutcome::ReachedTarget) => {
+                let (state, bytes) = checkpoints.reader(&target, 0)?;
+                Ok(self.executor.blobs.put_checkpoint(state, bytes, true).map(drop)?)
             }
-            Ok(Retraced::Different { unit, class: Some(class), .. })
-                if class != self.own_class()? =>
+            Ok(ReplayOutcome::Different { unit, class: Some(class), .. })
+                if class != self.local_class()? =>
             {
                 return Err(Error::OtherNumerics(format!(
                     "the checkpoint of {id} is not stored, and retraining here gives other bits: {unit} \
@@ -126,8 +128,8 @@ impl Verifier {
                     class_name(class)
                 )));
             }
-            Ok(Retraced::Different { what, .. }) => Err(what),
-            Ok(Retraced::Whole(_)) => Err(format!("{id} never had state {wanted}")),
+            Ok(ReplayOutcome::Different { what, .. }) => Err(what),
+            Ok(ReplayOutcome::Completed(_)) => Err(format!("{id} never had state {target}")),
             // Without its data the checkpoint cannot be rebuilt.
             Err(Error::NotRedone { failure: failure @ Failure::DataUnusable(_), unit }) => {
                 Err(format!("{unit}: {failure}"))
@@ -136,12 +138,12 @@ impl Verifier {
         })
     }
 
-    fn retrace(
+    fn replay_trial(
         &self,
         id: TrialId,
-        wanted: Option<Digest>,
-        states: &Arc<BlobStore>,
-    ) -> Result<Retraced, Error> {
+        target: Option<Digest>,
+        checkpoints: &Arc<BlobStore>,
+    ) -> Result<ReplayOutcome, Error> {
         if let Some(host) = &self.host {
             host.require(&self.study.creation.spec.name, Purpose::Retrain)?;
         }
@@ -153,54 +155,54 @@ impl Verifier {
         let mut units = 0;
         for entry in self.entries.iter().skip(1) {
             if let Some(commit) = commit_of(entry, id) {
-                if let Some(what) = self.redo(&study, commit, states)? {
+                if let Some(what) = self.rerun_unit(&study, commit, checkpoints)? {
                     let unit = commit.unit;
                     let class = commit.numerics.or(study.numerics.last().copied());
-                    return Ok(Retraced::Different { what, equal: units, unit, class });
+                    return Ok(ReplayOutcome::Different { what, equal: units, unit, class });
                 }
                 units += 1;
-                if wanted == Some(commit.output.state) {
-                    return Ok(Retraced::Found);
+                if target == Some(commit.output.state) {
+                    return Ok(ReplayOutcome::ReachedTarget);
                 }
             }
             study.apply(entry).map_err(|why| Error::Unexpected(why.to_string()))?;
             if let Record::TrialProposed { trial, from: Some((donor, _)), .. } = &entry.record
                 && *trial == id
-                && let Some(begins) = study.trial(id).and_then(Trial::newest)
+                && let Some(initial) = study.trial(id).and_then(Trial::newest)
             {
-                match self.retrace(*donor, Some(begins.state), states)? {
+                match self.replay_trial(*donor, Some(initial.state), checkpoints)? {
                     // If it was not found, its first unit reports that.
-                    Retraced::Found | Retraced::Whole(_) => {}
+                    ReplayOutcome::ReachedTarget | ReplayOutcome::Completed(_) => {}
                     different => return Ok(different),
                 }
             }
             let trial = study.trial(id).filter(|_| commit_of(entry, id).is_some());
             if let Some(trial) = trial {
-                for state in states.list()? {
-                    if trial.checkpoints.iter().all(|it| it.state != state) {
-                        states.remove(&state)?;
+                for state in checkpoints.list()? {
+                    if trial.checkpoints.iter().all(|checkpoint| checkpoint.state != state) {
+                        checkpoints.remove(&state)?;
                     }
                 }
             }
         }
-        Ok(Retraced::Whole(units))
+        Ok(ReplayOutcome::Completed(units))
     }
 
     /// Reruns one unit, and describes the first difference, if any.
-    fn redo(
+    fn rerun_unit(
         &self,
         study: &Study,
         commit: &Commit,
-        states: &Arc<BlobStore>,
+        checkpoints: &Arc<BlobStore>,
     ) -> Result<Option<String>, Error> {
         let unit = commit.unit;
         let trial = study.trial(unit.trial).ok_or_else(|| unknown(unit.trial))?;
         let input = trial.newest().map(|checkpoint| checkpoint.state);
-        if let Some(state) = input.filter(|state| !states.contains(state)) {
+        if let Some(state) = input.filter(|state| !checkpoints.contains(state)) {
             return Err(Error::StateUnknown { unit, state });
         }
         let start = Start {
-            attempt: Try {
+            attempt: UnitAttempt {
                 slot: SlotId { index: 0, ..commit.slot },
                 unit,
                 fence: commit.fence,
@@ -212,27 +214,28 @@ impl Verifier {
             epochs: Some(study.creation.spec.budget.epochs),
             history: study.history(trial),
         };
-        let Output { state, metrics, program, .. } =
-            match self.workbench.execute_in(states, &start, &Arc::default()) {
+        let UnitOutput { state, metrics, program, .. } =
+            match self.executor.execute_in(checkpoints, &start, &Arc::default()) {
                 Ok(computed) => computed,
-                Err(failure) if is_verdict(&failure) => {
+                Err(failure) if is_result_difference(&failure) => {
                     return Ok(Some(format!("{unit}: {failure}")));
                 }
                 Err(failure) => return Err(Error::NotRedone { unit, failure }),
             };
-        if let Some(failure) = program.as_ref().and_then(|it| it.failure.as_ref()) {
+        if let Some(failure) = program.as_ref().and_then(|report| report.failure.as_ref()) {
             return Ok(Some(format!("{unit}: {failure}")));
         }
         let expected = commit.output.state;
         if state != expected {
             return Ok(Some(format!("{unit}: state {state}, journaled {expected}")));
         }
-        if let (Step::Train(_), Some(found)) = (unit.step, program) {
+        if let (UnitStep::Train(_), Some(found)) = (unit.step, program) {
             // A program's metrics are part of its state; its return value is not.
-            let journaled = commit.output.program.as_ref().filter(|it| it.exit != found.exit);
-            return Ok(
-                journaled.map(|it| format!("{unit}: {:?}, journaled {:?}", found.exit, it.exit))
-            );
+            let journaled =
+                commit.output.program.as_ref().filter(|recorded| recorded.exit != found.exit);
+            return Ok(journaled.map(|recorded| {
+                format!("{unit}: {:?}, journaled {:?}", found.exit, recorded.exit)
+            }));
         }
         let same = |(name, value): (&String, &f64)| {
             metrics.get(name).is_some_and(|found| found.to_bits() == value.to_bits())
@@ -245,7 +248,7 @@ impl Verifier {
 }
 
 /// Whether a failure counts as a different result, as opposed to a fault of this machine.
-fn is_verdict(failure: &Failure) -> bool {
+fn is_result_difference(failure: &Failure) -> bool {
     matches!(
         failure,
         Failure::Diverged(_)
@@ -256,7 +259,7 @@ fn is_verdict(failure: &Failure) -> bool {
     )
 }
 
-fn commit_of(entry: &Entry, id: TrialId) -> Option<&Commit> {
+fn commit_of(entry: &JournalEntry, id: TrialId) -> Option<&Commit> {
     match &entry.record {
         Record::UnitCommitted(commit) if commit.unit.trial == id => Some(commit),
         _ => None,

@@ -7,8 +7,8 @@ use crate::api::roles::Operation;
 use crate::cluster::backup::back_up;
 use crate::cluster::block_on;
 use crate::error::Error;
-use crate::format::moment;
 use crate::format::text::bytes_text;
+use crate::format::timestamp;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use wallaby_actors::clock::Clock;
@@ -17,7 +17,7 @@ use wallaby_actors::cluster::api_types::{
 };
 use wallaby_actors::cluster::operations;
 use wallaby_core::cluster::user::User;
-use wallaby_core::ids::{Digest, Moment};
+use wallaby_core::ids::{Digest, Timestamp};
 
 /// How long a membership change is awaited. It is recorded before that.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,20 +37,20 @@ pub(crate) enum MemberChange<'a> {
 }
 
 impl MemberChange<'_> {
-    fn is_done(self, now: &MembersInfo) -> bool {
-        let is =
+    fn is_done(self, members: &MembersInfo) -> bool {
+        let matches =
             |member: &MemberInfo, node: &str| member.name == node || member.id.to_string() == node;
         match self {
-            Self::Promote(node) => voters(now).any(|it| is(it, node)),
-            Self::Demote(node) => !voters(now).any(|it| is(it, node)),
-            Self::Remove(node) => !now.members.iter().any(|it| is(it, node)),
-            Self::Voters(count) => voters(now).count() == count as usize,
+            Self::Promote(node) => voters(members).any(|member| matches(member, node)),
+            Self::Demote(node) => !voters(members).any(|member| matches(member, node)),
+            Self::Remove(node) => !members.members.iter().any(|member| matches(member, node)),
+            Self::Voters(count) => voters(members).count() == count as usize,
         }
     }
 }
 
-pub(crate) fn voters(now: &MembersInfo) -> impl Iterator<Item = &MemberInfo> {
-    now.members.iter().filter(|member| matches!(member.role, Role::Leader | Role::Voter))
+pub(crate) fn voters(members: &MembersInfo) -> impl Iterator<Item = &MemberInfo> {
+    members.members.iter().filter(|member| matches!(member.role, Role::Leader | Role::Voter))
 }
 
 /// A random string that cannot be guessed.
@@ -148,7 +148,7 @@ impl Service {
         let describe = |(name, user): (String, User)| responses::User {
             name,
             role: user.rights,
-            until: moment::iso(user.until),
+            until: timestamp::iso(user.until),
         };
         Ok(users.into_iter().map(describe).collect())
     }
@@ -161,10 +161,10 @@ impl Service {
             return Err(Error::Usage(format!("--days {days}: expected 1 to {TOKEN_DAYS_MAX}")));
         }
         let token = new_token()?;
-        let until = Moment(Clock::start().now().0 + days * DAY_MILLIS);
+        let until = Timestamp(Clock::start().now().0 + days * DAY_MILLIS);
         let user = User { rights: request.role, token: Digest::of(token.as_bytes()), until };
         block_on(client.call(operations::set_user(name, &user)))?;
-        let until = moment::minute(until);
+        let until = timestamp::minute(until);
         self.warn(&format!("this token is shown once; it grants this role until {until} (UTC)"));
         Ok(Ack::new(token))
     }

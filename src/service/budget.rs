@@ -3,9 +3,9 @@
 use crate::api::requests::ExtendRequest;
 use crate::error::Error;
 use crate::run::folder::RunFolder;
-use crate::run::orders;
-use crate::run::recorded::Recorded;
-use crate::study_file::{StudyFile, seconds_of};
+use crate::run::inbox;
+use crate::run::recorded::RecordedStudy;
+use crate::study_file::{StudyFile, parse_duration};
 use wallaby_blobs::BlobStore;
 use wallaby_core::engine::Event;
 use wallaby_core::policy::Population;
@@ -17,46 +17,48 @@ use wallaby_train::Registry;
 /// The whole new budget.
 pub(super) fn extended_budget(
     request: &ExtendRequest,
-    recorded: &Recorded,
+    recorded: &RecordedStudy,
     registry: &Registry,
 ) -> Result<Budget, Error> {
-    let now = recorded.study.creation.spec.budget;
-    let whole = |text: &String, now: u32| match text.strip_prefix('+').map(str::parse::<u32>) {
-        Some(Ok(more)) => now.saturating_add(more).to_string(),
-        _ => text.clone(),
-    };
-    let time = |text: &String, now: u64| match text.strip_prefix('+').and_then(seconds_of) {
-        Some(more) => format!("{}s", now.saturating_add(more)),
-        None => text.clone(),
-    };
+    let current = recorded.study.creation.spec.budget;
+    let resolve_count =
+        |text: &String, base: u32| match text.strip_prefix('+').map(str::parse::<u32>) {
+            Some(Ok(more)) => base.saturating_add(more).to_string(),
+            _ => text.clone(),
+        };
+    let resolve_duration =
+        |text: &String, base: u64| match text.strip_prefix('+').and_then(parse_duration) {
+            Some(more) => format!("{}s", base.saturating_add(more)),
+            None => text.clone(),
+        };
     // If there was no limit, `+N` counts from what the study has used.
     let study = &recorded.study;
-    let trials = now.trials.unwrap_or(u32::try_from(study.trials_max()).unwrap_or(u32::MAX));
-    let wall_clock = now.wall_clock_seconds.unwrap_or(study.active_millis.div_ceil(1000));
-    let compute = now.compute_seconds.unwrap_or(study.compute_millis.div_ceil(1000));
-    let given = [
-        ("trials", request.trials.as_ref().map(|text| whole(text, trials))),
-        ("epochs", request.epochs.as_ref().map(|text| whole(text, now.epochs))),
-        ("wall_clock", request.wall_clock.as_ref().map(|text| time(text, wall_clock))),
-        ("compute", request.compute.as_ref().map(|text| time(text, compute))),
+    let trials = current.trials.unwrap_or(u32::try_from(study.trials_max()).unwrap_or(u32::MAX));
+    let wall_clock = current.wall_clock_seconds.unwrap_or(study.active_millis.div_ceil(1000));
+    let compute = current.compute_seconds.unwrap_or(study.compute_millis.div_ceil(1000));
+    let requested = [
+        ("trials", request.trials.as_ref().map(|text| resolve_count(text, trials))),
+        ("epochs", request.epochs.as_ref().map(|text| resolve_count(text, current.epochs))),
+        ("wall_clock", request.wall_clock.as_ref().map(|text| resolve_duration(text, wall_clock))),
+        ("compute", request.compute.as_ref().map(|text| resolve_duration(text, compute))),
         (
             "trial_timeout",
             request
                 .trial_timeout
                 .as_ref()
-                .map(|text| time(text, now.trial_timeout_seconds.unwrap_or(0))),
+                .map(|text| resolve_duration(text, current.trial_timeout_seconds.unwrap_or(0))),
         ),
         ("target", request.target.clone()),
     ];
-    let given = given.into_iter().filter_map(|(key, text)| Some((key, text?)));
-    let (none, some): (Vec<_>, Vec<_>) = given.partition(|(_, text)| text == "none");
-    if none.is_empty() && some.is_empty() && request.lag.is_none() {
+    let requested = requested.into_iter().filter_map(|(key, text)| Some((key, text?)));
+    let (cleared, changed): (Vec<_>, Vec<_>) = requested.partition(|(_, text)| text == "none");
+    if cleared.is_empty() && changed.is_empty() && request.lag.is_none() {
         let why = "nothing to change, expected --trials, --epochs, --wall-clock, --compute, --target or --lag";
         return Err(Error::Usage(why.to_owned()));
     }
     let overrides: Vec<String> =
-        some.iter().map(|(key, text)| format!("budget.{key}={text}")).collect();
-    let read = reread(recorded, &overrides, registry)?.budget;
+        changed.iter().map(|(key, text)| format!("budget.{key}={text}")).collect();
+    let parsed = reparse(recorded, &overrides, registry)?.budget;
     if request.lag.is_some() && study.lag_limit().is_none() {
         let why = "--lag has no effect: this study's sampler waits for no results";
         return Err(Error::Usage(why.to_owned()));
@@ -67,18 +69,18 @@ pub(super) fn extended_budget(
             LAGS.end()
         )));
     }
-    let mut budget = Budget { lag: request.lag.or(now.lag), ..now };
-    for (key, _) in some {
+    let mut budget = Budget { lag: request.lag.or(current.lag), ..current };
+    for (key, _) in changed {
         match key {
-            "trials" => budget.trials = read.trials,
-            "epochs" => budget.epochs = read.epochs,
-            "wall_clock" => budget.wall_clock_seconds = read.wall_clock_seconds,
-            "compute" => budget.compute_seconds = read.compute_seconds,
-            "trial_timeout" => budget.trial_timeout_seconds = read.trial_timeout_seconds,
-            _ => budget.target = read.target,
+            "trials" => budget.trials = parsed.trials,
+            "epochs" => budget.epochs = parsed.epochs,
+            "wall_clock" => budget.wall_clock_seconds = parsed.wall_clock_seconds,
+            "compute" => budget.compute_seconds = parsed.compute_seconds,
+            "trial_timeout" => budget.trial_timeout_seconds = parsed.trial_timeout_seconds,
+            _ => budget.target = parsed.target,
         }
     }
-    for (key, _) in none {
+    for (key, _) in cleared {
         match key {
             "wall_clock" => budget.wall_clock_seconds = None,
             "compute" => budget.compute_seconds = None,
@@ -91,7 +93,7 @@ pub(super) fn extended_budget(
 }
 
 pub(super) fn check_extension(
-    recorded: &Recorded,
+    recorded: &RecordedStudy,
     budget: &Budget,
     warn: impl Fn(&str),
 ) -> Result<(), Error> {
@@ -99,14 +101,14 @@ pub(super) fn check_extension(
     let before = recorded.study.creation.spec.budget;
     let exited = study.trials.iter().filter(|trial| trial.exit.is_some()).count();
     let outlasts_programs = exited > 0 && budget.epochs > before.epochs;
-    let is_enqueued = orders::waiting(&recorded.folder)
+    let is_enqueued = inbox::pending(&recorded.folder)
         .iter()
         .flatten()
-        .any(|it| matches!(it.event.bare(), Event::ConfigWanted(..)));
+        .any(|request| matches!(request.event.bare(), Event::ConfigWanted(..)));
     let is_useful = outlasts_programs
         || is_enqueued && budget.trials > before.trials
         || budget.trial_timeout_seconds != before.trial_timeout_seconds;
-    expect_more(recorded, budget, is_useful || leaves_something(study, budget))?;
+    require_remaining_work(recorded, budget, is_useful || has_remaining_work(study, budget))?;
     if outlasts_programs {
         warn(&format!(
             "the program has already exited in {exited} of {} trials: those get no more epochs",
@@ -120,7 +122,11 @@ pub(super) fn check_extension(
 }
 
 /// A study of format 1 cannot rebuild its partitions, and has no checkpoints of its finished trials.
-fn check_migrated(recorded: &Recorded, budget: &Budget, warn: impl Fn(&str)) -> Result<(), Error> {
+fn check_migrated(
+    recorded: &RecordedStudy,
+    budget: &Budget,
+    warn: impl Fn(&str),
+) -> Result<(), Error> {
     let creation = &recorded.study.creation;
     let lacks_data = |folder: &RunFolder| {
         !creation.manifest.blobs().all(|blob| BlobStore::exists_in(&folder.blobs(), &blob.digest))
@@ -139,15 +145,15 @@ fn check_migrated(recorded: &Recorded, budget: &Budget, warn: impl Fn(&str)) -> 
 }
 
 /// Reparses a run's study file with overrides. Errors name the corresponding command-line flags.
-pub(super) fn reread(
-    recorded: &Recorded,
+pub(super) fn reparse(
+    recorded: &RecordedStudy,
     overrides: &[String],
     registry: &Registry,
 ) -> Result<StudyFile, Error> {
     let families = registry.declared();
     let document = &recorded.study.creation.document;
-    StudyFile::parse(document, "study.json", overrides, &families).map_err(|mistakes| {
-        let message = mistakes.to_string().replace("--set budget.", "--");
+    StudyFile::parse(document, "study.json", overrides, &families).map_err(|diagnostics| {
+        let message = diagnostics.to_string().replace("--set budget.", "--");
         Error::Usage(
             message
                 .replace("--wall_clock", "--wall-clock")
@@ -157,54 +163,54 @@ pub(super) fn reread(
 }
 
 /// Rejects a budget that leaves an ended study nothing to do.
-pub(super) fn expect_more(
-    recorded: &Recorded,
+pub(super) fn require_remaining_work(
+    recorded: &RecordedStudy,
     budget: &Budget,
     has_work: bool,
 ) -> Result<(), Error> {
     let study = &recorded.study;
     let title = recorded.title();
-    let refuse = |why: String| Err(Error::Usage(format!("{title} {why}")));
+    let reject = |why: String| Err(Error::Usage(format!("{title} {why}")));
     let seconds = |millis: u64| millis.div_ceil(1000);
     match study.phase {
-        Phase::Ended(Conclusion::Misread) => refuse(
+        Phase::Ended(Conclusion::Misread) => reject(
             "was stopped because its output is ambiguous: correct the study file and run it again"
                 .to_owned(),
         ),
         Phase::Ended(Conclusion::Cancelled) => {
-            refuse("was cancelled, expected one that can be resumed".to_owned())
+            reject("was cancelled, expected one that can be resumed".to_owned())
         }
         Phase::Ended(_)
             if budget
                 .wall_clock_seconds
-                .is_some_and(|it| it.saturating_mul(1000) <= study.active_millis) =>
+                .is_some_and(|limit| limit.saturating_mul(1000) <= study.active_millis) =>
         {
             let ran = seconds(study.active_millis);
-            refuse(format!("has run for {ran}s, expected a --wall-clock above that, +TIME or none"))
+            reject(format!("has run for {ran}s, expected a --wall-clock above that, +TIME or none"))
         }
         Phase::Ended(_)
             if budget
                 .compute_seconds
-                .is_some_and(|it| it.saturating_mul(1000) <= study.compute_millis) =>
+                .is_some_and(|limit| limit.saturating_mul(1000) <= study.compute_millis) =>
         {
             let took = seconds(study.compute_millis);
-            refuse(format!(
+            reject(format!(
                 "has computed for {took}s, expected a --compute above that, +TIME or none"
             ))
         }
-        Phase::Ended(_) if reached(study, budget) => {
-            refuse("has reached its target, expected another --target or none".to_owned())
+        Phase::Ended(_) if has_reached_target(study, budget) => {
+            reject("has reached its target, expected another --target or none".to_owned())
         }
         Phase::Ended(_) if !has_work => {
             let trials = study.trials.len();
             let epochs = study.creation.spec.budget.epochs;
             if Population::of(&study.creation.spec).is_some() {
-                return refuse(format!(
+                return reject(format!(
                     "is a population that has trained for its {epochs} epochs and cannot grow, expected \
                      more --epochs"
                 ));
             }
-            refuse(format!(
+            reject(format!(
                 "has had its {trials} trials of {epochs} epochs, expected more of either"
             ))
         }
@@ -212,21 +218,21 @@ pub(super) fn expect_more(
     }
 }
 
-fn reached(study: &Study, budget: &Budget) -> bool {
+fn has_reached_target(study: &Study, budget: &Budget) -> bool {
     let direction = study.creation.spec.objective.direction;
     let best = study.best().map(|(_, best)| best.value);
     best.zip(budget.target).is_some_and(|(best, target)| !direction.better(target, best))
 }
 
 /// Whether an ended study has work to do under `budget`.
-fn leaves_something(study: &Study, budget: &Budget) -> bool {
+fn has_remaining_work(study: &Study, budget: &Budget) -> bool {
     let mut spec = study.creation.spec.clone();
     spec.budget = *budget;
-    let goes_on = |trial: &wallaby_core::trial::Trial| trial.may_go_on(budget.epochs);
+    let can_continue = |trial: &wallaby_core::trial::Trial| trial.can_extend(budget.epochs);
     // Enqueued configurations come on top of a grid.
     let has_enqueued = !study.enqueued.is_empty()
-        && budget.trials.is_none_or(|it| it as usize > study.trials.len());
+        && budget.trials.is_none_or(|trials| trials as usize > study.trials.len());
     has_enqueued
         || spec.trials_max() > study.trials.len() as u64
-        || study.trials.iter().any(goes_on)
+        || study.trials.iter().any(can_continue)
 }

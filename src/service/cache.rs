@@ -4,10 +4,10 @@ use super::Service;
 use crate::api::requests::StudyRef;
 use crate::api::roles::Operation;
 use crate::error::Error;
-use crate::report::html::{self, Past};
+use crate::report::html::{self, Timeline};
 use crate::run::folder::{FolderError, LABEL, RunFolder};
 use crate::run::overview::{Overview, runs_in, state_and_progress};
-use crate::run::recorded::Recorded;
+use crate::run::recorded::RecordedStudy;
 use crate::run::tail::{self, TailReader};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,24 +15,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime};
 use wallaby_actors::cluster::api_types::{StudyInfo, StudyPhase};
 use wallaby_core::cluster::label::Label;
-use wallaby_core::record::Entry;
+use wallaby_core::record::JournalEntry;
 
 const STUDIES_MAX: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Cache {
     /// With the time of the last access.
-    studies: Mutex<BTreeMap<StudyRef, (Instant, Slot)>>,
+    studies: Mutex<BTreeMap<StudyRef, (Instant, CacheEntry)>>,
     overviews: Mutex<BTreeMap<PathBuf, (Version, Overview)>>,
 }
 
 /// Concurrent readers of a study wait for the one that loads it.
-type Slot = Arc<Mutex<Option<Snapshot>>>;
+type CacheEntry = Arc<Mutex<Option<Snapshot>>>;
 
 /// A study replayed from its records, of which only the first and the last are kept.
 pub(super) struct Snapshot {
-    pub(super) recorded: Recorded,
-    pub(super) past: Past,
+    pub(super) recorded: RecordedStudy,
+    pub(super) timeline: Timeline,
     pub(super) records: u64,
     /// As of the last full read.
     pub(super) version: Version,
@@ -40,19 +40,19 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn new(mut recorded: Recorded, version: Version) -> Self {
-        let past = Past::of(&recorded.entries);
+    pub(super) fn new(mut recorded: RecordedStudy, version: Version) -> Self {
+        let timeline = Timeline::from_entries(&recorded.entries);
         let records = recorded.entries.len() as u64;
         recorded.forget_entries();
         // A journal that could not be copied was read under its lock, which others need.
         recorded.lock = None;
-        Self { recorded, past, records, version, tail: TailReader::default() }
+        Self { recorded, timeline, records, version, tail: TailReader::default() }
     }
 
-    pub(super) fn extend(&mut self, entries: Vec<Entry>) -> Result<(), Error> {
+    pub(super) fn extend(&mut self, entries: Vec<JournalEntry>) -> Result<(), Error> {
         for entry in entries {
             self.records += 1;
-            self.past.add(&entry);
+            self.timeline.add(&entry);
             self.recorded.apply(entry)?;
         }
         Ok(())
@@ -68,8 +68,9 @@ pub(crate) enum Version {
 
 impl Version {
     pub(super) fn of_run(folder: &RunFolder) -> Self {
-        let modified = |path: PathBuf| path.metadata().and_then(|it| it.modified()).ok();
-        let process = match folder.lock_to_read() {
+        let modified =
+            |path: PathBuf| path.metadata().and_then(|metadata| metadata.modified()).ok();
+        let process = match folder.lock_shared() {
             Err(FolderError::InUse { process, .. }) => Some(process),
             _ => None,
         };
@@ -107,7 +108,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Cache {
-    fn slot(&self, study: &StudyRef) -> Slot {
+    fn entry(&self, study: &StudyRef) -> CacheEntry {
         let mut studies = locked(&self.studies);
         let slot = studies.remove(study).map(|(_, slot)| slot).unwrap_or_default();
         studies.insert(study.clone(), (Instant::now(), Arc::clone(&slot)));
@@ -134,7 +135,7 @@ impl Service {
         compute: impl FnOnce(&Snapshot) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let handle = self.open(operation, study)?;
-        let slot = self.cache.slot(study);
+        let slot = self.cache.entry(study);
         let mut snapshot = locked(&slot);
         handle.refresh(&mut snapshot)?;
         compute(snapshot.as_ref().expect("a refresh that succeeds leaves a snapshot"))
@@ -151,8 +152,10 @@ impl Service {
                 return Some(overview.clone());
             }
             let study = StudyRef::Local(path.clone());
-            let overview = Overview::read_by(folder, |_| {
-                self.view(Operation::ListStudies, &study, |it| Ok(state_and_progress(&it.recorded)))
+            let overview = Overview::read_with(folder, |_| {
+                self.view(Operation::ListStudies, &study, |snapshot| {
+                    Ok(state_and_progress(&snapshot.recorded))
+                })
             })?;
             known.insert(path, (version, overview.clone()));
             Some(overview)

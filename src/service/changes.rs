@@ -1,16 +1,16 @@
 //! Operations that change an existing study.
 
 use super::Service;
-use super::budget::{check_extension, expect_more, extended_budget, reread};
-use super::handle::{Delivery, StudyHandle};
+use super::budget::{check_extension, extended_budget, reparse, require_remaining_work};
+use super::handle::{ChangeOutcome, StudyHandle};
 use super::training::Runnable;
 use crate::api::requests::{ExtendRequest, LabelRequest, RetryRequest, StudyRef};
 use crate::api::responses::Ack;
 use crate::api::roles::Operation;
 use crate::error::Error;
-use crate::format::text::listed;
+use crate::format::text::truncated_list;
 use crate::run::code::python_host::{PythonHost, resume_advice};
-use crate::run::recorded::Recorded;
+use crate::run::recorded::RecordedStudy;
 use std::path::Path;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
@@ -55,7 +55,7 @@ impl Service {
         request: &ExtendRequest,
     ) -> Result<Accepted, Error> {
         let handle = self.open(Operation::ExtendStudy, study)?;
-        self.once(&*handle, study, request, |recorded, key| {
+        self.apply_once(&*handle, study, request, |recorded, key| {
             let budget = extended_budget(request, &recorded, &self.registry)?;
             check_extension(&recorded, &budget, |warning| self.warn(warning))?;
             drop(recorded);
@@ -70,25 +70,25 @@ impl Service {
         if assignments.is_empty() {
             return Err(Error::Usage("config: expected at least one hyperparameter".to_owned()));
         }
-        self.once(&*handle, study, assignments, |recorded, key| {
+        self.apply_once(&*handle, study, assignments, |recorded, key| {
             let overrides: Vec<_> =
-                assignments.iter().map(|it| format!("search.first.{it}")).collect();
-            let file = reread(&recorded, &overrides, &self.registry).map_err(|error| {
+                assignments.iter().map(|assignment| format!("search.first.{assignment}")).collect();
+            let file = reparse(&recorded, &overrides, &self.registry).map_err(|error| {
                 Error::Usage(error.to_string().replace("--set search.first.", ""))
             })?;
             let config = file.search.first.into_iter().next().unwrap_or_default();
-            let has_room = has_room(&recorded)?;
-            let host = PythonHost::of_recorded(&recorded);
+            let has_budget = allows_another_trial(&recorded)?;
+            let host = PythonHost::for_recorded(&recorded);
             drop(recorded);
             match handle.send(Event::ConfigWanted(config).once(key))? {
-                _ if !has_room && host.is_some() => self.warn(&format!(
+                _ if !has_budget && host.is_some() => self.warn(&format!(
                     "its budget is spent: {} with more `trials` runs this trial",
                     resume_hint(&*handle, study)
                 )),
-                _ if !has_room => self.warn(&format!(
+                _ if !has_budget => self.warn(&format!(
                     "its budget is spent: `wallaby extend {study} --trials +1` runs this trial"
                 )),
-                Delivery::Applied => {}
+                ChangeOutcome::Applied => {}
                 _ => self.warn(&format!("{} resumes the study", resume_hint(&*handle, study))),
             }
             Ok(Ack::of(study, "the configuration is queued as the next trial".to_owned()))
@@ -107,9 +107,9 @@ impl Service {
             self.warn(&format!("{study} has no failed trial to retry"));
             return Ok(Ack::of(study, String::new()).into());
         }
-        expect_more(&recorded, &recorded.study.creation.spec.budget, true)?;
+        require_remaining_work(&recorded, &recorded.study.creation.spec.budget, true)?;
         drop(recorded);
-        let message = format!("queued again: {}", listed(&trials));
+        let message = format!("queued again: {}", truncated_list(&trials));
         Ok(self.accept(&*handle, study, handle.send(Event::RetryWanted(trials))?, message))
     }
 
@@ -117,18 +117,18 @@ impl Service {
         &self,
         handle: &dyn StudyHandle,
         study: &StudyRef,
-        delivery: Delivery,
+        delivery: ChangeOutcome,
         message: String,
     ) -> Accepted {
         let ack = Ack::of(study, message);
         match delivery {
-            Delivery::Idle(runnable) => return Accepted { ack, runnable: Some(runnable) },
-            Delivery::Blocked(process) => self.warn(&format!(
+            ChangeOutcome::Idle(runnable) => return Accepted { ack, runnable: Some(runnable) },
+            ChangeOutcome::Blocked(process) => self.warn(&format!(
                 "{study} is locked by process {process}, which does not run it: {} applies \
                  the change afterwards",
                 resume_hint(handle, study)
             )),
-            Delivery::Applied => {}
+            ChangeOutcome::Applied => {}
         }
         ack.into()
     }
@@ -147,8 +147,9 @@ impl Service {
             (None, note) => change.note = note,
             (Some(_), None) => return Err(Error::Usage("trial: expected a note too".to_owned())),
             (Some(trial), Some(note)) => {
-                let count = self
-                    .view(Operation::LabelStudy, study, |it| Ok(it.recorded.study.trials.len()))?;
+                let count = self.view(Operation::LabelStudy, study, |snapshot| {
+                    Ok(snapshot.recorded.study.trials.len())
+                })?;
                 if trial as usize >= count {
                     let why = format!("{study} has {count} trials, numbered from 0");
                     return Err(Error::Usage(format!("--trial {trial}: {why}")));
@@ -180,7 +181,7 @@ fn resume_hint(handle: &dyn StudyHandle, study: &StudyRef) -> String {
 }
 
 /// Whether the budget allows another trial. A full population never does, which is an error.
-fn has_room(recorded: &Recorded) -> Result<bool, Error> {
+fn allows_another_trial(recorded: &RecordedStudy) -> Result<bool, Error> {
     let study = &recorded.study;
     if let PolicyKind::Population { size, .. } = study.creation.spec.search.policy
         && study.trials.len() >= size as usize
@@ -195,9 +196,10 @@ fn has_room(recorded: &Recorded) -> Result<bool, Error> {
 /// The `named` trials, which must have failed; by default all that have.
 fn failed_trials(study: &Study, named: &[u32]) -> Result<Vec<TrialId>, Error> {
     let failed: Vec<u32> =
-        study.trials.iter().filter(|it| it.can_retry()).map(|it| it.id.0).collect();
+        study.trials.iter().filter(|trial| trial.can_retry()).map(|trial| trial.id.0).collect();
     if let Some(other) = named.iter().find(|trial| !failed.contains(trial)) {
-        let choices = if failed.is_empty() { "there is none".to_owned() } else { listed(&failed) };
+        let choices =
+            if failed.is_empty() { "there is none".to_owned() } else { truncated_list(&failed) };
         return Err(Error::Usage(format!(
             "trial {other} cannot be retried, expected a failed trial: {choices}"
         )));

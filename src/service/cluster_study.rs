@@ -1,16 +1,16 @@
 //! A study in a cluster.
 
 use super::cache::{Snapshot, Version};
-use super::fetch::{Extent, Fetched, fetch};
-use super::handle::{Delivery, StudyHandle, VersionFuture};
+use super::fetch::{FetchOptions, Fetched, fetch};
+use super::handle::{ChangeOutcome, StudyHandle, VersionFuture};
 use super::local::LOG_POLL;
 use super::training::Runnable;
-use super::{Service, Watching};
+use super::{Service, StudyWatcher};
 use crate::cluster::{Client, ClusterError, RemoteStudy, block_on};
 use crate::error::Error;
 use crate::run::code::python_host::PythonHost;
-use crate::run::recorded::Recorded;
-use crate::run::results::{final_state, is_opaque, write_best};
+use crate::run::recorded::RecordedStudy;
+use crate::run::results::{final_checkpoint, is_opaque, write_best};
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use std::collections::BTreeMap;
@@ -43,11 +43,14 @@ pub(super) struct ClusterStudy {
 }
 
 impl StudyHandle for ClusterStudy {
-    fn read(&self) -> Result<Recorded, Error> {
-        Recorded::of_cluster(block_on(RemoteStudy::read(Arc::clone(&self.client), &self.name))?)
+    fn read(&self) -> Result<RecordedStudy, Error> {
+        RecordedStudy::from_cluster(block_on(RemoteStudy::read(
+            Arc::clone(&self.client),
+            &self.name,
+        ))?)
     }
 
-    fn acquire(&self) -> Result<Recorded, Error> {
+    fn acquire(&self) -> Result<RecordedStudy, Error> {
         self.read()
     }
 
@@ -55,8 +58,11 @@ impl StudyHandle for ClusterStudy {
         let Self { client, name } = self;
         let info = block_on(client.study(name))?;
         let version = Version::from(&info);
-        cached.take_if(|it| !it.version.is_same_study(&version) || it.records > info.records);
-        while let Some(from) = cached.as_ref().map(|it| it.records).filter(|it| *it < info.records)
+        cached.take_if(|snapshot| {
+            !snapshot.version.is_same_study(&version) || snapshot.records > info.records
+        });
+        while let Some(from) =
+            cached.as_ref().map(|records| records.records).filter(|records| *records < info.records)
         {
             let entries = block_on(client.records(name, from, Duration::ZERO))?;
             let Some(mut snapshot) = cached.take_if(|_| !entries.is_empty()) else { break };
@@ -74,8 +80,8 @@ impl StudyHandle for ClusterStudy {
         Box::pin(async { Ok(Version::from(&self.client.study(&self.name).await?)) })
     }
 
-    fn follow(&self) -> Result<Watching, Error> {
-        block_on(Watching::start(Arc::clone(&self.client), &self.name))
+    fn follow(&self) -> Result<StudyWatcher, Error> {
+        block_on(StudyWatcher::start(Arc::clone(&self.client), &self.name))
     }
 
     fn require_default_output(&self, value: &str) -> Result<(), Error> {
@@ -86,11 +92,11 @@ impl StudyHandle for ClusterStudy {
     fn fetch(
         &self,
         folder: &Path,
-        extent: Extent,
+        options: FetchOptions,
         registry: &Registry,
         warn: &dyn Fn(&str),
     ) -> Result<Fetched, Error> {
-        block_on(fetch(&self.client, &self.name, folder, extent, registry, warn))
+        block_on(fetch(&self.client, &self.name, folder, options, registry, warn))
     }
 
     fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error> {
@@ -100,7 +106,7 @@ impl StudyHandle for ClusterStudy {
         }
     }
 
-    fn best_weights(&self, recorded: &Recorded) -> Result<Option<Digest>, Error> {
+    fn best_weights(&self, recorded: &RecordedStudy) -> Result<Option<Digest>, Error> {
         let Some((_, best)) = recorded.study.best() else { return Ok(None) };
         if is_opaque(&recorded.study) {
             return Ok(Some(best.state));
@@ -108,12 +114,12 @@ impl StudyHandle for ClusterStudy {
         Ok(self.blob(best.state)?.and_then(|state| Some(Digest::of(&exported(&state).ok()?.bytes))))
     }
 
-    fn provide_best(&self, recorded: &Recorded) -> Result<(), Error> {
+    fn provide_best(&self, recorded: &RecordedStudy) -> Result<(), Error> {
         let Some((_, best)) = recorded.study.best() else { return Ok(()) };
-        recorded.bring_best()?;
-        recorded.bring(final_state(&recorded.study).into_iter())?;
+        recorded.fetch_best()?;
+        recorded.fetch_blobs(final_checkpoint(&recorded.study).into_iter())?;
         let blobs = BlobStore::open(&recorded.folder.blobs())?;
-        if !blobs.is_whole(&best.state)? {
+        if !blobs.is_intact(&best.state)? {
             return Ok(());
         }
         write_best(&recorded.folder, &recorded.study, &recorded.facts()?, best.state, &blobs)
@@ -152,7 +158,7 @@ impl StudyHandle for ClusterStudy {
         }
     }
 
-    fn send(&self, event: Event) -> Result<Delivery, Error> {
+    fn send(&self, event: Event) -> Result<ChangeOutcome, Error> {
         let Self { client, name } = self;
         // A node of an older release would accept the budget but ignore its lag.
         if matches!(event.bare(), Event::BudgetWanted(budget) if budget.lag.is_some()) {
@@ -169,7 +175,7 @@ impl StudyHandle for ClusterStudy {
                 return Err(error.into());
             }
         }
-        Ok(Delivery::Applied)
+        Ok(ChangeOutcome::Applied)
     }
 
     /// The cluster runs it, and a paused study stays paused.

@@ -13,8 +13,9 @@ pub(super) fn check_nodes(
     nodes: &[NodeInfo],
     warn: &dyn Fn(&str),
 ) -> Result<Option<DeviceKind>, Error> {
-    let is_worker =
-        |it: &&NodeInfo| it.slots > 0 && !matches!(it.state, NodeState::Left | NodeState::Draining);
+    let is_worker = |node: &&NodeInfo| {
+        node.slots > 0 && !matches!(node.state, NodeState::Left | NodeState::Draining)
+    };
     let mut workers: Vec<&NodeInfo> = nodes.iter().filter(is_worker).collect();
     let mut device = file.required_device();
     if file.workload().is_user_code() {
@@ -24,21 +25,23 @@ pub(super) fn check_nodes(
         warn("no live node has a slot: the study waits until one joins");
         return Ok(device);
     }
-    if let Some(wanted) = device {
-        let has_it =
-            |it: &&NodeInfo| it.device.as_ref().is_none_or(|own| *own == wanted.to_string());
-        if workers.iter().any(has_it) {
-            workers.retain(has_it);
-        } else if wanted == DeviceKind::Cpu {
+    if let Some(required) = device {
+        let has_device = |node: &&NodeInfo| {
+            node.device.as_ref().is_none_or(|name| *name == required.to_string())
+        };
+        if workers.iter().any(has_device) {
+            workers.retain(has_device);
+        } else if required == DeviceKind::Cpu {
             // Exported and cloned studies state the default.
             warn("run.device is cpu, but all nodes train on GPUs: the study runs on those");
             device = None;
         } else {
-            let describe =
-                |it: &&NodeInfo| format!("{} has {}", it.name, it.device.as_deref().unwrap_or("?"));
+            let describe = |node: &&NodeInfo| {
+                format!("{} has {}", node.name, node.device.as_deref().unwrap_or("?"))
+            };
             let found: Vec<String> = workers.iter().map(describe).collect();
             return Err(Error::Unfit(format!(
-                "run.device: no node has {wanted} ({}); start one with `--device {wanted}`, or submit \
+                "run.device: no node has {required} ({}); start one with `--device {required}`, or submit \
                  with `--set run.device=auto`",
                 found.join(", ")
             )));
@@ -64,7 +67,8 @@ fn outside_largest_class(workers: &[&NodeInfo], nodes: &[NodeInfo]) -> Option<St
     for node in workers.iter() {
         *slots.entry(&node.numerics).or_default() += node.slots;
     }
-    let leads = |class| nodes.iter().any(|it| it.role == Role::Leader && it.numerics == class);
+    let leads =
+        |class| nodes.iter().any(|node| node.role == Role::Leader && node.numerics == class);
     let (largest, _) = slots.into_iter().max_by_key(|(class, slots)| (*slots, leads(*class)))?;
     let others = workers.iter().filter(|node| node.numerics != largest);
     let names: Vec<&str> = others.map(|node| node.name.as_str()).collect();
@@ -79,6 +83,6 @@ pub(super) fn live_slots(nodes: &[NodeInfo]) -> u32 {
 /// A warning if a running study's lag leaves slots of these nodes idle.
 pub(crate) fn idle_slots(study: &StudyInfo, nodes: &[NodeInfo]) -> Option<String> {
     let limit = study.lag_limit.filter(|_| study.phase == StudyPhase::Running);
-    let left = study.trials_max.saturating_sub(study.trials_done);
-    crate::report::idle_slots::advice(limit, left, live_slots(nodes), &study.name)
+    let remaining = study.trials_max.saturating_sub(study.trials_done);
+    crate::report::idle_slots::advice(limit, remaining, live_slots(nodes), &study.name)
 }

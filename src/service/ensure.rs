@@ -12,7 +12,7 @@ use crate::api::roles::Operation;
 use crate::error::{ClusterError, Error};
 use crate::run::code::python_host;
 use crate::run::folder::FolderError;
-use crate::run::launch::{Prepared, understand_by};
+use crate::run::launch::{PreparedStudy, inspect_with_shards};
 use crate::run::same_study::match_data;
 use crate::study_file::StudyFile;
 use std::sync::Arc;
@@ -64,11 +64,11 @@ impl Service {
     }
 
     /// `None` if the study has none, or it cannot be read now.
-    fn current_data(&self, file: &StudyFile, handle: &dyn StudyHandle) -> Option<Prepared> {
+    fn current_data(&self, file: &StudyFile, handle: &dyn StudyHandle) -> Option<PreparedStudy> {
         let find_shards = |file: &StudyFile| handle.find_shards(self, file);
-        let understood = (!file.data.is_absent())
-            .then(|| understand_by(file.clone(), Arc::new(|_| ()), &find_shards))?;
-        let prepared = understood.and_then(|it| it.prepare(&std::env::temp_dir()));
+        let inspection = (!file.data.is_absent())
+            .then(|| inspect_with_shards(file.clone(), Arc::new(|_| ()), &find_shards))?;
+        let prepared = inspection.and_then(|inspection| inspection.prepare(&std::env::temp_dir()));
         let unreadable =
             |error| self.warn(&format!("cannot check whether the data has changed: {error}"));
         prepared.map_err(unreadable).ok()
@@ -82,12 +82,12 @@ impl Service {
         study: &Study,
     ) -> Result<Ensured, Error> {
         let larger = larger_budget(file, study);
-        let goes_on = larger.is_some() || !matches!(study.phase, Phase::Ended(_));
+        let continues = larger.is_some() || !matches!(study.phase, Phase::Ended(_));
         let runnable = match larger {
             Some(request) => self.extend(&name, &request)?.runnable,
             None => handle.claim()?,
         };
-        if handle.restores_data_on_submit() && goes_on && !file.data.is_absent() {
+        if handle.restores_data_on_submit() && continues && !file.data.is_absent() {
             return Ok(Ensured::Restore(name));
         }
         Ok(Ensured::Exists(name, runnable))
@@ -116,9 +116,10 @@ fn larger_budget(file: &StudyFile, study: &Study) -> Option<ExtendRequest> {
     let spec = &study.creation.spec;
     let trials = study.trials_max().max(study.trials.len() as u64);
     let grid = spec.search.space.grid_len().filter(|_| spec.search.sampler == SamplerKind::Grid);
-    let larger = |key: &str, wanted: Option<u32>, current: u64| {
-        let wanted = wanted.filter(|it| file.stated.contains(key) && u64::from(*it) > current);
-        wanted.map(|it| it.to_string())
+    let larger = |key: &str, requested: Option<u32>, current: u64| {
+        let requested =
+            requested.filter(|count| file.stated.contains(key) && u64::from(*count) > current);
+        requested.map(|count| count.to_string())
     };
     let request = ExtendRequest {
         // A grid may have fewer points than the budget has trials.

@@ -1,30 +1,30 @@
 //! Operations that copy a study elsewhere: tables, TensorBoard, MLflow, or a run folder.
 
-use super::fetch::{Extent, Fetched};
+use super::fetch::{FetchOptions, Fetched};
 use super::handle::StudyHandle;
-use super::{Service, Watching};
+use super::{Service, StudyWatcher};
 use crate::api::requests::{ExportFormat, ExportRequest, StudyRef};
 use crate::api::responses::ExportedTable;
 use crate::api::roles::Operation;
 use crate::cluster::block_on;
 use crate::error::Error;
-use crate::format::sheet::{Formulas, Sheet};
-use crate::report::progress::Progress;
+use crate::format::data_frame::{DataFrame, Formulas};
+use crate::report::progress::ProgressReporter;
 use crate::report::ranking;
 use crate::run::folder::TENSORBOARD;
-use crate::run::recorded::{Recorded, facts_of};
-use crate::system::scratch::Scratch;
-use crate::system::whole_file::write_out;
-use crate::trackers::{Mlflow, TensorBoard, mlflow_server, retell};
+use crate::run::recorded::{RecordedStudy, metadata_of};
+use crate::system::atomic_file::write_out;
+use crate::system::scratch::ScratchDir;
+use crate::trackers::{Mlflow, TensorBoard, mlflow_server, replay_into};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use wallaby_core::study::Phase;
 
 /// A temporary file or folder, for a client to download.
-pub(crate) struct Archive {
+pub(crate) struct TemporaryDownload {
     pub(crate) path: PathBuf,
-    _scratch: Scratch,
+    _scratch: ScratchDir,
 }
 
 /// What an export has produced.
@@ -36,31 +36,31 @@ pub(crate) enum Exported {
 
 impl Service {
     /// Has `write` create a temporary file or folder called `name`, for a download.
-    pub(crate) fn archive<T>(
+    pub(crate) fn temporary_download<T>(
         &self,
         name: &str,
         write: impl FnOnce(&Path) -> Result<T, Error>,
-    ) -> Result<Archive, Error> {
-        let scratch = Scratch::new(&self.workspace())?;
+    ) -> Result<TemporaryDownload, Error> {
+        let scratch = ScratchDir::new(&self.workspace())?;
         let folder = scratch.join("out");
         std::fs::create_dir(&folder).map_err(|source| Error::file(&folder, source))?;
         let path = folder.join(name);
-        write(&path).map(|_| Archive { path, _scratch: scratch })
+        write(&path).map(|_| TemporaryDownload { path, _scratch: scratch })
     }
 
     pub(crate) fn fetch(
         &self,
         study: &StudyRef,
         folder: &Path,
-        extent: Extent,
+        options: FetchOptions,
     ) -> Result<Fetched, Error> {
         let handle = self.open_with_cluster(Operation::FetchStudy, study)?;
-        handle.fetch(folder, extent, &self.registry, &*self.warnings)
+        handle.fetch(folder, options, &self.registry, &*self.warnings)
     }
 
     /// Reads a cluster study in order to follow it.
-    pub(crate) async fn watch(&self, name: &str) -> Result<Watching, Error> {
-        Watching::start(Arc::clone(self.client(Operation::FollowStudy)?), name).await
+    pub(crate) async fn watch(&self, name: &str) -> Result<StudyWatcher, Error> {
+        StudyWatcher::start(Arc::clone(self.client(Operation::FollowStudy)?), name).await
     }
 
     /// `out` defaults to a subfolder of the run. With `follow`, a tracker is fed until the study ends.
@@ -95,9 +95,9 @@ impl Service {
         };
         let formulas = Formulas { raw: request.raw };
         let (extension, encode): (_, &Encode) = match format {
-            ExportFormat::Csv => ("csv", &move |_, sheet| Ok(sheet.to_csv_with(formulas))),
-            ExportFormat::Json => ("json", &|_, sheet| Ok(sheet.to_json().into_bytes())),
-            ExportFormat::Parquet => ("parquet", &|name, sheet| sheet.to_parquet(name)),
+            ExportFormat::Csv => ("csv", &move |_, frame| Ok(frame.to_csv_with(formulas))),
+            ExportFormat::Json => ("json", &|_, frame| Ok(frame.to_json().into_bytes())),
+            ExportFormat::Parquet => ("parquet", &|name, frame| frame.to_parquet(name)),
             ExportFormat::Mlflow => {
                 return self
                     .log_to_mlflow(&*handle, study, &recorded, followed)
@@ -114,12 +114,12 @@ impl Service {
         let folder = folder("export")?;
         std::fs::create_dir_all(&folder)
             .map_err(|source| Error::out(&folder, "a folder for the tables", source))?;
-        let write = |(table, sheet): (&'static str, Sheet)| {
+        let write = |(table, frame): (&'static str, DataFrame)| {
             let path = folder.join(format!("{table}.{extension}"));
-            let bytes = encode(table, &sheet).map_err(Error::Unexpected)?;
+            let bytes = encode(table, &frame).map_err(Error::Unexpected)?;
             write_out(&path, &bytes)?;
             let path = path.to_string_lossy().into_owned();
-            Ok(ExportedTable { table, path, rows: sheet.rows.len(), bytes: bytes.len() })
+            Ok(ExportedTable { table, path, rows: frame.rows.len(), bytes: bytes.len() })
         };
         let study = &recorded.study;
         let tables = [
@@ -138,25 +138,25 @@ impl Service {
         out: Option<&Path>,
     ) -> Result<Option<Mlflow>, Error> {
         let expected = |what: &str| Error::Usage(format!("--follow: expected {what}"));
-        let mut watching = handle.follow()?;
-        let study = watching.study();
-        let entries = watching.entries();
+        let mut watcher = handle.follow()?;
+        let study = watcher.study();
+        let entries = watcher.entries();
         let mut mlflow = None;
-        let mut listener: Box<dyn Progress> = match format {
+        let mut listener: Box<dyn ProgressReporter> = match format {
             ExportFormat::Tensorboard => {
                 let out = out.ok_or_else(|| expected("--out DIR for the files"))?;
-                let metrics = facts_of(&study.creation)?.metrics(study);
+                let metrics = metadata_of(&study.creation)?.metrics(study);
                 Box::new(TensorBoard::open(out, study, entries, &metrics)?)
             }
             ExportFormat::Mlflow => {
                 let mut listener = mlflow.insert(Mlflow::start(&server()?, name, study)).listener();
-                retell(entries, &mut listener)?;
+                replay_into(entries, &mut listener)?;
                 Box::new(listener)
             }
             _ => return Err(expected("--format tensorboard or mlflow")),
         };
         let ended = |phase: &Phase| matches!(phase, Phase::Ended(_));
-        block_on(watching.follow(&mut *listener, ended, &*self.warnings))?;
+        block_on(watcher.follow(&mut *listener, ended, &*self.warnings))?;
         Ok(mlflow)
     }
 
@@ -164,7 +164,7 @@ impl Service {
         &self,
         handle: &dyn StudyHandle,
         study: &StudyRef,
-        recorded: &Recorded,
+        recorded: &RecordedStudy,
         followed: Option<Mlflow>,
     ) -> Result<String, Error> {
         let server = server()?;
@@ -173,7 +173,7 @@ impl Service {
             Some(mlflow) => mlflow,
             None => {
                 let mlflow = Mlflow::start(&server, &name, &recorded.study);
-                retell(&recorded.entries, &mut mlflow.listener())?;
+                replay_into(&recorded.entries, &mut mlflow.listener())?;
                 mlflow
             }
         };
@@ -188,7 +188,7 @@ impl Service {
 }
 
 /// Encodes a named table.
-type Encode = dyn Fn(&str, &Sheet) -> Result<Vec<u8>, String>;
+type Encode = dyn Fn(&str, &DataFrame) -> Result<Vec<u8>, String>;
 
 fn server() -> Result<String, Error> {
     let why = "no MLflow server is configured, expected its URL in MLFLOW_TRACKING_URI";

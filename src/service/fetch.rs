@@ -1,24 +1,24 @@
 //! Downloads a cluster study into a run folder, as `run` would have left it, so that all commands
 //! for run folders work on it without the cluster.
 
-use crate::cluster::distant::bring;
-use crate::cluster::records::{OUTAGE_MAX, patiently};
+use crate::cluster::records::{OUTAGE_MAX, retry_through_outage};
+use crate::cluster::remote_blobs::fetch_blobs;
 use crate::cluster::{Client, ClusterError, RemoteStudy};
 use crate::error::Error;
 use crate::report::files::{write_report, write_tables};
+use crate::run::best_checkpoint::recorded_best_checkpoints;
 use crate::run::best_model::BestModel;
-use crate::run::best_state::recorded_best_states;
-use crate::run::folder::{About, FolderError, Lock, RunFolder};
+use crate::run::folder::{FolderError, Lock, RunFolder, RunMetadata};
 use crate::run::launch::{THIS_NODE, local_execution};
-use crate::run::open::{THE_STUDY, require_ours};
-use crate::run::recorded::{Recorded, migrate};
+use crate::run::open::{LOCAL_STUDY, require_same_study};
+use crate::run::recorded::{RecordedStudy, migrate};
 use crate::run::results::{irreplaceable, write_best};
 use std::path::Path;
 use std::sync::Arc;
 use wallaby_actors::history::entries_of;
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::label::{Label, LabelChange};
-use wallaby_core::record::Entry;
+use wallaby_core::record::JournalEntry;
 use wallaby_core::study::Phase;
 use wallaby_journal::journal_of;
 use wallaby_journal::{Journal, read_journal};
@@ -26,7 +26,7 @@ use wallaby_train::Registry;
 use wallaby_util::atomic_file::{self, Durability};
 
 /// Records per journal commit.
-const BATCH: usize = 1000;
+const BATCH_SIZE: usize = 1000;
 
 /// A summary of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(crate) struct Fetched {
 
 /// What to fetch besides the records and the best model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Extent {
+pub(crate) struct FetchOptions {
     /// Download the partitions, unless they are shards in place. Without them, `verify` reads the
     /// data from its source.
     pub(crate) data: bool,
@@ -57,30 +57,30 @@ pub(crate) async fn fetch(
     client: &Arc<Client>,
     name: &str,
     path: &Path,
-    extent: Extent,
+    options: FetchOptions,
     registry: &Registry,
     warn: impl Fn(&str),
 ) -> Result<Fetched, Error> {
-    let again = |error: &ClusterError| {
+    let warn_retry = |error: &ClusterError| {
         warn(&format!("{error}\ntrying again for up to {} s", OUTAGE_MAX.as_secs()));
     };
-    patiently(async || client.nodes().await, again).await?;
+    retry_through_outage(async || client.nodes().await, warn_retry).await?;
     let remote = RemoteStudy::read(Arc::clone(client), name).await?;
     let folder = RunFolder::at(path);
     let study = &remote.study;
-    let lock = begin(&folder, &remote)?;
+    let lock = claim_folder(&folder, &remote)?;
     replace_journal(&folder, &remote.entries).await?;
     let store = Arc::new(BlobStore::open(&folder.blobs())?);
     let manifest = &study.creation.manifest;
-    let with_data = extent.data && !manifest.is_in_place();
+    let with_data = options.data && !manifest.is_in_place();
     let rows = manifest.data().map(|blob| blob.digest).filter(|_| with_data);
     let test =
-        manifest.test_blobs().map(|blob| blob.digest).filter(|_| !with_data && extent.computed);
+        manifest.test_blobs().map(|blob| blob.digest).filter(|_| !with_data && options.computed);
     let best = study.best().map(|(_, best)| best.state);
     let others = irreplaceable(study).filter(|digest| Some(*digest) != best);
-    let wanted = best.into_iter().chain(others).chain(test).chain(rows);
-    let brought = bring(client, wanted, &store, Some(&warn)).await?;
-    if let Some((why, others)) = brought.missing.split_first() {
+    let digests = best.into_iter().chain(others).chain(test).chain(rows);
+    let fetched = fetch_blobs(client, digests, &store, Some(&warn)).await?;
+    if let Some((why, others)) = fetched.missing.split_first() {
         let others = match others.len() {
             0 => String::new(),
             others => format!(", and {others} others are missing too"),
@@ -93,21 +93,21 @@ pub(crate) async fn fetch(
     let ended = matches!(study.phase, Phase::Ended(_));
     let records = remote.entries.len();
     // The rest is local computation, without network access.
-    leave_results(folder, &lock, registry, extent, warn)?;
-    Ok(Fetched { records, bytes: brought.bytes, ended })
+    write_results(folder, &lock, registry, options, warn)?;
+    Ok(Fetched { records, bytes: fetched.bytes, ended })
 }
 
 /// Locks the folder, checks that it can hold this study, and writes its metadata.
-fn begin(folder: &RunFolder, remote: &RemoteStudy) -> Result<Lock, Error> {
+fn claim_folder(folder: &RunFolder, remote: &RemoteStudy) -> Result<Lock, Error> {
     let creation = &remote.study.creation;
     let fingerprint = creation.fingerprint.to_string();
-    require_ours(folder, &fingerprint, false)?;
+    require_same_study(folder, &fingerprint, false)?;
     let lock = folder.lock()?;
-    require_ours(folder, &fingerprint, false)?;
+    require_same_study(folder, &fingerprint, false)?;
     migrate(folder, &lock)?;
-    require_earlier(folder, &remote.entries)?;
+    require_journal_prefix(folder, &remote.entries)?;
     folder.write("study.json", creation.document.as_bytes())?;
-    folder.set_about(&About::new(&creation.spec.name, creation.fingerprint))?;
+    folder.set_metadata(&RunMetadata::new(&creation.spec.name, creation.fingerprint))?;
     // Keep tags and notes that were written locally.
     let Label { note, tags, trials, .. } = remote.info.label.clone();
     if folder.label() == Label::default() {
@@ -123,12 +123,12 @@ fn begin(folder: &RunFolder, remote: &RemoteStudy) -> Result<Lock, Error> {
 
 /// Fails unless the folder's journal is a prefix of `entries`. Otherwise it holds another run of
 /// the same study.
-fn require_earlier(folder: &RunFolder, entries: &[Entry]) -> Result<(), Error> {
+fn require_journal_prefix(folder: &RunFolder, entries: &[JournalEntry]) -> Result<(), Error> {
     if !folder.journal().exists() {
         return Ok(());
     }
     let (records, _) = read_journal(&folder.journal())?;
-    if entries.starts_with(&entries_of(THE_STUDY, &records)?) {
+    if entries.starts_with(&entries_of(LOCAL_STUDY, &records)?) {
         return Ok(());
     }
     let why = "holds another run of this study, expected a new folder or one that this study was \
@@ -137,40 +137,41 @@ fn require_earlier(folder: &RunFolder, entries: &[Entry]) -> Result<(), Error> {
 }
 
 /// Replaces the journal atomically, so that an interrupted fetch leaves the old one.
-async fn replace_journal(folder: &RunFolder, entries: &[Entry]) -> Result<(), Error> {
-    let aside = folder.join("journal.redb.new");
-    let refused = |source| FolderError::File { path: aside.clone(), source };
-    match std::fs::remove_file(&aside) {
+async fn replace_journal(folder: &RunFolder, entries: &[JournalEntry]) -> Result<(), Error> {
+    let temporary = folder.join("journal.redb.new");
+    let file_error = |source| FolderError::File { path: temporary.clone(), source };
+    match std::fs::remove_file(&temporary) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(refused(error).into());
+            return Err(file_error(error).into());
         }
         _ => {}
     }
-    let (journal, _) = Journal::open(&aside, THIS_NODE).await?;
-    for batch in journal_of(entries, THIS_NODE).chunks(BATCH) {
+    let (journal, _) = Journal::open(&temporary, THIS_NODE).await?;
+    for batch in journal_of(entries, THIS_NODE).chunks(BATCH_SIZE) {
         journal.append(batch.to_vec()).await?;
     }
     journal.close().await?;
-    Ok(atomic_file::replace(&aside, &folder.journal(), Durability::Unsynced).map_err(refused)?)
+    Ok(atomic_file::replace(&temporary, &folder.journal(), Durability::Unsynced)
+        .map_err(file_error)?)
 }
 
-fn leave_results(
+fn write_results(
     folder: RunFolder,
     lock: &Lock,
     registry: &Registry,
-    extent: Extent,
+    options: FetchOptions,
     warn: impl Fn(&str),
 ) -> Result<(), Error> {
-    let recorded = Recorded::read_locked(folder, lock)?;
+    let recorded = RecordedStudy::read_locked(folder, lock)?;
     let folder = &recorded.folder;
     let study = &recorded.study;
     let facts = recorded.facts()?;
     let ended = matches!(study.phase, Phase::Ended(_));
     write_tables(folder, study, &facts)?;
     let best = study.best().map(|(_, best)| best.state);
-    if let Some(best) = best.filter(|_| !extent.computed) {
+    if let Some(best) = best.filter(|_| !options.computed) {
         let blobs = BlobStore::open(&folder.blobs())?;
-        match blobs.is_whole(&best)? {
+        match blobs.is_intact(&best)? {
             true => write_best(folder, study, &facts, best, &blobs)?,
             false => warn("the best model is on no node; `wallaby fetch` trains it again"),
         }
@@ -178,19 +179,19 @@ fn leave_results(
         let file = recorded.study_file(registry)?;
         let blobs = Arc::new(BlobStore::open(&folder.blobs())?);
         let execution = local_execution(&study.creation, &file, &facts, blobs, registry)?;
-        let members = recorded_best_states(&recorded, &execution, &warn)?;
-        let state = members[0].1;
+        let members = recorded_best_checkpoints(&recorded, &execution, &warn)?;
+        let checkpoint = members[0].1;
         if ended {
             let model = BestModel { study, execution: &execution, members };
-            model.keep_scores(folder).unwrap_or_else(|error| warn(&error.to_string()));
+            model.save_scores(folder).unwrap_or_else(|error| warn(&error.to_string()));
         }
-        write_best(folder, study, &facts, state, &execution.blobs)?;
+        write_best(folder, study, &facts, checkpoint, &execution.blobs)?;
     }
     write_report(folder, &recorded.entries, study, &facts)?;
     if ended {
-        let mut about = folder.require()?;
-        about.ended = true;
-        folder.set_about(&about)?;
+        let mut metadata = folder.require()?;
+        metadata.ended = true;
+        folder.set_metadata(&metadata)?;
     }
     Ok(())
 }

@@ -2,12 +2,12 @@
 //! conformance suite against both implementations.
 
 use super::cache::{Snapshot, Version};
-use super::fetch::{Extent, Fetched};
+use super::fetch::{FetchOptions, Fetched};
 use super::training::Runnable;
-use super::{Service, Watching};
+use super::{Service, StudyWatcher};
 use crate::error::Error;
 use crate::run::code::python_host::PythonHost;
-use crate::run::recorded::Recorded;
+use crate::run::recorded::RecordedStudy;
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use std::path::Path;
@@ -17,7 +17,7 @@ use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
 use wallaby_train::Registry;
 
-pub(super) enum Delivery {
+pub(super) enum ChangeOutcome {
     /// The change is in the journal.
     Applied,
     /// No process runs the study. The change takes effect when this is run.
@@ -32,10 +32,10 @@ pub(super) type VersionFuture<'a> =
 
 pub(super) trait StudyHandle: Send + Sync {
     /// All records so far. Does not keep the study from running.
-    fn read(&self) -> Result<Recorded, Error>;
+    fn read(&self) -> Result<RecordedStudy, Error>;
 
     /// As [`StudyHandle::read`], for computing with its blobs: no other process may change them.
-    fn acquire(&self) -> Result<Recorded, Error>;
+    fn acquire(&self) -> Result<RecordedStudy, Error>;
 
     /// Brings a snapshot up to date, reading only new records where it can.
     fn refresh(&self, snapshot: &mut Option<Snapshot>) -> Result<(), Error>;
@@ -44,7 +44,7 @@ pub(super) trait StudyHandle: Send + Sync {
     fn version(&self) -> VersionFuture<'_>;
 
     /// Reads the study in order to feed a tracker with its records as they arrive.
-    fn follow(&self) -> Result<Watching, Error>;
+    fn follow(&self) -> Result<StudyWatcher, Error>;
 
     /// Fails if output has no default location. `value` is the placeholder of `--out` in the error.
     fn require_default_output(&self, value: &str) -> Result<(), Error>;
@@ -53,7 +53,7 @@ pub(super) trait StudyHandle: Send + Sync {
     fn fetch(
         &self,
         folder: &Path,
-        extent: Extent,
+        options: FetchOptions,
         registry: &Registry,
         warn: &dyn Fn(&str),
     ) -> Result<Fetched, Error>;
@@ -62,10 +62,10 @@ pub(super) trait StudyHandle: Send + Sync {
     fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error>;
 
     /// The hash of the best trial's exported weights, if they are available.
-    fn best_weights(&self, recorded: &Recorded) -> Result<Option<Digest>, Error>;
+    fn best_weights(&self, recorded: &RecordedStudy) -> Result<Option<Digest>, Error>;
 
     /// Makes sure that `recorded.folder` has `best/`, if the best model is still stored.
-    fn provide_best(&self, recorded: &Recorded) -> Result<(), Error>;
+    fn provide_best(&self, recorded: &RecordedStudy) -> Result<(), Error>;
 
     /// Finds the shards of `file` where this study's trials would read them.
     fn find_shards(&self, service: &Service, file: &StudyFile) -> Result<StudyShards, Error>;
@@ -77,7 +77,7 @@ pub(super) trait StudyHandle: Send + Sync {
     fn log(&self, trial: u32, follow: bool, out: &mut dyn FnMut(&str)) -> Result<bool, Error>;
 
     /// Applies a user's change. One that would count twice if repeated carries an idempotency key.
-    fn send(&self, event: Event) -> Result<Delivery, Error>;
+    fn send(&self, event: Event) -> Result<ChangeOutcome, Error>;
 
     /// Locks the study so that the caller can run it. `None` if something else runs it.
     fn claim(&self) -> Result<Option<Runnable>, Error>;

@@ -8,7 +8,7 @@ use super::{Service, new_token};
 use crate::api::requests::{ExtendRequest, StudyRef};
 use crate::api::responses::Ack;
 use crate::error::{Code, Error};
-use crate::run::recorded::Recorded;
+use crate::run::recorded::RecordedStudy;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -48,12 +48,12 @@ fn request_digest(prefix: &str, request: &(impl RequestText + ?Sized)) -> Digest
 
 impl Service {
     /// Calls `apply` with the study and the key to send, unless an earlier attempt has succeeded.
-    pub(super) fn once<T: From<Ack>>(
+    pub(super) fn apply_once<T: From<Ack>>(
         &self,
         handle: &dyn StudyHandle,
         study: &StudyRef,
         request: &(impl RequestText + ?Sized),
-        apply: impl FnOnce(Recorded, Option<Digest>) -> Result<T, Error>,
+        apply: impl FnOnce(RecordedStudy, Option<Digest>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let recorded = handle.read()?;
         let digest = |prefix: &str| request_digest(prefix, request);
@@ -62,12 +62,14 @@ impl Service {
         if let (None, Some(scope)) = (&key, handle.retry_scope()) {
             let name = digest(&format!("{scope} {:?}", self.caller.name())).to_string();
             let fresh = new_token()?;
-            pending = self.pending_folder().and_then(|it| Pending::open(&it, &name, &fresh).ok());
-            key = Some(pending.as_ref().map_or(fresh, |it| it.key.clone()));
+            pending = self
+                .pending_folder()
+                .and_then(|folder| PendingKey::open(&folder, &name, &fresh).ok());
+            key = Some(pending.as_ref().map_or(fresh, |pending| pending.key.clone()));
         }
         let journaled = key.as_deref().map(digest);
         let outcome =
-            match journaled.is_some_and(|it| recorded.study.idempotency_keys.contains(&it)) {
+            match journaled.is_some_and(|key| recorded.study.idempotency_keys.contains(&key)) {
                 true => Ok(Ack::of(
                     study,
                     format!("{study} already has this change, from an earlier attempt"),
@@ -75,7 +77,7 @@ impl Service {
                 .into()),
                 false => apply(recorded, journaled),
             };
-        let is_unknown = outcome.as_ref().is_err_and(|it| it.code() == Code::OutcomeUnknown);
+        let is_unknown = outcome.as_ref().is_err_and(|error| error.code() == Code::OutcomeUnknown);
         match (pending, key) {
             // A repeat that fails says nothing about the first attempt.
             (Some(pending), _) if outcome.is_ok() || pending.is_new && !is_unknown => {
@@ -83,7 +85,7 @@ impl Service {
             }
             (None, Some(key)) if is_unknown && self.idempotency_key.is_none() => {
                 let hint = format!(" with the idempotency key {key} (--idempotency-key)");
-                let amend = |error: Error| Error::Relayed(error.failure().with_suffix(&hint));
+                let amend = |error: Error| Error::Relayed(error.summary().with_suffix(&hint));
                 return outcome.map_err(amend);
             }
             _ => {}
@@ -92,7 +94,8 @@ impl Service {
     }
 
     fn pending_folder(&self) -> Option<PathBuf> {
-        let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+        let variable =
+            |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let state =
             || variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")));
         Some(self.node_folder.clone().or_else(|| Some(state()?.join("wallaby")))?.join("requests"))
@@ -101,18 +104,21 @@ impl Service {
 
 /// The key of a request without a known outcome. Its file is locked while the request is in flight,
 /// so that an identical request at the same time counts separately.
-struct Pending {
+struct PendingKey {
     path: PathBuf,
     key: String,
     is_new: bool,
     _lock: File,
 }
 
-impl Pending {
+impl PendingKey {
     fn open(folder: &Path, name: &str, fresh: &str) -> io::Result<Self> {
         private::create_folder(folder)?;
         for entry in fs::read_dir(folder)?.flatten() {
-            let age = entry.metadata().and_then(|it| it.modified()).map(|at| at.elapsed());
+            let age = entry
+                .metadata()
+                .and_then(|metadata| metadata.modified())
+                .map(|modified| modified.elapsed());
             if matches!(age, Ok(Ok(age)) if age > EXPIRY) {
                 let _ = fs::remove_file(entry.path());
             }

@@ -5,19 +5,19 @@
 //! line: the result. Its standard error has the warnings.
 
 use super::training::{Runnable, Silent, restart_if_hung, train};
-use super::{Accepted, Placement, Service, SubmitOptions};
+use super::{Accepted, RunPlacement, Service, SubmitOptions};
 use crate::api::requests::{PredictRequest, StudyRef, StudyRequest};
 use crate::api::responses::{Ack, Checked};
 use crate::api::roles::{Caller, Operation};
 use crate::cluster::Client;
 use crate::cluster::config::ClusterConfig;
-use crate::error::{Error, Failure};
-use crate::format::sheet::Formulas;
-use crate::report::data_table::checked;
+use crate::error::{Error, ErrorSummary};
+use crate::format::data_frame::Formulas;
+use crate::report::data_table::check_response;
 use crate::run::folder::{FolderError, RunFolder};
 use crate::run::launch::parse_study;
-use crate::run::predict::Input;
-use crate::system::anew::this_program;
+use crate::run::predict::PredictionInput;
+use crate::system::reexec::current_executable;
 use crate::system::stderr::{PREFIX, report};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Once};
-use wallaby_data::{Source, Stated, is_date_form};
+use wallaby_data::{ParseOverrides, Source, is_date_form};
 use wallaby_train::Registry;
 
 /// The only argument of such a process.
@@ -75,7 +75,7 @@ impl Service {
 
     /// Continues an idle study in the background.
     pub(crate) fn detach(&self, accepted: Accepted) -> Result<Ack, Error> {
-        if let Some(run) = accepted.runnable.map(|it| it.folder.path().to_owned()) {
+        if let Some(run) = accepted.runnable.map(|runnable| runnable.folder.path().to_owned()) {
             self.spawn::<Json>(Operation::ResumeStudy, Task::Resume(run), "")?;
         }
         Ok(accepted.ack)
@@ -93,7 +93,7 @@ impl Service {
         let failed =
             |error: io::Error| Error::Unexpected(format!("the worker process failed: {error}"));
         let (reply, stderr) = self.exchange(&job, input).map_err(failed)?;
-        let Ok(result) = serde_json::from_str::<Result<T, Failure>>(&reply) else {
+        let Ok(result) = serde_json::from_str::<Result<T, ErrorSummary>>(&reply) else {
             return Err(failed(io::Error::other(format!("{reply}\n{stderr}").trim_end())));
         };
         for line in stderr.lines() {
@@ -106,7 +106,7 @@ impl Service {
     fn exchange(&self, job: &Job, input: &str) -> io::Result<(String, String)> {
         // Not a pipe: a study may write to it long after this server has gone.
         let mut stderr = tempfile::tempfile()?;
-        let mut command = Command::new(this_program()?);
+        let mut command = Command::new(current_executable()?);
         command
             .arg(ARGUMENT)
             .stdin(Stdio::piped())
@@ -138,7 +138,7 @@ impl Service {
         Ok(match task {
             Task::Check(StudyRequest { file, data_of }) => {
                 let file = parse_study(&file, &[], &self.registry)?;
-                json!(checked(&self.check(file, data_of.as_deref(), silent)?))
+                json!(check_response(&self.check(file, data_of.as_deref(), silent)?))
             }
             Task::Start(StudyRequest { file, data_of })
                 if self.has_cluster() || data_of.is_some() =>
@@ -150,7 +150,7 @@ impl Service {
             }
             Task::Start(StudyRequest { file, .. }) => {
                 let file = parse_study(&file, &[], &self.registry)?;
-                self.train_detached(self.start(file, &Placement::default(), silent)?.0)?
+                self.train_detached(self.start(file, &RunPlacement::default(), silent)?.0)?
             }
             Task::Resume(path) => match RunFolder::at(&path).lock() {
                 // A concurrent request has resumed it.
@@ -158,8 +158,12 @@ impl Service {
                 lock => self.train_detached(Runnable::new(RunFolder::at(&path), lock?))?,
             },
             Task::Predict(study, request) => {
-                let keep: Vec<_> =
-                    request.keep.iter().flat_map(|it| it.split(',')).map(str::to_owned).collect();
+                let keep: Vec<_> = request
+                    .keep
+                    .iter()
+                    .flat_map(|list| list.split(','))
+                    .map(str::to_owned)
+                    .collect();
                 let predictions = self.predict(&study, standard_input(&request)?, &keep)?;
                 json!(String::from_utf8_lossy(&predictions.to_csv(Formulas { raw: request.raw })))
             }
@@ -183,7 +187,7 @@ impl Service {
 }
 
 /// The rows that follow the job.
-fn standard_input(request: &PredictRequest) -> Result<Input, Error> {
+fn standard_input(request: &PredictRequest) -> Result<PredictionInput, Error> {
     let decimal = match request.decimal.as_deref() {
         None => None,
         Some(mark @ ("." | ",")) => mark.chars().next(),
@@ -195,9 +199,9 @@ fn standard_input(request: &PredictRequest) -> Result<Input, Error> {
         let expected = "expected a strftime format with a year, such as %d.%m.%Y";
         return Err(Error::Usage(format!("dates = {format:?}: {expected}")));
     }
-    Ok(Input {
+    Ok(PredictionInput {
         source: Source { header: request.header, quoting: request.quoting, ..Source::at("-") },
-        stated: Stated {
+        stated: ParseOverrides {
             decimal,
             dates: request.dates.iter().cloned().collect(),
             trained_decimal: None,
@@ -206,7 +210,7 @@ fn standard_input(request: &PredictRequest) -> Result<Input, Error> {
 }
 
 /// Only the first reply is sent.
-fn reply(result: Result<Json, Failure>) {
+fn reply(result: Result<Json, ErrorSummary>) {
     static REPLIED: Once = Once::new();
     // The server may have gone.
     REPLIED.call_once(|| drop(writeln!(io::stdout(), "{}", json!(result))));
@@ -220,7 +224,9 @@ pub(crate) fn serve(registry: &Registry) {
         Ok(job) => job,
         Err(error) => return report(&format!("invalid job: {error}")),
     };
-    let service = cluster.map(Client::new).transpose().map(|it| Service::new(runs, it, registry));
-    let result = service.map_err(Error::from).and_then(|it| it.on_behalf_of(caller).execute(task));
-    reply(result.map_err(|error| error.failure()));
+    let service =
+        cluster.map(Client::new).transpose().map(|client| Service::new(runs, client, registry));
+    let result =
+        service.map_err(Error::from).and_then(|service| service.on_behalf_of(caller).execute(task));
+    reply(result.map_err(|error| error.summary()));
 }

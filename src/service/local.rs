@@ -2,15 +2,15 @@
 
 use super::cache::{Snapshot, Version};
 use super::fetch::{self, Fetched};
-use super::handle::{Delivery, StudyHandle, VersionFuture};
+use super::handle::{ChangeOutcome, StudyHandle, VersionFuture};
 use super::training::Runnable;
-use super::{Service, Watching};
+use super::{Service, StudyWatcher};
 use crate::error::Error;
-use crate::run::clean::{Extent, Plan, Stays};
+use crate::run::clean::{CleanPlan, CleanScope, SkipReason};
 use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::folder::{LOGS, RunFolder};
-use crate::run::orders::{self, Given};
-use crate::run::recorded::{Recorded, report_recovery};
+use crate::run::inbox::{self, Delivery};
+use crate::run::recorded::{RecordedStudy, report_recovery};
 use crate::run::results::weights_digest;
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
@@ -35,12 +35,12 @@ impl LocalStudy {
         let needs_code = match event.bare() {
             // An ended study only writes its results again.
             Event::ResumeRequested => {
-                let has_ended = matches!(self.0.about(), Ok(Some(about)) if about.ended);
-                !has_ended || !orders::waiting(&self.0).is_empty()
+                let has_ended = matches!(self.0.metadata(), Ok(Some(metadata)) if metadata.ended);
+                !has_ended || !inbox::pending(&self.0).is_empty()
             }
             // The configuration waits for the next process that runs the study.
             Event::ConfigWanted(_) => false,
-            other => other.wants_more(),
+            other => other.may_reopen_study(),
         };
         if !needs_code {
             return None;
@@ -59,19 +59,19 @@ impl LocalStudy {
 }
 
 impl StudyHandle for LocalStudy {
-    fn read(&self) -> Result<Recorded, Error> {
-        Recorded::look(self.0.clone())
+    fn read(&self) -> Result<RecordedStudy, Error> {
+        RecordedStudy::read_snapshot(self.0.clone())
     }
 
-    fn acquire(&self) -> Result<Recorded, Error> {
-        Recorded::read(self.0.clone()).inspect(|recorded| report_recovery(&recorded.recovery))
+    fn acquire(&self) -> Result<RecordedStudy, Error> {
+        RecordedStudy::read(self.0.clone()).inspect(|recorded| report_recovery(&recorded.recovery))
     }
 
     fn refresh(&self, cached: &mut Option<Snapshot>) -> Result<(), Error> {
         let version = Version::of_run(&self.0);
         if let Some(mut snapshot) = cached.take() {
-            let process = version.process().filter(|it| snapshot.version.process() == Some(it));
-            let new = process.and_then(|it| snapshot.tail.read(&self.0, it, snapshot.records));
+            let process = version.process().filter(|pid| snapshot.version.process() == Some(pid));
+            let new = process.and_then(|pid| snapshot.tail.read(&self.0, pid, snapshot.records));
             if new.is_some() || snapshot.version.has_same_journal(&version) {
                 snapshot.extend(new.unwrap_or_default())?;
                 *cached = Some(snapshot);
@@ -86,7 +86,7 @@ impl StudyHandle for LocalStudy {
         Box::pin(async { Ok(Version::of_run(&self.0)) })
     }
 
-    fn follow(&self) -> Result<Watching, Error> {
+    fn follow(&self) -> Result<StudyWatcher, Error> {
         let why = "--follow: expected a cluster study; `wallaby run` feeds these trackers itself";
         Err(Error::Usage(why.to_owned()))
     }
@@ -98,7 +98,7 @@ impl StudyHandle for LocalStudy {
     fn fetch(
         &self,
         _: &Path,
-        _: fetch::Extent,
+        _: fetch::FetchOptions,
         _: &Registry,
         _: &dyn Fn(&str),
     ) -> Result<Fetched, Error> {
@@ -106,25 +106,25 @@ impl StudyHandle for LocalStudy {
     }
 
     fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error> {
-        Ok(BlobStore::look(&self.0.blobs()).get(&digest).ok())
+        Ok(BlobStore::open_read_only(&self.0.blobs()).get(&digest).ok())
     }
 
-    fn best_weights(&self, recorded: &Recorded) -> Result<Option<Digest>, Error> {
+    fn best_weights(&self, recorded: &RecordedStudy) -> Result<Option<Digest>, Error> {
         // While it runs, the file is that of its last pause.
         Ok(recorded.in_use.is_none().then(|| weights_digest(&self.0)).flatten())
     }
 
     /// The process that runs the study writes it.
-    fn provide_best(&self, _: &Recorded) -> Result<(), Error> {
+    fn provide_best(&self, _: &RecordedStudy) -> Result<(), Error> {
         Ok(())
     }
 
     fn find_shards(&self, _: &Service, file: &StudyFile) -> Result<StudyShards, Error> {
-        StudyShards::here(file)
+        StudyShards::find_local(file)
     }
 
     fn python_host(&self) -> Option<PythonHost> {
-        PythonHost::of_run(&self.0)
+        PythonHost::for_run(&self.0)
     }
 
     fn log(&self, trial: u32, follow: bool, out: &mut dyn FnMut(&str)) -> Result<bool, Error> {
@@ -133,7 +133,7 @@ impl StudyHandle for LocalStudy {
         let Ok(mut file) = File::open(&path) else { return Ok(false) };
         loop {
             // Checked first, so that the last read sees everything.
-            let is_over = !follow || self.0.lock_to_read().is_ok();
+            let is_over = !follow || self.0.lock_shared().is_ok();
             let mut bytes = Vec::new();
             file.read_to_end(&mut bytes).map_err(|source| Error::file(&path, source))?;
             out(&String::from_utf8_lossy(&bytes));
@@ -144,44 +144,44 @@ impl StudyHandle for LocalStudy {
         }
     }
 
-    fn send(&self, event: Event) -> Result<Delivery, Error> {
+    fn send(&self, event: Event) -> Result<ChangeOutcome, Error> {
         let folder = &self.0;
         folder.require()?;
         let missing_host = self.missing_host(&event);
         // A host that is running the study picks up the request itself.
         if let Some(host) = &missing_host
-            && folder.lock_to_read().is_ok()
+            && folder.lock_shared().is_ok()
         {
             return Err(self.needs_host(host));
         }
-        let idle = |lock| Delivery::Idle(Runnable::new(folder.clone(), lock));
+        let idle = |lock| ChangeOutcome::Idle(Runnable::new(folder.clone(), lock));
         if matches!(event, Event::ResumeRequested) {
             return Ok(idle(folder.lock()?));
         }
-        let given = orders::give(folder, &event)?;
+        let delivery = inbox::submit(folder, &event)?;
         // The host has exited in the meantime, or another process holds the lock.
         if let Some(host) = &missing_host
-            && !matches!(given, Given::Taken)
+            && !matches!(delivery, Delivery::Delivered)
         {
-            orders::withdraw(folder, &event);
+            inbox::withdraw(folder, &event);
             return Err(self.needs_host(host));
         }
-        match given {
-            Given::Taken => Ok(Delivery::Applied),
-            _ if !event.wants_more() => {
-                orders::withdraw(folder, &event);
+        match delivery {
+            Delivery::Delivered => Ok(ChangeOutcome::Applied),
+            _ if !event.may_reopen_study() => {
+                inbox::withdraw(folder, &event);
                 let path = folder.path().display();
                 Err(Error::Usage(format!("{path} is not running, expected a running study")))
             }
-            Given::Idle(lock) => Ok(idle(lock)),
-            Given::Waits(process) => Ok(Delivery::Blocked(process)),
+            Delivery::Idle(lock) => Ok(idle(lock)),
+            Delivery::Pending(process) => Ok(ChangeOutcome::Blocked(process)),
         }
     }
 
     fn claim(&self) -> Result<Option<Runnable>, Error> {
         match self.send(Event::ResumeRequested)? {
-            Delivery::Idle(runnable) => Ok(Some(runnable)),
-            Delivery::Applied | Delivery::Blocked(_) => Ok(None),
+            ChangeOutcome::Idle(runnable) => Ok(Some(runnable)),
+            ChangeOutcome::Applied | ChangeOutcome::Blocked(_) => Ok(None),
         }
     }
 
@@ -203,9 +203,9 @@ impl StudyHandle for LocalStudy {
     }
 
     fn delete(&self) -> Result<(), Error> {
-        match Plan::new(self.0.clone(), Extent::AnyRun) {
+        match CleanPlan::new(self.0.clone(), CleanScope::AnyRun) {
             Ok(plan) => plan.remove(),
-            Err(Stays::Unusable(error)) => Err(error),
+            Err(SkipReason::Unusable(error)) => Err(error),
             Err(reason) => Err(Error::Usage(reason.to_string())),
         }
     }

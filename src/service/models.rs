@@ -8,9 +8,9 @@ use crate::api::roles::Operation;
 use crate::error::Error;
 use crate::format::nearest;
 use crate::format::text::{class_name, domain_text, numerics_text};
-use crate::run::best_state::recorded_state;
+use crate::run::best_checkpoint::recorded_checkpoint;
 use crate::run::launch::local_execution;
-use crate::run::predict::{Answers, Input, predict, rows_for};
+use crate::run::predict::{PredictionInput, Predictions, predict, preprocess_rows};
 use crate::run::verify::{Verdict, Verifier};
 use std::sync::Arc;
 use wallaby_blobs::BlobStore;
@@ -25,7 +25,7 @@ const ATTEMPTS_MAX: usize = 10;
 /// A trial's checkpoint.
 pub(crate) struct Weights {
     pub(crate) trial: u32,
-    pub(crate) state: Vec<u8>,
+    pub(crate) checkpoint: Vec<u8>,
 }
 
 impl Weights {
@@ -33,7 +33,7 @@ impl Weights {
     pub(crate) fn export(&self) -> Result<Vec<u8>, Error> {
         let failed =
             |error| Error::Unexpected(format!("the state of trial {}: {error}", self.trial));
-        Ok(exported(&self.state).map_err(failed)?.bytes)
+        Ok(exported(&self.checkpoint).map_err(failed)?.bytes)
     }
 }
 
@@ -63,7 +63,10 @@ impl Service {
             problem: problem.map(|problem| problem.to_string()),
         };
         let of_kind = |kind| match candidates(kind) {
-            Ok(all) => all.into_iter().map(|it| device(kind, it.name, it.device.err())).collect(),
+            Ok(all) => all
+                .into_iter()
+                .map(|candidate| device(kind, candidate.name, candidate.device.err()))
+                .collect(),
             Err(problem) => vec![device(kind, "-".to_owned(), Some(problem))],
         };
         Ok(DeviceKind::ALL.into_iter().flat_map(of_kind).collect())
@@ -79,13 +82,15 @@ impl Service {
         let handle = self.open(Operation::DownloadWeights, study)?;
         let mut tried = Vec::new();
         while tried.len() < ATTEMPTS_MAX {
-            let digest = self.view(Operation::DownloadWeights, study, |it| {
-                let trial = it.recorded.study.trial(TrialId(trial));
-                Ok(trial.and_then(|it| if last { it.last_state } else { Some(it.best?.state) }))
+            let digest = self.view(Operation::DownloadWeights, study, |snapshot| {
+                let trial = snapshot.recorded.study.trial(TrialId(trial));
+                Ok(trial.and_then(
+                    |trial| if last { trial.last_state } else { Some(trial.best?.state) },
+                ))
             })?;
             let Some(digest) = digest.filter(|digest| !tried.contains(digest)) else { break };
             if let Some(state) = handle.blob(digest)? {
-                return Ok(Weights { trial, state });
+                return Ok(Weights { trial, checkpoint: state });
             }
             tried.push(digest);
         }
@@ -97,23 +102,23 @@ impl Service {
     pub(crate) fn weights(&self, study: &StudyRef, trial: u32) -> Result<Weights, Error> {
         let recorded = self.open(Operation::VerifyTrial, study)?.acquire()?;
         let best = recorded.study.trial(TrialId(trial)).and_then(|trial| trial.best);
-        recorded.bring(best.map(|best| best.state).into_iter())?;
+        recorded.fetch_blobs(best.map(|best| best.state).into_iter())?;
         let file = recorded.study_file(&self.registry)?;
         let facts = recorded.facts()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
         let execution =
             local_execution(&recorded.study.creation, &file, &facts, blobs, &self.registry)?;
-        let state = recorded_state(&recorded, &execution, TrialId(trial), &*self.warnings)?;
-        Ok(Weights { trial, state: execution.blobs.get(&state)? })
+        let state = recorded_checkpoint(&recorded, &execution, TrialId(trial), &*self.warnings)?;
+        Ok(Weights { trial, checkpoint: execution.blobs.get(&state)? })
     }
 
     /// The best model's predictions, beside the input columns named in `keep`.
     pub(crate) fn predict(
         &self,
         study: &StudyRef,
-        mut input: Input,
+        mut input: PredictionInput,
         keep: &[String],
-    ) -> Result<Answers, Error> {
+    ) -> Result<Predictions, Error> {
         let recorded = self.open(Operation::Predict, study)?.acquire()?;
         input.source.confined_to = self.caller.confinement();
         let keep: Vec<ColumnRef> = keep.iter().map(|name| ColumnRef::from(&**name)).collect();
@@ -121,10 +126,14 @@ impl Service {
     }
 
     /// The input as the best model sees it, as safetensors.
-    pub(crate) fn preprocess(&self, study: &StudyRef, mut input: Input) -> Result<Vec<u8>, Error> {
+    pub(crate) fn preprocess(
+        &self,
+        study: &StudyRef,
+        mut input: PredictionInput,
+    ) -> Result<Vec<u8>, Error> {
         let recorded = self.open(Operation::Predict, study)?.acquire()?;
         input.source.confined_to = self.caller.confinement();
-        rows_for(&recorded, &self.registry, &input, &*self.warnings)
+        preprocess_rows(&recorded, &self.registry, &input, &*self.warnings)
     }
 
     /// Retrains one trial, or all of them and replays the search. `out` gets a line for each.
@@ -135,15 +144,15 @@ impl Service {
         mut out: impl FnMut(String),
     ) -> Result<(), Error> {
         let recorded = self.open(Operation::VerifyTrial, study)?.acquire()?;
-        let verifier = Verifier::of_run(recorded, &self.registry)?;
-        let own = verifier.own_class()?;
+        let verifier = Verifier::for_run(recorded, &self.registry)?;
+        let local_class = verifier.local_class()?;
         let study = verifier.study();
-        if study.numerics.iter().chain(&study.other_numerics).any(|class| *class != own) {
+        if study.numerics.iter().chain(&study.other_numerics).any(|class| *class != local_class) {
             self.warn(&format!(
                 "this run was computed, at least in part, in another numerics class: {}\n\
                  this machine has {}: each trial is checked up to the first unit of another class that differs here",
                 numerics_text(study),
-                class_name(own),
+                class_name(local_class),
             ));
         }
         let mut trials = verifier.trials();
@@ -160,7 +169,7 @@ impl Service {
         let mut unchecked = 0;
         let count = trials.len();
         for trial in trials {
-            out(match verifier.verify(trial, own)? {
+            out(match verifier.verify(trial, local_class)? {
                 Verdict::Equal(units) => format!("{trial}: {units} units, every bit equal"),
                 Verdict::Different(what) => {
                     different += 1;
@@ -193,11 +202,11 @@ impl Service {
 }
 
 fn describe(family: &Arc<dyn Family>) -> Model {
-    let parameter = |it: wallaby_core::parameter::Parameter| Parameter {
-        name: it.name.to_owned(),
-        default: it.default.to_string(),
-        searched: it.search.as_ref().map_or(String::new(), domain_text),
-        meaning: it.help.trim_end_matches('.').to_owned(),
+    let parameter = |declared: wallaby_core::parameter::Parameter| Parameter {
+        name: declared.name.to_owned(),
+        default: declared.default.to_string(),
+        searched: declared.search.as_ref().map_or(String::new(), domain_text),
+        meaning: declared.help.trim_end_matches('.').to_owned(),
     };
     let parameters = family.parameters().into_iter().map(parameter).collect();
     Model { family: family.name().to_owned(), about: family.about().to_owned(), parameters }

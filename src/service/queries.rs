@@ -6,20 +6,20 @@ use crate::api::responses::{self, BestTrial, ListedBest, ListedStudy, TrialHash}
 use crate::api::roles::Operation;
 use crate::cluster::block_on;
 use crate::error::Error;
+use crate::format::data_frame::DataFrame;
 use crate::format::filter::Filter;
-use crate::format::moment;
-use crate::format::sheet::Sheet;
+use crate::format::timestamp;
 use crate::report::description::Description;
-use crate::report::html::{self, Content, View};
+use crate::report::html::{self, Content, Viewport};
 use crate::report::ranking;
 use crate::run::overview::Overview;
-use crate::system::whole_file::write_out;
+use crate::system::atomic_file::write_out;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use wallaby_actors::cluster::api_types::StudyInfo;
-use wallaby_core::ids::Moment;
+use wallaby_core::ids::Timestamp;
 use wallaby_core::spec::Spec;
 use wallaby_core::trial::Trial;
 
@@ -29,13 +29,13 @@ const PREFETCHED: usize = 3;
 /// A table of trials. Its columns depend on the study.
 #[derive(Serialize)]
 #[serde(transparent)]
-pub(crate) struct Trials {
-    pub(crate) sheet: Sheet,
+pub(crate) struct TrialsTable {
+    pub(crate) sheet: DataFrame,
     #[serde(skip)]
     pub(crate) spec: Spec,
 }
 
-impl JsonSchema for Trials {
+impl JsonSchema for TrialsTable {
     fn schema_name() -> Cow<'static, str> {
         "Trials".into()
     }
@@ -53,11 +53,15 @@ impl Service {
     ) -> Result<(Vec<ListedStudy>, Option<Error>), Error> {
         self.caller.authorize(Operation::ListStudies)?;
         let runs = self.runs().map(|runs| self.overviews(runs, request.all)).transpose()?;
-        let mut all: Vec<_> = runs.iter().flatten().map(Overview::printed).collect();
+        let mut all: Vec<_> = runs.iter().flatten().map(Overview::to_response).collect();
         match self.cluster.as_ref().map(|client| block_on(client.studies())).transpose() {
             Ok(studies) => {
                 let studies = studies.into_iter().flatten();
-                all.extend(studies.filter(|it| request.all || !it.label.archived).map(listed));
+                all.extend(
+                    studies
+                        .filter(|study| request.all || !study.label.archived)
+                        .map(to_listed_study),
+                );
                 Ok((all, None))
             }
             Err(error) if runs.is_some() => Ok((all, Some(error.into()))),
@@ -69,12 +73,12 @@ impl Service {
     pub(crate) fn prefetch(&self, studies: &[ListedStudy]) {
         let mut newest: Vec<&ListedStudy> = studies.iter().collect();
         newest.sort_by(|a, b| b.began.cmp(&a.began));
-        let study = |it: &&ListedStudy| match it.cluster {
-            true => StudyRef::Cluster(it.run.clone()),
-            false => StudyRef::Local(it.run.clone().into()),
+        let study = |listed: &&ListedStudy| match listed.cluster {
+            true => StudyRef::Cluster(listed.run.clone()),
+            false => StudyRef::Local(listed.run.clone().into()),
         };
         let missing =
-            newest.iter().take(PREFETCHED).map(study).filter(|it| !self.cache.contains(it));
+            newest.iter().take(PREFETCHED).map(study).filter(|study| !self.cache.contains(study));
         let missing = missing.collect::<Vec<_>>();
         let service = self.clone();
         if !missing.is_empty() {
@@ -85,47 +89,53 @@ impl Service {
     }
 
     pub(crate) fn show(&self, study: &StudyRef) -> Result<responses::Study, Error> {
-        self.view(Operation::ShowStudy, study, |it| Ok(Description::of(&it.recorded)?.printed()))
+        self.view(Operation::ShowStudy, study, |snapshot| {
+            Ok(Description::of(&snapshot.recorded)?.to_response())
+        })
     }
 
     /// [`Service::show`] as text.
     pub(crate) fn summary(&self, study: &StudyRef) -> Result<String, Error> {
-        self.view(Operation::ShowStudy, study, |it| Ok(Description::of(&it.recorded)?.text()))
+        self.view(Operation::ShowStudy, study, |snapshot| {
+            Ok(Description::of(&snapshot.recorded)?.text())
+        })
     }
 
     pub(crate) fn trials(
         &self,
         study: &StudyRef,
         request: &TrialsRequest,
-    ) -> Result<Trials, Error> {
-        let Trials { mut sheet, spec } = self.view(Operation::ListTrials, study, |it| {
-            let study = &it.recorded.study;
-            let facts = it.recorded.facts()?;
-            let rows = if request.pareto { ranking::front } else { ranking::trials };
-            let sheet = rows(study, &facts.metrics(study));
-            Ok(Trials { sheet, spec: study.creation.spec.clone() })
-        })?;
+    ) -> Result<TrialsTable, Error> {
+        let TrialsTable { sheet: mut frame, spec } =
+            self.view(Operation::ListTrials, study, |snapshot| {
+                let study = &snapshot.recorded.study;
+                let facts = snapshot.recorded.facts()?;
+                let rows = if request.pareto { ranking::pareto_front } else { ranking::trials };
+                let frame = rows(study, &facts.metrics(study));
+                Ok(TrialsTable { sheet: frame, spec: study.creation.spec.clone() })
+            })?;
         let parse = |text: &String| {
-            Filter::parse(text, &sheet)
+            Filter::parse(text, &frame)
                 .map_err(|why| Error::Usage(format!("--where '{text}': {why}")))
         };
         let filters: Vec<Filter> = request.filters.iter().map(parse).collect::<Result<_, _>>()?;
-        let all = sheet.rows.len();
-        sheet.rows.retain(|row| filters.iter().all(|filter| filter.accepts(row)));
-        if sheet.rows.is_empty() && !filters.is_empty() {
+        let all = frame.rows.len();
+        frame.rows.retain(|row| filters.iter().all(|filter| filter.accepts(row)));
+        if frame.rows.is_empty() && !filters.is_empty() {
             self.warn(&format!("--where: 0 of {all} trials match"));
         }
         if let Some(name) = &request.sort {
-            let column = sheet.require(name).map_err(|e| Error::Usage(format!("--sort: {e}")))?;
-            sheet.sort(column, request.descending);
+            let column =
+                frame.column_index(name).map_err(|e| Error::Usage(format!("--sort: {e}")))?;
+            frame.sort(column, request.descending);
         }
-        Ok(Trials { sheet, spec })
+        Ok(TrialsTable { sheet: frame, spec })
     }
 
     pub(crate) fn best(&self, study: &StudyRef) -> Result<BestTrial, Error> {
         let handle = self.open(Operation::ShowBest, study)?;
-        self.view(Operation::ShowBest, study, |it| {
-            let best = it.recorded.best_trial(handle.best_weights(&it.recorded)?);
+        self.view(Operation::ShowBest, study, |snapshot| {
+            let best = snapshot.recorded.best_trial(handle.best_weights(&snapshot.recorded)?);
             best.ok_or_else(|| Error::NoResult {
                 run: study.to_string().into(),
                 why: String::new(),
@@ -138,8 +148,8 @@ impl Service {
             let state = trial.last_state.map(|state| state.to_string());
             TrialHash { trial: trial.id.0, epochs: trial.results.len(), state }
         };
-        self.view(Operation::ListHashes, study, |it| {
-            Ok(it.recorded.study.trials.iter().map(hash).collect())
+        self.view(Operation::ListHashes, study, |snapshot| {
+            Ok(snapshot.recorded.study.trials.iter().map(hash).collect())
         })
     }
 
@@ -155,13 +165,17 @@ impl Service {
                 .map_err(|_| Error::Usage(format!("--trials {text}: expected a trial number")))
         };
         let trials = request.trials.iter().flat_map(|list| list.split(',')).map(number);
-        let window = request.time.as_deref().map(window).transpose()?;
-        let view = View { is_brief: brief, window, trials: trials.collect::<Result<_, _>>()? };
-        self.view(Operation::ShowFigures, study, |it| {
-            let recorded = &it.recorded;
+        let window = request.time.as_deref().map(parse_window).transpose()?;
+        let view = Viewport {
+            downsample: brief,
+            window,
+            marked_trials: trials.collect::<Result<_, _>>()?,
+        };
+        self.view(Operation::ShowFigures, study, |snapshot| {
+            let recorded = &snapshot.recorded;
             Ok(html::content(
                 &recorded.study,
-                &it.past,
+                &snapshot.timeline,
                 &recorded.facts()?,
                 recorded.label(),
                 &view,
@@ -178,8 +192,8 @@ impl Service {
             handle.require_default_output("FILE")?;
             handle.acquire()?
         };
-        let past = html::Past::of(&recorded.entries);
-        let page = html::html(&recorded.study, &past, &recorded.facts()?, recorded.label());
+        let timeline = html::Timeline::from_entries(&recorded.entries);
+        let page = html::html(&recorded.study, &timeline, &recorded.facts()?, recorded.label());
         match out {
             Some(path) => write_out(path, page.as_bytes())?,
             None => recorded.folder.write(html::FILE, page.as_bytes())?,
@@ -204,31 +218,35 @@ impl Service {
     }
 }
 
-fn window(text: &str) -> Result<(u64, u64), Error> {
+fn parse_window(text: &str) -> Result<(u64, u64), Error> {
     let ends = text.split_once('-').and_then(|(from, to)| from.parse().ok().zip(to.parse().ok()));
     let invalid = || Error::Usage(format!("--time {text}: expected two numbers, as in 0-60000"));
     ends.filter(|(from, to)| from <= to).ok_or_else(invalid)
 }
 
-fn listed(study: StudyInfo) -> ListedStudy {
+fn to_listed_study(study: StudyInfo) -> ListedStudy {
     let metric = study.metric;
     ListedStudy {
         run: study.name.clone(),
         study: study.name,
         cluster: true,
-        state: study.phase.word(),
+        state: study.phase.as_str(),
         process: None,
         why: study.cause.or_else(|| Some(study.causes.first()?.words.clone())),
         trials_ended: Some(study.trials_done),
         trials: Some(study.trials_max),
         done: Some(study.done),
         seconds: Some(study.seconds),
-        best: study.best.map(|it| ListedBest { trial: it.trial, objective: it.objective, metric }),
+        best: study.best.map(|best| ListedBest {
+            trial: best.trial,
+            objective: best.objective,
+            metric,
+        }),
         curve: Some(study.curve),
         label: study.label,
         priority: Some(study.priority),
         slots: Some(study.slots_in_use),
-        began: Some(moment::iso(Moment(study.created_at))),
+        began: Some(timestamp::iso(Timestamp(study.created_at))),
         last: None,
     }
 }

@@ -5,18 +5,20 @@ use super::Service;
 use crate::api::roles::Operation;
 use crate::cluster::{Client, block_on};
 use crate::error::Error;
-use crate::format::text::listed;
-use crate::run::shards::{Hashed, LocalShards, Match, Matches, StudyShards, arrange, wrong};
+use crate::format::text::truncated_list;
+use crate::run::shards::{
+    HashedShard, LocalShards, MatchedFile, Matches, StudyShards, arrange, data_key_error,
+};
 use crate::study_file::StudyFile;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::task::JoinSet;
-use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, ShardsAnswer, ShardsRequest};
+use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, ShardsRequest, ShardsResponse};
 use wallaby_core::ids::Digest;
 use wallaby_data::shards::{Arranged, is_s3};
 
 /// A node's name and a pattern.
-type Asked = (String, String);
+type NodePattern = (String, String);
 
 /// For each pattern and shard name: the nodes that can read it, and whether each already holds it.
 type Readers = BTreeMap<(String, String), Vec<(String, bool)>>;
@@ -34,25 +36,25 @@ impl Service {
             block_on(client.nodes())?.into_iter().partition(|node| node.state == NodeState::Left);
         let mut local = LocalShards::default();
         let mut readers = Readers::new();
-        let mut remarks = Vec::new();
+        let mut warnings = Vec::new();
         let mut notes = Vec::new();
-        let arranged = arrange(file, &mut remarks, |key, pattern| {
-            let failed = |why: String| wrong(file, key, format!("{pattern}: {why}"));
+        let arranged = arrange(file, &mut warnings, |key, pattern| {
+            let failed = |why: String| data_key_error(file, key, format!("{pattern}: {why}"));
             let requests =
                 nodes.iter().map(|node| ((node.name.clone(), pattern.to_owned()), Vec::new()));
-            let answers = ask(client, requests.collect()).map_err(failed)?;
+            let responses = query_nodes(client, requests.collect()).map_err(failed)?;
             let (mut sizes, mut matched): Matches = Default::default();
-            let is_allowed = answers.values().any(|answer| answer.allowed);
-            for ((node, _), answer) in answers {
-                matched.extend(answer.matched);
-                for shard in answer.shards {
+            let is_allowed = responses.values().any(|response| response.allowed);
+            for ((node, _), response) in responses {
+                matched.extend(response.matched);
+                for shard in response.shards {
                     let others =
                         readers.entry((pattern.to_owned(), shard.name.clone())).or_default();
                     if sizes
                         .insert(shard.name.clone(), shard.bytes)
-                        .is_some_and(|it| it != shard.bytes)
+                        .is_some_and(|bytes| bytes != shard.bytes)
                     {
-                        return Err(failed(differs(&shard.name, &others[0].0, &node)));
+                        return Err(failed(mismatch_message(&shard.name, &others[0].0, &node)));
                     }
                     others.push((node.clone(), shard.digest.is_some()));
                 }
@@ -68,48 +70,52 @@ impl Service {
                 return Err(failed(format!(
                     "{} may have more shards, and is down; start it, remove it with `wallaby members \
                      remove`, or name all shards with braces, such as train-{{000..127}}.tar",
-                    listed(down.iter().map(|node| &node.name))
+                    truncated_list(down.iter().map(|node| &node.name))
                 )));
             }
-            let (own, own_matched) = match local.list(pattern) {
+            let (local_sizes, local_matched) = match local.list(pattern) {
                 Err(_) if !sizes.is_empty() => Matches::default(),
-                own => own.map_err(failed)?,
+                listing => listing.map_err(failed)?,
             };
             let uploads: Vec<&String> =
-                own.keys().filter(|name| !sizes.contains_key(*name)).collect();
+                local_sizes.keys().filter(|name| !sizes.contains_key(*name)).collect();
             if !uploads.is_empty() && (is_s3(pattern) || !sizes.is_empty()) {
                 notes.push(format!(
                     "no node has these under node.data_roots, so they are uploaded from here: {}",
-                    listed(uploads)
+                    truncated_list(uploads)
                 ));
             }
-            for (name, bytes) in own {
+            for (name, bytes) in local_sizes {
                 if *sizes.entry(name.clone()).or_insert(bytes) != bytes {
-                    return Err(failed(differs(&name, "this machine", "the nodes")));
+                    return Err(failed(mismatch_message(&name, "this machine", "the nodes")));
                 }
             }
-            Ok((sizes, &matched | &own_matched))
+            Ok((sizes, &matched | &local_matched))
         })?;
-        remarks.extend(notes);
-        let answers = ask(client, assign(&arranged, &readers, &nodes))
-            .map_err(|why| wrong(file, "path", why))?;
+        warnings.extend(notes);
+        let responses = query_nodes(client, assign(&arranged, &readers, &nodes))
+            .map_err(|why| data_key_error(file, "path", why))?;
         let mut digests: BTreeMap<(&str, &str), (&str, Digest)> = BTreeMap::new();
-        for ((node, pattern), answer) in &answers {
-            for shard in &answer.shards {
+        for ((node, pattern), response) in &responses {
+            for shard in &response.shards {
                 let Some(digest) = shard.digest.as_deref().and_then(Digest::from_hex) else {
                     continue;
                 };
                 let (first, known) =
                     *digests.entry((pattern, &shard.name)).or_insert((node, digest));
                 if known != digest {
-                    return Err(wrong(file, "path", differs(&shard.name, first, node)));
+                    return Err(data_key_error(
+                        file,
+                        "path",
+                        mismatch_message(&shard.name, first, node),
+                    ));
                 }
             }
         }
         let shards =
             arranged.try_map(|found| match digests.get(&(&*found.pattern, &*found.name)) {
                 Some((_, digest)) => {
-                    Ok(Hashed { found: found.clone(), digest: *digest, path: None })
+                    Ok(HashedShard { matched: found.clone(), digest: *digest, path: None })
                 }
                 None => local.hash(file, found),
             })?;
@@ -119,12 +125,12 @@ impl Service {
             shards,
             in_place,
             file.data.replicas.or(stays_on_disk.then_some(1)),
-            remarks,
+            warnings,
         ))
     }
 }
 
-fn differs(name: &str, one: &str, other: &str) -> String {
+fn mismatch_message(name: &str, one: &str, other: &str) -> String {
     format!(
         "shard {name} differs between {one} and {other}; remove the outdated copy, or give different shards different names"
     )
@@ -134,25 +140,28 @@ fn differs(name: &str, one: &str, other: &str) -> String {
 /// goes to a node that already holds it, or else partitions are spread in proportion to the nodes'
 /// slots.
 fn assign(
-    arranged: &Arranged<Match>,
+    arranged: &Arranged<MatchedFile>,
     readers: &Readers,
     nodes: &[NodeInfo],
-) -> BTreeMap<Asked, Vec<String>> {
+) -> BTreeMap<NodePattern, Vec<String>> {
     let trains = |node: &&NodeInfo| node.programs.is_some() && node.state != NodeState::Draining;
-    let slots =
-        nodes.iter().filter(trains).flat_map(|it| std::iter::repeat_n(&it.name, it.slots as usize));
+    let slots = nodes
+        .iter()
+        .filter(trains)
+        .flat_map(|node| std::iter::repeat_n(&node.name, node.slots as usize));
     let slots: Vec<&String> = slots.collect();
     let held_out = [&arranged.validation, &arranged.test];
-    let mut requests: BTreeMap<Asked, Vec<String>> = BTreeMap::new();
-    for (at, shards) in arranged.partitions.iter().chain(held_out).enumerate() {
-        for Match { pattern, name, .. } in shards {
+    let mut requests: BTreeMap<NodePattern, Vec<String>> = BTreeMap::new();
+    for (index, shards) in arranged.partitions.iter().chain(held_out).enumerate() {
+        for MatchedFile { pattern, name, .. } in shards {
             let Some(all) = readers.get(&(pattern.clone(), name.clone())) else { continue };
             let mut chosen: BTreeSet<&String> = all.iter().map(|(node, _)| node).collect();
             if is_s3(pattern) {
-                let able: Vec<&String> =
-                    slots.iter().copied().filter(|it| chosen.contains(it)).collect();
-                let turn =
-                    able.get(at * able.len() / arranged.partitions.len() % able.len().max(1));
+                let eligible: Vec<&String> =
+                    slots.iter().copied().filter(|node| chosen.contains(node)).collect();
+                let turn = eligible.get(
+                    index * eligible.len() / arranged.partitions.len() % eligible.len().max(1),
+                );
                 let holder = all.iter().find(|(_, holds)| *holds).map(|(node, _)| node);
                 chosen = [holder.or(turn.copied()).unwrap_or(&all[0].0)].into();
             }
@@ -165,24 +174,24 @@ fn assign(
 }
 
 /// Sends all requests concurrently, and waits until every node is done.
-fn ask(
+fn query_nodes(
     client: &Arc<Client>,
-    requests: BTreeMap<Asked, Vec<String>>,
-) -> Result<BTreeMap<Asked, ShardsAnswer>, String> {
+    requests: BTreeMap<NodePattern, Vec<String>>,
+) -> Result<BTreeMap<NodePattern, ShardsResponse>, String> {
     block_on(async {
-        let mut asking = JoinSet::new();
-        for (asked, register) in requests {
+        let mut in_flight = JoinSet::new();
+        for (target, register) in requests {
             let client = Arc::clone(client);
-            let request = ShardsRequest { pattern: asked.1.clone(), register };
-            asking.spawn(async move {
-                client.shards(&asked.0, &request).await.map(|answer| (asked, answer))
+            let request = ShardsRequest { pattern: target.1.clone(), register };
+            in_flight.spawn(async move {
+                client.shards(&target.0, &request).await.map(|response| (target, response))
             });
         }
-        asking
+        in_flight
             .join_all()
             .await
             .into_iter()
-            .map(|answer| answer.map_err(|error| error.to_string()))
+            .map(|response| response.map_err(|error| error.to_string()))
             .collect()
     })
 }

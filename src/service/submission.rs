@@ -1,9 +1,9 @@
 //! Submits a study to a cluster: requests a placement plan, uploads the missing blobs, creates the
 //! study, and waits until its data is fully replicated. Idempotent.
 
-use crate::cluster::{Blob, Client, ClusterError};
+use crate::cluster::{BlobUpload, Client, ClusterError};
 use crate::error::Error;
-use crate::run::launch::Prepared;
+use crate::run::launch::PreparedStudy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,57 +13,61 @@ use wallaby_core::ids::Digest;
 use wallaby_core::record;
 use wallaby_util::backoff::Backoff;
 
-const UPLOADS: usize = 4;
+const CONCURRENT_UPLOADS: usize = 4;
 
 /// Attempts to create a study, replanning each time in case uploaded data was lost.
 const CONFLICT_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_secs(1), Duration::from_secs(2)).with_max_retries(2);
 
 /// How long replication may stall before checking whether data was lost with a node.
-const COPY_WAIT: Duration = Duration::from_secs(5);
+const REPLICATION_STALL: Duration = Duration::from_secs(5);
 
 /// How long replication may stall before giving up on it.
-const COPY_WAIT_MAX: Duration = Duration::from_secs(30);
+const REPLICATION_STALL_MAX: Duration = Duration::from_secs(30);
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The HTTP status if the study cannot be created in the cluster's current state.
 const CONFLICT: u16 = 409;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Upload {
+pub(crate) struct UploadProgress {
     /// Blobs sent so far.
     pub(crate) blobs: usize,
-    pub(crate) blobs_max: usize,
+    pub(crate) blobs_total: usize,
     /// Bytes sent so far.
     pub(crate) bytes: u64,
-    pub(crate) bytes_max: u64,
+    pub(crate) bytes_total: u64,
 }
 
-pub(crate) struct Submitted {
+pub(crate) struct SubmissionOutcome {
     pub(crate) study: Created,
-    pub(crate) upload: Upload,
+    pub(crate) upload: UploadProgress,
     /// Replicas still missing after the wait. `None` if there is no leader to report it.
-    pub(crate) lacking: Option<u64>,
+    pub(crate) missing_replicas: Option<u64>,
     /// How many more nodes the requested replication factor needs.
-    pub(crate) nodes_lacking: u64,
+    pub(crate) missing_nodes: u64,
 }
 
 /// A prepared study to submit.
 pub(crate) struct Submission {
     name: String,
     priority: Option<u32>,
-    prepared: Prepared,
-    blobs: Vec<Blob>,
+    prepared: PreparedStudy,
+    blobs: Vec<BlobUpload>,
 }
 
 impl Submission {
     /// `name` defaults to the one in the study file.
-    pub(crate) fn new(prepared: Prepared, name: Option<String>, priority: Option<u32>) -> Self {
+    pub(crate) fn new(
+        prepared: PreparedStudy,
+        name: Option<String>,
+        priority: Option<u32>,
+    ) -> Self {
         // Reused data has no local file.
         let parts: BTreeMap<_, _> = prepared.parts.iter().map(|part| (part.digest, part)).collect();
         let path = |digest: Digest| parts.get(&digest.0);
-        let blob = |blob: &record::Blob| Blob {
+        let blob = |blob: &record::Blob| BlobUpload {
             digest: blob.digest,
             path: path(blob.digest).map(|part| part.path.clone()).unwrap_or_default(),
             bytes: blob.bytes,
@@ -71,48 +75,54 @@ impl Submission {
         let name = name.unwrap_or_else(|| prepared.creation.spec.name.clone());
         let manifest = &prepared.creation.manifest;
         // Shards in place are not uploaded.
-        let is_sent = |it: &&record::Blob| !manifest.is_in_place() || path(it.digest).is_some();
+        let is_sent = |blob: &&record::Blob| !manifest.is_in_place() || path(blob.digest).is_some();
         let blobs = manifest.blobs().filter(is_sent).map(blob).collect();
         Self { name, priority, prepared, blobs }
     }
 
-    /// Submits the study. Calls `show` after each uploaded blob.
+    /// Submits the study. Calls `on_progress` after each uploaded blob.
     ///
     /// # Errors
     /// No node responds, a different study has that name, or no node accepts a blob.
     pub(crate) async fn send(
         self,
         client: &Arc<Client>,
-        show: impl Fn(Upload),
-    ) -> Result<Submitted, Error> {
-        let (study, mut upload) = self.create(client, Upload::default(), &show).await?;
-        let mut lacking = await_copies(client, &self.name, COPY_WAIT).await;
-        for patience in [COPY_WAIT, COPY_WAIT_MAX] {
-            if lacking == Some(0) {
+        on_progress: impl Fn(UploadProgress),
+    ) -> Result<SubmissionOutcome, Error> {
+        let (study, mut upload) =
+            self.create(client, UploadProgress::default(), &on_progress).await?;
+        let mut missing = await_replication(client, &self.name, REPLICATION_STALL).await;
+        for timeout in [REPLICATION_STALL, REPLICATION_STALL_MAX] {
+            if missing == Some(0) {
                 break;
             }
             // Data may have been lost with a node, so upload again. The study already exists, so an
             // error here does not fail the submission.
-            if let Ok((_, more)) = self.create(client, upload, &show).await {
+            if let Ok((_, more)) = self.create(client, upload, &on_progress).await {
                 upload = more;
             }
-            lacking = await_copies(client, &self.name, patience).await;
+            missing = await_replication(client, &self.name, timeout).await;
         }
-        let now = client.study(&self.name).await.ok();
-        let nodes_lacking = now.and_then(|study| study.nodes_lacking).unwrap_or_default();
-        Ok(Submitted { study, upload, lacking, nodes_lacking })
+        let status = client.study(&self.name).await.ok();
+        let nodes_lacking = status.and_then(|study| study.nodes_lacking).unwrap_or_default();
+        Ok(SubmissionOutcome {
+            study,
+            upload,
+            missing_replicas: missing,
+            missing_nodes: nodes_lacking,
+        })
     }
 
     /// Uploads the missing blobs, and creates the study unless it exists.
     async fn create(
         &self,
         client: &Arc<Client>,
-        mut upload: Upload,
-        show: &impl Fn(Upload),
-    ) -> Result<(Created, Upload), Error> {
+        mut upload: UploadProgress,
+        on_progress: &impl Fn(UploadProgress),
+    ) -> Result<(Created, UploadProgress), Error> {
         let mut backoff = CONFLICT_BACKOFF;
         loop {
-            upload = self.bring(client, upload, show).await?;
+            upload = self.upload_missing(client, upload, on_progress).await?;
             match client.create(&self.name, self.priority, &self.prepared.creation).await {
                 // A node that had some of the data may have left. If the name is taken instead, the
                 // next plan reports that.
@@ -128,28 +138,28 @@ impl Submission {
     }
 
     /// Uploads the blobs that no node has to their planned holders.
-    async fn bring(
+    async fn upload_missing(
         &self,
         client: &Arc<Client>,
-        upload: Upload,
-        show: &impl Fn(Upload),
-    ) -> Result<Upload, Error> {
+        upload: UploadProgress,
+        on_progress: &impl Fn(UploadProgress),
+    ) -> Result<UploadProgress, Error> {
         let plan = client.plan(&self.plan()).await?;
         let mut seen = BTreeSet::new();
-        let wanted = self.blobs.iter().zip(plan.holders).zip(plan.missing);
-        let wanted = wanted.filter(|((blob, _), missing)| *missing && seen.insert(blob.digest));
-        let wanted: Vec<_> = wanted.map(|((blob, holders), _)| (blob.clone(), holders)).collect();
-        if let Some((blob, _)) = wanted.iter().find(|(blob, _)| blob.path.as_os_str().is_empty()) {
+        let uploads = self.blobs.iter().zip(plan.holders).zip(plan.missing);
+        let uploads = uploads.filter(|((blob, _), missing)| *missing && seen.insert(blob.digest));
+        let uploads: Vec<_> = uploads.map(|((blob, holders), _)| (blob.clone(), holders)).collect();
+        if let Some((blob, _)) = uploads.iter().find(|(blob, _)| blob.path.as_os_str().is_empty()) {
             let lost = "no live node has this part of the data; submit the study without \
                         --data-of, where the data is";
             return Err(Error::Unfit(format!("{}: {lost}", blob.digest)));
         }
-        Ok(send_all(client, wanted, upload, show).await?)
+        Ok(send_all(client, uploads, upload, on_progress).await?)
     }
 
     fn plan(&self) -> PlanRequest {
         let planned =
-            |blob: &Blob| PlannedBlob { digest: blob.digest.to_string(), bytes: blob.bytes };
+            |blob: &BlobUpload| PlannedBlob { digest: blob.digest.to_string(), bytes: blob.bytes };
         PlanRequest {
             name: self.name.clone(),
             fingerprint: self.prepared.creation.fingerprint.to_string(),
@@ -158,49 +168,49 @@ impl Submission {
     }
 }
 
-/// Waits until a study's data is fully replicated, or replication has stalled for `patience`.
+/// Waits until a study's data is fully replicated, or replication has stalled for `timeout`.
 /// Returns the number of missing replicas, if the cluster reports it.
-async fn await_copies(client: &Client, name: &str, patience: Duration) -> Option<u64> {
-    let mut least = None;
-    let mut since = Instant::now();
+async fn await_replication(client: &Client, name: &str, timeout: Duration) -> Option<u64> {
+    let mut fewest_missing = None;
+    let mut last_progress = Instant::now();
     loop {
         let study = client.study(name).await.ok();
         if study.as_ref().is_some_and(|study| study.phase == StudyPhase::Ended) {
             return Some(0);
         }
-        let lacking = study.and_then(|study| study.data_lacking);
-        if lacking == Some(0) {
-            return lacking;
+        let missing = study.and_then(|study| study.data_lacking);
+        if missing == Some(0) {
+            return missing;
         }
-        if lacking.is_some_and(|lacking| least.is_none_or(|least| lacking < least)) {
-            (least, since) = (lacking, Instant::now());
-        } else if since.elapsed() >= patience {
-            return lacking;
+        if missing.is_some_and(|missing| fewest_missing.is_none_or(|fewest| missing < fewest)) {
+            (fewest_missing, last_progress) = (missing, Instant::now());
+        } else if last_progress.elapsed() >= timeout {
+            return missing;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Uploads concurrently, and stops at the first blob that no node accepts.
 async fn send_all(
     client: &Arc<Client>,
-    wanted: Vec<(Blob, Vec<Holder>)>,
-    mut upload: Upload,
-    show: &impl Fn(Upload),
-) -> Result<Upload, ClusterError> {
-    upload.blobs_max += wanted.len();
-    upload.bytes_max += wanted.iter().map(|(blob, _)| blob.bytes).sum::<u64>();
-    let mut wanted = wanted.into_iter();
+    uploads: Vec<(BlobUpload, Vec<Holder>)>,
+    mut upload: UploadProgress,
+    on_progress: &impl Fn(UploadProgress),
+) -> Result<UploadProgress, ClusterError> {
+    upload.blobs_total += uploads.len();
+    upload.bytes_total += uploads.iter().map(|(blob, _)| blob.bytes).sum::<u64>();
+    let mut uploads = uploads.into_iter();
     let mut sending = JoinSet::new();
     loop {
-        while sending.len() < UPLOADS {
-            let Some((blob, holders)) = wanted.next() else { break };
+        while sending.len() < CONCURRENT_UPLOADS {
+            let Some((blob, holders)) = uploads.next() else { break };
             let client = Arc::clone(client);
             sending.spawn(async move { client.put(&blob, &holders).await.map(|()| blob.bytes) });
         }
         let Some(sent) = sending.join_next().await else { return Ok(upload) };
         upload.bytes += sent.expect("an upload neither panics nor is cancelled")?;
         upload.blobs += 1;
-        show(upload);
+        on_progress(upload);
     }
 }

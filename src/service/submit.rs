@@ -2,17 +2,17 @@
 
 use super::cluster_study::require_protocol;
 use super::eligibility::{check_nodes, idle_slots, live_slots};
-use super::{Service, Submission, Upload};
+use super::{Service, Submission, UploadProgress};
 use crate::api::responses::Submitted;
 use crate::api::roles::Operation;
 use crate::cluster::{Client, ClusterError, block_on};
 use crate::error::Error;
-use crate::format::text::listed;
-use crate::run::advice::doubts;
+use crate::format::text::truncated_list;
+use crate::run::advice::study_warnings;
 use crate::run::code::resources;
+use crate::run::memory_check::first_oversized_trial;
 use crate::run::same_study::{adopt, match_data};
 use crate::run::shards;
-use crate::run::too_large::too_large;
 use crate::study_file::StudyFile;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -22,15 +22,15 @@ use wallaby_core::record::Record;
 use wallaby_core::resources::{Capacity, Request};
 use wallaby_core::spec::PolicyKind;
 use wallaby_core::study::{Phase, Study};
-use wallaby_data::Tell;
+use wallaby_data::ProgressCallback;
 use wallaby_programs::project::archive;
 use wallaby_programs::{NESTED, own_name};
 use wallaby_train::DeviceKind;
 
 /// How long to retry a cluster that may still be starting.
-const STARTING: Duration = Duration::from_secs(3);
+const STARTUP_GRACE: Duration = Duration::from_secs(3);
 
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(crate) struct SubmitOptions {
@@ -44,21 +44,21 @@ pub(crate) struct SubmitOptions {
 }
 
 impl Service {
-    /// Idempotent. `tell` receives row counts while the data is read, and `progress` follows the
+    /// Idempotent. `on_rows` receives row counts while the data is read, and `progress` follows the
     /// upload.
     pub(crate) fn submit(
         &self,
         file: StudyFile,
         options: SubmitOptions,
-        tell: Tell,
-        progress: impl Fn(Upload),
+        on_rows: ProgressCallback,
+        progress: impl Fn(UploadProgress),
     ) -> Result<Submitted, Error> {
         let client = self.client(Operation::BeginStudy)?;
         // Before the data is read, which takes longer than noticing that there is no cluster.
-        let nodes = block_on(answers(client))?;
+        let nodes = block_on(nodes_after_startup(client))?;
         if let Some(program) = file.program.as_ref().filter(|_| self.caller.confinement().is_none())
         {
-            look_for_programs(&nodes, &program.spec.resources, &*self.warnings)?;
+            check_program_nodes(&nodes, &program.spec.resources, &*self.warnings)?;
         }
         let device = check_nodes(&file, &nodes, &*self.warnings)?;
         let name = options.name.clone().unwrap_or_else(|| file.name.clone());
@@ -71,13 +71,13 @@ impl Service {
             require_protocol(client, "a class, a worker or a population of functions", 3)?;
         }
         let find_shards = |file: &StudyFile| self.find_shards(file, !stored.is_empty());
-        let understood = self.analyse(file, options.data_of.as_deref(), tell, &find_shards)?;
-        let spec = &understood.spec;
-        let has_folds = understood.problem.folds.is_some();
+        let inspection = self.analyse(file, options.data_of.as_deref(), on_rows, &find_shards)?;
+        let spec = &inspection.spec;
+        let has_folds = inspection.problem.folds.is_some();
         let is_nested = spec.models.0.iter().any(|model| model.contains_key(NESTED));
         let is_renamed = spec.search.space.domains.keys().any(|name| own_name(name) != name);
         let is_new = has_folds || spec.average.is_some() || spec.search.prunes_by_front.is_some();
-        if (is_new || is_nested || is_renamed || understood.file.is_dynamic()) && stored.is_empty()
+        if (is_new || is_nested || is_renamed || inspection.file.is_dynamic()) && stored.is_empty()
         {
             let feature = "a study with folds, an ensemble, pruning by several objectives, or a \
                            nested or dynamic space";
@@ -94,21 +94,22 @@ impl Service {
         // A log of this very command would differ each time.
         let private =
             [&*client.config().secret_file, Path::new("/dev/stdout"), Path::new("/dev/stderr")];
-        let mut understood = understood.with_snapshot(&private)?;
+        let mut inspection = inspection.with_snapshot(&private)?;
         let current = Study::replay(&stored).ok();
         if let Some(study) = current.as_ref().filter(|_| !options.restores) {
-            self.keep_snapshot(&mut understood.archive, study)?;
+            self.keep_snapshot(&mut inspection.archive, study)?;
         }
         // Whatever device computes there, this much is in the node's memory.
-        if let Some(node) = smallest(&nodes)
-            && let Some(why) = too_large(&understood, node.memory, DeviceKind::Cuda, &self.registry)
+        if let Some(node) = smallest_worker(&nodes)
+            && let Some(why) =
+                first_oversized_trial(&inspection, node.memory, DeviceKind::Cuda, &self.registry)
         {
             return Err(Error::Unfit(format!("{}: {why}, or a node that has more", node.name)));
         }
-        for doubt in doubts(&understood).iter() {
-            self.warn(doubt);
+        for warning in study_warnings(&inspection).iter() {
+            self.warn(warning);
         }
-        let mut prepared = understood.prepare(&std::env::temp_dir())?;
+        let mut prepared = inspection.prepare(&std::env::temp_dir())?;
         if let Some(device) = device {
             prepared.creation.spec.scheduling.get_or_insert_default().device =
                 Some(device.to_string());
@@ -123,47 +124,56 @@ impl Service {
             self.warn(&format!("{why}; this study gets a fixed lag and the earlier sampler"));
             search.adaptation = None;
         }
-        let then = stored.first().and_then(|entry| match &entry.record {
-            Record::StudyCreated(then) => Some(&**then),
+        let original = stored.first().and_then(|entry| match &entry.record {
+            Record::StudyCreated(creation) => Some(&**creation),
             _ => None,
         });
-        if let Some(then) = then.filter(|then| options.restores && match_data(&mut prepared, then))
+        if let Some(original) =
+            original.filter(|original| options.restores && match_data(&mut prepared, original))
         {
-            prepared.creation = then.clone();
-        } else if let Some(then) = then
+            prepared.creation = original.clone();
+        } else if let Some(original) = original
             && !adopt(&mut prepared, &stored, current.as_ref())
-            && let Some(what) = shards::differences(&then.manifest, &prepared.creation.manifest)
+            && let Some(differences) =
+                shards::differences(&original.manifest, &prepared.creation.manifest)
         {
             return Err(Error::Unfit(format!(
-                "the shards differ from those that {name:?} started with ({what}); restore them, or \
+                "the shards differ from those that {name:?} started with ({differences}); restore them, or \
                  choose another name with --name"
             )));
         }
         let sent = block_on(
             Submission::new(prepared, options.name, options.priority).send(client, progress),
         )?;
-        if sent.lacking != Some(0) {
-            let copies = sent.lacking.map_or("some".to_owned(), |copies| copies.to_string());
+        if sent.missing_replicas != Some(0) {
+            let copies =
+                sent.missing_replicas.map_or("some".to_owned(), |copies| copies.to_string());
             self.warn(&format!(
                 "{copies} replicas of its data are still missing: until they exist, the loss of one node \
                  can pause it; `wallaby nodes` shows their free disk space"
             ));
         }
-        if sent.nodes_lacking > 0 {
+        if sent.missing_nodes > 0 {
             self.warn(&format!(
                 "its data is on fewer nodes than `replicas`: until {} more join, the loss of a disk can \
                  lose it",
-                sent.nodes_lacking
+                sent.missing_nodes
             ));
         }
         if let Some(advice) =
-            block_on(client.study(&name)).ok().and_then(|it| idle_slots(&it, &nodes))
+            block_on(client.study(&name)).ok().and_then(|info| idle_slots(&info, &nodes))
         {
             self.warn(&advice);
         }
         let study = sent.study;
-        let Upload { blobs, bytes, .. } = sent.upload;
-        Ok(Submitted { study: study.name, id: study.id, blobs, bytes, data_lacking: sent.lacking })
+        let UploadProgress { blobs, bytes, .. } = sent.upload;
+        Ok(Submitted {
+            study: study.name,
+            id: study.id,
+            blobs,
+            bytes,
+            data_lacking: sent.missing_replicas,
+        })
     }
 }
 
@@ -180,48 +190,51 @@ impl Service {
         let Ok(old) = block_on(self.client(Operation::BeginStudy)?.blob(code.digest)) else {
             return Ok(());
         };
-        let Ok((then, now)) =
-            archive::digests(&old).and_then(|it| Ok((it, archive::digests(new)?)))
+        let Ok((old_files, new_files)) =
+            archive::digests(&old).and_then(|digests| Ok((digests, archive::digests(new)?)))
         else {
             return Ok(());
         };
         let changed: Vec<&String> =
-            then.keys().filter(|file| now.get(*file) != then.get(*file)).collect();
+            old_files.keys().filter(|file| new_files.get(*file) != old_files.get(*file)).collect();
         if changed.is_empty() {
             self.warn(&format!(
                 "{name} keeps the code snapshot that it started with, without the new files"
             ));
             *snapshot = Some(old);
         } else {
-            self.warn(&format!("changed or removed since {name} started: {}", listed(changed)));
+            self.warn(&format!(
+                "changed or removed since {name} started: {}",
+                truncated_list(changed)
+            ));
         }
         Ok(())
     }
 }
 
 /// The worker with the least memory, which any trial may be scheduled on.
-fn smallest(nodes: &[NodeInfo]) -> Option<&NodeInfo> {
-    let leaves = |node: &&NodeInfo| matches!(node.state, NodeState::Left | NodeState::Draining);
+fn smallest_worker(nodes: &[NodeInfo]) -> Option<&NodeInfo> {
+    let is_leaving = |node: &&NodeInfo| matches!(node.state, NodeState::Left | NodeState::Draining);
     nodes
         .iter()
-        .filter(|node| !leaves(node) && node.slots > 0 && node.memory > 0)
+        .filter(|node| !is_leaving(node) && node.slots > 0 && node.memory > 0)
         .min_by_key(|node| node.memory)
 }
 
 /// Fails if no node can run the study's program, and warns about the nodes that will not.
-fn look_for_programs(
+fn check_program_nodes(
     nodes: &[NodeInfo],
     request: &Request,
     warn: &dyn Fn(&str),
 ) -> Result<(), Error> {
-    let there = nodes.iter().filter(|node| node.state != NodeState::Left && node.slots > 0);
-    let (able, others): (Vec<_>, Vec<_>) = there.partition(|node| node.programs.is_some());
-    let Some(first) = able.first() else {
+    let workers = nodes.iter().filter(|node| node.state != NodeState::Left && node.slots > 0);
+    let (capable, others): (Vec<_>, Vec<_>) = workers.partition(|node| node.programs.is_some());
+    let Some(first) = capable.first() else {
         let why = "no node runs user code: set `node.python` on a node, or run this study locally with \
                    `wallaby run`";
         return Err(Error::Usage(why.to_owned()));
     };
-    let capacities = able.iter().filter_map(|node| {
+    let capacities = capable.iter().filter_map(|node| {
         Some((
             node.name.as_str(),
             Capacity::new(node.gpus? as u32, node.cpus? as u32, node.memory, None),
@@ -242,27 +255,27 @@ fn look_for_programs(
         let others = names(&others);
         warn(&format!("{others} will not run this study: `node.python` is not set there"));
     }
-    if let Some(other) = able.iter().find(|node| node.programs != first.programs) {
-        let told = |node: &NodeInfo| node.programs.clone().unwrap_or_default();
+    if let Some(other) = capable.iter().find(|node| node.programs != first.programs) {
+        let versions = |node: &NodeInfo| node.programs.clone().unwrap_or_default();
         warn(&format!(
             "results may differ from run to run: {} has {}, {} has {}",
             first.name,
-            told(first),
+            versions(first),
             other.name,
-            told(other)
+            versions(other)
         ));
     }
     Ok(())
 }
 
 /// Lists the nodes, retrying briefly in case the cluster is still starting.
-async fn answers(client: &Client) -> Result<Vec<NodeInfo>, ClusterError> {
-    let began = Instant::now();
+async fn nodes_after_startup(client: &Client) -> Result<Vec<NodeInfo>, ClusterError> {
+    let started_at = Instant::now();
     loop {
         match client.nodes().await {
-            Err(error) if error.is_outage() && began.elapsed() < STARTING => {}
-            answered => return answered,
+            Err(error) if error.is_outage() && started_at.elapsed() < STARTUP_GRACE => {}
+            result => return result,
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

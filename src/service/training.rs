@@ -4,46 +4,50 @@ use crate::error::Error;
 use crate::report::files;
 use crate::report::idle_slots;
 use crate::report::observer::Observer;
-use crate::report::progress::{All, MetricsFile, Progress, Running, Surroundings};
+use crate::report::progress::{
+    CompositeReporter, MetricsFile, ProgressReporter, RunningUnit, SlotActivity,
+};
+use crate::run::best_checkpoint::best_checkpoints;
 use crate::run::best_model::BestModel;
-use crate::run::best_state::best_states;
 use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::code::resources;
 use crate::run::folder::{Lock, RunFolder, TENSORBOARD};
-use crate::run::launch::Prepared;
+use crate::run::launch::PreparedStudy;
 use crate::run::open::OpenRun;
 use crate::run::recorded::{replay, report_recovery};
 use crate::run::tail::TailWriter;
-use crate::run::{orders, results};
-use crate::system::anew;
+use crate::run::{inbox, results};
+use crate::system::reexec;
 use crate::system::signals::Signals;
 use crate::system::stderr::report;
-use crate::trackers::{Mlflow, PATIENCE, TensorBoard, mlflow_server, retell, tell_webhook};
+use crate::trackers::{
+    FLUSH_TIMEOUT, Mlflow, TensorBoard, mlflow_server, replay_into, tell_webhook,
+};
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use wallaby_actors::clock::Clock;
-use wallaby_actors::memory::Process;
+use wallaby_actors::memory::MemoryRecorder;
 use wallaby_actors::node::{Node, NodeArgs, NodeError, Studies};
 use wallaby_actors::trainer::quiet_panics_of_trainers;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
-use wallaby_core::record::Entry;
+use wallaby_core::record::JournalEntry;
 use wallaby_core::study::{Phase, Study};
 use wallaby_train::{Registry, canary};
 
 /// How often the live view polls the units in flight.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A run folder that this process has locked in order to run its study.
 pub(crate) struct Runnable {
     pub(crate) folder: RunFolder,
     pub(super) lock: Lock,
     /// The study file and its data, if the caller has stated them again.
-    pub(super) prepared: Option<Box<Prepared>>,
+    pub(super) prepared: Option<Box<PreparedStudy>>,
     /// Default: from the study file.
     pub(crate) slots: Option<u32>,
 }
@@ -55,16 +59,16 @@ impl Runnable {
 }
 
 /// How a frontend shows a running study.
-pub(crate) trait View: Send + Sync {
+pub(crate) trait Frontend: Send + Sync {
     /// Called before the first unit, with the budget. Not at all if there is nothing to do.
     fn started(&self, run: &OpenRun, trials: u64, epochs: u32);
 
-    fn progress(&self, _: &Study, _slots: u32, _: Surroundings) -> Box<dyn Progress> {
-        Box::new(All(Vec::new()))
+    fn progress(&self, _: &Study, _slots: u32, _: SlotActivity) -> Box<dyn ProgressReporter> {
+        Box::new(CompositeReporter(Vec::new()))
     }
 
     /// Runs `action`, which may print, without garbling the view.
-    fn aside(&self, action: &dyn Fn()) {
+    fn suspend(&self, action: &dyn Fn()) {
         action();
     }
 }
@@ -72,7 +76,7 @@ pub(crate) trait View: Send + Sync {
 /// A frontend that shows nothing, and calls its closure once the study has started.
 pub(super) struct Silent(pub(super) Box<dyn Fn() + Send + Sync>);
 
-impl View for Silent {
+impl Frontend for Silent {
     fn started(&self, _: &OpenRun, _: u64, _: u32) {
         (self.0)();
     }
@@ -82,15 +86,16 @@ impl View for Silent {
 pub(crate) fn train<T>(
     Runnable { folder, lock, prepared, slots }: Runnable,
     registry: &Registry,
-    view: Arc<dyn View>,
+    view: Arc<dyn Frontend>,
     conclude: impl FnOnce(&OpenRun, &Study) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(|error| Error::Unexpected(error.to_string()))?;
     let outcome = runtime.block_on(async {
-        let stated = prepared.as_ref().map(|it| it.file.run.clone());
-        let mut run = OpenRun::open(folder, lock, prepared.map(|it| *it), slots, registry).await?;
+        let stated = prepared.as_ref().map(|prepared| prepared.file.run.clone());
+        let mut run =
+            OpenRun::open(folder, lock, prepared.map(|boxed| *boxed), slots, registry).await?;
         if let Some(stated) = stated {
             // These may differ from those that it started with.
             (run.file.run.tensorboard, run.file.run.webhook) = (stated.tensorboard, stated.webhook);
@@ -104,25 +109,25 @@ pub(crate) fn train<T>(
 
 /// If too many units hang, replaces this process by `wallaby resume FLAGS`. Otherwise returns `error`.
 pub(crate) fn restart_if_hung(error: Error, run: &Path, flags: &[&str]) -> Error {
-    let Error::Node(NodeError::WornOut) = error else { return error };
+    let Error::Node(NodeError::TooManyHungUnits) = error else { return error };
     report(&error.to_string());
     let arguments = ["resume"].iter().chain(flags).chain(&["--"]).map(OsString::from);
-    anew::start(arguments.chain([run.into()]))
+    reexec::start(arguments.chain([run.into()]))
 }
 
-async fn drive(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error> {
+async fn drive(run: &OpenRun, view: Arc<dyn Frontend>) -> Result<Study, Error> {
     if run.journal_lost {
         let journal = run.folder.journal();
         report(&format!("{} is missing: the study starts from scratch", journal.display()));
     }
     report_recovery(&run.recovery);
-    let (_process, last) = Process::begin(run.folder.path())
+    let (_process, last) = MemoryRecorder::start(run.folder.path())
         .map_err(|source| Error::file(run.folder.path(), source))?;
     if let Some(last) = last.filter(|last| last.may_have_lacked_memory()) {
         report(&last.to_string());
     }
-    let study = run_to_rest(run, view).await;
-    for machine in run.site.machine.iter() {
+    let study = run_until_stopped(run, view).await;
+    for machine in run.host.machine.iter() {
         machine.shut_down();
     }
     if let Some(address) = &run.file.run.webhook {
@@ -141,36 +146,36 @@ async fn drive(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error> {
 }
 
 /// Runs the study until it ends or pauses, and leaves its results in the folder.
-async fn run_to_rest(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error> {
+async fn run_until_stopped(run: &OpenRun, view: Arc<dyn Frontend>) -> Result<Study, Error> {
     let mut study = run.study.clone();
     let mut mlflow = None;
-    let pending = orders::waiting(&run.folder).into_iter().collect::<Result<Vec<_>, _>>()?;
+    let pending = inbox::pending(&run.folder).into_iter().collect::<Result<Vec<_>, _>>()?;
     if !matches!(study.phase, Phase::Ended(_)) || !pending.is_empty() {
         // Callers have already checked this, unless the journal was lost or a request has just
         // arrived.
-        if let Some(host) = PythonHost::of_study(&study.creation, &run.folder.blobs()) {
+        if let Some(host) = PythonHost::for_study(&study.creation, &run.folder.blobs()) {
             host.require(&run.folder.path().to_string_lossy(), Purpose::RunTrials)?;
         }
-        run.site.require_resources(&run.file)?;
-        let mut about = run.folder.require()?;
-        if std::mem::take(&mut about.ended) {
-            run.folder.set_about(&about)?;
+        run.host.require_resources(&run.file)?;
+        let mut metadata = run.folder.require()?;
+        if std::mem::take(&mut metadata.ended) {
+            run.folder.set_metadata(&metadata)?;
         }
-        let slots = run.site.slots;
-        let numerics = canary(run.site.devices.first());
+        let slots = run.host.slots;
+        let numerics = canary(run.host.devices.first());
         let numerics = numerics.map_err(|error| Error::Unexpected(error.to_string()))?;
         announce(run, numerics, &*view);
         let entries = run.entries().await?;
-        let (mut listeners, told) = listeners(run, &entries)?;
+        let (mut listeners, tracker) = listeners(run, &entries)?;
         // The first record, the creation, is never passed to listeners.
-        listeners.push(Box::new(TailWriter::new(&run.folder, run.recorded.max(1) as u64)));
-        mlflow = told;
-        study = follow(run, slots, numerics, view, listeners).await?;
+        listeners.push(Box::new(TailWriter::new(&run.folder, run.record_count.max(1) as u64)));
+        mlflow = tracker;
+        study = run_node(run, slots, numerics, view, listeners).await?;
     }
-    leave_results(run, &study).await?;
+    finalize(run, &study).await?;
     if let Some(mlflow) = mlflow {
-        let told = mlflow.finish(&study, &run.folder, Clock::start().now().0, PATIENCE);
-        let warnings = told.unwrap_or_else(|error| {
+        let result = mlflow.finish(&study, &run.folder, Clock::start().now().0, FLUSH_TIMEOUT);
+        let warnings = result.unwrap_or_else(|error| {
             let path = run.folder.path().display();
             vec![format!("{error}; `wallaby export {path} --format mlflow` logs what is missing")]
         });
@@ -181,10 +186,13 @@ async fn run_to_rest(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error>
     Ok(study)
 }
 
-type Listeners = Vec<Box<dyn Progress>>;
+type Listeners = Vec<Box<dyn ProgressReporter>>;
 
 /// The metrics file and the trackers that follow the study.
-fn listeners(run: &OpenRun, entries: &[Entry]) -> Result<(Listeners, Option<Mlflow>), Error> {
+fn listeners(
+    run: &OpenRun,
+    entries: &[JournalEntry],
+) -> Result<(Listeners, Option<Mlflow>), Error> {
     let study = &run.study;
     let folder = &run.folder;
     let metrics = run.facts.metrics(study);
@@ -197,14 +205,14 @@ fn listeners(run: &OpenRun, entries: &[Entry]) -> Result<(Listeners, Option<Mlfl
     let mlflow = mlflow_server().map(|server| Mlflow::start(&server, &name, study));
     if let Some(mlflow) = &mlflow {
         let mut listener = mlflow.listener();
-        retell(entries, &mut listener)?;
+        replay_into(entries, &mut listener)?;
         all.push(Box::new(listener));
     }
     Ok((all, mlflow))
 }
 
 /// Writes the results. A failure is an error only if the study has ended.
-async fn leave_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
+async fn finalize(run: &OpenRun, study: &Study) -> Result<(), Error> {
     let ended = matches!(study.phase, Phase::Ended(_));
     match write_results(run, study).await {
         // The study may have paused for the same cause. They are written again when it next stops.
@@ -212,38 +220,38 @@ async fn leave_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
         written => written?,
     }
     if ended {
-        let mut about = run.folder.require()?;
-        about.ended = true;
-        run.folder.set_about(&about)?;
+        let mut metadata = run.folder.require()?;
+        metadata.ended = true;
+        run.folder.set_metadata(&metadata)?;
     }
     Ok(())
 }
 
 async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
     files::write_tables(&run.folder, study, &run.facts)?;
-    let members = best_states(run, study, report).await?;
-    if let Some(&(_, state)) = members.first() {
+    let members = best_checkpoints(run, study, report).await?;
+    if let Some(&(_, checkpoint)) = members.first() {
         if matches!(study.phase, Phase::Ended(_)) {
             let model = BestModel { study, execution: &run.execution()?, members };
-            model.keep_scores(&run.folder).unwrap_or_else(|error| report(&error.to_string()));
+            model.save_scores(&run.folder).unwrap_or_else(|error| report(&error.to_string()));
         }
-        results::write_best(&run.folder, study, &run.facts, state, &run.blobs)?;
+        results::write_best(&run.folder, study, &run.facts, checkpoint, &run.blobs)?;
     }
     let entries = run.entries().await?;
     files::write_report(&run.folder, &entries, study, &run.facts)
 }
 
 /// Runs a node until the study ends or pauses, and returns the study's final state.
-async fn follow(
+async fn run_node(
     run: &OpenRun,
     slots: u32,
     numerics: Digest,
-    view: Arc<dyn View>,
+    view: Arc<dyn Frontend>,
     mut listeners: Listeners,
 ) -> Result<Study, Error> {
     quiet_panics_of_trainers();
     // Install the handlers before the node starts, so that no signal is missed.
-    let signals = Signals::listen_for(run.site.machine.as_deref());
+    let signals = Signals::listen_for(run.host.machine.as_deref());
     let signals = signals.map_err(|error| Error::Unexpected(format!("no signals: {error}")))?;
     let mut node = Node::start(NodeArgs {
         slots,
@@ -251,43 +259,43 @@ async fn follow(
         journal: run.journal.clone(),
         blobs: Arc::clone(&run.blobs),
         running: run.folder.join("running"),
-        make_bench: run.make_bench(),
-        capacity: run.site.machine.as_ref().map(|machine| machine.capacity()),
+        make_executor: run.executor_factory(),
+        capacity: run.host.machine.as_ref().map(|machine| machine.capacity()),
     })
     .await?;
     let studies = node.studies();
     let watched = async {
         let id = studies.submit(run.study.creation.clone()).await?;
-        studies.tell(id, Event::ResumeRequested).await?;
-        obey(&run.folder, &studies, id).await?;
-        let (enough, over) = oneshot::channel();
-        let obeying = tokio::spawn(obey_others(run.folder.clone(), studies.clone(), id, over));
+        studies.send_event(id, Event::ResumeRequested).await?;
+        apply_pending_requests(&run.folder, &studies, id).await?;
+        let (stop_sender, stop) = oneshot::channel();
+        let inbox_task = tokio::spawn(poll_inbox(run.folder.clone(), studies.clone(), id, stop));
         let (pausing, paused) = watch::channel(false);
         let task = pause_on_signals(signals, studies.clone(), id, pausing, Arc::clone(&view));
         let pauser = tokio::spawn(task);
-        let around = surroundings(studies.clone(), paused);
-        listeners.push(view.progress(&run.study, slots, around));
-        let progress = Box::new(All(listeners));
+        let activity = slot_activity(studies.clone(), paused);
+        listeners.push(view.progress(&run.study, slots, activity));
+        let progress = Box::new(CompositeReporter(listeners));
         let history = studies.history().clone();
-        let mut observer = Observer::new(history, run.study.clone(), run.recorded, progress);
+        let mut observer = Observer::new(history, run.study.clone(), run.record_count, progress);
         let followed = observer.follow().await;
         if let Err(error) = &followed {
-            view.aside(&|| report(&format!("{error}; the study pauses")));
+            view.suspend(&|| report(&format!("{error}; the study pauses")));
             studies.pause(id).await?;
         }
         pauser.abort();
         // Let the task finish: an applied request must be deleted, or the next process would apply
         // it again.
-        drop(enough);
-        let _ = obeying.await;
+        drop(stop_sender);
+        let _ = inbox_task.await;
         Ok::<_, Error>(followed.is_ok().then(|| observer.into_study()))
     };
-    let seen = tokio::select! {
+    let observed = tokio::select! {
         seen = watched => seen?,
         error = node.failed() => return Err(error.into()),
     };
     node.stop().await;
-    match seen {
+    match observed {
         Some(study) => Ok(study),
         // The observer failed, so its state is stale.
         None => replay(&run.folder, &run.entries().await?),
@@ -295,43 +303,47 @@ async fn follow(
 }
 
 /// Applies the requests in the run's inbox.
-async fn obey(folder: &RunFolder, studies: &Studies, study: StudyId) -> Result<(), NodeError> {
-    for order in orders::waiting(folder).into_iter().flatten() {
-        studies.tell(study, order.event.clone()).await?;
-        order.remove();
+async fn apply_pending_requests(
+    folder: &RunFolder,
+    studies: &Studies,
+    study: StudyId,
+) -> Result<(), NodeError> {
+    for request in inbox::pending(folder).into_iter().flatten() {
+        studies.send_event(study, request.event.clone()).await?;
+        request.remove();
     }
     Ok(())
 }
 
-/// Keeps applying requests while the study runs, until `over` resolves.
-async fn obey_others(
+/// Keeps applying requests while the study runs, until `stop` resolves.
+async fn poll_inbox(
     folder: RunFolder,
     studies: Studies,
     study: StudyId,
-    mut over: oneshot::Receiver<()>,
+    mut stop: oneshot::Receiver<()>,
 ) {
     let mut reported = std::collections::BTreeSet::new();
     // A failed node reports its own error.
-    while obey(&folder, &studies, study).await.is_ok() {
-        let unreadable = orders::waiting(&folder).into_iter().filter_map(Result::err);
-        for it in unreadable.filter(|it| reported.insert(it.to_string())) {
-            report(&it.to_string());
+    while apply_pending_requests(&folder, &studies, study).await.is_ok() {
+        let unreadable = inbox::pending(&folder).into_iter().filter_map(Result::err);
+        for error in unreadable.filter(|error| reported.insert(error.to_string())) {
+            report(&error.to_string());
         }
         tokio::select! {
-            () = tokio::time::sleep(orders::LOOK) => {}
-            _ = &mut over => return,
+            () = tokio::time::sleep(inbox::POLL_INTERVAL) => {}
+            _ = &mut stop => return,
         }
     }
 }
 
 /// Polls the units in flight for the live view.
-fn surroundings(studies: Studies, paused: watch::Receiver<bool>) -> Surroundings {
-    let (running, seen) = watch::channel(Vec::new());
+fn slot_activity(studies: Studies, paused: watch::Receiver<bool>) -> SlotActivity {
+    let (running, receiver) = watch::channel(Vec::new());
     tokio::spawn(async move {
         while let (false, Ok(units)) = (running.is_closed(), studies.running().await) {
-            let mut now: Vec<Running> = units
+            let mut now: Vec<RunningUnit> = units
                 .into_iter()
-                .map(|(_, attempt, since)| Running {
+                .map(|(_, attempt, since)| RunningUnit {
                     slot: attempt.slot,
                     unit: attempt.unit,
                     since,
@@ -339,10 +351,10 @@ fn surroundings(studies: Studies, paused: watch::Receiver<bool>) -> Surroundings
                 .collect();
             now.sort_by_key(|unit| unit.slot);
             running.send_replace(now);
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
-    Surroundings::of_node(seen, paused)
+    SlotActivity::single_node(receiver, paused)
 }
 
 /// The first signal pauses the study, and the second exits immediately.
@@ -351,24 +363,24 @@ async fn pause_on_signals(
     studies: Studies,
     study: StudyId,
     pausing: watch::Sender<bool>,
-    view: Arc<dyn View>,
+    view: Arc<dyn Frontend>,
 ) {
     signals.next().await;
-    let words = "pausing after the running units; interrupt again to exit immediately";
-    view.aside(&|| report(words));
+    let message = "pausing after the running units; interrupt again to exit immediately";
+    view.suspend(&|| report(message));
     pausing.send_replace(true);
-    let leave = async {
+    let exit_on_second_signal = async {
         signals.next().await;
-        view.aside(&|| std::process::exit(130));
+        view.suspend(&|| std::process::exit(130));
     };
     // A failed node reports its own error.
-    let _ = tokio::join!(studies.tell(study, Event::PauseRequested), leave);
+    let _ = tokio::join!(studies.send_event(study, Event::PauseRequested), exit_on_second_signal);
 }
 
 /// Prints warnings about the run that is starting, and notifies the frontend.
-fn announce(run: &OpenRun, numerics: Digest, view: &dyn View) {
+fn announce(run: &OpenRun, numerics: Digest, view: &dyn Frontend) {
     let study = &run.study;
-    let slots = run.site.slots;
+    let slots = run.host.slots;
     if study.numerics.last().is_some_and(|before| *before != numerics) {
         report(&format!(
             "the numerics class changes after unit {} (another CPU, device or release): the study \
@@ -377,13 +389,13 @@ fn announce(run: &OpenRun, numerics: Digest, view: &dyn View) {
         ));
     }
     if let Some(share) =
-        run.site.machine.as_ref().and_then(|it| resources::default_share(&run.file, it))
+        run.host.machine.as_ref().and_then(|machine| resources::default_share(&run.file, machine))
     {
         report(&share);
     }
     let mut spec = study.creation.spec.clone();
-    for order in orders::waiting(&run.folder).into_iter().flatten() {
-        if let Event::BudgetWanted(budget) = *order.event.bare() {
+    for request in inbox::pending(&run.folder).into_iter().flatten() {
+        if let Event::BudgetWanted(budget) = *request.event.bare() {
             spec.budget = budget;
         }
     }
@@ -399,8 +411,8 @@ fn announce(run: &OpenRun, numerics: Digest, view: &dyn View) {
     view.started(run, trials, epochs);
 }
 
-impl Progress for TailWriter {
-    fn entry(&mut self, _: &Study, entry: &Entry) {
+impl ProgressReporter for TailWriter {
+    fn on_entry(&mut self, _: &Study, entry: &JournalEntry) {
         self.append(entry);
     }
 }

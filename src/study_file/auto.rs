@@ -1,10 +1,10 @@
 //! `model.family = "auto"`: the families, search space, first trials and validation scheme that suit
 //! the data. They are written into the study as defaults, so a stored study has them spelled out.
 
-use super::node::{Content, Table};
-use super::overrides::{inner, replace, set_default};
-use super::report::Report;
-use super::{Mistakes, SECTIONS, StudyFile, check};
+use super::overrides::{replace, set_default, table_at};
+use super::sink::DiagnosticSink;
+use super::tree::{NodeValue, Table};
+use super::{Diagnostics, SECTIONS, StudyFile, check};
 use wallaby_core::models::FAMILY;
 use wallaby_data::Problem;
 use wallaby_train::Declared;
@@ -12,8 +12,8 @@ use wallaby_train::Declared;
 pub(super) const AUTO: &str = "auto";
 
 /// Tables up to this many rows and total values are cross-validated.
-const FOLDED_ROWS_MAX: usize = 20_000;
-const FOLDED_VALUES_MAX: usize = 1_000_000;
+const CROSS_VALIDATION_ROWS_MAX: usize = 20_000;
+const CROSS_VALIDATION_VALUES_MAX: usize = 1_000_000;
 
 /// Trees need all rows on one node. Above this many values only the MLP is searched, over
 /// partitions.
@@ -24,17 +24,17 @@ const RESNET_ROWS_MIN: usize = 10_000;
 
 /// A study whose families are still to be chosen.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Pending {
+pub(super) struct PendingAuto {
     root: Table,
     families: Vec<Declared>,
 }
 
-impl Pending {
+impl PendingAuto {
     /// If the family is `auto`, saves the original tree and lists every candidate in `root`, so
     /// that its keys can be validated.
     pub(super) fn take(root: &mut Table, families: &[Declared]) -> Option<Self> {
-        let family = inner(root, &["model"])?.get(FAMILY)?;
-        let pending = (family.content == Content::Text(AUTO.to_owned()))
+        let family = table_at(root, &["model"])?.get(FAMILY)?;
+        let pending = (family.content == NodeValue::Text(AUTO.to_owned()))
             .then(|| Self { root: root.clone(), families: families.to_vec() })?;
         replace(
             root,
@@ -50,14 +50,14 @@ impl StudyFile {
     ///
     /// # Errors
     /// It sets a hyperparameter that none of the chosen families has.
-    pub(crate) fn resolved(
+    pub(crate) fn resolve_auto(
         &self,
         problem: &Problem,
         rows: usize,
-    ) -> Result<Option<Self>, Mistakes> {
-        let Some(Pending { mut root, families }) = self.auto.clone() else { return Ok(None) };
+    ) -> Result<Option<Self>, Diagnostics> {
+        let Some(PendingAuto { mut root, families }) = self.auto.clone() else { return Ok(None) };
         choose(&mut root, problem, rows);
-        let mut report = Report::new(&self.file, SECTIONS);
+        let mut report = DiagnosticSink::new(&self.file, SECTIONS);
         let chosen = check(&root, &self.file, &families, &mut report);
         let StudyFile { mut data, models, mut search, objective, budget, .. } =
             report.finish(chosen)?;
@@ -86,7 +86,8 @@ fn choose(root: &mut Table, problem: &Problem, rows: usize) {
         return;
     }
     let is_set = |section, keys: &[&str]| {
-        inner(root, &[section]).is_some_and(|it| keys.iter().any(|key| it.contains_key(*key)))
+        table_at(root, &[section])
+            .is_some_and(|table| keys.iter().any(|key| table.contains_key(*key)))
     };
     let validates = is_set("data", &["validation", "split", "folds", "partitions"]);
     let has_space = is_set("search", &["space"]);
@@ -94,23 +95,25 @@ fn choose(root: &mut Table, problem: &Problem, rows: usize) {
     // A handful of groups or times may not fill the folds.
     let is_plain = !is_set("data", &["time", "group"]);
     if !validates
-        && (10..=FOLDED_ROWS_MAX).contains(&rows)
-        && values <= FOLDED_VALUES_MAX
+        && (10..=CROSS_VALIDATION_ROWS_MAX).contains(&rows)
+        && values <= CROSS_VALIDATION_VALUES_MAX
         && is_plain
     {
         set_default(root, "data.folds", "5");
-    } else if !validates && rows > FOLDED_ROWS_MAX {
+    } else if !validates && rows > CROSS_VALIDATION_ROWS_MAX {
         set_default(root, "data.validation", "0.1");
     }
     set_default(root, "budget.epochs", "30");
-    let keep = inner(root, &["objective"]).and_then(|it| it.get("keep")).map(|it| &it.content);
-    let members = if let Some(Content::Int(keep)) = keep { (*keep).clamp(1, 5) } else { 5 };
+    let keep = table_at(root, &["objective"])
+        .and_then(|table| table.get("keep"))
+        .map(|node| &node.content);
+    let members = if let Some(NodeValue::Int(keep)) = keep { (*keep).clamp(1, 5) } else { 5 };
     set_default(root, "objective.average", &members.to_string());
     if !has_policy {
         set_default(root, "search.patience", "5");
     }
     if !has_space {
-        for_tables(root, rows);
+        set_tabular_defaults(root, rows);
     }
 }
 
@@ -129,7 +132,7 @@ const SPACE: [(&str, &str); 10] = [
 ];
 
 /// The initial trials: a family, and its values in the order of [`SPACE`].
-const FIRST: [(&str, [&str; 10]); 7] = [
+const INITIAL_TRIALS: [(&str, [&str; 10]); 7] = [
     ("trees", ["", "", "", "", "6", "0.05", "0.8", "0.6", "1.0", "1.0"]),
     ("mlp", ["3e-3", "0.05", "[128, 128]", "0.1", "", "", "", "", "", ""]),
     ("linear", ["2e-2", "0.02", "", "", "", "", "", "", "", ""]),
@@ -139,15 +142,17 @@ const FIRST: [(&str, [&str; 10]); 7] = [
     ("mlp", ["3e-3", "0.01", "[256, 128]", "0.0", "", "", "", "", "", ""]),
 ];
 
-fn for_tables(root: &mut Table, rows: usize) {
-    let fixed = inner(root, &["model"]).cloned().unwrap_or_default();
+fn set_tabular_defaults(root: &mut Table, rows: usize) {
+    let fixed = table_at(root, &["model"]).cloned().unwrap_or_default();
     let is_free = |name: &str| !fixed.contains_key(name);
     for (name, domain) in SPACE.into_iter().filter(|(name, _)| is_free(name)) {
         set_default(root, &format!("search.space.{name}"), domain);
     }
-    let first = FIRST.map(|(family, values)| {
-        let values =
-            SPACE.iter().zip(values).filter(|((name, _), it)| is_free(name) && !it.is_empty());
+    let first = INITIAL_TRIALS.map(|(family, values)| {
+        let values = SPACE
+            .iter()
+            .zip(values)
+            .filter(|((name, _), value)| is_free(name) && !value.is_empty());
         let values: String =
             values.map(|((name, _), value)| format!(", {name} = {value}")).collect();
         format!("{{ family = {family:?}{values} }}")

@@ -1,16 +1,16 @@
 //! `[budget]`: when the study ends. Also parses durations.
 
 use super::field::Field;
-use super::node::{Content, Table};
-use super::report::Report;
 use super::section::Section;
+use super::sink::DiagnosticSink;
+use super::tree::{NodeValue, Table};
 use wallaby_core::spec::{Budget, EPOCHS, SamplerKind};
 
-const TRIALS: u32 = 20;
-const EACH_EPOCHS: u32 = 10;
+const DEFAULT_TRIALS: u32 = 20;
+const DEFAULT_EPOCHS: u32 = 10;
 
 /// The default time that a unit may go without progress.
-const STALL_SECONDS: u32 = 600;
+const DEFAULT_STALL_SECONDS: u32 = 600;
 
 /// Larger values of `budget.stall` are clamped to this.
 const STALL_SECONDS_MAX: u64 = 86_400;
@@ -20,20 +20,20 @@ pub(super) fn check(
     root: &Table,
     sampler: Option<SamplerKind>,
     is_program: bool,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> Budget {
     let section = Section::of(root, "budget", report);
-    section.refuse_unknown(report);
-    let trials = section.get("trials").and_then(|field| field.whole(1..=u32::MAX, report));
-    let epochs = section.get("epochs").and_then(|field| field.whole(EPOCHS, report));
+    section.reject_unknown_keys(report);
+    let trials = section.get("trials").and_then(|field| field.integer(1..=u32::MAX, report));
+    let epochs = section.get("epochs").and_then(|field| field.integer(EPOCHS, report));
     let wall_clock = section.get("wall_clock");
     let compute = section.get("compute");
     let target = section.get("target");
     let stall = section.get("stall").and_then(|field| duration(&field, report));
     Budget {
-        trials: trials.or((sampler != Some(SamplerKind::Grid)).then_some(TRIALS)),
+        trials: trials.or((sampler != Some(SamplerKind::Grid)).then_some(DEFAULT_TRIALS)),
         // How often a program reports is unknown.
-        epochs: epochs.unwrap_or(if is_program { 1 } else { EACH_EPOCHS }),
+        epochs: epochs.unwrap_or(if is_program { 1 } else { DEFAULT_EPOCHS }),
         wall_clock_seconds: wall_clock.and_then(|field| duration(&field, report)),
         compute_seconds: compute.and_then(|field| duration(&field, report)),
         target: target.and_then(|field| field.number(report)),
@@ -41,18 +41,19 @@ pub(super) fn check(
         trial_timeout_seconds: section
             .get("trial_timeout")
             .and_then(|field| duration(&field, report)),
-        stall_seconds: stall.map_or(STALL_SECONDS, |it| it.min(STALL_SECONDS_MAX) as u32),
+        stall_seconds: stall
+            .map_or(DEFAULT_STALL_SECONDS, |seconds| seconds.min(STALL_SECONDS_MAX) as u32),
     }
 }
 
-pub(crate) fn duration(field: &Field<'_>, report: &mut Report) -> Option<u64> {
+pub(crate) fn duration(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<u64> {
     let seconds = match &field.node.content {
-        Content::Text(text) => seconds_of(text),
+        NodeValue::Text(text) => parse_duration(text),
         _ => None,
     };
     match seconds {
-        Some(0) => field.wrong("expected a duration above 0", report),
-        None => field.wrong("expected a duration such as \"90s\", \"10m\" or \"1h30m\"", report),
+        Some(0) => field.reject("expected a duration above 0", report),
+        None => field.reject("expected a duration such as \"90s\", \"10m\" or \"1h30m\"", report),
         _ => {}
     }
     seconds.filter(|seconds| *seconds > 0)
@@ -60,7 +61,7 @@ pub(crate) fn duration(field: &Field<'_>, report: &mut Report) -> Option<u64> {
 
 /// Parses a duration such as `1h30m` into seconds. It needs at least one of `h`, `m` and `s`, each
 /// at most once and in that order.
-pub(crate) fn seconds_of(text: &str) -> Option<u64> {
+pub(crate) fn parse_duration(text: &str) -> Option<u64> {
     let mut rest = text;
     let mut total = 0u64;
     for (unit, seconds) in [('h', 3600), ('m', 60), ('s', 1)] {
@@ -84,17 +85,17 @@ mod tests {
     fn durations_are_hours_minutes_and_seconds() {
         let cases = [("90s", 90), ("10m", 600), ("2h", 7200), ("1h30m", 5400), ("1h0m5s", 3605)];
         for (text, seconds) in cases {
-            assert_eq!(seconds_of(text), Some(seconds), "{text}");
+            assert_eq!(parse_duration(text), Some(seconds), "{text}");
         }
     }
 
     #[test]
-    fn other_texts_are_no_durations() {
-        assert_eq!(seconds_of("0h0s"), Some(0));
+    fn malformed_durations_are_rejected() {
+        assert_eq!(parse_duration("0h0s"), Some(0));
         for text in ["", "90", "m", "1m1h", "1.5h", "-1s", "+1s", "1h ", "1d", "1s1s"] {
-            assert_eq!(seconds_of(text), None, "{text}");
+            assert_eq!(parse_duration(text), None, "{text}");
         }
-        assert_eq!(seconds_of("99999999999999999999h"), None);
-        assert_eq!(seconds_of("9999999999999999h"), None);
+        assert_eq!(parse_duration("99999999999999999999h"), None);
+        assert_eq!(parse_duration("9999999999999999h"), None);
     }
 }

@@ -5,7 +5,7 @@
 use super::StudyFile;
 use super::domains::SCALES;
 use super::dynamic::DYNAMIC;
-use super::field::word_for;
+use super::field::enum_name;
 use super::lag::{INPUTS, RULES, SLOTS};
 use super::objective_section::{DIRECTIONS, RANKINGS};
 use super::policy_section;
@@ -28,14 +28,14 @@ impl StudyFile {
     /// The whole effective study as JSON, for the journal. [`StudyFile::parse`] of it gives the
     /// same study, wherever the text is read.
     pub fn canonical(&self) -> String {
-        in_json(&Study::of(self))
+        to_json(&StudyDocument::of(self))
     }
 
     /// A digest of the settings that determine the result. Excludes the paths of data and programs,
     /// `budget.stall`, and the keys of `[run]` that do not affect results.
     pub fn fingerprint(&self) -> Digest {
-        let mut study = Study::of(self);
-        study.data = self.data.essence();
+        let mut study = StudyDocument::of(self);
+        study.data = self.data.without_paths();
         study.model.remove(FOLDER);
         study.budget.stall = None;
         study.run.slots = None;
@@ -43,25 +43,25 @@ impl StudyFile {
         study.run.memory = None;
         study.run.tensorboard = false;
         study.run.webhook = None;
-        Digest::of(in_json(&study).as_bytes())
+        Digest::of(to_json(&study).as_bytes())
     }
 }
 
-fn in_json(study: &Study<'_>) -> String {
+fn to_json(study: &StudyDocument<'_>) -> String {
     serde_json::to_string_pretty(study).expect("keys are texts and numbers are finite")
 }
 
 #[derive(Serialize)]
-struct Study<'a> {
-    study: Name<'a>,
+struct StudyDocument<'a> {
+    study: StudySection<'a>,
     #[serde(skip_serializing_if = "Map::is_empty")]
     data: Map<String, Json>,
     model: BTreeMap<&'a str, Json>,
-    search: Search<'a>,
-    #[serde(skip_serializing_if = "Objective::is_empty")]
-    objective: Objective,
-    budget: Budget,
-    run: Run,
+    search: SearchDocument<'a>,
+    #[serde(skip_serializing_if = "ObjectiveDocument::is_empty")]
+    objective: ObjectiveDocument,
+    budget: BudgetDocument,
+    run: RunDocument,
     #[serde(skip_serializing_if = "Map::is_empty")]
     resources: Map<String, Json>,
     #[serde(skip_serializing_if = "Map::is_empty")]
@@ -69,13 +69,13 @@ struct Study<'a> {
 }
 
 #[derive(Serialize)]
-struct Name<'a> {
+struct StudySection<'a> {
     name: &'a str,
     seed: u64,
 }
 
 #[derive(Serialize)]
-struct Search<'a> {
+struct SearchDocument<'a> {
     sampler: &'static str,
     policy: Json,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,19 +95,19 @@ struct Search<'a> {
     constraints: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     mutable: Option<Vec<&'a String>>,
-    space: Space<'a>,
+    space: SpaceDocument<'a>,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Space<'a> {
-    Declared(BTreeMap<&'a str, Searched<'a>>),
+enum SpaceDocument<'a> {
+    Declared(BTreeMap<&'a str, DomainDocument<'a>>),
     Dynamic(&'static str),
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Searched<'a> {
+enum DomainDocument<'a> {
     List(Vec<Json>),
     Range(Range<'a>),
 }
@@ -140,7 +140,7 @@ enum Values {
 }
 
 #[derive(Serialize)]
-struct Objective {
+struct ObjectiveDocument {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     metric: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -158,7 +158,7 @@ struct Objective {
 }
 
 #[derive(Serialize)]
-struct Budget {
+struct BudgetDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     trials: Option<u32>,
     epochs: u32,
@@ -177,7 +177,7 @@ struct Budget {
 }
 
 #[derive(Serialize)]
-struct Run {
+struct RunDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     slots: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -195,7 +195,7 @@ struct Run {
     webhook: Option<String>,
 }
 
-impl<'a> Study<'a> {
+impl<'a> StudyDocument<'a> {
     fn of(file: &'a StudyFile) -> Self {
         // Families share the meaning of a parameter name. A searched family appears in the space
         // instead.
@@ -203,32 +203,32 @@ impl<'a> Study<'a> {
         let fixed = fixed.filter(|(name, _)| !file.search.space.domains.contains_key(*name));
         // Omit values derived from the budget, so that a budget change is the only difference.
         let epochs = Value::Int(file.budget.epochs.into());
-        let follows = |name: &str, value: &Value| name == SCHEDULE_EPOCHS && *value == epochs;
-        let fixed = fixed.filter(|(name, value)| !follows(name, value));
+        let is_derived = |name: &str, value: &Value| name == SCHEDULE_EPOCHS && *value == epochs;
+        let fixed = fixed.filter(|(name, value)| !is_derived(name, value));
         let parameters = fixed.map(|(name, value)| (name.as_str(), json::value(value)));
         let seconds = |seconds: u64| format!("{seconds}s");
         let program = file.program.as_ref();
-        let [resources, code] = program.map(|it| it.canonical()).unwrap_or_default();
-        let mut search = Search::of(
+        let [resources, code] = program.map(|program| program.canonical()).unwrap_or_default();
+        let mut search = SearchDocument::of(
             &file.search,
             &file.known,
             file.budget.epochs,
             file.workload().is_user_code(),
         );
-        if let Some(dynamic) = program.and_then(|it| it.spec.dynamic.as_ref()) {
-            search.space = Space::Dynamic(DYNAMIC);
+        if let Some(dynamic) = program.and_then(|program| program.spec.dynamic.as_ref()) {
+            search.space = SpaceDocument::Dynamic(DYNAMIC);
             search.sampler =
-                if dynamic.chooses_sampler { word_for(SAMPLERS, &None) } else { search.sampler };
+                if dynamic.chooses_sampler { enum_name(SAMPLERS, &None) } else { search.sampler };
         }
         Self {
             resources,
             code,
-            study: Name { name: &file.name, seed: file.seed },
+            study: StudySection { name: &file.name, seed: file.seed },
             data: file.data.canonical(),
             model: parameters.collect(),
             search,
-            objective: Objective::of(file),
-            budget: Budget {
+            objective: ObjectiveDocument::of(file),
+            budget: BudgetDocument {
                 trials: file.budget.trials,
                 epochs: file.budget.epochs,
                 wall_clock: file.budget.wall_clock_seconds.map(seconds),
@@ -236,12 +236,13 @@ impl<'a> Study<'a> {
                 target: file.budget.target,
                 stall: Some(seconds(file.budget.stall_seconds.into())),
                 trial_timeout: file.budget.trial_timeout_seconds.map(seconds),
-                grace_period: program.and_then(|it| Some(seconds(it.spec.grace_seconds?.into()))),
+                grace_period: program
+                    .and_then(|program| Some(seconds(program.spec.grace_seconds?.into()))),
             },
-            run: Run {
+            run: RunDocument {
                 slots: file.run.slots,
-                device: Some(word_for(DEVICES, &file.run.device)),
-                order: word_for(ORDERS, &file.run.order),
+                device: Some(enum_name(DEVICES, &file.run.device)),
+                order: enum_name(ORDERS, &file.run.order),
                 numerics: file.run.mixed_numerics.then_some("mixed"),
                 speculative: (!file.run.speculative).then_some(false),
                 memory: file.run.memory,
@@ -252,7 +253,7 @@ impl<'a> Study<'a> {
     }
 }
 
-impl<'a> Search<'a> {
+impl<'a> SearchDocument<'a> {
     fn of(search: &'a spec::Search, known: &'a [String], epochs: u32, is_program: bool) -> Self {
         let mutates = is_program && matches!(search.policy, spec::PolicyKind::Population { .. });
         let mutable = search.space.domains.keys().filter(|name| !search.shaping.contains(*name));
@@ -275,27 +276,27 @@ impl<'a> Search<'a> {
                 Domain::Choice(values) | Domain::Ordered(values)
                     if when.is_empty() && Domain::of(values.clone()) == *domain =>
                 {
-                    Searched::List(values.iter().map(json::value).collect())
+                    DomainDocument::List(values.iter().map(json::value).collect())
                 }
-                _ => Searched::Range(Range { values: Values::of(domain), when }),
+                _ => DomainDocument::Range(Range { values: Values::of(domain), when }),
             };
             (name.as_str(), searched)
         });
         Self {
-            sampler: word_for(SAMPLERS, &Some(search.sampler)),
+            sampler: enum_name(SAMPLERS, &Some(search.sampler)),
             policy: policy_section::canonical(search.policy, epochs),
             patience: search.patience,
             concurrency: search.concurrency,
-            order: word_for(INPUTS, &lag.is_some()),
+            order: enum_name(INPUTS, &lag.is_some()),
             lag,
             lag_rule: Some(search.lag_rule())
-                .filter(|it| *it == LagRule::Growing)
-                .map(|it| word_for(RULES, &it)),
+                .filter(|rule| *rule == LagRule::Growing)
+                .map(|rule| enum_name(RULES, &rule)),
             first: first.collect(),
             known,
             constraints: texts(&search.space.constraints),
             mutable: mutates.then(|| mutable.collect()),
-            space: Space::Declared(space.collect()),
+            space: SpaceDocument::Declared(space.collect()),
         }
     }
 }
@@ -304,18 +305,23 @@ fn texts(constraints: &[Constraint]) -> Vec<String> {
     constraints.iter().map(ToString::to_string).collect()
 }
 
-impl Objective {
+impl ObjectiveDocument {
     fn of(file: &StudyFile) -> Self {
         let section = &file.objective;
-        let directions = section.directions.iter().map(|way| word_for(DIRECTIONS, way));
+        let directions =
+            section.directions.iter().map(|direction| enum_name(DIRECTIONS, direction));
         Self {
             metric: section.metrics.clone(),
             direction: directions.collect(),
             limits: texts(&section.limits),
-            epoch: section.epoch.map(|it| word_for(RANKINGS, &it)),
+            epoch: section.epoch.map(|ranking| enum_name(RANKINGS, &ranking)),
             keep: section.keep,
             average: section.average,
-            pattern: file.program.iter().flat_map(|it| it.spec.patterns.clone()).collect(),
+            pattern: file
+                .program
+                .iter()
+                .flat_map(|program| program.spec.patterns.clone())
+                .collect(),
         }
     }
 
@@ -345,7 +351,7 @@ impl Values {
         };
         let (scale, step) = match scale {
             Scale::Step(step) => (None, Some(step)),
-            scale => (Some(word_for(SCALES, &scale)), None),
+            scale => (Some(enum_name(SCALES, &scale)), None),
         };
         Self::Between { low, high, scale, step, points }
     }

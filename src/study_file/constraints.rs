@@ -2,7 +2,7 @@
 
 use super::field::Field;
 use super::model_section::ModelSection;
-use super::report::Report;
+use super::sink::DiagnosticSink;
 use crate::format::nearest;
 use wallaby_core::constraint::Constraint;
 use wallaby_core::search::{Ask, History, sampler};
@@ -15,7 +15,7 @@ pub(super) fn check(
     field: &Field<'_>,
     names: Option<&[&str]>,
     example: &str,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> Vec<Constraint> {
     field.items().filter_map(|item| constraint(&item, names, example, report)).collect()
 }
@@ -24,13 +24,13 @@ fn constraint(
     field: &Field<'_>,
     names: Option<&[&str]>,
     example: &str,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> Option<Constraint> {
     let text = field.text(&format!("a comparison such as {example:?}"), report)?;
     let constraint = match Constraint::parse(text) {
         Ok(constraint) => constraint,
         Err(error) => {
-            field.wrong(error.to_string(), report);
+            field.reject(error.to_string(), report);
             return None;
         }
     };
@@ -41,24 +41,25 @@ fn constraint(
             Some(_) => String::new(),
             None => format!(", expected {}", names.join(", ")),
         };
-        field.wrong_with_hint(format!("there is no {name:?}{known}"), hint, report);
+        field.reject_with_hint(format!("there is no {name:?}{known}"), hint, report);
     }
     Some(constraint)
 }
 
 /// Reports constraints that no sampled configuration satisfies.
-pub(super) fn check_room(
+pub(super) fn check_feasible(
     space: &Space,
     model: &ModelSection<'_>,
     epochs: u32,
     field: &Field<'_>,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) {
-    let is_sound = space.circle().is_none() && space.domains.values().all(|it| it.check().is_ok());
+    let is_valid = space.find_invalid_condition().is_none()
+        && space.domains.values().all(|domain| domain.check().is_ok());
     let models = &model.models(space, epochs);
     let ask = Ask { space, models, history: &History::new(), seed: 0, trial: 0, planned: 1 };
-    if is_sound && sampler(SamplerKind::Random).propose(&ask).is_none() {
+    if is_valid && sampler(SamplerKind::Random).propose(&ask).is_none() {
         let tried = "none of 10000 random configurations satisfies them all";
-        field.remark(format!("{tried}, expected weaker ones or a larger space"), report);
+        field.reject_key(format!("{tried}, expected weaker ones or a larger space"), report);
     }
 }

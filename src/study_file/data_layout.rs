@@ -2,16 +2,16 @@
 
 use super::data_section::column;
 use super::field::Field;
-use super::node::Content;
-use super::report::Report;
 use super::section::Section;
+use super::sink::DiagnosticSink;
+use super::tree::NodeValue;
 use wallaby_data::raw::RawSpec;
 
 /// The keys that apply to the user's own files.
-const OF_FILES: [&str; 7] =
+const FILES_KEYS: [&str; 7] =
     ["path", "folder", "format", "validation", "test", "partitions", "replicas"];
 
-const OF_PREPROCESSING: [&str; 10] = [
+const PREPROCESSING_KEYS: [&str; 10] = [
     "scaling",
     "standardize",
     "rare",
@@ -26,7 +26,7 @@ const OF_PREPROCESSING: [&str; 10] = [
 
 /// The form in which a model gets its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Layout {
+pub(crate) enum DataLayout {
     /// Scaled and encoded.
     Preprocessed,
     /// A table without preprocessing.
@@ -35,53 +35,59 @@ pub(crate) enum Layout {
     Files,
 }
 
-pub(super) fn is_several(target: &Field<'_>) -> bool {
-    matches!(&target.node.content, Content::List(items) if !items.is_empty())
+pub(super) fn is_multi_target(target: &Field<'_>) -> bool {
+    matches!(&target.node.content, NodeValue::List(items) if !items.is_empty())
 }
 
 /// `is_class`: the model is a class or a worker. Several targets imply `raw`.
-pub(super) fn check(section: &Section<'_>, is_class: bool, report: &mut Report) -> Layout {
-    let has_replicas =
-        section.get("replicas").is_some_and(|it| matches!(it.node.content, Content::Int(_)));
-    let is_files = |content: &Content| matches!(content, Content::Text(it) if it == "files");
+pub(super) fn check(
+    section: &Section<'_>,
+    is_class: bool,
+    report: &mut DiagnosticSink,
+) -> DataLayout {
+    let has_replicas = section
+        .get("replicas")
+        .is_some_and(|field| matches!(field.node.content, NodeValue::Int(_)));
+    let is_files =
+        |content: &NodeValue| matches!(content, NodeValue::Text(text) if text == "files");
     let files = section.get("format").filter(|field| is_files(&field.node.content));
-    let several = section.get("target").filter(is_several);
+    let multi_target = section.get("target").filter(is_multi_target);
     let weight = section.get("weight").and_then(|field| column(&field, report));
-    let raw = section
-        .get("raw")
-        .map_or(several.clone(), |field| (field.flag(report) == Some(true)).then_some(field));
+    let raw = section.get("raw").map_or(multi_target.clone(), |field| {
+        (field.boolean(report) == Some(true)).then_some(field)
+    });
     if let Some(field) = files.as_ref().or(raw.as_ref()).filter(|_| !is_class) {
-        field.wrong("expected it only with model.class or model.worker", report);
+        field.reject("expected it only with model.class or model.worker", report);
     }
-    let mut refuse = |is_refused: &dyn Fn(&str) -> bool, problem: &str| {
-        for (_, field) in section.fields().filter(|(key, _)| is_refused(key)) {
-            field.remark(problem, report);
+    let mut reject = |is_rejected: &dyn Fn(&str) -> bool, problem: &str| {
+        for (_, field) in section.fields().filter(|(key, _)| is_rejected(key)) {
+            field.reject_key(problem, report);
         }
     };
     if files.is_some() {
-        refuse(
-            &|key| !OF_FILES.contains(&key),
+        reject(
+            &|key| !FILES_KEYS.contains(&key),
             "has no effect with data.format = \"files\", which are not opened",
         );
-        return Layout::Files;
+        return DataLayout::Files;
     }
     if raw.is_none() {
-        refuse(
-            &|key| key == "weight" && weight.is_some() || key == "target" && several.is_some(),
+        reject(
+            &|key| key == "weight" && weight.is_some() || key == "target" && multi_target.is_some(),
             "needs data.raw = true",
         );
-        refuse(
+        reject(
             &|key| key == "replicas" && has_replicas,
             "needs data.format = \"files\" or data.raw = true; cluster.replicas covers other data",
         );
-        return Layout::Preprocessed;
+        return DataLayout::Preprocessed;
     }
-    refuse(
-        &|key| OF_PREPROCESSING.contains(&key),
+    reject(
+        &|key| PREPROCESSING_KEYS.contains(&key),
         "has no effect on a raw table, which is not preprocessed",
     );
     let targets = section.get("target");
     let targets =
         targets.iter().flat_map(|field| field.items()).filter_map(|item| column(&item, report));
-    Layout::Raw(RawSpec { targets: targets.collect(), weight })
+    DataLayout::Raw(RawSpec { targets: targets.collect(), weight })
 }

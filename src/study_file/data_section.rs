@@ -1,26 +1,29 @@
 //! `[data]`: the data's location, interpretation and partitioning. Never opens a file.
 
-use super::data_layout::{self, Layout};
-use super::field::{Field, Words};
-use super::node::{Content, Origin, Table};
-use super::report::Report;
+use super::data_layout::{self, DataLayout};
+use super::field::{EnumNames, Field};
 use super::section::Section;
+use super::sink::DiagnosticSink;
+use super::tree::{NodeValue, Origin, Table};
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use wallaby_core::spec::PARTITIONS;
 use wallaby_data::{
-    ColumnRef, DataError, DataSpec, Format, HeldBack, KindName, Problem, ScalingKind, Source,
+    ColumnKind, ColumnRef, DataError, DataSpec, Format, Holdout, Problem, ScalingKind, Source,
     TaskKind, Transform, delimiter_named, is_date_form, is_encoding,
 };
 
-const TASKS: &Words<TaskKind> =
+const TASKS: &EnumNames<TaskKind> =
     &[("classification", TaskKind::Classification), ("regression", TaskKind::Regression)];
 
-const KINDS: &Words<KindName> =
-    &[("number", KindName::Number), ("category", KindName::Category), ("date", KindName::Date)];
+const COLUMN_TYPES: &EnumNames<ColumnKind> = &[
+    ("number", ColumnKind::Number),
+    ("category", ColumnKind::Category),
+    ("date", ColumnKind::Date),
+];
 
-const SCALINGS: &Words<ScalingKind> = &[
+const SCALINGS: &EnumNames<ScalingKind> = &[
     ("deviation", ScalingKind::Deviation),
     ("range", ScalingKind::Range),
     ("logarithm", ScalingKind::Logarithm),
@@ -28,7 +31,7 @@ const SCALINGS: &Words<ScalingKind> = &[
     ("none", ScalingKind::None),
 ];
 
-const DECIMALS: &Words<char> = &[(".", '.'), (",", ',')];
+const DECIMALS: &EnumNames<char> = &[(".", '.'), (",", ',')];
 
 /// The maximum side of an image, and the maximum window of a time series.
 const SIDE_MAX: u32 = 4_096;
@@ -42,11 +45,11 @@ const FOLDS_MAX: u32 = 100;
 pub struct DataSection {
     /// The settings, with defaults filled in.
     pub spec: DataSpec,
-    pub(crate) layout: Layout,
+    pub(crate) layout: DataLayout,
     /// Overrides `cluster.replicas`.
     pub(crate) replicas: Option<u32>,
     /// The keys that the user set, as written.
-    given: Map<String, Json>,
+    explicit: Map<String, Json>,
 }
 
 impl DataSection {
@@ -57,35 +60,35 @@ impl DataSection {
 
     /// The explicit settings, with absolute paths.
     pub(super) fn canonical(&self) -> Map<String, Json> {
-        let mut given = self.given.clone();
+        let mut settings = self.explicit.clone();
         if self.is_absent() {
-            return given;
+            return settings;
         }
-        let mut settle = |key: &str, source: &Source| {
+        let mut make_absolute = |key: &str, source: &Source| {
             if let Some(path) = source.absolute() {
-                given.insert(key.to_owned(), Json::String(path));
+                settings.insert(key.to_owned(), Json::String(path));
             }
         };
-        settle("path", &self.spec.source);
+        make_absolute("path", &self.spec.source);
         for (key, part) in [("validation", &self.spec.validation), ("test", &self.spec.test)] {
-            if let HeldBack::File(source) = part {
-                settle(key, source);
+            if let Holdout::File(source) = part {
+                make_absolute(key, source);
             }
         }
-        given
+        settings
     }
 
     /// Restores the defaults of a stored study, whose document has only the keys that were set. A
     /// release that changes one of these values must write the new one into the document.
     pub(crate) fn pin_defaults(&mut self, partitions: u32) {
         let spec = &mut self.spec;
-        let is_default = |key| !self.given.contains_key(key);
+        let is_default = |key| !self.explicit.contains_key(key);
         spec.partitions = Some(partitions);
         if is_default("validation") {
-            spec.validation = HeldBack::Share(0.2);
+            spec.validation = Holdout::Share(0.2);
         }
         if is_default("test") {
-            spec.test = HeldBack::Share(0.0);
+            spec.test = Holdout::Share(0.0);
         }
         if is_default("scaling") {
             spec.scaling = ScalingKind::Deviation;
@@ -102,7 +105,7 @@ impl DataSection {
     /// Marks the data as untrusted: only files in `folder` may be read.
     pub(crate) fn confine(&mut self, folder: Option<PathBuf>) {
         for part in [&mut self.spec.validation, &mut self.spec.test] {
-            if let HeldBack::File(source) = part {
+            if let Holdout::File(source) = part {
                 source.confined_to.clone_from(&folder);
             }
         }
@@ -118,17 +121,17 @@ impl DataSection {
     }
 
     /// The explicit settings without paths: what determines the result, besides the data itself.
-    pub(super) fn essence(&self) -> Map<String, Json> {
+    pub(super) fn without_paths(&self) -> Map<String, Json> {
         let is_path = |key: &str, value: &Json| {
             key == "path" || matches!(key, "validation" | "test") && value.is_string()
         };
-        let given = self.given.iter().filter(|(key, value)| !is_path(key, value));
-        given.map(|(key, value)| (key.clone(), value.clone())).collect()
+        let settings = self.explicit.iter().filter(|(key, value)| !is_path(key, value));
+        settings.map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 }
 
 /// The source position of each key.
-pub(super) type Places = BTreeMap<String, Origin>;
+pub(super) type KeyOrigins = BTreeMap<String, Origin>;
 
 /// The key that a data error is about; `None` if it is about the data itself.
 pub(super) fn key_of(error: &DataError) -> Option<&str> {
@@ -146,7 +149,7 @@ pub(super) fn check(
     folder: &str,
     program: Option<&str>,
     is_class: bool,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> DataSection {
     let section = Section::of(root, "data", report);
     if let Some(program) = program {
@@ -154,49 +157,49 @@ pub(super) fn check(
             let problem = format!("has no effect because model.{program} loads its own data");
             report.add(node.origin, "data", None, problem, None);
         }
-        let nowhere = Source { folder: PathBuf::from(folder), ..Source::default() };
-        let spec = DataSpec::of(nowhere);
-        let layout = Layout::Preprocessed;
-        return DataSection { spec, layout, replicas: None, given: Map::new() };
+        let empty_source = Source { folder: PathBuf::from(folder), ..Source::default() };
+        let spec = DataSpec::of(empty_source);
+        let layout = DataLayout::Preprocessed;
+        return DataSection { spec, layout, replicas: None, explicit: Map::new() };
     }
-    section.refuse_unknown(report);
+    section.reject_unknown_keys(report);
     let source = source(&section, folder, report);
     let layout = data_layout::check(&section, is_class, report);
     let is_checked = |field: &Field<'_>| {
         field.key == "data.target"
-            && (data_layout::is_several(field) || layout != Layout::Preprocessed)
+            && (data_layout::is_multi_target(field) || layout != DataLayout::Preprocessed)
     };
     let mut columns = |key| {
-        section.get(key).filter(|it| !is_checked(it)).and_then(|field| column(&field, report))
+        section.get(key).filter(|field| !is_checked(field)).and_then(|field| column(&field, report))
     };
     let target = columns("target");
     let time = columns("time");
     let group = columns("group");
     let split = columns("split");
-    let mut whole = |key, range, default| {
-        section.get(key).and_then(|field| field.whole(range, report)).unwrap_or(default)
+    let mut integer = |key, range, default| {
+        section.get(key).and_then(|field| field.integer(range, report)).unwrap_or(default)
     };
-    let usual = DataSpec::of(source.clone());
-    let window = whole("window", 1..=STEPS_MAX, usual.window);
-    let horizon = whole("horizon", 0..=STEPS_MAX, usual.horizon);
-    let rare = section.get("rare").and_then(|field| field.whole(1..=u32::MAX, report));
-    let partitions = section.get("partitions").and_then(|field| field.whole(PARTITIONS, report));
+    let defaults = DataSpec::of(source.clone());
+    let window = integer("window", 1..=STEPS_MAX, defaults.window);
+    let horizon = integer("horizon", 0..=STEPS_MAX, defaults.horizon);
+    let rare = section.get("rare").and_then(|field| field.integer(1..=u32::MAX, report));
+    let partitions = section.get("partitions").and_then(|field| field.integer(PARTITIONS, report));
     let (scaling, scalings) = scalings(&section, report);
     let spec = DataSpec {
-        validation: held_back(&section, "validation", usual.validation, &source, report),
-        test: held_back(&section, "test", usual.test, &source, report),
+        validation: holdout(&section, "validation", defaults.validation, &source, report),
+        test: holdout(&section, "test", defaults.test, &source, report),
         target,
-        task: section.get("task").and_then(|field| field.word(TASKS, report)),
+        task: section.get("task").and_then(|field| field.enum_value(TASKS, report)),
         positive: section.get("positive").and_then(|field| cell(&field, report)),
         split,
         time,
         group,
         leave_out: list(&section, "leave_out", report, column),
-        kinds: words(&section, "kinds", KINDS, report),
+        kinds: enum_by_column(&section, "kinds", COLUMN_TYPES, report),
         missing: section.get("missing").map(|_| list(&section, "missing", report, cell)),
         present: list(&section, "present", report, cell),
-        decimal: section.get("decimal").and_then(|field| field.word(DECIMALS, report)),
-        dates: date_forms(&section, report),
+        decimal: section.get("decimal").and_then(|field| field.enum_value(DECIMALS, report)),
+        dates: date_formats(&section, report),
         scaling,
         scalings,
         rare,
@@ -211,39 +214,44 @@ pub(super) fn check(
         if let Some(field) = section.get(key) {
             let problem =
                 "a time series must be ordered, expected `time`, the column to order it by";
-            field.remark(problem, report);
+            field.reject_key(problem, report);
         }
     }
-    let replicas = section.get("replicas").and_then(|field| field.whole(1..=REPLICAS_MAX, report));
-    DataSection { spec, layout, replicas, given: given(&section) }
+    let replicas =
+        section.get("replicas").and_then(|field| field.integer(1..=REPLICAS_MAX, report));
+    DataSection { spec, layout, replicas, explicit: explicit_settings(&section) }
 }
 
-fn folds(section: &Section<'_>, is_class: bool, report: &mut Report) -> Option<u32> {
+fn folds(section: &Section<'_>, is_class: bool, report: &mut DiagnosticSink) -> Option<u32> {
     let field = section.get("folds")?;
-    let folds = field.whole(2..=FOLDS_MAX, report)?;
+    let folds = field.integer(2..=FOLDS_MAX, report)?;
     if is_class {
-        field.wrong("expected it only with built-in models", report);
+        field.reject("expected it only with built-in models", report);
     }
-    let is_one = |it: &Field<'_>| it.node.content == Content::Int(1);
-    let others = [section.get("validation"), section.get("partitions").filter(|it| !is_one(it))];
+    let is_one = |field: &Field<'_>| field.node.content == NodeValue::Int(1);
+    let others =
+        [section.get("validation"), section.get("partitions").filter(|field| !is_one(field))];
     for other in others.into_iter().flatten() {
-        other.remark("conflicts with data.folds, which uses all rows in one partition; expected only one of the two", report);
+        other.reject_key("conflicts with data.folds, which uses all rows in one partition; expected only one of the two", report);
     }
     Some(folds)
 }
 
-fn source(section: &Section<'_>, folder: &str, report: &mut Report) -> Source {
+fn source(section: &Section<'_>, folder: &str, report: &mut DiagnosticSink) -> Source {
     let base = section.get("folder").and_then(|field| field.text("a folder", report));
     let folder = base.unwrap_or(folder);
     let path = section.require("path", "a data file, a folder or a URL", report);
     let path = path.and_then(|field| field.text("a data file, a folder or a URL", report));
-    let formats = Format::WORDS.map(|(word, format)| (word, Some(format)));
+    let formats = Format::WORDS.map(|(name, format)| (name, Some(format)));
     let formats: Vec<_> = formats.into_iter().chain([("files", None)]).collect();
     Source {
         path: path.unwrap_or_default().to_owned(),
         folder: PathBuf::from(folder),
-        format: section.get("format").and_then(|field| field.word(&formats, report)).flatten(),
-        header: section.get("header").and_then(|field| field.flag(report)),
+        format: section
+            .get("format")
+            .and_then(|field| field.enum_value(&formats, report))
+            .flatten(),
+        header: section.get("header").and_then(|field| field.boolean(report)),
         delimiter: section.get("delimiter").and_then(|field| delimiter(&field, report)),
         size: section.get("size").and_then(|field| size(&field, report)),
         encoding: section.get("encoding").and_then(|field| encoding(&field, report)),
@@ -251,46 +259,46 @@ fn source(section: &Section<'_>, folder: &str, report: &mut Report) -> Source {
             .get("sheet")
             .and_then(|field| field.text("the name of a sheet", report))
             .map(str::to_owned),
-        quoting: section.get("quoting").and_then(|field| field.flag(report)),
+        quoting: section.get("quoting").and_then(|field| field.boolean(report)),
         ..Source::default()
     }
 }
 
 /// The section's explicit settings as JSON. `folder` is merged into the paths, and `standardize`
 /// becomes `scaling`.
-fn given(section: &Section<'_>) -> Map<String, Json> {
+fn explicit_settings(section: &Section<'_>) -> Map<String, Json> {
     let entry = |(key, field): (&str, Field<'_>)| match (key, &field.node.content) {
-        ("standardize", Content::Bool(false)) => Some(("scaling".to_owned(), "none".into())),
+        ("standardize", NodeValue::Bool(false)) => Some(("scaling".to_owned(), "none".into())),
         ("standardize", _) => Some(("scaling".to_owned(), "deviation".into())),
         ("folder", _) => None,
-        (key, content) => Some((key.to_owned(), super::node::to_json(content))),
+        (key, content) => Some((key.to_owned(), super::tree::to_json(content))),
     };
     section.fields().filter_map(entry).collect()
 }
 
 /// A holdout set: a fraction of the rows, or a separate file that is read like the training data.
-fn held_back(
+fn holdout(
     section: &Section<'_>,
     key: &str,
-    usual: HeldBack,
+    default: Holdout,
     data: &Source,
-    report: &mut Report,
-) -> HeldBack {
-    let Some(field) = section.get(key) else { return usual };
+    report: &mut DiagnosticSink,
+) -> Holdout {
+    let Some(field) = section.get(key) else { return default };
     match &field.node.content {
-        Content::Text(path) if !path.is_empty() => {
+        NodeValue::Text(path) if !path.is_empty() => {
             let format = if Path::new(path).extension() == Path::new(&data.path).extension() {
                 data.format
             } else {
                 None
             };
-            HeldBack::File(Source { path: path.clone(), format, ..data.clone() })
+            Holdout::File(Source { path: path.clone(), format, ..data.clone() })
         }
-        Content::Float(share) if *share > 0.0 && *share < 1.0 => HeldBack::Share(*share),
-        Content::Int(0) if key == "test" => HeldBack::Share(0.0),
+        NodeValue::Float(share) if *share > 0.0 && *share < 1.0 => Holdout::Share(*share),
+        NodeValue::Int(0) if key == "test" => Holdout::Share(0.0),
         _ => {
-            field.wrong("expected a number above 0 and below 1, or a file", report);
-            usual
+            field.reject("expected a number above 0 and below 1, or a file", report);
+            default
         }
     }
 }
@@ -298,80 +306,81 @@ fn held_back(
 /// One scaling for all columns, or a table by column in which `others` sets the default.
 fn scalings(
     section: &Section<'_>,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> (ScalingKind, BTreeMap<String, ScalingKind>) {
-    let mut usual = ScalingKind::Deviation;
+    let mut default = ScalingKind::Deviation;
     if let Some(field) = section.get("standardize") {
         if section.get("scaling").is_some() {
-            field.remark("conflicts with data.scaling, expected only one of the two", report);
-        } else if field.flag(report) == Some(false) {
-            usual = ScalingKind::None;
+            field.reject_key("conflicts with data.scaling, expected only one of the two", report);
+        } else if field.boolean(report) == Some(false) {
+            default = ScalingKind::None;
         }
     }
     match section.get("scaling") {
-        None => (usual, BTreeMap::new()),
-        Some(field) if matches!(field.node.content, Content::Table(_)) => {
-            let mut each = words(section, "scaling", SCALINGS, report);
-            (each.remove("others").unwrap_or(usual), each)
+        None => (default, BTreeMap::new()),
+        Some(field) if matches!(field.node.content, NodeValue::Table(_)) => {
+            let mut by_column = enum_by_column(section, "scaling", SCALINGS, report);
+            (by_column.remove("others").unwrap_or(default), by_column)
         }
-        Some(field) => (field.word(SCALINGS, report).unwrap_or(usual), BTreeMap::new()),
+        Some(field) => (field.enum_value(SCALINGS, report).unwrap_or(default), BTreeMap::new()),
     }
 }
 
 /// A table that maps column names to enum values.
-fn words<T: Clone>(
+fn enum_by_column<T: Clone>(
     section: &Section<'_>,
     key: &str,
-    words: &Words<T>,
-    report: &mut Report,
+    variants: &EnumNames<T>,
+    report: &mut DiagnosticSink,
 ) -> BTreeMap<String, T> {
     let Some(field) = section.get(key) else { return BTreeMap::new() };
-    let section = Section::inside(&field, report);
+    let section = Section::from_field(&field, report);
     let fields: Vec<_> = section.fields().collect();
-    let word =
-        |(name, field): (&str, Field<'_>)| Some((name.to_owned(), field.word(words, report)?));
-    fields.into_iter().filter_map(word).collect()
+    let parse_entry = |(name, field): (&str, Field<'_>)| {
+        Some((name.to_owned(), field.enum_value(variants, report)?))
+    };
+    fields.into_iter().filter_map(parse_entry).collect()
 }
 
 /// Parses each element of a list with `read`.
 fn list<T>(
     section: &Section<'_>,
     key: &str,
-    report: &mut Report,
-    read: impl Fn(&Field<'_>, &mut Report) -> Option<T>,
+    report: &mut DiagnosticSink,
+    read: impl Fn(&Field<'_>, &mut DiagnosticSink) -> Option<T>,
 ) -> Vec<T> {
     let Some(field) = section.get(key) else { return Vec::new() };
     match &field.node.content {
-        Content::List(items) => {
+        NodeValue::List(items) => {
             items.iter().filter_map(|item| read(&field.item(item), report)).collect()
         }
         _ => {
-            field.wrong("expected a list", report);
+            field.reject("expected a list", report);
             Vec::new()
         }
     }
 }
 
 /// A cell's text. A number is accepted as its text.
-fn cell(field: &Field<'_>, report: &mut Report) -> Option<String> {
+fn cell(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<String> {
     match &field.node.content {
-        Content::Text(text) => Some(text.trim().to_owned()),
-        Content::Int(number) => Some(number.to_string()),
-        Content::Float(number) => Some(number.to_string()),
+        NodeValue::Text(text) => Some(text.trim().to_owned()),
+        NodeValue::Int(number) => Some(number.to_string()),
+        NodeValue::Float(number) => Some(number.to_string()),
         _ => {
-            field.wrong("expected the cell's text, in quotes", report);
+            field.reject("expected the cell's text, in quotes", report);
             None
         }
     }
 }
 
-pub(super) fn column(field: &Field<'_>, report: &mut Report) -> Option<ColumnRef> {
+pub(super) fn column(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<ColumnRef> {
     match &field.node.content {
-        Content::Text(name) if !name.is_empty() => Some(ColumnRef::Name(name.clone())),
-        Content::Int(number) => {
+        NodeValue::Text(name) if !name.is_empty() => Some(ColumnRef::Name(name.clone())),
+        NodeValue::Int(number) => {
             let number = i64::try_from(*number).ok().filter(|number| number.abs() <= 1_000_000);
             if number.is_none() {
-                field.wrong(
+                field.reject(
                     "expected a 0-based column index, or a negative one to count from the end",
                     report,
                 );
@@ -379,29 +388,29 @@ pub(super) fn column(field: &Field<'_>, report: &mut Report) -> Option<ColumnRef
             number.map(ColumnRef::Number)
         }
         _ => {
-            field.wrong("expected the name or the number of a column", report);
+            field.reject("expected the name or the number of a column", report);
             None
         }
     }
 }
 
-fn delimiter(field: &Field<'_>, report: &mut Report) -> Option<char> {
-    if let Content::Text(text) = &field.node.content
+fn delimiter(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<char> {
+    if let NodeValue::Text(text) = &field.node.content
         && let Some(delimiter) = delimiter_named(text)
         && delimiter.is_ascii()
         && !matches!(delimiter, '"' | '\n' | '\r')
     {
         return Some(delimiter);
     }
-    field.wrong("expected one ASCII character, no quote and no line break", report);
+    field.reject("expected one ASCII character, no quote and no line break", report);
     None
 }
 
-fn encoding(field: &Field<'_>, report: &mut Report) -> Option<String> {
+fn encoding(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<String> {
     match &field.node.content {
-        Content::Text(name) if is_encoding(name) => Some(name.clone()),
+        NodeValue::Text(name) if is_encoding(name) => Some(name.clone()),
         _ => {
-            field.wrong(
+            field.reject(
                 "expected an encoding such as \"windows-1252\", \"shift_jis\" or \"utf-16\"; convert DOS code pages such as cp850 with `iconv -f cp850 -t utf-8`",
                 report,
             );
@@ -411,46 +420,46 @@ fn encoding(field: &Field<'_>, report: &mut Report) -> Option<String> {
 }
 
 /// One date format, or a list of them.
-fn date_forms(section: &Section<'_>, report: &mut Report) -> Vec<String> {
+fn date_formats(section: &Section<'_>, report: &mut DiagnosticSink) -> Vec<String> {
     match section.get("dates") {
-        Some(field) if !matches!(field.node.content, Content::List(_)) => {
-            date_form(&field, report).into_iter().collect()
+        Some(field) if !matches!(field.node.content, NodeValue::List(_)) => {
+            date_format(&field, report).into_iter().collect()
         }
-        _ => list(section, "dates", report, date_form),
+        _ => list(section, "dates", report, date_format),
     }
 }
 
 /// A `strftime` format.
-fn date_form(field: &Field<'_>, report: &mut Report) -> Option<String> {
+fn date_format(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<String> {
     match &field.node.content {
-        Content::Text(form) if is_date_form(form) => Some(form.clone()),
+        NodeValue::Text(format) if is_date_form(format) => Some(format.clone()),
         _ => {
-            field.wrong("expected a format such as \"%d.%m.%Y\"", report);
+            field.reject("expected a format such as \"%d.%m.%Y\"", report);
             None
         }
     }
 }
 
 /// Height and width of images.
-fn size(field: &Field<'_>, report: &mut Report) -> Option<[u32; 2]> {
-    if let Content::List(sides) = &field.node.content
+fn size(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<[u32; 2]> {
+    if let NodeValue::List(sides) = &field.node.content
         && let [height, width] = &sides[..]
     {
-        let mut side = |side| field.item(side).whole(1..=SIDE_MAX, report);
+        let mut side = |side| field.item(side).integer(1..=SIDE_MAX, report);
         let height = side(height);
         let width = side(width);
         return Some([height?, width?]);
     }
-    field.wrong("expected height and width, such as [64, 64]", report);
+    field.reject("expected height and width, such as [64, 64]", report);
     None
 }
 
 /// The source positions of the `[data]` keys, for errors that only reading the data reveals.
-pub(super) fn places(root: &Table) -> Places {
+pub(super) fn key_origins(root: &Table) -> KeyOrigins {
     match root.get("data").map(|node| &node.content) {
-        Some(Content::Table(section)) => {
+        Some(NodeValue::Table(section)) => {
             section.iter().map(|(key, node)| (key.clone(), node.origin)).collect()
         }
-        _ => Places::new(),
+        _ => KeyOrigins::new(),
     }
 }

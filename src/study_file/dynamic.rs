@@ -1,22 +1,22 @@
 //! `search.space = "dynamic"`: a function defines the space as it runs, as Optuna's objectives do.
 
-use super::node::{Content, Table};
-use super::overrides::{inner, set_default};
-use super::report::Report;
+use super::overrides::{set_default, table_at};
 use super::section::Section;
+use super::sink::DiagnosticSink;
+use super::tree::{NodeValue, Table};
 use wallaby_core::spec::{EPOCHS, PolicyKind, SamplerKind, Search};
 
 pub(super) const DYNAMIC: &str = "dynamic";
 
 pub(super) fn is_dynamic(root: &Table) -> bool {
-    let space = inner(root, &["search"]).and_then(|search| search.get("space"));
-    space.is_some_and(|it| it.content == Content::Text(DYNAMIC.to_owned()))
+    let space = table_at(root, &["search"]).and_then(|search| search.get("space"));
+    space.is_some_and(|node| node.content == NodeValue::Text(DYNAMIC.to_owned()))
 }
 
 /// Optuna's defaults: minimise what is returned, allow any number of reports, prune by the median.
 pub(super) fn set_defaults(root: &mut Table) {
-    let count = |key| match &inner(root, &["objective"])?.get(key)?.content {
-        Content::List(items) => Some(items.len()),
+    let count = |key| match &table_at(root, &["objective"])?.get(key)?.content {
+        NodeValue::List(items) => Some(items.len()),
         _ => Some(1),
     };
     let metrics = count("metric");
@@ -25,7 +25,7 @@ pub(super) fn set_defaults(root: &mut Table) {
     if metrics.is_none() {
         let names: Vec<String> = match objectives {
             0 | 1 => vec!["value".to_owned()],
-            _ => (0..objectives).map(|at| format!("value_{at}")).collect(),
+            _ => (0..objectives).map(|index| format!("value_{index}")).collect(),
         };
         set_default(root, "objective.metric", &format!("{names:?}"));
         set_default(root, "objective.direction", r#""minimize""#);
@@ -41,29 +41,30 @@ pub(super) fn check(
     section: &Section<'_>,
     search: &Search,
     (program, epochs): (Option<&str>, u32),
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) {
-    let mut refuse =
-        |key, problem: &str| section.get(key).inspect(|it| it.wrong(problem, report)).is_some();
+    let mut reject = |key, problem: &str| {
+        section.get(key).inspect(|field| field.reject(problem, report)).is_some()
+    };
     if program != Some("function") {
-        refuse(
+        reject(
             "space",
             "expected a table of hyperparameters; only model.function can define its own",
         );
     }
     for key in ["constraints", "known"] {
-        refuse(key, "needs a declared search.space");
+        reject(key, "needs a declared search.space");
     }
     if matches!(search.sampler, SamplerKind::Grid | SamplerKind::Sobol) {
-        refuse(
+        reject(
             "sampler",
             "needs a declared search.space, expected auto, tpe, gp, cma-es, nsga2 or random",
         );
     }
     match search.policy {
-        PolicyKind::Population { .. } => refuse("policy", "needs a declared search.space"),
+        PolicyKind::Population { .. } => reject("policy", "needs a declared search.space"),
         PolicyKind::Hyperband { .. } if epochs == *EPOCHS.end() => {
-            refuse("policy", "needs budget.epochs, the number of reports of a whole trial")
+            reject("policy", "needs budget.epochs, the number of reports of a whole trial")
         }
         _ => false,
     };

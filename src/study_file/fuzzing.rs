@@ -10,9 +10,9 @@ pub fn study_file(text: &str, name: &str) {
     let families = registry.declared();
     let Ok(study) = StudyFile::parse(text, name, &[], &families) else { return };
     let canonical = study.canonical();
-    let again = StudyFile::parse(&canonical, "study.json", &[], &families)
-        .unwrap_or_else(|mistakes| panic!("{mistakes:?} in the canonical form {canonical}"));
-    assert_eq!(again.canonical(), canonical);
+    let reparsed = StudyFile::parse(&canonical, "study.json", &[], &families)
+        .unwrap_or_else(|diagnostics| panic!("{diagnostics:?} in the canonical form {canonical}"));
+    assert_eq!(reparsed.canonical(), canonical);
 }
 
 #[cfg(test)]
@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_fuzz_targets_begin_with_holds() {
+    fn invariants_hold_for_prefixes_of_an_example() {
         let examples = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("examples");
         let digits = std::fs::read_to_string(examples.join("digits.toml")).unwrap();
         for end in (0..digits.len()).filter(|end| digits.is_char_boundary(*end)).step_by(7) {

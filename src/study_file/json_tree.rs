@@ -2,7 +2,7 @@
 //! keys. Checks syntax only.
 
 use super::line_index::LineIndex;
-use super::node::{Content, Node, Origin, Table};
+use super::tree::{NodeValue, Origin, Table, TreeNode};
 use super::{syntax, toml_tree};
 use jsonc_parser::ast::{Object, Value};
 use jsonc_parser::common::Ranged;
@@ -24,20 +24,20 @@ const STRICT: ParseOptions = ParseOptions {
 type SyntaxError = (Origin, String);
 
 /// Parses a document, or returns the position and message of its first syntax error.
-pub(super) fn parse(text: &str) -> Result<Node, SyntaxError> {
+pub(super) fn parse(text: &str) -> Result<TreeNode, SyntaxError> {
     let lines = LineIndex::of(text);
     let parsed = parse_to_ast(text, &CollectOptions::default(), &STRICT).map_err(|error| {
-        let place = error.range().start;
-        let message = in_lower_case(&error.kind().to_string());
+        let offset = error.range().start;
+        let message = lowercase_first(&error.kind().to_string());
         let expected = match toml_tree::is_toml(text) {
             true => "JSON; this is TOML, which needs a file name that ends in .toml",
             false => "JSON",
         };
-        (lines.origin(place), syntax::explained(text, place, &message, expected))
+        (lines.origin(offset), syntax::error_message(text, offset, &message, expected))
     })?;
     match parsed.value {
         Some(Value::Object(root)) => {
-            Ok(Node { origin: Origin::File, content: Content::Table(table(&root, &lines)?) })
+            Ok(TreeNode { origin: Origin::File, content: NodeValue::Table(table(&root, &lines)?) })
         }
         Some(other) => Err((lines.origin(other.start()), "expected an object".to_owned())),
         None => Err((lines.origin(0), "empty, expected an object".to_owned())),
@@ -49,7 +49,7 @@ fn table(object: &Object<'_>, lines: &LineIndex) -> Result<Table, SyntaxError> {
     for property in &object.properties {
         let key = property.name.as_str().to_owned();
         let node = node(&property.value, lines)?;
-        if let Some(Node { origin: first, .. }) = table.get(&key) {
+        if let Some(TreeNode { origin: first, .. }) = table.get(&key) {
             let problem = format!("key {key:?} is given twice, first at {first}; expected it once");
             return Err((lines.origin(property.start()), problem));
         }
@@ -58,32 +58,34 @@ fn table(object: &Object<'_>, lines: &LineIndex) -> Result<Table, SyntaxError> {
     Ok(table)
 }
 
-fn node(value: &Value<'_>, lines: &LineIndex) -> Result<Node, SyntaxError> {
+fn node(value: &Value<'_>, lines: &LineIndex) -> Result<TreeNode, SyntaxError> {
     let content = match value {
-        Value::StringLit(text) => Content::Text(text.value.to_string()),
+        Value::StringLit(text) => NodeValue::Text(text.value.to_string()),
         Value::NumberLit(number) => number_of(number.value),
-        Value::BooleanLit(flag) => Content::Bool(flag.value),
-        Value::NullKeyword(_) => Content::Foreign("null".to_owned()),
-        Value::Object(object) => Content::Table(table(object, lines)?),
+        Value::BooleanLit(flag) => NodeValue::Bool(flag.value),
+        Value::NullKeyword(_) => NodeValue::Other("null".to_owned()),
+        Value::Object(object) => NodeValue::Table(table(object, lines)?),
         Value::Array(array) => {
             let items = array.elements.iter().map(|item| node(item, lines));
-            Content::List(items.collect::<Result<_, _>>()?)
+            NodeValue::List(items.collect::<Result<_, _>>()?)
         }
     };
-    Ok(Node { origin: lines.origin(value.start()), content })
+    Ok(TreeNode { origin: lines.origin(value.start()), content })
 }
 
 /// An integer only if written as one, as in TOML: `1`, but not `1.0` or `1e3`.
-fn number_of(text: &str) -> Content {
+fn number_of(text: &str) -> NodeValue {
     match text.parse::<i128>() {
-        Ok(number) => Content::Int(number),
-        Err(_) => Content::Float(text.parse().unwrap_or(f64::NAN)),
+        Ok(number) => NodeValue::Int(number),
+        Err(_) => NodeValue::Float(text.parse().unwrap_or(f64::NAN)),
     }
 }
 
-fn in_lower_case(sentence: &str) -> String {
-    let mut letters = sentence.chars();
-    letters.next().map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())
+fn lowercase_first(sentence: &str) -> String {
+    let mut characters = sentence.chars();
+    characters
+        .next()
+        .map_or_else(String::new, |first| first.to_lowercase().chain(characters).collect())
 }
 
 #[cfg(test)]
@@ -91,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_strict_json_is_refused_on_its_line() {
+    fn non_strict_json_is_rejected_with_its_line() {
         let cases = [
             ("{\n\"a\": 1,\n}", 2, "`\"a\": 1,`: trailing commas are not allowed; expected JSON"),
             ("{\n// no\n}", 2, "`// no`: comments are not allowed; expected JSON"),
@@ -110,14 +112,18 @@ mod tests {
             ("", 1, "empty, expected an object"),
             ("{\"a\": 1", 1, "`{\"a\": 1`: unterminated object; expected JSON"),
         ];
-        for (text, line, words) in cases {
+        for (text, line, expected) in cases {
             let (origin, found) = parse(text).unwrap_err();
-            assert_eq!((origin.to_string(), &*found), (format!("line {line}"), words), "{text:?}");
+            assert_eq!(
+                (origin.to_string(), &*found),
+                (format!("line {line}"), expected),
+                "{text:?}"
+            );
         }
     }
 
     #[test]
-    fn numbers_are_whole_only_if_written_so() {
+    fn numbers_are_integers_only_if_written_as_integers() {
         let tree = parse("{\"a\": [1, 1.0, 1e3, -0.5, 1e999]}").unwrap();
         assert_eq!(tree.content.to_string(), "{ a = [1, 1.0, 1000.0, -0.5, inf] }");
     }

@@ -1,8 +1,8 @@
 //! Parses memory sizes: `800MB`, `1.5GiB`, or a number of bytes.
 
 use super::field::Field;
-use super::node::Content;
-use super::report::Report;
+use super::sink::DiagnosticSink;
+use super::tree::NodeValue;
 use wallaby_core::memory::MEMORY_MIN;
 
 const UNITS: [(&str, u64); 6] = [
@@ -15,20 +15,20 @@ const UNITS: [(&str, u64); 6] = [
 ];
 
 /// The size in bytes, which must be at least a node's minimum.
-pub(crate) fn bytes_of(field: &Field<'_>, report: &mut Report) -> Option<u64> {
+pub(crate) fn memory_bytes(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<u64> {
     let bytes = match &field.node.content {
-        Content::Int(number) => u64::try_from(*number).ok(),
-        Content::Text(text) => read(text),
+        NodeValue::Int(number) => u64::try_from(*number).ok(),
+        NodeValue::Text(text) => parse_size(text),
         _ => None,
     };
     let enough = bytes.filter(|bytes| *bytes >= MEMORY_MIN);
     if enough.is_none() {
-        field.wrong("expected an amount of memory of at least \"64MiB\", such as \"4GB\"", report);
+        field.reject("expected an amount of memory of at least \"64MiB\", such as \"4GB\"", report);
     }
     enough
 }
 
-fn read(text: &str) -> Option<u64> {
+fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim();
     let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
     let (_, bytes) = UNITS.iter().find(|(name, _)| *name == unit)?;
@@ -52,10 +52,10 @@ mod tests {
             (" 2TB", Some(2_000_000_000_000)),
         ];
         for (text, bytes) in cases {
-            assert_eq!(read(text), bytes, "{text}");
+            assert_eq!(parse_size(text), bytes, "{text}");
         }
         for text in ["", "GB", "5", "5gb", "-1GB", "1e9GB", "1GB2", "1..5GB", "99999999999TB"] {
-            assert_eq!(read(text), None, "{text}");
+            assert_eq!(parse_size(text), None, "{text}");
         }
     }
 }

@@ -2,19 +2,19 @@
 //! known only after the data is read, so they are resolved later.
 
 use super::constraints;
-use super::field::{Field, Words};
-use super::node::{Content, Origin, Table};
-use super::report::Report;
+use super::field::{EnumNames, Field};
 use super::section::Section;
+use super::sink::DiagnosticSink;
+use super::tree::{NodeValue, Origin, Table};
 use wallaby_core::constraint::Constraint;
 use wallaby_core::spec::{Direction, OBJECTIVES_MAX, Objective, Ranking};
 use wallaby_data::{METRICS, Problem, Task, TaskKind};
 
-pub(super) const DIRECTIONS: &Words<Direction> =
+pub(super) const DIRECTIONS: &EnumNames<Direction> =
     &[("maximize", Direction::Maximize), ("minimize", Direction::Minimize)];
 
 /// The values of `objective.epoch`.
-pub(super) const RANKINGS: &Words<Option<Ranking>> =
+pub(super) const RANKINGS: &EnumNames<Option<Ranking>> =
     &[("best", None), ("last", Some(Ranking::Last))];
 
 const KEEP_MAX: u32 = 1000;
@@ -23,12 +23,13 @@ const KEEP_MAX: u32 = 1000;
 const LOSS_ALIASES: [(&str, &str); 2] = [("log_loss", "classification"), ("mse", "regression")];
 
 /// The metric names of all tasks, and their aliases.
-fn words() -> Vec<(&'static str, &'static str)> {
-    let own = METRICS.iter().map(|metric| (metric.name, metric.name));
-    let mut words: Vec<_> = own.chain(LOSS_ALIASES.map(|(alias, _)| (alias, "loss"))).collect();
-    words.sort_unstable();
-    words.dedup();
-    words
+fn metric_names() -> Vec<(&'static str, &'static str)> {
+    let canonical = METRICS.iter().map(|metric| (metric.name, metric.name));
+    let mut names: Vec<_> =
+        canonical.chain(LOSS_ALIASES.map(|(alias, _)| (alias, "loss"))).collect();
+    names.sort_unstable();
+    names.dedup();
+    names
 }
 
 /// The objectives as far as the file states them.
@@ -47,7 +48,7 @@ pub struct ObjectiveSection {
     /// The entry of [`LOSS_ALIASES`] by which the file names `loss`, if it uses one.
     loss_alias: Option<(&'static str, &'static str)>,
     /// Whether the model may report metrics of its own.
-    pub(super) is_open: bool,
+    pub(super) allows_custom_metrics: bool,
     /// The positions of `metric` and `limits`, for errors that are found after the data is read.
     pub(super) origins: [Origin; 2],
 }
@@ -55,18 +56,18 @@ pub struct ObjectiveSection {
 impl ObjectiveSection {
     /// The objectives for `problem`, at least one: by default accuracy for classification and loss for
     /// regression; each metric in its usual direction.
-    pub(super) fn settle(&self, problem: &Problem, report: &mut Report) -> Vec<Objective> {
-        let (own, what) = match problem.task {
+    pub(super) fn resolve(&self, problem: &Problem, report: &mut DiagnosticSink) -> Vec<Objective> {
+        let (default_metric, task_name) = match problem.task {
             Task::Classification { .. } => ("accuracy", "classification"),
             Task::Regression => ("loss", "regression"),
-            Task::Own => return self.of_own_metrics(report),
+            Task::Own => return self.resolve_custom(report),
         };
         let known = problem.metrics();
-        let expected = format!("expected one of {} for {what}", known.join(", "));
-        if self.is_open && !self.directions.is_empty() {
+        let expected = format!("expected one of {} for {task_name}", known.join(", "));
+        if self.allows_custom_metrics && !self.directions.is_empty() {
             return self.objectives();
         }
-        let expected = match self.is_open {
+        let expected = match self.allows_custom_metrics {
             true => format!("{expected}; a metric of your own needs objective.direction"),
             false => expected,
         };
@@ -76,7 +77,7 @@ impl ObjectiveSection {
             report.add(self.origins[0], "objective.metric", value, expected, None);
         }
         if let Some((alias, task)) = self.loss_alias
-            && task != what
+            && task != task_name
         {
             let value = Some(format!("{alias:?}"));
             report.add(self.origins[0], "objective.metric", value, expected.clone(), None);
@@ -87,13 +88,13 @@ impl ObjectiveSection {
             report.add(self.origins[1], "objective.limits", None, problem, None);
         }
         if self.metrics.is_empty() {
-            return Self { metrics: vec![own.to_owned()], ..self.clone() }.objectives();
+            return Self { metrics: vec![default_metric.to_owned()], ..self.clone() }.objectives();
         }
         self.objectives()
     }
 
     /// The objectives when user code computes all metrics. Defaults to `loss`.
-    fn of_own_metrics(&self, report: &mut Report) -> Vec<Objective> {
+    fn resolve_custom(&self, report: &mut DiagnosticSink) -> Vec<Objective> {
         let unknown = self.metrics.iter().find(|name| usual_direction(name).is_none());
         if let Some(name) = unknown.filter(|_| self.directions.is_empty()) {
             let problem = format!(
@@ -108,14 +109,14 @@ impl ObjectiveSection {
     }
 
     /// How many trials keep their checkpoints. An ensemble needs more candidates than members.
-    pub(super) fn kept(&self) -> Option<u32> {
-        self.keep.or(self.average.filter(|it| *it > 1).map(|members| 4 * members))
+    pub(super) fn trials_to_keep(&self) -> Option<u32> {
+        self.keep.or(self.average.filter(|members| *members > 1).map(|members| 4 * members))
     }
 
     pub(super) fn objectives(&self) -> Vec<Objective> {
-        let objective = |(at, metric): (usize, &String)| {
-            let own = usual_direction(metric).unwrap_or(Direction::Minimize);
-            let direction = self.directions.get(at).copied().unwrap_or(own);
+        let objective = |(index, metric): (usize, &String)| {
+            let usual = usual_direction(metric).unwrap_or(Direction::Minimize);
+            let direction = self.directions.get(index).copied().unwrap_or(usual);
             Objective { metric: metric.clone(), direction }
         };
         self.metrics.iter().enumerate().map(objective).collect()
@@ -125,12 +126,14 @@ impl ObjectiveSection {
 /// A metric's usual direction, if its name is known. Ignores prefixes such as `val_`.
 pub(crate) fn usual_direction(metric: &str) -> Option<Direction> {
     let metric = metric.to_lowercase().replace([' ', '/', '-'], "_");
-    let parts = ["val_", "valid_", "validation_", "eval_", "test_", "dev_", "train_", "training_"];
-    let name = match parts.iter().find_map(|part| metric.strip_prefix(part)).unwrap_or(&metric) {
-        "acc" => "accuracy",
-        name if name.ends_with("loss") && !name.contains("neg") => "loss",
-        name => name,
-    };
+    let prefixes =
+        ["val_", "valid_", "validation_", "eval_", "test_", "dev_", "train_", "training_"];
+    let name =
+        match prefixes.iter().find_map(|prefix| metric.strip_prefix(prefix)).unwrap_or(&metric) {
+            "acc" => "accuracy",
+            name if name.ends_with("loss") && !name.contains("neg") => "loss",
+            name => name,
+        };
     let known = METRICS.iter().find(|known| known.name == name)?;
     Some(if known.more_is_better { Direction::Maximize } else { Direction::Minimize })
 }
@@ -139,11 +142,11 @@ pub(crate) fn usual_direction(metric: &str) -> Option<Direction> {
 pub(super) fn check(
     root: &Table,
     task: Option<TaskKind>,
-    (is_program, is_open): (bool, bool),
-    report: &mut Report,
+    (is_program, allows_custom_metrics): (bool, bool),
+    report: &mut DiagnosticSink,
 ) -> ObjectiveSection {
     let section = Section::of(root, "objective", report);
-    section.refuse_unknown(report);
+    section.reject_unknown_keys(report);
     let metric = section.get("metric");
     let direction = section.get("direction");
     let limits = section.get("limits");
@@ -153,30 +156,30 @@ pub(super) fn check(
     let metrics = metric.iter().flat_map(|field| field.items());
     let expected = "the name of a metric that the program reports";
     let metrics: Vec<String> = metrics
-        .filter_map(|item| match is_program || is_open {
+        .filter_map(|item| match is_program || allows_custom_metrics {
             true => item.text(expected, report).map(str::to_owned),
-            false => item.word(&words(), report).map(str::to_owned),
+            false => item.enum_value(&metric_names(), report).map(str::to_owned),
         })
         .collect();
     let is_written = |name: &str| {
         let mut items = metric.iter().flat_map(|field| field.items());
-        items.any(|item| matches!(&item.node.content, Content::Text(text) if text == name))
+        items.any(|item| matches!(&item.node.content, NodeValue::Text(text) if text == name))
     };
-    let is_built_in = !is_program && !is_open;
+    let is_built_in = !is_program && !allows_custom_metrics;
     let loss_alias = LOSS_ALIASES.into_iter().find(|(alias, _)| is_built_in && is_written(alias));
     let directions = direction.iter().flat_map(|field| field.items());
-    let directions = directions.filter_map(|item| item.word(DIRECTIONS, report)).collect();
+    let directions = directions.filter_map(|item| item.enum_value(DIRECTIONS, report)).collect();
     let known: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
-    let known = if is_program || is_open { None } else { Some(known.as_slice()) };
-    let limits =
-        limits.map_or_else(Vec::new, |it| constraints::check(&it, known, "loss < 1.5", report));
-    let epoch = section.get("epoch").and_then(|field| field.word(RANKINGS, report));
-    let keep = section.get("keep").and_then(|field| field.whole(1..=KEEP_MAX, report));
+    let known = if is_program || allows_custom_metrics { None } else { Some(known.as_slice()) };
+    let limits = limits
+        .map_or_else(Vec::new, |field| constraints::check(&field, known, "loss < 1.5", report));
+    let epoch = section.get("epoch").and_then(|field| field.enum_value(RANKINGS, report));
+    let keep = section.get("keep").and_then(|field| field.integer(1..=KEEP_MAX, report));
     let average = section.get("average").and_then(|field| {
-        if is_open {
-            field.wrong("expected it only with built-in models", report);
+        if allows_custom_metrics {
+            field.reject("expected it only with built-in models", report);
         }
-        field.whole(1..=keep.unwrap_or(KEEP_MAX / 4), report)
+        field.integer(1..=keep.unwrap_or(KEEP_MAX / 4), report)
     });
     let objective = ObjectiveSection {
         metrics,
@@ -186,7 +189,7 @@ pub(super) fn check(
         keep,
         average,
         loss_alias,
-        is_open,
+        allows_custom_metrics,
         origins,
     };
     check_lengths(&objective, metric.as_ref(), direction.as_ref(), report);
@@ -206,7 +209,7 @@ pub(super) fn check(
             TaskKind::Classification => Task::Classification { labels: Vec::new() },
             TaskKind::Regression => Task::Regression,
         };
-        objective.settle(&Problem::new(Vec::new(), task), report);
+        objective.resolve(&Problem::new(Vec::new(), task), report);
     }
     objective
 }
@@ -215,20 +218,21 @@ fn check_lengths(
     objective: &ObjectiveSection,
     metric: Option<&Field<'_>>,
     direction: Option<&Field<'_>>,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) {
     let metrics = &objective.metrics;
-    let twice = metrics.iter().enumerate().find(|(at, name)| metrics[..*at].contains(name));
-    if let (Some(field), Some((_, name))) = (metric, twice) {
-        field.remark(format!("lists {name} twice, expected different metrics"), report);
+    let duplicate =
+        metrics.iter().enumerate().find(|(index, name)| metrics[..*index].contains(name));
+    if let (Some(field), Some((_, name))) = (metric, duplicate) {
+        field.reject_key(format!("lists {name} twice, expected different metrics"), report);
     }
     if let Some(field) = metric.filter(|_| metrics.len() > OBJECTIVES_MAX as usize) {
-        field.remark(format!("expected at most {OBJECTIVES_MAX} metrics"), report);
+        field.reject_key(format!("expected at most {OBJECTIVES_MAX} metrics"), report);
     }
-    let given = objective.directions.len();
-    let wanted = metrics.len().max(1);
-    if let Some(field) = direction.filter(|_| given > 0 && given != wanted) {
-        let problem = format!("{given} directions, expected {wanted}, one for each metric");
-        field.remark(problem, report);
+    let actual = objective.directions.len();
+    let expected = metrics.len().max(1);
+    if let Some(field) = direction.filter(|_| actual > 0 && actual != expected) {
+        let problem = format!("{actual} directions, expected {expected}, one for each metric");
+        field.reject_key(problem, report);
     }
 }

@@ -1,9 +1,9 @@
 //! `search.policy`: a name, or a table with a name and settings.
 
-use super::field::{Field, Words};
-use super::node::Content;
-use super::report::Report;
+use super::field::{EnumNames, Field};
 use super::section::Section;
+use super::sink::DiagnosticSink;
+use super::tree::NodeValue;
 use serde_json::{Map, Value as Json};
 use std::ops::RangeInclusive;
 use wallaby_core::policy::Halving;
@@ -11,7 +11,7 @@ use wallaby_core::spec::{COHORT, ETA, Explore, MIN_TRIALS, PolicyKind};
 
 /// The policies by name, with their default settings. Settings that are 0 here are derived from the
 /// budget.
-const POLICIES: &Words<PolicyKind> = &[
+const POLICIES: &EnumNames<PolicyKind> = &[
     ("none", PolicyKind::None),
     ("median", PolicyKind::Median { grace_epochs: 1, min_trials: 5 }),
     ("halving", PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 0 }),
@@ -22,37 +22,41 @@ const POLICIES: &Words<PolicyKind> = &[
 ];
 
 /// The default number of exploit/explore rounds of a population, if there are enough epochs.
-const COMPARISONS: u32 = 10;
+const DEFAULT_ROUNDS: u32 = 10;
 
 /// The parts of the budget that a policy's settings depend on.
 #[derive(Clone, Copy)]
-pub(super) struct Extent {
+pub(super) struct PolicyBudget {
     pub(super) trials: Option<u32>,
     pub(super) epochs: u32,
 }
 
 /// Parses the policy in `field`. No setting may exceed a trial's epochs.
-pub(super) fn check(field: &Field<'_>, extent: Extent, report: &mut Report) -> Option<PolicyKind> {
+pub(super) fn check(
+    field: &Field<'_>,
+    policy_budget: PolicyBudget,
+    report: &mut DiagnosticSink,
+) -> Option<PolicyKind> {
     let section = match &field.node.content {
-        Content::Table(_) => Some(Section::inside(field, report)),
+        NodeValue::Table(_) => Some(Section::from_field(field, report)),
         _ => None,
     };
     let kind = match &section {
-        None => field.word(POLICIES, report),
+        None => field.enum_value(POLICIES, report),
         Some(section) => {
             let names: Vec<&str> = POLICIES.iter().map(|(name, _)| *name).collect();
             let expected = format!("one of {}", names.join(", "));
             let name = section.require("name", &expected, report)?;
-            name.word(POLICIES, report)
+            name.enum_value(POLICIES, report)
         }
     }?;
     let mut known = vec!["name"];
     let mut setting = |key, range: RangeInclusive<u32>, default: u32| {
         known.push(key);
-        let given = section.as_ref().and_then(|section| section.get(key));
-        given.and_then(|field| field.whole(range, report)).unwrap_or(default)
+        let field = section.as_ref().and_then(|section| section.get(key));
+        field.and_then(|field| field.integer(range, report)).unwrap_or(default)
     };
-    let Extent { trials, epochs } = extent;
+    let PolicyBudget { trials, epochs } = policy_budget;
     let kind = match kind {
         PolicyKind::None => PolicyKind::None,
         PolicyKind::Median { grace_epochs, min_trials } => PolicyKind::Median {
@@ -77,26 +81,29 @@ pub(super) fn check(field: &Field<'_>, extent: Extent, report: &mut Report) -> O
         },
         PolicyKind::Population { explore, .. } => PolicyKind::Population {
             size: trials.unwrap_or_default(),
-            interval: setting("interval", 1..=epochs, usual_interval(epochs)),
+            interval: setting("interval", 1..=epochs, default_interval(epochs)),
             explore,
         },
     };
     if let Some(section) = &section {
-        section.refuse_others(&known, report);
+        section.reject_keys_except(&known, report);
     }
     if let PolicyKind::Population { size: 0 | 1, .. } = kind {
-        field.remark("compares trials with each other, expected budget.trials = 2 or more", report);
+        field.reject_key(
+            "compares trials with each other, expected budget.trials = 2 or more",
+            report,
+        );
         return None;
     }
     Some(kind)
 }
 
-fn usual_interval(epochs: u32) -> u32 {
-    epochs.div_ceil(COMPARISONS)
+fn default_interval(epochs: u32) -> u32 {
+    epochs.div_ceil(DEFAULT_ROUNDS)
 }
 
 /// A policy's name and settings, as a study file spells them.
-pub(crate) fn words(policy: PolicyKind) -> (&'static str, Vec<(&'static str, u32)>) {
+pub(crate) fn name_and_settings(policy: PolicyKind) -> (&'static str, Vec<(&'static str, u32)>) {
     match policy {
         PolicyKind::None => ("none", vec![]),
         PolicyKind::Median { grace_epochs, min_trials } => {
@@ -120,15 +127,15 @@ pub(crate) fn words(policy: PolicyKind) -> (&'static str, Vec<(&'static str, u32
 
 /// A policy as a table, without the settings that are derived from the epoch budget.
 pub(super) fn canonical(policy: PolicyKind, epochs: u32) -> Json {
-    let (name, settings) = words(policy);
-    let follows = |(key, value): &(&'static str, u32)| match policy {
+    let (name, settings) = name_and_settings(policy);
+    let is_derived = |(key, value): &(&'static str, u32)| match policy {
         PolicyKind::Halving { min_epochs, eta, .. } => {
             *key == "cohort" && *value == Halving::usual_cohort(min_epochs, eta, epochs)
         }
-        PolicyKind::Population { .. } => *value == usual_interval(epochs),
+        PolicyKind::Population { .. } => *value == default_interval(epochs),
         _ => false,
     };
-    let settings = settings.into_iter().filter(|setting| !follows(setting));
+    let settings = settings.into_iter().filter(|setting| !is_derived(setting));
     let settings = settings.map(|(key, value)| (key.to_owned(), value.into()));
     let name = ("name".to_owned(), Json::from(name));
     Json::Object(std::iter::once(name).chain(settings).collect::<Map<_, _>>())

@@ -2,11 +2,11 @@
 
 use super::budget_section::duration;
 use super::field::Field;
-use super::memory_size::bytes_of;
-use super::node::{Content, Table};
-use super::overrides::inner;
-use super::report::Report;
+use super::memory_size::memory_bytes;
+use super::overrides::table_at;
 use super::section::Section;
+use super::sink::DiagnosticSink;
+use super::tree::{NodeValue, Table};
 use serde_json::{Map, Value as Json, json};
 use wallaby_core::program::ProgramSpec;
 use wallaby_core::resources::{Request, WHOLE_GPU};
@@ -30,28 +30,37 @@ pub(crate) struct ProgramSections {
 pub(super) fn check(
     root: &Table,
     kind: Option<&'static str>,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> Option<ProgramSections> {
     for name in ["resources", "code"] {
-        Section::of(root, name, report).refuse_unknown(report);
+        Section::of(root, name, report).reject_unknown_keys(report);
     }
     let keeps_slots = matches!(kind, Some("command" | "function"));
-    let own = (kind.is_some(), "model.command, function, class or worker");
-    let mut keys = Keys { root, report };
+    let for_user_code = (kind.is_some(), "model.command, function, class or worker");
+    let mut keys = KeyReader { root, report };
     let resources = Request {
-        milligpus: keys.read("resources.gpus", own, milligpus),
-        cpus: keys.read("resources.cpus", own, |it, report| it.whole(1..=COUNT_MAX, report)),
-        memory: keys.read("resources.memory", own, bytes_of),
+        milligpus: keys.read("resources.gpus", for_user_code, milligpus),
+        cpus: keys.read("resources.cpus", for_user_code, |field, report| {
+            field.integer(1..=COUNT_MAX, report)
+        }),
+        memory: keys.read("resources.memory", for_user_code, memory_bytes),
     };
     let [include, exclude] = ["code.include", "code.exclude"].map(|key| {
-        keys.read(key, own, |it, report| texts(it, "glob patterns", Rules::check, report))
-            .unwrap_or_default()
+        keys.read(key, for_user_code, |field, report| {
+            texts(field, "glob patterns", Rules::check, report)
+        })
+        .unwrap_or_default()
     });
-    let snapshot = keys.read("code.snapshot", own, |it, report| it.flag(report)).unwrap_or(false);
-    let patterns =
-        keys.read("objective.pattern", (kind == Some("command"), "model.command"), |it, report| {
-            texts(it, "a regular expression", |text| Pattern::new(text).map(drop), report)
-        });
+    let snapshot = keys
+        .read("code.snapshot", for_user_code, |field, report| field.boolean(report))
+        .unwrap_or(false);
+    let patterns = keys.read(
+        "objective.pattern",
+        (kind == Some("command"), "model.command"),
+        |field, report| {
+            texts(field, "a regular expression", |text| Pattern::new(text).map(drop), report)
+        },
+    );
     let grace_seconds =
         keys.read("budget.grace_period", (keeps_slots, "model.command or function"), grace_seconds);
     let spec = ProgramSpec {
@@ -64,23 +73,24 @@ pub(super) fn check(
     Some(ProgramSections { kind: kind?, spec, rules: Rules { include, exclude }, snapshot })
 }
 
-struct Keys<'a> {
+struct KeyReader<'a> {
     root: &'a Table,
-    report: &'a mut Report,
+    report: &'a mut DiagnosticSink,
 }
 
-impl Keys<'_> {
+impl KeyReader<'_> {
     fn read<T>(
         &mut self,
         key: &str,
         (applies, models): (bool, &str),
-        read: impl Fn(&Field<'_>, &mut Report) -> Option<T>,
+        read: impl Fn(&Field<'_>, &mut DiagnosticSink) -> Option<T>,
     ) -> Option<T> {
         let (section, name) = key.split_once('.')?;
-        let field = Field { key: key.to_owned(), node: inner(self.root, &[section])?.get(name)? };
+        let field =
+            Field { key: key.to_owned(), node: table_at(self.root, &[section])?.get(name)? };
         let value = read(&field, self.report)?;
         if !applies {
-            field.wrong(
+            field.reject(
                 format!("has no effect on this model, expected it only with {models}"),
                 self.report,
             );
@@ -89,25 +99,25 @@ impl Keys<'_> {
     }
 }
 
-fn milligpus(field: &Field<'_>, report: &mut Report) -> Option<u32> {
+fn milligpus(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<u32> {
     let gpus = match field.node.content {
-        Content::Int(count) => count as f64,
-        Content::Float(share) => share,
+        NodeValue::Int(count) => count as f64,
+        NodeValue::Float(share) => share,
         _ => f64::NAN,
     };
     let is_valid = (0.01..1.0).contains(&gpus)
         || gpus.fract() == 0.0 && (0.0..=COUNT_MAX.into()).contains(&gpus);
     if !is_valid {
-        field.wrong("expected 0, a share of one GPU such as 0.5, or whole GPUs", report);
+        field.reject("expected 0, a share of one GPU such as 0.5, or whole GPUs", report);
     }
     // Rounded down, so that six sixths fit.
     is_valid.then(|| (gpus * f64::from(WHOLE_GPU) + 1e-6) as u32)
 }
 
-fn grace_seconds(field: &Field<'_>, report: &mut Report) -> Option<u32> {
+fn grace_seconds(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<u32> {
     let seconds = duration(field, report)?;
     if seconds > GRACE_SECONDS_MAX {
-        field.wrong("expected at most \"1h\"", report);
+        field.reject("expected at most \"1h\"", report);
     }
     u32::try_from(seconds).ok()
 }
@@ -116,11 +126,11 @@ fn texts(
     field: &Field<'_>,
     expected: &str,
     check: impl Fn(&str) -> Result<(), String>,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> Option<Vec<String>> {
     let valid = field.items().filter_map(|item| {
         let text = item.text(expected, report)?;
-        check(text).map_err(|problem| item.wrong(problem, report)).ok().map(|()| text.to_owned())
+        check(text).map_err(|problem| item.reject(problem, report)).ok().map(|()| text.to_owned())
     });
     Some(valid.collect::<Vec<_>>()).filter(|valid| !valid.is_empty())
 }
@@ -129,7 +139,7 @@ impl ProgramSections {
     /// The canonical `[resources]` and `[code]`. Defaults are omitted, which keeps old fingerprints.
     pub(super) fn canonical(&self) -> [Map<String, Json>; 2] {
         let Request { milligpus, cpus, memory } = self.spec.resources;
-        let gpus = milligpus.map(|it| f64::from(it) / f64::from(WHOLE_GPU));
+        let gpus = milligpus.map(|milligpus| f64::from(milligpus) / f64::from(WHOLE_GPU));
         let resources = [("gpus", json!(gpus)), ("cpus", json!(cpus)), ("memory", json!(memory))];
         let code = [
             ("include", json!(self.rules.include)),

@@ -1,17 +1,17 @@
 //! `[run]`: how this machine runs the study. Only `order` and `numerics` affect the result.
 
-use super::field::{Field, Words};
-use super::memory_size::bytes_of;
-use super::node::Table;
-use super::report::Report;
+use super::field::{EnumNames, Field};
+use super::memory_size::memory_bytes;
 use super::section::Section;
-use wallaby_core::spec::Order;
+use super::sink::DiagnosticSink;
+use super::tree::Table;
+use wallaby_core::spec::PartitionOrder;
 use wallaby_train::DeviceKind;
 
 const SLOTS_MAX: u32 = 1024;
 
 /// The device names. `auto` picks the best available.
-pub(crate) const DEVICES: &Words<Option<DeviceKind>> = &[
+pub(crate) const DEVICES: &EnumNames<Option<DeviceKind>> = &[
     ("auto", None),
     ("cpu", Some(DeviceKind::Cpu)),
     ("wgpu", Some(DeviceKind::Wgpu)),
@@ -19,10 +19,11 @@ pub(crate) const DEVICES: &Words<Option<DeviceKind>> = &[
 ];
 
 /// The names of the partition visit orders.
-pub(super) const ORDERS: &Words<Order> = &[("rotation", Order::Rotation), ("free", Order::Free)];
+pub(super) const ORDERS: &EnumNames<PartitionOrder> =
+    &[("rotation", PartitionOrder::Rotation), ("free", PartitionOrder::Free)];
 
 /// The values of `numerics`: whether a study mixes classes.
-const NUMERICS: &Words<bool> = &[("uniform", false), ("mixed", true)];
+const NUMERICS: &EnumNames<bool> = &[("uniform", false), ("mixed", true)];
 
 /// How a study is run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +33,7 @@ pub struct RunSection {
     /// `None` for the best available device.
     pub device: Option<DeviceKind>,
     /// The order in which a trial visits the partitions.
-    pub order: Order,
+    pub order: PartitionOrder,
     /// Whether built-in models run on nodes of every numerics class.
     pub mixed_numerics: bool,
     /// Whether slow units get backup attempts on other nodes.
@@ -45,36 +46,38 @@ pub struct RunSection {
     pub webhook: Option<String>,
 }
 
-pub(super) fn check(root: &Table, report: &mut Report) -> RunSection {
+pub(super) fn check(root: &Table, report: &mut DiagnosticSink) -> RunSection {
     let section = Section::of(root, "run", report);
-    section.refuse_unknown(report);
+    section.reject_unknown_keys(report);
     let slots = section.get("slots");
     let device = section.get("device");
     let order = section.get("order");
     let memory = section.get("memory");
-    let tensorboard = section.get("tensorboard").and_then(|field| field.flag(report));
-    let webhook = section.get("webhook").and_then(|field| address_of(&field, report));
-    let numerics = section.get("numerics").and_then(|field| field.word(NUMERICS, report));
-    let speculative = section.get("speculative").and_then(|field| field.flag(report));
+    let tensorboard = section.get("tensorboard").and_then(|field| field.boolean(report));
+    let webhook = section.get("webhook").and_then(|field| webhook_url(&field, report));
+    let numerics = section.get("numerics").and_then(|field| field.enum_value(NUMERICS, report));
+    let speculative = section.get("speculative").and_then(|field| field.boolean(report));
     RunSection {
         mixed_numerics: numerics.unwrap_or(false),
         speculative: speculative.unwrap_or(true),
-        slots: slots.and_then(|field| field.whole(1..=SLOTS_MAX, report)),
+        slots: slots.and_then(|field| field.integer(1..=SLOTS_MAX, report)),
         device: device
-            .and_then(|field| field.word(DEVICES, report))
+            .and_then(|field| field.enum_value(DEVICES, report))
             .unwrap_or(Some(DeviceKind::Cpu)),
-        order: order.and_then(|field| field.word(ORDERS, report)).unwrap_or(Order::Rotation),
-        memory: memory.and_then(|field| bytes_of(&field, report)),
+        order: order
+            .and_then(|field| field.enum_value(ORDERS, report))
+            .unwrap_or(PartitionOrder::Rotation),
+        memory: memory.and_then(|field| memory_bytes(&field, report)),
         tensorboard: tensorboard.unwrap_or(false),
         webhook,
     }
 }
 
-fn address_of(field: &Field<'_>, report: &mut Report) -> Option<String> {
+fn webhook_url(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<String> {
     let expected = "expected a URL that starts with https:// or http://";
     let address = field.text(expected, report)?;
     if !address.starts_with("https://") && !address.starts_with("http://") {
-        field.wrong(expected, report);
+        field.reject(expected, report);
         return None;
     }
     Some(address.to_owned())

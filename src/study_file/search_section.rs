@@ -3,13 +3,13 @@
 use super::constraints;
 use super::domains;
 use super::dynamic;
-use super::field::{Field, Words};
+use super::field::{EnumNames, Field};
 use super::lag;
-use super::model_section::{ModelSection, accepted, find, value_of};
-use super::node::Content;
-use super::policy_section::{self, Extent};
-use super::report::Report;
+use super::model_section::{ModelSection, accepted_value, find, value_of};
+use super::policy_section::{self, PolicyBudget};
 use super::section::Section;
+use super::sink::DiagnosticSink;
+use super::tree::NodeValue;
 use std::collections::BTreeSet;
 use std::path::Path;
 use wallaby_core::parameter::default_space;
@@ -19,7 +19,7 @@ use wallaby_core::value::Config;
 use wallaby_programs::{RESUMES, own_name, stored_name};
 
 /// The sampler names. `auto` chooses one.
-pub(super) const SAMPLERS: &Words<Option<SamplerKind>> = &[
+pub(super) const SAMPLERS: &EnumNames<Option<SamplerKind>> = &[
     ("auto", None),
     ("grid", Some(SamplerKind::Grid)),
     ("random", Some(SamplerKind::Random)),
@@ -31,8 +31,8 @@ pub(super) const SAMPLERS: &Words<Option<SamplerKind>> = &[
 ];
 
 /// Parses the sampler first, because the budget depends on it. `None` means `auto`.
-pub(super) fn sampler(section: &Section<'_>, report: &mut Report) -> Option<SamplerKind> {
-    section.get("sampler").and_then(|field| field.word(SAMPLERS, report)).flatten()
+pub(super) fn sampler(section: &Section<'_>, report: &mut DiagnosticSink) -> Option<SamplerKind> {
+    section.get("sampler").and_then(|field| field.enum_value(SAMPLERS, report)).flatten()
 }
 
 /// Validates the rest of the section.
@@ -41,16 +41,18 @@ pub(super) fn check(
     (sampler, is_dynamic): (Option<SamplerKind>, bool),
     model: &ModelSection<'_>,
     budget: &Budget,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> Search {
-    section.refuse_unknown(report);
-    let extent = Extent { trials: budget.trials, epochs: budget.epochs };
-    let policy = section.get("policy").and_then(|it| policy_section::check(&it, extent, report));
+    section.reject_unknown_keys(report);
+    let policy_budget = PolicyBudget { trials: budget.trials, epochs: budget.epochs };
+    let policy = section
+        .get("policy")
+        .and_then(|field| policy_section::check(&field, policy_budget, report));
     let policy = policy.unwrap_or(PolicyKind::None);
     let mut space = match section.get("space") {
         _ if is_dynamic => Space::default(),
         Some(field) => domains::check(&field, model, sampler, report),
-        None => usual_space(model),
+        None => suggested_space(model),
     };
     if let Some(field) = section.get("constraints").filter(|_| !is_dynamic) {
         let names = model.parameters.iter().flatten().map(|parameter| parameter.name);
@@ -59,19 +61,19 @@ pub(super) fn check(
         let names: Vec<&str> = names.collect();
         space.constraints =
             constraints::check(&field, Some(&names), "batch_size * 4 <= width", report);
-        constraints::check_room(&space, model, budget.epochs, &field, report);
+        constraints::check_feasible(&space, model, budget.epochs, &field, report);
     }
-    let whole = |key, range, report: &mut Report| {
-        section.get(key).and_then(|field| field.whole(range, report))
+    let integer = |key, range, report: &mut DiagnosticSink| {
+        section.get(key).and_then(|field| field.integer(range, report))
     };
     let trials = budget.trials.unwrap_or(u32::MAX);
-    let waits = sampler.is_some_and(|it| it.learns() || it == SamplerKind::Grid);
+    let waits = sampler.is_some_and(|kind| kind.learns() || kind == SamplerKind::Grid);
     if let (PolicyKind::Population { .. }, true, Some(field)) =
         (policy, waits, section.get("sampler"))
     {
         let problem = "expected random or sobol: a population needs a sampler that neither waits for \
              results nor runs out of configurations";
-        field.wrong(problem, report);
+        field.reject(problem, report);
     }
     let shaping = match (policy, model.program(), section.get("policy")) {
         (PolicyKind::Population { .. }, Some(_), Some(field)) => {
@@ -82,8 +84,8 @@ pub(super) fn check(
                 "has no effect, expected it only with PBT or PB2 on model.class or model.function";
             section
                 .get("mutable")
-                .filter(|field| is_names(field, report))
-                .inspect(|field| field.remark(problem, report));
+                .filter(|field| validate_name_list(field, report))
+                .inspect(|field| field.reject_key(problem, report));
             shaping(model, &space)
         }
     };
@@ -92,11 +94,11 @@ pub(super) fn check(
             .or(is_dynamic.then_some(SamplerKind::Tpe))
             .unwrap_or_else(|| SamplerKind::fit_for(&space, policy, trials)),
         policy,
-        patience: whole("patience", EPOCHS, report),
-        concurrency: whole("concurrency", CONCURRENCY, report),
+        patience: integer("patience", EPOCHS, report),
+        concurrency: integer("concurrency", CONCURRENCY, report),
         shaping,
         first: section.get("first").map_or_else(Vec::new, |field| {
-            first(&field, model, (!is_dynamic).then_some(&space), report)
+            initial_configs(&field, model, (!is_dynamic).then_some(&space), report)
         }),
         ..Search::new(space)
     };
@@ -108,18 +110,18 @@ pub(super) fn check(
 }
 
 /// The default space: the families' suggested ranges, minus the fixed parameters.
-fn usual_space(model: &ModelSection<'_>) -> Space {
+fn suggested_space(model: &ModelSection<'_>) -> Space {
     let mut space = default_space(model.parameters.as_deref().unwrap_or_default());
     space.domains.retain(|name, _| !model.fixed.contains_key(name));
-    model.add_choice(&mut space);
+    model.add_family_choice(&mut space);
     space
 }
 
-fn is_names(field: &Field<'_>, report: &mut Report) -> bool {
-    let is_text = |item: Field<'_>| matches!(item.node.content, Content::Text(_));
+fn validate_name_list(field: &Field<'_>, report: &mut DiagnosticSink) -> bool {
+    let is_text = |item: Field<'_>| matches!(item.node.content, NodeValue::Text(_));
     let is_valid = field.items().next().is_some() && field.items().all(is_text);
     if !is_valid {
-        field.wrong("expected a list of hyperparameter names", report);
+        field.reject("expected a list of hyperparameter names", report);
     }
     is_valid
 }
@@ -130,14 +132,14 @@ fn immutable(
     policy: &Field<'_>,
     model: &ModelSection<'_>,
     space: &Space,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> BTreeSet<String> {
     match model.program() {
-        Some("command" | "worker") => policy.wrong(
+        Some("command" | "worker") => policy.reject(
             "expected another policy: a population needs a built-in model, model.class or model.function",
             report,
         ),
-        Some("function") if model.fixed.get(RESUMES) != Some(&true.into()) => policy.wrong(
+        Some("function") if model.fixed.get(RESUMES) != Some(&true.into()) => policy.reject(
             "a population continues from checkpoints, expected a function that loads them from \
              wallaby.folder(), with model.resumes = true",
             report,
@@ -149,16 +151,16 @@ fn immutable(
         kept.retain(|name| !matches!(space.domains[name], Domain::Float { .. }));
         if kept.len() == space.domains.len() {
             let problem = "has nothing to mutate, expected a real-valued range in search.space, or search.mutable";
-            policy.remark(problem, report);
+            policy.reject_key(problem, report);
         }
         return kept;
     };
     let searched = format!("expected one of {}", Vec::from_iter(kept.clone()).join(", "));
     let items = field.items().collect::<Vec<_>>();
-    for item in if is_names(&field, report) { items } else { Vec::new() } {
+    for item in if validate_name_list(&field, report) { items } else { Vec::new() } {
         match item.text("the name of a hyperparameter", report) {
             Some(name) if !space.domains.contains_key(name) => {
-                item.wrong(format!("is not searched, {searched}"), report)
+                item.reject(format!("is not searched, {searched}"), report)
             }
             name => kept.retain(|other| Some(other.as_str()) != name),
         }
@@ -173,7 +175,11 @@ fn shaping(model: &ModelSection<'_>, space: &Space) -> BTreeSet<String> {
 }
 
 /// The absolute paths of `search.known`, resolved against the study file's `folder`.
-pub(super) fn known(section: &Section<'_>, folder: &str, report: &mut Report) -> Vec<String> {
+pub(super) fn known(
+    section: &Section<'_>,
+    folder: &str,
+    report: &mut DiagnosticSink,
+) -> Vec<String> {
     let Some(field) = section.get("known") else { return Vec::new() };
     let path = |item: Field<'_>| {
         let path = Path::new(folder).join(item.text("a run folder or a table of trials", report)?);
@@ -184,48 +190,51 @@ pub(super) fn known(section: &Section<'_>, folder: &str, report: &mut Report) ->
 }
 
 /// `search.first`: the initial configurations, each a table of some parameters.
-fn first(
+fn initial_configs(
     field: &Field<'_>,
     model: &ModelSection<'_>,
     space: Option<&Space>,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> Vec<Config> {
-    let of_program = model.program().is_some();
-    let config = |item| match of_program {
-        true => config_of_program(&item, space, report),
+    let is_program = model.program().is_some();
+    let config = |item| match is_program {
+        true => program_config(&item, space, report),
         false => config(&item, model, report),
     };
     field.items().map(config).collect()
 }
 
 /// For a program, only searched parameters are allowed. Its other settings define what runs.
-fn config_of_program(field: &Field<'_>, space: Option<&Space>, report: &mut Report) -> Config {
-    let section = Section::inside(field, report);
+fn program_config(field: &Field<'_>, space: Option<&Space>, report: &mut DiagnosticSink) -> Config {
+    let section = Section::from_field(field, report);
     let mut config = Config::new();
-    let mut entries: Vec<_> = section.fields().map(|(name, it)| (name.to_owned(), it)).collect();
+    let mut entries: Vec<_> =
+        section.fields().map(|(name, field)| (name.to_owned(), field)).collect();
     entries.reverse();
     while let Some((name, entry)) = entries.pop() {
-        let is_searched = |name: &str| space.is_some_and(|it| it.domains.contains_key(name));
+        let is_searched = |name: &str| space.is_some_and(|space| space.domains.contains_key(name));
         let name = if is_searched(&name) { name } else { stored_name(&name) };
         let value = value_of(entry.node);
         match (space.map(|space| (space, space.domains.get(&name))), &entry.node.content) {
-            (Some((_, None)), Content::Table(members)) if value.is_none() => {
+            (Some((_, None)), NodeValue::Table(members)) if value.is_none() => {
                 entries.extend(members.iter().map(|(key, node)| {
                     (format!("{name}.{key}"), Field { key: format!("{}.{key}", entry.key), node })
                 }));
             }
             (Some((space, None)), _) => {
-                let names: Vec<&str> = space.domains.keys().map(|it| own_name(it)).collect();
-                entry.wrong(
+                let names: Vec<&str> = space.domains.keys().map(|key| own_name(key)).collect();
+                entry.reject(
                     format!("is not searched, expected one of {}", names.join(", ")),
                     report,
                 );
             }
             (searched, _) => {
-                let domain = searched.and_then(|it| it.1);
-                match value.filter(|value| domain.is_none_or(|it| it.unit_of(value).is_some())) {
+                let domain = searched.and_then(|lookup| lookup.1);
+                match value
+                    .filter(|value| domain.is_none_or(|domain| domain.unit_of(value).is_some()))
+                {
                     Some(value) => drop(config.insert(name, value)),
-                    None => entry.wrong("expected a value within search.space", report),
+                    None => entry.reject("expected a value within search.space", report),
                 }
             }
         }
@@ -233,13 +242,15 @@ fn config_of_program(field: &Field<'_>, space: Option<&Space>, report: &mut Repo
     config
 }
 
-fn config(field: &Field<'_>, model: &ModelSection<'_>, report: &mut Report) -> Config {
-    let section = Section::inside(field, report);
+fn config(field: &Field<'_>, model: &ModelSection<'_>, report: &mut DiagnosticSink) -> Config {
+    let section = Section::from_field(field, report);
     let mut config = Config::new();
     for (name, entry) in section.fields() {
         let parameters = model.parameters.as_deref().unwrap_or_default();
         let parameter = find(parameters, name, &entry, report);
-        if let Some(value) = parameter.and_then(|parameter| accepted(parameter, &entry, report)) {
+        if let Some(value) =
+            parameter.and_then(|parameter| accepted_value(parameter, &entry, report))
+        {
             config.insert(name.to_owned(), value);
         }
     }

@@ -1,9 +1,9 @@
 //! One table of the file: gives access to its fields, and reports unknown keys.
 
 use super::field::Field;
-use super::node::{Content, Node, Origin, Table};
-use super::report::Report;
+use super::sink::DiagnosticSink;
 use super::synonyms;
+use super::tree::{NodeValue, Origin, Table, TreeNode};
 use crate::format::nearest;
 
 static EMPTY: Table = Table::new();
@@ -272,31 +272,31 @@ pub(crate) struct Section<'a> {
     origin: Origin,
     pub(crate) table: &'a Table,
     /// The table itself was reported as invalid, so its missing keys are not reported.
-    broken: bool,
+    is_invalid: bool,
 }
 
 impl<'a> Section<'a> {
     /// The top-level section `name`.
-    pub(crate) fn of(root: &'a Table, name: &str, report: &mut Report) -> Self {
+    pub(crate) fn of(root: &'a Table, name: &str, report: &mut DiagnosticSink) -> Self {
         match root.get(name) {
-            Some(node) => Self::inside(&Field { key: name.to_owned(), node }, report),
+            Some(node) => Self::from_field(&Field { key: name.to_owned(), node }, report),
             None => {
                 let key = name.to_owned();
                 let origin = Origin::File;
-                Self { key, origin, table: &EMPTY, broken: false }
+                Self { key, origin, table: &EMPTY, is_invalid: false }
             }
         }
     }
 
     /// The table in `field`. Reports an error if it is not a table.
-    pub(crate) fn inside(field: &Field<'a>, report: &mut Report) -> Self {
+    pub(crate) fn from_field(field: &Field<'a>, report: &mut DiagnosticSink) -> Self {
         let key = field.key.clone();
         let origin = field.node.origin;
         match &field.node.content {
-            Content::Table(table) => Self { key, origin, table, broken: false },
+            NodeValue::Table(table) => Self { key, origin, table, is_invalid: false },
             _ => {
-                field.wrong("expected a table", report);
-                Self { key, origin, table: &EMPTY, broken: true }
+                field.reject("expected a table", report);
+                Self { key, origin, table: &EMPTY, is_invalid: true }
             }
         }
     }
@@ -310,10 +310,10 @@ impl<'a> Section<'a> {
         &self,
         key: &str,
         expected: &str,
-        report: &mut Report,
+        report: &mut DiagnosticSink,
     ) -> Option<Field<'a>> {
         let field = self.get(key);
-        if field.is_none() && !self.broken {
+        if field.is_none() && !self.is_invalid {
             let problem = format!("missing, expected {expected}");
             report.add(self.origin, &format!("{}.{key}", self.key), None, problem, None);
         }
@@ -325,41 +325,46 @@ impl<'a> Section<'a> {
     }
 
     /// Reports every key that is not among `known`.
-    pub(crate) fn refuse_others(&self, known: &[&str], report: &mut Report) {
+    pub(crate) fn reject_keys_except(&self, known: &[&str], report: &mut DiagnosticSink) {
         for (key, field) in self.fields().filter(|(key, _)| !known.contains(key)) {
-            refuse(key, &field, known, report);
+            report_unknown_key(key, &field, known, report);
         }
     }
 
     /// Reports every key that is not declared for this section.
-    pub(crate) fn refuse_unknown(&self, report: &mut Report) {
+    pub(crate) fn reject_unknown_keys(&self, report: &mut DiagnosticSink) {
         let section = report.sections.iter().find(|(name, _)| *name == self.key);
         let keys = section.into_iter().flat_map(|(_, keys)| *keys).map(|(key, _)| *key);
-        self.refuse_others(&keys.collect::<Vec<_>>(), report);
+        self.reject_keys_except(&keys.collect::<Vec<_>>(), report);
     }
 
-    fn field(&self, key: &str, node: &'a Node) -> Field<'a> {
+    fn field(&self, key: &str, node: &'a TreeNode) -> Field<'a> {
         Field { key: format!("{}.{key}", self.key), node }
     }
 }
 
 /// Reports every top-level key that is not a section.
-pub(crate) fn refuse_other_sections(root: &Table, report: &mut Report) {
+pub(crate) fn reject_unknown_sections(root: &Table, report: &mut DiagnosticSink) {
     let known: Vec<&str> = report.sections.iter().map(|(name, _)| *name).collect();
     for (key, node) in root.iter().filter(|(key, _)| !known.contains(&key.as_str())) {
-        refuse(key, &Field { key: key.clone(), node }, &known, report);
+        report_unknown_key(key, &Field { key: key.clone(), node }, &known, report);
     }
 }
 
 /// Reports `key` as unknown, and suggests a similar key or the section that has it.
-pub(crate) fn refuse(key: &str, field: &Field<'_>, known: &[&str], report: &mut Report) {
+pub(crate) fn report_unknown_key(
+    key: &str,
+    field: &Field<'_>,
+    known: &[&str],
+    report: &mut DiagnosticSink,
+) {
     let is_in_file = |name: &&str| {
         name.split_once('.')
-            .is_none_or(|(it, _)| report.sections.iter().any(|(name, _)| *name == it))
+            .is_none_or(|(section, _)| report.sections.iter().any(|(name, _)| *name == section))
     };
-    let usual = synonyms::ours(key, known.iter().copied()).filter(is_in_file);
-    let near = usual.or_else(|| nearest(key, known.iter().copied())).map(str::to_owned);
-    let hint = near.or_else(|| home_of(key, report.sections)).map(|key| format!("`{key}`"));
+    let synonym = synonyms::lookup(key, known.iter().copied()).filter(is_in_file);
+    let near = synonym.or_else(|| nearest(key, known.iter().copied())).map(str::to_owned);
+    let hint = near.or_else(|| qualified_key(key, report.sections)).map(|key| format!("`{key}`"));
     let problem = match hint {
         Some(_) => "unknown key".to_owned(),
         None => format!("unknown key, expected one of {}", known.join(", ")),
@@ -368,7 +373,7 @@ pub(crate) fn refuse(key: &str, field: &Field<'_>, known: &[&str], report: &mut 
 }
 
 /// The dotted key in the section that declares exactly this name.
-fn home_of(key: &str, sections: Sections) -> Option<String> {
-    let home = sections.iter().find(|(_, keys)| keys.iter().any(|(name, _)| *name == key));
-    home.map(|(section, _)| format!("{section}.{key}"))
+fn qualified_key(key: &str, sections: Sections) -> Option<String> {
+    let section = sections.iter().find(|(_, keys)| keys.iter().any(|(name, _)| *name == key));
+    section.map(|(section, _)| format!("{section}.{key}"))
 }

@@ -1,22 +1,22 @@
 //! A one-line summary of a study's search, in the study file's terms.
 
-use super::field::word_for;
+use super::field::enum_name;
 use super::objective_section::DIRECTIONS;
 use super::policy_section;
 use super::search_section::SAMPLERS;
 use wallaby_core::spec::Spec;
 
 /// The sampler, policy and objectives in one line.
-pub(crate) fn search_words(spec: &Spec) -> String {
-    let (policy, settings) = policy_section::words(spec.search.policy);
+pub(crate) fn search_summary(spec: &Spec) -> String {
+    let (policy, settings) = policy_section::name_and_settings(spec.search.policy);
     let settings = settings.into_iter().map(|(name, value)| format!(" {name} {value}"));
     let settings: String = settings.collect();
     let objectives = spec.objectives().map(|objective| {
-        format!("{} {}", word_for(DIRECTIONS, &objective.direction), objective.metric)
+        format!("{} {}", enum_name(DIRECTIONS, &objective.direction), objective.metric)
     });
     let objectives = objectives.collect::<Vec<_>>().join(" and ");
-    let sampler =
-        Some(spec.search.sampler).filter(|_| spec.dynamic().is_none_or(|it| !it.chooses_sampler));
-    let sampler = word_for(SAMPLERS, &sampler);
+    let sampler = Some(spec.search.sampler)
+        .filter(|_| spec.dynamic().is_none_or(|dynamic| !dynamic.chooses_sampler));
+    let sampler = enum_name(SAMPLERS, &sampler);
     format!("sampler {sampler}, policy {policy}{settings}, {objectives}")
 }

@@ -64,16 +64,17 @@ const SYNONYMS: &[(&str, &str)] = &[
 ];
 
 /// Wallaby's name for `name`: one of `known`, or else a key of another section.
-pub(super) fn ours<'a>(
+pub(super) fn lookup<'a>(
     name: &str,
     known: impl Iterator<Item = &'a str> + Clone,
 ) -> Option<&'static str> {
     let name = name.to_lowercase().replace('-', "_");
-    let entries = SYNONYMS.iter().filter(|(usual, _)| usual.split(' ').any(|it| it == name));
+    let entries =
+        SYNONYMS.iter().filter(|(aliases, _)| aliases.split(' ').any(|alias| alias == name));
     let mut candidates = entries.flat_map(|(_, ours)| ours.split(' '));
-    let mut keys = candidates.clone().filter_map(|it| it.rsplit('.').next());
-    keys.find(|key| known.clone().any(|it| it == *key))
-        .or_else(|| candidates.find(|it| it.contains('.')))
+    let mut keys = candidates.clone().filter_map(|candidate| candidate.rsplit('.').next());
+    keys.find(|key| known.clone().any(|known_key| known_key == *key))
+        .or_else(|| candidates.find(|candidate| candidate.contains('.')))
 }
 
 #[cfg(test)]
@@ -82,12 +83,12 @@ mod tests {
     use crate::study_file::SECTIONS;
 
     #[test]
-    fn a_name_that_fits_here_comes_before_one_of_another_section() {
-        assert_eq!(ours("exclude", ["path", "leave_out"].into_iter()), Some("leave_out"));
-        assert_eq!(ours("lr", ["shrinkage"].into_iter()), Some("shrinkage"));
-        assert_eq!(ours("scheduler", ["schedule"].into_iter()), Some("schedule"));
-        assert_eq!(ours("scheduler", ["rounds"].into_iter()), Some("search.policy"));
-        assert_eq!(ours("max_depth", ["width"].into_iter()), None);
+    fn local_key_is_preferred_to_one_of_another_section() {
+        assert_eq!(lookup("exclude", ["path", "leave_out"].into_iter()), Some("leave_out"));
+        assert_eq!(lookup("lr", ["shrinkage"].into_iter()), Some("shrinkage"));
+        assert_eq!(lookup("scheduler", ["schedule"].into_iter()), Some("schedule"));
+        assert_eq!(lookup("scheduler", ["rounds"].into_iter()), Some("search.policy"));
+        assert_eq!(lookup("max_depth", ["width"].into_iter()), None);
     }
 
     #[test]

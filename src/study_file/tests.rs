@@ -1,10 +1,10 @@
 //! Black-box tests of study files: text in, a study or error messages out.
 
+mod diagnostics;
 mod effective;
-mod mistakes;
 mod robust;
 
-use super::{Mistakes, StudyFile};
+use super::{Diagnostics, StudyFile};
 use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::value::Value;
 use wallaby_train::Declared;
@@ -53,7 +53,7 @@ fn declared(name: &'static str, parameters: Vec<Parameter>) -> Declared {
     Declared { name, parameters, wants_all_rows: false, program: None, reads_own_data: false }
 }
 
-fn parse(text: &str, name: &str, overrides: &[&str]) -> Result<StudyFile, Mistakes> {
+fn parse(text: &str, name: &str, overrides: &[&str]) -> Result<StudyFile, Diagnostics> {
     let overrides: Vec<String> = overrides.iter().map(|text| (*text).to_owned()).collect();
     StudyFile::parse(text, name, &overrides, &families())
 }

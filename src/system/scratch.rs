@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 /// Attempts to delete a folder in which new files keep appearing.
-const TRIES_MAX: usize = 10;
+const REMOVE_ATTEMPTS: usize = 10;
 
 const PREFIX: &str = ".wallaby-";
 
@@ -14,25 +14,25 @@ const LOCK: &str = "lock";
 
 /// A temporary folder that is private to this process.
 #[derive(Debug)]
-pub(crate) struct Scratch {
+pub(crate) struct ScratchDir {
     path: PathBuf,
     _lock: File,
 }
 
-impl Scratch {
+impl ScratchDir {
     /// Creates a folder in `parent`, and deletes any that dead processes left there.
     ///
     /// # Errors
     /// An I/O error.
     pub(crate) fn new(parent: &Path) -> Result<Self, Error> {
-        let refused = |source| Error::file(parent, source);
-        std::fs::create_dir_all(parent).map_err(refused)?;
-        remove_left_over(parent);
+        let file_error = |source| Error::file(parent, source);
+        std::fs::create_dir_all(parent).map_err(file_error)?;
+        remove_stale(parent);
         loop {
             let folder =
-                tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent).map_err(refused)?;
+                tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent).map_err(file_error)?;
             let path = folder.path().join(LOCK);
-            let lock = File::create(&path).map_err(refused)?;
+            let lock = File::create(&path).map_err(file_error)?;
             // Without lock support, other processes cannot mistake the folder for a stale one
             // either.
             let _ = lock.lock();
@@ -53,7 +53,7 @@ impl Scratch {
 }
 
 /// Deletes the folders whose lock is no longer held.
-fn remove_left_over(parent: &Path) {
+fn remove_stale(parent: &Path) {
     for entry in std::fs::read_dir(parent).into_iter().flatten().flatten() {
         let is_ours = entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX));
         let lock = is_ours.then(|| File::open(entry.path().join(LOCK)));
@@ -66,11 +66,11 @@ fn remove_left_over(parent: &Path) {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         // A concurrent writer can make removal fail, so retry. A final error cannot be reported.
         let is_gone = || std::fs::remove_dir_all(&self.path).is_ok() || !self.path.exists();
-        let _ = (0..TRIES_MAX).any(|_| is_gone());
+        let _ = (0..REMOVE_ATTEMPTS).any(|_| is_gone());
     }
 }
 
@@ -79,22 +79,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_dead_process_left_is_removed_and_nothing_else() {
+    fn only_stale_folders_are_removed() {
         let parent = tempfile::tempdir().unwrap();
-        let left = parent.path().join(".wallaby-left");
-        std::fs::create_dir(&left).unwrap();
-        std::fs::write(left.join(LOCK), "").unwrap();
-        let first = Scratch::new(parent.path()).unwrap();
-        let second = Scratch::new(parent.path()).unwrap();
-        assert!(!left.exists() && first.path().exists() && second.path().exists());
+        let stale = parent.path().join(".wallaby-left");
+        std::fs::create_dir(&stale).unwrap();
+        std::fs::write(stale.join(LOCK), "").unwrap();
+        let first = ScratchDir::new(parent.path()).unwrap();
+        let second = ScratchDir::new(parent.path()).unwrap();
+        assert!(!stale.exists() && first.path().exists() && second.path().exists());
     }
 
     #[test]
-    fn a_folder_that_is_being_made_is_not_taken_for_a_left_one() {
+    fn folder_being_created_is_not_mistaken_for_stale() {
         let parent = tempfile::tempdir().unwrap();
         let make = || {
             for _ in 0..500 {
-                let folder = Scratch::new(parent.path()).unwrap();
+                let folder = ScratchDir::new(parent.path()).unwrap();
                 std::fs::write(folder.join("file"), "").unwrap();
             }
         };

@@ -5,17 +5,17 @@ mod keys;
 mod runs;
 mod server;
 
-use super::validated;
-use crate::report::progress::Progress;
+use super::validated_epoch;
+use crate::report::progress::ProgressReporter;
 use crate::run::folder::RunFolder;
 use crate::run::results::BEST;
-use keys::Keys;
+use keys::KeyMap;
 use runs::Runs;
-use server::{Failure, Server};
+use server::{MlflowError, Server};
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
-use wallaby_core::record::{End, Entry, Record};
+use wallaby_core::record::{JournalEntry, Record, TrialEnd};
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::value::Config;
 use wallaby_train::program::is_about_program;
@@ -24,15 +24,15 @@ use wallaby_train::program::is_about_program;
 pub(crate) const TRACKING_URI: &str = "MLFLOW_TRACKING_URI";
 
 /// How long to wait for pending updates when the study ends.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The backoff after the HTTP client's own retries have failed.
-const OUTAGE_PAUSE: Duration = Duration::from_secs(5);
+const OUTAGE_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Warnings, or the first failure.
-type Outcome = Result<Vec<String>, String>;
+type ExportResult = Result<Vec<String>, String>;
 
-enum Event {
+enum MlflowEvent {
     Started { trial: u32, config: Config, at: u64 },
     Validated { trial: u32, epoch: u32, metrics: Vec<(String, f64)>, at: u64 },
     Ended { trial: u32, status: &'static str, at: u64 },
@@ -41,7 +41,7 @@ enum Event {
     Finished { at: u64 },
 }
 
-impl Event {
+impl MlflowEvent {
     fn at(&self) -> u64 {
         match self {
             Self::Started { at, .. }
@@ -56,14 +56,14 @@ impl Event {
 
 /// A handle to the thread that logs a study to MLflow.
 pub(crate) struct Mlflow {
-    events: Sender<Event>,
+    events: Sender<MlflowEvent>,
     /// Dropped when the study stops, which ends the wait for a server that is down.
     running: Sender<()>,
-    outcome: Receiver<Outcome>,
+    outcome: Receiver<ExportResult>,
 }
 
 /// Passes a study's records on to its [`Mlflow`].
-pub(crate) struct Listener(Sender<Event>);
+pub(crate) struct MlflowListener(Sender<MlflowEvent>);
 
 impl Mlflow {
     /// Starts the thread, with `name` as the parent run's name. Records arrive through
@@ -84,8 +84,8 @@ impl Mlflow {
         Self { events, running, outcome }
     }
 
-    pub(crate) fn listener(&self) -> Listener {
-        Listener(self.events.clone())
+    pub(crate) fn listener(&self) -> MlflowListener {
+        MlflowListener(self.events.clone())
     }
 
     /// Logs the result and the best model, and waits for the queue to drain. All listeners must
@@ -96,15 +96,15 @@ impl Mlflow {
         folder: &RunFolder,
         at: u64,
         timeout: Duration,
-    ) -> Outcome {
+    ) -> ExportResult {
         let metric = &study.creation.spec.objective.metric;
         let best = study.best().map(|(trial, best)| {
             vec![(format!("best_{metric}"), best.value), ("best_trial".to_owned(), trial.0.into())]
         });
         let last = [
-            Some(Event::Result { best: best.unwrap_or_default(), at }),
-            Some(Event::Model { folder: folder.join(BEST), at }),
-            matches!(study.phase, Phase::Ended(_)).then_some(Event::Finished { at }),
+            Some(MlflowEvent::Result { best: best.unwrap_or_default(), at }),
+            Some(MlflowEvent::Model { folder: folder.join(BEST), at }),
+            matches!(study.phase, Phase::Ended(_)).then_some(MlflowEvent::Finished { at }),
         ];
         // If the thread has exited, its error is received below.
         for event in last.into_iter().flatten() {
@@ -126,7 +126,7 @@ struct Export {
 }
 
 impl Export {
-    fn run(&self, queue: &Receiver<Event>) -> Outcome {
+    fn run(&self, queue: &Receiver<MlflowEvent>) -> ExportResult {
         if !self.url.starts_with("http") {
             let url = wallaby_http::redacted(&self.url);
             return Err(format!(
@@ -136,16 +136,16 @@ impl Export {
         let server = Server::at(&self.url);
         let mut events = queue.iter().peekable();
         // The start time distinguishes this run from others of the same study.
-        let Some(started) = events.peek().map(Event::at) else { return Ok(Vec::new()) };
+        let Some(started) = events.peek().map(MlflowEvent::at) else { return Ok(Vec::new()) };
         let identity = format!("{:.16}-{started}", self.fingerprint);
         let open = || Runs::open(&server, &self.experiment, &self.name, identity.clone(), started);
-        let mut runs = self.through_outages(open).map_err(|it| it.message)?;
-        let mut keys = Keys::default();
+        let mut runs = self.retry_through_outages(open).map_err(|failure| failure.message)?;
+        let mut keys = KeyMap::default();
         let mut warnings = Vec::new();
         let mut rejected = Vec::new();
         for event in events {
             let mut is_retry = false;
-            let result = self.through_outages(|| {
+            let result = self.retry_through_outages(|| {
                 // A request without a response may have taken effect.
                 if std::mem::replace(&mut is_retry, true) {
                     runs = open()?;
@@ -167,45 +167,45 @@ impl Export {
     }
 
     /// Repeats `attempt` after transient failures while the study runs, and once after it has stopped.
-    fn through_outages<T>(
+    fn retry_through_outages<T>(
         &self,
-        mut attempt: impl FnMut() -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        mut attempt: impl FnMut() -> Result<T, MlflowError>,
+    ) -> Result<T, MlflowError> {
         loop {
             match attempt() {
                 Err(failure) if failure.is_transient => {}
                 result => return result,
             }
-            if self.stopped.recv_timeout(OUTAGE_PAUSE) == Err(RecvTimeoutError::Disconnected) {
+            if self.stopped.recv_timeout(OUTAGE_BACKOFF) == Err(RecvTimeoutError::Disconnected) {
                 return attempt();
             }
         }
     }
 }
 
-impl Progress for Listener {
-    fn entry(&mut self, study: &Study, entry: &Entry) {
+impl ProgressReporter for MlflowListener {
+    fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
         let at = entry.at.0;
         let event = match &entry.record {
             Record::TrialProposed { trial, config, .. } => {
-                let mut given = config.clone();
-                given.retain(|name, _| !is_about_program(config, name));
-                Event::Started { trial: trial.0, config: given, at }
+                let mut hyperparameters = config.clone();
+                hyperparameters.retain(|name, _| !is_about_program(config, name));
+                MlflowEvent::Started { trial: trial.0, config: hyperparameters, at }
             }
             Record::TrialEnded { trial, end } => {
                 let status = match end {
-                    End::Failed(_) => "FAILED",
-                    End::Cancelled => "KILLED",
+                    TrialEnd::Failed(_) => "FAILED",
+                    TrialEnd::Cancelled => "KILLED",
                     _ => "FINISHED",
                 };
-                Event::Ended { trial: trial.0, status, at }
+                MlflowEvent::Ended { trial: trial.0, status, at }
             }
             _ => {
-                let Some((trial, result)) = validated(study, entry) else { return };
+                let Some((trial, result)) = validated_epoch(study, entry) else { return };
                 let metrics = result.metrics.iter().map(|(name, value)| (name.clone(), *value));
                 let trial = trial.id.0;
                 let epoch = result.epoch.0;
-                Event::Validated { trial, epoch, metrics: metrics.collect(), at }
+                MlflowEvent::Validated { trial, epoch, metrics: metrics.collect(), at }
             }
         };
         // A failed exporter must not affect the study.

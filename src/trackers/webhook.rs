@@ -1,7 +1,7 @@
 //! Posts to a webhook that a run has ended, paused or failed, in the form that its service accepts.
 
 use crate::error::Error;
-use crate::format::text::{number, pause_words};
+use crate::format::text::{number, pause_reason};
 use serde_json::{Value as Json, json};
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};
@@ -15,13 +15,13 @@ const CHAT_TEXT_MAX: usize = 1_900;
 /// # Errors
 /// Why delivery failed. The message contains neither the URL nor the response, since both can be
 /// secret.
-pub(crate) fn tell(address: &str, run: &str, study: &Result<Study, Error>) -> Result<(), String> {
+pub(crate) fn notify(address: &str, run: &str, study: &Result<Study, Error>) -> Result<(), String> {
     let (state, why) = match study {
         Err(error) => ("failed", Some(error.to_string())),
         Ok(study) => match &study.phase {
             Phase::Ended(Conclusion::Cancelled) => ("cancelled", None),
             Phase::Ended(_) => ("ended", None),
-            Phase::Paused(cause) => ("paused", Some(pause_words(cause))),
+            Phase::Paused(cause) => ("paused", Some(pause_reason(cause))),
             Phase::Running => ("interrupted", None),
         },
     };
@@ -38,11 +38,11 @@ pub(crate) fn tell(address: &str, run: &str, study: &Result<Study, Error>) -> Re
     let best = best.map(|(trial, metric, objective)| {
         json!({"trial": trial, "metric": metric, "objective": objective})
     });
-    let told = json!({
+    let event = json!({
         "text": text, "content": text, "run": run, "state": state, "why": why, "best": best,
     });
     let headers = &[("Content-Type", "application/json".to_owned())];
-    let body = for_service(address, &text, told).to_string();
+    let body = for_service(address, &text, event).to_string();
     let request =
         Request { method: "POST", url: address, headers, payload: Payload::Bytes(body.as_bytes()) };
     request.bytes().map(drop).map_err(|error| error.to_string())
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_service_gets_its_form() {
+    fn each_service_gets_its_format() {
         let event = json!({"text": "a <b>", "content": "a <b>", "state": "ended"});
         let sent = |url| for_service(url, "a <b>", event.clone());
         assert_eq!(sent("https://own.test/hook?to=discord"), event);

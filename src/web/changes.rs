@@ -1,6 +1,6 @@
 //! Server-sent events that tell a page when to reload a study, or the list of all.
 
-use super::Site;
+use super::AppState;
 use super::problem::Problem;
 use super::rest::route;
 use crate::api::requests::StudyRef;
@@ -99,24 +99,24 @@ impl Streams {
     }
 }
 
-pub(super) fn router() -> Router<Site> {
-    route(Operation::FollowStudies, of_all).merge(route(Operation::FollowStudy, of_one))
+pub(super) fn router() -> Router<AppState> {
+    route(Operation::FollowStudies, stream_all).merge(route(Operation::FollowStudy, stream_study))
 }
 
-async fn of_all(
-    State(site): State<Site>,
+async fn stream_all(
+    State(state): State<AppState>,
     Extension(service): Extension<Service>,
 ) -> Result<Response, Problem> {
     service.caller().authorize(Operation::FollowStudies)?;
-    Ok(site.streams.open(service, None))
+    Ok(state.streams.open(service, None))
 }
 
-async fn of_one(
-    State(site): State<Site>,
+async fn stream_study(
+    State(state): State<AppState>,
     Extension(service): Extension<Service>,
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
     let study = service.resolve(&name)?;
     service.version(&study).await?;
-    Ok(site.streams.open(service, Some(study)))
+    Ok(state.streams.open(service, Some(study)))
 }

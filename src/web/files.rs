@@ -1,6 +1,6 @@
 //! Data files uploaded from a browser.
 
-use super::Site;
+use super::AppState;
 use super::problem::Problem;
 use super::rest::route;
 use crate::api::roles::Operation;
@@ -23,7 +23,7 @@ use wallaby_util::atomic_file::{AtomicFile, Durability};
 pub(super) const FOLDER: &str = "files";
 
 /// How long a node keeps uploads. A submitted study has its own copy of the data.
-const KEPT: Duration = Duration::from_secs(24 * 3600);
+const RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 /// Some file systems reject longer names.
 const NAME_BYTES_MAX: usize = 200;
@@ -38,12 +38,12 @@ pub(super) struct Uploaded {
     path: String,
 }
 
-pub(super) fn router() -> Router<Site> {
-    route(Operation::UploadData, keep).layer(DefaultBodyLimit::disable())
+pub(super) fn router() -> Router<AppState> {
+    route(Operation::UploadData, upload).layer(DefaultBodyLimit::disable())
 }
 
 /// Stores an upload under its content hash, so that a later upload never replaces a study's file.
-async fn keep(
+async fn upload(
     Segment(name): Segment<String>,
     Extension(service): Extension<Service>,
     mut body: Body,
@@ -51,8 +51,8 @@ async fn keep(
     service.caller().authorize(Operation::UploadData)?;
     let folder = service.workspace().join(FOLDER);
     let failed = |error: std::io::Error| {
-        let words = format!("{}: {error}", folder.display());
-        Problem::new(StatusCode::INSUFFICIENT_STORAGE, words)
+        let message = format!("{}: {error}", folder.display());
+        Problem::new(StatusCode::INSUFFICIENT_STORAGE, message)
     };
     let is_name = Path::new(&name).file_name().is_some_and(|last| last == name.as_str());
     if !is_name || name.contains('\0') || name.len() > NAME_BYTES_MAX {
@@ -74,8 +74,8 @@ async fn keep(
         if let Ok(bytes) = frame.into_data() {
             length += bytes.len();
             if service.is_node() && length > NODE_BYTES_MAX {
-                let words = "expected at most 4 GB; `wallaby submit` uploads larger data";
-                return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, words.to_owned()));
+                let message = "expected at most 4 GB; `wallaby submit` uploads larger data";
+                return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, message.to_owned()));
             }
             // Keep serving other requests while the disk is slow.
             let written = block_in_place(|| {
@@ -94,8 +94,8 @@ async fn keep(
 
 fn remove_old(folder: &Path) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-        let written = entry.metadata().and_then(|about| about.modified());
-        if written.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > KEPT)) {
+        let written = entry.metadata().and_then(|metadata| metadata.modified());
+        if written.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > RETENTION)) {
             // A failed removal is retried at the next upload.
             let _ = std::fs::remove_dir_all(entry.path());
             // An aborted upload leaves a file instead of a folder.

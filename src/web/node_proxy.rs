@@ -1,6 +1,6 @@
 //! Proxies the cluster's internal API for users who have logged in with a token.
 
-use super::Site;
+use super::AppState;
 use super::problem::Problem;
 use crate::api::roles::Operation;
 use crate::cluster::client::BODY_BYTES_MAX;
@@ -15,12 +15,12 @@ use axum::{Extension, Router};
 use wallaby_core::encoding::decode;
 use wallaby_core::record::Creation;
 
-pub(super) fn router() -> Router<Site> {
+pub(super) fn router() -> Router<AppState> {
     Router::new().route("/v1/{*path}", any(proxy))
 }
 
 async fn proxy(
-    State(site): State<Site>,
+    State(state): State<AppState>,
     Extension(service): Extension<Service>,
     mut request: Request,
 ) -> Result<Response, Problem> {
@@ -29,20 +29,21 @@ async fn proxy(
     let client = service.client(operation.ok_or_else(Problem::no_endpoint)?)?;
     let is_submission = request.uri().path() == "/v1/studies" && request.method() == Method::POST;
     if is_submission
-        && !site.isolates_programs
+        && !state.isolates_programs
         && let Err(denied) = service.caller().authorize(Operation::SubmitUnisolatedCode)
     {
         let (parts, body) = request.into_parts();
         let invalid = |error: String| Error::Usage(format!("invalid study: {error}"));
-        let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|it| invalid(it.to_string()))?;
-        let creation: Creation = decode(&body).map_err(|it| invalid(it.to_string()))?;
+        let body =
+            to_bytes(body, BODY_BYTES_MAX).await.map_err(|error| invalid(error.to_string()))?;
+        let creation: Creation = decode(&body).map_err(|error| invalid(error.to_string()))?;
         if creation.spec.may_run_user_code() {
             let why = "these nodes do not run user code under separate accounts";
             return Err(Error::Forbidden(format!("{why}: {denied}")).into());
         }
         request = Request::from_parts(parts, Body::from(body));
     }
-    Ok(client.pass_on(request).await)
+    Ok(client.proxy(request).await)
 }
 
 /// The operation behind an internal route; `None` for unknown routes, and those that only nodes call.
@@ -53,18 +54,18 @@ fn token_operation(method: &Method, path: &str) -> Option<Operation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use wallaby_core::cluster::user::Rights;
+    use wallaby_core::cluster::user::UserRole;
 
     #[test]
-    fn users_change_studies_and_admins_the_cluster_and_nobody_its_journal() {
-        let of = |method, path| token_operation(&method, path).and_then(Operation::role);
-        assert_eq!(of(Method::GET, "/v1/studies/digits/records"), Some(Rights::Viewer));
-        assert_eq!(of(Method::POST, "/v1/studies"), Some(Rights::User));
-        assert_eq!(of(Method::GET, "/v1/blobs/00"), Some(Rights::User));
-        assert_eq!(of(Method::GET, "/v1/users"), Some(Rights::Admin));
-        assert_eq!(of(Method::POST, "/v1/nodes/a/drain"), Some(Rights::Admin));
-        assert_eq!(of(Method::POST, "/v1/raft/append"), None);
-        assert_eq!(of(Method::PUT, "/v1/studies/digits/told"), None);
-        assert_eq!(of(Method::GET, "/v1/journals/a/1"), None);
+    fn users_change_studies_admins_the_cluster_and_journal_routes_are_closed() {
+        let role_for = |method, path| token_operation(&method, path).and_then(Operation::role);
+        assert_eq!(role_for(Method::GET, "/v1/studies/digits/records"), Some(UserRole::Viewer));
+        assert_eq!(role_for(Method::POST, "/v1/studies"), Some(UserRole::User));
+        assert_eq!(role_for(Method::GET, "/v1/blobs/00"), Some(UserRole::User));
+        assert_eq!(role_for(Method::GET, "/v1/users"), Some(UserRole::Admin));
+        assert_eq!(role_for(Method::POST, "/v1/nodes/a/drain"), Some(UserRole::Admin));
+        assert_eq!(role_for(Method::POST, "/v1/raft/append"), None);
+        assert_eq!(role_for(Method::PUT, "/v1/studies/digits/told"), None);
+        assert_eq!(role_for(Method::GET, "/v1/journals/a/1"), None);
     }
 }

@@ -11,13 +11,13 @@ use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
-pub(super) struct Document {
+pub(super) struct OpenApiDocument {
     paths: Value,
     /// Collects the response types.
     types: SchemaGenerator,
 }
 
-impl Document {
+impl OpenApiDocument {
     pub(super) fn new() -> Self {
         let mut settings =
             SchemaSettings::draft2020_12().for_serialize().with_transform(plain_enum);

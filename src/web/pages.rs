@@ -1,6 +1,6 @@
 //! The dashboard's pages and scripts. They get a study's data from the REST API.
 
-use super::Site;
+use super::AppState;
 use crate::report::html;
 use crate::service::Service;
 use axum::Extension;
@@ -15,7 +15,7 @@ use serde_json::json;
 use wallaby_core::ids::Digest;
 
 const COMMON: &str = include_str!("pages/common.js");
-const FRAME: &str = include_str!("pages/frame.html");
+const TEMPLATE: &str = include_str!("pages/frame.html");
 const STUDIES: (&str, &str) =
     (include_str!("pages/studies.html"), include_str!("pages/studies.js"));
 const NEW: (&str, &str) = (include_str!("pages/new.html"), include_str!("pages/new.js"));
@@ -27,13 +27,13 @@ const STYLE: &str = include_str!("pages/pages.css");
 const NO_STUDY: &str = "<main><h1>Study not found</h1><p><a href=\"/\">All studies</a></p></main>";
 
 /// The stylesheet that the dashboard adds to the report's.
-const LOOK: &str = "<link rel=\"stylesheet\" href=\"/pages.css\">";
+const STYLESHEET_LINK: &str = "<link rel=\"stylesheet\" href=\"/pages.css\">";
 
-pub(super) fn router() -> Router<Site> {
+pub(super) fn router() -> Router<AppState> {
     Router::new()
-        .route("/", get(|about: About| async move { page(&about, STUDIES) }))
-        .route("/new", get(|about: About| async move { page(&about, NEW) }))
-        .route("/cluster", get(|about: About| async move { page(&about, CLUSTER) }))
+        .route("/", get(|context: PageContext| async move { page(&context, STUDIES) }))
+        .route("/new", get(|context: PageContext| async move { page(&context, NEW) }))
+        .route("/cluster", get(|context: PageContext| async move { page(&context, CLUSTER) }))
         .route("/studies/{study}", get(study))
         .route("/pages.css", get(|| async { ([(header::CONTENT_TYPE, "text/css")], STYLE) }))
         .route("/common.js", get(|| async { script(COMMON.to_owned()) }))
@@ -42,52 +42,57 @@ pub(super) fn router() -> Router<Site> {
 }
 
 /// Fills the page template with the caller's context, the content and its script.
-fn page(about: &About, (content, script): (&str, &str)) -> Html<String> {
+fn page(context: &PageContext, (content, script): (&str, &str)) -> Html<String> {
     let parts = [
-        ("/common.js", &*address("common", COMMON)),
+        ("/common.js", &*script_url("common", COMMON)),
         ("<!--content-->", content),
         ("/*style*/", html::STYLE),
         ("/*script*/", script),
-        ("/library.js", &*address("library", html::LIBRARY)),
-        ("<!--look-->", LOOK),
-        ("<!--about-->", &about.0),
+        ("/library.js", &*script_url("library", html::LIBRARY)),
+        ("<!--look-->", STYLESHEET_LINK),
+        ("<!--about-->", &context.0),
     ];
-    Html(parts.iter().fold(FRAME.to_owned(), |page, (place, text)| page.replacen(place, text, 1)))
+    Html(
+        parts.iter().fold(TEMPLATE.to_owned(), |page, (placeholder, text)| {
+            page.replacen(placeholder, text, 1)
+        }),
+    )
 }
 
 /// A study's page: the report, with live updates and controls.
 async fn study(
     Extension(service): Extension<Service>,
     Path(name): Path<String>,
-    about: About,
+    context: PageContext,
 ) -> Response {
     if service.resolve(&name).is_err() {
-        return (StatusCode::NOT_FOUND, page(&about, (NO_STUDY, ""))).into_response();
+        return (StatusCode::NOT_FOUND, page(&context, (NO_STUDY, ""))).into_response();
     }
-    let About(about) = about;
+    let PageContext(context) = context;
     // The library loads asynchronously, so that the page can request the study meanwhile.
-    let library = address("library", html::LIBRARY);
-    let common = address("common", COMMON);
-    let figures = address("figures", &html::scripts());
+    let library = script_url("library", html::LIBRARY);
+    let common = script_url("common", COMMON);
+    let figures = script_url("figures", &html::scripts());
     let scripts = format!(
         "<script async id=\"library\" src=\"{library}\"></script>\n<script src=\"{common}\"></script>\n\
          <script src=\"{figures}\"></script>\n"
     );
-    Html(html::page(&format!("{LOOK}\n{about}\n{scripts}"), "{}", STUDY)).into_response()
+    Html(html::page(&format!("{STYLESHEET_LINK}\n{context}\n{scripts}"), "{}", STUDY))
+        .into_response()
 }
 
 /// A script tag that passes the server's capabilities and the current user to a page's scripts.
-struct About(String);
+struct PageContext(String);
 
-impl FromRequestParts<Site> for About {
+impl FromRequestParts<AppState> for PageContext {
     type Rejection = ExtensionRejection;
 
     async fn from_request_parts(
         parts: &mut Parts,
-        site: &Site,
+        state: &AppState,
     ) -> Result<Self, ExtensionRejection> {
-        let Extension(service) = Extension::<Service>::from_request_parts(parts, site).await?;
-        let facts = json!({
+        let Extension(service) = Extension::<Service>::from_request_parts(parts, state).await?;
+        let context = json!({
             "cluster": if service.has_cluster() { "yes" } else { "no" },
             "node": if service.is_node() { "yes" } else { "no" },
             "rights": service.caller().role(),
@@ -95,18 +100,18 @@ impl FromRequestParts<Site> for About {
         });
         // User names contain no characters that could close the script element.
         Ok(Self(format!(
-            "<script>Object.assign(document.documentElement.dataset, {facts});</script>"
+            "<script>Object.assign(document.documentElement.dataset, {context});</script>"
         )))
     }
 }
 
 /// A script's URL. It includes a content hash, so that browsers can cache it forever.
-fn address(name: &str, text: &str) -> String {
+fn script_url(name: &str, text: &str) -> String {
     format!("/{name}.js?{:.12}", Digest::of(text.as_bytes()).to_string())
 }
 
 fn script(text: String) -> Response {
-    let kept = "max-age=31536000, immutable";
-    ([(header::CONTENT_TYPE, "text/javascript"), (header::CACHE_CONTROL, kept)], text)
+    let cache_forever = "max-age=31536000, immutable";
+    ([(header::CONTENT_TYPE, "text/javascript"), (header::CACHE_CONTROL, cache_forever)], text)
         .into_response()
 }

@@ -1,6 +1,6 @@
 //! Errors as RFC 9457 problem details, with the messages of the command line.
 
-use crate::error::{Error, Failure, Kind};
+use crate::error::{Error, ErrorClass, ErrorSummary};
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -31,16 +31,16 @@ impl Problem {
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
-        let Failure { kind, code, message } = error.failure();
+        let ErrorSummary { kind, code, message } = error.summary();
         let status = match kind {
-            Kind::InvalidRequest => StatusCode::BAD_REQUEST,
-            Kind::Forbidden => StatusCode::FORBIDDEN,
-            Kind::NotFound => StatusCode::NOT_FOUND,
-            Kind::Conflict => StatusCode::CONFLICT,
-            Kind::InvalidStudy => StatusCode::UNPROCESSABLE_ENTITY,
-            Kind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
-            Kind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-            Kind::OutcomeUnknown => StatusCode::GATEWAY_TIMEOUT,
+            ErrorClass::InvalidRequest => StatusCode::BAD_REQUEST,
+            ErrorClass::Forbidden => StatusCode::FORBIDDEN,
+            ErrorClass::NotFound => StatusCode::NOT_FOUND,
+            ErrorClass::Conflict => StatusCode::CONFLICT,
+            ErrorClass::InvalidStudy => StatusCode::UNPROCESSABLE_ENTITY,
+            ErrorClass::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+            ErrorClass::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            ErrorClass::OutcomeUnknown => StatusCode::GATEWAY_TIMEOUT,
         };
         Self { exit_code: Some(code as u8), ..Self::new(status, message) }
     }

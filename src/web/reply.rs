@@ -2,7 +2,7 @@
 
 use crate::api::responses::Ack;
 use crate::error::Error;
-use crate::service::{Archive, Weights};
+use crate::service::{TemporaryDownload, Weights};
 use axum::Json;
 use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
@@ -20,13 +20,13 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{Sender, channel};
-use wallaby_actors::pieces::Pieces;
+use wallaby_actors::pieces::ChannelBody;
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const BINARY: &str = "application/octet-stream";
 
 /// The response header with warnings about what an archive omits.
-const REMARKS: &str = "remarks";
+const WARNINGS_HEADER: &str = "remarks";
 
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -34,14 +34,14 @@ const CHUNK_BYTES: usize = 256 << 10;
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Per-request state that accompanies a result.
-pub(super) struct Extras {
+pub(super) struct ReplyContext {
     pub(super) warnings: Arc<Mutex<Vec<String>>>,
     /// Held until the result is sent.
     pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Extras {
-    fn remarks(&self) -> String {
+impl ReplyContext {
+    fn warnings_text(&self) -> String {
         self.warnings.lock().unwrap_or_else(PoisonError::into_inner).join("\n")
     }
 }
@@ -50,7 +50,7 @@ pub(super) trait Reply: 'static {
     /// OpenAPI's response object, without its description.
     fn describe(types: &mut SchemaGenerator) -> Value;
 
-    fn into_response(self, extras: Extras) -> Result<Response, Error>;
+    fn into_response(self, reply_context: ReplyContext) -> Result<Response, Error>;
 }
 
 pub(super) fn content(media_type: &str, schema: impl Into<Value>) -> Value {
@@ -66,7 +66,7 @@ impl<T: Serialize + JsonSchema + 'static> Reply for Json<T> {
         content(JSON, types.subschema_for::<T>())
     }
 
-    fn into_response(self, _: Extras) -> Result<Response, Error> {
+    fn into_response(self, _: ReplyContext) -> Result<Response, Error> {
         Ok(IntoResponse::into_response(self))
     }
 }
@@ -76,7 +76,7 @@ impl Reply for String {
         content("text/plain", json!({"type": "string"}))
     }
 
-    fn into_response(self, _: Extras) -> Result<Response, Error> {
+    fn into_response(self, _: ReplyContext) -> Result<Response, Error> {
         Ok(IntoResponse::into_response(self))
     }
 }
@@ -86,8 +86,11 @@ impl Reply for Ack {
         Json::<Ack>::describe(types)
     }
 
-    fn into_response(self, extras: Extras) -> Result<Response, Error> {
-        Reply::into_response(Json(Ack { remarks: extras.remarks(), ..self }), extras)
+    fn into_response(self, reply_context: ReplyContext) -> Result<Response, Error> {
+        Reply::into_response(
+            Json(Ack { remarks: reply_context.warnings_text(), ..self }),
+            reply_context,
+        )
     }
 }
 
@@ -96,42 +99,42 @@ impl Reply for Weights {
         binary()
     }
 
-    fn into_response(self, _: Extras) -> Result<Response, Error> {
+    fn into_response(self, _: ReplyContext) -> Result<Response, Error> {
         let bytes = self.export()?;
         let extension = if bytes.starts_with(b"{") { "json" } else { "safetensors" };
         Ok((attachment(&format!("trial-{}.{extension}", self.trial)), bytes).into_response())
     }
 }
 
-impl Reply for Archive {
+impl Reply for TemporaryDownload {
     fn describe(_: &mut SchemaGenerator) -> Value {
         let header = json!({"description": "What the archive omits", "schema": {"type": "string"}});
         let mut response = binary();
-        response["headers"][REMARKS] = header;
+        response["headers"][WARNINGS_HEADER] = header;
         response
     }
 
-    fn into_response(self, extras: Extras) -> Result<Response, Error> {
+    fn into_response(self, reply_context: ReplyContext) -> Result<Response, Error> {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         let headers = attachment(&format!("{name}.tar"));
-        let remarks = extras.remarks().replace(|it| !matches!(it, ' '..='~'), " ");
+        let warnings = reply_context.warnings_text().replace(|c| !matches!(c, ' '..='~'), " ");
         let (sender, chunks) = channel(4);
-        let connection = Connection { sender: sender.clone(), runtime: Handle::current() };
+        let connection = BodyWriter { sender: sender.clone(), runtime: Handle::current() };
         std::thread::spawn(move || {
             let sent = send(&self.path, connection);
-            drop((self, extras.permit));
+            drop((self, reply_context.permit));
             if let Err(error) = sent {
                 // Aborts the response, so that the client does not take it for complete.
                 let _ = sender.blocking_send(Err(error));
             }
         });
-        let remarks = (!remarks.is_empty()).then_some([(REMARKS, remarks)]);
-        Ok((headers, remarks, Body::new(Pieces(chunks))).into_response())
+        let warnings = (!warnings.is_empty()).then_some([(WARNINGS_HEADER, warnings)]);
+        Ok((headers, warnings, Body::new(ChannelBody(chunks))).into_response())
     }
 }
 
 fn attachment(name: &str) -> [(HeaderName, String); 2] {
-    let name = name.replace(|it: char| !it.is_ascii_alphanumeric() && !"-_.".contains(it), "_");
+    let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "_");
     [
         (CONTENT_TYPE, BINARY.to_owned()),
         (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
@@ -139,7 +142,7 @@ fn attachment(name: &str) -> [(HeaderName, String); 2] {
 }
 
 /// Streams a file as it is, or a folder as a tar archive.
-fn send(path: &Path, connection: Connection) -> io::Result<()> {
+fn send(path: &Path, connection: BodyWriter) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, connection);
     if path.is_dir() {
         // Dropping it would write an end marker, even after an error.
@@ -152,12 +155,12 @@ fn send(path: &Path, connection: Connection) -> io::Result<()> {
     out.flush()
 }
 
-struct Connection {
+struct BodyWriter {
     sender: Sender<io::Result<Bytes>>,
     runtime: Handle,
 }
 
-impl Write for Connection {
+impl Write for BodyWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let chunk = Ok(Bytes::copy_from_slice(bytes));
         let sent = self.runtime.block_on(self.sender.send_timeout(chunk, STALL_TIMEOUT));

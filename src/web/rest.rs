@@ -1,9 +1,9 @@
 //! Turns a typed call of the service into an HTTP route: authorise, deserialise, call, serialise.
 
-use super::Site;
-use super::openapi::Document;
+use super::AppState;
+use super::openapi::OpenApiDocument;
 use super::problem::Problem;
-use super::reply::{Extras, Reply};
+use super::reply::{Reply, ReplyContext};
 use crate::api::requests::StudyRef;
 use crate::api::roles::Operation;
 use crate::error::Error;
@@ -31,10 +31,11 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 type Handler<P, Q, R> = fn(&Service, P, Q) -> Result<R, Error>;
 
 /// A handler without its types, so that the asynchronous part is compiled once.
-type Erased = Arc<dyn Fn(&Service, Parts, Extras) -> Result<Response, Problem> + Send + Sync>;
+type ErasedHandler =
+    Arc<dyn Fn(&Service, RawRequest, ReplyContext) -> Result<Response, Problem> + Send + Sync>;
 
 /// A request that has not been deserialised.
-struct Parts {
+struct RawRequest {
     path: Vec<String>,
     uri: Uri,
     body: Bytes,
@@ -42,13 +43,13 @@ struct Parts {
 
 /// The routes, and their description.
 pub(super) struct Api {
-    router: Router<Site>,
-    document: Document,
+    router: Router<AppState>,
+    document: OpenApiDocument,
 }
 
 impl Api {
     pub(super) fn new() -> Self {
-        Self { router: Router::new(), document: Document::new() }
+        Self { router: Router::new(), document: OpenApiDocument::new() }
     }
 
     /// Routes and documents an operation. `P` is read from the path, and `Q` from the query string of
@@ -67,15 +68,15 @@ impl Api {
         }
     }
 
-    fn route(&mut self, operation: Operation, handler: Erased) {
-        let handle = move |State(site), Extension(service), path: RawPathParams, request| {
+    fn route(&mut self, operation: Operation, handler: ErasedHandler) {
+        let handle = move |State(state), Extension(service), path: RawPathParams, request| {
             let path = path.iter().map(|(_, value)| value.to_owned()).collect();
-            handle(operation, handler, site, service, path, request)
+            handle(operation, handler, state, service, path, request)
         };
         self.router = std::mem::take(&mut self.router).merge(route(operation, handle));
     }
 
-    pub(super) fn into_router(self) -> Router<Site> {
+    pub(super) fn into_router(self) -> Router<AppState> {
         let document = self.document.finish();
         self.router.route("/openapi.json", get(|| async { Json(document) }))
     }
@@ -89,19 +90,19 @@ pub(super) fn rest_route(operation: Operation) -> &'static Rest {
 /// Routes an operation's method and path to `handler`, which must authorise the caller itself.
 pub(super) fn route<T: 'static>(
     operation: Operation,
-    handler: impl axum::handler::Handler<T, Site>,
-) -> Router<Site> {
+    handler: impl axum::handler::Handler<T, AppState>,
+) -> Router<AppState> {
     let Rest { method, path, .. } = rest_route(operation);
     let method = MethodFilter::try_from(method.clone()).expect("the method is GET or POST");
     Router::new().route(path, on(method, handler))
 }
 
-fn parse_query<Q: DeserializeOwned>(parts: &Parts) -> Result<Q, Problem> {
+fn parse_query<Q: DeserializeOwned>(parts: &RawRequest) -> Result<Q, Problem> {
     let Query(request) = Query::try_from_uri(&parts.uri).map_err(rejected)?;
     Ok(request)
 }
 
-fn parse_body<Q: DeserializeOwned>(parts: &Parts) -> Result<Q, Problem> {
+fn parse_body<Q: DeserializeOwned>(parts: &RawRequest) -> Result<Q, Problem> {
     let body = match parts.body.trim_ascii() {
         [] => b"{}",
         body @ [b'{', ..] => body,
@@ -112,19 +113,19 @@ fn parse_body<Q: DeserializeOwned>(parts: &Parts) -> Result<Q, Problem> {
 }
 
 fn erase<P: FromPath, Q: 'static, R: Reply>(
-    parse: fn(&Parts) -> Result<Q, Problem>,
+    parse: fn(&RawRequest) -> Result<Q, Problem>,
     handler: Handler<P, Q, R>,
-) -> Erased {
-    Arc::new(move |service, parts, extras| {
+) -> ErasedHandler {
+    Arc::new(move |service, parts, reply_context| {
         let reply = handler(service, P::from_path(service, &parts.path)?, parse(&parts)?)?;
-        Ok(reply.into_response(extras)?)
+        Ok(reply.into_response(reply_context)?)
     })
 }
 
 async fn handle(
     operation: Operation,
-    handler: Erased,
-    site: Site,
+    handler: ErasedHandler,
+    state: AppState,
     service: Service,
     path: Vec<String>,
     request: Request,
@@ -143,9 +144,9 @@ async fn handle(
     let service = service.with_idempotency_key(key).with_warnings(move |warning| {
         sink.lock().unwrap_or_else(PoisonError::into_inner).push(warning.to_owned());
     });
-    let extras = Extras { warnings, permit: site.limits.acquire(operation).await? };
-    let call = move || handler(&service, Parts { path, uri: head.uri, body }, extras);
-    tokio::task::spawn_blocking(call).await.map_err(|it| Error::Unexpected(it.to_string()))?
+    let reply_context = ReplyContext { warnings, permit: state.limits.acquire(operation).await? };
+    let call = move || handler(&service, RawRequest { path, uri: head.uri, body }, reply_context);
+    tokio::task::spawn_blocking(call).await.map_err(|error| Error::Unexpected(error.to_string()))?
 }
 
 fn invalid(detail: impl ToString) -> Problem {

@@ -6,8 +6,8 @@ use crate::api::requests::*;
 use crate::api::responses::Ack;
 use crate::api::roles::Operation::*;
 use crate::error::Error;
-use crate::format::sheet::Formulas;
-use crate::service::{Extent, MemberChange, Service, voters};
+use crate::format::data_frame::Formulas;
+use crate::service::{FetchOptions, MemberChange, Service, voters};
 use axum::Json;
 use std::time::Duration;
 
@@ -37,8 +37,8 @@ fn queries(api: &mut Api) {
         service.trials(&study, &request).map(Json)
     });
     api.handle(TabulateTrials, |service, study: Study, formulas: Formulas| {
-        let sheet = service.trials(&study, &TrialsRequest::default())?.sheet;
-        Ok(String::from_utf8_lossy(&sheet.to_csv_with(formulas)).into_owned())
+        let frame = service.trials(&study, &TrialsRequest::default())?.sheet;
+        Ok(String::from_utf8_lossy(&frame.to_csv_with(formulas)).into_owned())
     });
     api.handle(ShowBest, |service, study: Study, _: Empty| service.best(&study).map(Json));
     api.handle(ListHashes, |service, study: Study, _: Empty| service.hashes(&study).map(Json));
@@ -50,11 +50,13 @@ fn queries(api: &mut Api) {
         service.stored_weights(&study, trial, request.last)
     });
     api.handle(ExportTables, |service, study: Study, request| {
-        service.archive(&study.name(), |out| service.export(&study, &request, Some(out), false))
+        service.temporary_download(&study.name(), |out| {
+            service.export(&study, &request, Some(out), false)
+        })
     });
     api.handle(FetchStudy, |service, study: Study, _: Empty| {
-        let extent = Extent { data: false, computed: false };
-        service.archive(&study.name(), |out| service.fetch(&study, out, extent))
+        let options = FetchOptions { data: false, computed: false };
+        service.temporary_download(&study.name(), |out| service.fetch(&study, out, options))
     });
     api.handle(ListModels, |service, (), _: Empty| service.models(None).map(Json));
     api.handle(ListDevices, |service, (), _: Empty| service.devices().map(Json));
@@ -108,7 +110,7 @@ fn cluster(api: &mut Api) {
         change_members(service, MemberChange::Voters(count))
     });
     api.handle(BackUp, |service, (), request| {
-        service.archive("cluster", |out| service.back_up(out, &request))
+        service.temporary_download("cluster", |out| service.back_up(out, &request))
     });
     api.handle(ListUsers, |service, (), _: Empty| service.users().map(Json));
     api.handle(AddUser, |service, user: String, request| service.add_user(&user, &request));

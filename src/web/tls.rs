@@ -16,40 +16,40 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A TLS acceptor from PEM files with a certificate chain and its private key.
 ///
 /// # Errors
 /// A file is unreadable or invalid, or the key does not match.
 pub(super) fn acceptor(certificate: &Path, key: &Path) -> Result<TlsAcceptor, Error> {
-    let wrong = |path: &Path, why: String, expected: &str| {
+    let invalid = |path: &Path, why: String, expected: &str| {
         Error::Usage(format!("{}: {why}, expected {expected} in PEM", path.display()))
     };
     let certificates = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
     let certificates: Vec<_> =
-        certificates.map_err(|error| wrong(certificate, error.to_string(), "certificates"))?;
+        certificates.map_err(|error| invalid(certificate, error.to_string(), "certificates"))?;
     let private = PrivateKeyDer::from_pem_file(key);
-    let private = private.map_err(|error| wrong(key, error.to_string(), "a private key"))?;
+    let private = private.map_err(|error| invalid(key, error.to_string(), "a private key"))?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config =
         ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(|error| Error::Unexpected(error.to_string()))?;
     let config = config.with_no_client_auth().with_single_cert(certificates, private);
     let config =
-        config.map_err(|error| wrong(certificate, error.to_string(), "one for this key"))?;
+        config.map_err(|error| invalid(certificate, error.to_string(), "one for this key"))?;
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
 /// A listener that yields connections once their TLS handshake is complete.
-pub(super) struct Encrypted {
+pub(super) struct TlsListener {
     ready: Receiver<(TlsStream<TcpStream>, SocketAddr)>,
     address: SocketAddr,
 }
 
-impl Encrypted {
+impl TlsListener {
     /// Handshakes run concurrently, so that a slow client delays no other.
-    pub(super) fn on(listener: TcpListener, acceptor: TlsAcceptor) -> io::Result<Self> {
+    pub(super) fn new(listener: TcpListener, acceptor: TlsAcceptor) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (sender, ready) = channel(64);
         tokio::spawn(async move {
@@ -59,7 +59,9 @@ impl Encrypted {
                 let acceptor = acceptor.clone();
                 let sender = sender.clone();
                 tokio::spawn(async move {
-                    if let Ok(Ok(stream)) = timeout(HANDSHAKE, acceptor.accept(stream)).await {
+                    if let Ok(Ok(stream)) =
+                        timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await
+                    {
                         let _ = sender.send((stream, peer)).await;
                     }
                 });
@@ -69,7 +71,7 @@ impl Encrypted {
     }
 }
 
-impl Listener for Encrypted {
+impl Listener for TlsListener {
     type Io = TlsStream<TcpStream>;
     type Addr = SocketAddr;
 

@@ -9,14 +9,14 @@ const NAMES: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
 /// A rendered page.
 #[derive(Debug)]
-pub(crate) struct Shown {
+pub(crate) struct RenderedPage {
     /// The document once its scripts have run.
     pub(crate) document: String,
     /// The browser's console output.
     pub(crate) console: String,
 }
 
-impl Shown {
+impl RenderedPage {
     /// An attribute of the root element.
     #[track_caller]
     pub(crate) fn attribute(&self, name: &str) -> &str {
@@ -35,7 +35,7 @@ impl Shown {
 
 /// Opens an HTML file without network access and runs its scripts. Returns `None` and prints a skip
 /// notice if Chromium is not installed.
-pub(crate) fn open(page: &Path) -> Option<Shown> {
+pub(crate) fn open(page: &Path) -> Option<RenderedPage> {
     let installed = NAMES.into_iter().find(|name| {
         let version = Command::new(name).arg("--version").stdout(Stdio::null()).status();
         version.is_ok_and(|status| status.success())
@@ -57,7 +57,7 @@ pub(crate) fn open(page: &Path) -> Option<Shown> {
     assert!(output.status.success(), "{output:?}");
     let console = String::from_utf8_lossy(&output.stderr);
     let console = console.lines().filter(|line| line.contains(":CONSOLE"));
-    Some(Shown {
+    Some(RenderedPage {
         document: String::from_utf8_lossy(&output.stdout).into_owned(),
         console: console.collect::<Vec<_>>().join("\n"),
     })

@@ -5,7 +5,7 @@ use crate::small_disk::SmallDisk;
 use serde_json::Value as Json;
 
 /// The number of files in a run's blob store.
-fn blobs(sandbox: &Sandbox, run: &str) -> usize {
+fn blob_count(sandbox: &Sandbox, run: &str) -> usize {
     let folders = sandbox.list(&format!("{run}/blobs"));
     folders.iter().map(|folder| sandbox.list(&format!("{run}/blobs/{folder}")).len()).sum()
 }
@@ -16,29 +16,29 @@ fn clean(sandbox: &Sandbox, arguments: &[&str]) -> Json {
 }
 
 #[test]
-fn without_yes_it_only_says_what_would_go() {
+fn without_yes_is_a_dry_run() {
     let sandbox = Sandbox::with_ended_and_killed_run();
-    let before = blobs(&sandbox, "runs/small-1");
-    let told = sandbox.wallaby(&["clean"]).finish().expect(0);
-    assert!(told.out.contains("runs/small-1: would remove"), "{}", told.out);
-    assert!(told.out.contains("runs/small-2: stays, it has not ended"), "{}", told.out);
-    sandbox.wallaby(&["clean", "--all"]).finish().expect(0).complains("--yes");
-    assert_eq!(blobs(&sandbox, "runs/small-1"), before);
+    let before = blob_count(&sandbox, "runs/small-1");
+    let output = sandbox.wallaby(&["clean"]).finish().expect(0);
+    assert!(output.out.contains("runs/small-1: would remove"), "{}", output.out);
+    assert!(output.out.contains("runs/small-2: stays, it has not ended"), "{}", output.out);
+    sandbox.wallaby(&["clean", "--all"]).finish().expect(0).expect_stderr("--yes");
+    assert_eq!(blob_count(&sandbox, "runs/small-1"), before);
 }
 
 #[test]
-fn what_is_left_of_a_run_that_ended_answers_and_verifies_as_before() {
+fn cleaned_run_still_predicts_and_verifies() {
     let sandbox = Sandbox::with_ended_and_killed_run();
     let predict = || {
         let arguments = ["predict", "runs/small-1", "--data", "classes.csv"];
         sandbox.wallaby(&arguments).finish().expect(0).out
     };
-    let answers = predict();
+    let predictions = predict();
     let hashes = sandbox.hashes("runs/small-1");
     let cleaned = clean(&sandbox, &["--yes"]);
     assert_eq!((&cleaned[0]["removed"], &cleaned[1]["removed"]), (&true.into(), &false.into()));
-    assert_eq!(blobs(&sandbox, "runs/small-1"), 1, "the state of the best model");
-    assert_eq!(predict(), answers);
+    assert_eq!(blob_count(&sandbox, "runs/small-1"), 1, "the state of the best model");
+    assert_eq!(predict(), predictions);
     assert_eq!(sandbox.hashes("runs/small-1"), hashes);
     sandbox.wallaby(&["verify", "runs/small-1"]).finish().expect(0);
     sandbox.wallaby(&["resume", "runs/small-2"]).finish().expect(0);
@@ -54,7 +54,7 @@ fn cleaning_twice_finds_nothing_more() {
 }
 
 #[test]
-fn whole_runs_go_only_if_they_have_ended_or_are_named() {
+fn all_deletes_only_ended_or_named_runs() {
     let sandbox = Sandbox::with_ended_and_killed_run();
     sandbox.wallaby(&["label", "runs/small-1", "--note", "nothing new"]).finish().expect(0);
     clean(&sandbox, &["--all", "--yes"]);
@@ -64,7 +64,7 @@ fn whole_runs_go_only_if_they_have_ended_or_are_named() {
 }
 
 #[test]
-fn files_of_somebody_else_stay() {
+fn foreign_files_are_kept() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     for format in ["csv", "json", "parquet"] {
@@ -84,7 +84,7 @@ fn files_of_somebody_else_stay() {
 }
 
 #[test]
-fn what_a_link_leads_to_stays() {
+fn symlink_targets_are_kept() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     sandbox.copy("run/best", "models");
@@ -96,27 +96,27 @@ fn what_a_link_leads_to_stays() {
 }
 
 #[test]
-fn of_several_named_runs_all_go_or_none() {
+fn named_runs_are_deleted_all_or_nothing() {
     let sandbox = Sandbox::new();
     sandbox.run("one", &[]);
     sandbox.run("two", &[]);
-    let before = blobs(&sandbox, "one");
-    let refused = sandbox.wallaby(&["clean", "--all", "--yes", "one", "two", "three"]).finish();
-    assert_eq!(refused.expect(6).complains("three is not a run folder").out, "");
-    assert_eq!(blobs(&sandbox, "one"), before);
+    let before = blob_count(&sandbox, "one");
+    let rejected = sandbox.wallaby(&["clean", "--all", "--yes", "one", "two", "three"]).finish();
+    assert_eq!(rejected.expect(6).expect_stderr("three is not a run folder").out, "");
+    assert_eq!(blob_count(&sandbox, "one"), before);
     let done = sandbox.wallaby(&["clean", "--all", "--yes", "one", "./one", "two"]).finish();
     assert_eq!(done.expect(0).out.matches(": removed ").count(), 2);
     assert!(!sandbox.path("one").exists() && !sandbox.path("two").exists());
 }
 
 #[test]
-fn what_cannot_be_removed_is_told_after_what_was() {
+fn failed_deletion_is_reported_and_other_runs_are_still_deleted() {
     let sandbox = Sandbox::new();
     for run in ["runs/a-1", "runs/a-2", "runs/a-3"] {
         sandbox.run(run, &[]);
     }
     let held = sandbox.path("runs/a-2/trials.csv");
-    let Some(_held) = SmallDisk::hold(&held) else { return };
+    let Some(_held) = SmallDisk::pin_file(&held) else { return };
     let stopped = sandbox.wallaby(&["clean", "--all", "--yes"]).finish();
     assert!(stopped.out.contains("runs/a-1: removed "), "{stopped:#?}");
     assert!(
@@ -130,27 +130,27 @@ fn what_cannot_be_removed_is_told_after_what_was() {
 #[test]
 fn a_run_in_use_is_left_alone() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     let study = sandbox.wallaby(&["run", "study.toml", "--json"]);
     let mut process = study.faults("delay:5").start();
     process.await_event("epoch_finished");
     let cleaned = clean(&sandbox, &["--all", "--yes"]);
     assert!(cleaned[0]["why"].as_str().unwrap().contains("in use by process"), "{cleaned}");
     let named = ["clean", "--all", "--yes", "runs/small-1"];
-    sandbox.wallaby(&named).finish().expect(6).complains("in use by process");
+    sandbox.wallaby(&named).finish().expect(6).expect_stderr("in use by process");
     process.finish().expect(0);
     assert_eq!(sandbox.hashes("runs/small-1"), expected);
 }
 
 #[test]
-fn what_the_best_model_is_made_again_from_is_not_removed_while_it_is_needed() {
+fn run_with_corrupt_best_model_is_not_cleaned_until_repaired() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let record = crate::run_record::RunRecord::read(&sandbox.path("run"));
     let best = record.blob(record.study.best().unwrap().1.state);
     crate::run_record::flip_byte(&best, 100);
-    let told = sandbox.wallaby(&["clean", "run", "--yes"]).finish().expect(0);
-    assert!(told.out.contains("its best model is missing or corrupt"), "{}", told.out);
+    let output = sandbox.wallaby(&["clean", "run", "--yes"]).finish().expect(0);
+    assert!(output.out.contains("its best model is missing or corrupt"), "{}", output.out);
     sandbox.wallaby(&["resume", "run"]).finish().expect(0);
     assert_eq!(clean(&sandbox, &["run", "--yes"])[0]["removed"], true);
 }

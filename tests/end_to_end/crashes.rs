@@ -18,11 +18,11 @@ fn draw(seed: u64, label: &str, limit: u64) -> u64 {
 }
 
 /// Kills a process at a point drawn from the seed: at once, after a delay, or after some events.
-fn kill_somewhere(mut process: Process, seed: u64, kill: u64) {
+fn kill_at_random_point(mut process: Process, seed: u64, kill: u64) {
     let label = |what: &str| format!("{what} of kill {kill}");
     match draw(seed, &label("kind"), 4) {
         0 => {}
-        1 => process.watch(Duration::from_micros(draw(seed, &label("moment"), 120_000))),
+        1 => process.read_for(Duration::from_micros(draw(seed, &label("moment"), 120_000))),
         _ => {
             for _ in 0..=draw(seed, &label("events"), 30) {
                 process.next_event();
@@ -33,21 +33,21 @@ fn kill_somewhere(mut process: Process, seed: u64, kill: u64) {
 }
 
 /// Kills a run repeatedly, restarting it with `run` or `resume`, then lets it finish.
-fn run_through_kills(sandbox: &Sandbox, run: &str, seed: u64, more: &[&str]) {
-    let again = |kill: u64| {
-        let begun = sandbox.path(run).join("run.json").exists();
-        let resumes = begun && draw(seed, &format!("command of kill {kill}"), 2) == 0;
+fn run_through_kills(sandbox: &Sandbox, run: &str, seed: u64, extra: &[&str]) {
+    let restart = |kill: u64| {
+        let exists = sandbox.path(run).join("run.json").exists();
+        let resumes = exists && draw(seed, &format!("command of kill {kill}"), 2) == 0;
         let command = if resumes {
             sandbox.wallaby(&["resume", run, "--json"])
         } else {
-            sandbox.study(run, &[more, &["--json"]].concat())
+            sandbox.study(run, &[extra, &["--json"]].concat())
         };
         command.faults("delay:2")
     };
     for kill in 0..KILLS {
-        kill_somewhere(again(kill).start(), seed, kill);
+        kill_at_random_point(restart(kill).start(), seed, kill);
     }
-    again(KILLS).finish().expect(0);
+    restart(KILLS).finish().expect(0);
 }
 
 fn assert_every_unit_was_done_once(record: &RunRecord) {
@@ -64,9 +64,9 @@ fn assert_every_unit_was_done_once(record: &RunRecord) {
 }
 
 #[test]
-fn kills_at_random_moments_leave_no_trace_in_the_bits() {
+fn kills_at_random_points_give_bit_identical_results() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     for seed in 0..4 {
         let run = format!("killed-{seed}");
         run_through_kills(&sandbox, &run, seed, &[]);
@@ -76,7 +76,7 @@ fn kills_at_random_moments_leave_no_trace_in_the_bits() {
 }
 
 #[test]
-fn a_run_whose_bits_depend_on_timing_verifies_after_kills() {
+fn timing_dependent_runs_verify_after_kills() {
     let sandbox = Sandbox::new();
     for (run, set) in [("free", "run.order=free"), ("asha", "search.policy=asha")] {
         run_through_kills(&sandbox, run, 9, &["--set", set]);
@@ -102,18 +102,18 @@ fn every_unit_that_was_shown_before_a_kill_is_kept() {
 }
 
 #[test]
-fn a_kill_between_the_first_files_of_a_run_is_no_obstacle() {
+fn run_recovers_from_a_kill_during_folder_creation() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     let text = |name: &str| sandbox.read(&format!("undisturbed/{name}"));
     let study = text("study.json");
-    let about = text("run.json").replace("true", "false");
+    let run_json = text("run.json").replace("true", "false");
     // In the order in which they are written.
     for (at, files) in [
         [("run.lock", ""), ("study.json.new", &study[..9])].as_slice(),
         &[("run.lock", "7"), ("study.json", &study)],
         &[("run.lock", "7"), ("study.json", &study), ("run.json.new", "{")],
-        &[("run.lock", "7"), ("study.json", &study), ("run.json", &about)],
+        &[("run.lock", "7"), ("study.json", &study), ("run.json", &run_json)],
     ]
     .iter()
     .enumerate()
@@ -125,23 +125,23 @@ fn a_kill_between_the_first_files_of_a_run_is_no_obstacle() {
         sandbox.run(&run, &[]);
         assert_eq!(sandbox.hashes(&run), expected);
     }
-    sandbox.write("resumed/run.json", about);
+    sandbox.write("resumed/run.json", run_json);
     sandbox.write("resumed/study.json", study);
     sandbox.wallaby(&["resume", "resumed"]).finish().expect(0);
     assert_eq!(sandbox.hashes("resumed"), expected);
 }
 
 #[test]
-fn a_run_that_had_not_recorded_its_data_begins_with_no_other() {
+fn run_killed_before_recording_its_data_rejects_changed_data() {
     let sandbox = Sandbox::new();
-    sandbox.undisturbed(&[]);
-    let about = sandbox.read("undisturbed/run.json").replace("true", "false");
+    sandbox.baseline_hashes(&[]);
+    let run_json = sandbox.read("undisturbed/run.json").replace("true", "false");
     sandbox.write("begun/study.json", sandbox.read("undisturbed/study.json"));
-    sandbox.write("begun/run.json", about);
+    sandbox.write("begun/run.json", run_json);
     let data = sandbox.read("classes.csv");
     sandbox.write("classes.csv", format!("{data}0,0,0,0,class-0\n"));
-    let refused = sandbox.wallaby(&["resume", "begun"]).finish().expect(4);
-    refused.complains("classes.csv or begun/study.json is not what the study started with");
+    let rejected = sandbox.wallaby(&["resume", "begun"]).finish().expect(4);
+    rejected.expect_stderr("classes.csv or begun/study.json is not what the study started with");
     sandbox.write("classes.csv", data);
     sandbox.wallaby(&["resume", "begun"]).finish().expect(0);
     assert_eq!(sandbox.hashes("begun"), sandbox.hashes("undisturbed"));
@@ -150,23 +150,23 @@ fn a_run_that_had_not_recorded_its_data_begins_with_no_other() {
 #[test]
 fn a_process_that_dies_in_the_middle_of_a_unit_costs_only_that_unit() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     let died = sandbox.study("run", &["--quiet"]).faults("abort:2:2").finish();
     assert_eq!((died.code(), died.signal()), (None, Some(6)), "{died:#?}");
     let again = sandbox.study("run", &["--quiet"]).faults("abort:2:2").finish();
     assert_eq!(again.signal(), Some(6), "the same unit kills it again: {again:#?}");
-    sandbox.run("run", &[]).complains("the journal was repaired: it was not closed");
+    sandbox.run("run", &[]).expect_stderr("the journal was repaired: it was not closed");
     assert_eq!(sandbox.hashes("run"), expected);
     assert_every_unit_was_done_once(&RunRecord::read(&sandbox.path("run")));
 }
 
 #[test]
-fn a_unit_that_takes_the_process_down_every_time_fails_its_trial_and_no_other() {
+fn poison_unit_fails_only_its_own_trial() {
     let sandbox = Sandbox::new();
     let others = |hashes: String| -> Vec<String> {
         hashes.lines().filter(|line| !line.starts_with("1 ")).map(str::to_owned).collect()
     };
-    let expected = others(sandbox.undisturbed(&[]));
+    let expected = others(sandbox.baseline_hashes(&[]));
     let start = || sandbox.study("run", &["--quiet"]).faults("abort:1").finish();
     let starts = (1..=20).find(|_| start().code() == Some(0));
     assert!(starts.is_some_and(|starts| starts > 3), "ended after {starts:?} starts");

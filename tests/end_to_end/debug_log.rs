@@ -37,7 +37,7 @@ fn a_local_run_logs_events_and_commands_only_at_debug_level() {
     let sandbox = Sandbox::new();
     let log_at = |level: &str| {
         let run = sandbox.study(level, &["--set", "budget.trials=2"]);
-        run.variable("WALLABY_LOG", &format!("wallaby={level}")).finish().expect(0).err
+        run.env("WALLABY_LOG", &format!("wallaby={level}")).finish().expect(0).err
     };
     let log = log_at("debug");
     assert_logged(&log, "local", &SCHEDULER_STEPS);

@@ -14,12 +14,12 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const SLOW: &str = "delay:30";
 
 /// A cluster in the folder `c`, in the foreground.
-pub(crate) struct Dev<'a> {
+pub(crate) struct DevCluster<'a> {
     sandbox: &'a Sandbox,
     process: Option<Process>,
 }
 
-impl<'a> Dev<'a> {
+impl<'a> DevCluster<'a> {
     pub(crate) fn start(sandbox: &'a Sandbox, nodes: &str, faults: &str) -> Self {
         Self::start_with(sandbox, nodes, |dev| dev.faults(faults))
     }
@@ -30,23 +30,23 @@ impl<'a> Dev<'a> {
         adjust: impl FnOnce(Invocation) -> Invocation,
     ) -> Self {
         let dev = sandbox.wallaby(&["dev", "--nodes", nodes, "--dir", "c"]);
-        let mut process = adjust(dev.variable("WALLABY_LOG", node_logs::FILTER)).start();
+        let mut process = adjust(dev.env("WALLABY_LOG", node_logs::FILTER)).start();
         while !process.next_line().expect("it becomes a cluster").starts_with("Ctrl-C") {}
         Self { sandbox, process: Some(process) }
     }
 
     pub(crate) fn wallaby(&self, arguments: &[&str]) -> Invocation {
-        self.sandbox.wallaby(arguments).variable("WALLABY_CLUSTER", "c")
+        self.sandbox.wallaby(arguments).env("WALLABY_CLUSTER", "c")
     }
 
     #[track_caller]
-    pub(crate) fn said(&self, arguments: &[&str]) -> String {
+    pub(crate) fn run_ok(&self, arguments: &[&str]) -> String {
         self.wallaby(arguments).finish().expect(0).out
     }
 
     #[track_caller]
     pub(crate) fn json(&self, arguments: &[&str]) -> Json {
-        serde_json::from_str(&self.said(arguments)).unwrap()
+        serde_json::from_str(&self.run_ok(arguments)).unwrap()
     }
 
     fn nodes(&self) -> Vec<Json> {
@@ -54,11 +54,11 @@ impl<'a> Dev<'a> {
     }
 
     /// Waits for a leader other than the node called `name`.
-    fn leader_but(&self, name: &str) -> Json {
-        let began = Instant::now();
-        while began.elapsed() < DEADLINE {
-            let leads = |node: &Json| node["role"] == "leader" && node["name"] != name;
-            if let Some(leader) = self.nodes().into_iter().find(leads) {
+    fn leader_except(&self, name: &str) -> Json {
+        let started = Instant::now();
+        while started.elapsed() < DEADLINE {
+            let is_new_leader = |node: &Json| node["role"] == "leader" && node["name"] != name;
+            if let Some(leader) = self.nodes().into_iter().find(is_new_leader) {
                 return leader;
             }
         }
@@ -67,7 +67,7 @@ impl<'a> Dev<'a> {
 
     /// Stops the cluster with SIGINT, as Ctrl-C does.
     #[track_caller]
-    pub(crate) fn end(mut self) -> Finished {
+    pub(crate) fn stop(mut self) -> Finished {
         let process = self.process.take().expect("it ends once");
         process.signal("INT");
         process.finish().expect(0)
@@ -75,12 +75,12 @@ impl<'a> Dev<'a> {
 
     /// Waits until standard error contains this text.
     #[track_caller]
-    fn await_complaint(&mut self, words: &str) {
-        self.process.as_mut().expect("it has not ended").await_complaint(words);
+    fn await_stderr(&mut self, message: &str) {
+        self.process.as_mut().expect("it has not ended").await_stderr(message);
     }
 }
 
-impl Drop for Dev<'_> {
+impl Drop for DevCluster<'_> {
     #[allow(clippy::print_stderr, reason = "a failing test prints the logs")]
     fn drop(&mut self) {
         if std::thread::panicking() {
@@ -105,56 +105,56 @@ fn kill(node: &Json) {
 }
 
 fn pids(sandbox: &Sandbox) -> Vec<Option<u64>> {
-    let status = sandbox.wallaby(&["dev", "status", "--json"]).variable("WALLABY_CLUSTER", "c");
+    let status = sandbox.wallaby(&["dev", "status", "--json"]).env("WALLABY_CLUSTER", "c");
     let status = status.finish().expect(0);
     let nodes: Json = serde_json::from_str(&status.out).unwrap();
     nodes.as_array().unwrap().iter().map(|node| node["pid"].as_u64()).collect()
 }
 
 #[test]
-fn three_nodes_outlive_their_leader_and_give_the_bits_of_one_process() {
+fn three_nodes_survive_their_leader_and_match_a_single_process() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
-    let mut dev = Dev::start(&sandbox, "3", SLOW);
+    let expected = sandbox.baseline_hashes(&[]);
+    let mut dev = DevCluster::start(&sandbox, "3", SLOW);
     let nodes = dev.nodes();
     let names: Vec<&str> = nodes.iter().map(|node| node["name"].as_str().unwrap()).collect();
     assert_eq!(names, ["node1", "node2", "node3"]);
-    let leader = dev.leader_but("");
+    let leader = dev.leader_except("");
     let name = leader["name"].as_str().unwrap().to_owned();
-    dev.said(&["submit", "study.toml"]);
+    dev.run_ok(&["submit", "study.toml"]);
     // The data must be fully replicated, or it would be lost with the leader.
     assert_eq!(dev.json(&["status", "small", "--json"])["data_lacking"], 0);
     std::fs::remove_file(sandbox.path("classes.csv")).unwrap();
     kill(&leader);
-    dev.await_complaint(&format!("{name} (process {}) is gone", leader["pid"]));
-    dev.leader_but(&name);
-    dev.said(&["wait", "small", "--timeout", "60"]);
-    assert_eq!(dev.said(&["hashes", "small"]), expected);
+    dev.await_stderr(&format!("{name} (process {}) is gone", leader["pid"]));
+    dev.leader_except(&name);
+    dev.run_ok(&["wait", "small", "--timeout", "60"]);
+    assert_eq!(dev.run_ok(&["hashes", "small"]), expected);
     let back = sandbox.wallaby(&["dev", "start", &name, "--dir", "c"]).finish().expect(0);
     assert!(back.out.starts_with(&format!("{name} is back, as process ")), "{}", back.out);
     let again = sandbox.wallaby(&["dev", "start", &name, "--dir", "c"]).finish().expect(2);
-    again.complains(&format!("{name} runs already"));
-    dev.said(&["fetch", "small", "fetched"]);
+    again.expect_stderr(&format!("{name} runs already"));
+    dev.run_ok(&["fetch", "small", "fetched"]);
     assert_eq!(sandbox.hashes("fetched"), expected);
     assert!(pids(&sandbox).iter().all(Option::is_some));
-    dev.end();
+    dev.stop();
     assert_eq!(pids(&sandbox), [None, None, None]);
 }
 
 #[test]
-fn a_cluster_that_was_stopped_goes_on_with_its_study_when_it_is_started_again() {
+fn restarted_cluster_resumes_its_study() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
-    let dev = Dev::start(&sandbox, "1", SLOW);
-    dev.said(&["submit", "study.toml", "--name", "mine"]);
-    dev.said(&["pause", "mine"]);
+    let expected = sandbox.baseline_hashes(&[]);
+    let dev = DevCluster::start(&sandbox, "1", SLOW);
+    dev.run_ok(&["submit", "study.toml", "--name", "mine"]);
+    dev.run_ok(&["pause", "mine"]);
     dev.wallaby(&["wait", "mine", "--timeout", "60"]).finish().expect(12);
-    dev.end();
+    dev.stop();
     let other = sandbox.wallaby(&["dev", "--nodes", "2", "--dir", "c"]).finish().expect(2);
-    other.complains("c holds a cluster of 1 nodes, expected one of 2");
-    let dev = Dev::start(&sandbox, "1", SLOW);
-    dev.said(&["resume", "mine"]);
-    dev.said(&["wait", "mine", "--timeout", "60"]);
-    assert_eq!(dev.said(&["hashes", "mine"]), expected);
-    dev.end();
+    other.expect_stderr("c holds a cluster of 1 nodes, expected one of 2");
+    let dev = DevCluster::start(&sandbox, "1", SLOW);
+    dev.run_ok(&["resume", "mine"]);
+    dev.run_ok(&["wait", "mine", "--timeout", "60"]);
+    assert_eq!(dev.run_ok(&["hashes", "mine"]), expected);
+    dev.stop();
 }

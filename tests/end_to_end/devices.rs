@@ -4,24 +4,27 @@ use crate::sandbox::Sandbox;
 use serde_json::Value as Json;
 
 #[test]
-fn devices_are_listed_with_what_is_wrong_with_them() {
+fn devices_are_listed_with_their_problems() {
     let sandbox = Sandbox::new();
-    let told = sandbox.wallaby(&["devices", "--json"]).finish().expect(0);
-    assert_eq!(told.err, "", "drivers have their say in the list");
-    let found: Vec<Json> = serde_json::from_str(&told.out).unwrap();
-    let names = |found: &[Json]| -> Vec<String> {
-        found.iter().map(|it| it["device"].as_str().unwrap().to_owned()).collect()
+    let output = sandbox.wallaby(&["devices", "--json"]).finish().expect(0);
+    assert_eq!(output.err, "", "drivers have their say in the list");
+    let devices: Vec<Json> = serde_json::from_str(&output.out).unwrap();
+    let names = |devices: &[Json]| -> Vec<String> {
+        devices.iter().map(|device| device["device"].as_str().unwrap().to_owned()).collect()
     };
-    let mut kinds = names(&found);
+    let mut kinds = names(&devices);
     kinds.dedup();
     assert_eq!(kinds, ["cpu", "wgpu", "cuda"]);
-    assert!(found.iter().all(|it| it["ready"] == it["problem"].is_null()), "{found:?}");
-    assert_eq!(found.iter().filter(|it| it["auto"] == true).count(), 1, "{found:?}");
+    assert!(
+        devices.iter().all(|device| device["ready"] == device["problem"].is_null()),
+        "{devices:?}"
+    );
+    assert_eq!(devices.iter().filter(|device| device["auto"] == true).count(), 1, "{devices:?}");
 }
 
 #[cfg(feature = "wgpu")]
 #[test]
-fn a_study_on_a_card_learns_what_it_learns_on_the_processor() {
+fn gpu_losses_match_cpu_losses() {
     let sandbox = Sandbox::new();
     let losses = |device: &str| {
         let set = ["--set", "budget.trials=2", "--set", "budget.epochs=1"];
@@ -34,13 +37,18 @@ fn a_study_on_a_card_learns_what_it_learns_on_the_processor() {
         std::fs::remove_dir_all(sandbox.path("run")).unwrap();
         let mut losses: Vec<(u64, f64)> = epochs
             .iter()
-            .map(|it| (it["trial"].as_u64().unwrap(), it["metrics"]["loss"].as_f64().unwrap()))
+            .map(|event| {
+                (event["trial"].as_u64().unwrap(), event["metrics"]["loss"].as_f64().unwrap())
+            })
             .collect();
         losses.sort_by_key(|(trial, _)| *trial);
         losses
     };
     // `auto` prefers a GPU.
-    for ((trial, here), (_, there)) in losses("cpu").into_iter().zip(losses("auto")) {
-        assert!((there / here - 1.0).abs() < 1e-3, "trial {trial}: {there} against {here}");
+    for ((trial, cpu_loss), (_, gpu_loss)) in losses("cpu").into_iter().zip(losses("auto")) {
+        assert!(
+            (gpu_loss / cpu_loss - 1.0).abs() < 1e-3,
+            "trial {trial}: {gpu_loss} against {cpu_loss}"
+        );
     }
 }

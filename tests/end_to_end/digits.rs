@@ -25,7 +25,7 @@ fn assert_folder_is_complete(sandbox: &Sandbox, run: &str) {
     assert_eq!(sandbox.list(&format!("{run}/best")), ["config.json", "model.safetensors"]);
 }
 
-fn assert_best_model_is_whole(sandbox: &Sandbox, run: &str) {
+fn assert_best_model_is_valid(sandbox: &Sandbox, run: &str) {
     let best = best(sandbox, run);
     assert!(best["objective"].as_f64().unwrap() >= 0.97, "{best}");
     let weights = fs::read(sandbox.path(format!("{run}/best/model.safetensors"))).unwrap();
@@ -40,7 +40,7 @@ fn assert_best_model_is_whole(sandbox: &Sandbox, run: &str) {
     assert!((55..64).contains(&pixels), "{pixels}");
 }
 
-fn assert_tables_are_whole(sandbox: &Sandbox, run: &str) {
+fn assert_tables_are_complete(sandbox: &Sandbox, run: &str) {
     let trials = rows(&sandbox.read(&format!("{run}/trials.csv")));
     assert_eq!(trials.len(), 16);
     assert_eq!(trials[0][1], best(sandbox, run)["trial"].to_string());
@@ -51,7 +51,7 @@ fn assert_tables_are_whole(sandbox: &Sandbox, run: &str) {
 }
 
 /// Asserts the output of a successful run.
-fn assert_tells_the_story(run: &Finished) {
+fn assert_output_is_complete(run: &Finished) {
     assert!(run.out.contains("16 trials × 5 epochs over 8 partitions on 4 slots"), "{}", run.out);
     assert_eq!(run.out.matches("  epoch ").count(), 16 * 5 + 1, "a line an epoch, and the head");
     assert!(run.out.contains("results in runs/digits-1"), "{}", run.out);
@@ -59,13 +59,13 @@ fn assert_tells_the_story(run: &Finished) {
 }
 
 #[test]
-fn the_study_of_the_readme_finds_a_good_model_and_leaves_all_that_is_promised() {
+fn readme_study_finds_a_good_model_and_writes_all_files() {
     let sandbox = Sandbox::new();
     let run = sandbox.wallaby(&["run", DIGITS]).finish().expect(0);
-    assert_tells_the_story(&run);
+    assert_output_is_complete(&run);
     assert_folder_is_complete(&sandbox, "runs/digits-1");
-    assert_best_model_is_whole(&sandbox, "runs/digits-1");
-    assert_tables_are_whole(&sandbox, "runs/digits-1");
+    assert_best_model_is_valid(&sandbox, "runs/digits-1");
+    assert_tables_are_complete(&sandbox, "runs/digits-1");
     sandbox.wallaby(&["verify", "runs/digits-1", "--trial", "3"]).finish().expect(0);
     sandbox.wallaby(&["run", DIGITS, "--slots", "1", "--run", "alone"]).finish().expect(0);
     assert_eq!(sandbox.hashes("alone"), sandbox.hashes("runs/digits-1"));

@@ -22,7 +22,7 @@ fn names(row: &Row) -> Vec<&str> {
 }
 
 #[test]
-fn csv_is_what_lies_in_the_run_folder() {
+fn exported_csv_equals_the_run_folders() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     export(&sandbox, "csv");
@@ -57,13 +57,14 @@ fn json_and_parquet_hold_the_same_numbers() {
 }
 
 #[test]
-fn without_a_folder_tables_lie_in_the_run_and_are_named() {
+fn tables_go_to_the_run_folder_by_default() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
-    let told = sandbox.wallaby(&["export", "run", "--format", "csv"]).finish().expect(0);
-    assert_eq!(told.out, "run/export/trials.csv: 6 rows\nrun/export/epochs.csv: 18 rows\n");
-    let told = sandbox.wallaby(&["export", "run", "--format", "json", "--json"]).finish().expect(0);
-    let tables: Json = serde_json::from_str(&told.out).unwrap();
+    let output = sandbox.wallaby(&["export", "run", "--format", "csv"]).finish().expect(0);
+    assert_eq!(output.out, "run/export/trials.csv: 6 rows\nrun/export/epochs.csv: 18 rows\n");
+    let output =
+        sandbox.wallaby(&["export", "run", "--format", "json", "--json"]).finish().expect(0);
+    let tables: Json = serde_json::from_str(&output.out).unwrap();
     assert_eq!(tables[1]["path"], "run/export/epochs.json");
     assert_eq!(tables[1]["rows"], 18);
 }
@@ -84,7 +85,7 @@ fn a_run_without_results_exports_its_trials_and_no_epochs() {
 }
 
 #[test]
-fn an_unknown_format_is_refused_with_those_there_are() {
-    let refused = Sandbox::new().wallaby(&["export", "run", "--format", "xlsx"]).finish();
-    refused.expect(2).complains("possible values: csv, parquet, json");
+fn unknown_format_is_rejected_with_the_valid_ones() {
+    let rejected = Sandbox::new().wallaby(&["export", "run", "--format", "xlsx"]).finish();
+    rejected.expect(2).expect_stderr("possible values: csv, parquet, json");
 }

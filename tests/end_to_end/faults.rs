@@ -19,9 +19,9 @@ fn ends(run: &Finished) -> Vec<(u64, String)> {
 }
 
 #[test]
-fn a_model_that_panics_fails_its_trial_after_three_tries_and_no_other() {
+fn panicking_model_fails_only_its_trial_after_three_attempts() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     let run = sandbox.study("run", &[]).faults("panic:3").finish().expect(0);
     assert_eq!(run.out.matches("the model panicked: injected into trial 3").count(), 3, "{run:#?}");
     assert_eq!(run.err.lines().count(), 2, "only the summary of failures: {}", run.err);
@@ -69,11 +69,11 @@ fn a_trial_that_diverges_fails_at_once_and_no_other() {
 }
 
 #[test]
-fn a_study_of_which_every_trial_diverges_ends_without_a_result_and_says_why() {
+fn study_whose_trials_all_diverge_reports_why_it_has_no_result() {
     let sandbox = Sandbox::new();
     let all = [&ONE_DIVERGES[..], &["--set", "search.space.learning_rate=[1e30]"]].concat();
     let run = sandbox.study("run", &all).finish().expect(9);
-    let run = run.complains("no trial of run has a result: trial 0 diverged");
+    let run = run.expect_stderr("no trial of run has a result: trial 0 diverged");
     assert!(!run.out.contains("best/"), "it promises no model: {run:#?}");
     assert_eq!(sandbox.list("run/best"), [""; 0]);
     sandbox.wallaby(&["best", "run"]).finish().expect(9);
@@ -81,16 +81,16 @@ fn a_study_of_which_every_trial_diverges_ends_without_a_result_and_says_why() {
 }
 
 #[test]
-fn an_unknown_fault_is_refused() {
+fn unknown_fault_is_rejected() {
     let sandbox = Sandbox::new();
-    let refused = sandbox.study("run", &[]).faults("frobnicate:3").finish().expect(2);
-    refused.complains("fault \"frobnicate:3\" is unknown");
+    let rejected = sandbox.study("run", &[]).faults("frobnicate:3").finish().expect(2);
+    rejected.expect_stderr("fault \"frobnicate:3\" is unknown");
 }
 
 #[test]
 fn a_model_that_hangs_fails_its_trial_and_frees_its_slot() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     let arguments = ["--set", "budget.stall=2s", "--plain"];
     let run = sandbox.study("run", &arguments).faults("hang:3").finish().expect(0);
     assert!(run.out.contains("it hung: no batch for"), "{run:#?}");

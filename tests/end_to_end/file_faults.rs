@@ -31,19 +31,19 @@ pub(crate) fn preloaded(sandbox: &Sandbox, source: &str) -> String {
 fn a_run_needs_no_hard_links() {
     let sandbox = Sandbox::new();
     let library = preloaded(&sandbox, NO_LINKS);
-    sandbox.study("run", &[]).variable("LD_PRELOAD", &library).finish().expect(0);
-    assert_eq!(sandbox.hashes("run"), sandbox.undisturbed(&[]));
+    sandbox.study("run", &[]).env("LD_PRELOAD", &library).finish().expect(0);
+    assert_eq!(sandbox.hashes("run"), sandbox.baseline_hashes(&[]));
 }
 
 #[test]
-fn a_file_system_without_locks_is_named() {
+fn file_system_without_locks_is_reported() {
     let sandbox = Sandbox::new();
     let library = preloaded(&sandbox, NO_LOCKS);
     sandbox.wallaby(&["cluster", "init", "one"]).finish().expect(0);
     let node = sandbox.wallaby(&["node", "--config", "one/cluster.toml"]);
     for (command, flag) in [(sandbox.study("run", &[]), "--run"), (node, "--data")] {
-        let refused = command.variable("LD_PRELOAD", &library).finish();
-        assert_ne!(refused.code(), Some(0));
-        refused.complains("does not support file locks").complains(flag);
+        let rejected = command.env("LD_PRELOAD", &library).finish();
+        assert_ne!(rejected.code(), Some(0));
+        rejected.expect_stderr("does not support file locks").expect_stderr(flag);
     }
 }

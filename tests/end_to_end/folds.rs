@@ -27,8 +27,9 @@ fn rmse(sandbox: &Sandbox, run: &str, file: &str) -> f64 {
     let out =
         sandbox.wallaby(&["predict", run, "--data", file, "--keep", "y"]).finish().expect(0).out;
     let pairs = out.lines().skip(1).map(|line| line.split_once(',').unwrap());
-    let errors: Vec<f64> =
-        pairs.map(|(y, said)| y.parse::<f64>().unwrap() - said.parse::<f64>().unwrap()).collect();
+    let errors: Vec<f64> = pairs
+        .map(|(y, predicted)| y.parse::<f64>().unwrap() - predicted.parse::<f64>().unwrap())
+        .collect();
     (errors.iter().map(|error| error * error).sum::<f64>() / errors.len() as f64).sqrt()
 }
 
@@ -51,8 +52,10 @@ fn no_fold_is_scored_on_rows_that_it_trained_on() {
     assert!((0.01..0.04).contains(&selection["standard_error"].as_f64().unwrap()), "{best}");
     let mut archive =
         tar::Archive::new(std::fs::File::open(sandbox.path("run/best/model.tar")).unwrap());
-    let names =
-        archive.entries().unwrap().map(|it| it.unwrap().path().unwrap().display().to_string());
+    let names = archive
+        .entries()
+        .unwrap()
+        .map(|entry| entry.unwrap().path().unwrap().display().to_string());
     assert!(names.eq((0..4).map(|fold| format!("fold-{fold}.json"))));
 }
 
@@ -64,7 +67,7 @@ fn auto_averages_families_and_gives_the_same_trials_after_a_kill_on_other_slots(
     let checked = sandbox.wallaby(&["check", "study.toml"]).finish().expect(0).out;
     assert!(checked.contains("200 rows in 5 folds, 60 test rows"), "{checked}");
     assert!(checked.contains("12 trials of linear or mlp or trees × 4 epochs"), "{checked}");
-    let expected = sandbox.undisturbed(&["--set", "run.slots=1"]);
+    let expected = sandbox.baseline_hashes(&["--set", "run.slots=1"]);
     let mut killed =
         sandbox.study("killed", &["--json", "--set", "run.slots=3"]).faults("delay:20").start();
     killed.await_event("trial_ended");
@@ -81,13 +84,13 @@ fn auto_averages_families_and_gives_the_same_trials_after_a_kill_on_other_slots(
 }
 
 #[test]
-fn auto_leaves_what_the_file_sets_and_folds_refuse_a_second_validation_scheme() {
+fn auto_keeps_explicit_settings_and_folds_conflict_with_holdout() {
     let sandbox = with_table("validation = 0.5\n[model]\nfamily = \"auto\"\ntree_depth = 2\n");
     let checked = sandbox.wallaby(&["check", "study.toml"]).finish().expect(0).out;
     assert!(checked.contains("100 training rows, 100 validation rows"), "{checked}");
     assert!(checked.contains("shrinkage") && !checked.contains("tree_depth"), "{checked}");
     let both = sandbox.wallaby(&["check", "study.toml", "--set", "data.folds=3"]).finish();
-    both.complains("data.validation: conflicts with data.folds");
+    both.expect_stderr("data.validation: conflicts with data.folds");
 }
 
 #[test]

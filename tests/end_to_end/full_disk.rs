@@ -14,23 +14,23 @@ const PLENTY: u32 = 64 << 10;
 /// Makes the checkpoints total about a megabyte.
 const WIDE: [&str; 2] = ["--set", "model.hidden=[64, 64]"];
 
-fn assert_is_told(stopped: &Finished, kilobytes: u32) {
-    let words = stopped.err.to_lowercase();
-    assert!(words.contains("no space left"), "{kilobytes} kB: {stopped:#?}");
+fn assert_full_disk_is_reported(stopped: &Finished, kilobytes: u32) {
+    let message = stopped.err.to_lowercase();
+    assert!(message.contains("no space left"), "{kilobytes} kB: {stopped:#?}");
     assert!(stopped.err.contains("wallaby resume disk/run"), "{kilobytes} kB: {stopped:#?}");
 }
 
 #[test]
-fn a_full_disk_is_told_and_the_study_goes_on_when_there_is_room() {
+fn full_disk_is_reported_and_the_study_resumes_once_there_is_space() {
     let sandbox = Sandbox::new();
     let folder = sandbox.path("disk");
     fs::create_dir(&folder).unwrap();
-    let expected = sandbox.undisturbed(&WIDE);
+    let expected = sandbox.baseline_hashes(&WIDE);
     let mut paused = 0;
     for kilobytes in KILOBYTES {
         let Some(disk) = SmallDisk::mount(&folder, kilobytes) else { return };
         let stopped = sandbox.study("disk/run", &WIDE).finish().expect(8);
-        assert_is_told(&stopped, kilobytes);
+        assert_full_disk_is_reported(&stopped, kilobytes);
         paused += u32::from(stopped.out.contains("running"));
         disk.resize(PLENTY);
         let resumed = sandbox.study("disk/run", &WIDE).finish().expect(0);

@@ -5,13 +5,13 @@ use crate::sandbox::{Sandbox, noise};
 use std::fs;
 use wallaby::wallaby_core::cluster::StudyId;
 use wallaby::wallaby_core::ids::{
-    Digest, Epoch, Fence, Moment, NodeId, PartitionId, SlotId, Term, TrialId,
+    Digest, Epoch, Fence, NodeId, PartitionId, SlotId, Term, Timestamp, TrialId,
 };
 use wallaby::wallaby_core::record::{
-    Blob, Commit, Conclusion, Creation, Decision, End, Entry, Record,
+    Blob, Commit, Conclusion, Creation, Decision, JournalEntry, Record, TrialEnd,
 };
 use wallaby::wallaby_core::space::{Domain, Scale};
-use wallaby::wallaby_core::unit::{Output, Step, Unit};
+use wallaby::wallaby_core::unit::{Unit, UnitOutput, UnitStep};
 use wallaby_actors::history::entries_of;
 use wallaby_journal::journal_of;
 use wallaby_journal::{Journal, read_journal};
@@ -31,7 +31,7 @@ pub(crate) struct Size {
 
 /// The slot, start time and attempt number of a unit.
 #[derive(Clone, Copy)]
-struct Place {
+struct Assignment {
     slot: u32,
     started: u64,
     attempt: u64,
@@ -83,12 +83,12 @@ fn enlarge(creation: &mut Creation, size: Size) {
 
 /// The journal entries: one concurrent trial per slot, each hopping to the next slot after every
 /// unit.
-fn entries(creation: Creation, size: Size) -> Vec<Entry> {
+fn entries(creation: Creation, size: Size) -> Vec<JournalEntry> {
     let space = creation.spec.search.space.clone();
-    let began = Record::TermBegan { term: Term(1), numerics: Digest::of(b"numerics") };
-    let mut log = Log { entries: Vec::new(), size };
+    let term_began = Record::TermBegan { term: Term(1), numerics: Digest::of(b"numerics") };
+    let mut log = JournalBuilder { entries: Vec::new(), size };
     log.push(0, Record::StudyCreated(Box::new(creation)));
-    log.push(0, began);
+    log.push(0, term_began);
     for trial in 0..size.trials {
         let config = space.at(|at, _| noise(trial as usize, at));
         log.push(0, Record::TrialProposed { trial: TrialId(trial), config, from: None });
@@ -101,15 +101,15 @@ fn entries(creation: Creation, size: Size) -> Vec<Entry> {
     log.entries
 }
 
-struct Log {
-    entries: Vec<Entry>,
+struct JournalBuilder {
+    entries: Vec<JournalEntry>,
     size: Size,
 }
 
-impl Log {
+impl JournalBuilder {
     fn push(&mut self, at: u64, record: Record) {
         let after = self.entries.last().map_or(0, |entry| entry.at.0);
-        self.entries.push(Entry { at: Moment(at.max(after)), record });
+        self.entries.push(JournalEntry { at: Timestamp(at.max(after)), record });
     }
 
     /// Appends one trial per slot, from the first epoch to the last.
@@ -118,43 +118,46 @@ impl Log {
         for step in 0..epochs * (partitions + 1) {
             for lane in 0..slots {
                 let tick = u64::from(wave * epochs * (partitions + 1) + step);
-                let place = Place {
+                let assignment = Assignment {
                     slot: (lane + step) % slots,
                     started: tick * 1000,
                     attempt: tick * u64::from(slots) + u64::from(lane) + 1,
                 };
-                self.unit(wave * slots + lane, step, place);
+                self.unit(wave * slots + lane, step, assignment);
             }
         }
     }
 
-    fn unit(&mut self, trial: u32, step: u32, place: Place) {
+    fn unit(&mut self, trial: u32, step: u32, assignment: Assignment) {
         let Size { epochs, partitions, .. } = self.size;
         let epoch = step / (partitions + 1) + 1;
         let visited = step % (partitions + 1);
         let validates = visited == partitions;
-        let visit = Step::Train(PartitionId((trial + visited) % partitions));
+        let visit = UnitStep::Train(PartitionId((trial + visited) % partitions));
         let unit = Unit {
             trial: TrialId(trial),
             epoch: Epoch(epoch),
-            step: if validates { Step::Validate } else { visit },
+            step: if validates { UnitStep::Validate } else { visit },
         };
         let millis = if validates { 250 } else { 700 + (noise(trial as usize, 90) * 290.0) as u64 };
-        self.push(place.started + millis, Record::UnitCommitted(commit(unit, place, millis, step)));
+        self.push(
+            assignment.started + millis,
+            Record::UnitCommitted(commit(unit, assignment, millis, step)),
+        );
         if validates {
             let trial = unit.trial;
             let epoch = unit.epoch;
             let decision = Decision::Continue;
-            self.push(place.started + millis, Record::EpochDecided { trial, epoch, decision });
+            self.push(assignment.started + millis, Record::EpochDecided { trial, epoch, decision });
         }
         if validates && epoch == epochs {
-            let ended = Record::TrialEnded { trial: unit.trial, end: End::Completed };
-            self.push(place.started + millis, ended);
+            let ended = Record::TrialEnded { trial: unit.trial, end: TrialEnd::Completed };
+            self.push(assignment.started + millis, ended);
         }
     }
 }
 
-fn commit(unit: Unit, place: Place, millis: u64, step: u32) -> Commit {
+fn commit(unit: Unit, assignment: Assignment, millis: u64, step: u32) -> Commit {
     let quality = noise(unit.trial.0 as usize, 91);
     let loss = 0.1
         + quality
@@ -164,10 +167,13 @@ fn commit(unit: Unit, place: Place, millis: u64, step: u32) -> Commit {
     let state = format!("{unit}");
     Commit {
         unit,
-        fence: Fence { term: Term(1), attempt: place.attempt },
-        slot: SlotId { node: NodeId(1 + u64::from(place.slot % 2)), index: place.slot / 2 },
-        started: Moment(place.started),
-        output: Output {
+        fence: Fence { term: Term(1), attempt: assignment.attempt },
+        slot: SlotId {
+            node: NodeId(1 + u64::from(assignment.slot % 2)),
+            index: assignment.slot / 2,
+        },
+        started: Timestamp(assignment.started),
+        output: UnitOutput {
             state: Digest::of(state.as_bytes()),
             bytes: 1000,
             metrics: metrics.map(|(name, value)| (name.to_owned(), value)).into(),

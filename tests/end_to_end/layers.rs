@@ -20,13 +20,16 @@ const LAYERS: [&str; 12] = [
 
 fn check(path: &Path, allowed: &[&str]) {
     if path.is_dir() {
-        return path.read_dir().unwrap().for_each(|entry| check(&entry.unwrap().path(), allowed));
+        for entry in path.read_dir().unwrap() {
+            check(&entry.unwrap().path(), allowed);
+        }
     }
     if path.extension().is_some_and(|extension| extension == "rs") {
         for rest in std::fs::read_to_string(path).unwrap().split("crate::").skip(1) {
-            let name = rest.split(|it: char| !it.is_alphanumeric() && it != '_').next().unwrap();
+            let name = rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
             let module = if name.eq_ignore_ascii_case("error") { "api" } else { name };
-            assert!(allowed.contains(&module), "{} uses {module}", path.display());
+            let is_allowed = module == "deprecated" || allowed.contains(&module);
+            assert!(is_allowed, "{} uses {module}", path.display());
         }
     }
 }
@@ -36,8 +39,8 @@ fn modules_use_only_lower_layers() {
     for entry in Path::new(env!("CARGO_MANIFEST_DIR")).join("src").read_dir().unwrap() {
         let path = entry.unwrap().path();
         let module = path.file_stem().unwrap().to_str().unwrap();
-        if !["lib", "main"].contains(&module) {
-            let layer = LAYERS.iter().position(|it| *it == module).expect(module);
+        if !["lib", "main", "deprecated"].contains(&module) {
+            let layer = LAYERS.iter().position(|layer| *layer == module).expect(module);
             check(&path, &LAYERS[..=layer]);
         }
     }

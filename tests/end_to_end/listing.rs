@@ -11,7 +11,7 @@ fn json(sandbox: &Sandbox, arguments: &[&str]) -> Json {
 }
 
 #[test]
-fn a_list_tells_what_became_of_every_run() {
+fn list_shows_the_state_of_every_run() {
     let sandbox = Sandbox::with_ended_and_killed_run();
     sandbox.write("runs/notes/read.me", "no run");
     sandbox.write("runs/broken/run.json", "{");
@@ -30,7 +30,7 @@ fn a_list_tells_what_became_of_every_run() {
         "{}",
         table.out
     );
-    table.complains("runs/broken/run.json is corrupt");
+    table.expect_stderr("runs/broken/run.json is corrupt");
 }
 
 fn state_of(run: &Json) -> (&str, &str) {
@@ -48,7 +48,7 @@ fn keys(listed: &str) -> Vec<&str> {
 }
 
 #[test]
-fn the_keys_of_every_listing_stay_as_they_are() {
+fn json_keys_of_every_listing_are_stable() {
     let sandbox = Sandbox::new();
     sandbox.wallaby(&["run", "study.toml"]).finish().expect(0);
     let run = "runs/small-1";
@@ -111,13 +111,13 @@ fn a_folder_without_runs_lists_none() {
     assert_eq!(json(&sandbox, &["list"]), Json::Array(Vec::new()));
     let none = sandbox.wallaby(&["list", "--dir", "nowhere"]).finish().expect(0);
     assert_eq!(none.out, "no runs in nowhere; `wallaby run FILE` starts one\n");
-    sandbox.wallaby(&["list", "--dir", "classes.csv"]).finish().complains("classes.csv");
+    sandbox.wallaby(&["list", "--dir", "classes.csv"]).finish().expect_stderr("classes.csv");
 }
 
 #[test]
-fn a_run_under_way_is_read_without_disturbing_it() {
+fn running_run_is_read_without_disturbing_it() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     let study = sandbox.wallaby(&["run", "study.toml", "--json"]);
     let mut process = study.faults("delay:5").start();
     process.await_event("epoch_finished");
@@ -136,7 +136,7 @@ fn a_run_under_way_is_read_without_disturbing_it() {
 }
 
 #[test]
-fn a_run_where_nothing_can_be_written_is_read_and_answers() {
+fn read_only_run_can_be_inspected_and_predicts() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     fs::create_dir(sandbox.path("disk")).unwrap();
@@ -144,7 +144,7 @@ fn a_run_where_nothing_can_be_written_is_read_and_answers() {
     let Some(disk) = SmallDisk::mount(&disk, 8000) else { return };
     sandbox.copy("run", "disk/run");
     fs::remove_file(sandbox.path("disk/run/run.lock")).unwrap();
-    disk.protect();
+    disk.make_read_only();
     assert_eq!(state_of(&json(&sandbox, &["list", "--dir", "disk"])[0]), ("disk/run", "ended"));
     for arguments in [
         ["trials", "RUN"].as_slice(),
@@ -152,12 +152,12 @@ fn a_run_where_nothing_can_be_written_is_read_and_answers() {
         &["predict", "RUN", "--data", "classes.csv"],
         &["verify", "RUN", "--trial", "1"],
     ] {
-        let of = |run| {
+        let output_for = |run| {
             let arguments: Vec<&str> =
                 arguments.iter().map(|word| if *word == "RUN" { run } else { *word }).collect();
             sandbox.wallaby(&arguments).finish().expect(0).out
         };
-        assert_eq!(of("disk/run"), of("run"), "{arguments:?}");
+        assert_eq!(output_for("disk/run"), output_for("run"), "{arguments:?}");
     }
     let best = json(&sandbox, &["best", "disk/run"]);
     assert_eq!(best["weights_blake3"], json(&sandbox, &["best", "run"])["weights_blake3"]);
@@ -176,7 +176,7 @@ fn a_run_that_was_killed_before_its_first_record_is_listed() {
 }
 
 #[test]
-fn show_tells_the_facts_of_a_run() {
+fn show_summarises_a_run() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let shown = json(&sandbox, &["show", "run"]);
@@ -188,18 +188,18 @@ fn show_tells_the_facts_of_a_run() {
     assert_eq!(shown["best"], json(&sandbox, &["best", "run"]));
     assert!(shown["sizes"]["whole"].as_u64() > shown["sizes"]["blobs"].as_u64(), "{shown}");
     let text = sandbox.wallaby(&["show", "run"]).finish().expect(0).out;
-    for words in [
+    for message in [
         "state     ended\n",
         "trials    6 × 3 epochs: 6 completed\n",
         "data      161 training rows in 4 partitions, 39 validation rows, 4 features, 3 classes\n",
         "space     learning_rate: 0.001 to 0.1, log\n",
     ] {
-        assert!(text.contains(words), "{words:?} is not in {text}");
+        assert!(text.contains(message), "{message:?} is not in {text}");
     }
 }
 
 #[test]
-fn trials_are_sorted_and_chosen_by_their_columns() {
+fn trials_are_sorted_and_filtered_by_column() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let rates = |arguments: &[&str]| -> Vec<f64> {
@@ -216,11 +216,11 @@ fn trials_are_sorted_and_chosen_by_their_columns() {
     chosen.sort_by(f64::total_cmp);
     assert_eq!(chosen, all[..3]);
     let none = sandbox.wallaby(&["trials", "run", "--where", "trial > 5"]).finish().expect(0);
-    none.complains("--where: 0 of 6 trials match");
+    none.expect_stderr("--where: 0 of 6 trials match");
 }
 
 #[test]
-fn trials_list_what_the_table_of_the_run_holds() {
+fn trials_command_matches_trials_csv() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let csv = sandbox.read("run/trials.csv");
@@ -244,7 +244,7 @@ fn trials_list_what_the_table_of_the_run_holds() {
 }
 
 #[test]
-fn hashes_are_the_same_for_people_and_for_scripts() {
+fn text_and_json_hashes_agree() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let hashes = json(&sandbox, &["hashes", "run"]);

@@ -17,8 +17,8 @@ const COLUMNS: NonZero<u16> = NonZero::new(80).unwrap();
 fn on_terminal(sandbox: &Sandbox, run: &str, arguments: &str) -> Option<Invocation> {
     if Command::new("script").arg("--version").output().is_err() {
         // Bypass the test's output capture, so that the skip is visible.
-        let words = b"SKIPPED: the live view on a terminal, as there is no `script` here\n";
-        std::io::stderr().write_all(words).unwrap();
+        let message = b"SKIPPED: the live view on a terminal, as there is no `script` here\n";
+        std::io::stderr().write_all(message).unwrap();
         return None;
     }
     let program = env!("CARGO_BIN_EXE_wallaby");
@@ -28,18 +28,18 @@ fn on_terminal(sandbox: &Sandbox, run: &str, arguments: &str) -> Option<Invocati
     );
     let arguments = ["-q", "-e", "-f", "-c", &inside, "/dev/null"];
     let invocation = Invocation::new(Path::new("script"), &sandbox.path(""), &arguments);
-    let invocation = invocation.variable("TERM", "xterm-256color").without("NO_COLOR");
-    Some(invocation.without("WALLABY_LOG").variable("SHELL", "/bin/sh"))
+    let invocation = invocation.env("TERM", "xterm-256color").env_remove("NO_COLOR");
+    Some(invocation.env_remove("WALLABY_LOG").env("SHELL", "/bin/sh"))
 }
 
-/// Waits until a frame shows `words`.
-fn await_frame(process: &mut Process, words: &str) {
+/// Waits until a frame shows `message`.
+fn await_frame(process: &mut Process, message: &str) {
     while let Some(line) = process.next_line() {
-        if line.contains(words) {
+        if line.contains(message) {
             return;
         }
     }
-    panic!("it ended before it showed {words:?}");
+    panic!("it ended before it showed {message:?}");
 }
 
 fn signal(sandbox: &Sandbox, name: &str) {
@@ -110,8 +110,8 @@ fn the_ranking_fits_the_terminal() {
     let table = finished.out.rsplit_once("\nrank ").unwrap().1;
     assert!(table.lines().all(|line| line.trim_end().chars().count() <= 80), "{table}");
     assert!(last_screen(&finished).contains("more columns in trials.csv\n"), "{table}");
-    let whole = sandbox.study("run", &[]).finish();
-    assert!(!whole.out.contains("more columns"), "{whole:#?}");
+    let piped = sandbox.study("run", &[]).finish();
+    assert!(!piped.out.contains("more columns"), "{piped:#?}");
 }
 
 #[test]
@@ -137,8 +137,8 @@ fn what_the_shell_writes_while_the_study_is_stopped_stays() {
     // `script` stops when its child does, and resumes the child when it is resumed itself.
     signal(&sandbox, "STOP");
     process.await_stopped();
-    let tell = format!("echo '[1]+  Stopped' > {}", sandbox.read("tty").trim());
-    assert!(Command::new("sh").args(["-c", &tell]).status().unwrap().success(), "{tell}");
+    let echo = format!("echo '[1]+  Stopped' > {}", sandbox.read("tty").trim());
+    assert!(Command::new("sh").args(["-c", &echo]).status().unwrap().success(), "{echo}");
     process.signal("CONT");
     let screen = last_screen(&process.finish().expect(0));
     assert!(screen.contains("[1]+  Stopped"), "{screen}");
@@ -160,7 +160,7 @@ fn a_second_signal_leaves_a_clean_terminal() {
 }
 
 #[test]
-fn a_process_that_dies_leaves_the_cursor_shown_and_below_its_last_frame_if_that_is_whole() {
+fn killed_process_leaves_the_cursor_visible_below_its_last_complete_frame() {
     let sandbox = Sandbox::new();
     for (faults, name) in [("delay:100", Some("KILL")), ("delay:100,abort:0:2", None)] {
         let run = name.unwrap_or("abort");
@@ -181,7 +181,7 @@ fn a_process_that_dies_leaves_the_cursor_shown_and_below_its_last_frame_if_that_
 }
 
 #[test]
-fn a_plain_manner_a_dumb_terminal_and_diagnostics_get_plain_lines() {
+fn plain_flag_dumb_terminal_and_logging_disable_the_live_view() {
     let sandbox = Sandbox::new();
     for (run, arguments, (name, value)) in [
         ("plain", "--plain", ("TERM", "xterm")),
@@ -189,7 +189,7 @@ fn a_plain_manner_a_dumb_terminal_and_diagnostics_get_plain_lines() {
         ("diagnostics", "", ("WALLABY_LOG", "off")),
     ] {
         let Some(invocation) = on_terminal(&sandbox, run, arguments) else { return };
-        let finished = invocation.variable(name, value).finish().expect(0);
+        let finished = invocation.env(name, value).finish().expect(0);
         assert!(!finished.out.contains('\x1b'), "{run}: {finished:#?}");
         assert!(finished.out.contains("  epoch 3/3  accuracy "), "{run}: {finished:#?}");
     }
@@ -199,7 +199,7 @@ fn a_plain_manner_a_dumb_terminal_and_diagnostics_get_plain_lines() {
 fn no_color_is_respected() {
     let sandbox = Sandbox::new();
     let Some(invocation) = on_terminal(&sandbox, "run", "") else { return };
-    let finished = invocation.variable("NO_COLOR", "1").faults("delay:20").finish().expect(0);
+    let finished = invocation.env("NO_COLOR", "1").faults("delay:20").finish().expect(0);
     assert!(finished.out.contains("slot 0  "), "{finished:#?}");
     let mut codes = finished.out.split("\x1b[").skip(1);
     assert!(codes.all(|code| code.trim_start_matches(|c: char| !c.is_alphabetic()).get(..1) != Some("m")));

@@ -19,15 +19,15 @@ fn a_run_continues_on_another_cpu_and_verify_checks_what_it_can() {
     first.kill();
     let resume = ["-cpu", "Nehalem", env!("CARGO_BIN_EXE_wallaby"), "resume", "run"];
     let resumed = Invocation::new(Path::new(QEMU), &sandbox.path(""), &resume).finish().expect(0);
-    resumed.complains("the numerics class changes after unit");
+    resumed.expect_stderr("the numerics class changes after unit");
 
     let shown = sandbox.wallaby(&["show", "run"]).finish().expect(0).out;
     assert!(shown.contains(&format!("100%, {} units", TRAINING_UNITS + 6 * 3)), "{shown}");
     assert_eq!(shown.matches(" from unit ").count(), 2, "{shown}");
     let verified = sandbox.wallaby(&["verify", "run"]).finish().expect(11).out;
-    for words in
+    for message in
         ["15 units, every bit equal", "trial 5: 0 units equal; not checked", "each follows"]
     {
-        assert!(verified.contains(words) && !verified.contains("DIFFERENT"), "{verified}");
+        assert!(verified.contains(message) && !verified.contains("DIFFERENT"), "{verified}");
     }
 }

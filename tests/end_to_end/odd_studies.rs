@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 #[test]
-fn one_of_everything_is_a_study() {
+fn smallest_possible_study_runs() {
     let sandbox = Sandbox::new();
     let one =
         ["--set", "budget.trials=1", "--set", "budget.epochs=1", "--set", "data.partitions=1"];
@@ -46,7 +46,7 @@ fn trials_without_a_search_space_differ_by_their_seeds() {
     let text = sandbox.read("study.toml");
     let space = text.lines().filter(|line| !line.starts_with("learning_rate"));
     sandbox.write("study.toml", space.collect::<Vec<_>>().join("\n"));
-    let hashes = sandbox.undisturbed(&[]);
+    let hashes = sandbox.baseline_hashes(&[]);
     let mut states: Vec<&str> = hashes.lines().filter_map(|line| line.split(' ').nth(2)).collect();
     states.sort_unstable();
     states.dedup();
@@ -56,7 +56,7 @@ fn trials_without_a_search_space_differ_by_their_seeds() {
 #[test]
 fn paths_with_spaces_and_other_alphabets_work_from_anywhere() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     sandbox.write("mit Leer/dätä/クラス 1.csv", sandbox.read("classes.csv"));
     let text = sandbox.read("study.toml").replace("classes.csv", "クラス 1.csv");
     sandbox.write("mit Leer/dätä/stüdy file.toml", text);
@@ -76,7 +76,7 @@ fn paths_with_spaces_and_other_alphabets_work_from_anywhere() {
 }
 
 #[test]
-fn a_run_folder_may_have_a_name_that_is_no_text() {
+fn run_folder_name_may_be_invalid_utf8() {
     let sandbox = Sandbox::new();
     let name = OsStr::from_bytes(b"run-\xff");
     sandbox.wallaby(&["run", "study.toml", "--run"]).argument(name).finish().expect(0);
@@ -84,9 +84,9 @@ fn a_run_folder_may_have_a_name_that_is_no_text() {
 }
 
 #[test]
-fn a_run_can_be_moved_and_goes_on() {
+fn moved_run_resumes() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     let mut process = sandbox.study("run", &["--json"]).faults("delay:5").start();
     process.await_event("epoch_finished");
     process.kill();

@@ -14,13 +14,13 @@ fn standardize_is_scaling_and_folder_is_the_base_of_the_path() {
         sandbox.run(run, &["--set", setting]);
         sandbox.hashes(run)
     };
-    let scaled = sandbox.undisturbed(&[]);
+    let scaled = sandbox.baseline_hashes(&[]);
     let unscaled = hashes("a", "data.scaling=none");
     assert_ne!(scaled, unscaled);
     assert_eq!(hashes("b", "data.standardize=false"), unscaled);
     assert_eq!(hashes("c", "data.standardize=true"), scaled);
     let both = ["--set", "data.standardize=true", "--set", "data.scaling=none"];
-    sandbox.study("d", &both).finish().expect(3).complains("conflicts with data.scaling");
+    sandbox.study("d", &both).finish().expect(3).expect_stderr("conflicts with data.scaling");
     sandbox.write("elsewhere/classes.csv", sandbox.read("classes.csv"));
     sandbox.write("classes.csv", "");
     assert_eq!(hashes("e", "data.folder=elsewhere"), scaled);

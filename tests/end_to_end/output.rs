@@ -13,7 +13,7 @@ fn quiet_shows_the_run_folder_and_nothing_else() {
 }
 
 #[test]
-fn every_line_of_json_is_an_event_and_together_they_tell_the_whole_run() {
+fn json_events_cover_the_whole_run() {
     let sandbox = Sandbox::new();
     let run = sandbox.run("run", &["--json"]);
     let events = run.events();
@@ -31,7 +31,7 @@ fn every_line_of_json_is_an_event_and_together_they_tell_the_whole_run() {
 }
 
 #[test]
-fn progress_only_grows_and_ends_at_all() {
+fn progress_is_monotonic_and_reaches_completion() {
     let run = Sandbox::new().run("run", &["--json"]);
     let done: Vec<f64> = run
         .events_named("epoch_finished")
@@ -43,7 +43,7 @@ fn progress_only_grows_and_ends_at_all() {
 }
 
 #[test]
-fn nothing_it_writes_steers_a_terminal() {
+fn piped_output_has_no_escape_codes() {
     let sandbox = Sandbox::new();
     sandbox.write("wrong.toml", "[study]\nname = 3\n");
     for arguments in [
@@ -66,21 +66,21 @@ fn nothing_it_writes_steers_a_terminal() {
 }
 
 #[test]
-fn a_reader_that_goes_away_does_not_stop_the_study() {
+fn closed_pipe_does_not_stop_the_study() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
-    for manner in [[].as_slice(), &["--json"]] {
-        let run = format!("run{}", manner.len());
-        let mut process = sandbox.study(&run, manner).faults("delay:2").start();
+    let expected = sandbox.baseline_hashes(&[]);
+    for mode_flags in [[].as_slice(), &["--json"]] {
+        let run = format!("run{}", mode_flags.len());
+        let mut process = sandbox.study(&run, mode_flags).faults("delay:2").start();
         process.next_line();
-        process.hang_up();
+        process.close_stdout();
         process.finish().expect(0);
         assert_eq!(sandbox.hashes(&run), expected);
     }
 }
 
 #[test]
-fn a_wrong_command_line_is_told_with_the_right_one() {
+fn usage_errors_exit_with_2_and_mention_help() {
     let sandbox = Sandbox::new();
     for arguments in [
         [].as_slice(),
@@ -92,14 +92,14 @@ fn a_wrong_command_line_is_told_with_the_right_one() {
         &["simulate"],
         &["simulate", "--seeds", "0"],
     ] {
-        let refused = sandbox.wallaby(arguments).finish();
-        assert_eq!(refused.code(), Some(2), "{arguments:?}: {refused:#?}");
-        assert!(refused.err.contains("--help"), "{arguments:?}: {refused:#?}");
+        let rejected = sandbox.wallaby(arguments).finish();
+        assert_eq!(rejected.code(), Some(2), "{arguments:?}: {rejected:#?}");
+        assert!(rejected.err.contains("--help"), "{arguments:?}: {rejected:#?}");
     }
 }
 
 #[test]
-fn simulated_histories_keep_their_promises() {
+fn simulation_finds_no_invariant_violation() {
     let simulated = Sandbox::new().wallaby(&["simulate", "--seeds", "50"]).finish().expect(0);
     assert!(simulated.out.starts_with("50 clusters"), "{}", simulated.out);
     assert!(simulated.out.ends_with("0 broke a promise\n"), "{}", simulated.out);
@@ -127,8 +127,8 @@ fn a_study_file_may_come_from_standard_input() {
         Invocation::new(Path::new("sh"), &sandbox.path(""), &["-c", &command]).finish()
     };
     let toml = through_a_pipe(&sandbox.read("study.toml")).expect(0);
-    let understood: Json = serde_json::from_str(&toml.out).unwrap();
-    assert_eq!(understood["target"], "label");
+    let checked: Json = serde_json::from_str(&toml.out).unwrap();
+    assert_eq!(checked["target"], "label");
     let json = r#"{"data": {"path": "classes.csv", "target": "label"}, "budget": {"trials": 0}}"#;
-    through_a_pipe(json).expect(3).complains("study.json:1: budget.trials = 0");
+    through_a_pipe(json).expect(3).expect_stderr("study.json:1: budget.trials = 0");
 }

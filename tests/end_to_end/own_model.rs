@@ -12,7 +12,7 @@ fn program() -> PathBuf {
 }
 
 #[test]
-fn a_network_of_ones_own_is_searched_like_any_other() {
+fn user_defined_family_is_searched_like_a_built_in_one() {
     let sandbox = Sandbox::new();
     let study =
         sandbox.read("study.toml").replace("hidden = [8]", "family = \"residual\"\nwidth = 8");
@@ -25,8 +25,8 @@ fn a_network_of_ones_own_is_searched_like_any_other() {
     assert!(best.contains("residual"), "{best}");
 
     // The stock binary rejects the study file, but can still read the run.
-    let refused = sandbox.study("other", &[]).finish().expect(3);
-    refused.complains(
+    let rejected = sandbox.study("other", &[]).finish().expect(3);
+    rejected.expect_stderr(
         "model.family = \"residual\": expected one of cnn, command, function, linear, mlp",
     );
     sandbox.hashes("run");

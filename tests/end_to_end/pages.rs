@@ -35,10 +35,10 @@ pub(crate) fn parts(page: &str) -> (String, String) {
 
 /// Asserts that a page's generated part equals the given text, or rewrites it if
 /// `WALLABY_WRITE_PAGES` is set.
-pub(crate) fn compare(page: &str, said: &str) {
+pub(crate) fn compare(page: &str, generated: &str) {
     let (head, old) = parts(page);
     if std::env::var_os("WALLABY_WRITE_PAGES").is_some() {
-        fs::write(path(page), format!("{head}{MARK}{said}")).unwrap();
+        fs::write(path(page), format!("{head}{MARK}{generated}")).unwrap();
         return;
     }
     let lines = |sign: &str, a: &str, b: &str| {
@@ -47,11 +47,11 @@ pub(crate) fn compare(page: &str, said: &str) {
         lines.map(|line| format!("{sign} {line}\n")).collect::<String>()
     };
     assert!(
-        old == said,
+        old == generated,
         "docs/{page} (-) is not what the program says (+):\n{}{}\nif that is better, write it: \
          WALLABY_WRITE_PAGES=1 cargo test --release --test end_to_end documented",
-        lines("-", &old, said),
-        lines("+", said, &old),
+        lines("-", &old, generated),
+        lines("+", generated, &old),
     );
 }
 
@@ -69,12 +69,13 @@ fn help(sandbox: &Sandbox, command: &str) -> String {
     let arguments: Vec<&str> = command.split(' ').skip(1).chain(["--help"]).collect();
     let text = sandbox.wallaby(&arguments).finish().expect(0).out;
     assert!(command == "wallaby" || text.contains("\nExample:\n  wallaby"), "{text}");
-    let (_, under) = text.split_once("\nCommands:\n").unwrap_or_default();
-    let names = under.lines().take_while(|line| !line.is_empty());
+    let (_, commands_section) = text.split_once("\nCommands:\n").unwrap_or_default();
+    let names = commands_section.lines().take_while(|line| !line.is_empty());
     let names = names.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let names = names.filter(|name| !["", "help"].contains(name));
-    let under: String = names.map(|name| help(sandbox, &format!("{command} {name}"))).collect();
-    format!("\n## {command}\n\n```text\n{}\n```\n{under}", text.trim_end())
+    let subcommand_help: String =
+        names.map(|name| help(sandbox, &format!("{command} {name}"))).collect();
+    format!("\n## {command}\n\n```text\n{}\n```\n{subcommand_help}", text.trim_end())
 }
 
 #[test]
@@ -84,9 +85,9 @@ fn every_key_of_a_study_is_documented() {
     let programs: Vec<_> = families.extract_if(.., |family| family.program.is_some()).collect();
     assert_eq!(programs.len(), 4);
     let names: Vec<&str> = families.iter().map(|family| family.name).collect();
-    let parse = |more: Option<String>| {
-        let given: Vec<String> = ["data.path=x".to_owned()].into_iter().chain(more).collect();
-        StudyFile::parse("", "study.toml", &given, &families)
+    let parse = |extra: Option<String>| {
+        let overrides: Vec<String> = ["data.path=x".to_owned()].into_iter().chain(extra).collect();
+        StudyFile::parse("", "study.toml", &overrides, &families)
     };
     let defaults: Json = serde_json::from_str(&parse(None).unwrap().canonical()).unwrap();
     let mut text = "\n".to_owned() + &table("Key");
@@ -104,7 +105,7 @@ fn every_key_of_a_study_is_documented() {
             let default = match key.as_str() {
                 "search.sampler" => "`auto`".to_owned(),
                 key if VARYING_DEFAULTS.contains(&key) => String::new(),
-                _ => shown(&defaults[section][name]),
+                _ => format_default(&defaults[section][name]),
             };
             text += &format!("| `{key}` | {expected} | {default} | {meaning} |\n");
         }
@@ -114,9 +115,11 @@ fn every_key_of_a_study_is_documented() {
     }
     text += "\n## Parameters of models\n\n| Parameter | Value | Default | Families | Meaning |\n|---|---|---|---|---|\n";
     let parameters = families.iter().flat_map(|family| &family.parameters);
-    let parameters: BTreeMap<_, _> = parameters.map(|it| (it.name, it)).collect();
+    let parameters: BTreeMap<_, _> =
+        parameters.map(|parameter| (parameter.name, parameter)).collect();
     for (name, parameter) in parameters {
-        let has = |family: &&Declared| family.parameters.iter().any(|own| own.name == name);
+        let has =
+            |family: &&Declared| family.parameters.iter().any(|declared| declared.name == name);
         let having: Vec<&str> = families.iter().filter(has).map(|family| family.name).collect();
         let others = families.iter().filter(|family| !having.contains(&family.name));
         let others: Vec<&str> = others.map(|family| family.name).collect();
@@ -182,7 +185,7 @@ fn table(first: &str) -> String {
 }
 
 /// A default in study file syntax; empty if there is none.
-fn shown(default: &Json) -> String {
+fn format_default(default: &Json) -> String {
     match default.get("name").unwrap_or(default) {
         Json::Null => String::new(),
         Json::Object(empty) if empty.is_empty() => String::new(),

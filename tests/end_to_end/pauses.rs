@@ -12,9 +12,9 @@ fn is_requested_pause(record: &Record) -> bool {
 }
 
 #[test]
-fn a_signal_pauses_in_order_and_says_how_to_go_on() {
+fn signal_pauses_gracefully_and_prints_how_to_resume() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     for signal in ["INT", "TERM"] {
         let mut process = sandbox.study(signal, &["--json"]).faults("delay:20").start();
         process.await_event("unit_committed");
@@ -22,7 +22,7 @@ fn a_signal_pauses_in_order_and_says_how_to_go_on() {
         let paused = process.finish().expect(12);
         assert_eq!(paused.events_named("study_paused")[0]["cause"], "requested");
         assert_eq!(paused.events().last().unwrap()["phase"], "paused");
-        let paused = paused.complains(&format!("`wallaby resume {signal}` resumes it"));
+        let paused = paused.expect_stderr(&format!("`wallaby resume {signal}` resumes it"));
         let record = RunRecord::read(&sandbox.path(signal));
         assert!(is_requested_pause(record.records.last().unwrap()), "{paused:#?}");
 
@@ -34,7 +34,7 @@ fn a_signal_pauses_in_order_and_says_how_to_go_on() {
 }
 
 #[test]
-fn a_hang_up_does_not_touch_a_run_that_was_told_to_ignore_it() {
+fn sighup_is_ignored_under_nohup() {
     let sandbox = Sandbox::new();
     let program = env!("CARGO_BIN_EXE_wallaby");
     let arguments = [program, "run", "study.toml", "--run", "run", "--json"];
@@ -58,14 +58,14 @@ fn a_paused_run_has_its_results_so_far() {
 }
 
 #[test]
-fn a_second_signal_leaves_at_once_and_resumes() {
+fn second_signal_exits_at_once_and_the_run_resumes() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     // Units so long that the pause would outlast every timeout.
     let mut process = sandbox.study("run", &["--json"]).faults("delay:600000").start();
     process.await_event("trial_proposed");
     process.signal("INT");
-    process.await_complaint("interrupt again to exit immediately");
+    process.await_stderr("interrupt again to exit immediately");
     process.signal("INT");
     process.finish().expect(130);
     let record = RunRecord::read(&sandbox.path("run"));
@@ -75,17 +75,17 @@ fn a_second_signal_leaves_at_once_and_resumes() {
 }
 
 #[test]
-fn another_process_pauses_a_run_or_ends_it() {
+fn another_process_can_pause_or_cancel_a_run() {
     let sandbox = Sandbox::new();
-    for (order, code) in [("pause", 12), ("cancel", 16)] {
-        let mut process = sandbox.study(order, &["--json"]).faults("delay:20").start();
+    for (command, code) in [("pause", 12), ("cancel", 16)] {
+        let mut process = sandbox.study(command, &["--json"]).faults("delay:20").start();
         process.await_event("unit_committed");
-        sandbox.wallaby(&[order, order]).finish().expect(0);
+        sandbox.wallaby(&[command, command]).finish().expect(0);
         process.finish().expect(code);
-        let refused = sandbox.wallaby(&[order, order]).finish().expect(2);
-        refused.complains(&format!("{order} is not running"));
+        let rejected = sandbox.wallaby(&[command, command]).finish().expect(2);
+        rejected.expect_stderr(&format!("{command} is not running"));
         assert!(
-            sandbox.list(&format!("{order}/orders")).is_empty(),
+            sandbox.list(&format!("{command}/orders")).is_empty(),
             "nothing waits for the next run"
         );
     }

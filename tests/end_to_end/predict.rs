@@ -17,11 +17,11 @@ fn predict(sandbox: &Sandbox, run: &str, data: &str) -> String {
 }
 
 /// The fraction of predictions that equal the label in the last column.
-fn accuracy(answers: &str, data: &str) -> f64 {
-    let answers = rows(answers);
+fn accuracy(predictions: &str, data: &str) -> f64 {
+    let predictions = rows(predictions);
     let data = rows(data);
-    assert_eq!(answers.len(), data.len());
-    let right = answers.iter().zip(&data).filter(|(a, d)| a[0] == d[d.len() - 1]).count();
+    assert_eq!(predictions.len(), data.len());
+    let right = predictions.iter().zip(&data).filter(|(a, d)| a[0] == d[d.len() - 1]).count();
     right as f64 / data.len() as f64
 }
 
@@ -35,14 +35,18 @@ fn reordered(csv: &str, order: &[usize]) -> String {
 }
 
 #[test]
-fn the_digits_it_learnt_from_are_read_as_well_as_it_said() {
+fn digit_accuracy_matches_the_validation_score() {
     let sandbox = Sandbox::new();
     sandbox.wallaby(&["run", DIGITS, "--set", "budget.trials=4"]).finish().expect(0);
-    let answers = rows(&predict(&sandbox, "runs/digits-1", DIGITS_DATA));
+    let predictions = rows(&predict(&sandbox, "runs/digits-1", DIGITS_DATA));
     let unpacked = unpack(DIGITS_DATA);
     let labels: Vec<&str> = unpacked.lines().map(|line| line.rsplit(',').next().unwrap()).collect();
-    assert_eq!(answers.len(), labels.len());
-    let right = answers.iter().zip(&labels).filter(|(answer, label)| &answer[0] == **label).count();
+    assert_eq!(predictions.len(), labels.len());
+    let right = predictions
+        .iter()
+        .zip(&labels)
+        .filter(|(prediction, label)| &prediction[0] == **label)
+        .count();
     let best = RunRecord::read(&sandbox.path("runs/digits-1")).study.best().unwrap().1.value;
     let accuracy = right as f64 / labels.len() as f64;
     assert!(accuracy > best - 0.01, "{accuracy}, but {best} when it was measured");
@@ -54,23 +58,23 @@ fn unpack(path: &str) -> String {
 }
 
 #[test]
-fn answers_are_a_class_and_probabilities_that_sum_to_one() {
+fn predictions_are_a_class_and_probabilities_that_sum_to_one() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
-    let answers = predict(&sandbox, "run", "classes.csv");
+    let predictions = predict(&sandbox, "run", "classes.csv");
     let head = "class,probability_class-0,probability_class-1,probability_class-2\n";
-    assert!(answers.starts_with(head), "{answers}");
-    for row in rows(&answers) {
+    assert!(predictions.starts_with(head), "{predictions}");
+    for row in rows(&predictions) {
         let parts: Vec<f64> = row.iter().skip(1).map(|cell| cell.parse().unwrap()).collect();
         assert!((parts.iter().sum::<f64>() - 1.0).abs() < 1e-5, "{row:?}");
         let best = (0..3).max_by(|a, b| parts[*a].total_cmp(&parts[*b])).unwrap();
         assert_eq!(row[0], format!("class-{best}"));
     }
-    assert!(accuracy(&answers, &sandbox.read("classes.csv")) > 0.7);
+    assert!(accuracy(&predictions, &sandbox.read("classes.csv")) > 0.7);
 }
 
 #[test]
-fn columns_may_lie_in_any_order_and_the_target_may_be_absent() {
+fn column_order_is_irrelevant_and_the_target_is_optional() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let expected = predict(&sandbox, "run", "classes.csv");
@@ -82,22 +86,22 @@ fn columns_may_lie_in_any_order_and_the_target_may_be_absent() {
 }
 
 #[test]
-fn columns_that_do_not_fit_are_named() {
+fn invalid_columns_are_reported() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
-    let refused = |csv: &str| {
+    let rejected = |csv: &str| {
         sandbox.write("new.csv", csv);
         sandbox.wallaby(&["predict", "run", "--data", "new.csv"]).finish().expect(4)
     };
-    refused("a,b,d\n1,2,3\n").complains("new.csv: no column c, expected every feature column");
-    refused("a,b,c,d\n1,2,x,4\n").complains("new.csv:2 (\"x\")");
-    refused("a,b,c,d\n").complains("has columns but no rows");
+    rejected("a,b,d\n1,2,3\n").expect_stderr("new.csv: no column c, expected every feature column");
+    rejected("a,b,c,d\n1,2,x,4\n").expect_stderr("new.csv:2 (\"x\")");
+    rejected("a,b,c,d\n").expect_stderr("has columns but no rows");
     let missing = sandbox.wallaby(&["predict", "run", "--data", "no.csv"]).finish().expect(4);
-    missing.complains("no.csv: no such file");
+    missing.expect_stderr("no.csv: no such file");
 }
 
 #[test]
-fn values_come_in_the_units_of_the_target() {
+fn regression_predictions_are_in_the_units_of_the_target() {
     let sandbox = Sandbox::new();
     let row = |row: usize| {
         let x = noise(row, 0);
@@ -108,19 +112,19 @@ fn values_come_in_the_units_of_the_target() {
     let set =
         ["--set", "data.path=line.csv", "--set", "data.target=y", "--set", "budget.epochs=40"];
     sandbox.run("run", &set);
-    let answers = predict(&sandbox, "run", "line.csv");
-    assert!(answers.starts_with("value\n"), "{answers}");
-    let error = |(answer, row): (&csv::StringRecord, &csv::StringRecord)| {
-        (answer[0].parse::<f64>().unwrap() - row[2].parse::<f64>().unwrap()).abs()
+    let predictions = predict(&sandbox, "run", "line.csv");
+    assert!(predictions.starts_with("value\n"), "{predictions}");
+    let error = |(prediction, row): (&csv::StringRecord, &csv::StringRecord)| {
+        (prediction[0].parse::<f64>().unwrap() - row[2].parse::<f64>().unwrap()).abs()
     };
-    let answers = rows(&answers);
+    let predictions = rows(&predictions);
     let data = rows(&data);
-    let errors: f64 = answers.iter().zip(&data).map(error).sum();
+    let errors: f64 = predictions.iter().zip(&data).map(error).sum();
     assert!(errors / 200.0 < 20.0, "mean error {}", errors / 200.0);
 }
 
 #[test]
-fn a_lost_model_is_trained_again_and_answers_the_same() {
+fn lost_model_is_retrained_and_predicts_the_same() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let expected = predict(&sandbox, "run", "classes.csv");
@@ -128,55 +132,56 @@ fn a_lost_model_is_trained_again_and_answers_the_same() {
     flip_byte(&record.blob(record.study.best().unwrap().1.state), 100);
     let again = sandbox.wallaby(&["predict", "run", "--data", "classes.csv"]).finish().expect(0);
     assert_eq!(again.out, expected);
-    again.complains("is trained again from the journal");
+    again.expect_stderr("is trained again from the journal");
 }
 
 #[test]
-fn answers_may_go_to_a_file() {
+fn predictions_can_be_written_to_a_file() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let arguments = ["predict", "run", "--data", "classes.csv", "--out", "answers.csv"];
-    let told = sandbox.wallaby(&arguments).finish().expect(0);
-    assert_eq!(told.out, "");
+    let output = sandbox.wallaby(&arguments).finish().expect(0);
+    assert_eq!(output.out, "");
     assert_eq!(sandbox.read("answers.csv"), predict(&sandbox, "run", "classes.csv"));
-    told.complains("200 predictions written to answers.csv");
+    output.expect_stderr("200 predictions written to answers.csv");
 }
 
 #[test]
-fn answers_never_take_the_place_of_their_rows() {
+fn predictions_never_overwrite_the_input() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let before = sandbox.read("classes.csv");
     for out in ["classes.csv", "./classes.csv", "run/../classes.csv"] {
-        let refused = sandbox.wallaby(&["predict", "run", "--data", "classes.csv", "--out", out]);
-        refused.finish().expect(2).complains("is the file of --data");
+        let rejected = sandbox.wallaby(&["predict", "run", "--data", "classes.csv", "--out", out]);
+        rejected.finish().expect(2).expect_stderr("is the file of --data");
         assert_eq!(sandbox.read("classes.csv"), before);
     }
 }
 
 #[test]
-fn an_answer_that_is_no_number_is_told_with_its_cell() {
+fn non_finite_prediction_is_reported_with_its_cell() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     sandbox.write("new.csv", "a,b,c,d\n1,2,3,4\n1,2,1e300,4\n");
-    let refused = sandbox.wallaby(&["predict", "run", "--data", "new.csv"]).finish().expect(4);
-    assert_eq!(refused.out, "");
-    refused.complains("new.csv:3: the model has no finite prediction for this row; its c is far");
+    let rejected = sandbox.wallaby(&["predict", "run", "--data", "new.csv"]).finish().expect(4);
+    assert_eq!(rejected.out, "");
+    rejected
+        .expect_stderr("new.csv:3: the model has no finite prediction for this row; its c is far");
 }
 
 #[test]
-fn two_features_of_one_name_are_told_apart() {
+fn duplicate_feature_names_are_disambiguated() {
     let sandbox = Sandbox::new();
     let data = sandbox.read("classes.csv").replacen("a,b,c,d,", "a,b,a,d,", 1);
     sandbox.write("classes.csv", &data);
     sandbox.run("run", &[]);
-    let answers = predict(&sandbox, "run", "classes.csv");
+    let predictions = predict(&sandbox, "run", "classes.csv");
     sandbox.write("new.csv", data.replacen("a,b,a,d,", "a,b,a_2,d,", 1));
-    assert_eq!(predict(&sandbox, "run", "new.csv"), answers);
+    assert_eq!(predict(&sandbox, "run", "new.csv"), predictions);
 }
 
 #[test]
-fn a_target_by_number_is_known_by_its_name_in_training() {
+fn target_given_by_index_is_matched_by_its_training_name() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &["--set", "data.target=-1"]);
     let expected = predict(&sandbox, "run", "classes.csv");
@@ -191,14 +196,14 @@ fn a_target_by_number_is_known_by_its_name_in_training() {
 }
 
 #[test]
-fn a_run_without_a_result_has_no_answers() {
+fn run_without_a_result_cannot_predict() {
     let sandbox = Sandbox::new();
     let mut process = sandbox.study("run", &["--json"]).faults("delay:600000").start();
     process.await_event("trial_proposed");
     let arguments = ["predict", "run", "--data", "classes.csv"];
-    sandbox.wallaby(&arguments).finish().expect(6).complains("in use by process");
+    sandbox.wallaby(&arguments).finish().expect(6).expect_stderr("in use by process");
     process.kill();
-    sandbox.wallaby(&arguments).finish().expect(9).complains("no trial of run has a result");
+    sandbox.wallaby(&arguments).finish().expect(9).expect_stderr("no trial of run has a result");
 }
 
 #[test]

@@ -41,13 +41,13 @@ impl Invocation {
     }
 
     /// Sets an environment variable.
-    pub(crate) fn variable(mut self, name: &str, value: &str) -> Self {
+    pub(crate) fn env(mut self, name: &str, value: &str) -> Self {
         self.0.env(name, value);
         self
     }
 
     /// Removes an environment variable.
-    pub(crate) fn without(mut self, name: &str) -> Self {
+    pub(crate) fn env_remove(mut self, name: &str) -> Self {
         self.0.env_remove(name);
         self
     }
@@ -63,7 +63,7 @@ impl Invocation {
         let mut child = self.0.spawn().unwrap();
         let out = lines_of(child.stdout.take().unwrap());
         let err = lines_of(child.stderr.take().unwrap());
-        Process { child, out: Some(out), err, seen: String::new(), complaints: String::new() }
+        Process { child, out: Some(out), err, stdout: String::new(), stderr: String::new() }
     }
 
     /// Runs the process to completion.
@@ -93,8 +93,8 @@ pub(crate) struct Process {
     child: Child,
     out: Option<Receiver<String>>,
     err: Receiver<String>,
-    seen: String,
-    complaints: String,
+    stdout: String,
+    stderr: String,
 }
 
 impl Process {
@@ -105,7 +105,7 @@ impl Process {
     /// The next line of standard output, or `None` at its end.
     pub(crate) fn next_line(&mut self) -> Option<String> {
         let line = next(self.out.as_ref().expect("nobody hung up"), Instant::now() + DEADLINE)?;
-        self.seen += &line;
+        self.stdout += &line;
         Some(line)
     }
 
@@ -121,31 +121,31 @@ impl Process {
                 return event;
             }
         }
-        panic!("it ended before {name}: {}", self.seen);
+        panic!("it ended before {name}: {}", self.stdout);
     }
 
-    /// Reads standard error up to the next line that contains `words`.
-    pub(crate) fn await_complaint(&mut self, words: &str) {
+    /// Reads standard error up to the next line that contains `needle`.
+    pub(crate) fn await_stderr(&mut self, needle: &str) {
         while let Some(line) = next(&self.err, Instant::now() + DEADLINE) {
-            self.complaints += &line;
-            if line.contains(words) {
+            self.stderr += &line;
+            if line.contains(needle) {
                 return;
             }
         }
-        panic!("it ended before {words:?}: {}", self.complaints);
+        panic!("it ended before {needle:?}: {}", self.stderr);
     }
 
     /// Reads standard output for `span`, or until it ends.
-    pub(crate) fn watch(&mut self, span: Duration) {
+    pub(crate) fn read_for(&mut self, span: Duration) {
         let until = Instant::now() + span;
         let lines = self.out.as_ref().expect("nobody hung up");
         while let Ok(line) = lines.recv_timeout(until.saturating_duration_since(Instant::now())) {
-            self.seen += &line;
+            self.stdout += &line;
         }
     }
 
     /// Closes the read end of standard output.
-    pub(crate) fn hang_up(&mut self) {
+    pub(crate) fn close_stdout(&mut self) {
         self.out = None;
     }
 
@@ -172,15 +172,15 @@ impl Process {
     pub(crate) fn finish(mut self) -> Finished {
         let until = Instant::now() + DEADLINE;
         while let Some(line) = self.out.as_ref().and_then(|lines| next(lines, until)) {
-            self.seen += &line;
+            self.stdout += &line;
         }
         while let Some(line) = next(&self.err, until) {
-            self.complaints += &line;
+            self.stderr += &line;
         }
         // Both streams are closed, so the process is exiting.
         let status = self.child.wait().unwrap();
-        let out = std::mem::take(&mut self.seen);
-        let err = std::mem::take(&mut self.complaints);
+        let out = std::mem::take(&mut self.stdout);
+        let err = std::mem::take(&mut self.stderr);
         Finished { status, out, err }
     }
 }
@@ -236,10 +236,10 @@ impl Finished {
         self
     }
 
-    /// Asserts that standard error contains `words`.
+    /// Asserts that standard error contains `needle`.
     #[track_caller]
-    pub(crate) fn complains(self, words: &str) -> Self {
-        assert!(self.err.contains(words), "{words:?} is not in {self:#?}");
+    pub(crate) fn expect_stderr(self, needle: &str) -> Self {
+        assert!(self.err.contains(needle), "{needle:?} is not in {self:#?}");
         self
     }
 

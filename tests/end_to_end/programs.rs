@@ -7,7 +7,7 @@ mod failures;
 mod resources;
 mod values;
 
-use crate::dev_cluster::Dev;
+use crate::dev_cluster::DevCluster;
 use crate::process::Finished;
 use crate::raw_data;
 use crate::sandbox::Sandbox;
@@ -33,8 +33,8 @@ fn project(model: &str, keys: &[&str], script: &str) -> Sandbox {
     sandbox
 }
 
-fn run(sandbox: &Sandbox, folder: &str, more: &[&str]) -> Finished {
-    sandbox.wallaby(&[&["run", "study.toml", "--run", folder], more].concat()).finish()
+fn run(sandbox: &Sandbox, folder: &str, extra: &[&str]) -> Finished {
+    sandbox.wallaby(&[&["run", "study.toml", "--run", folder], extra].concat()).finish()
 }
 
 fn shown(sandbox: &Sandbox, run: &str) -> Json {
@@ -43,26 +43,26 @@ fn shown(sandbox: &Sandbox, run: &str) -> Json {
 
 #[track_caller]
 fn eventually(condition: impl Fn() -> bool) {
-    let began = Instant::now();
+    let started = Instant::now();
     while !condition() {
-        assert!(began.elapsed() < Duration::from_secs(60), "it never happened");
+        assert!(started.elapsed() < Duration::from_secs(60), "it never happened");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
 fn best(sandbox: &Sandbox, run: &str) -> Json {
-    let told = sandbox.wallaby(&["best", run, "--json"]).finish().expect(0);
-    serde_json::from_str(&told.out).unwrap()
+    let output = sandbox.wallaby(&["best", run, "--json"]).finish().expect(0);
+    serde_json::from_str(&output.out).unwrap()
 }
 
 #[test]
-fn the_arguments_of_a_script_are_searched_and_its_epochs_stopped() {
+fn script_arguments_are_searched_and_trials_pruned() {
     let sandbox = Sandbox::new();
     sandbox.wallaby(&["run", &example("train.toml"), "--run", "run"]).finish().expect(0);
     let best = best(&sandbox, "run");
     assert!(best["objective"].as_f64().unwrap() < 0.02);
-    let given: Vec<_> = best["config"].as_object().unwrap().keys().collect();
-    assert_eq!(given, ["hidden", "lr"]);
+    let parameters: Vec<_> = best["config"].as_object().unwrap().keys().collect();
+    assert_eq!(parameters, ["hidden", "lr"]);
     let trials = std::fs::read_to_string(sandbox.path("run/trials.csv")).unwrap();
     assert!(trials.contains("stopped") && trials.contains("completed"), "{trials}");
     let log = sandbox.wallaby(&["logs", "run", "0", "--follow"]).finish().expect(0).out;
@@ -74,26 +74,26 @@ fn the_arguments_of_a_script_are_searched_and_its_epochs_stopped() {
 }
 
 #[test]
-fn whoever_has_a_configuration_tried_cannot_change_what_runs() {
+fn enqueue_cannot_change_the_command_or_leave_the_search_space() {
     let sandbox = Sandbox::new();
     sandbox.wallaby(&["run", &example("train.toml"), "--run", "run"]).finish().expect(0);
-    for (given, why) in [
+    for (assignment, expected) in [
         ("command=touch it", "is not searched, expected one of hidden, lr"),
         ("folder=/etc", "is not searched"),
         ("lr=0.1; touch it", "expected a value within search.space"),
         ("hidden=1000", "expected a value within search.space"),
     ] {
-        let refused = sandbox.wallaby(&["enqueue", "run", given]).finish().expect(2);
-        refused.complains(why);
+        let rejected = sandbox.wallaby(&["enqueue", "run", assignment]).finish().expect(2);
+        rejected.expect_stderr(expected);
     }
     sandbox.wallaby(&["enqueue", "run", "lr=0.25", "hidden=3"]).finish().expect(0);
 }
 
 #[test]
-fn a_function_is_searched_and_goes_on_after_a_kill() {
+fn function_is_searched_and_resumes_after_a_kill() {
     let sandbox = Sandbox::new();
     let study = example("objective.toml");
-    let run = |more: &[&str]| sandbox.wallaby(&[&["run", &study, "--run", "run"], more].concat());
+    let run = |extra: &[&str]| sandbox.wallaby(&[&["run", &study, "--run", "run"], extra].concat());
     let mut first = run(&["--json"]).start();
     first.await_event("unit_committed");
     first.kill();
@@ -101,15 +101,16 @@ fn a_function_is_searched_and_goes_on_after_a_kill() {
     assert!(best(&sandbox, "run")["objective"].as_f64().unwrap() < 0.01);
 }
 
-/// The number of processes that have `word` among their arguments.
-fn running(word: &str) -> usize {
+/// The number of processes that have `argument` among their arguments.
+fn running(argument: &str) -> usize {
     let folders = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let lines = folders.filter_map(|it| std::fs::read_to_string(it.path().join("cmdline")).ok());
-    lines.filter(|line| line.split('\0').any(|part| part == word)).count()
+    let lines =
+        folders.filter_map(|entry| std::fs::read_to_string(entry.path().join("cmdline")).ok());
+    lines.filter(|line| line.split('\0').any(|part| part == argument)).count()
 }
 
 #[test]
-fn nothing_is_left_of_a_program_when_wallaby_is_killed() {
+fn no_child_process_survives_when_wallaby_is_killed() {
     let sandbox = Sandbox::new();
     // The program is suspended between epochs, and has a child in a separate session.
     let command =
@@ -124,47 +125,47 @@ fn nothing_is_left_of_a_program_when_wallaby_is_killed() {
     }
     assert!(running("271828") > 0);
     first.kill();
-    let began = Instant::now();
+    let started = Instant::now();
     while running("271828") > 0 {
-        assert!(began.elapsed() < Duration::from_secs(30), "something is left");
+        assert!(started.elapsed() < Duration::from_secs(30), "something is left");
         std::thread::yield_now();
     }
 }
 
 #[test]
-fn a_function_that_fails_says_where() {
+fn failing_function_reports_its_location() {
     let sandbox = Sandbox::new();
     let script = "def objective(config):\n    raise ValueError('no such file')\n";
     std::fs::write(sandbox.path("bad.py"), script).unwrap();
     let study = "[model]\nfunction = \"bad.py:objective\"\n[objective]\nmetric = \"loss\"\n\
                  [budget]\ntrials = 1\n";
     std::fs::write(sandbox.path("bad.toml"), study).unwrap();
-    let told = sandbox.wallaby(&["run", "bad.toml", "--run", "run"]).finish();
-    assert!(told.err.contains("ValueError: no such file ("), "{}", told.err);
-    assert!(told.err.contains("bad.py, line 2)"), "{}", told.err);
+    let output = sandbox.wallaby(&["run", "bad.toml", "--run", "run"]).finish();
+    assert!(output.err.contains("ValueError: no such file ("), "{}", output.err);
+    assert!(output.err.contains("bad.py, line 2)"), "{}", output.err);
 }
 
 #[test]
-fn what_a_program_does_not_have_is_told_before_it_runs() {
+fn incomplete_program_study_is_rejected_before_it_runs() {
     let sandbox = Sandbox::new();
-    let refused = |study: &str, words: &str| {
+    let rejected = |study: &str, needle: &str| {
         std::fs::write(sandbox.path("odd.toml"), study).unwrap();
-        sandbox.wallaby(&["check", "odd.toml"]).finish().expect(3).complains(words);
+        sandbox.wallaby(&["check", "odd.toml"]).finish().expect(3).expect_stderr(needle);
     };
     let model = "[model]\ncommand = \"true\"\n";
-    refused(model, "objective.metric: missing, expected the name of a metric");
+    rejected(model, "objective.metric: missing, expected the name of a metric");
     let odd = format!("{model}[objective]\nmetric = \"reward\"\n");
-    refused(&odd, "objective.direction: missing, expected maximize or minimize");
+    rejected(&odd, "objective.direction: missing, expected maximize or minimize");
     let data = format!("{model}[data]\npath = \"a.csv\"\n[objective]\nmetric = \"loss\"\n");
-    refused(&data, "data: has no effect because model.command loads its own data");
-    refused(
+    rejected(&data, "data: has no effect because model.command loads its own data");
+    rejected(
         "[model]\nfamily = \"command\"\n[objective]\nmetric = \"loss\"\n",
         "model.command: missing",
     );
 }
 
 #[test]
-fn a_worker_in_any_language_keeps_the_contract_and_is_searched() {
+fn example_worker_passes_the_check_and_is_searched() {
     let sandbox = Sandbox::new();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/worker");
     let script = folder.join("worker.py");
@@ -172,14 +173,14 @@ fn a_worker_in_any_language_keeps_the_contract_and_is_searched() {
     let check = ["worker", "check", "--set", "rate=0.02", "--", "python3", script];
     sandbox.wallaby(&check).finish().expect(0);
     let broken = ["worker", "check", "--", "python3 -c 'print(1/0)'"];
-    sandbox.wallaby(&broken).finish().expect(10).complains("division by zero");
+    sandbox.wallaby(&broken).finish().expect(10).expect_stderr("division by zero");
     let study = folder.join("study.toml");
     sandbox.wallaby(&["run", study.to_str().unwrap(), "--run", "run"]).finish().expect(0);
     assert!(best(&sandbox, "run")["objective"].as_f64().unwrap() > 0.9);
 }
 
 #[test]
-fn a_cluster_runs_the_code_that_a_study_brings_along() {
+fn cluster_runs_the_code_submitted_with_a_study() {
     let sandbox = Sandbox::new();
     sandbox.write("code/tools/rates.py", "def scaled(rate):\n    return 3 * rate\n");
     sandbox.write(
@@ -193,23 +194,23 @@ fn a_cluster_runs_the_code_that_a_study_brings_along() {
          rate = { low = 0.0, high = 1.0 }\n[objective]\nmetric = \"loss\"\n\
          [budget]\ntrials = 6\nepochs = 1\n",
     );
-    let dev = Dev::start(&sandbox, "2", "");
+    let dev = DevCluster::start(&sandbox, "2", "");
     dev.wallaby(&["submit", "code/study.toml", "--name", "own"]).finish().expect(0);
     // Remove the source, so that only the uploaded snapshot can run.
     std::fs::remove_dir_all(sandbox.path("code")).unwrap();
     dev.wallaby(&["wait", "own"]).finish().expect(0);
-    let log = dev.said(&["logs", "own", "0"]);
+    let log = dev.run_ok(&["logs", "own", "0"]);
     assert!(log.contains("seen by node") && log.starts_with("-- node"), "{log}");
     let best = dev.json(&["best", "own", "--json"]);
     let rate = best["config"]["rate"].as_f64().unwrap();
     assert_eq!(best["objective"].as_f64().unwrap(), 3.0 * rate);
     dev.wallaby(&["fetch", "own", "fetched"]).finish().expect(0);
     assert!(sandbox.path("fetched/best/code/tools/rates.py").exists());
-    dev.end();
+    dev.stop();
 }
 
 #[test]
-fn a_class_that_saves_too_little_is_found_out() {
+fn class_with_incomplete_checkpoint_is_detected() {
     if raw_data::python().is_none() {
         return;
     }
@@ -228,12 +229,12 @@ fn a_class_that_saves_too_little_is_found_out() {
         "[data]\npath = \"classes.csv\"\ntarget = \"label\"\n[model]\n\
          class = \"model.py:Forgetful\"\n[search.space]\nx = [1]\n[budget]\ntrials = 1\n",
     );
-    let told = sandbox.wallaby(&["run", "own.toml", "--run", "run"]).finish();
-    assert!(told.err.contains("state from one of self.steps, self.weight"), "{}", told.err);
+    let output = sandbox.wallaby(&["run", "own.toml", "--run", "run"]).finish();
+    assert!(output.err.contains("state from one of self.steps, self.weight"), "{}", output.err);
 }
 
 #[test]
-fn a_network_in_pytorch_hops_and_ends_in_the_same_bits() {
+fn pytorch_network_hops_and_is_bit_identical_after_a_kill() {
     if raw_data::python().is_none() {
         return;
     }

@@ -32,8 +32,8 @@ fn sandbox() -> Sandbox {
 }
 
 /// The accuracy of the predictions in this column of a CSV.
-fn share_right(answers: &str, column: usize) -> f64 {
-    let mut reader = csv::Reader::from_reader(answers.as_bytes());
+fn accuracy(predictions: &str, column: usize) -> f64 {
+    let mut reader = csv::Reader::from_reader(predictions.as_bytes());
     let rows: Vec<csv::StringRecord> = reader.records().map(Result::unwrap).collect();
     let is_right = |(at, row): &(usize, &csv::StringRecord)| row[column] == person(*at)[4];
     rows.iter().enumerate().filter(is_right).count() as f64 / rows.len() as f64
@@ -43,7 +43,7 @@ fn share_right(answers: &str, column: usize) -> f64 {
 fn path_and_target_are_enough_for_a_raw_table() {
     let sandbox = sandbox();
     let checked = sandbox.wallaby(&["check", "study.toml"]).finish().expect(0);
-    for words in [
+    for needle in [
         "town    strings, such as \"Łódź\"",
         "categorical, 3 levels",
         "numeric, with a missing indicator",
@@ -51,19 +51,22 @@ fn path_and_target_are_enough_for_a_raw_table() {
         "classification into 2 classes of bought",
         "320 training rows, 80 validation rows",
     ] {
-        assert!(checked.out.contains(words), "{words} is not in\n{}", checked.out);
+        assert!(checked.out.contains(needle), "{needle} is not in\n{}", checked.out);
     }
     let run =
         sandbox.wallaby(&["run", "study.toml", "--set", "budget.trials=4"]).finish().expect(0);
     assert!(run.out.contains("categorical, 3 levels"), "{}", run.out);
     let keep = ["predict", "runs/people-1", "--data", "people.csv", "--keep", "id"];
-    let answers = sandbox.wallaby(&keep).finish().expect(0).out;
-    assert!(answers.starts_with("id,class,probability_no,probability_yes\nP0000,"), "{answers}");
-    assert!(share_right(&answers, 1) > 0.85, "{}", share_right(&answers, 1));
+    let predictions = sandbox.wallaby(&keep).finish().expect(0).out;
+    assert!(
+        predictions.starts_with("id,class,probability_no,probability_yes\nP0000,"),
+        "{predictions}"
+    );
+    assert!(accuracy(&predictions, 1) > 0.85, "{}", accuracy(&predictions, 1));
 }
 
 #[test]
-fn rows_to_predict_for_may_come_on_standard_input_and_hold_words_that_are_new() {
+fn prediction_input_may_be_piped_and_have_unseen_categories() {
     let sandbox = sandbox();
     sandbox.run("run", &QUICK);
     sandbox.write("new.csv", "town,age,seen\nOslo,33,2024-05-01\nParis,,\n");
@@ -109,13 +112,13 @@ fn the_best_model_is_tested_once_on_rows_that_no_trial_saw() {
 }
 
 #[test]
-fn all_cells_that_do_not_fit_are_told_at_once_with_what_would_help() {
+fn invalid_cells_are_reported_with_possible_fixes() {
     let sandbox = sandbox();
     let text = people(400).replacen("P0001,Oslo,", "P0001,Oslo,old", 1);
     sandbox.write("people.csv", text);
-    let refused = sandbox.wallaby(&["run", "study.toml"]).finish().expect(4);
-    for words in ["people.csv:3", "column age", "data.missing", "data.kinds"] {
-        assert!(refused.err.contains(words), "{words} is not in\n{}", refused.err);
+    let rejected = sandbox.wallaby(&["run", "study.toml"]).finish().expect(4);
+    for needle in ["people.csv:3", "column age", "data.missing", "data.kinds"] {
+        assert!(rejected.err.contains(needle), "{needle} is not in\n{}", rejected.err);
     }
     assert_eq!(sandbox.list("runs"), [""; 0]);
 }
@@ -144,14 +147,14 @@ pub(crate) fn python() -> Option<String> {
     let found = found.is_ok_and(|output| output.status.success());
     if !found {
         // Not `eprintln!`, which the test runner hides.
-        let words = format!("SKIPPED: PyTorch models, as {python} lacks torch or safetensors\n");
-        let _ = std::io::stderr().write_all(words.as_bytes());
+        let notice = format!("SKIPPED: PyTorch models, as {python} lacks torch or safetensors\n");
+        let _ = std::io::stderr().write_all(notice.as_bytes());
     }
     found.then_some(python)
 }
 
 #[test]
-fn pytorch_gives_the_same_answers_from_the_same_raw_rows() {
+fn pytorch_predicts_the_same_from_the_same_raw_rows() {
     let Some(python) = python() else {
         return;
     };

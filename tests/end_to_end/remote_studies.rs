@@ -1,39 +1,39 @@
 //! Run-reading and cluster commands, on a study that ran on a cluster.
 
-use crate::dev_cluster::Dev;
+use crate::dev_cluster::DevCluster;
 use crate::sandbox::Sandbox;
 use serde_json::Value as Json;
 
 /// A cluster with an ended study, which has also been run locally as `runs/mine`.
-fn cluster(sandbox: &Sandbox) -> Dev<'_> {
+fn cluster(sandbox: &Sandbox) -> DevCluster<'_> {
     sandbox.run("runs/mine", &[]);
-    let dev = Dev::start(sandbox, "1", "");
+    let dev = DevCluster::start(sandbox, "1", "");
     assert_eq!(dev.json(&["submit", "study.toml", "--json"])["blobs"], 5);
-    assert_eq!(dev.said(&["wait", "small", "--timeout", "60"]), "");
+    assert_eq!(dev.run_ok(&["wait", "small", "--timeout", "60"]), "");
     dev
 }
 
 #[test]
-fn commands_tell_the_same_of_a_study_of_a_cluster_as_of_a_run() {
+fn commands_give_the_same_output_for_cluster_studies_and_runs() {
     let sandbox = Sandbox::new();
     let dev = cluster(&sandbox);
     for command in [&["hashes"][..], &["trials", "--json"], &["verify", "--trial", "2"]] {
-        let of = |run| dev.said(&[&[command[0], run], &command[1..]].concat());
-        assert_eq!(of("small"), of("runs/mine"), "{command:?}");
+        let output_for = |run| dev.run_ok(&[&[command[0], run], &command[1..]].concat());
+        assert_eq!(output_for("small"), output_for("runs/mine"), "{command:?}");
     }
     let best = |run| dev.json(&["best", run, "--json"]);
-    let there = best("small");
-    let here = best("runs/mine");
+    let remote = best("small");
+    let local = best("runs/mine");
     for field in ["trial", "objective", "weights_blake3", "config"] {
-        assert_eq!(there[field], here[field], "{field}");
+        assert_eq!(remote[field], local[field], "{field}");
     }
-    assert!(there["weights"].is_null());
-    let shown = dev.said(&["show", "small"]);
+    assert!(remote["weights"].is_null());
+    let shown = dev.run_ok(&["show", "small"]);
     assert!(shown.contains("run       small\n") && shown.contains("state     ended\n"), "{shown}");
-    dev.said(&["report", "small", "--out", "report.html"]);
+    dev.run_ok(&["report", "small", "--out", "report.html"]);
     assert!(sandbox.read("report.html").contains("echarts"));
-    dev.wallaby(&["report", "small"]).finish().expect(2).complains("expected --out FILE");
-    dev.said(&["export", "small", "--format", "csv", "--out", "tables"]);
+    dev.wallaby(&["report", "small"]).finish().expect(2).expect_stderr("expected --out FILE");
+    dev.run_ok(&["export", "small", "--format", "csv", "--out", "tables"]);
     assert_eq!(sandbox.read("tables/trials.csv"), sandbox.read("runs/mine/trials.csv"));
     dev.wallaby(&["export", "small", "--format", "csv"]).finish().expect(2);
 
@@ -43,33 +43,33 @@ fn commands_tell_the_same_of_a_study_of_a_cluster_as_of_a_run() {
     assert_eq!(keys(&listed[1]), keys(&listed[0]));
     assert_eq!(listed[1]["best"], listed[0]["best"]);
     assert_eq!(dev.json(&["status", "small", "--json"])["trials_done"], 6);
-    assert!(dev.said(&["nodes"]).contains("node1  leader  alive"));
-    let watched = dev.said(&["watch", "small", "--plain"]);
+    assert!(dev.run_ok(&["nodes"]).contains("node1  leader  alive"));
+    let watched = dev.run_ok(&["watch", "small", "--plain"]);
     assert!(watched.contains("rank  trial  accuracy"), "{watched}");
     let events = dev.wallaby(&["watch", "small", "--json"]).finish().expect(0);
     assert_eq!(events.events_named("run_finished")[0]["study"], "small");
-    dev.wallaby(&["watch", "smal"]).finish().expect(2).complains("there is no study \"smal\"");
+    dev.wallaby(&["watch", "smal"]).finish().expect(2).expect_stderr("there is no study \"smal\"");
 }
 
 #[test]
-fn a_label_is_kept_and_what_is_archived_is_listed_only_on_demand() {
+fn labels_persist_and_archived_studies_are_listed_only_with_all() {
     let sandbox = Sandbox::new();
     let dev = cluster(&sandbox);
     for run in ["runs/mine", "small"] {
-        let label = |arguments: &[&str]| dev.said(&[&["label", run], arguments].concat());
+        let label = |arguments: &[&str]| dev.run_ok(&[&["label", run], arguments].concat());
         assert_eq!(label(&["--note", "wide", "--tags", "a, b,"]), "tags: a, b\nwide\n");
         assert_eq!(
             label(&["--archived", "true"]),
             "tags: a, b; archived\nwide\n",
             "the rest stays"
         );
-        assert!(dev.said(&["show", run]).contains("label     #a #b wide\n"));
+        assert!(dev.run_ok(&["show", run]).contains("label     #a #b wide\n"));
         let of_trial = |text| label(&["--trial", "0", "--note", text]);
         assert!(of_trial("slow").ends_with("wide\ntrial 0: slow\n"), "the study's note stays");
         assert!(of_trial("").ends_with("wide\n"));
         let no_trial = dev.wallaby(&["label", run, "--trial", "99", "--note", "slow"]).finish();
-        no_trial.expect(2).complains("--trial 99");
-        let listed = |more: &[&str]| dev.json(&[&["list", "--json"], more].concat());
+        no_trial.expect(2).expect_stderr("--trial 99");
+        let listed = |extra: &[&str]| dev.json(&[&["list", "--json"], extra].concat());
         assert!(listed(&[]).as_array().unwrap().iter().all(|study| study["run"] != run));
         let all = listed(&["--all"]);
         let study = all.as_array().unwrap().iter().find(|study| study["run"] == run).unwrap();
@@ -79,55 +79,55 @@ fn a_label_is_kept_and_what_is_archived_is_listed_only_on_demand() {
             study["best"]["objective"]
         );
     }
-    dev.said(&["fetch", "small", "fetched", "--stored"]);
+    dev.run_ok(&["fetch", "small", "fetched", "--stored"]);
     assert_eq!(dev.json(&["show", "fetched", "--json"])["label"]["note"], "wide");
     let long = "x".repeat(10_001);
-    dev.wallaby(&["label", "small", "--note", &long]).finish().expect(2).complains("at most");
+    dev.wallaby(&["label", "small", "--note", &long]).finish().expect(2).expect_stderr("at most");
 }
 
 #[test]
-fn the_weights_of_any_trial_come_back_to_the_same_bits() {
+fn weights_of_any_trial_are_reproduced_bit_for_bit() {
     let sandbox = Sandbox::new();
     let dev = cluster(&sandbox);
     let best = dev.json(&["best", "runs/mine", "--json"])["trial"].to_string();
     let expected = std::fs::read(sandbox.path("runs/mine/best/model.safetensors")).unwrap();
     for (run, file) in [("runs/mine", "here"), ("small", "there")] {
-        dev.said(&["weights", run, &best, "--out", file]);
+        dev.run_ok(&["weights", run, &best, "--out", file]);
         assert_eq!(std::fs::read(sandbox.path(file)).unwrap(), expected, "{run}");
     }
     let other = if best == "0" { "1" } else { "0" };
-    let [here, there] = ["runs/mine", "small"].map(|run| {
-        dev.said(&["weights", run, other, "--last", "--out", "last"]);
+    let [local, remote] = ["runs/mine", "small"].map(|run| {
+        dev.run_ok(&["weights", run, other, "--last", "--out", "last"]);
         std::fs::read(sandbox.path("last")).unwrap()
     });
-    assert!(here == there && here != expected);
+    assert!(local == remote && local != expected);
     // Deleted weights are retrained.
-    dev.said(&["clean", "--yes"]);
+    dev.run_ok(&["clean", "--yes"]);
     let lost = dev.wallaby(&["weights", "runs/mine", other, "--stored"]).finish().expect(2);
-    lost.complains(&format!("`wallaby weights runs/mine {other}` retrains it"));
+    lost.expect_stderr(&format!("`wallaby weights runs/mine {other}` retrains it"));
     for (run, file) in [("runs/mine", "here"), ("small", "there")] {
-        dev.said(&["weights", run, other, "--out", file]);
+        dev.run_ok(&["weights", run, other, "--out", file]);
     }
-    let of = |file| std::fs::read(sandbox.path(file)).unwrap();
-    assert!(of("here") == of("there") && of("here") != expected);
+    let read = |file| std::fs::read(sandbox.path(file)).unwrap();
+    assert!(read("here") == read("there") && read("here") != expected);
     dev.wallaby(&["weights", "small", "99"]).finish().expect(9);
 }
 
 #[test]
-fn a_study_that_is_submitted_again_brings_no_data_and_can_be_steered() {
+fn resubmitted_study_uploads_no_data_and_can_be_controlled() {
     let sandbox = Sandbox::new();
     let dev = cluster(&sandbox);
     let again = dev.json(&["submit", "study.toml", "--json"]);
     assert_eq!((&again["blobs"], &again["study"]), (&0.into(), &"small".into()));
     let arguments = ["submit", "study.toml", "--name", "long", "--set", "budget.epochs=5000"];
-    dev.said(&arguments);
-    for order in [&["pause", "long"][..], &["resume", "long"], &["priority", "long", "40"]] {
-        dev.said(order);
+    dev.run_ok(&arguments);
+    for command in [&["pause", "long"][..], &["resume", "long"], &["priority", "long", "40"]] {
+        dev.run_ok(command);
     }
     assert_eq!(dev.json(&["status", "long", "--json"])["priority"], 40);
-    dev.said(&["cancel", "long"]);
+    dev.run_ok(&["cancel", "long"]);
     dev.wallaby(&["wait", "long", "--timeout", "60"]).finish().expect(16);
-    dev.said(&["delete", "long", "--yes"]);
+    dev.run_ok(&["delete", "long", "--yes"]);
     assert_eq!(dev.json(&["status", "--json"]).as_array().unwrap().len(), 1);
 }
 
@@ -136,12 +136,12 @@ fn a_fetched_study_is_a_run_folder_that_needs_no_cluster() {
     let sandbox = Sandbox::new();
     let dev = cluster(&sandbox);
     assert_eq!(dev.json(&["fetch", "small", "runs/theirs", "--json"])["ended"], true);
-    dev.said(&["fetch", "small", "runs/theirs"]);
+    dev.run_ok(&["fetch", "small", "runs/theirs"]);
     sandbox.run("runs/other", &["--set", "study.seed=2"]);
     dev.wallaby(&["fetch", "small", "runs/other"]).finish().expect(6);
-    let refused = dev.wallaby(&["fetch", "small", "runs/mine"]).finish().expect(2);
-    refused.complains("holds another run of this study");
-    dev.end();
+    let rejected = dev.wallaby(&["fetch", "small", "runs/mine"]).finish().expect(2);
+    rejected.expect_stderr("holds another run of this study");
+    dev.stop();
     for name in ["trials.csv", "study.json", "best/config.json"] {
         let theirs = format!("runs/theirs/{name}");
         let mine = format!("runs/mine/{name}");

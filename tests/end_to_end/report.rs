@@ -1,7 +1,7 @@
 //! The HTML report, opened in a browser: every figure renders and nothing is logged, for any kind
 //! of run and any user-chosen names.
 
-use crate::browser::{Shown, open};
+use crate::browser::{RenderedPage, open};
 use crate::large_run::{self, Size};
 use crate::sandbox::Sandbox;
 use std::fs;
@@ -15,29 +15,29 @@ const BYTES_MAX: u64 = 8_000_000;
 
 /// Asserts that all figures rendered without errors.
 #[track_caller]
-fn assert_whole(shown: &Shown, figures: u64) {
+fn assert_rendered(shown: &RenderedPage, figures: u64) {
     assert_eq!(shown.attribute("data-errors"), "");
     assert_eq!(shown.console, "");
     assert_eq!((shown.number("data-drawn"), shown.number("data-figures")), (figures, figures));
 }
 
 /// Runs the study with these arguments and opens its page.
-fn page_of(sandbox: &Sandbox, arguments: &[&str]) -> Option<Shown> {
+fn page_of(sandbox: &Sandbox, arguments: &[&str]) -> Option<RenderedPage> {
     sandbox.run("run", arguments);
     open(&sandbox.path("run/report.html"))
 }
 
 #[test]
-fn a_finished_run_leaves_a_page_on_which_every_figure_draws() {
+fn report_of_a_finished_run_renders_every_figure() {
     let sandbox = Sandbox::new();
     let Some(shown) = page_of(&sandbox, &[]) else { return };
-    assert_whole(&shown, 6);
+    assert_rendered(&shown, 6);
     assert!(shown.document.contains("<h1 id=\"name\">small</h1>"));
     assert_eq!(shown.document.matches("<tr data-trial=").count(), 6);
 }
 
 #[test]
-fn whoever_hovers_clicks_sorts_and_zooms_is_answered() {
+fn report_responds_to_hover_click_sort_and_zoom() {
     let sandbox = Sandbox::new();
     sandbox.study("run", &[]).faults("delay:5").finish().expect(0);
     let page = sandbox.read("run/report.html");
@@ -45,36 +45,36 @@ fn whoever_hovers_clicks_sorts_and_zooms_is_answered() {
     let (before, after) = page.rsplit_once("// All of it is shown.\n").unwrap();
     sandbox.write("probed.html", format!("{before}{PROBE}{after}"));
     let Some(shown) = open(&sandbox.path("probed.html")) else { return };
-    assert_whole(&shown, 6);
+    assert_rendered(&shown, 6);
     assert_eq!(shown.attribute("data-probed"), "yes");
-    let said = |name: &str| shown.attribute(&format!("data-{name}"));
-    let curve = format!("trial {}, completed", said("curve-trial"));
+    let probed = |name: &str| shown.attribute(&format!("data-{name}"));
+    let curve = format!("trial {}, completed", probed("curve-trial"));
     assert!(
-        said("curve").starts_with(&curve) && said("curve").contains("accuracy by epoch: "),
+        probed("curve").starts_with(&curve) && probed("curve").contains("accuracy by epoch: "),
         "{shown:?}"
     );
     for name in ["history", "parallel", "over-time", "against"] {
-        assert!(said(name).starts_with("trial "), "{name}: {:?}", said(name));
+        assert!(probed(name).starts_with("trial "), "{name}: {:?}", probed(name));
     }
-    assert!(said("over-time").contains("epoch 1: "), "{:?}", said("over-time"));
-    assert!(said("unit").starts_with(said("unit-head")), "{:?}", said("unit"));
+    assert!(probed("over-time").contains("epoch 1: "), "{:?}", probed("over-time"));
+    assert!(probed("unit").starts_with(probed("unit-head")), "{:?}", probed("unit"));
     for part in ["loss ", "slot ", " ms from ", "attempt 1 (term ", "assignment "] {
-        assert!(said("unit").contains(part), "{part:?} is not in {:?}", said("unit"));
+        assert!(probed("unit").contains(part), "{part:?} is not in {:?}", probed("unit"));
     }
-    assert_eq!(said("unit-marked"), said("unit-trial"));
+    assert_eq!(probed("unit-marked"), probed("unit-trial"));
     assert!(shown.number("data-bars-zoomed") < shown.number("data-bars-before"));
     for name in ["row-marked", "row-unmarked", "button-marked"] {
-        assert_eq!(said(name), "true", "{name}");
+        assert_eq!(probed(name), "true", "{name}");
     }
-    assert_eq!((said("sorted"), said("sorted-down")), ("0 1 2 3 4 5", "5 4 3 2 1 0"));
+    assert_eq!((probed("sorted"), probed("sorted-down")), ("0 1 2 3 4 5", "5 4 3 2 1 0"));
     let described = "Optimisation history | Learning curves | Parallel coordinates | \
                      Empirical distribution (EDF) | Slice plots: learning_rate | Timeline";
-    assert_eq!(said("described"), described);
+    assert_eq!(probed("described"), described);
     assert_eq!(shown.number("data-head-cells"), 7);
 }
 
 #[test]
-fn the_page_asks_nobody_for_anything() {
+fn report_loads_no_external_resources() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let page = sandbox.read("run/report.html");
@@ -85,7 +85,7 @@ fn the_page_asks_nobody_for_anything() {
 }
 
 #[test]
-fn the_report_is_written_where_it_is_wanted() {
+fn report_is_written_to_the_requested_path() {
     let sandbox = Sandbox::new();
     sandbox.run("run", &[]);
     let first = sandbox.read("run/report.html");
@@ -95,13 +95,13 @@ fn the_report_is_written_where_it_is_wanted() {
     assert_eq!(sandbox.read("run/report.html"), first);
     sandbox.wallaby(&["report", "run", "--out", "else.html"]).finish().expect(0);
     assert_eq!(sandbox.read("else.html"), first);
-    let refused = sandbox.wallaby(&["report", "run", "--out", "no/where.html"]).finish();
-    refused.expect(2).complains("no/where.html");
+    let rejected = sandbox.wallaby(&["report", "run", "--out", "no/where.html"]).finish();
+    rejected.expect(2).expect_stderr("no/where.html");
     sandbox.wallaby(&["report", "nothing"]).finish().expect(6);
 }
 
 #[test]
-fn the_page_of_an_odd_run_is_whole() {
+fn reports_of_unusual_runs_render() {
     for arguments in [
         ["--set", "budget.trials=1", "--set", "budget.epochs=1"].as_slice(),
         &["--set", "run.order=free", "--set", "search.policy=asha", "--slots", "3"],
@@ -116,44 +116,44 @@ fn the_page_of_an_odd_run_is_whole() {
             // A single result has no distribution plot.
             _ => 5,
         };
-        assert_whole(&shown, figures);
+        assert_rendered(&shown, figures);
     }
 }
 
 #[test]
-fn failed_tries_and_failed_trials_are_shown() {
+fn failed_attempts_and_trials_are_shown() {
     let sandbox = Sandbox::new();
     sandbox.study("run", &[]).faults("panic:2:2,panic:4").finish().expect(0);
     let Some(shown) = open(&sandbox.path("run/report.html")) else { return };
-    assert_whole(&shown, 6);
+    assert_rendered(&shown, 6);
     assert!(shown.document.contains("class=\"failed\""));
     assert!(shown.document.contains(">failed: "), "the reason stands in the cell");
     assert!(shown.document.contains("id=\"failures\" class=\"has-failures\""));
 }
 
 #[test]
-fn a_page_without_any_result_is_whole() {
+fn report_without_any_result_renders() {
     let sandbox = Sandbox::new();
     let faults = "panic:0,panic:1,panic:2,panic:3,panic:4,panic:5";
     sandbox.study("run", &[]).faults(faults).finish().expect(9);
     let Some(shown) = open(&sandbox.path("run/report.html")) else { return };
-    assert_whole(&shown, 5);
+    assert_rendered(&shown, 5);
     assert!(shown.document.contains("no trial has a result"));
 }
 
 #[test]
-fn names_that_look_like_html_stay_names() {
+fn html_in_names_is_escaped() {
     let sandbox = Sandbox::new();
     let hostile = "</script><b>bold</b><script>throw 1</script><!--<script>";
     let size = Size { trials: 4, epochs: 2, partitions: 3, slots: 4 };
     large_run::write(&sandbox, "hostile", size, |creation| {
         creation.spec.name = hostile.to_owned();
-        let words = Domain::Choice(vec![hostile.into(), "plain".into()]);
-        creation.spec.search.space.domains.insert(hostile.to_owned(), words);
+        let choices = Domain::Choice(vec![hostile.into(), "plain".into()]);
+        creation.spec.search.space.domains.insert(hostile.to_owned(), choices);
     });
     sandbox.wallaby(&["report", "hostile"]).finish().expect(0);
     let Some(shown) = open(&sandbox.path("hostile/report.html")) else { return };
-    assert_whole(&shown, 10);
+    assert_rendered(&shown, 10);
     assert!(!shown.document.contains("<b>bold"));
     assert!(shown.document.contains("&lt;b&gt;bold"));
 }
@@ -169,5 +169,5 @@ fn a_thousand_trials_and_a_hundred_thousand_units_stay_small() {
     assert!(bytes <= BYTES_MAX, "{bytes} bytes");
     let Some(shown) = open(&page) else { return };
     // Includes hyperparameter importance and a plot of two hyperparameters together.
-    assert_whole(&shown, 11);
+    assert_rendered(&shown, 11);
 }

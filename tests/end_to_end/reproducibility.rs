@@ -15,7 +15,7 @@ const JSON_STUDY: &str = r#"{
 #[test]
 fn hashes_do_not_depend_on_the_number_of_slots() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     assert_eq!(expected.lines().count(), 6);
     for slots in ["1", "2", "3", "4", "16"] {
         sandbox.run(slots, &["--slots", slots]);
@@ -25,7 +25,7 @@ fn hashes_do_not_depend_on_the_number_of_slots() {
 
 #[test]
 fn a_line_of_hashes_names_trial_epochs_and_a_blake3() {
-    let hashes = Sandbox::new().undisturbed(&[]);
+    let hashes = Sandbox::new().baseline_hashes(&[]);
     for (trial, line) in hashes.lines().enumerate() {
         let [number, epochs, state] = line.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{line}");
@@ -38,7 +38,7 @@ fn a_line_of_hashes_names_trial_epochs_and_a_blake3() {
 #[test]
 fn the_same_study_as_json_is_the_same_study() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     sandbox.write("study.json", JSON_STUDY);
     let run = sandbox.wallaby(&["run", "study.json", "--run", "json"]).finish().expect(0);
     assert!(run.out.contains("6 trials × 3 epochs"));
@@ -50,7 +50,7 @@ fn the_same_study_as_json_is_the_same_study() {
 #[test]
 fn the_study_that_a_run_keeps_can_be_run_elsewhere() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     sandbox.wallaby(&["run", "undisturbed/study.json", "--run", "again"]).finish().expect(0);
     assert_eq!(sandbox.hashes("again"), expected);
 }
@@ -58,7 +58,7 @@ fn the_study_that_a_run_keeps_can_be_run_elsewhere() {
 #[test]
 fn another_seed_gives_other_bits_in_another_folder() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     for seed in ["1", "2"] {
         sandbox.wallaby(&["run", "study.toml", "--seed", seed]).finish().expect(0);
     }
@@ -69,11 +69,11 @@ fn another_seed_gives_other_bits_in_another_folder() {
 }
 
 #[test]
-fn what_is_set_on_the_command_line_counts_like_the_file() {
+fn command_line_overrides_equal_editing_the_file() {
     let sandbox = Sandbox::new();
     let set =
         ["--set", "model.hidden=[4, 4]", "--set", "budget.epochs=2", "--set", "data.header=true"];
-    let hashes = sandbox.undisturbed(&set);
+    let hashes = sandbox.baseline_hashes(&set);
     let text =
         sandbox.read("study.toml").replace("[8]", "[4, 4]").replace("epochs = 3", "epochs = 2");
     sandbox.write("study.toml", text);
@@ -84,21 +84,21 @@ fn what_is_set_on_the_command_line_counts_like_the_file() {
 #[test]
 fn every_trial_verifies_on_its_own_and_all_together() {
     let sandbox = Sandbox::new();
-    sandbox.undisturbed(&[]);
+    sandbox.baseline_hashes(&[]);
     let all = sandbox.wallaby(&["verify", "undisturbed"]).finish().expect(0);
     assert_eq!(all.out.matches("15 units, every bit equal").count(), 6, "{}", all.out);
     let one = sandbox.wallaby(&["verify", "undisturbed", "--trial", "5"]).finish().expect(0);
     assert_eq!(one.out, "trial 5: 15 units, every bit equal\n");
     let none = sandbox.wallaby(&["verify", "undisturbed", "--trial", "6"]).finish().expect(2);
-    none.complains("--trial 6: expected 0 to 5");
+    none.expect_stderr("--trial 6: expected 0 to 5");
 }
 
 #[test]
 fn a_study_on_other_data_is_another_study() {
     let sandbox = Sandbox::new();
-    sandbox.undisturbed(&[]);
+    sandbox.baseline_hashes(&[]);
     let other_data = sandbox.read("classes.csv").replacen("class-0", "class-1", 1);
     sandbox.write("classes.csv", other_data);
     let other = sandbox.study("undisturbed", &[]).finish().expect(6);
-    other.complains("undisturbed holds another study (small)");
+    other.expect_stderr("undisturbed holds another study (small)");
 }

@@ -27,19 +27,19 @@ fn new_starts_another_run_beside_an_unfinished_one() {
     let new = sandbox.wallaby(&["run", "study.toml", "--new", "--quiet"]).finish().expect(0);
     assert_eq!(new.out, "runs/small-2\n");
     let taken = sandbox.study("runs/small-1", &["--new"]).finish().expect(6);
-    taken.complains("runs/small-1 holds a run already");
+    taken.expect_stderr("runs/small-1 holds a run already");
 }
 
 #[test]
-fn a_second_process_is_told_who_has_the_run() {
+fn second_process_is_rejected_with_the_lock_holders_pid() {
     let sandbox = Sandbox::new();
     let mut first = sandbox.study("run", &["--json"]).faults("delay:600000").start();
     first.await_event("trial_proposed");
-    let words = format!("run is in use by process {}", first.id());
+    let message = format!("run is in use by process {}", first.id());
     for command in ["resume", "verify"] {
-        sandbox.wallaby(&[command, "run"]).finish().expect(6).complains(&words);
+        sandbox.wallaby(&[command, "run"]).finish().expect(6).expect_stderr(&message);
     }
-    sandbox.study("run", &[]).finish().expect(6).complains(&words);
+    sandbox.study("run", &[]).finish().expect(6).expect_stderr(&message);
     first.kill();
     sandbox.run("run", &[]);
 }
@@ -61,16 +61,16 @@ fn studies_that_start_together_do_not_share_a_folder() {
     let start = |seed: &str| sandbox.study("shared", &["--quiet", "--seed", seed]).start();
     let seeds = ["1", "2", "3"];
     let processes = seeds.map(start).map(|process| process.finish());
-    let (done, refused): (Vec<_>, Vec<_>) =
+    let (done, rejected): (Vec<_>, Vec<_>) =
         seeds.iter().zip(&processes).partition(|(_, process)| process.code() == Some(0));
-    assert!(refused.iter().all(|(_, process)| process.code() == Some(6)), "{refused:#?}");
+    assert!(rejected.iter().all(|(_, process)| process.code() == Some(6)), "{rejected:#?}");
     let [(seed, _)] = done[..] else { panic!("one study has it: {done:#?}") };
     sandbox.run("alone", &["--seed", seed]);
     assert_eq!(sandbox.hashes("shared"), sandbox.hashes("alone"));
 }
 
 #[test]
-fn odd_numbers_of_runs_are_no_obstacle_until_there_is_none_left() {
+fn unusual_run_numbers_are_ignored_until_the_number_overflows() {
     let sandbox = Sandbox::new();
     let run = || sandbox.wallaby(&["run", "study.toml", "--quiet"]).finish();
     for odd in ["small-+1", "small-007", "small-18446744073709551616", "small-"] {
@@ -78,11 +78,11 @@ fn odd_numbers_of_runs_are_no_obstacle_until_there_is_none_left() {
     }
     assert_eq!(run().expect(0).out, "runs/small-1\n");
     fs::create_dir(sandbox.path("runs/small-18446744073709551615")).unwrap();
-    run().expect(6).complains("no run can have a greater number: choose a --run");
+    run().expect(6).expect_stderr("no run can have a greater number: choose a --run");
 }
 
 #[test]
-fn a_run_of_a_newer_version_is_refused_and_left_alone() {
+fn run_of_a_newer_format_is_rejected_and_not_modified() {
     let sandbox = Sandbox::new();
     sandbox.wallaby(&["run", "study.toml"]).finish().expect(0);
     let newer = sandbox.read("runs/small-1/run.json").replace("\"format\": 1", "\"format\": 99");
@@ -92,8 +92,8 @@ fn a_run_of_a_newer_version_is_refused_and_left_alone() {
         &["resume", "runs/small-1"],
         &["run", "study.toml", "--run", "runs/small-1"],
     ] {
-        let refused = sandbox.wallaby(arguments).finish().expect(6);
-        refused.complains("runs/small-1 has format 99, expected at most 1");
+        let rejected = sandbox.wallaby(arguments).finish().expect(6);
+        rejected.expect_stderr("runs/small-1 has format 99, expected at most 1");
     }
     assert_eq!(sandbox.read("runs/small-1/run.json"), newer);
     let other = sandbox.wallaby(&["run", "study.toml", "--quiet"]).finish().expect(0);
@@ -101,27 +101,27 @@ fn a_run_of_a_newer_version_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_damaged_run_json_is_named() {
+fn corrupt_run_json_is_reported() {
     let sandbox = Sandbox::new();
-    sandbox.undisturbed(&[]);
+    sandbox.baseline_hashes(&[]);
     for text in ["", "{", "{}", "[1]", "{\"format\": 1}", "{\"format\": \"one\"}"] {
         sandbox.write("undisturbed/run.json", text);
-        let refused = sandbox.wallaby(&["resume", "undisturbed"]).finish().expect(6);
-        refused.complains("undisturbed/run.json is corrupt");
+        let rejected = sandbox.wallaby(&["resume", "undisturbed"]).finish().expect(6);
+        rejected.expect_stderr("undisturbed/run.json is corrupt");
     }
 }
 
 #[test]
-fn what_is_no_run_is_neither_read_nor_written() {
+fn paths_that_are_not_runs_are_neither_read_nor_written() {
     let sandbox = Sandbox::new();
     sandbox.write("letters/mother.txt", "dear mother");
     for run in ["letters", "nowhere", "classes.csv"] {
         for command in ["resume", "hashes", "best", "verify"] {
-            let refused = sandbox.wallaby(&[command, run]).finish();
-            assert_eq!(refused.code(), Some(6), "{command} {run:?}: {refused:#?}");
+            let rejected = sandbox.wallaby(&[command, run]).finish();
+            assert_eq!(rejected.code(), Some(6), "{command} {run:?}: {rejected:#?}");
         }
     }
-    sandbox.study("letters", &[]).finish().expect(6).complains("letters is not empty");
+    sandbox.study("letters", &[]).finish().expect(6).expect_stderr("letters is not empty");
     sandbox.study("classes.csv", &[]).finish().expect(6);
     assert_eq!(sandbox.list("letters"), ["mother.txt"]);
     assert!(!sandbox.path("nowhere").exists());
@@ -131,17 +131,17 @@ fn what_is_no_run_is_neither_read_nor_written() {
 fn a_study_file_is_not_overwritten_by_a_run_in_its_own_folder() {
     let sandbox = Sandbox::new();
     sandbox.write("own/study.json", "{}");
-    sandbox.study("own", &[]).finish().expect(6).complains("own is not empty");
+    sandbox.study("own", &[]).finish().expect(6).expect_stderr("own is not empty");
     assert_eq!(sandbox.read("own/study.json"), "{}");
 }
 
 #[test]
-fn the_folder_of_another_study_is_refused() {
+fn folder_of_another_study_is_rejected() {
     let sandbox = Sandbox::new();
-    sandbox.undisturbed(&[]);
+    sandbox.baseline_hashes(&[]);
     for change in ["study.seed=2", "budget.trials=7", "model.hidden=[9]", "data.partitions=3"] {
-        let refused = sandbox.study("undisturbed", &["--set", change]).finish().expect(6);
-        refused.complains("undisturbed holds another study (small)");
+        let rejected = sandbox.study("undisturbed", &["--set", change]).finish().expect(6);
+        rejected.expect_stderr("undisturbed holds another study (small)");
     }
     sandbox.run("undisturbed", &["--slots", "3"]);
 }
@@ -153,8 +153,8 @@ fn a_run_that_cannot_be_written_to_is_read_and_not_resumed() {
     fs::create_dir(&folder).unwrap();
     let Some(disk) = SmallDisk::mount(&folder, 64 << 10) else { return };
     sandbox.run("disk/run", &[]);
-    disk.protect();
-    sandbox.wallaby(&["resume", "disk/run"]).finish().expect(6).complains("disk/run: ");
+    disk.make_read_only();
+    sandbox.wallaby(&["resume", "disk/run"]).finish().expect(6).expect_stderr("disk/run: ");
     for command in ["hashes", "show"] {
         sandbox.wallaby(&[command, "disk/run"]).finish().expect(0);
     }

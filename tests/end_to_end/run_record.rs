@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use wallaby::wallaby_core::cluster::StudyId;
 use wallaby::wallaby_core::ids::Digest;
-use wallaby::wallaby_core::record::{Entry, Record};
+use wallaby::wallaby_core::record::{JournalEntry, Record};
 use wallaby::wallaby_core::study::Study;
-use wallaby::wallaby_core::unit::{Step, Unit};
+use wallaby::wallaby_core::unit::{Unit, UnitStep};
 use wallaby_actors::history::entries_of;
 use wallaby_journal::read_journal;
 
@@ -24,7 +24,7 @@ impl RunRecord {
     /// Reads a run folder.
     pub(crate) fn read(folder: &Path) -> Self {
         let (journal, _) = read_journal(&folder.join("journal.redb")).unwrap();
-        let entries: Vec<Entry> = entries_of(StudyId(0), &journal).unwrap();
+        let entries: Vec<JournalEntry> = entries_of(StudyId(0), &journal).unwrap();
         let study = Study::replay(&entries).unwrap();
         let records = entries.into_iter().map(|entry| entry.record).collect();
         Self { folder: folder.to_owned(), records, study }
@@ -35,7 +35,7 @@ impl RunRecord {
         let mut commits = BTreeMap::new();
         for record in &self.records {
             if let Record::UnitCommitted(commit) = record
-                && matches!(commit.unit.step, Step::Train(_))
+                && matches!(commit.unit.step, UnitStep::Train(_))
             {
                 *commits.entry(commit.unit).or_default() += 1;
             }
@@ -44,8 +44,8 @@ impl RunRecord {
     }
 
     /// Whether any record matches the predicate.
-    pub(crate) fn has(&self, fits: impl Fn(&Record) -> bool) -> bool {
-        self.records.iter().any(fits)
+    pub(crate) fn has(&self, predicate: impl Fn(&Record) -> bool) -> bool {
+        self.records.iter().any(predicate)
     }
 
     /// The path of a blob.

@@ -110,7 +110,7 @@ impl Sandbox {
 
     /// Runs the study without faults, with these arguments, and returns its hashes.
     #[track_caller]
-    pub(crate) fn undisturbed(&self, arguments: &[&str]) -> String {
+    pub(crate) fn baseline_hashes(&self, arguments: &[&str]) -> String {
         self.run("undisturbed", arguments);
         self.hashes("undisturbed")
     }

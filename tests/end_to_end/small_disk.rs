@@ -20,7 +20,7 @@ impl<'a> SmallDisk<'a> {
 
     /// Bind-mounts a file onto itself, so that it cannot be deleted. Skips like
     /// [`SmallDisk::mount`].
-    pub(crate) fn hold(file: &'a Path) -> Option<Self> {
+    pub(crate) fn pin_file(file: &'a Path) -> Option<Self> {
         let mut mount = Command::new("mount");
         mount.arg("--bind").args([file, file]);
         Self::mounted(mount, file)
@@ -30,11 +30,14 @@ impl<'a> SmallDisk<'a> {
         if mount.stderr(Stdio::null()).status().is_ok_and(|status| status.success()) {
             return Some(Self(path));
         }
-        let must = std::env::var_os("CI").is_some() && is_root();
-        assert!(!must, "a disk cannot be mounted, and with CI set no test is skipped for it");
+        let is_required = std::env::var_os("CI").is_some() && is_root();
+        assert!(
+            !is_required,
+            "a disk cannot be mounted, and with CI set no test is skipped for it"
+        );
         // Bypass the test's output capture, so that the skip is visible.
-        let words = b"SKIPPED: a small disk, as mounting one is not allowed\n";
-        std::io::stderr().write_all(words).unwrap();
+        let message = b"SKIPPED: a small disk, as mounting one is not allowed\n";
+        std::io::stderr().write_all(message).unwrap();
         None
     }
 
@@ -44,7 +47,7 @@ impl<'a> SmallDisk<'a> {
     }
 
     /// Remounts it read-only.
-    pub(crate) fn protect(&self) {
+    pub(crate) fn make_read_only(&self) {
         self.remount("ro");
     }
 

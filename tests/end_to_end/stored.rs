@@ -41,39 +41,45 @@ fn json(text: &str) -> Json {
 }
 
 /// Equal, except that objects may have gained fields.
-fn extends(now: &Json, then: &Json) -> bool {
-    match (now, then) {
-        (Json::Object(_), Json::Object(then)) => {
-            then.iter().all(|(key, it)| extends(&now[key], it))
+fn extends(now: &Json, before: &Json) -> bool {
+    match (now, before) {
+        (Json::Object(_), Json::Object(before)) => {
+            before.iter().all(|(key, value)| extends(&now[key], value))
         }
-        (Json::Array(now), Json::Array(then)) => {
-            now.len() == then.len() && now.iter().zip(then).all(|(now, then)| extends(now, then))
+        (Json::Array(now), Json::Array(before)) => {
+            now.len() == before.len()
+                && now.iter().zip(before).all(|(now, before)| extends(now, before))
         }
-        _ => now == then,
+        _ => now == before,
     }
 }
 
 /// Asserts that the study `at` has the trials, metrics, best model and predictions of
 /// `expected/NAME`.
-fn assert_whole(sandbox: &Sandbox, name: &str, at: &str) {
-    assert_whole_by(|line| succeed(sandbox, line), sandbox, name, at);
+fn assert_matches_fixture(sandbox: &Sandbox, name: &str, at: &str) {
+    assert_matches_fixture_with(|line| succeed(sandbox, line), sandbox, name, at);
 }
 
-fn assert_whole_by(wallaby: impl Fn(&str) -> Finished, sandbox: &Sandbox, name: &str, at: &str) {
+fn assert_matches_fixture_with(
+    wallaby: impl Fn(&str) -> Finished,
+    sandbox: &Sandbox,
+    name: &str,
+    at: &str,
+) {
     // Format 1 called unfinished trials "running".
     let read = |file: &str| sandbox.read(&format!("expected/{name}/{file}"));
     let expected = |file: &str| read(file).replace("running", "unfinished");
     wallaby(&format!("export {at} --format json --out tables"));
     for table in ["trials.json", "epochs.json"] {
         let now = json(&sandbox.read(&format!("tables/{table}")));
-        let then = json(&expected(table));
-        assert!(extends(&now, &then), "{name}: {now}\nwas {then}");
+        let before = json(&expected(table));
+        assert!(extends(&now, &before), "{name}: {now}\nwas {before}");
     }
     assert_eq!(wallaby(&format!("hashes {at}")).out, expected("hashes"), "{name}");
     let now = json(&wallaby(&format!("best {at} --json")).out);
-    let then = json(&expected("best.json"));
+    let before = json(&expected("best.json"));
     for key in ["trial", "epoch", "metrics", "config", "state_blake3"] {
-        assert!(extends(&now[key], &then[key]), "{name}: {now}\nwas {then}");
+        assert!(extends(&now[key], &before[key]), "{name}: {now}\nwas {before}");
     }
     let files = sandbox.list(&format!("expected/{name}"));
     for rows in files.iter().filter(|file| file.ends_with(".csv")) {
@@ -82,15 +88,15 @@ fn assert_whole_by(wallaby: impl Fn(&str) -> Finished, sandbox: &Sandbox, name: 
 }
 
 /// Asserts that two tables are equal, up to floating-point differences between CPUs.
-fn assert_close(now: &str, then: &str) {
-    let is_close = |(now, then): (&str, &str)| match (now.parse::<f64>(), then.parse::<f64>()) {
-        (Ok(now), Ok(then)) => (now - then).abs() <= 1e-5 * then.abs().max(1.0),
-        _ => now == then,
+fn assert_close(now: &str, before: &str) {
+    let is_close = |(now, before): (&str, &str)| match (now.parse::<f64>(), before.parse::<f64>()) {
+        (Ok(now), Ok(before)) => (now - before).abs() <= 1e-5 * before.abs().max(1.0),
+        _ => now == before,
     };
-    let mut cells = now.split([',', '\n']).zip(then.split([',', '\n']));
+    let mut cells = now.split([',', '\n']).zip(before.split([',', '\n']));
     assert!(
-        now.lines().count() == then.lines().count() && cells.all(is_close),
-        "{now}\nwas\n{then}"
+        now.lines().count() == before.lines().count() && cells.all(is_close),
+        "{now}\nwas\n{before}"
     );
 }
 
@@ -102,8 +108,11 @@ fn assert_continued(sandbox: &Sandbox, name: &str, at: &str, trials: usize) {
     let all = rows("tables/trials.json");
     let epochs = rows("tables/epochs.json");
     assert_eq!(all.len(), trials, "{name}");
-    assert!(all.iter().all(|it| it["end"] == "completed" || it["end"] == "stopped"), "{all:?}");
-    for then in rows(&format!("expected/{name}/epochs.json")) {
-        assert!(epochs.iter().any(|now| extends(now, &then)), "{name} lost {then}");
+    assert!(
+        all.iter().all(|trial| trial["end"] == "completed" || trial["end"] == "stopped"),
+        "{all:?}"
+    );
+    for before in rows(&format!("expected/{name}/epochs.json")) {
+        assert!(epochs.iter().any(|now| extends(now, &before)), "{name} lost {before}");
     }
 }

@@ -4,7 +4,7 @@
 use crate::run_record::RunRecord;
 use crate::sandbox::Sandbox;
 use std::time::{Duration, Instant};
-use wallaby::wallaby_core::record::{Conclusion, End};
+use wallaby::wallaby_core::record::{Conclusion, TrialEnd};
 use wallaby::wallaby_core::study::Phase;
 
 #[test]
@@ -19,7 +19,7 @@ fn a_spent_wall_clock_ends_the_study_with_a_result() {
     let study = RunRecord::read(&sandbox.path("spent")).study;
     assert_eq!(study.phase, Phase::Ended(Conclusion::WallClockSpent));
     assert!(study.best().is_some());
-    assert!(study.trials.iter().any(|trial| trial.end == Some(End::OutOfBudget)));
+    assert!(study.trials.iter().any(|trial| trial.end == Some(TrialEnd::OutOfBudget)));
     assert!(sandbox.read("spent/trials.csv").contains(",out_of_budget,"));
     sandbox.wallaby(&["verify", "spent"]).finish().expect(0);
 }
@@ -27,7 +27,7 @@ fn a_spent_wall_clock_ends_the_study_with_a_result() {
 #[test]
 fn an_interrupted_study_with_time_left_is_not_cut_short() {
     let sandbox = Sandbox::new();
-    let expected = sandbox.undisturbed(&[]);
+    let expected = sandbox.baseline_hashes(&[]);
     let budget = ["--set", "budget.wall_clock=1h", "--json"];
     let mut interrupted = sandbox.study("interrupted", &budget).faults("delay:5").start();
     interrupted.await_event("unit_committed");
@@ -38,9 +38,9 @@ fn an_interrupted_study_with_time_left_is_not_cut_short() {
 }
 
 #[test]
-fn a_wall_clock_that_is_spent_before_the_first_epoch_is_told_as_the_cause() {
+fn wall_clock_spent_before_the_first_epoch_is_reported() {
     let sandbox = Sandbox::new();
     let budget = ["--set", "budget.wall_clock=1s", "--quiet"];
     let run = sandbox.study("run", &budget).faults("delay:400").finish().expect(9);
-    run.complains("the wall-clock budget was spent before an epoch was validated");
+    run.expect_stderr("the wall-clock budget was spent before an epoch was validated");
 }

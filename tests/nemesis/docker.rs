@@ -22,7 +22,7 @@ pub(crate) fn reports() -> PathBuf {
 
 /// Why the nemesis tests cannot run here, if they cannot. Network faults need a local Docker
 /// engine, and root to enter its containers' namespaces.
-pub(crate) fn missing() -> Option<String> {
+pub(crate) fn unavailable_reason() -> Option<String> {
     static MISSING: OnceLock<Option<String>> = OnceLock::new();
     let missing = MISSING.get_or_init(|| {
         if output("docker", &["version", "--format", "{{.Server.Version}}"]).is_none() {
@@ -39,8 +39,8 @@ pub(crate) fn missing() -> Option<String> {
         }
         let tools = ["nsenter --version", "iptables --version", "tc -V"];
         let absent = |tool: &&&str| {
-            let words: Vec<&str> = tool.split(' ').collect();
-            output(words[0], &words[1..]).is_none()
+            let parts: Vec<&str> = tool.split(' ').collect();
+            output(parts[0], &parts[1..]).is_none()
         };
         if let Some(tool) = tools.iter().find(absent) {
             return Some(format!("{} is not there", tool.split(' ').next().unwrap_or(tool)));
@@ -56,12 +56,12 @@ fn uname() -> Option<String> {
 }
 
 /// Whether the nemesis tests can run. If not, prints a skip notice with the reason.
-pub(crate) fn present() -> bool {
-    let Some(why) = missing() else { return true };
-    let said = format!("SKIPPED: faults in containers, as {why}\n");
+pub(crate) fn is_available() -> bool {
+    let Some(reason) = unavailable_reason() else { return true };
+    let notice = format!("SKIPPED: faults in containers, as {reason}\n");
     // Bypass the test's output capture, so that the skip is visible.
-    let _ = std::io::Write::write_all(&mut std::io::stderr(), said.as_bytes());
-    assert!(std::env::var_os("WALLABY_NEMESIS_REQUIRED").is_none(), "{why}");
+    let _ = std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes());
+    assert!(std::env::var_os("WALLABY_NEMESIS_REQUIRED").is_none(), "{reason}");
     false
 }
 
@@ -70,8 +70,9 @@ pub(crate) fn compose_program() -> Option<&'static [&'static str]> {
     static PROGRAM: OnceLock<Option<&'static [&'static str]>> = OnceLock::new();
     *PROGRAM.get_or_init(|| {
         let all: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
-        let works =
-            |words: &&&[&str]| output(words[0], &[&words[1..], &["version"]].concat()).is_some();
+        let works = |program: &&&[&str]| {
+            output(program[0], &[&program[1..], &["version"]].concat()).is_some()
+        };
         all.iter().find(works).copied()
     })
 }

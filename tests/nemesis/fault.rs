@@ -1,7 +1,7 @@
 //! The faults that can be injected into a cluster of containers, and how each is healed.
 
+use crate::compose::{ComposeCluster, Container, VOTERS, wait_until};
 use crate::docker::{docker, run, try_run};
-use crate::stand::{Container, Stand, VOTERS, await_that};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -75,20 +75,20 @@ impl Fault {
                 format!("kill {}", all.join(" + "))
             }
             Fault::KillAll => "kill all nodes".to_owned(),
-            Fault::Down(it) => format!("{} stays down", target(it)),
-            Fault::Pause(it) => format!("freeze {}", target(it)),
-            Fault::Disconnect(it) => format!("{} off the network", target(it)),
+            Fault::Down(node) => format!("{} stays down", target(node)),
+            Fault::Pause(node) => format!("freeze {}", target(node)),
+            Fault::Disconnect(node) => format!("{} off the network", target(node)),
             Fault::Cut(a, b) => format!("cut between {} and {}", target(a), target(b)),
             Fault::OneWay(a, b) => format!("one-way cut, {} to {}", target(a), target(b)),
-            Fault::Loss(it) => format!("20 % of packets to {} lost", target(it)),
-            Fault::SlowLink(it) => format!("1 Mbit/s from {}", target(it)),
-            Fault::Throttle(it) => format!("{} at 5 % of a core", target(it)),
-            Fault::DiskFull(it) => format!("disk of {} full", target(it)),
+            Fault::Loss(node) => format!("20 % of packets to {} lost", target(node)),
+            Fault::SlowLink(node) => format!("1 Mbit/s from {}", target(node)),
+            Fault::Throttle(node) => format!("{} at 5 % of a core", target(node)),
+            Fault::DiskFull(node) => format!("disk of {} full", target(node)),
             Fault::RollingRestart => "rolling restart".to_owned(),
             Fault::Scale(up, down) => format!("{up} trainers, then {down}"),
             Fault::RestartProject => "restart of the project".to_owned(),
             Fault::RecreateProject => "project down and up".to_owned(),
-            Fault::Wipe(it) => format!("volume of {} wiped", target(it)),
+            Fault::Wipe(node) => format!("volume of {} wiped", target(node)),
         }
     }
 
@@ -98,43 +98,43 @@ impl Fault {
     }
 
     /// Whether the victims keep their processes during the fault, but cannot work.
-    pub(crate) fn holds_back(&self) -> bool {
+    pub(crate) fn blocks_work(&self) -> bool {
         matches!(self, Fault::Pause(_) | Fault::Disconnect(_) | Fault::DiskFull(_))
     }
 }
 
 /// An injected fault that has not been healed yet.
-pub(crate) struct Active<'a> {
-    stand: &'a Stand,
+pub(crate) struct ActiveFault<'a> {
+    cluster: &'a ComposeCluster,
     fault: Fault,
-    pub(crate) hit: Vec<Container>,
+    pub(crate) victims: Vec<Container>,
     /// Whether every step of the injection succeeded.
-    pub(crate) done: bool,
+    pub(crate) succeeded: bool,
 }
 
 /// The names of the leader and of the voters.
 pub(crate) type Roles<'a> = (&'a str, &'a BTreeSet<String>);
 
 /// Injects a fault. Returns `None` if no node currently matches its target.
-pub(crate) fn strike<'a>(
-    stand: &'a Stand,
+pub(crate) fn inject_fault<'a>(
+    cluster: &'a ComposeCluster,
     fault: Fault,
     roles: Roles<'_>,
     lasts: Duration,
-) -> Option<Active<'a>> {
-    let all = stand.containers();
-    let hit = hit(fault, &all, roles)?;
-    let mut active = Active { stand, fault, hit, done: false };
-    active.done = active.begin(roles.0, lasts);
+) -> Option<ActiveFault<'a>> {
+    let all = cluster.containers();
+    let victims = select_victims(fault, &all, roles)?;
+    let mut active = ActiveFault { cluster, fault, victims, succeeded: false };
+    active.succeeded = active.apply(roles.0, lasts);
     Some(active)
 }
 
-fn hit(fault: Fault, all: &[Container], roles: Roles<'_>) -> Option<Vec<Container>> {
+fn select_victims(fault: Fault, all: &[Container], roles: Roles<'_>) -> Option<Vec<Container>> {
     let one = |target: &Target| find(target, all, roles);
     match fault {
         Fault::Kill(targets) => targets.iter().map(one).collect(),
         Fault::KillAll | Fault::RollingRestart | Fault::RestartProject | Fault::RecreateProject => {
-            Some(all.iter().filter(|it| it.pid != 0).cloned().collect())
+            Some(all.iter().filter(|container| container.pid != 0).cloned().collect())
         }
         Fault::Scale(..) => Some(Vec::new()),
         Fault::Cut(a, b) | Fault::OneWay(a, b) => {
@@ -156,59 +156,61 @@ fn hit(fault: Fault, all: &[Container], roles: Roles<'_>) -> Option<Vec<Containe
 fn find(target: &Target, all: &[Container], (leader, voters): Roles<'_>) -> Option<Container> {
     // Skip disconnected nodes: another fault has already hit them.
     let runs: Vec<&Container> =
-        all.iter().filter(|it| it.pid != 0 && it.address.is_some()).collect();
-    let voting = || runs.iter().filter(|it| voters.contains(&it.node));
+        all.iter().filter(|container| container.pid != 0 && container.address.is_some()).collect();
+    let voting = || runs.iter().filter(|container| voters.contains(&container.node));
     let found = match target {
-        Target::Leader => voting().find(|it| it.node == leader),
-        Target::Follower => voting().find(|it| it.node != leader),
-        Target::OtherFollower => voting().rfind(|it| it.node != leader),
-        Target::Trainer => runs.iter().find(|it| !voters.contains(&it.node)),
-        Target::Named(name) => runs.iter().find(|it| it.node == *name),
+        Target::Leader => voting().find(|container| container.node == leader),
+        Target::Follower => voting().find(|container| container.node != leader),
+        Target::OtherFollower => voting().rfind(|container| container.node != leader),
+        Target::Trainer => runs.iter().find(|container| !voters.contains(&container.node)),
+        Target::Named(name) => runs.iter().find(|container| container.node == *name),
     };
-    found.map(|it| (*it).clone())
+    found.map(|container| (*container).clone())
 }
 
-impl Active<'_> {
+impl ActiveFault<'_> {
     /// Injects the fault. Returns whether every step succeeded.
-    fn begin(&self, leader: &str, lasts: Duration) -> bool {
+    fn apply(&self, leader: &str, lasts: Duration) -> bool {
         match self.fault {
-            Fault::Kill(_) | Fault::KillAll => kill(&self.hit),
-            Fault::Down(_) => {
-                each(&self.hit, |it| try_run(&mut docker(&["kill", "-s", "KILL", &it.id])))
+            Fault::Kill(_) | Fault::KillAll => kill(&self.victims),
+            Fault::Down(_) => each(&self.victims, |container| {
+                try_run(&mut docker(&["kill", "-s", "KILL", &container.id]))
+            }),
+            Fault::Pause(_) => {
+                each(&self.victims, |container| try_run(&mut docker(&["pause", &container.id])))
             }
-            Fault::Pause(_) => each(&self.hit, |it| try_run(&mut docker(&["pause", &it.id]))),
             Fault::Disconnect(_) => {
-                let network = self.stand.network();
-                each(&self.hit, |it| {
-                    try_run(&mut docker(&["network", "disconnect", &network, &it.id]))
+                let network = self.cluster.network();
+                each(&self.victims, |container| {
+                    try_run(&mut docker(&["network", "disconnect", &network, &container.id]))
                 })
             }
-            Fault::Cut(..) => self.between("-I", 0, 1) & self.between("-I", 1, 0),
-            Fault::OneWay(..) => self.between("-I", 0, 1),
-            Fault::Loss(_) => each(&self.hit, |it| lose(it, "-I")),
-            Fault::SlowLink(_) => each(&self.hit, |it| {
-                let device = device(it);
+            Fault::Cut(..) => self.drop_rule("-I", 0, 1) & self.drop_rule("-I", 1, 0),
+            Fault::OneWay(..) => self.drop_rule("-I", 0, 1),
+            Fault::Loss(_) => each(&self.victims, |container| packet_loss_rule(container, "-I")),
+            Fault::SlowLink(_) => each(&self.victims, |container| {
+                let device = device(container);
                 let shape = "root tbf rate 1mbit burst 32kbit latency 100ms";
-                inside(it, &format!("tc qdisc add dev {device} {shape}"))
+                run_in_netns(container, &format!("tc qdisc add dev {device} {shape}"))
             }),
-            Fault::Throttle(_) => {
-                each(&self.hit, |it| try_run(&mut docker(&["update", "--cpus", "0.05", &it.id])))
-            }
+            Fault::Throttle(_) => each(&self.victims, |container| {
+                try_run(&mut docker(&["update", "--cpus", "0.05", &container.id]))
+            }),
             Fault::DiskFull(_) => fill(&self.filler()),
-            Fault::RollingRestart => self.roll(leader),
+            Fault::RollingRestart => self.rolling_restart(leader),
             Fault::Scale(up, down) => {
                 let scaled = self.scale(up);
                 // Stay scaled up for the fault's duration.
-                await_that(lasts, || false);
+                wait_until(lasts, || false);
                 scaled & self.scale(down)
             }
             Fault::RestartProject => self.compose(&["stop"]) & self.compose(&["start"]),
             Fault::RecreateProject => {
-                self.compose(&["down"]) & self.scale(self.hit.len() as u32 - VOTERS)
+                self.compose(&["down"]) & self.scale(self.victims.len() as u32 - VOTERS)
             }
             Fault::Wipe(_) => {
-                for it in &self.hit {
-                    self.wipe(it);
+                for container in &self.victims {
+                    self.wipe(container);
                 }
                 true
             }
@@ -218,28 +220,34 @@ impl Active<'_> {
     /// Heals the fault. Ignores steps that another fault has already undone.
     pub(crate) fn heal(self) {
         // A container that was restarted meanwhile has a new process, and no firewall rules.
-        let fresh = |it: &Container| self.stand.container(&it.node).unwrap_or_else(|| it.clone());
-        let hit: Vec<Container> = self.hit.iter().map(fresh).collect();
+        let fresh = |container: &Container| {
+            self.cluster.container(&container.node).unwrap_or_else(|| container.clone())
+        };
+        let hit: Vec<Container> = self.victims.iter().map(fresh).collect();
         let _ = match self.fault {
-            Fault::Down(_) => each(&hit, |it| try_run(&mut docker(&["start", &it.id]))),
-            Fault::Pause(_) => each(&hit, |it| try_run(&mut docker(&["unpause", &it.id]))),
+            Fault::Down(_) => {
+                each(&hit, |container| try_run(&mut docker(&["start", &container.id])))
+            }
+            Fault::Pause(_) => {
+                each(&hit, |container| try_run(&mut docker(&["unpause", &container.id])))
+            }
             Fault::Disconnect(_) => {
-                let network = self.stand.network();
-                each(&hit, |it| {
+                let network = self.cluster.network();
+                each(&hit, |container| {
                     let mut connect = docker(&["network", "connect"]);
-                    connect.args(["--alias", "node", "--alias", &it.host]);
-                    try_run(connect.args([&network, &it.id]))
+                    connect.args(["--alias", "node", "--alias", &container.host]);
+                    try_run(connect.args([&network, &container.id]))
                 })
             }
-            Fault::Cut(..) => self.between("-D", 0, 1) & self.between("-D", 1, 0),
-            Fault::OneWay(..) => self.between("-D", 0, 1),
-            Fault::Loss(_) => each(&hit, |it| lose(it, "-D")),
-            Fault::SlowLink(_) => {
-                each(&hit, |it| inside(it, &format!("tc qdisc del dev {} root", device(it))))
-            }
-            Fault::Throttle(_) => {
-                each(&hit, |it| try_run(&mut docker(&["update", "--cpus", "1.0", &it.id])))
-            }
+            Fault::Cut(..) => self.drop_rule("-D", 0, 1) & self.drop_rule("-D", 1, 0),
+            Fault::OneWay(..) => self.drop_rule("-D", 0, 1),
+            Fault::Loss(_) => each(&hit, |container| packet_loss_rule(container, "-D")),
+            Fault::SlowLink(_) => each(&hit, |container| {
+                run_in_netns(container, &format!("tc qdisc del dev {} root", device(container)))
+            }),
+            Fault::Throttle(_) => each(&hit, |container| {
+                try_run(&mut docker(&["update", "--cpus", "1.0", &container.id]))
+            }),
             Fault::DiskFull(_) => std::fs::remove_file(self.filler()).is_ok(),
             Fault::Kill(_)
             | Fault::KillAll
@@ -252,19 +260,21 @@ impl Active<'_> {
     }
 
     /// Adds or removes the rule that drops packets from victim `from` to victim `to`.
-    fn between(&self, action: &str, from: usize, to: usize) -> bool {
-        let (Some(from), Some(to)) = (self.hit.get(from), self.hit.get(to)) else { return false };
+    fn drop_rule(&self, action: &str, from: usize, to: usize) -> bool {
+        let (Some(from), Some(to)) = (self.victims.get(from), self.victims.get(to)) else {
+            return false;
+        };
         let Some(address) = &from.address else { return false };
-        inside(to, &format!("iptables -w {action} INPUT -s {address} -j DROP"))
+        run_in_netns(to, &format!("iptables -w {action} INPUT -s {address} -j DROP"))
     }
 
-    fn roll(&self, leader: &str) -> bool {
+    fn rolling_restart(&self, leader: &str) -> bool {
         // Restart the leader last, as an operator would.
-        let mut all = self.hit.clone();
-        all.sort_by_key(|it| it.node == leader);
-        each(&all, |it| {
-            let restarted = try_run(&mut docker(&["restart", "-t", "10", &it.id]));
-            self.await_healthy(&it.node);
+        let mut all = self.victims.clone();
+        all.sort_by_key(|container| container.node == leader);
+        each(&all, |container| {
+            let restarted = try_run(&mut docker(&["restart", "-t", "10", &container.id]));
+            self.await_healthy(&container.node);
             restarted
         })
     }
@@ -272,13 +282,16 @@ impl Active<'_> {
     /// Waits until a node has rejoined the cluster.
     fn await_healthy(&self, node: &str) {
         let healthy = || {
-            let Some(it) = self.stand.container(node).filter(|it| it.pid != 0) else {
+            let Some(container) =
+                self.cluster.container(node).filter(|container| container.pid != 0)
+            else {
                 return false;
             };
-            let ask = ["exec", &it.id, "wallaby", "nodes", "--cluster", "/etc/wallaby/self.toml"];
-            try_run(&mut docker(&ask))
+            let probe =
+                ["exec", &container.id, "wallaby", "nodes", "--cluster", "/etc/wallaby/self.toml"];
+            try_run(&mut docker(&probe))
         };
-        assert!(await_that(Duration::from_secs(60), healthy), "{node} does not come back");
+        assert!(wait_until(Duration::from_secs(60), healthy), "{node} does not come back");
     }
 
     fn scale(&self, trainers: u32) -> bool {
@@ -288,18 +301,18 @@ impl Active<'_> {
 
     /// The path of the file that fills the small disk.
     fn filler(&self) -> PathBuf {
-        self.stand.small_disk().join("filler")
+        self.cluster.small_disk().join("filler")
     }
 
     fn compose(&self, arguments: &[&str]) -> bool {
-        try_run(&mut self.stand.command(arguments))
+        try_run(&mut self.cluster.command(arguments))
     }
 
     /// Removes a node's container and data folder, and starts a replacement.
-    fn wipe(&self, it: &Container) {
-        let nodes = self.stand.containers().len() as u32;
-        run(&mut docker(&["rm", "-f", &it.id]));
-        let folder = self.stand.data_folders().remove(&it.node).expect("it had a folder");
+    fn wipe(&self, container: &Container) {
+        let nodes = self.cluster.containers().len() as u32;
+        run(&mut docker(&["rm", "-f", &container.id]));
+        let folder = self.cluster.data_folders().remove(&container.node).expect("it had a folder");
         std::fs::remove_dir_all(folder).unwrap();
         assert!(self.scale(nodes - VOTERS), "a container comes in its place");
     }
@@ -312,27 +325,30 @@ fn each(all: &[Container], act: impl Fn(&Container) -> bool) -> bool {
 
 /// Kills the processes behind Docker's back, so that the restart policy applies.
 fn kill(all: &[Container]) -> bool {
-    let pids: Vec<String> =
-        all.iter().filter(|it| it.pid != 0).map(|it| it.pid.to_string()).collect();
+    let pids: Vec<String> = all
+        .iter()
+        .filter(|container| container.pid != 0)
+        .map(|container| container.pid.to_string())
+        .collect();
     try_run(Command::new("kill").arg("-9").args(pids))
 }
 
 /// Runs a command in the container's network namespace.
-fn inside(it: &Container, command: &str) -> bool {
-    let pid = it.pid.to_string();
+fn run_in_netns(container: &Container, command: &str) -> bool {
+    let pid = container.pid.to_string();
     let mut enter = Command::new("nsenter");
     enter.args(["-t", &pid, "-n", "--"]).args(command.split(' '));
-    it.pid != 0 && try_run(&mut enter)
+    container.pid != 0 && try_run(&mut enter)
 }
 
-fn lose(it: &Container, action: &str) -> bool {
+fn packet_loss_rule(container: &Container, action: &str) -> bool {
     let odds = "-m statistic --mode random --probability 0.2";
-    inside(it, &format!("iptables -w {action} INPUT {odds} -j DROP"))
+    run_in_netns(container, &format!("iptables -w {action} INPUT {odds} -j DROP"))
 }
 
 /// The container's network interface, which changes after a reconnection.
-fn device(it: &Container) -> String {
-    let pid = it.pid.to_string();
+fn device(container: &Container) -> String {
+    let pid = container.pid.to_string();
     let mut list = Command::new("nsenter");
     list.args(["-t", &pid, "-n", "--", "ip", "-o", "-4", "addr", "show", "scope", "global"]);
     let listed = list.output().map(|done| done.stdout).unwrap_or_default();

@@ -28,30 +28,30 @@ mod report;
 mod shared {
     pub(crate) mod checker;
 }
-mod stand;
+mod compose;
 mod timeline;
 mod verdict;
 mod watch;
 
-use drive::{Outcome, run, undisturbed_time};
+use drive::{NemesisResult, baseline_duration, run};
 use plan::Plan;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// Serialises the tests, because concurrent clusters would disturb each other.
-static ALONE: Mutex<()> = Mutex::new(());
+static EXCLUSIVE: Mutex<()> = Mutex::new(());
 
 /// Runs the selected plans, and asserts that none violates an invariant.
 fn nemesis(title: &str, plans: &[Plan]) {
-    if !docker::present() {
+    if !docker::is_available() {
         return;
     }
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let asked = |plan: &&Plan| is_asked(&plan.name);
-    let mut outcomes: Vec<(Outcome, u64)> = Vec::new();
-    for plan in plans.iter().filter(asked) {
-        let undisturbed = undisturbed_time(plan.study, plan.trainers);
-        outcomes.push((run(plan), undisturbed));
+    let _guard = EXCLUSIVE.lock().unwrap_or_else(PoisonError::into_inner);
+    let selected = |plan: &&Plan| is_selected(&plan.name);
+    let mut outcomes: Vec<(NemesisResult, u64)> = Vec::new();
+    for plan in plans.iter().filter(selected) {
+        let baseline = baseline_duration(plan.study, plan.trainers);
+        outcomes.push((run(plan), baseline));
         let (outcome, _) = &outcomes[outcomes.len() - 1];
         println!("{}: {}", plan.name, report::figures(outcome)["seconds"]);
         let table = report::table(&outcomes);
@@ -61,47 +61,52 @@ fn nemesis(title: &str, plans: &[Plan]) {
         println!("{title}: none of its runs is asked for");
     }
     println!("{}", report::table(&outcomes));
-    let broken = outcomes.iter().filter_map(|(outcome, _)| outcome.verdict.as_ref().err());
-    let broken: Vec<String> = broken.flatten().cloned().collect();
-    assert!(broken.is_empty(), "{}\nsee {}", broken.join("\n"), docker::reports().display());
+    let violations = outcomes.iter().filter_map(|(outcome, _)| outcome.verdict.as_ref().err());
+    let violations: Vec<String> = violations.flatten().cloned().collect();
+    assert!(
+        violations.is_empty(),
+        "{}\nsee {}",
+        violations.join("\n"),
+        docker::reports().display()
+    );
 }
 
 /// Whether `WALLABY_NEMESIS_ONLY` selects this run. Panics on an unknown name, which would
 /// otherwise select nothing.
-fn is_asked(name: &str) -> bool {
+fn is_selected(name: &str) -> bool {
     let only = std::env::var("WALLABY_NEMESIS_ONLY").unwrap_or_default();
     let all: Vec<Plan> = plan::singles().into_iter().chain(plan::pairs()).collect();
-    for wanted in only.split(',').filter(|wanted| !wanted.is_empty()) {
-        let known = all.iter().any(|plan| plan.name == wanted)
-            || wanted == "soak"
-            || wanted.starts_with("random-");
-        assert!(known, "WALLABY_NEMESIS_ONLY: there is no run {wanted:?}");
+    for requested in only.split(',').filter(|requested| !requested.is_empty()) {
+        let known = all.iter().any(|plan| plan.name == requested)
+            || requested == "soak"
+            || requested.starts_with("random-");
+        assert!(known, "WALLABY_NEMESIS_ONLY: there is no run {requested:?}");
     }
-    only.is_empty() || only.split(',').any(|wanted| wanted == name)
+    only.is_empty() || only.split(',').any(|requested| requested == name)
 }
 
 fn named(plans: Vec<Plan>, names: &[&str]) -> Vec<Plan> {
     plans.into_iter().filter(|plan| names.contains(&plan.name.as_str())).collect()
 }
 
-fn seed(otherwise: u64) -> u64 {
+fn seed(default: u64) -> u64 {
     let chosen = std::env::var("WALLABY_NEMESIS_SEED").ok();
-    chosen.map_or(otherwise, |seed| seed.parse().expect("WALLABY_NEMESIS_SEED is a number"))
+    chosen.map_or(default, |seed| seed.parse().expect("WALLABY_NEMESIS_SEED is a number"))
 }
 
 #[test]
 fn killing_the_leader_and_a_trainer_changes_no_result() {
-    if !docker::present() {
+    if !docker::is_available() {
         return;
     }
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = EXCLUSIVE.lock().unwrap_or_else(PoisonError::into_inner);
     let plan = named(plan::singles(), &["kill-leader-and-trainer"]).remove(0);
-    run(&Plan { is_timed: false, ..plan }).require();
+    run(&Plan { is_timed: false, ..plan }).assert_passed();
 }
 
 #[test]
 #[ignore = "takes four minutes, on an idle machine"]
-fn a_short_selection_of_faults_leaves_no_trace() {
+fn short_selection_of_faults_changes_no_result() {
     let mut plans = named(plan::singles(), &["kill-leader-and-trainer", "cut"]);
     plans.extend(named(plan::pairs(), &["freeze-leader+kill-voter"]));
     let random = plan::random(seed(1), Duration::from_secs(30), Duration::from_secs(6));
@@ -111,19 +116,19 @@ fn a_short_selection_of_faults_leaves_no_trace() {
 
 #[test]
 #[ignore = "takes about half an hour"]
-fn no_fault_leaves_a_trace() {
+fn single_faults_change_no_result() {
     nemesis("singles", &plan::singles());
 }
 
 #[test]
 #[ignore = "takes about ten minutes"]
-fn no_two_faults_leave_a_trace() {
+fn pairs_of_faults_change_no_result() {
     nemesis("pairs", &plan::pairs());
 }
 
 #[test]
 #[ignore = "takes about ten minutes"]
-fn no_random_schedule_leaves_a_trace() {
+fn random_schedules_change_no_result() {
     let first = seed(1);
     let random = |seed| plan::random(seed, Duration::from_secs(60), Duration::from_secs(6));
     nemesis("random", &(first..first + 5).map(random).collect::<Vec<_>>());
@@ -131,25 +136,26 @@ fn no_random_schedule_leaves_a_trace() {
 
 #[test]
 #[ignore = "takes twenty minutes, or the seconds of WALLABY_NEMESIS_SOAK"]
-fn a_fault_every_twenty_seconds_costs_less_than_a_tenth_and_no_memory() {
-    if !docker::present() || !is_asked("soak") {
+fn soak_keeps_goodput_above_90_percent_without_memory_growth() {
+    if !docker::is_available() || !is_selected("soak") {
         return;
     }
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = EXCLUSIVE.lock().unwrap_or_else(PoisonError::into_inner);
     let chosen = std::env::var("WALLABY_NEMESIS_SOAK").ok();
-    let seconds = chosen.map_or(1200, |it| it.parse().expect("WALLABY_NEMESIS_SOAK is a number"));
+    let seconds =
+        chosen.map_or(1200, |text| text.parse().expect("WALLABY_NEMESIS_SOAK is a number"));
     let length = Duration::from_secs(seconds);
     let mut plan = plan::random(seed(7), length, Duration::from_secs(20));
     (plan.name, plan.trials) = ("soak".to_owned(), 64);
     let outcome = run(&plan);
     println!("{:#}", report::figures(&outcome));
-    outcome.require();
-    let goodput = measure::goodput(&outcome.seen, &outcome.happened).share();
+    outcome.assert_passed();
+    let goodput = measure::goodput(&outcome.observed, &outcome.faults).ratio();
     assert!(goodput >= 0.9, "goodput {goodput:.3}, expected at least 0.9");
-    for told in report::memory(&outcome) {
-        let size = |key: &str| told[key].as_f64().unwrap();
+    for usage in report::memory(&outcome) {
+        let size = |key: &str| usage[key].as_f64().unwrap();
         let early = size("second_quarter_mib");
         let late = size("last_quarter_mib");
-        assert!(late < early * 1.2 + 10.0, "the memory grows: {told}");
+        assert!(late < early * 1.2 + 10.0, "the memory grows: {usage}");
     }
 }

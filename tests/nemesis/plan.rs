@@ -6,7 +6,7 @@ use wallaby::wallaby_core::seed::Seed;
 
 /// A fault and its time.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Step {
+pub(crate) struct ScheduledFault {
     /// The delay after the first committed unit.
     pub(crate) at: Duration,
     pub(crate) fault: Fault,
@@ -18,7 +18,7 @@ pub(crate) struct Step {
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) name: String,
-    pub(crate) steps: Vec<Step>,
+    pub(crate) steps: Vec<ScheduledFault>,
     /// The number of non-voters.
     pub(crate) trainers: u32,
     pub(crate) small_disk: bool,
@@ -48,7 +48,7 @@ const UNITS_OF_EPOCH: u64 = 9;
 
 impl Plan {
     /// A plan without faults, as a baseline.
-    pub(crate) fn undisturbed(study: Duration, trainers: u32) -> Self {
+    pub(crate) fn baseline(study: Duration, trainers: u32) -> Self {
         let name = format!("undisturbed {} s on {} nodes", study.as_secs(), 3 + trainers);
         let steps = Vec::new();
         let small_disk = false;
@@ -74,14 +74,14 @@ impl Plan {
     pub(crate) fn settings(&self) -> Vec<String> {
         let settings =
             [format!("budget.trials={}", self.trials), format!("budget.epochs={}", self.epochs())];
-        settings.into_iter().flat_map(|it| ["--set".to_owned(), it]).collect()
+        settings.into_iter().flat_map(|setting| ["--set".to_owned(), setting]).collect()
     }
 
     fn of(name: &str, faults: &[(Fault, u64)], apart: Duration) -> Self {
-        let steps: Vec<Step> = (0_u32..)
+        let steps: Vec<ScheduledFault> = (0_u32..)
             .zip(faults)
-            .map(|(place, (fault, lasts))| Step {
-                at: seconds(3) + apart * place,
+            .map(|(index, (fault, lasts))| ScheduledFault {
+                at: seconds(3) + apart * index,
                 fault: *fault,
                 lasts: seconds(*lasts),
             })
@@ -89,7 +89,7 @@ impl Plan {
         let longest = faults.iter().map(|(_, lasts)| *lasts).max().unwrap_or_default();
         let small_disk = faults.iter().any(|(fault, _)| matches!(fault, Fault::DiskFull(_)));
         let study = if longest > 20 { seconds(longest + 20) } else { STUDY };
-        Self { name: name.to_owned(), steps, small_disk, ..Self::undisturbed(study, 1) }
+        Self { name: name.to_owned(), steps, small_disk, ..Self::baseline(study, 1) }
     }
 }
 
@@ -147,41 +147,41 @@ pub(crate) fn pairs() -> Vec<Plan> {
 pub(crate) fn random(seed: u64, length: Duration, every: Duration) -> Plan {
     let root = Seed::of_study(seed).child("nemesis");
     let count = (length.as_secs_f64() / every.as_secs_f64()) as u32;
-    let steps = (0..count).map(|place| {
-        let draw = root.child(&place.to_string());
-        let at = seconds(3) + every * place;
-        Step { at, fault: drawn(draw), lasts: seconds(2 + pick(draw, "lasts", 9)) }
+    let steps = (0..count).map(|index| {
+        let draw = root.child(&index.to_string());
+        let at = seconds(3) + every * index;
+        ScheduledFault { at, fault: random_fault(draw), lasts: seconds(2 + pick(draw, "lasts", 9)) }
     });
     let study = length + seconds(15);
     let name = format!("random-{seed}");
     let steps = steps.collect();
-    Plan { name, steps, is_random: true, ..Plan::undisturbed(study, 2) }
+    Plan { name, steps, is_random: true, ..Plan::baseline(study, 2) }
 }
 
-fn pick(seed: Seed, what: &str, count: u64) -> u64 {
-    (seed.child(what).unit_interval() * count as f64) as u64
+fn pick(seed: Seed, label: &str, count: u64) -> u64 {
+    (seed.child(label).unit_interval() * count as f64) as u64
 }
 
-fn drawn(seed: Seed) -> Fault {
+fn random_fault(seed: Seed) -> Fault {
     let all = [Leader, Follower, OtherFollower, Trainer];
-    let whom = all[pick(seed, "whom", 4) as usize];
-    let other = if whom == Leader { Follower } else { Leader };
+    let victim = all[pick(seed, "whom", 4) as usize];
+    let other = if victim == Leader { Follower } else { Leader };
     match pick(seed, "what", 18) {
         0 => Fault::Kill(&[Leader]),
         1 => Fault::Kill(&[Trainer]),
         2 => Fault::Kill(&[Leader, Trainer]),
         3 => Fault::Kill(&[Follower]),
-        4 | 5 => Fault::Down(whom),
-        6 | 7 => Fault::Pause(whom),
-        8 => Fault::Disconnect(whom),
-        9 => Fault::Cut(whom, other),
-        10 => Fault::OneWay(whom, other),
-        11 => Fault::Loss(whom),
-        12 => Fault::SlowLink(whom),
+        4 | 5 => Fault::Down(victim),
+        6 | 7 => Fault::Pause(victim),
+        8 => Fault::Disconnect(victim),
+        9 => Fault::Cut(victim, other),
+        10 => Fault::OneWay(victim, other),
+        11 => Fault::Loss(victim),
+        12 => Fault::SlowLink(victim),
         13 => Fault::KillAll,
         14 => Fault::RollingRestart,
         15 => Fault::RestartProject,
         16 => Fault::Scale(4, 2),
-        _ => Fault::Throttle(whom),
+        _ => Fault::Throttle(victim),
     }
 }

@@ -15,10 +15,10 @@ use wallaby_journal::read_journal;
 pub(crate) const STUDY: &str = "examples/digits.toml";
 
 /// The final state of the study with these settings. Cached per setting.
-pub(crate) fn undisturbed(settings: &[String]) -> Arc<Study> {
-    static KNOWN: Mutex<BTreeMap<String, Arc<Study>>> = Mutex::new(BTreeMap::new());
-    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    Arc::clone(known.entry(settings.join(" ")).or_insert_with(|| Arc::new(make(settings))))
+pub(crate) fn baseline_study(settings: &[String]) -> Arc<Study> {
+    static CACHE: Mutex<BTreeMap<String, Arc<Study>>> = Mutex::new(BTreeMap::new());
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    Arc::clone(cache.entry(settings.join(" ")).or_insert_with(|| Arc::new(make(settings))))
 }
 
 fn make(settings: &[String]) -> Study {

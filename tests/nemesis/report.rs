@@ -1,14 +1,14 @@
 //! Reports of a run: a Markdown table of the faults and their cost, and all measurements as JSON.
 
 use crate::docker::reports;
-use crate::drive::Outcome;
-use crate::measure::{Cost, Happened, cost, duration, goodput, lost};
+use crate::drive::NemesisResult;
+use crate::measure::{FaultCost, FaultRecord, cost, duration, goodput, lost};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// Writes the run's timeline page and JSON to the reports folder.
-pub(crate) fn write(outcome: &Outcome, page: &str) {
+pub(crate) fn write(outcome: &NemesisResult, page: &str) {
     let folder = reports();
     let name = &outcome.plan.name;
     std::fs::write(folder.join(format!("{name}.html")), page).unwrap();
@@ -22,24 +22,24 @@ pub(crate) fn write_logs(name: &str, logs: &str) {
 }
 
 /// One table of all runs' faults, with the extra time over the baseline.
-pub(crate) fn table(outcomes: &[(Outcome, u64)]) -> String {
+pub(crate) fn table(outcomes: &[(NemesisResult, u64)]) -> String {
     let mut text =
         "| Run | Fault | Detected after | Running again after | Units redone | Extra time \
                     | Verdict |\n|---|---|---|---|---|---|---|\n"
             .to_owned();
-    for (outcome, undisturbed) in outcomes {
-        let extra = duration(&outcome.seen) as f64 / 1e3 - *undisturbed as f64 / 1e3;
+    for (outcome, baseline) in outcomes {
+        let extra = duration(&outcome.observed) as f64 / 1e3 - *baseline as f64 / 1e3;
         let verdict = if outcome.verdict.is_ok() { "kept" } else { "**broken**" };
-        for (place, happened) in outcome.happened.iter().enumerate() {
-            let Cost { detected, running, redone } = cost(&outcome.seen, happened);
-            let run = if place == 0 { outcome.plan.name.as_str() } else { "" };
-            let last = match place {
+        for (index, injected) in outcome.faults.iter().enumerate() {
+            let FaultCost { detected, running, redone } = cost(&outcome.observed, injected);
+            let run = if index == 0 { outcome.plan.name.as_str() } else { "" };
+            let last = match index {
                 0 => format!("{extra:+.1} s | {verdict}"),
                 _ => " | ".to_owned(),
             };
             let detected = time(detected);
             let running = time(running);
-            let fault = words(happened);
+            let fault = describe_fault(injected);
             let _ =
                 writeln!(text, "| {run} | {fault} | {detected} | {running} | {redone} | {last} |");
         }
@@ -48,15 +48,15 @@ pub(crate) fn table(outcomes: &[(Outcome, u64)]) -> String {
 }
 
 /// Describes a fault, its victims and its duration.
-pub(crate) fn words(happened: &Happened) -> String {
-    let hit = &happened.nodes;
-    let lasted = happened.healed.saturating_sub(happened.began) as f64 / 1e3;
-    let whom = match hit.len() {
+pub(crate) fn describe_fault(injected: &FaultRecord) -> String {
+    let hit = &injected.nodes;
+    let lasted = injected.healed.saturating_sub(injected.began) as f64 / 1e3;
+    let victim = match hit.len() {
         0 => String::new(),
         1 | 2 => format!(" ({})", hit.join(", ")),
         many => format!(" ({many} nodes)"),
     };
-    format!("{}{whom}, {lasted:.1} s", happened.fault.name())
+    format!("{}{victim}, {lasted:.1} s", injected.fault.name())
 }
 
 /// Formats an optional duration.
@@ -65,34 +65,34 @@ pub(crate) fn time(millis: Option<u64>) -> String {
 }
 
 /// All measurements as JSON.
-pub(crate) fn figures(outcome: &Outcome) -> Json {
-    let lost = lost(&outcome.seen, &outcome.happened);
-    let faults = outcome.happened.iter().zip(lost).map(|(happened, lost)| {
-        let cost = cost(&outcome.seen, happened);
-        json!({"fault": words(happened), "began": happened.began,
-            "healed": happened.healed, "detected_ms": cost.detected, "running_ms": cost.running,
+pub(crate) fn figures(outcome: &NemesisResult) -> Json {
+    let lost = lost(&outcome.observed, &outcome.faults);
+    let faults = outcome.faults.iter().zip(lost).map(|(injected, lost)| {
+        let cost = cost(&outcome.observed, injected);
+        json!({"fault": describe_fault(injected), "began": injected.began,
+            "healed": injected.healed, "detected_ms": cost.detected, "running_ms": cost.running,
             "redone": cost.redone, "lost_ms": lost})
     });
-    let goodput = goodput(&outcome.seen, &outcome.happened);
-    let (checked, wrong) = match &outcome.verdict {
+    let goodput = goodput(&outcome.observed, &outcome.faults);
+    let (checked, violations) = match &outcome.verdict {
         Ok(checked) => (Some(format!("{checked:?}")), Vec::new()),
-        Err(wrong) => (None, wrong.clone()),
+        Err(violations) => (None, violations.clone()),
     };
     json!({"run": outcome.plan.name, "faults": faults.collect::<Vec<_>>(),
-        "seconds": duration(&outcome.seen) as f64 / 1e3, "first_unit_ms": outcome.first_unit,
-        "image_bytes": outcome.image_bytes, "goodput": goodput.share(), "useful_ms": goodput.useful,
-        "capacity_ms": goodput.capacity, "commits": outcome.seen.commits(), "checked": checked,
-        "wrong": wrong, "memory": memory(outcome)})
+        "seconds": duration(&outcome.observed) as f64 / 1e3, "first_unit_ms": outcome.first_unit,
+        "image_bytes": outcome.image_bytes, "goodput": goodput.ratio(), "useful_ms": goodput.useful,
+        "capacity_ms": goodput.capacity, "commits": outcome.observed.commits(), "checked": checked,
+        "wrong": violations, "memory": memory(outcome)})
 }
 
 /// The mean memory, in MiB, of each process that lived at least five minutes, over the second and
 /// the last quarter of its lifetime.
-pub(crate) fn memory(outcome: &Outcome) -> Vec<Json> {
-    let mut lives: BTreeMap<(&str, u32), Vec<(u64, u64)>> = BTreeMap::new();
-    for (at, node, process, size) in &outcome.seen.memory {
-        lives.entry((node, *process)).or_default().push((*at, *size));
+pub(crate) fn memory(outcome: &NemesisResult) -> Vec<Json> {
+    let mut samples: BTreeMap<(&str, u32), Vec<(u64, u64)>> = BTreeMap::new();
+    for (at, node, process, size) in &outcome.observed.memory {
+        samples.entry((node, *process)).or_default().push((*at, *size));
     }
-    let told = lives.into_iter().filter_map(|((node, _), sizes)| {
+    let summaries = samples.into_iter().filter_map(|((node, _), sizes)| {
         let seconds = (sizes.last()?.0 - sizes.first()?.0) / 1000;
         let quarter = sizes.len() / 4;
         if quarter == 0 || seconds < 300 {
@@ -108,5 +108,5 @@ pub(crate) fn memory(outcome: &Outcome) -> Vec<Json> {
         Some(json!({"node": node, "seconds": seconds, "second_quarter_mib": early,
             "last_quarter_mib": late, "most_mib": most}))
     });
-    told.collect()
+    summaries.collect()
 }

@@ -1,13 +1,13 @@
 //! A run's timeline as a self-contained HTML page: nodes × time, with units, hops, faults and
 //! leader changes.
 
-use crate::drive::Outcome;
+use crate::drive::NemesisResult;
 use crate::measure::{commits, cost};
-use crate::report::{time, words};
+use crate::report::{describe_fault, time};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use wallaby::wallaby_core::ids::TrialId;
-use wallaby::wallaby_core::unit::Step;
+use wallaby::wallaby_core::unit::UnitStep;
 
 const LEFT: f64 = 90.0;
 const WIDTH: f64 = 1300.0;
@@ -23,11 +23,11 @@ text-align:left}svg text{font:11px system-ui,sans-serif;fill:currentColor}.axis{
 .leader{fill:#fff}.term{stroke:#fff}}";
 
 /// The whole page.
-pub(crate) fn page(outcome: &Outcome) -> String {
+pub(crate) fn page(outcome: &NemesisResult) -> String {
     let name = escape(&outcome.plan.name);
     let verdict = match &outcome.verdict {
         Ok(checked) => escape(&format!("all promises kept: {checked:?}")),
-        Err(wrong) => format!("<b>broken:</b> {}", escape(&wrong.join("; "))),
+        Err(violations) => format!("<b>broken:</b> {}", escape(&violations.join("; "))),
     };
     let mut page = format!(
         "<!doctype html><html lang=en><meta charset=utf-8><title>{name}</title>\
@@ -39,13 +39,13 @@ pub(crate) fn page(outcome: &Outcome) -> String {
              leads.</p><table><tr><th>Fault<th>At<th>Detected after<th>Running again after\
              <th>Units redone";
     let from = bounds(outcome).0;
-    for happened in &outcome.happened {
-        let cost = cost(&outcome.seen, happened);
+    for injected in &outcome.faults {
+        let cost = cost(&outcome.observed, injected);
         let _ = write!(
             page,
             "<tr><td>{}<td>{:.1} s<td>{}<td>{}<td>{}",
-            escape(&words(happened)),
-            happened.began.saturating_sub(from) as f64 / 1e3,
+            escape(&describe_fault(injected)),
+            injected.began.saturating_sub(from) as f64 / 1e3,
             time(cost.detected),
             time(cost.running),
             cost.redone
@@ -55,9 +55,9 @@ pub(crate) fn page(outcome: &Outcome) -> String {
 }
 
 /// The time range of the chart, in milliseconds since the Unix epoch.
-fn bounds(outcome: &Outcome) -> (u64, u64) {
-    let units = commits(&outcome.seen).map(|(at, it)| (it.started.0, at.0));
-    let faults = outcome.happened.iter().map(|it| (it.began, it.healed));
+fn bounds(outcome: &NemesisResult) -> (u64, u64) {
+    let units = commits(&outcome.observed).map(|(at, commit)| (commit.started.0, at.0));
+    let faults = outcome.faults.iter().map(|fault| (fault.began, fault.healed));
     let all: Vec<(u64, u64)> = units.chain(faults).collect();
     let from = all.iter().map(|(from, _)| *from).min().unwrap_or_default();
     (from, all.iter().map(|(_, to)| *to).max().unwrap_or(from + 1).max(from + 1))
@@ -75,7 +75,7 @@ impl Scale {
     }
 }
 
-fn picture(outcome: &Outcome) -> String {
+fn picture(outcome: &NemesisResult) -> String {
     let (from, to) = bounds(outcome);
     let scale = Scale { from, to };
     let rows = rows(outcome);
@@ -86,16 +86,16 @@ fn picture(outcome: &Outcome) -> String {
         LEFT + WIDTH + 20.0
     );
     axis(&mut svg, &scale, height);
-    for happened in &outcome.happened {
-        for node in &happened.nodes {
+    for injected in &outcome.faults {
+        for node in &injected.nodes {
             let Some(y) = y(node) else { continue };
-            let x = scale.x(happened.began);
-            let end = scale.x(happened.healed);
-            let words = escape(&words(happened));
+            let x = scale.x(injected.began);
+            let end = scale.x(injected.healed);
+            let description = escape(&describe_fault(injected));
             let _ = write!(
                 svg,
                 "<rect class=fault x=\"{x:.1}\" y=\"{y}\" width=\"{:.1}\" height=\"{ROW}\">\
-                 <title>{words}</title></rect>",
+                 <title>{description}</title></rect>",
                 (end - x).max(2.0)
             );
         }
@@ -110,10 +110,10 @@ fn picture(outcome: &Outcome) -> String {
 }
 
 /// Assigns a row to each node that ran a unit or was hit by a fault.
-fn rows(outcome: &Outcome) -> BTreeMap<String, usize> {
-    let seen = &outcome.seen;
-    let worked = commits(seen).map(|(_, it)| seen.label(it.slot.node.0));
-    let hit = outcome.happened.iter().flat_map(|it| it.nodes.iter().cloned());
+fn rows(outcome: &NemesisResult) -> BTreeMap<String, usize> {
+    let observed = &outcome.observed;
+    let worked = commits(observed).map(|(_, commit)| observed.label(commit.slot.node.0));
+    let hit = outcome.faults.iter().flat_map(|fault| fault.nodes.iter().cloned());
     let mut labels: Vec<String> = worked.chain(hit).collect();
     labels.sort();
     labels.dedup();
@@ -122,7 +122,7 @@ fn rows(outcome: &Outcome) -> BTreeMap<String, usize> {
 
 fn axis(svg: &mut String, scale: &Scale, height: f64) {
     let seconds = (scale.to - scale.from) / 1000;
-    let step = [1, 2, 5, 10, 20, 60, 120, 300].into_iter().find(|it| seconds / it <= 14);
+    let step = [1, 2, 5, 10, 20, 60, 120, 300].into_iter().find(|step| seconds / step <= 14);
     let step = step.unwrap_or(600);
     for second in (0..=seconds).step_by(step as usize) {
         let x = scale.x(scale.from + second * 1000);
@@ -136,21 +136,28 @@ fn axis(svg: &mut String, scale: &Scale, height: f64) {
     }
 }
 
-fn units(svg: &mut String, outcome: &Outcome, scale: &Scale, y: impl Fn(&str) -> Option<f64>) {
+fn units(
+    svg: &mut String,
+    outcome: &NemesisResult,
+    scale: &Scale,
+    y: impl Fn(&str) -> Option<f64>,
+) {
     let mut last: BTreeMap<TrialId, (f64, f64, u64)> = BTreeMap::new();
     let mut hops = String::new();
-    for (at, commit) in commits(&outcome.seen) {
+    for (at, commit) in commits(&outcome.observed) {
         let node = commit.slot.node.0;
-        let Some(top) = y(&outcome.seen.label(node)) else { continue };
+        let Some(top) = y(&outcome.observed.label(node)) else { continue };
         let x = scale.x(commit.started.0);
         let end = scale.x(at.0);
         let middle = top + ROW / 2.0;
-        if let Some((from_x, from_y, _)) = last.get(&commit.unit.trial).filter(|it| it.2 != node) {
+        if let Some((from_x, from_y, _)) =
+            last.get(&commit.unit.trial).filter(|previous| previous.2 != node)
+        {
             let _ = write!(hops, "M{from_x:.1} {from_y:.0}L{x:.1} {middle:.0}");
         }
         last.insert(commit.unit.trial, (end, middle, node));
         let colour = u64::from(commit.unit.trial.0) * 137 % 360;
-        let pale = if commit.unit.step == Step::Validate { " class=validation" } else { "" };
+        let pale = if commit.unit.step == UnitStep::Validate { " class=validation" } else { "" };
         let _ = write!(
             svg,
             "<rect{pale} x=\"{x:.1}\" y=\"{:.0}\" width=\"{:.1}\" height=\"{}\" \
@@ -168,21 +175,21 @@ fn units(svg: &mut String, outcome: &Outcome, scale: &Scale, y: impl Fn(&str) ->
 /// Draws each term's leader, from the first observation of that term.
 fn leaders(
     svg: &mut String,
-    outcome: &Outcome,
+    outcome: &NemesisResult,
     scale: &Scale,
     height: f64,
     y: impl Fn(&str) -> Option<f64>,
 ) {
     let mut terms: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
-    for (at, _, term, leader) in &outcome.seen.leads {
+    for (at, _, term, leader) in &outcome.observed.leader_views {
         terms.entry(*term).or_insert((*at, *leader));
     }
     let all: Vec<(u64, (u64, u64))> = terms.into_iter().collect();
-    for (place, (term, (at, leader))) in all.iter().enumerate() {
-        let until = all.get(place + 1).map_or(scale.to, |(_, (at, _))| *at);
+    for (index, (term, (at, leader))) in all.iter().enumerate() {
+        let until = all.get(index + 1).map_or(scale.to, |(_, (at, _))| *at);
         let x = scale.x(*at);
         let end = scale.x(until);
-        if let Some(y) = y(&outcome.seen.label(*leader)) {
+        if let Some(y) = y(&outcome.observed.label(*leader)) {
             let y = y + ROW - 5.0;
             let width = (end - x).max(1.0);
             let _ = write!(

@@ -1,9 +1,9 @@
 //! Collects a container cluster's final state for the checker shared with the cluster tests.
 
-use crate::reference::undisturbed;
-use crate::shared::checker::{Checked, Evidence, Expected, check, check_blobs};
-use crate::stand::{Stand, VOTERS, await_that, data_folder};
-use crate::watch::Seen;
+use crate::compose::{ComposeCluster, VOTERS, data_folder, wait_until};
+use crate::reference::baseline_study;
+use crate::shared::checker::{CheckSummary, Evidence, Expected, check, check_blobs};
+use crate::watch::Observations;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,7 @@ use wallaby_journal::{Record, read_journal};
 
 /// The timeout for replication and garbage collection at the end. Unreferenced blobs are retained
 /// for a minute.
-const TIDYING: Duration = Duration::from_secs(90);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How many unreferenced blobs may remain after that.
 const GARBAGE_MAX: usize = 24;
@@ -24,45 +24,46 @@ const GARBAGE_MAX: usize = 24;
 /// # Errors
 /// One message for each violation.
 pub(crate) fn check_all(
-    stand: &Stand,
-    seen: &Seen,
+    cluster: &ComposeCluster,
+    observed: &Observations,
     study: &str,
     settings: &[String],
-) -> Result<Checked, Vec<String>> {
-    let reference = undisturbed(settings);
+) -> Result<CheckSummary, Vec<String>> {
+    let reference = baseline_study(settings);
     let expected = Expected {
-        undisturbed: BTreeMap::from([(study.to_owned(), &*reference)]),
+        baselines: BTreeMap::from([(study.to_owned(), &*reference)]),
         failing: BTreeSet::new(),
         copies: 2,
         garbage_max: GARBAGE_MAX,
     };
-    let claims = seen.leads.iter().filter(|(_, witness, _, leader)| witness == leader);
+    let claims = observed.leader_views.iter().filter(|(_, observer, _, leader)| observer == leader);
     let terms: BTreeSet<(String, u64)> =
-        claims.map(|(_, _, term, leader)| (seen.label(*leader), *term)).collect();
+        claims.map(|(_, _, term, leader)| (observed.label(*leader), *term)).collect();
     let mut evidence = Evidence {
-        studies: BTreeMap::from([(study.to_owned(), seen.entries.clone())]),
+        studies: BTreeMap::from([(study.to_owned(), observed.entries.clone())]),
         journals: BTreeMap::new(),
         terms: terms.into_iter().collect(),
         blobs: BTreeMap::new(),
     };
     // On timeout, the check below reports what is wrong.
-    await_that(TIDYING, || {
-        let there = stand.containers().into_iter().filter(|it| it.pid != 0);
-        evidence.blobs = there.map(|it| (it.node.clone(), blobs(it.pid))).collect();
+    wait_until(CLEANUP_TIMEOUT, || {
+        let running = cluster.containers().into_iter().filter(|container| container.pid != 0);
+        evidence.blobs =
+            running.map(|container| (container.node.clone(), blobs(container.pid))).collect();
         check_blobs(&evidence, &expected).is_ok()
     });
     // The latest applied entries reach the file only when the node shuts down gracefully.
-    stand.stop();
-    evidence.journals = journals(stand);
+    cluster.stop();
+    evidence.journals = journals(cluster);
     let found = evidence.journals.len();
     let checked = check(&evidence, &expected);
     // Former voters also have a journal.
     if found >= VOTERS as usize {
         return checked;
     }
-    let mut wrong = checked.err().unwrap_or_default();
-    wrong.push(format!("{found} journals could be read, expected {VOTERS} at least"));
-    Err(wrong)
+    let mut violations = checked.err().unwrap_or_default();
+    violations.push(format!("{found} journals could be read, expected {VOTERS} at least"));
+    Err(violations)
 }
 
 /// The digests in the blob store of the node with this process id.
@@ -83,9 +84,9 @@ fn blobs(pid: u32) -> BTreeSet<Digest> {
 }
 
 /// The records of each journal.
-fn journals(stand: &Stand) -> BTreeMap<String, Vec<Record>> {
+fn journals(cluster: &ComposeCluster) -> BTreeMap<String, Vec<Record>> {
     let folder = TempDir::with_prefix("wallaby-journals-").unwrap();
-    let read = stand.data_folders().into_iter().filter_map(|(node, data)| {
+    let read = cluster.data_folders().into_iter().filter_map(|(node, data)| {
         // Read a copy: opening the journal may roll back an unfinished transaction.
         let path = folder.path().join(&node);
         fs::copy(data.join("journal.redb"), &path).ok()?;

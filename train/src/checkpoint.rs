@@ -56,21 +56,25 @@ pub(crate) struct Header {
 }
 
 /// The contents of a checkpoint to be written.
-pub(crate) struct State<'a> {
+pub(crate) struct CheckpointContents<'a> {
     pub(crate) family: &'a str,
     pub(crate) optimizer: &'a str,
     pub(crate) steps: u64,
     pub(crate) weights: &'a Tensors,
-    pub(crate) first: &'a Tensors,
-    pub(crate) second: &'a Tensors,
+    pub(crate) first_moments: &'a Tensors,
+    pub(crate) second_moments: &'a Tensors,
     pub(crate) averages: &'a Tensors,
 }
 
-impl State<'_> {
+impl CheckpointContents<'_> {
     /// The bytes of a checkpoint.
     pub(crate) fn encode(&self) -> Result<Vec<u8>, CheckpointError> {
-        let sections =
-            Section::ALL.into_iter().zip([self.weights, self.first, self.second, self.averages]);
+        let sections = Section::ALL.into_iter().zip([
+            self.weights,
+            self.first_moments,
+            self.second_moments,
+            self.averages,
+        ]);
         let mut views = BTreeMap::new();
         for (section, tensors) in sections {
             for (path, data) in tensors {
@@ -102,7 +106,7 @@ impl<'a> Checkpoint<'a> {
         let unreadable =
             |error: safetensors::SafeTensorError| CheckpointError::Unreadable(error.to_string());
         let (_, metadata) = SafeTensors::read_metadata(bytes).map_err(unreadable)?;
-        let header = header(metadata.metadata().as_ref())?;
+        let header = parse_header(metadata.metadata().as_ref())?;
         let file = SafeTensors::deserialize(bytes).map_err(unreadable)?;
         let tensors: BTreeMap<_, _> = file.tensors().into_iter().collect();
         if digest(&header, &tensors) != header.digest {
@@ -114,13 +118,13 @@ impl<'a> Checkpoint<'a> {
     /// Reads a checkpoint of this family.
     pub(crate) fn open(bytes: &'a [u8], family: &str) -> Result<Self, CheckpointError> {
         let checkpoint = Self::parse(bytes)?;
-        same("family", &checkpoint.header.family, family)?;
+        expect_equal("family", &checkpoint.header.family, family)?;
         Ok(checkpoint)
     }
 
     /// Checks that the moments are those of this optimizer.
     pub(crate) fn expect_optimizer(&self, optimizer: &str) -> Result<(), CheckpointError> {
-        same("optimizer", &self.header.optimizer, optimizer)
+        expect_equal("optimizer", &self.header.optimizer, optimizer)
     }
 
     /// The tensors of a section, which must be exactly those of `expected`.
@@ -133,7 +137,7 @@ impl<'a> Checkpoint<'a> {
             Ok((path.clone(), self.read(format!("{}{path}", section.prefix()), shape)?))
         };
         let tensors = expected.iter().map(read).collect::<Result<Tensors, _>>()?;
-        let found = self.named(section).count();
+        let found = self.section_views(section).count();
         if found != expected.len() {
             let section = section.prefix();
             return Err(CheckpointError::Surplus { section, found, expected: expected.len() });
@@ -164,7 +168,7 @@ impl<'a> Checkpoint<'a> {
     }
 
     /// Paths and tensors of a section.
-    fn named(&self, section: Section) -> impl Iterator<Item = (&str, &TensorView<'a>)> {
+    fn section_views(&self, section: Section) -> impl Iterator<Item = (&str, &TensorView<'a>)> {
         let strip = move |(name, view)| Some((str::strip_prefix(name, section.prefix())?, view));
         self.tensors.iter().map(|(name, view)| (name.as_str(), view)).filter_map(strip)
     }
@@ -176,16 +180,17 @@ impl<'a> Checkpoint<'a> {
 ///
 /// # Errors
 /// The bytes are not a checkpoint.
-pub(crate) fn weights_only(state: &[u8]) -> Result<Vec<u8>, CheckpointError> {
+pub(crate) fn weights_only(checkpoint_bytes: &[u8]) -> Result<Vec<u8>, CheckpointError> {
     #[derive(Serialize)]
     struct WeightsHeader<'a> {
         format: &'static str,
         family: &'a str,
         linear_weight: &'static str,
     }
-    let checkpoint = Checkpoint::parse(state)?;
+    let checkpoint = Checkpoint::parse(checkpoint_bytes)?;
     // A weight's moving average, if it has one, replaces it.
-    let named = [Section::Weights, Section::Averages].map(|section| checkpoint.named(section));
+    let named =
+        [Section::Weights, Section::Averages].map(|section| checkpoint.section_views(section));
     let views = named.into_iter().flatten().map(|(path, view)| (path.to_owned(), view.clone()));
     let views = views.collect();
     let family = &checkpoint.header.family;
@@ -193,7 +198,7 @@ pub(crate) fn weights_only(state: &[u8]) -> Result<Vec<u8>, CheckpointError> {
     write(views, &WeightsHeader { format: "wallaby weights 1", family, linear_weight })
 }
 
-fn same(kind: &'static str, found: &str, expected: &str) -> Result<(), CheckpointError> {
+fn expect_equal(kind: &'static str, found: &str, expected: &str) -> Result<(), CheckpointError> {
     if found == expected {
         return Ok(());
     }
@@ -202,7 +207,7 @@ fn same(kind: &'static str, found: &str, expected: &str) -> Result<(), Checkpoin
     Err(CheckpointError::Mismatch { kind, found, expected })
 }
 
-fn header(metadata: Option<&HashMap<String, String>>) -> Result<Header, CheckpointError> {
+fn parse_header(metadata: Option<&HashMap<String, String>>) -> Result<Header, CheckpointError> {
     let bad = |found: &str| CheckpointError::Header(found.to_owned());
     let metadata = metadata.ok_or_else(|| bad("missing"))?;
     let text = metadata.get(KEY).filter(|_| metadata.len() == 1).ok_or_else(|| bad("foreign"))?;

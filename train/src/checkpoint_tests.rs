@@ -22,13 +22,13 @@ fn shapes() -> Shapes {
 fn encoded(steps: u64) -> Vec<u8> {
     let [weights, first, second, averages] =
         [0.5, 10.0, 20.0, 30.0].map(|start| tensors(&shapes(), start));
-    State {
+    CheckpointContents {
         family: "mlp",
         optimizer: "adam",
         steps,
         weights: &weights,
-        first: &first,
-        second: &second,
+        first_moments: &first,
+        second_moments: &second,
         averages: &averages,
     }
     .encode()
@@ -45,7 +45,7 @@ fn decoded(bytes: &[u8]) -> Result<(Header, Vec<Tensors>), CheckpointError> {
 }
 
 #[test]
-fn a_state_survives_its_bytes() {
+fn checkpoint_round_trips() {
     let (header, sections) = decoded(&encoded(7)).unwrap();
     assert_eq!(header.steps, 7);
     let expected = [0.5, 10.0, 20.0, 30.0].map(|start| tensors(&shapes(), start));
@@ -53,13 +53,13 @@ fn a_state_survives_its_bytes() {
 }
 
 #[test]
-fn equal_states_have_equal_bytes() {
+fn equal_checkpoints_have_equal_bytes() {
     assert_eq!(encoded(7), encoded(7));
     assert_ne!(encoded(7), encoded(8));
 }
 
 #[test]
-fn a_state_of_another_model_is_refused() {
+fn checkpoint_of_another_model_is_rejected() {
     let bytes = encoded(1);
     let error = Checkpoint::open(&bytes, "cnn").unwrap_err();
     assert_eq!(error.to_string(), "family is mlp, expected cnn");
@@ -92,13 +92,13 @@ fn the_weights_alone_are_a_clean_file() {
 
 proptest! {
     #[test]
-    fn a_cut_checkpoint_is_refused(cut in 0usize..1 << 16) {
+    fn truncated_checkpoint_is_rejected(cut in 0usize..1 << 16) {
         let bytes = encoded(3);
         prop_assert!(decoded(&bytes[..cut % bytes.len()]).is_err());
     }
 
     #[test]
-    fn a_flipped_bit_never_changes_a_state_unnoticed(at in 0usize..1 << 16, bit in 0u8..8) {
+    fn flipped_bit_never_changes_a_checkpoint_undetected(at in 0usize..1 << 16, bit in 0u8..8) {
         let original = encoded(3);
         let mut flipped = original.clone();
         flipped[at % original.len()] ^= 1 << bit;
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_bytes_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         prop_assert!(decoded(&bytes).is_err());
     }
 }

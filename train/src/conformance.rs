@@ -85,9 +85,9 @@ fn check_with(
 ) -> Result<(), ConformanceError> {
     check_parameters(&family.parameters())?;
     let size = ImageSize { height: 4, width: 3, channels: 2 };
-    let mut taken = false;
-    let mut refusal = Ok(());
-    for (problem, whole) in [
+    let mut any_accepted = false;
+    let mut rejection = Ok(());
+    for (problem, all_rows) in [
         synthetic::classification(1, 192, 5, 3),
         synthetic::regression(1, 192, 5),
         synthetic::categories(1, 192, 2),
@@ -96,29 +96,30 @@ fn check_with(
     .into_iter()
     .take(if family.program().is_some() { 2 } else { 4 })
     {
-        match check_problem(family, &config, device, &problem, &whole) {
+        match check_problem(family, &config, device, &problem, &all_rows) {
             Err(error @ ConformanceError::Unit(UnitError::UnfitInputs { .. })) => {
-                refusal = Err(error);
+                rejection = Err(error);
             }
             result => {
                 result?;
-                taken = true;
+                any_accepted = true;
             }
         }
     }
-    if taken { Ok(()) } else { refusal }
+    if any_accepted { Ok(()) } else { rejection }
 }
 
 /// A parameter must accept its default and its default search domain.
 fn check_parameters(parameters: &[Parameter]) -> Result<(), ConformanceError> {
     for parameter in parameters {
         // A parameter that names a program has no default, and rejects the empty string.
-        let is_left_out = parameter.default == "".into();
-        if !is_left_out && !parameter.accepts.contains(&parameter.default) {
+        let has_no_default = parameter.default == "".into();
+        if !has_no_default && !parameter.accepts.contains(&parameter.default) {
             return Err(ConformanceError::Default(parameter.name));
         }
         let Some(domain) = &parameter.search else { continue };
-        let accepts = |values: Vec<Value>| values.iter().all(|it| parameter.accepts.contains(it));
+        let accepts =
+            |values: Vec<Value>| values.iter().all(|value| parameter.accepts.contains(value));
         // A grid includes both ends of the domain.
         if !domain.check_for_grid().and_then(|()| domain.grid()).is_ok_and(accepts) {
             return Err(ConformanceError::Search(parameter.name));
@@ -132,20 +133,20 @@ fn check_problem(
     config: &Config,
     device: &Device,
     problem: &Problem,
-    whole: &Partition,
+    all_rows: &Partition,
 ) -> Result<(), ConformanceError> {
     let config = complete(&family.parameters(), config);
-    let partitions = synthetic::cut(whole, 3);
+    let partitions = synthetic::cut(all_rows, 3);
     let progress = Progress::default();
     let trial = Trial { family, device, config, problem, partitions, progress };
-    trial.is_steady()?;
-    trial.learns(whole)?;
+    trial.check_determinism()?;
+    trial.check_learning(all_rows)?;
     if family.program().is_none() {
-        trial.refuses_damage()?;
+        trial.check_corruption_is_rejected()?;
     }
     let rows = &trial.partitions[1];
-    trial.can_be_stopped("training", |unit| family.train(unit, rows))?;
-    trial.can_be_stopped("validation", |unit| family.validate(unit, rows))
+    trial.check_stopping("training", |unit| family.train(unit, rows))?;
+    trial.check_stopping("validation", |unit| family.validate(unit, rows))
 }
 
 struct Trial<'a> {
@@ -174,7 +175,7 @@ impl Trial<'_> {
     }
 
     /// Equal units give equal results, one after the other and at the same time.
-    fn is_steady(&self) -> Result<(), ConformanceError> {
+    fn check_determinism(&self) -> Result<(), ConformanceError> {
         let start = self.train(0, None)?;
         let next = || self.train(1, Some(&start.state));
         let alone = next()?;
@@ -194,39 +195,39 @@ impl Trial<'_> {
     }
 
     /// The loss falls, and validation reports the metrics of the problem.
-    fn learns(&self, whole: &Partition) -> Result<(), ConformanceError> {
-        let first = self.loss(None, whole)?;
+    fn check_learning(&self, all_rows: &Partition) -> Result<(), ConformanceError> {
+        let first = self.loss(None, all_rows)?;
         let mut state = self.train(0, None)?.state;
         for number in 1..EPOCHS * self.partitions.len() {
             state = self.train(number, Some(&state))?.state;
         }
-        let last = self.loss(Some(&state), whole)?;
+        let last = self.loss(Some(&state), all_rows)?;
         if last > 0.9 * first {
             return Err(ConformanceError::NothingLearned { first, last });
         }
         Ok(())
     }
 
-    fn loss(&self, state: Option<&[u8]>, whole: &Partition) -> Result<f64, ConformanceError> {
-        let found = self.family.validate(&self.unit(0, state), whole)?;
+    fn loss(&self, state: Option<&[u8]>, all_rows: &Partition) -> Result<f64, ConformanceError> {
+        let metrics = self.family.validate(&self.unit(0, state), all_rows)?;
         let expected = self.problem.metrics();
-        if !found.keys().eq(&expected) || found.values().any(|value| !value.is_finite()) {
-            return Err(ConformanceError::Metrics { found, expected });
+        if !metrics.keys().eq(&expected) || metrics.values().any(|value| !value.is_finite()) {
+            return Err(ConformanceError::Metrics { found: metrics, expected });
         }
-        Ok(found["loss"])
+        Ok(metrics["loss"])
     }
 
     /// A truncated or modified checkpoint is rejected, without a panic.
-    fn refuses_damage(&self) -> Result<(), ConformanceError> {
+    fn check_corruption_is_rejected(&self) -> Result<(), ConformanceError> {
         let state = self.train(0, None)?.state;
-        let places = (0..16).map(|part| part * state.len() / 16);
-        for place in places {
+        let offsets = (0..16).map(|part| part * state.len() / 16);
+        for offset in offsets {
             let mut changed = state.clone();
-            changed[place] ^= 0x55;
-            for damaged in [&state[..place], &changed] {
-                let result = self.train(1, Some(damaged));
+            changed[offset] ^= 0x55;
+            for corrupt in [&state[..offset], &changed] {
+                let result = self.train(1, Some(corrupt));
                 if !matches!(result, Err(UnitError::BadState { .. })) {
-                    return Err(ConformanceError::DamageAccepted(place));
+                    return Err(ConformanceError::DamageAccepted(offset));
                 }
             }
         }
@@ -235,25 +236,25 @@ impl Trial<'_> {
 
     /// Every batch is reported, a stop takes effect within one batch, and a stopped unit gives the
     /// usual result when it is run again.
-    fn can_be_stopped<T: PartialEq>(
+    fn check_stopping<T: PartialEq>(
         &self,
         step: &'static str,
         run: impl Fn(&Unit<'_>) -> Result<T, UnitError>,
     ) -> Result<(), ConformanceError> {
         let state = self.train(0, None)?.state;
         let unit = self.unit(1, Some(&state));
-        let [whole, stopped] = [Progress::default(), Progress::default()];
-        let result = run(&Unit { progress: &whole, ..unit })?;
-        let done = whole.done();
-        let expected = whole.expected();
+        let [completed, stopped] = [Progress::default(), Progress::default()];
+        let result = run(&Unit { progress: &completed, ..unit })?;
+        let done = completed.done();
+        let expected = completed.expected();
         if done == 0 || done != expected {
             return Err(ConformanceError::BatchesUntold { step, done, expected });
         }
         stopped.stop();
         let ended = run(&Unit { progress: &stopped, ..unit });
         // A program may report several batches at once.
-        let went_on = stopped.done() != 1 && self.family.program().is_none();
-        if !matches!(ended, Err(UnitError::Stopped)) || went_on {
+        let continued = stopped.done() != 1 && self.family.program().is_none();
+        if !matches!(ended, Err(UnitError::Stopped)) || continued {
             return Err(ConformanceError::StopIgnored(step));
         }
         if run(&unit)? != result {

@@ -16,3 +16,46 @@ impl Registry {
         self.get(name).is_some_and(|family| family.program().is_some())
     }
 }
+
+pub(crate) mod executor {
+    #[deprecated(note = "renamed to `ReserveError`")]
+    pub use crate::executor::ReserveError as NoRoom;
+
+    #[deprecated(note = "renamed to `Reservation`")]
+    pub type Room = crate::executor::Reservation;
+}
+
+impl crate::Progress {
+    #[deprecated(note = "renamed to `set_done`")]
+    pub fn is_at(&self, done: usize, expected: usize) -> Result<(), crate::UnitError> {
+        self.set_done(done, expected)
+    }
+
+    #[deprecated(note = "renamed to `heartbeat`")]
+    pub fn waits(&self) -> Result<(), crate::UnitError> {
+        self.heartbeat()
+    }
+
+    #[deprecated(note = "renamed to `check_stop`")]
+    pub fn go_on(&self) -> Result<(), crate::UnitError> {
+        self.check_stop()
+    }
+}
+
+impl crate::executor::Memory {
+    #[deprecated(note = "renamed to `reserve`")]
+    pub fn room(
+        self: &std::sync::Arc<Self>,
+        bytes: u64,
+        progress: &crate::Progress,
+    ) -> Result<crate::executor::Reservation, crate::executor::ReserveError> {
+        self.reserve(bytes, progress)
+    }
+}
+
+impl<'a> crate::Settings<'a> {
+    #[deprecated(note = "renamed to `string`")]
+    pub fn word(self, name: &str) -> Result<&'a str, crate::UnitError> {
+        self.string(name)
+    }
+}

@@ -2,13 +2,13 @@
 //! absent, or emulated in software is an error here, never a panic later.
 
 pub mod canary;
-pub(crate) mod card;
+pub(crate) mod gpu;
 
-use crate::device::card::HeldRows;
+use crate::device::gpu::GpuRowCache;
 use std::fmt;
 use std::sync::Arc;
 use thiserror::Error;
-use wallaby_data::mistake::counted;
+use wallaby_data::diagnostic::counted;
 
 /// A kind of device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -76,7 +76,7 @@ pub struct Device {
     kind: DeviceKind,
     inner: burn::tensor::Device,
     /// For a GPU: the rows cached in its memory.
-    rows: Option<Arc<HeldRows>>,
+    rows: Option<Arc<GpuRowCache>>,
 }
 
 impl Device {
@@ -87,7 +87,7 @@ impl Device {
 
     /// A device that is driven as a GPU: nothing is read back from it between batches.
     #[cfg(any(feature = "wgpu", feature = "cuda", test))]
-    pub(crate) fn card(kind: DeviceKind, inner: burn::tensor::Device) -> Self {
+    pub(crate) fn gpu(kind: DeviceKind, inner: burn::tensor::Device) -> Self {
         Self { kind, inner, rows: Some(Arc::default()) }
     }
 
@@ -107,12 +107,12 @@ impl Device {
     }
 
     /// The rows cached on the device, if it is a GPU.
-    pub(crate) fn rows(&self) -> Option<&HeldRows> {
+    pub(crate) fn rows(&self) -> Option<&GpuRowCache> {
         self.rows.as_deref()
     }
 
     /// Releases the GPU memory of dropped models.
-    pub(crate) fn give_back(&self) {
+    pub(crate) fn release_memory(&self) {
         if self.rows.is_some() {
             self.inner.memory_cleanup();
         }
@@ -136,17 +136,18 @@ impl Devices {
     /// None can be used.
     pub fn open(kind: Option<DeviceKind>) -> Result<Self, DeviceError> {
         let Some(kind) = kind else {
-            let best = DeviceKind::ALL.into_iter().rev().find_map(|kind| Self::of_kind(kind).ok());
+            let best =
+                DeviceKind::ALL.into_iter().rev().find_map(|kind| Self::open_kind(kind).ok());
             return Ok(best.unwrap_or_else(Self::cpu));
         };
-        Self::of_kind(kind)
+        Self::open_kind(kind)
     }
 
-    fn of_kind(kind: DeviceKind) -> Result<Self, DeviceError> {
-        let all = candidates(kind)?.into_iter().map(|it| it.device);
-        let (open, refused): (Vec<_>, Vec<_>) = all.partition(Result::is_ok);
-        match refused.into_iter().find_map(Result::err) {
-            Some(why) if open.is_empty() => Err(why),
+    fn open_kind(kind: DeviceKind) -> Result<Self, DeviceError> {
+        let all = candidates(kind)?.into_iter().map(|candidate| candidate.device);
+        let (open, failed): (Vec<_>, Vec<_>) = all.partition(Result::is_ok);
+        match failed.into_iter().find_map(Result::err) {
+            Some(error) if open.is_empty() => Err(error),
             _ => Ok(Self(open.into_iter().flatten().collect())),
         }
     }
@@ -199,9 +200,9 @@ pub fn candidates(kind: DeviceKind) -> Result<Vec<Candidate>, DeviceError> {
             vec![Candidate { name, device: Ok(Device::cpu()) }]
         }
         #[cfg(feature = "wgpu")]
-        DeviceKind::Wgpu => accelerator::cards(kind, burn::tensor::DeviceType::Wgpu),
+        DeviceKind::Wgpu => accelerator::gpus(kind, burn::tensor::DeviceType::Wgpu),
         #[cfg(feature = "cuda")]
-        DeviceKind::Cuda => accelerator::cards(kind, burn::tensor::DeviceType::Cuda),
+        DeviceKind::Cuda => accelerator::gpus(kind, burn::tensor::DeviceType::Cuda),
         #[cfg(not(all(feature = "wgpu", feature = "cuda")))]
         missing => return Err(DeviceError::NotBuilt(missing)),
     };
@@ -212,14 +213,14 @@ pub fn candidates(kind: DeviceKind) -> Result<Vec<Candidate>, DeviceError> {
 mod accelerator;
 
 #[cfg(all(test, feature = "wgpu"))]
-mod card_tests;
+mod gpu_tests;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_processor_is_always_there() {
+    fn cpu_is_always_available() {
         let devices = Devices::open(Some(DeviceKind::Cpu)).unwrap();
         assert_eq!((devices.kind(), devices.of_slot(7).kind()), (DeviceKind::Cpu, DeviceKind::Cpu));
         assert!(devices.slots() > 0);
@@ -227,9 +228,9 @@ mod tests {
     }
 
     #[test]
-    fn slots_share_cards_evenly() {
-        let card = || Device::card(DeviceKind::Wgpu, burn::tensor::Device::flex());
-        let devices = Devices(vec![card(), card(), card()]);
+    fn slots_share_gpus_evenly() {
+        let gpu = || Device::gpu(DeviceKind::Wgpu, burn::tensor::Device::flex());
+        let devices = Devices(vec![gpu(), gpu(), gpu()]);
         assert_eq!(devices.slots(), 3);
         let held = |slot| std::ptr::from_ref(devices.of_slot(slot).rows().unwrap());
         assert!(held(0) != held(1) && held(1) != held(2) && held(0) == held(3));

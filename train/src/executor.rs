@@ -8,6 +8,8 @@ mod predictor;
 mod study_data;
 
 pub use family_executor::FamilyExecutor;
-pub use memory::{Memory, NoRoom, Room, Rows};
+pub use memory::{Memory, Reservation, ReserveError, Rows};
 pub use predictor::{PredictError, Predictor, WorkerPredictor};
 pub use study_data::{Input, StudyData};
+
+pub use crate::deprecated::executor::*;

@@ -54,7 +54,7 @@ pub trait Family: Send + Sync {
     fn takes(&self, problem: &Problem) -> Result<(), UnitError> {
         let config = complete(&self.parameters(), &Config::new());
         match self.memory(&config, problem, DeviceKind::Cpu, 1) {
-            Err(refusal @ UnitError::UnfitInputs { .. }) => Err(refusal),
+            Err(error @ UnitError::UnfitInputs { .. }) => Err(error),
             _ => Ok(()),
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::checkpoint::CheckpointError;
 use crate::family::{Family, Metrics, Trained, Unit};
-use crate::scoring::unrestored;
+use crate::scoring::scaled_metrics;
 use crate::{DeviceKind, UnitError};
 use std::ops::Range;
 use wallaby_core::ids::Digest;
@@ -24,15 +24,15 @@ pub struct Folded<'a> {
 }
 
 /// The per-fold models in a checkpoint.
-pub(crate) struct Models<'a> {
+pub(crate) struct FoldModels<'a> {
     all: Vec<&'a [u8]>,
     /// Folds by time: the earlier models have not seen the recent rows.
     only_last_predicts: bool,
 }
 
-impl<'a> Models<'a> {
+impl<'a> FoldModels<'a> {
     /// `None` for a checkpoint of a single model.
-    pub(crate) fn of(state: &'a [u8]) -> Option<Result<Self, CheckpointError>> {
+    pub(crate) fn parse(state: &'a [u8]) -> Option<Result<Self, CheckpointError>> {
         let read = |body: &'a [u8]| {
             let (only_last, mut rest) = body.split_first()?;
             let mut all = Vec::new();
@@ -59,9 +59,9 @@ impl<'a> Models<'a> {
 }
 
 impl Folded<'_> {
-    fn models<'a>(&self, unit: &Unit<'a>) -> Result<Option<Models<'a>>, CheckpointError> {
+    fn models<'a>(&self, unit: &Unit<'a>) -> Result<Option<FoldModels<'a>>, CheckpointError> {
         let Some(state) = unit.state else { return Ok(None) };
-        let models = Models::of(state).transpose()?;
+        let models = FoldModels::parse(state).transpose()?;
         let expected = self.folds.validation().count();
         match models.as_ref().map_or(1, |models| models.all.len()) {
             found if found == expected => Ok(models),
@@ -74,7 +74,7 @@ impl Folded<'_> {
     }
 
     /// Calls `work` with each fold's unit, and its training or validation rows.
-    fn each<T>(
+    fn map_folds<T>(
         &self,
         unit: &Unit<'_>,
         all: &dyn PartitionRows,
@@ -89,18 +89,20 @@ impl Folded<'_> {
         }
         let fold = |(fold, held_out): (usize, Range<usize>)| {
             let rows = if trains { self.folds.training(&held_out) } else { held_out.collect() };
-            let key = |it: Digest| {
-                Digest::of(&[&it.0[..], &fold.to_le_bytes(), &[trains.into()]].concat())
+            let key = |digest: Digest| {
+                Digest::of(&[&digest.0[..], &fold.to_le_bytes(), &[trains.into()]].concat())
             };
-            let unit =
-                Unit { partition: unit.partition.map(key), ..of_fold(unit, fold, models.as_ref()) };
-            Ok((rows.len(), work(&unit, &Subset::of(all, rows))?))
+            let unit = Unit {
+                partition: unit.partition.map(key),
+                ..fold_unit(unit, fold, models.as_ref())
+            };
+            Ok((rows.len(), work(&unit, &RowSubset::new(all, rows))?))
         };
         self.folds.validation().enumerate().map(fold).collect()
     }
 }
 
-fn of_fold<'a>(unit: &Unit<'a>, fold: usize, models: Option<&Models<'a>>) -> Unit<'a> {
+fn fold_unit<'a>(unit: &Unit<'a>, fold: usize, models: Option<&FoldModels<'a>>) -> Unit<'a> {
     let name = format!("fold {fold}");
     Unit {
         trial_seed: unit.trial_seed.child(&name),
@@ -145,7 +147,7 @@ impl Family for Folded<'_> {
     }
 
     fn train(&self, unit: &Unit<'_>, all: &dyn PartitionRows) -> Result<Trained, UnitError> {
-        let folds = self.each(unit, all, true, |unit, rows| self.family.train(unit, rows))?;
+        let folds = self.map_folds(unit, all, true, |unit, rows| self.family.train(unit, rows))?;
         let metrics = mean(folds.iter().map(|(rows, trained)| (*rows, &trained.metrics)));
         let mut state = [MAGIC, &[self.folds.by_time.into()]].concat();
         for (_, trained) in folds {
@@ -159,14 +161,14 @@ impl Family for Folded<'_> {
     /// it AUC or recall.
     fn validate(&self, unit: &Unit<'_>, all: &dyn PartitionRows) -> Result<Metrics, UnitError> {
         match self.predict_validation(unit, all) {
-            Ok(answers) if answers.iter().all(|it| it.is_finite()) => {
+            Ok(predictions) if predictions.iter().all(|prediction| prediction.is_finite()) => {
                 let rows: Vec<usize> = self.folds.validation().flatten().collect();
-                Ok(unrestored(&answers, unit.problem, &all.target().of_rows(&rows)))
+                Ok(scaled_metrics(&predictions, unit.problem, &all.target().select(&rows)))
             }
             // Fall back on the family's own metrics, which also detect divergence.
             Ok(_) | Err(UnitError::NoPrediction { .. }) => {
-                let folds =
-                    self.each(unit, all, false, |unit, rows| self.family.validate(unit, rows))?;
+                let folds = self
+                    .map_folds(unit, all, false, |unit, rows| self.family.validate(unit, rows))?;
                 Ok(mean(folds.iter().map(|(rows, metrics)| (*rows, metrics))))
             }
             Err(error) => Err(error),
@@ -178,14 +180,17 @@ impl Family for Folded<'_> {
         unit: &Unit<'_>,
         all: &dyn PartitionRows,
     ) -> Result<Vec<f32>, UnitError> {
-        let folds = self.each(unit, all, false, |unit, rows| self.family.predict(unit, rows))?;
-        Ok(folds.into_iter().flat_map(|(_, answers)| answers).collect())
+        let folds =
+            self.map_folds(unit, all, false, |unit, rows| self.family.predict(unit, rows))?;
+        Ok(folds.into_iter().flat_map(|(_, predictions)| predictions).collect())
     }
 
     fn predict(&self, unit: &Unit<'_>, rows: &dyn PartitionRows) -> Result<Vec<f32>, UnitError> {
         let models = self.models(unit)?;
-        let folds = models.as_ref().map_or(0..1, Models::predicting);
-        averaged(folds.map(|fold| self.family.predict(&of_fold(unit, fold, models.as_ref()), rows)))
+        let folds = models.as_ref().map_or(0..1, FoldModels::predicting);
+        averaged(
+            folds.map(|fold| self.family.predict(&fold_unit(unit, fold, models.as_ref()), rows)),
+        )
     }
 }
 
@@ -196,11 +201,11 @@ impl Family for Folded<'_> {
 pub fn averaged<E>(all: impl Iterator<Item = Result<Vec<f32>, E>>) -> Result<Vec<f32>, E> {
     let mut sums = Vec::new();
     let mut count = 0.0;
-    for answers in all {
-        let answers = answers?;
-        sums.resize(answers.len(), 0.0);
-        for (sum, answer) in sums.iter_mut().zip(answers) {
-            *sum += f64::from(answer);
+    for predictions in all {
+        let predictions = predictions?;
+        sums.resize(predictions.len(), 0.0);
+        for (sum, prediction) in sums.iter_mut().zip(predictions) {
+            *sum += f64::from(prediction);
         }
         count += 1.0;
     }
@@ -209,23 +214,23 @@ pub fn averaged<E>(all: impl Iterator<Item = Result<Vec<f32>, E>>) -> Result<Vec
 
 /// Some rows of a partition, without a copy of their inputs.
 #[derive(Debug)]
-struct Subset<'a> {
+struct RowSubset<'a> {
     all: &'a dyn PartitionRows,
     rows: Vec<usize>,
     target: Target,
 }
 
-impl<'a> Subset<'a> {
-    fn of(all: &'a dyn PartitionRows, rows: Vec<usize>) -> Self {
-        Self { all, target: all.target().of_rows(&rows), rows }
+impl<'a> RowSubset<'a> {
+    fn new(all: &'a dyn PartitionRows, rows: Vec<usize>) -> Self {
+        Self { all, target: all.target().select(&rows), rows }
     }
 
-    fn places(&self, examples: &[usize]) -> Vec<usize> {
+    fn parent_indices(&self, examples: &[usize]) -> Vec<usize> {
         examples.iter().map(|example| self.rows[*example]).collect()
     }
 }
 
-impl PartitionRows for Subset<'_> {
+impl PartitionRows for RowSubset<'_> {
     fn width(&self) -> Width {
         self.all.width()
     }
@@ -246,15 +251,19 @@ impl PartitionRows for Subset<'_> {
         self.all.memory_bytes()
     }
 
-    fn numbers(&self, examples: &[usize], take: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost> {
-        self.all.numbers(&self.places(examples), take)
+    fn numbers(&self, examples: &[usize], visit: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost> {
+        self.all.numbers(&self.parent_indices(examples), visit)
     }
 
-    fn categories(&self, examples: &[usize], take: &mut dyn FnMut(&[i32])) -> Result<(), RowsLost> {
-        self.all.categories(&self.places(examples), take)
+    fn categories(
+        &self,
+        examples: &[usize],
+        visit: &mut dyn FnMut(&[i32]),
+    ) -> Result<(), RowsLost> {
+        self.all.categories(&self.parent_indices(examples), visit)
     }
 
-    fn pixels(&self, examples: &[usize], take: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost> {
-        self.all.pixels(&self.places(examples), take)
+    fn pixels(&self, examples: &[usize], visit: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost> {
+        self.all.pixels(&self.parent_indices(examples), visit)
     }
 }

@@ -6,7 +6,7 @@ pub(crate) mod dense;
 pub(crate) mod exponential;
 pub(crate) mod images;
 pub(crate) mod layer_norm;
-pub(crate) mod layers;
+pub(crate) mod mlp_backprop;
 pub(crate) mod operation;
 pub(crate) mod product;
 pub(crate) mod recurrence;

@@ -23,7 +23,7 @@ const COMMAND: &str =
     "The command to run; {learning_rate} is replaced by that hyperparameter's value.";
 const FUNCTION: &str = "The file and name of a Python function, such as `train.py:objective`. It takes the \
      configuration and returns the metric.";
-const PLACE: &str = "Working directory; default: the folder of the study file.";
+const WORKING_DIRECTORY: &str = "Working directory; default: the folder of the study file.";
 const EPOCHS: &str = "Number of epochs in a full trial.";
 const FROM_FILES: &str = "Whether a restarted program resumes from its checkpoint in `$WALLABY_FOLDER` instead of \
      starting from scratch.";
@@ -53,7 +53,7 @@ fn with_job<T>(
 ) -> Result<T, UnitError> {
     let progress = unit.progress;
     let heartbeat =
-        &|is_active| if is_active { progress.waits() } else { progress.go_on() }.is_ok();
+        &|is_active| if is_active { progress.heartbeat() } else { progress.check_stop() }.is_ok();
     Ok(run(&Job { config: unit.config, seed: unit.trial_seed, hosting: unit.hosting, heartbeat })?)
 }
 
@@ -74,7 +74,7 @@ impl Family for Program {
         let epochs = Accepts::Int { low: 1, high: 1_000_000 };
         vec![
             Parameter::new(self.name, Accepts::Text, "", help),
-            Parameter::new(FOLDER, Accepts::Text, ".", PLACE),
+            Parameter::new(FOLDER, Accepts::Text, ".", WORKING_DIRECTORY),
             Parameter::new(RESUMES, Accepts::Bool, false, FROM_FILES),
             Parameter::new(SCHEDULE_EPOCHS, epochs, 10, EPOCHS).of_whole_trial(),
             Parameter::others(OTHERS),

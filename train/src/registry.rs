@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn families_that_share_a_name_mean_the_same_by_it() {
+    fn parameters_of_the_same_name_agree_across_families() {
         let registry = Registry::built_in();
         let all: Vec<_> = registry.families().flat_map(|family| family.parameters()).collect();
         for one in &all {

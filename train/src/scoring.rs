@@ -1,7 +1,7 @@
 //! Metrics of finished predictions, such as the average of several models, and their uncertainty.
 
 use crate::family::Metrics;
-use crate::units::metrics::of_outputs;
+use crate::units::metrics::compute_metrics;
 use wallaby_core::random::Random;
 use wallaby_data::{Problem, Target};
 
@@ -13,19 +13,19 @@ const RESAMPLED_MAX: usize = 4096;
 
 /// The metrics of class probabilities or predicted values, in the units of the data file.
 pub fn of_predictions(predictions: &[f32], problem: &Problem, target: &Target) -> Metrics {
-    let mut metrics = unrestored(predictions, problem, target);
+    let mut metrics = scaled_metrics(predictions, problem, target);
     problem.restore_metrics(&mut metrics);
     metrics
 }
 
 /// As [`of_predictions`], in the scaled units of the partitions.
-pub(crate) fn unrestored(predictions: &[f32], problem: &Problem, target: &Target) -> Metrics {
+pub(crate) fn scaled_metrics(predictions: &[f32], problem: &Problem, target: &Target) -> Metrics {
     let logit = |probability: &f32| libm::logf(probability.clamp(f32::MIN_POSITIVE, 1.0));
     let outputs: Vec<f32> = match target {
         Target::Classes(_) => predictions.iter().map(logit).collect(),
         Target::Values(_) => predictions.to_vec(),
     };
-    of_outputs(&outputs, problem, target)
+    compute_metrics(&outputs, problem, target)
 }
 
 /// The bootstrap standard error of one such metric; `None` if too few resamples have it.
@@ -38,16 +38,16 @@ pub fn standard_error(
     let width = problem.outputs().max(1);
     let rows = target.len();
     let drawn = rows.min((RESAMPLED_MAX / width).max(256));
-    let mut random = Random::new(0);
+    let mut rng = Random::new(0);
     let resample = |_| {
-        let some: Vec<usize> =
-            (0..drawn).map(|_| random.from(0..=rows as u64 - 1) as usize).collect();
-        let predictions = some.iter().flat_map(|row| &predictions[row * width..][..width]);
+        let sample: Vec<usize> =
+            (0..drawn).map(|_| rng.from(0..=rows as u64 - 1) as usize).collect();
+        let predictions = sample.iter().flat_map(|row| &predictions[row * width..][..width]);
         let predictions: Vec<f32> = predictions.copied().collect();
-        of_predictions(&predictions, problem, &target.of_rows(&some)).remove(metric)
+        of_predictions(&predictions, problem, &target.select(&sample)).remove(metric)
     };
     let values: Vec<f64> =
-        (0..RESAMPLES).filter_map(resample).filter(|it| it.is_finite()).collect();
+        (0..RESAMPLES).filter_map(resample).filter(|value| value.is_finite()).collect();
     let count = values.len() as f64;
     let mean = values.iter().sum::<f64>() / count;
     let variance = values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / (count - 1.0);

@@ -18,7 +18,7 @@ impl<'a> Settings<'a> {
         for parameter in parameters {
             let value = self.0.get(parameter.name);
             if !value.is_some_and(|value| parameter.accepts.contains(value)) {
-                return Err(bad(parameter.name, value, parameter.accepts.expected()));
+                return Err(bad_config(parameter.name, value, parameter.accepts.expected()));
             }
         }
         Ok(())
@@ -56,7 +56,7 @@ impl<'a> Settings<'a> {
     ///
     /// # Errors
     /// It is missing or not a string.
-    pub fn word(self, name: &str) -> Result<&'a str, UnitError> {
+    pub fn string(self, name: &str) -> Result<&'a str, UnitError> {
         self.read(name, "a string", Value::as_text)
     }
 
@@ -85,7 +85,7 @@ impl<'a> Settings<'a> {
         convert: impl Fn(&'a Value) -> Option<T>,
     ) -> Result<T, UnitError> {
         let value = self.0.get(name);
-        value.and_then(convert).ok_or_else(|| bad(name, value, expected.to_owned()))
+        value.and_then(convert).ok_or_else(|| bad_config(name, value, expected.to_owned()))
     }
 }
 
@@ -93,7 +93,7 @@ fn as_count(value: &Value) -> Option<usize> {
     value.as_i64().and_then(|number| usize::try_from(number).ok())
 }
 
-fn bad(parameter: &str, value: Option<&Value>, expected: String) -> UnitError {
+fn bad_config(parameter: &str, value: Option<&Value>, expected: String) -> UnitError {
     let found = value.map_or_else(|| "missing".to_owned(), Value::to_string);
     UnitError::BadConfig { parameter: parameter.to_owned(), found, expected }
 }
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_number_is_no_count() {
+    fn negative_number_is_not_a_count() {
         let config = Config::from([("width".to_owned(), Value::Int(-1))]);
         assert!(Settings(&config).count("width").is_err());
         assert_eq!(Settings(&config).number("width"), Ok(-1.0));

@@ -15,39 +15,40 @@ pub fn classification(
     inputs: usize,
     classes: usize,
 ) -> (Problem, Partition) {
-    let mut draw = Draw::new(seed, "classification");
-    let centres = draw.many(classes * inputs);
+    let mut noise = NoiseRng::new(seed, "classification");
+    let centres = noise.many(classes * inputs);
     let mut numbers = Vec::with_capacity(rows * inputs);
     for row in 0..rows {
         let centre = &centres[row % classes * inputs..][..inputs];
-        numbers.extend(centre.iter().map(|middle| 2.0 * middle + draw.one()));
+        numbers.extend(centre.iter().map(|mean| 2.0 * mean + noise.one()));
     }
     let target = Target::Classes((0..rows).map(|row| (row % classes) as i32).collect());
     let task = Task::Classification { labels: labels(classes) };
-    (problem(inputs, task), Partition::of_numbers(inputs, numbers, target))
+    (problem(inputs, task), Partition::from_numbers(inputs, numbers, target))
 }
 
 /// A regression whose target is a linear function of the features, clipped from below, plus a
 /// little noise.
 pub fn regression(seed: u64, rows: usize, inputs: usize) -> (Problem, Partition) {
-    let mut draw = Draw::new(seed, "regression");
-    let slopes = draw.many(inputs);
-    let numbers = draw.many(rows * inputs);
+    let mut noise = NoiseRng::new(seed, "regression");
+    let coefficients = noise.many(inputs);
+    let numbers = noise.many(rows * inputs);
     let values = numbers.chunks_exact(inputs).map(|row| {
-        let plane: f32 = row.iter().zip(&slopes).map(|(number, slope)| number * slope).sum();
-        plane.max(-0.5) + 0.1 * draw.one()
+        let linear: f32 =
+            row.iter().zip(&coefficients).map(|(number, coefficient)| number * coefficient).sum();
+        linear.max(-0.5) + 0.1 * noise.one()
     });
     let target = Target::Values(values.collect());
-    (problem(inputs, Task::Regression), Partition::of_numbers(inputs, numbers, target))
+    (problem(inputs, Task::Regression), Partition::from_numbers(inputs, numbers, target))
 }
 
 /// A three-class problem over steps with one number and two categories. The first category of the
 /// last step alone determines the class, and not monotonically.
 pub fn categories(seed: u64, rows: usize, steps: usize) -> (Problem, Partition) {
-    let mut draw = Draw::new(seed, "categories");
+    let mut noise = NoiseRng::new(seed, "categories");
     let length = rows + steps - 1;
-    let numbers = draw.many(length);
-    let categories: Vec<i32> = (0..2 * length).map(|at| draw.below([7, 4][at % 2])).collect();
+    let numbers = noise.many(length);
+    let categories: Vec<i32> = (0..2 * length).map(|at| noise.below([7, 4][at % 2])).collect();
     let class = |row: usize| categories[2 * (row + steps - 1)] % 3;
     let target = Target::Classes((0..rows).map(class).collect());
     let column = |name: &str, classes| Category { name: name.to_owned(), classes };
@@ -71,26 +72,28 @@ pub fn images(seed: u64, rows: usize, size: ImageSize, classes: usize) -> (Probl
 }
 
 /// Splits the rows into `parts` partitions of nearly equal size, in order.
-pub fn cut(whole: &Partition, parts: usize) -> Vec<Partition> {
-    let rows_each = whole.rows().div_ceil(parts.max(1)).max(1);
-    let starts = (0..whole.rows()).step_by(rows_each);
-    starts.map(|start| part(whole, start..whole.rows().min(start + rows_each))).collect()
+pub fn cut(all_rows: &Partition, parts: usize) -> Vec<Partition> {
+    let rows_each = all_rows.rows().div_ceil(parts.max(1)).max(1);
+    let starts = (0..all_rows.rows()).step_by(rows_each);
+    starts
+        .map(|start| slice_rows(all_rows, start..all_rows.rows().min(start + rows_each)))
+        .collect()
 }
 
 /// These examples with all their steps.
-fn part(whole: &Partition, rows: Range<usize>) -> Partition {
-    let width = whole.width;
-    let steps = rows.start..rows.end + whole.steps - 1;
-    let starts = if whole.steps > 1 { (0..rows.len() as i32).collect() } else { Vec::new() };
-    let of = |width: usize| steps.start * width..steps.end * width;
+fn slice_rows(all_rows: &Partition, rows: Range<usize>) -> Partition {
+    let width = all_rows.width;
+    let steps = rows.start..rows.end + all_rows.steps - 1;
+    let starts = if all_rows.steps > 1 { (0..rows.len() as i32).collect() } else { Vec::new() };
+    let range = |width: usize| steps.start * width..steps.end * width;
     Partition {
         width,
-        steps: whole.steps,
+        steps: all_rows.steps,
         starts,
-        numbers: whole.numbers[of(width.numbers)].to_vec(),
-        categories: whole.categories[of(width.categories)].to_vec(),
-        pixels: whole.pixels[of(width.pixels)].to_vec(),
-        target: match &whole.target {
+        numbers: all_rows.numbers[range(width.numbers)].to_vec(),
+        categories: all_rows.categories[range(width.categories)].to_vec(),
+        pixels: all_rows.pixels[range(width.pixels)].to_vec(),
+        target: match &all_rows.target {
             Target::Classes(classes) => Target::Classes(classes[rows].to_vec()),
             Target::Values(values) => Target::Values(values[rows].to_vec()),
         },
@@ -106,9 +109,9 @@ fn labels(classes: usize) -> Vec<String> {
 }
 
 /// Approximately standard normal draws: the sum of three uniform numbers.
-struct Draw(ChaCha8Rng);
+struct NoiseRng(ChaCha8Rng);
 
-impl Draw {
+impl NoiseRng {
     fn new(seed: u64, label: &str) -> Self {
         Self(ChaCha8Rng::from_seed(Seed::of_study(seed).child(label).0))
     }
@@ -140,18 +143,18 @@ mod tests {
 
     #[test]
     fn parts_hold_all_rows_in_order() {
-        let whole = regression(1, 10, 3).1;
-        let parts = cut(&whole, 4);
+        let all_rows = regression(1, 10, 3).1;
+        let parts = cut(&all_rows, 4);
         assert_eq!(parts.iter().map(Partition::rows).collect::<Vec<_>>(), [3, 3, 3, 1]);
         let numbers: Vec<f32> = parts.into_iter().flat_map(|part| part.numbers).collect();
-        assert_eq!(numbers, whole.numbers);
+        assert_eq!(numbers, all_rows.numbers);
     }
 
     #[test]
     fn parts_of_a_sequence_have_all_steps_of_their_examples() {
-        let whole = categories(1, 5, 3).1;
-        let parts = cut(&whole, 2);
+        let all_rows = categories(1, 5, 3).1;
+        let parts = cut(&all_rows, 2);
         assert!(parts.iter().all(Partition::is_whole));
-        assert_eq!(parts[1].categories, whole.categories[6..]);
+        assert_eq!(parts[1].categories, all_rows.categories[6..]);
     }
 }

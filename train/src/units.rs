@@ -1,7 +1,7 @@
 //! Training and validation of one unit: batches, metrics, memory and progress.
 
 pub(crate) mod augmentation;
-pub(crate) mod examples;
+pub(crate) mod batch_source;
 pub(crate) mod inference;
 pub(crate) mod memory;
 pub(crate) mod metrics;

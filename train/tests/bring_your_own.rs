@@ -72,22 +72,22 @@ impl Architecture for ResidualFamily {
 
 /// Panics in training mode, and takes only numeric features.
 #[derive(Debug, Module)]
-struct Clumsy {
+struct Panicking {
     linear: Linear,
 }
 
-impl Network for Clumsy {
+impl Network for Panicking {
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
-        let answers = self.linear.forward(batch.numbers.expect("the data has numbers"));
+        let outputs = self.linear.forward(batch.numbers.expect("the data has numbers"));
         assert!(!mode.is_training(), "this network cannot train");
-        answers
+        outputs
     }
 }
 
-struct ClumsyFamily;
+struct PanickingFamily;
 
-impl Architecture for ClumsyFamily {
-    type Network = Clumsy;
+impl Architecture for PanickingFamily {
+    type Network = Panicking;
 
     fn name(&self) -> &'static str {
         "clumsy"
@@ -102,9 +102,9 @@ impl Architecture for ClumsyFamily {
         _: &Config,
         problem: &Problem,
         device: &burn::tensor::Device,
-    ) -> Result<Clumsy, UnitError> {
+    ) -> Result<Panicking, UnitError> {
         let inputs = problem.inputs.numbers.len();
-        Ok(Clumsy { linear: LinearConfig::new(inputs, problem.outputs()).init(device) })
+        Ok(Panicking { linear: LinearConfig::new(inputs, problem.outputs()).init(device) })
     }
 }
 
@@ -130,7 +130,7 @@ impl Family for Forgetful {
 }
 
 #[test]
-fn a_network_from_outside_keeps_the_contract() {
+fn external_network_conforms() {
     conformance::check(&Neural(ResidualFamily), &Device::cpu()).unwrap();
 }
 
@@ -138,20 +138,20 @@ fn a_network_from_outside_keeps_the_contract() {
 fn a_panic_in_one_network_leaves_the_others_unharmed() {
     let device = Device::cpu();
     for _ in 0..3 {
-        let panic = catch_unwind(|| conformance::check(&Neural(ClumsyFamily), &device));
+        let panic = catch_unwind(|| conformance::check(&Neural(PanickingFamily), &device));
         assert!(panic.is_err());
     }
     conformance::check(&Neural(ResidualFamily), &device).unwrap();
 }
 
 #[test]
-fn a_family_that_does_not_learn_is_found_out() {
+fn family_that_does_not_learn_is_detected() {
     let error = conformance::check(&Forgetful, &Device::cpu()).unwrap_err();
     assert!(matches!(error, ConformanceError::NothingLearned { .. }), "{error}");
 }
 
 #[test]
-fn families_from_outside_stand_beside_the_built_in_ones() {
+fn external_families_are_registered_beside_the_built_in_ones() {
     let mut registry = Registry::built_in();
     registry.register(Arc::new(Neural(ResidualFamily))).unwrap();
     registry.register(Arc::new(Forgetful)).unwrap();

@@ -3,8 +3,8 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-/// A random duration between zero and `most`.
-pub fn up_to(most: Duration) -> Duration {
-    let share = RandomState::new().hash_one(0) % 1000;
-    most.mul_f64(share as f64 / 1000.0)
+/// A random duration between zero and `max`.
+pub fn up_to(max: Duration) -> Duration {
+    let thousandths = RandomState::new().hash_one(0) % 1000;
+    max.mul_f64(thousandths as f64 / 1000.0)
 }

@@ -1,10 +1,9 @@
 //! A node's HTTP API, for other nodes and for the client. Any node accepts any request, and
 //! forwards to the leader what only the leader can answer.
 
-mod answers;
-mod asker;
 mod backup;
 mod binding;
+mod caller;
 mod changes;
 mod context;
 mod events;
@@ -16,6 +15,7 @@ mod nodes;
 pub mod operations;
 mod proxy;
 mod records;
+mod rejection;
 mod shards;
 mod studies;
 mod submission;
@@ -25,9 +25,8 @@ pub(crate) use context::ApiContext;
 pub(crate) use shards::DataRoots;
 
 use super::api_types::{AFTER_HEADER, CLUSTER_HEADER, Hello, JournalEntries, Voter};
-use super::transport::named_call;
-use crate::directory::{Presence, keys};
-use answers::Refusal;
+use super::raft_transport::named_call;
+use crate::directory::{NodeLiveness, keys};
 use axum::Router;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderValue, StatusCode};
@@ -36,6 +35,7 @@ use axum::response::{IntoResponse, Json, Response};
 use axum::routing::post;
 use binding::Responder;
 use bytes::Bytes;
+use rejection::ApiRejection;
 use serde::Deserialize;
 use wallaby_blobs::exchange;
 use wallaby_core::cluster::ClusterId;
@@ -70,34 +70,38 @@ pub(crate) fn router(context: ApiContext) -> Router {
     by_any_node
         .merge(by_leader.route_layer(to_leader))
         .merge(by_leader_or_voter.route_layer(to_leader_or_voter))
-        .fallback(nothing)
+        .fallback(not_found)
         .with_state(context.clone())
         .merge(blobs)
-        .layer(map_response_with_state(context, name_cluster))
-        .layer(from_fn(metrics::count_answer))
+        .layer(map_response_with_state(context, add_cluster_headers))
+        .layer(from_fn(metrics::count_response))
 }
 
 /// Adds the cluster's id to every response.
-async fn name_cluster(State(context): State<ApiContext>, mut answer: Response) -> Response {
-    let told = context.directory().named(context.name());
-    let after = told.and_then(|told| told.value(keys::AFTER).map(str::to_owned));
+async fn add_cluster_headers(
+    State(context): State<ApiContext>,
+    mut response: Response,
+) -> Response {
+    let own_listing = context.directory().by_name(context.name());
+    let after = own_listing.and_then(|listing| listing.value(keys::AFTER).map(str::to_owned));
     let cluster = context.directory().cluster().map(|cluster| cluster.to_string());
     for (header, value) in [(CLUSTER_HEADER, cluster), (AFTER_HEADER, after)] {
         if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
-            answer.headers_mut().insert(header, value);
+            response.headers_mut().insert(header, value);
         }
     }
-    answer
+    response
 }
 
-async fn nothing() -> Refusal {
-    Refusal::new(StatusCode::NOT_FOUND, "no such endpoint")
+async fn not_found() -> ApiRejection {
+    ApiRejection::new(StatusCode::NOT_FOUND, "no such endpoint")
 }
 
 async fn hello(State(context): State<ApiContext>) -> Json<Hello> {
     let leadership = context.leadership();
     let leader = context.leader_listing();
-    let voters = leadership.as_ref().map(|now| now.voters.clone()).unwrap_or_default();
+    let voters =
+        leadership.as_ref().map(|leadership| leadership.voters.clone()).unwrap_or_default();
     let voter = |id: NodeId| Voter { id: id.0, name: context.name_of(id) };
     Json(Hello {
         protocol: context.directory().common_protocol(),
@@ -110,7 +114,7 @@ async fn hello(State(context): State<ApiContext>) -> Json<Hello> {
         cluster: context.directory().cluster().map(|cluster| cluster.to_string()),
         voters: voters.into_iter().map(voter).collect(),
         leader: leader.as_ref().and_then(|listing| listing.id()).map(|id| id.0),
-        term: leadership.map_or(0, |now| now.term.0),
+        term: leadership.map_or(0, |leadership| leadership.term.0),
     })
 }
 
@@ -124,12 +128,14 @@ async fn journal(
         return Json(JournalEntries { entries: None, address: None });
     }
     let node = NodeId(node);
-    let listing = context.directory().numbered(node);
-    let told = listing.as_ref().and_then(|it| it.number(keys::STORED));
-    let address = listing.filter(|it| it.presence != Presence::Left).map(|it| it.member.address);
+    let listing = context.directory().by_id(node);
+    let gossiped = listing.as_ref().and_then(|listing| listing.number(keys::STORED));
+    let address = listing
+        .filter(|listing| listing.liveness != NodeLiveness::Left)
+        .map(|listing| listing.member.address);
     let other = context.journal().filter(|_| node != context.id());
     let stored = other.and_then(|journal| journal.stored_by(node));
-    Json(JournalEntries { entries: told.max(stored), address })
+    Json(JournalEntries { entries: gossiped.max(stored), address })
 }
 
 /// The intended recipient of a Raft RPC.
@@ -144,15 +150,15 @@ async fn raft(
     Path(call): Path<String>,
     Query(addressee): Query<Addressee>,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiRejection> {
     let unknown = || {
-        Refusal::new(
+        ApiRejection::new(
             StatusCode::NOT_FOUND,
             "expected append, vote, prevote, abdicate, snapshot or beat",
         )
     };
     let call = named_call(&call).ok_or_else(unknown)?;
-    let misdirected = |found: String| Refusal::new(StatusCode::MISDIRECTED_REQUEST, found);
+    let misdirected = |found: String| ApiRejection::new(StatusCode::MISDIRECTED_REQUEST, found);
     let cluster = addressee.cluster.parse();
     let cluster: ClusterId =
         cluster.map_err(|_| misdirected("the request names no cluster".to_owned()))?;
@@ -167,10 +173,10 @@ async fn raft(
             context.invite(cluster);
         }
         let none = "this node has no journal yet";
-        return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, none));
+        return Err(ApiRejection::new(StatusCode::SERVICE_UNAVAILABLE, none));
     };
-    let answer = journal.answer(call, &body).await;
-    let answer =
-        answer.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error.to_string()))?;
-    Ok(answer.into_response())
+    let response = journal.handle_rpc(call, &body).await;
+    let response =
+        response.map_err(|error| ApiRejection::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+    Ok(response.into_response())
 }

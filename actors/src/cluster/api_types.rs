@@ -14,10 +14,11 @@ pub use nodes::{
 };
 pub use studies::{
     BestInfo, CauseInfo, ExcludedNode, FailureGroup, LogPart, PriorityBody, RunningInfo, StudyInfo,
-    StudyPhase, UnitInfo, WantedPhase, WebhookTold,
+    StudyPhase, UnitInfo, WantedPhase, WebhookNotification,
 };
 pub use submission::{
-    Created, Holder, PlanAnswer, PlanRequest, PlannedBlob, ShardInfo, ShardsAnswer, ShardsRequest,
+    Created, Holder, PlanRequest, PlanResponse, PlannedBlob, ShardInfo, ShardsRequest,
+    ShardsResponse,
 };
 
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 
 /// The version that this program writes and reads.
 const VERSION: u8 = 1;
-const LETTER: u8 = 0;
+const MESSAGE: u8 = 0;
 const CREDIT: u8 = 1;
 
 /// How long the name of a sender may be, in bytes.
@@ -13,7 +13,7 @@ pub(super) const SENDER_BYTES_MAX: usize = 512;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Envelope {
     /// A message for the receiver's inbox.
-    Letter(Vec<u8>),
+    Message(Vec<u8>),
     /// Flow control: the sender has dequeued this many bytes of the receiver's earlier messages.
     Credit(u64),
 }
@@ -22,7 +22,7 @@ pub(super) enum Envelope {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EnvelopeError {
     #[error("it is truncated")]
-    Short,
+    Truncated,
     #[error("its sender name is not valid UTF-8")]
     Sender,
     #[error("its version is {found}, expected {VERSION}")]
@@ -38,7 +38,7 @@ impl Envelope {
         let name = &sender.as_bytes()[..sender.len().min(SENDER_BYTES_MAX)];
         let length = u16::try_from(name.len()).unwrap_or(u16::MAX);
         let rest = match self {
-            Self::Letter(body) => body.len(),
+            Self::Message(body) => body.len(),
             Self::Credit(_) => 8,
         };
         let mut bytes = Vec::with_capacity(4 + name.len() + rest);
@@ -46,8 +46,8 @@ impl Envelope {
         bytes.extend_from_slice(&length.to_le_bytes());
         bytes.extend_from_slice(name);
         match self {
-            Self::Letter(body) => {
-                bytes.push(LETTER);
+            Self::Message(body) => {
+                bytes.push(MESSAGE);
                 bytes.extend_from_slice(body);
             }
             Self::Credit(credited) => {
@@ -61,16 +61,16 @@ impl Envelope {
     /// Decodes the sender, if it is readable, and the envelope.
     pub(super) fn decode(bytes: &[u8]) -> (Option<String>, Result<Self, EnvelopeError>) {
         let Some((&version, rest)) = bytes.split_first() else {
-            return (None, Err(EnvelopeError::Short));
+            return (None, Err(EnvelopeError::Truncated));
         };
         let Some((sender, rest)) = split_sender(rest) else {
-            return (None, Err(EnvelopeError::Short));
+            return (None, Err(EnvelopeError::Truncated));
         };
         let Ok(sender) = std::str::from_utf8(sender) else {
             return (None, Err(EnvelopeError::Sender));
         };
         let envelope = if version == VERSION {
-            decode_rest(rest)
+            decode_payload(rest)
         } else {
             Err(EnvelopeError::Version { found: version })
         };
@@ -84,13 +84,13 @@ fn split_sender(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     if length > SENDER_BYTES_MAX { None } else { rest.split_at_checked(length) }
 }
 
-fn decode_rest(bytes: &[u8]) -> Result<Envelope, EnvelopeError> {
+fn decode_payload(bytes: &[u8]) -> Result<Envelope, EnvelopeError> {
     match bytes.split_first() {
-        None => Err(EnvelopeError::Short),
-        Some((&LETTER, body)) => Ok(Envelope::Letter(body.to_vec())),
+        None => Err(EnvelopeError::Truncated),
+        Some((&MESSAGE, body)) => Ok(Envelope::Message(body.to_vec())),
         Some((&CREDIT, credited)) => match credited.try_into() {
             Ok(credited) => Ok(Envelope::Credit(u64::from_le_bytes(credited))),
-            Err(_) => Err(EnvelopeError::Short),
+            Err(_) => Err(EnvelopeError::Truncated),
         },
         Some((&kind, _)) => Err(EnvelopeError::Kind(kind)),
     }
@@ -101,10 +101,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_encoded_is_decoded() {
+    fn envelopes_round_trip() {
         for envelope in [
-            Envelope::Letter(vec![]),
-            Envelope::Letter(vec![7; 100_000]),
+            Envelope::Message(vec![]),
+            Envelope::Message(vec![7; 100_000]),
             Envelope::Credit(0),
             Envelope::Credit(u64::MAX),
         ] {
@@ -114,24 +114,24 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_version_1_stay() {
-        let bytes = Envelope::Letter(vec![9, 8]).encode("a#1");
+    fn version_1_encoding_is_stable() {
+        let bytes = Envelope::Message(vec![9, 8]).encode("a#1");
         assert_eq!(bytes, [1, 3, 0, b'a', b'#', b'1', 0, 9, 8]);
         let bytes = Envelope::Credit(258).encode("b");
         assert_eq!(bytes, [1, 1, 0, b'b', 1, 2, 1, 0, 0, 0, 0, 0, 0]);
     }
 
     #[test]
-    fn every_cut_and_every_changed_byte_is_decoded_or_refused() {
+    fn truncated_or_mutated_bytes_never_panic() {
         let whole = Envelope::Credit(5).encode("node1#17");
         for end in 0..whole.len() {
             let (_, cut) = Envelope::decode(&whole[..end]);
-            assert_eq!(cut, Err(EnvelopeError::Short), "cut at {end}");
+            assert_eq!(cut, Err(EnvelopeError::Truncated), "cut at {end}");
         }
-        for place in 0..whole.len() {
+        for index in 0..whole.len() {
             for value in 0..=u8::MAX {
                 let mut bytes = whole.clone();
-                bytes[place] = value;
+                bytes[index] = value;
                 let _ = Envelope::decode(&bytes);
             }
         }
@@ -139,10 +139,10 @@ mod tests {
 
     #[test]
     fn another_version_still_names_its_sender() {
-        let mut bytes = Envelope::Letter(vec![1]).encode("node1#17");
+        let mut bytes = Envelope::Message(vec![1]).encode("node1#17");
         bytes[0] = 2;
-        let (sender, refused) = Envelope::decode(&bytes);
+        let (sender, result) = Envelope::decode(&bytes);
         assert_eq!(sender.as_deref(), Some("node1#17"));
-        assert_eq!(refused, Err(EnvelopeError::Version { found: 2 }));
+        assert_eq!(result, Err(EnvelopeError::Version { found: 2 }));
     }
 }

@@ -1,7 +1,7 @@
 //! Fuzz targets for messages and envelopes; see [`crate::fuzzing`].
 
 use super::envelope::Envelope;
-use wallaby_core::cluster::{Letter, News, Order, Report, StudyId};
+use wallaby_core::cluster::{LeaderMessage, Message, NodeMessage, NodeReport, StudyId};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::{Digest, NodeId, SlotId, Stamp, Term};
 
@@ -11,17 +11,17 @@ pub(crate) fn envelope(bytes: &[u8]) {
     }
 }
 
-pub(crate) fn letter(bytes: &[u8]) {
-    let Ok(letter) = Letter::decode(bytes) else { return };
+pub(crate) fn message(bytes: &[u8]) {
+    let Ok(message) = Message::decode(bytes) else { return };
     // Compare re-encoded bytes: a number has several encodings, and NaN differs from itself.
-    let again = letter.encode();
-    let decoded = Letter::decode(&again).expect("a message round-trips");
+    let again = message.encode();
+    let decoded = Message::decode(&again).expect("a message round-trips");
     assert_eq!(decoded.encode(), again);
 }
 
 pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let digest = Digest::of(b"blob");
-    let report = Report {
+    let report = NodeReport {
         node: NodeId(3),
         boot: 17,
         name: "node3".to_owned(),
@@ -34,24 +34,24 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         capacity: None,
         device: None,
     };
-    let copy = Order::Copy {
+    let copy = LeaderMessage::Copy {
         blob: digest,
         sources: vec![NodeId(1)],
         durable: true,
         data: false,
         origin: None,
     };
-    let holds = News::Holds { blobs: vec![(digest, Stamp(3)); 2], more: false };
-    let letters = [
-        Letter::Order(Term(3), Order::Report),
-        Letter::Order(Term(3), copy),
-        Letter::Beat(Term(3), 7),
-        Letter::News(Term(3), News::Beat(7)),
-        Letter::News(Term(3), News::Report { report: Box::new(report), more: true }),
-        Letter::News(Term(3), holds),
-        Letter::News(Term(3), News::Missed { blob: digest, why: "it is gone".to_owned() }),
+    let holds = NodeMessage::Holds { blobs: vec![(digest, Stamp(3)); 2], more: false };
+    let messages = [
+        Message::Order(Term(3), LeaderMessage::Report),
+        Message::Order(Term(3), copy),
+        Message::Beat(Term(3), 7),
+        Message::News(Term(3), NodeMessage::Beat(7)),
+        Message::News(Term(3), NodeMessage::Report { report: Box::new(report), more: true }),
+        Message::News(Term(3), holds),
+        Message::News(Term(3), NodeMessage::Missed { blob: digest, why: "it is gone".to_owned() }),
     ];
-    let envelopes = [Envelope::Letter(letters[0].encode()), Envelope::Credit(1 << 20)];
+    let envelopes = [Envelope::Message(messages[0].encode()), Envelope::Credit(1 << 20)];
     let envelopes = envelopes.iter().map(|envelope| ("envelope", envelope.encode("node1#17")));
-    letters.iter().map(|letter| ("letter", letter.encode())).chain(envelopes).collect()
+    messages.iter().map(|message| ("letter", message.encode())).chain(envelopes).collect()
 }

@@ -31,7 +31,7 @@ pub enum IdentityError {
          joins as a new one, and the cluster loses any data stored only in this folder",
         path = path.display()
     )]
-    Damaged { path: PathBuf, why: String },
+    Corrupt { path: PathBuf, why: String },
     /// A newer Wallaby wrote it.
     #[error("{path} has format {found}, expected at most {FORMAT}: use the newer wallaby that wrote it", path = path.display())]
     Newer { path: PathBuf, found: u32 },
@@ -94,18 +94,18 @@ impl Identity {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => read.map_err(|source| IdentityError::File { path: path.clone(), source })?,
         };
-        let damaged = |error: serde_json::Error| IdentityError::Damaged {
+        let corrupt = |error: serde_json::Error| IdentityError::Corrupt {
             path: path.clone(),
             why: error.to_string(),
         };
-        let mut json: serde_json::Value = serde_json::from_str(&text).map_err(damaged)?;
+        let mut json: serde_json::Value = serde_json::from_str(&text).map_err(corrupt)?;
         // Before its other fields, which differ between formats.
         match json["format"].as_u64().and_then(|found| u32::try_from(found).ok()) {
             Some(1) => json = format1::identity(&json),
             Some(found) if found > FORMAT => return Err(IdentityError::Newer { path, found }),
             _ => {}
         }
-        let identity: Self = serde_json::from_value(json).map_err(damaged)?;
+        let identity: Self = serde_json::from_value(json).map_err(corrupt)?;
         if identity.secret != secret {
             let found = identity.secret;
             let expected = secret.to_owned();
@@ -141,12 +141,12 @@ mod tests {
         let other = Identity::read(folder.path(), "d").unwrap_err().to_string();
         assert!(other.contains("another secret"), "{other}");
         fs::write(folder.path().join(FILE), "{}").unwrap();
-        let damaged = Identity::read(folder.path(), "c").unwrap_err().to_string();
-        assert!(damaged.contains("is corrupt"), "{damaged}");
+        let corrupt = Identity::read(folder.path(), "c").unwrap_err().to_string();
+        assert!(corrupt.contains("is corrupt"), "{corrupt}");
     }
 
     #[test]
-    fn every_life_without_a_folder_has_another_number() {
+    fn every_incarnation_without_a_folder_gets_a_new_id() {
         assert_ne!(Identity::new("t", 0, "c").id, Identity::new("t", 1, "c").id);
         assert_ne!(Identity::new("t", 0, "c").id, Identity::new("u", 0, "c").id);
     }

@@ -1,29 +1,29 @@
 //! The public handle of a cluster node: start, watch, drain and stop it.
 
-mod delivering;
-mod gossiping;
-pub(super) mod keeper;
+pub mod forced_recovery;
+mod gossip_service;
+mod inbox;
+pub(super) mod journal_manager;
 mod links;
 mod locked_folder;
 pub(super) mod node_folder;
-pub mod refounding;
 mod rejoining;
 mod seeds;
 mod voters;
 
 use super::api::{ApiContext, metrics};
-use super::founding;
+use super::bootstrap;
 use super::identity::IdentityError;
 use super::sessions::{Sessions, SessionsError};
 use crate::assembly::{Assembly, AssemblyArgs, ClusterSettings, Worker, WorkerArgs};
+use crate::crash_markers::CrashMarkers;
 use crate::directory::keys;
-use crate::memory::Process;
+use crate::executors::MakeExecutor;
+use crate::memory::MemoryRecorder;
 use crate::origins::ShardReader;
-use crate::supervisor::{Activity, End, SupervisorMsg};
-use crate::unit_notes::UnitNotes;
-use crate::workbenches::MakeBench;
-use gossiping::Gossiping;
-use keeper::Keeper;
+use crate::supervisor::{Activity, StopReason, SupervisorMsg};
+use gossip_service::GossipService;
+use journal_manager::JournalManager;
 use links::Links;
 use node_folder::NodeFolder;
 use ractor::ActorRef;
@@ -33,8 +33,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
 use wallaby_blobs::BlobError;
-use wallaby_core::cluster::node::{About, NodeEvent};
-use wallaby_core::cluster::{ClusterId, Life};
+use wallaby_core::cluster::node::{NodeEvent, NodeProperties};
+use wallaby_core::cluster::{ClusterId, Incarnation};
 use wallaby_core::ids::{Digest, NodeId};
 use wallaby_core::memory::Shares;
 use wallaby_core::resources::Capacity;
@@ -48,17 +48,17 @@ use wallaby_links::tls::TlsError;
 const FAILURES_MAX: usize = 4;
 
 /// How many blobs one message may list. With their stamps they take at most 42 bytes each.
-const BLOBS_A_LETTER: usize = 16_384;
+const BLOBS_PER_MESSAGE: usize = 16_384;
 
 /// How long a leaving node waits for its last messages to be delivered.
-const LAST_WORDS: Duration = Duration::from_millis(300);
+const FLUSH_DELAY: Duration = Duration::from_millis(300);
 
 /// How long a leaving node waits to be replaced as a voter and, below, how often it checks.
-const VOTE: Duration = Duration::from_secs(4);
-const LOOK: Duration = Duration::from_millis(50);
+const VOTE_TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A draining node gives up after this long without a leader. It is long enough for an election.
-const LEADERLESS: Duration = Duration::from_secs(2);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The configuration of a node.
 pub struct ClusterNodeArgs {
@@ -96,7 +96,7 @@ pub struct ClusterNodeArgs {
     /// The commit that the program was built from.
     pub commit: String,
     /// Creates the executor of a study's units.
-    pub make_bench: Arc<MakeBench>,
+    pub make_executor: Arc<MakeExecutor>,
     /// The folders and S3 prefixes whose shards studies may use.
     pub data_roots: Arc<dyn ShardReader>,
     /// What it offers to users' programs; `None` if it runs none.
@@ -133,7 +133,7 @@ pub enum ClusterNodeError {
     Gossip(#[from] GossipError),
     /// A seed rejects this node permanently.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// Another live node has its name.
     #[error(
         "the name {name:?} is taken by the running node at {address}; choose another one (--name)"
@@ -156,7 +156,7 @@ pub enum ClusterNodeError {
     },
     /// Its process must restart, with a new identity and the same blobs.
     #[error("{0}")]
-    BeginsAgain(String),
+    MustRestart(String),
     /// It cannot have sessions with others.
     #[error(transparent)]
     Sessions(#[from] SessionsError),
@@ -171,7 +171,7 @@ pub enum ClusterNodeError {
     InUse { path: PathBuf },
     /// Too many units have hung. Only a restart frees their threads.
     #[error("more units have hung than there are slots: the node must restart")]
-    WornOut,
+    TooManyHungUnits,
     /// Part of the node died.
     #[error("the node cannot continue: {0}")]
     Died(String),
@@ -184,10 +184,10 @@ pub struct ClusterNode {
     activity: watch::Receiver<Activity>,
     api: ApiContext,
     failed: mpsc::Receiver<ClusterNodeError>,
-    gossiping: Gossiping,
+    gossiping: GossipService,
     port: Port,
     _sessions: Arc<Sessions>,
-    _process: Process,
+    _process: MemoryRecorder,
     folder: Arc<NodeFolder>,
 }
 
@@ -200,46 +200,46 @@ impl ClusterNode {
     pub async fn start(args: ClusterNodeArgs) -> Result<Self, ClusterNodeError> {
         let (fail, mut failed) = mpsc::channel(FAILURES_MAX);
         let mut node = tokio::select! {
-            node = Self::begin(args, fail) => node?,
+            node = Self::start_components(args, fail) => node?,
             Some(error) = failed.recv() => return Err(error),
         };
         node.failed = failed;
         Ok(node)
     }
 
-    async fn begin(
+    async fn start_components(
         args: ClusterNodeArgs,
         fail: mpsc::Sender<ClusterNodeError>,
     ) -> Result<Self, ClusterNodeError> {
-        let boot = boot();
+        let boot = new_incarnation_number();
         let folder = Arc::new(NodeFolder::open(&args, boot)?);
-        let process = begin_process(folder.path())?;
-        let (mut links, letters) = Links::open(&args, boot, &folder, &fail).await?;
+        let process = register_process(folder.path())?;
+        let (mut links, messages) = Links::open(&args, boot, &folder, &fail).await?;
         if let Some(address) = args.metrics {
             metrics::listen(address, links.api.clone()).await?;
         }
         let keeper = keeper(&args, &folder, &mut links, &fail);
         let cluster = find_cluster(&keeper, &links).await?;
-        keeper.folder.belong_to(cluster, false)?;
-        links.directory.belong_to(cluster);
-        links.gossiping.set(keys::CLUSTER, cluster.to_string());
-        links.gossiping.set(keys::FOUNDED, keys::YES.to_owned());
+        keeper.folder.set_cluster(cluster, false)?;
+        links.directory.set_cluster(cluster);
+        links.gossip.set(keys::CLUSTER, cluster.to_string());
+        links.gossip.set(keys::FOUNDED, keys::YES.to_owned());
         tokio::spawn(Arc::clone(&keeper).follow_successor(cluster));
 
         let worker = worker_args(&args, boot, &folder, &links)?;
-        let Worker { supervisor, activity, workbenches } =
+        let Worker { supervisor, activity, executors } =
             keeper.assembly.start_worker(worker).await.map_err(died)?;
-        links.gossiping.tell_of(activity.clone(), workbenches, Arc::clone(&links.blobs));
-        let mail = Arc::clone(&links.mail);
+        links.gossip.publish_activity(activity.clone(), executors, Arc::clone(&links.blobs));
+        let transport = Arc::clone(&links.transport);
         let lead = links.lead.subscribe();
-        tokio::spawn(delivering::read_letters(letters, supervisor.clone(), mail, lead));
+        tokio::spawn(inbox::dispatch_messages(messages, supervisor.clone(), transport, lead));
         Ok(Self {
-            id: folder.me().node(),
+            id: folder.identity().node(),
             supervisor,
             activity,
             api: links.api,
             failed: mpsc::channel(1).1,
-            gossiping: links.gossiping,
+            gossiping: links.gossip,
             port: links.port,
             _sessions: links.sessions,
             _process: process,
@@ -288,11 +288,11 @@ impl ClusterNode {
     /// whether that completed. Gives up after `limit`, or if there is no leader.
     pub async fn hand_over(&mut self, limit: Duration) -> bool {
         // A supervisor that has ended has nothing to hand over.
-        let _ = self.supervisor.cast(SupervisorMsg::Happened(NodeEvent::DrainRequested));
+        let _ = self.supervisor.cast(SupervisorMsg::Event(NodeEvent::DrainRequested));
         let api = self.api.clone();
         tokio::select! {
             ended = self.ended() => ended.is_ok(),
-            () = api.wait_until_leaderless(LEADERLESS) => false,
+            () = api.wait_until_leaderless(LEADERLESS_TIMEOUT) => false,
             () = tokio::time::sleep(limit) => false,
         }
     }
@@ -305,37 +305,37 @@ impl ClusterNode {
         let mut activity = self.activity.clone();
         tokio::select! {
             Some(error) = self.failed.recv() => Err(error),
-            end = Activity::end(&mut activity) => match end {
-                End::Dismissed => Ok(()),
-                End::WornOut => Err(ClusterNodeError::WornOut),
-                End::Broken(why) => Err(ClusterNodeError::Died(why)),
+            end = Activity::wait_for_stop(&mut activity) => match end {
+                StopReason::Dismissed => Ok(()),
+                StopReason::TooManyHungUnits => Err(ClusterNodeError::TooManyHungUnits),
+                StopReason::Broken(why) => Err(ClusterNodeError::Died(why)),
             }
         }
     }
 
     /// Waits until another node has replaced this one as a voter, if one can.
-    async fn pass_vote_on(&self) {
+    async fn wait_for_vote_transfer(&self) {
         let passed = async {
             while self.votes() && self.api.is_replaceable() {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         // The leader replaces it later if it does not come back.
-        let _ = tokio::time::timeout(VOTE, passed).await;
+        let _ = tokio::time::timeout(VOTE_TRANSFER_TIMEOUT, passed).await;
     }
 
     /// Announces that the node is leaving, and shuts it down. Its running units are reassigned.
     pub async fn stop(self) {
         self.supervisor.stop(None);
         if self.activity.borrow().draining {
-            self.pass_vote_on().await;
+            self.wait_for_vote_transfer().await;
         }
         let journal = self.api.journal().cloned();
         if let Some(journal) = &journal {
             journal.retire().await;
         }
         self.gossiping.leave().await;
-        tokio::time::sleep(LAST_WORDS).await;
+        tokio::time::sleep(FLUSH_DELAY).await;
         self.port.close().await;
         if let Some(journal) = journal
             && let Err(error) = journal.close().await
@@ -346,8 +346,8 @@ impl ClusterNode {
 }
 
 /// Registers this process in the folder, and warns if the previous one did not shut down cleanly.
-fn begin_process(folder: &Path) -> Result<Process, ClusterNodeError> {
-    let (process, last) = Process::begin(folder)
+fn register_process(folder: &Path) -> Result<MemoryRecorder, ClusterNodeError> {
+    let (process, last) = MemoryRecorder::start(folder)
         .map_err(|source| ClusterNodeError::Folder { path: folder.to_owned(), source })?;
     if let Some(last) = last {
         tracing::warn!("{last}");
@@ -361,12 +361,12 @@ fn keeper(
     folder: &Arc<NodeFolder>,
     links: &mut Links,
     fail: &mpsc::Sender<ClusterNodeError>,
-) -> Arc<Keeper> {
+) -> Arc<JournalManager> {
     let deaths = links.deaths.take();
     let assembly = Assembly::new(AssemblyArgs {
-        name: folder.me().name,
+        name: folder.identity().name,
         numerics: args.numerics,
-        mail: Arc::clone(&links.mail),
+        mail: Arc::clone(&links.transport),
         directory: links.directory.clone(),
         lead: links.lead.subscribe(),
         cluster: Some(ClusterSettings {
@@ -376,13 +376,13 @@ fn keeper(
             data_roots: args.data_roots.clone(),
         }),
     });
-    Arc::new(Keeper {
+    Arc::new(JournalManager {
         assembly,
         folder: Arc::clone(folder),
         peers: links.peers.clone(),
         directory: links.directory.clone(),
         known_entries: links.known_entries,
-        gossip: links.gossiping.values(),
+        gossip: links.gossip.publisher(),
         api: links.api.clone(),
         lead: links.lead.subscribe(),
         voters: args.voters,
@@ -393,15 +393,18 @@ fn keeper(
 }
 
 /// This node's cluster: the stored one, or one that it joins or bootstraps.
-async fn find_cluster(keeper: &Arc<Keeper>, links: &Links) -> Result<ClusterId, ClusterNodeError> {
-    let me = keeper.folder.me();
+async fn find_cluster(
+    keeper: &Arc<JournalManager>,
+    links: &Links,
+) -> Result<ClusterId, ClusterNodeError> {
+    let me = keeper.folder.identity();
     if let Some(cluster) = me.cluster.filter(|_| me.journal) {
         keeper.open(cluster).await?;
     }
     tokio::spawn(Arc::clone(keeper).accept_invitation());
     match me.cluster {
         Some(cluster) if !me.journal => Ok(cluster),
-        _ => founding::belong_somewhere(keeper, || links.seeds.are_known(&links.directory)).await,
+        _ => bootstrap::join_or_bootstrap(keeper, || links.seeds.are_known(&links.directory)).await,
     }
 }
 
@@ -411,28 +414,28 @@ fn worker_args(
     folder: &NodeFolder,
     links: &Links,
 ) -> Result<WorkerArgs, ClusterNodeError> {
-    let notes = UnitNotes::open(&folder.running())
+    let notes = CrashMarkers::open(&folder.running())
         .map_err(|source| ClusterNodeError::Folder { path: folder.running(), source })?;
-    let about = About {
-        node: folder.me().node(),
-        life: Life::new(&folder.me().name, boot),
+    let properties = NodeProperties {
+        node: folder.identity().node(),
+        life: Incarnation::new(&folder.identity().name, boot),
         slots: args.slots,
         numerics: args.numerics,
         capacity: args.capacity,
         device: Some(args.device.clone()),
-        blobs_a_letter: BLOBS_A_LETTER,
+        blobs_a_letter: BLOBS_PER_MESSAGE,
     };
     Ok(WorkerArgs {
-        about,
+        about: properties,
         blobs: Arc::clone(&links.blobs),
-        make_bench: Arc::clone(&args.make_bench),
+        make_bench: Arc::clone(&args.make_executor),
         notes,
         lead: links.lead.clone(),
     })
 }
 
 /// A new incarnation number: the current time in nanoseconds since the epoch.
-pub(super) fn boot() -> u64 {
+pub(super) fn new_incarnation_number() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.as_nanos() as u64
 }

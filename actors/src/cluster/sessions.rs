@@ -3,8 +3,8 @@
 //! client. Nothing else listens.
 
 mod dialler;
-mod line;
 mod manager;
+mod session_stream;
 
 use std::fmt;
 
@@ -16,11 +16,11 @@ use tokio::task::{AbortHandle, JoinHandle};
 use wallaby_links::peers::Peers;
 use wallaby_links::port::ActorStream;
 
-use super::post::LETTER_BYTES_MAX;
-use manager::{Command, Manager, Subscription};
+use super::messenger::MESSAGE_BYTES_MAX;
+use manager::{ManagerCommand, SessionManager, Subscription};
 
 /// The maximum size of a session frame: a message and its envelope.
-const FRAME_BYTES_MAX: u64 = 2 * LETTER_BYTES_MAX as u64;
+const FRAME_BYTES_MAX: u64 = 2 * MESSAGE_BYTES_MAX as u64;
 
 /// The configuration of [`Sessions`].
 #[derive(Debug)]
@@ -63,17 +63,17 @@ pub enum SessionChange {
 
 /// All sessions of this node. Ends them when dropped.
 pub struct Sessions {
-    commands: mpsc::UnboundedSender<Command>,
-    _end: End,
+    commands: mpsc::UnboundedSender<ManagerCommand>,
+    _shutdown: ShutdownGuard,
 }
 
 /// Stops the manager and the `ractor_cluster` node when dropped.
-struct End {
+struct ShutdownGuard {
     manager: AbortHandle,
     node: ActorRef<NodeServerMessage>,
 }
 
-impl Drop for End {
+impl Drop for ShutdownGuard {
     fn drop(&mut self) {
         self.manager.abort();
         self.node.stop(None);
@@ -82,7 +82,7 @@ impl Drop for End {
 
 impl Sessions {
     /// Starts the `ractor_cluster` node. It accepts the connections in `streams`, and dials the
-    /// nodes passed to [`Sessions::keep`].
+    /// nodes passed to [`Sessions::connect`].
     ///
     /// # Errors
     /// A name is invalid, or the node cannot be started.
@@ -94,34 +94,36 @@ impl Sessions {
             }
         }
         let (node, ended) = start_node(&name, hostname, cookie).await?;
-        let (notes, noted) = mpsc::unbounded_channel();
-        let subscription = Box::new(Subscription::new(notes.clone()));
+        let (events, event_receiver) = mpsc::unbounded_channel();
+        let subscription = Box::new(Subscription::new(events.clone()));
         let id = "wallaby-sessions".to_owned();
         // The node has only just started, so this cannot fail.
         let _ = node.cast(NodeServerMessage::SubscribeToEvents { id, subscription });
-        let (commands, commanded) = mpsc::unbounded_channel();
-        let manager = Manager::new(name, node.clone(), peers, notes);
+        let (commands, command_receiver) = mpsc::unbounded_channel();
+        let manager = SessionManager::new(name, node.clone(), peers, events);
         let manager = tokio::spawn(async move {
             tokio::select! {
-                () = manager.run(commanded, noted, streams) => {}
+                () = manager.run(command_receiver, event_receiver, streams) => {}
                 _ = ended => tracing::error!("the actor node has stopped"),
             }
         });
         let manager = manager.abort_handle();
-        Ok(Self { commands, _end: End { manager, node } })
+        Ok(Self { commands, _shutdown: ShutdownGuard { manager, node } })
     }
 
     /// Maintains a session with the node `name` (`NAME#BOOT`) at `address` (`host:port`) until
-    /// [`Sessions::drop`]. Redials with jittered backoff, from 100–200 ms up to 2 s. Only the node
+    /// [`Sessions::disconnect`]. Redials with jittered backoff, from 100–200 ms up to 2 s. Only the node
     /// with the smaller name dials, so a pair has one session.
-    pub fn keep(&self, name: impl Into<String>, address: impl Into<String>) {
-        let _ = self.commands.send(Command::Keep { name: name.into(), address: address.into() });
+    pub fn connect(&self, name: impl Into<String>, address: impl Into<String>) {
+        let _ = self
+            .commands
+            .send(ManagerCommand::Connect { name: name.into(), address: address.into() });
     }
 
     /// Ends the session with the node `name` (`NAME#BOOT`) at once, and stops dialling it. That
     /// node may still dial this one.
-    pub fn drop(&self, name: &str) {
-        let _ = self.commands.send(Command::Drop { name: name.to_owned() });
+    pub fn disconnect(&self, name: &str) {
+        let _ = self.commands.send(ManagerCommand::Disconnect { name: name.to_owned() });
     }
 
     /// Subscribes to session changes, starting with a [`SessionChange::Up`] for each existing
@@ -129,7 +131,7 @@ impl Sessions {
     #[must_use]
     pub fn events(&self) -> mpsc::UnboundedReceiver<SessionChange> {
         let (observer, events) = mpsc::unbounded_channel();
-        let _ = self.commands.send(Command::Observe(observer));
+        let _ = self.commands.send(ManagerCommand::Subscribe(observer));
         events
     }
 }

@@ -14,13 +14,13 @@ use wallaby_links::port::Port;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
-use crate::cluster::post::Post;
+use crate::cluster::messenger::Messenger;
 use crate::cluster::sessions::{SessionChange, Sessions, SessionsArgs};
 
 const SECRET: &str = "WALLABY_TEST_SESSIONS_SECRET";
 const NAME: &str = "WALLABY_TEST_SESSIONS_NAME";
 const LISTEN: &str = "WALLABY_TEST_SESSIONS_LISTEN";
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A handle to the child process.
 pub(super) struct Node {
@@ -28,7 +28,7 @@ pub(super) struct Node {
     input: ChildStdin,
     lines: sync::Receiver<String>,
     /// Lines that arrived while waiting for another one.
-    early: Vec<String>,
+    skipped: Vec<String>,
     pub(super) name: String,
     pub(super) address: String,
 }
@@ -54,58 +54,58 @@ impl Node {
         std::thread::spawn(move || {
             for line in output.lines().map_while(Result::ok) {
                 // The test harness writes into the same lines.
-                if let Some((_, said)) = line.split_once('@') {
-                    let _ = sender.send(said.to_owned());
+                if let Some((_, text)) = line.split_once('@') {
+                    let _ = sender.send(text.to_owned());
                 }
             }
         });
         let name = name.to_owned();
         let mut node =
-            Self { process, input, lines, early: Vec::new(), name, address: String::new() };
-        let listening = node.hear("listening ");
+            Self { process, input, lines, skipped: Vec::new(), name, address: String::new() };
+        let listening = node.expect_line("listening ");
         node.address = listening["listening ".len()..].to_owned();
         node
     }
 
-    pub(super) fn say(&mut self, line: &str) {
+    pub(super) fn command(&mut self, line: &str) {
         writeln!(self.input, "{line}").unwrap();
     }
 
     /// Waits for the next line that starts with `start`.
-    pub(super) fn hear(&mut self, start: &str) -> String {
-        if let Some(place) = self.early.iter().position(|line| line.starts_with(start)) {
-            return self.early.remove(place);
+    pub(super) fn expect_line(&mut self, start: &str) -> String {
+        if let Some(index) = self.skipped.iter().position(|line| line.starts_with(start)) {
+            return self.skipped.remove(index);
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.lines.recv_timeout(left) {
                 Ok(line) if line.starts_with(start) => return line,
-                Ok(line) => self.early.push(line),
+                Ok(line) => self.skipped.push(line),
                 Err(error) => {
-                    panic!("{}: no line {start:?} ({error}), but {:?}", self.name, self.early)
+                    panic!("{}: no line {start:?} ({error}), but {:?}", self.name, self.skipped)
                 }
             }
         }
     }
 
     /// Waits until all earlier commands are done, and returns the unread lines.
-    pub(super) fn all(&mut self) -> Vec<String> {
-        self.say("echo done");
-        self.hear("done");
-        std::mem::take(&mut self.early)
+    pub(super) fn drain_lines(&mut self) -> Vec<String> {
+        self.command("echo done");
+        self.expect_line("done");
+        std::mem::take(&mut self.skipped)
     }
 
     /// Asserts that no line arrives within `time`. The absence of an event has no condition to wait
     /// for.
-    pub(super) fn hears_nothing_for(&mut self, time: Duration) {
-        assert_eq!(self.early, Vec::<String>::new());
+    pub(super) fn expect_silence(&mut self, time: Duration) {
+        assert_eq!(self.skipped, Vec::<String>::new());
         let nothing = self.lines.recv_timeout(time);
         assert!(nothing.is_err(), "{nothing:?}");
     }
 
-    pub(super) fn keep(&mut self, other: &Self) {
-        self.say(&format!("keep {} {}", other.name, other.address));
+    pub(super) fn connect(&mut self, other: &Self) {
+        self.command(&format!("keep {} {}", other.name, other.address));
     }
 
     pub(super) fn signal(&self, signal: &str) {
@@ -129,7 +129,7 @@ pub(super) fn secret() -> String {
     std::fs::read_to_string(&path).unwrap()
 }
 
-fn say(line: &str) {
+fn emit(line: &str) {
     // One write, so that lines of several tasks do not mix.
     let _ = std::io::stdout().write_all(format!("@{line}\n").as_bytes());
 }
@@ -151,8 +151,8 @@ async fn node(secret: Secret, name: String, listen: SocketAddr) {
     let identity = Arc::new(Identity::new(&secret).unwrap());
     let (sender, streams) = mpsc::channel(16);
     let port = Port::bind(listen, Arc::clone(&identity), Default::default(), sender).unwrap();
-    let (letters, inbox) = mpsc::channel(4);
-    let post = Post::start(&name, letters).await.unwrap();
+    let (inbox_sender, inbox) = mpsc::channel(4);
+    let messenger = Messenger::start(&name, inbox_sender).await.unwrap();
     let sessions = Sessions::start(SessionsArgs {
         hostname: port.local_addr().to_string(),
         name,
@@ -166,14 +166,14 @@ async fn node(secret: Secret, name: String, listen: SocketAddr) {
     tokio::spawn(async move {
         while let Some(change) = events.recv().await {
             match change {
-                SessionChange::Up(name) => say(&format!("up {name}")),
-                SessionChange::Down(name) => say(&format!("down {name}")),
+                SessionChange::Up(name) => emit(&format!("up {name}")),
+                SessionChange::Down(name) => emit(&format!("down {name}")),
             }
         }
     });
-    let (hold, held) = tokio::sync::watch::channel(false);
-    tokio::spawn(read_inbox(inbox, held));
-    say(&format!("listening {}", port.local_addr()));
+    let (hold, is_held) = tokio::sync::watch::channel(false);
+    tokio::spawn(read_inbox(inbox, is_held));
+    emit(&format!("listening {}", port.local_addr()));
     let input = Arc::new(Mutex::new(BufReader::new(std::io::stdin())));
     loop {
         let input = Arc::clone(&input);
@@ -184,15 +184,15 @@ async fn node(secret: Secret, name: String, listen: SocketAddr) {
         let line = line.await.unwrap().unwrap_or_default();
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
-            ["keep", name, address] => sessions.keep(name, address),
-            ["drop", name] => sessions.drop(name),
+            ["keep", name, address] => sessions.connect(name, address),
+            ["drop", name] => sessions.disconnect(name),
             ["hold", on] => {
                 hold.send_replace(on == "on");
             }
-            ["send", to, size, times] => send(&post, to, size, times),
+            ["send", to, size, times] => send(&messenger, to, size, times),
             ["wire", to, byte] => wire(to, byte.parse().unwrap()),
-            ["listeners"] => say(&format!("listeners {:?}", listeners())),
-            ["echo", word] => say(word),
+            ["listeners"] => emit(&format!("listeners {:?}", listeners())),
+            ["echo", word] => emit(word),
             _ => return,
         }
     }
@@ -200,17 +200,17 @@ async fn node(secret: Secret, name: String, listen: SocketAddr) {
 
 async fn read_inbox(
     mut inbox: mpsc::Receiver<(String, Vec<u8>)>,
-    mut held: tokio::sync::watch::Receiver<bool>,
+    mut is_held: tokio::sync::watch::Receiver<bool>,
 ) {
-    while held.wait_for(|held| !held).await.is_ok() {
+    while is_held.wait_for(|is_held| !is_held).await.is_ok() {
         let Some((from, body)) = inbox.recv().await else { return };
         let number = body.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
-        say(&format!("letter {from} {} {number}", body.len()));
+        emit(&format!("letter {from} {} {number}", body.len()));
     }
 }
 
 /// Sends messages that start with their sequence number, until one is rejected.
-fn send(post: &Post, to: &str, size: &str, times: &str) {
+fn send(messenger: &Messenger, to: &str, size: &str, times: &str) {
     let size: usize = size.parse().unwrap();
     let mut sent = 0;
     let end = loop {
@@ -221,12 +221,12 @@ fn send(post: &Post, to: &str, size: &str, times: &str) {
         if let Some(number) = body.first_chunk_mut() {
             *number = sent.to_le_bytes();
         }
-        match post.send(to, body) {
+        match messenger.send(to, body) {
             Ok(()) => sent += 1,
             Err(error) => break format!("{error:?}"),
         }
     };
-    say(&format!("sent {sent} {end}"));
+    emit(&format!("sent {sent} {end}"));
 }
 
 /// Sends undecodable bytes to a peer's endpoint.

@@ -4,15 +4,15 @@
 //! hyperparameters, tokens, webhook addresses and the output of users' code never reach the log.
 
 use std::fmt::{self, Debug, Display, Write};
-use wallaby_core::cluster::diary::Happening;
+use wallaby_core::cluster::event_log::EventKind;
 use wallaby_core::cluster::node::{NodeCommand, NodeEvent};
 use wallaby_core::cluster::{
-    ClusterEvent, ClusterRecord, Letter, Life, News, Order, StudyId, Ticket,
+    ClusterEvent, ClusterRecord, Incarnation, LeaderMessage, Message, NodeMessage, StudyId, Ticket,
 };
-use wallaby_core::engine::{Event, Try};
+use wallaby_core::engine::{Event, UnitAttempt};
 use wallaby_core::ids::{Digest, Epoch, Fence, PartitionId, SlotId, Term, TrialId};
 use wallaby_core::record::Record;
-use wallaby_core::unit::{Failure, Step, Unit};
+use wallaby_core::unit::{Failure, Unit, UnitStep};
 
 /// The longest text in a field.
 const TEXT_BYTES_MAX: usize = 200;
@@ -92,37 +92,37 @@ impl Summary {
             }
             ClusterEvent::MembersOrdered(order) => summary.detail(format_args!("{order:?}")),
             ClusterEvent::Voting(voters) => summary.detail(format_args!("{voters:?}")),
-            ClusterEvent::Happened(happening, _) => Self::of_happening(happening),
+            ClusterEvent::Happened(event_kind, _) => Self::of_event_kind(event_kind),
             ClusterEvent::Durable(ticket) => summary.ticket(*ticket),
             ClusterEvent::Ticked => summary.periodic(),
             _ => summary,
         }
     }
 
-    pub(super) fn of_letter(letter: &Letter) -> Self {
+    pub(super) fn of_letter(letter: &Message) -> Self {
         match letter {
-            Letter::Order(term, order) => Self::of_order(order).term(*term),
-            Letter::News(term, news) => Self::of_news(news).term(*term),
-            Letter::Beat(term, _) => Self::of_variant(letter).term(*term).periodic(),
+            Message::Order(term, order) => Self::of_order(order).term(*term),
+            Message::News(term, news) => Self::of_news(news).term(*term),
+            Message::Beat(term, _) => Self::of_variant(letter).term(*term).periodic(),
         }
     }
 
-    pub(super) fn of_news(news: &News) -> Self {
+    pub(super) fn of_news(news: &NodeMessage) -> Self {
         let summary = Self::of_variant(news);
         match news {
-            News::Report { report, .. } => summary.detail(format_args!(
+            NodeMessage::Report { report, .. } => summary.detail(format_args!(
                 "{} slots, {} blobs, {} units, draining {}",
                 report.slots,
                 report.held.len(),
                 report.told.len(),
                 report.draining
             )),
-            News::Told(study, event, _) => Self::of_study_event(*study, event),
-            News::Arrived { blob, .. } => summary.blob(*blob),
-            News::Missed { blob, why } => summary.blob(*blob).detail(why),
-            News::SlotLost(slot) => summary.slot(*slot),
-            News::Beat(_) => summary.periodic(),
-            News::Holds { .. } | News::WantsToDrain => summary,
+            NodeMessage::Told(study, event, _) => Self::of_study_event(*study, event),
+            NodeMessage::Arrived { blob, .. } => summary.blob(*blob),
+            NodeMessage::Missed { blob, why } => summary.blob(*blob).detail(why),
+            NodeMessage::SlotLost(slot) => summary.slot(*slot),
+            NodeMessage::Beat(_) => summary.periodic(),
+            NodeMessage::Holds { .. } | NodeMessage::WantsToDrain => summary,
         }
     }
 
@@ -138,18 +138,22 @@ impl Summary {
             | ClusterRecord::Removed { study }
             | ClusterRecord::Labelled { study, .. }
             | ClusterRecord::Told { study, .. } => summary.study(*study),
-            ClusterRecord::Noted(entry) => Self::of_happening(&entry.what),
+            ClusterRecord::Noted(entry) => Self::of_event_kind(&entry.what),
             _ => summary,
         }
     }
 
-    fn of_order(order: &Order) -> Self {
+    fn of_order(order: &LeaderMessage) -> Self {
         let summary = Self::of_variant(order);
         match order {
-            Order::Start { study, start, .. } => summary.study(*study).attempt(&start.attempt),
-            Order::Stop(study, attempt) => summary.study(*study).attempt(attempt),
-            Order::Copy { blob, .. } | Order::Release(blob, _) => summary.blob(*blob),
-            Order::Report | Order::Drain | Order::Leave => summary,
+            LeaderMessage::Start { study, start, .. } => {
+                summary.study(*study).attempt(&start.attempt)
+            }
+            LeaderMessage::Stop(study, attempt) => summary.study(*study).attempt(attempt),
+            LeaderMessage::Copy { blob, .. } | LeaderMessage::Release(blob, _) => {
+                summary.blob(*blob)
+            }
+            LeaderMessage::Report | LeaderMessage::Drain | LeaderMessage::Leave => summary,
         }
     }
 
@@ -187,13 +191,13 @@ impl Summary {
         }
     }
 
-    fn of_happening(happening: &Happening) -> Self {
-        let summary = Self::of_variant(happening);
-        match happening {
+    fn of_event_kind(event_kind: &EventKind) -> Self {
+        let summary = Self::of_variant(event_kind);
+        match event_kind {
             // These quote a webhook's error and the output of user code.
-            Happening::StudyNotTold { study, .. } => summary.detail(study),
-            Happening::NodeQuarantined { name, .. } => summary.detail(name),
-            _ => summary.detail(happening),
+            EventKind::StudyNotTold { study, .. } => summary.detail(study),
+            EventKind::NodeQuarantined { name, .. } => summary.detail(name),
+            _ => summary.detail(event_kind),
         }
     }
 
@@ -209,7 +213,7 @@ impl Summary {
         Self { kind: format!("{outer}.{}", self.kind), ..self }
     }
 
-    pub(super) fn peer(self, peer: &Life) -> Self {
+    pub(super) fn peer(self, peer: &Incarnation) -> Self {
         Self { peer: Some(truncated(&peer.name)), ..self }
     }
 
@@ -250,14 +254,14 @@ impl Summary {
     }
 
     /// The blob is the checkpoint that the attempt starts from.
-    fn attempt(self, attempt: &Try) -> Self {
+    fn attempt(self, attempt: &UnitAttempt) -> Self {
         Self { blob: attempt.input, ..self.unit(attempt.unit, attempt.slot, attempt.fence) }
     }
 
     fn unit(self, unit: Unit, slot: SlotId, fence: Fence) -> Self {
         let partition = match unit.step {
-            Step::Train(partition) => Some(partition),
-            Step::Validate => None,
+            UnitStep::Train(partition) => Some(partition),
+            UnitStep::Validate => None,
         };
         let fence = Some(format!("{}.{}", fence.term.0, fence.attempt));
         Self { partition, fence, ..self.trial(unit.trial).epoch(unit.epoch).slot(slot) }
@@ -305,14 +309,15 @@ mod tests {
     use wallaby_core::ids::NodeId;
 
     fn failed_unit(failure: Failure) -> Summary {
-        let attempt = Try {
+        let attempt = UnitAttempt {
             slot: SlotId { node: NodeId(1), index: 0 },
-            unit: Unit { trial: TrialId(7), epoch: Epoch(2), step: Step::Validate },
+            unit: Unit { trial: TrialId(7), epoch: Epoch(2), step: UnitStep::Validate },
             fence: Fence { term: Term(3), attempt: 9 },
             input: None,
         };
-        let news = News::Told(StudyId(4), Event::UnitFailed(attempt, failure), None);
-        let command = NodeCommand::Send(Life::new("leader", 1), Letter::News(Term(3), news));
+        let news = NodeMessage::Told(StudyId(4), Event::UnitFailed(attempt, failure), None);
+        let command =
+            NodeCommand::Send(Incarnation::new("leader", 1), Message::News(Term(3), news));
         Summary::of_node_command(&command)
     }
 
@@ -329,7 +334,7 @@ mod tests {
     fn program_output_and_webhook_errors_are_left_out() {
         let secret = || "hunter2".to_owned();
         let webhook = ClusterEvent::Told { study: StudyId(0), records: 1, why: Some(secret()) };
-        let not_delivered = Happening::StudyNotTold { study: "study".to_owned(), why: secret() };
+        let not_delivered = EventKind::StudyNotTold { study: "study".to_owned(), why: secret() };
         for summary in [
             failed_unit(Failure::Program(secret())),
             Summary::of_cluster_event(&webhook),

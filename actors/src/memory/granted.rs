@@ -5,10 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The cgroup mount point.
-const GROUPS: &str = "/sys/fs/cgroup";
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
 /// The budget if the system reports no limit.
-const UNKNOWN: u64 = 4 << 30;
+const FALLBACK_BYTES: u64 = 4 << 30;
 
 /// The files that hold a memory limit, in cgroups v2 and v1.
 const LIMITS: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
@@ -20,20 +20,20 @@ const KILLS: [&str; 2] = ["memory.events", "memory.oom_control"];
 /// for the page cache, socket buffers and other processes, and for memory that the allocator has
 /// not returned yet.
 pub fn granted() -> u64 {
-    share(Groups::of_process().limit(), machine())
+    share(Cgroups::of_process().limit(), machine())
 }
 
 fn share(group: Option<u64>, machine: Option<u64>) -> u64 {
-    group.into_iter().chain(machine).min().map_or(UNKNOWN, |bytes| bytes / 4 * 3)
+    group.into_iter().chain(machine).min().map_or(FALLBACK_BYTES, |bytes| bytes / 4 * 3)
 }
 
 /// The hard limit in bytes, at which the OOM killer strikes at the latest.
 pub(super) fn limit() -> Option<u64> {
-    Groups::of_process().limit().into_iter().chain(machine()).min()
+    Cgroups::of_process().limit().into_iter().chain(machine()).min()
 }
 
 /// This process's resident set size, in bytes.
-pub(super) fn taken() -> Option<u64> {
+pub(super) fn resident_bytes() -> Option<u64> {
     kilobytes(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
 
@@ -53,12 +53,12 @@ fn kilobytes(text: &str, name: &str) -> Option<u64> {
 }
 
 /// The folders of this process's cgroups, innermost first.
-pub(super) struct Groups(Vec<PathBuf>);
+pub(super) struct Cgroups(Vec<PathBuf>);
 
-impl Groups {
+impl Cgroups {
     pub(super) fn of_process() -> Self {
         let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        Self::of(&own, Path::new(GROUPS))
+        Self::of(&own, Path::new(CGROUP_ROOT))
     }
 
     /// `own` is the content of `/proc/self/cgroup`: `0::/path` in v2, `4:memory:/path` in v1. In a
@@ -70,7 +70,9 @@ impl Groups {
             let (_, controllers, path) = (parts.next(), parts.next(), parts.next());
             let root = match controllers {
                 Some("") => root.to_owned(),
-                Some(some) if some.split(',').any(|it| it == "memory") => root.join("memory"),
+                Some(names) if names.split(',').any(|controller| controller == "memory") => {
+                    root.join("memory")
+                }
                 _ => continue,
             };
             let path = Path::new(path.unwrap_or_default().trim_start_matches('/'));
@@ -88,7 +90,7 @@ impl Groups {
     }
 
     /// The number of OOM kills in the innermost cgroup.
-    pub(super) fn kills(&self) -> Option<u64> {
+    pub(super) fn oom_kills(&self) -> Option<u64> {
         let files = self.0.iter().flat_map(|folder| KILLS.map(|name| folder.join(name)));
         let mut texts = files.filter_map(|path| fs::read_to_string(path).ok());
         texts.find_map(|text| {
@@ -110,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_limit_of_all_groups_around_the_process_counts() {
+    fn lowest_limit_of_all_enclosing_cgroups_applies() {
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
         write(
@@ -123,13 +125,13 @@ mod tests {
                 ("other/memory.max", "5\n"),
             ],
         );
-        let groups = Groups::of("0::/a/b\n", root);
-        assert_eq!((groups.limit(), groups.kills()), (Some(900), Some(3)));
-        assert_eq!(Groups::of("0::/\n", root).limit(), None);
+        let groups = Cgroups::of("0::/a/b\n", root);
+        assert_eq!((groups.limit(), groups.oom_kills()), (Some(900), Some(3)));
+        assert_eq!(Cgroups::of("0::/\n", root).limit(), None);
     }
 
     #[test]
-    fn a_container_of_version_1_finds_its_limit_at_the_root() {
+    fn cgroup_v1_container_finds_its_limit_at_the_root() {
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
         write(
@@ -139,16 +141,16 @@ mod tests {
                 ("memory/memory.oom_control", "oom_kill_disable 0\nunder_oom 0\noom_kill 1\n"),
             ],
         );
-        let groups = Groups::of("5:cpu,cpuacct:/docker/x\n4:memory:/docker/x\n0::/\n", root);
-        assert_eq!((groups.limit(), groups.kills()), (Some(1 << 30), Some(1)));
+        let groups = Cgroups::of("5:cpu,cpuacct:/docker/x\n4:memory:/docker/x\n0::/\n", root);
+        assert_eq!((groups.limit(), groups.oom_kills()), (Some(1 << 30), Some(1)));
     }
 
     #[test]
-    fn others_keep_their_part() {
+    fn budget_leaves_a_quarter_as_headroom() {
         assert_eq!(share(Some(8000), Some(16_000)), 6000);
         // An unlimited cgroup reports more than any machine has.
         assert_eq!(share(Some(u64::MAX / 2), Some(16_000)), 12_000);
-        assert_eq!(share(None, None), UNKNOWN);
+        assert_eq!(share(None, None), FALLBACK_BYTES);
         assert_eq!(kilobytes("Foo: 1 kB\nMemTotal:  24000 kB\n", "MemTotal:"), Some(24_576_000));
         assert_eq!(kilobytes("MemTotal: much", "MemTotal:"), None);
     }

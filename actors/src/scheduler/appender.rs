@@ -19,12 +19,12 @@ pub(super) struct Batch {
 
 /// A handle to the appender task, which is aborted on drop: a former leader's unsubmitted records
 /// must not be appended after its successor has started.
-pub(super) struct Appending {
+pub(super) struct AppenderHandle {
     pub(super) batches: mpsc::UnboundedSender<Batch>,
     task: AbortHandle,
 }
 
-impl Drop for Appending {
+impl Drop for AppenderHandle {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -46,11 +46,11 @@ impl Appender {
         directory: Directory,
         term: Term,
         scheduler: ActorRef<SchedulerMsg>,
-    ) -> Appending {
+    ) -> AppenderHandle {
         let (batches, received) = mpsc::unbounded_channel();
         let appender = Self { journal, directory, term, scheduler, batches: received };
         let task = tokio::spawn(appender.run()).abort_handle();
-        Appending { batches, task }
+        AppenderHandle { batches, task }
     }
 
     async fn run(mut self) {

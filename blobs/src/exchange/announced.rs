@@ -8,21 +8,21 @@ pub(super) const BLOB_BYTES_MAX: u64 = 1 << 40;
 
 /// The body that a response's headers announce.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Announced {
+pub(super) enum AnnouncedBody {
     /// This many bytes, from the requested offset.
     Rest(u64),
     /// This many bytes, from the start of the blob: the server ignored the range.
     All(u64),
 }
 
-impl Announced {
+impl AnnouncedBody {
     /// Reads the headers of the response to a request for the bytes from offset `from`.
     ///
     /// # Errors
     /// Why the response is unusable.
     pub(super) fn read(status: StatusCode, headers: &HeaderMap, from: u64) -> Result<Self, String> {
         if status == StatusCode::PARTIAL_CONTENT {
-            return part(headers, from);
+            return read_partial_content(headers, from);
         }
         if status != StatusCode::OK {
             return Err(format!("responded with {status}, expected 200 or 206"));
@@ -36,14 +36,14 @@ impl Announced {
     }
 }
 
-fn part(headers: &HeaderMap, from: u64) -> Result<Announced, String> {
+fn read_partial_content(headers: &HeaderMap, from: u64) -> Result<AnnouncedBody, String> {
     let range = text(headers, CONTENT_RANGE).unwrap_or_default();
     match parse_range(range) {
         Some((_, _, length)) if length > BLOB_BYTES_MAX => Err(too_large(length)),
         Some((first, last, length))
             if first == from && first <= last && length.checked_sub(1) == Some(last) =>
         {
-            Ok(Announced::Rest(length - from))
+            Ok(AnnouncedBody::Rest(length - from))
         }
         _ => Err(format!("returned range {range:?}, expected bytes {from}-")),
     }
@@ -72,23 +72,23 @@ mod tests {
         status: u16,
         header: Option<(HeaderName, &str)>,
         from: u64,
-    ) -> Result<Announced, String> {
+    ) -> Result<AnnouncedBody, String> {
         let mut headers = HeaderMap::new();
         headers.extend(header.map(|(name, value)| (name, value.parse().unwrap())));
-        Announced::read(StatusCode::from_u16(status).unwrap(), &headers, from)
+        AnnouncedBody::read(StatusCode::from_u16(status).unwrap(), &headers, from)
     }
 
     #[test]
-    fn an_answer_says_how_many_bytes_follow() {
+    fn headers_give_the_body_length() {
         let length = Some((CONTENT_LENGTH, "7"));
-        assert_eq!(read(200, length.clone(), 0), Ok(Announced::Rest(7)));
-        assert_eq!(read(200, length, 3), Ok(Announced::All(7)));
+        assert_eq!(read(200, length.clone(), 0), Ok(AnnouncedBody::Rest(7)));
+        assert_eq!(read(200, length, 3), Ok(AnnouncedBody::All(7)));
         let range = Some((CONTENT_RANGE, "bytes 3-6/7"));
-        assert_eq!(read(206, range, 3), Ok(Announced::Rest(4)));
+        assert_eq!(read(206, range, 3), Ok(AnnouncedBody::Rest(4)));
     }
 
     #[test]
-    fn an_answer_that_cannot_be_trusted_is_not_listened_to() {
+    fn invalid_or_oversized_responses_are_rejected() {
         let large = (BLOB_BYTES_MAX + 1).to_string();
         let part = format!("bytes 0-{BLOB_BYTES_MAX}/{large}");
         let cases = [

@@ -14,7 +14,7 @@ pub enum FetchError {
     Sources {
         digest: Digest,
         /// Each source's last failure, in the order in which they were tried.
-        said: Vec<Said>,
+        said: Vec<SourceFailure>,
     },
     /// The local store cannot read or write the blob.
     #[error("blob {digest} cannot be transferred: {source}")]
@@ -25,15 +25,15 @@ pub enum FetchError {
     },
     /// The transfer was aborted because this process is shutting down.
     #[error("the transfer of blob {digest} was aborted")]
-    BrokenOff { digest: Digest },
+    Aborted { digest: Digest },
 }
 
 /// Why one source did not deliver a blob.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Said {
+pub struct SourceFailure {
     /// The source's address.
     pub source: String,
-    pub why: String,
+    pub reason: String,
 }
 
 impl FetchError {
@@ -44,10 +44,10 @@ impl FetchError {
 
     /// Whether this error also applies to a fetch from `sources`: all of them were tried, or the
     /// cause is local.
-    pub(super) fn speaks_for(&self, sources: &[String]) -> bool {
+    pub(super) fn covers(&self, sources: &[String]) -> bool {
         match self {
             Self::Sources { said, .. } => {
-                sources.iter().all(|source| said.iter().any(|said| said.source == *source))
+                sources.iter().all(|source| said.iter().any(|failure| failure.source == *source))
             }
             _ => true,
         }
@@ -58,10 +58,11 @@ impl FetchError {
     }
 }
 
-fn together(said: &[Said]) -> String {
-    if said.is_empty() {
+fn together(failures: &[SourceFailure]) -> String {
+    if failures.is_empty() {
         return "no node is known to have it".to_owned();
     }
-    let each = said.iter().map(|Said { source, why }| format!("{source}: {why}"));
+    let each =
+        failures.iter().map(|SourceFailure { source, reason }| format!("{source}: {reason}"));
     each.collect::<Vec<_>>().join("; ")
 }

@@ -7,178 +7,186 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use wallaby_util::test_disk::SmallDisk;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_blob_of_any_size_moves_once_and_is_then_at_hand() {
+async fn blob_of_any_size_is_transferred_once() {
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.node();
+    let server = cluster.node();
+    let client = cluster.node();
     for length in [0, 1, 1000, 5 << 20] {
         let blob = bytes(length as u64, length);
-        let digest = giver.put(blob.clone());
-        let before = giver.given();
-        let fetched = taker.fetch(digest, &[&giver.address]).await.unwrap();
+        let digest = server.put(blob.clone());
+        let before = server.bytes_served();
+        let fetched = client.fetch(digest, &[&server.address]).await.unwrap();
         assert!(fetched.moved && fetched.bytes == length as u64, "{fetched:?}");
-        assert_eq!(taker.blobs.get(&digest).unwrap(), blob);
-        let again = taker.fetch(digest, &[&giver.address]).await.unwrap();
+        assert_eq!(client.blobs.get(&digest).unwrap(), blob);
+        let again = client.fetch(digest, &[&server.address]).await.unwrap();
         assert!(!again.moved && again.bytes == length as u64, "{again:?}");
-        assert_eq!(giver.given() - before, length as u64);
+        assert_eq!(server.bytes_served() - before, length as u64);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_megabytes_move_and_are_verified() {
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.node();
-    let digest = giver.put(bytes(1, 200_000_000));
-    let fetched = taker.fetch(digest, &[&giver.address]).await.unwrap();
+    let server = cluster.node();
+    let client = cluster.node();
+    let digest = server.put(bytes(1, 200_000_000));
+    let fetched = client.fetch(digest, &[&server.address]).await.unwrap();
     assert_eq!(fetched.bytes, 200_000_000);
-    assert_eq!(taker.blobs.get(&digest).unwrap().len(), 200_000_000);
+    assert_eq!(client.blobs.get(&digest).unwrap().len(), 200_000_000);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_transfer_is_gone_on_with_by_the_next_source() {
+async fn interrupted_transfer_resumes_from_the_next_source() {
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.node();
+    let server = cluster.node();
+    let client = cluster.node();
     let blob = bytes(1, 3_000_000);
-    let digest = giver.put(blob.clone());
-    let begins = blob.clone();
-    let (_port, breaks) = cluster
-        .source(move |_| answer(begins.len(), 0, Unreliable::breaking(&begins[..2_000_000])));
-    taker.fetch(digest, &[&breaks, &giver.address]).await.unwrap();
-    assert_eq!(taker.blobs.get(&digest).unwrap(), blob);
-    let rest = giver.given();
+    let digest = server.put(blob.clone());
+    let prefix_source = blob.clone();
+    let (_port, breaks) = cluster.source(move |_| {
+        blob_response(prefix_source.len(), 0, Unreliable::breaking(&prefix_source[..2_000_000]))
+    });
+    client.fetch(digest, &[&breaks, &server.address]).await.unwrap();
+    assert_eq!(client.blobs.get(&digest).unwrap(), blob);
+    let rest = server.bytes_served();
     assert!((1_000_000..3_000_000).contains(&rest), "{rest}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_breaks_again_and_again_is_asked_for_the_rest_each_time() {
+async fn flaky_source_is_asked_for_the_remainder_each_time() {
     let cluster = Cluster::new();
-    let taker = cluster.node();
+    let client = cluster.node();
     let blob = bytes(1, 3_000_000);
-    let asked = Arc::new(Mutex::new(Vec::new()));
-    let given = blob.clone();
-    let places = Arc::clone(&asked);
+    let offsets = Arc::new(Mutex::new(Vec::new()));
+    let served = blob.clone();
+    let recorded = Arc::clone(&offsets);
     let (_port, source) = cluster.source(move |from| {
-        places.lock().unwrap().push(from);
-        let until = given.len().min(from as usize + 900_000);
-        let body = Unreliable::breaking(&given[from as usize..until]);
-        answer(given.len(), from, body)
+        recorded.lock().unwrap().push(from);
+        let until = served.len().min(from as usize + 900_000);
+        let body = Unreliable::breaking(&served[from as usize..until]);
+        blob_response(served.len(), from, body)
     });
-    taker.fetch(Digest::of(&blob), &[&source]).await.unwrap();
-    let asked = asked.lock().unwrap();
-    assert!(asked.len() >= 4 && asked.is_sorted(), "{asked:?}");
+    client.fetch(Digest::of(&blob), &[&source]).await.unwrap();
+    let offsets = offsets.lock().unwrap();
+    assert!(offsets.len() >= 4 && offsets.is_sorted(), "{offsets:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_failed_fetch_left_is_used_by_the_next_one() {
+async fn next_fetch_resumes_after_a_failed_one() {
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.node();
+    let server = cluster.node();
+    let client = cluster.node();
     let blob = bytes(1, 2_000_000);
-    let digest = giver.put(blob.clone());
-    let begins = blob.clone();
+    let digest = server.put(blob.clone());
+    let prefix_source = blob.clone();
     let (_port, breaks) = cluster.source(move |from| match from {
-        0 => answer(begins.len(), 0, Unreliable::breaking(&begins[..1_500_000])),
+        0 => {
+            blob_response(prefix_source.len(), 0, Unreliable::breaking(&prefix_source[..1_500_000]))
+        }
         _ => http::Response::builder().status(503).body(Body::from("busy")).unwrap(),
     });
-    let failed = taker.fetch(digest, &[&breaks]).await.unwrap_err();
+    let failed = client.fetch(digest, &[&breaks]).await.unwrap_err();
     assert_eq!(
         failed.to_string(),
         format!(
             "blob {digest} cannot be fetched: {breaks}: it rejects the request with 503 Service Unavailable: busy"
         )
     );
-    taker.fetch(digest, &[&giver.address]).await.unwrap();
-    assert!(giver.given() < 2_000_000);
-    assert_eq!(taker.blobs.get(&digest).unwrap(), blob);
+    client.fetch(digest, &[&server.address]).await.unwrap();
+    assert!(server.bytes_served() < 2_000_000);
+    assert_eq!(client.blobs.get(&digest).unwrap(), blob);
 }
 
 /// A source that always serves wrong bytes. Also returns its request counter.
 fn liar(cluster: &Cluster, lie: Vec<u8>) -> (wallaby_links::port::Port, String, Arc<AtomicUsize>) {
-    let asked = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&asked);
+    let requests = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&requests);
     let (port, address) = cluster.source(move |from| {
         count.fetch_add(1, Ordering::Relaxed);
-        answer(lie.len(), from, Body::from(lie[from as usize..].to_vec()))
+        blob_response(lie.len(), from, Body::from(lie[from as usize..].to_vec()))
     });
-    (port, address, asked)
+    (port, address, requests)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_with_wrong_bytes_is_asked_once_and_another_gives_the_blob() {
+async fn corrupt_source_is_tried_once_and_another_delivers() {
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.node();
+    let server = cluster.node();
+    let client = cluster.node();
     let blob = bytes(1, 1_000_000);
-    let digest = giver.put(blob.clone());
-    let (_port, liar, asked) = liar(&cluster, bytes(2, 1_000_000));
-    taker.fetch(digest, &[&liar, &giver.address]).await.unwrap();
-    assert_eq!(taker.blobs.get(&digest).unwrap(), blob);
-    assert_eq!(asked.load(Ordering::Relaxed), 1);
-    assert_eq!(giver.given(), 1_000_000);
+    let digest = server.put(blob.clone());
+    let (_port, liar, requests) = liar(&cluster, bytes(2, 1_000_000));
+    client.fetch(digest, &[&liar, &server.address]).await.unwrap();
+    assert_eq!(client.blobs.get(&digest).unwrap(), blob);
+    assert_eq!(requests.load(Ordering::Relaxed), 1);
+    assert_eq!(server.bytes_served(), 1_000_000);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_bytes_at_the_start_do_not_spoil_what_an_honest_source_gives() {
+async fn corrupt_prefix_is_discarded_and_an_honest_source_delivers() {
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.node();
+    let server = cluster.node();
+    let client = cluster.node();
     let blob = bytes(1, 2_000_000);
-    let digest = giver.put(blob.clone());
-    let (_port, half) =
-        cluster.source(move |_| answer(2_000_000, 0, Unreliable::breaking(&vec![0; 1_500_000])));
-    taker.fetch(digest, &[&half, &giver.address]).await.unwrap();
-    assert_eq!(taker.blobs.get(&digest).unwrap(), blob);
+    let digest = server.put(blob.clone());
+    let (_port, half) = cluster
+        .source(move |_| blob_response(2_000_000, 0, Unreliable::breaking(&vec![0; 1_500_000])));
+    client.fetch(digest, &[&half, &server.address]).await.unwrap();
+    assert_eq!(client.blobs.get(&digest).unwrap(), blob);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_source_is_left_for_the_next_one() {
+async fn idle_source_fails_over_to_the_next() {
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.node_with(SHORT_PATIENCE);
+    let server = cluster.node();
+    let client = cluster.node_with(SHORT_IDLE_TIMEOUT);
     let blob = bytes(1, 1_000_000);
-    let digest = giver.put(blob.clone());
-    let begins = blob.clone();
-    let (_first, silent) =
-        cluster.source(move |_| answer(begins.len(), 0, Unreliable::silent(&begins[..700_000])));
-    taker.fetch(digest, &[&silent, &giver.address]).await.unwrap();
-    assert_eq!(taker.blobs.get(&digest).unwrap(), blob);
-    assert!(giver.given() < 1_000_000);
+    let digest = server.put(blob.clone());
+    let prefix_source = blob.clone();
+    let (_first, silent) = cluster.source(move |_| {
+        blob_response(prefix_source.len(), 0, Unreliable::silent(&prefix_source[..700_000]))
+    });
+    client.fetch(digest, &[&silent, &server.address]).await.unwrap();
+    assert_eq!(client.blobs.get(&digest).unwrap(), blob);
+    assert!(server.bytes_served() < 1_000_000);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_tells_what_each_source_said() {
+async fn error_lists_each_sources_failure() {
     let cluster = Cluster::new();
     let without = cluster.node();
-    let taker = cluster.node();
+    let client = cluster.node();
     let digest = Digest::of(b"nowhere");
-    let (port, gone) = cluster.source(|_| http::Response::new(Body::empty()));
+    let (port, join_error) = cluster.source(|_| http::Response::new(Body::empty()));
     port.close().await;
     let (_port, liar, _) = liar(&cluster, b"a lie".to_vec());
-    let sources = [without.address.as_str(), &gone, &liar, &liar];
-    let failed = taker.fetch(digest, &sources).await.unwrap_err();
+    let sources = [without.address.as_str(), &join_error, &liar, &liar];
+    let failed = client.fetch(digest, &sources).await.unwrap_err();
     let FetchError::Sources { said, .. } = &failed else { panic!("{failed}") };
-    let why: Vec<_> = said.iter().map(|said| (said.source.as_str(), said.why.as_str())).collect();
+    let failures: Vec<_> =
+        said.iter().map(|failure| (failure.source.as_str(), failure.reason.as_str())).collect();
     let wrong = format!("sent corrupt data: received 5 bytes for blob {digest}");
-    assert_eq!(why[0], (without.address.as_str(), "does not have it"));
-    assert!(why[1].0 == gone && why[1].1.starts_with("cannot reach it: "), "{failed}");
-    assert!(why[2].0 == liar && why[2].1.starts_with(&wrong), "{failed}");
-    assert_eq!(why.len(), 3);
-    let nobody = taker.fetch(digest, &[]).await.unwrap_err().to_string();
+    assert_eq!(failures[0], (without.address.as_str(), "does not have it"));
+    assert!(
+        failures[1].0 == join_error && failures[1].1.starts_with("cannot reach it: "),
+        "{failed}"
+    );
+    assert!(failures[2].0 == liar && failures[2].1.starts_with(&wrong), "{failed}");
+    assert_eq!(failures.len(), 3);
+    let nobody = client.fetch(digest, &[]).await.unwrap_err().to_string();
     assert_eq!(nobody, format!("blob {digest} cannot be fetched: no node is known to have it"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_who_want_a_blob_share_one_transfer() {
+async fn concurrent_fetches_share_one_transfer() {
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.node();
-    let digest = giver.put(bytes(1, 4_000_000));
-    let sources = [giver.address.clone()];
+    let server = cluster.node();
+    let client = cluster.node();
+    let digest = server.put(bytes(1, 4_000_000));
+    let sources = [server.address.clone()];
     let calls: Vec<_> = (0..20)
         .map(|_| {
-            let exchange = taker.exchange.clone();
+            let exchange = client.exchange.clone();
             let sources = sources.clone();
             tokio::spawn(async move { exchange.fetch(digest, &sources, true).await.unwrap() })
         })
@@ -187,31 +195,31 @@ async fn many_who_want_a_blob_share_one_transfer() {
     for call in calls {
         moved += usize::from(call.await.unwrap().moved);
     }
-    assert_eq!((moved, giver.given()), (1, 4_000_000));
-    assert!(taker.exchange.inner.under_way().is_empty());
+    assert_eq!((moved, server.bytes_served()), (1, 4_000_000));
+    assert!(client.exchange.inner.in_flight().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_knows_a_better_source_is_not_bound_to_the_failure_of_others() {
+async fn caller_with_a_better_source_retries_after_a_shared_transfer_fails() {
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.node_with(SHORT_PATIENCE);
+    let server = cluster.node();
+    let client = cluster.node_with(SHORT_IDLE_TIMEOUT);
     let blob = bytes(1, 100_000);
-    let digest = giver.put(blob.clone());
+    let digest = server.put(blob.clone());
     let (_port, silent) =
-        cluster.source(move |_| answer(100_000, 0, Unreliable::silent(&blob[..10])));
-    let exchange = taker.exchange.clone();
+        cluster.source(move |_| blob_response(100_000, 0, Unreliable::silent(&blob[..10])));
+    let exchange = client.exchange.clone();
     let hopeless = tokio::spawn(async move { exchange.fetch(digest, &[silent], false).await });
-    until(|| !taker.exchange.inner.under_way().is_empty()).await;
-    assert!(taker.fetch(digest, &[&giver.address]).await.unwrap().moved);
+    until(|| !client.exchange.inner.in_flight().is_empty()).await;
+    assert!(client.fetch(digest, &[&server.address]).await.unwrap().moved);
     let failed = hopeless.await.unwrap();
     assert!(matches!(failed, Err(FetchError::Sources { .. })), "{failed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_source_gives_three_blobs_at_a_time() {
+async fn at_most_three_transfers_run_per_source() {
     let cluster = Cluster::new();
-    let taker = cluster.node_with(LIMIT);
+    let client = cluster.node_with(LIMIT);
     let now = Arc::new(AtomicUsize::new(0));
     let most = Arc::new(AtomicUsize::new(0));
     let together = Arc::new(tokio::sync::Barrier::new(3));
@@ -238,7 +246,7 @@ async fn one_source_gives_three_blobs_at_a_time() {
     let source = [port.local_addr().to_string()];
     let mut fetches = tokio::task::JoinSet::new();
     for digest in digests {
-        let exchange = taker.exchange.clone();
+        let exchange = client.exchange.clone();
         let source = source.clone();
         fetches.spawn(async move { exchange.fetch(digest, &source, false).await });
     }
@@ -248,15 +256,15 @@ async fn one_source_gives_three_blobs_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_is_told_and_gets_its_space_back() {
+async fn full_disk_is_reported_and_its_space_freed() {
     let Some(disk) = SmallDisk::mount() else { return };
     let cluster = Cluster::new();
-    let giver = cluster.node();
-    let taker = cluster.small_node(&disk);
-    let digest = giver.put(bytes(1, 20_000_000));
-    let failed = taker.fetch(digest, &[&giver.address]).await.unwrap_err();
+    let server = cluster.node();
+    let client = cluster.small_node(&disk);
+    let digest = server.put(bytes(1, 20_000_000));
+    let failed = client.fetch(digest, &[&server.address]).await.unwrap_err();
     assert!(failed.is_full(), "{failed}");
     assert_eq!(files_below(disk.path()), 0);
-    let small = giver.put(bytes(2, 1_000_000));
-    taker.fetch(small, &[&giver.address]).await.unwrap();
+    let small = server.put(bytes(2, 1_000_000));
+    client.fetch(small, &[&server.address]).await.unwrap();
 }

@@ -21,20 +21,20 @@ pub(super) struct FileBody {
     /// error.
     reading: Option<JoinHandle<io::Result<(Source, Bytes)>>>,
     /// The bytes not yet yielded.
-    left: u64,
+    remaining: u64,
     /// This transfer's memory share; without one, parts have the maximum size.
     buffer: Option<Buffer>,
 }
 
 impl FileBody {
-    /// Streams the next `left` bytes of `source`. Must be called inside a Tokio runtime.
+    /// Streams the next `remaining` bytes of `source`. Must be called inside a Tokio runtime.
     pub(super) fn new(
         source: impl Read + Send + 'static,
-        left: u64,
+        remaining: u64,
         buffer: Option<Buffer>,
     ) -> Self {
-        let mut body = Self { reading: None, left, buffer };
-        if left > 0 {
+        let mut body = Self { reading: None, remaining, buffer };
+        if remaining > 0 {
             body.reading = Some(read(Box::new(source), body.next_part()));
         }
         body
@@ -42,8 +42,9 @@ impl FileBody {
 
     /// The size of the next read.
     fn next_part(&self) -> u64 {
-        let most = self.buffer.as_ref().map_or(PART_BYTES, |buffer| buffer.part_bytes(PART_BYTES));
-        self.left.min(most as u64)
+        let max_bytes =
+            self.buffer.as_ref().map_or(PART_BYTES, |buffer| buffer.part_bytes(PART_BYTES));
+        self.remaining.min(max_bytes as u64)
     }
 }
 
@@ -58,24 +59,25 @@ impl Body for FileBody {
         let Some(reading) = &mut self.reading else { return Poll::Ready(None) };
         let read_out = ready!(Pin::new(reading).poll(context));
         self.reading = None;
-        let (file, part) = match read_out.unwrap_or_else(|gone| Err(io::Error::other(gone))) {
-            Ok(read_out) => read_out,
-            Err(error) => return Poll::Ready(Some(Err(error))),
-        };
+        let (file, part) =
+            match read_out.unwrap_or_else(|join_error| Err(io::Error::other(join_error))) {
+                Ok(read_out) => read_out,
+                Err(error) => return Poll::Ready(Some(Err(error))),
+            };
         let bytes = part.len() as u64;
-        self.left = self.left.saturating_sub(bytes);
-        if self.left > 0 {
+        self.remaining = self.remaining.saturating_sub(bytes);
+        if self.remaining > 0 {
             self.reading = Some(read(file, self.next_part()));
         }
         Poll::Ready(Some(Ok(Frame::data(part))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.left == 0
+        self.remaining == 0
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.left)
+        SizeHint::with_exact(self.remaining)
     }
 }
 
@@ -84,12 +86,12 @@ pub fn file_body(file: File, length: u64) -> impl Body<Data = Bytes, Error = io:
     FileBody::new(file, length, None)
 }
 
-/// Reads exactly `wanted` bytes on a blocking thread.
-fn read(mut file: Source, wanted: u64) -> JoinHandle<io::Result<(Source, Bytes)>> {
+/// Reads exactly `length` bytes on a blocking thread.
+fn read(mut file: Source, length: u64) -> JoinHandle<io::Result<(Source, Bytes)>> {
     tokio::task::spawn_blocking(move || {
-        let mut part = Vec::with_capacity(wanted as usize);
-        (&mut file).take(wanted).read_to_end(&mut part)?;
-        if (part.len() as u64) < wanted {
+        let mut part = Vec::with_capacity(length as usize);
+        (&mut file).take(length).read_to_end(&mut part)?;
+        if (part.len() as u64) < length {
             return Err(io::Error::new(ErrorKind::UnexpectedEof, "the blob file was truncated"));
         }
         Ok((file, Bytes::from(part)))
@@ -110,8 +112,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_goes_out_in_parts_of_bounded_size() {
-        let bytes: Vec<u8> = (0..3_000_000_u32).map(|place| (place % 251) as u8).collect();
+    async fn file_is_streamed_in_bounded_parts() {
+        let bytes: Vec<u8> = (0..3_000_000_u32).map(|index| (index % 251) as u8).collect();
         for from in [0, 1, 2_999_999] {
             let length = bytes.len() as u64;
             let mut body = FileBody::new(file_of(&bytes[from as usize..]), length - from, None);
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_became_shorter_is_an_error_and_not_an_end() {
+    async fn truncated_file_is_an_error() {
         let body = FileBody::new(file_of(b"four"), 5, None);
         let error = body.collect().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::UnexpectedEof);

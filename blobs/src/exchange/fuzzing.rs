@@ -1,7 +1,7 @@
 //! Paths, ranges and heads of transfers for the fuzz targets in `fuzz/`.
 
-use super::announced::{Announced, BLOB_BYTES_MAX};
-use super::routes::start_of;
+use super::announced::{AnnouncedBody, BLOB_BYTES_MAX};
+use super::routes::parse_range_start;
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use wallaby_core::ids::Digest;
@@ -11,8 +11,11 @@ pub fn transfer(text: &str) {
         assert_eq!(digest.to_string(), text.to_lowercase());
         assert!(text.bytes().all(|digit| digit.is_ascii_hexdigit()), "it becomes a file's name");
     }
-    if let Ok(start) = start_of(text.as_bytes()) {
-        assert!(start_of(format!("bytes={start}-").as_bytes()).is_ok_and(|again| again == start));
+    if let Ok(start) = parse_range_start(text.as_bytes()) {
+        assert!(
+            parse_range_start(format!("bytes={start}-").as_bytes())
+                .is_ok_and(|again| again == start)
+        );
     }
     let Ok(value) = HeaderValue::from_str(text) else { return };
     for (status, name) in
@@ -20,8 +23,8 @@ pub fn transfer(text: &str) {
     {
         for from in [0, 3, u64::MAX] {
             let headers = HeaderMap::from_iter([(name.clone(), value.clone())]);
-            match Announced::read(status, &headers, from) {
-                Ok(Announced::Rest(bytes) | Announced::All(bytes)) => {
+            match AnnouncedBody::read(status, &headers, from) {
+                Ok(AnnouncedBody::Rest(bytes) | AnnouncedBody::All(bytes)) => {
                     assert!(bytes <= BLOB_BYTES_MAX);
                 }
                 Err(_) => {}

@@ -18,9 +18,9 @@ pub(super) struct Limits {
 
 /// Permission to run one transfer, released on drop.
 #[derive(Debug)]
-pub(super) struct Turn {
-    _of_all: Option<OwnedSemaphorePermit>,
-    _with_peer: Option<OwnedSemaphorePermit>,
+pub(super) struct Permit {
+    _global: Option<OwnedSemaphorePermit>,
+    _per_peer: Option<OwnedSemaphorePermit>,
 }
 
 impl Limits {
@@ -30,14 +30,14 @@ impl Limits {
 
     /// Waits for a permit. Takes the peer's permit first, so that waiting for a busy peer blocks no
     /// other peer.
-    pub(super) async fn turn(&self, peer: &str) -> Turn {
+    pub(super) async fn acquire(&self, peer: &str) -> Permit {
         // Neither semaphore is ever closed, so acquiring cannot fail.
-        let with_peer = self.of_peer(peer).acquire_owned().await.ok();
-        let of_all = Arc::clone(&self.all).acquire_owned().await.ok();
-        Turn { _of_all: of_all, _with_peer: with_peer }
+        let per_peer = self.peer_semaphore(peer).acquire_owned().await.ok();
+        let global = Arc::clone(&self.all).acquire_owned().await.ok();
+        Permit { _global: global, _per_peer: per_peer }
     }
 
-    fn of_peer(&self, peer: &str) -> Arc<Semaphore> {
+    fn peer_semaphore(&self, peer: &str) -> Arc<Semaphore> {
         // A panic while the lock is held leaves a complete map behind.
         let mut by_peer = self.by_peer.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(semaphore) = by_peer.get(peer) {
@@ -59,33 +59,33 @@ mod tests {
     use std::task::{Context, Poll, Waker};
 
     /// A permit, if one is available without waiting.
-    fn at_once(limits: &Limits, peer: &str) -> Option<Turn> {
-        match pin!(limits.turn(peer)).poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(turn) => Some(turn),
+    fn try_acquire(limits: &Limits, peer: &str) -> Option<Permit> {
+        match pin!(limits.acquire(peer)).poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(permit) => Some(permit),
             Poll::Pending => None,
         }
     }
 
     #[test]
-    fn a_peer_has_three_turns_and_the_process_eight() {
+    fn limits_are_three_per_peer_and_eight_in_total() {
         let limits = Limits::new();
-        let mut turns = Vec::new();
+        let mut permits = Vec::new();
         for peer in ["a", "b"] {
-            turns.extend((0..3).map(|_| at_once(&limits, peer).unwrap()));
-            assert!(at_once(&limits, peer).is_none());
+            permits.extend((0..3).map(|_| try_acquire(&limits, peer).unwrap()));
+            assert!(try_acquire(&limits, peer).is_none());
         }
-        turns.extend((0..2).map(|_| at_once(&limits, "c").unwrap()));
-        assert!(at_once(&limits, "c").is_none());
-        turns.remove(0);
-        assert!(at_once(&limits, "b").is_none());
-        assert!(at_once(&limits, "a").is_some());
+        permits.extend((0..2).map(|_| try_acquire(&limits, "c").unwrap()));
+        assert!(try_acquire(&limits, "c").is_none());
+        permits.remove(0);
+        assert!(try_acquire(&limits, "b").is_none());
+        assert!(try_acquire(&limits, "a").is_some());
     }
 
     #[test]
-    fn peers_of_the_past_are_forgotten() {
+    fn idle_peers_are_forgotten() {
         let limits = Limits::new();
         for peer in 0..100 {
-            drop(at_once(&limits, &peer.to_string()).unwrap());
+            drop(try_acquire(&limits, &peer.to_string()).unwrap());
         }
         assert_eq!(limits.by_peer.lock().unwrap().len(), 1);
     }

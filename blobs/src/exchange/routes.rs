@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use wallaby_core::ids::Digest;
 
 /// How long an uploading peer may be idle.
-const PATIENCE: Duration = Duration::from_secs(30);
+const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much of a request body is drained after an early response, and for how long. Closing the
 /// connection at once could lose the response.
 const LINGER_BYTES: u64 = 64 << 20;
@@ -33,31 +33,31 @@ type Blobs = State<Arc<BlobStore>>;
 
 /// The routes of a node's blobs.
 pub fn routes(blobs: Arc<BlobStore>) -> axum::Router {
-    let methods = get(send).head(tell).put(receive).fallback(not_allowed);
+    let methods = get(get_blob).head(head_blob).put(put_blob).fallback(not_allowed);
     axum::Router::new().route("/v1/blobs/{digest}", methods).with_state(blobs)
 }
 
 /// An error response.
-pub(super) struct Refusal {
+pub(super) struct ErrorResponse {
     status: StatusCode,
     error: String,
     header: Option<(HeaderName, String)>,
 }
 
-impl Refusal {
+impl ErrorResponse {
     fn new(status: StatusCode, error: impl Into<String>) -> Self {
         Self { status, error: error.into(), header: None }
     }
 }
 
-impl From<BlobError> for Refusal {
+impl From<BlobError> for ErrorResponse {
     fn from(error: BlobError) -> Self {
         let status = match &error {
             BlobError::Missing { .. } => StatusCode::NOT_FOUND,
             BlobError::Mismatch { .. } => StatusCode::UNPROCESSABLE_ENTITY,
             BlobError::Busy { .. } => StatusCode::SERVICE_UNAVAILABLE,
             BlobError::Full { .. } => StatusCode::INSUFFICIENT_STORAGE,
-            BlobError::Damaged { .. } | BlobError::Storage { .. } => {
+            BlobError::Corrupt { .. } | BlobError::Storage { .. } => {
                 StatusCode::INTERNAL_SERVER_ERROR
             }
         };
@@ -65,39 +65,42 @@ impl From<BlobError> for Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response {
-        let words = Json(serde_json::json!({ "error": self.error }));
+        let body = Json(serde_json::json!({ "error": self.error }));
         let header = self.header.map(|header| [header]);
         match header {
-            Some(header) => (self.status, header, words).into_response(),
-            None => (self.status, words).into_response(),
+            Some(header) => (self.status, header, body).into_response(),
+            None => (self.status, body).into_response(),
         }
     }
 }
 
-type Named = Result<Path<String>, PathRejection>;
+type DigestParam = Result<Path<String>, PathRejection>;
 
-fn digest_of(named: Named) -> Result<Digest, Refusal> {
-    let digits = named.map(|Path(digits)| digits).unwrap_or_default();
+fn digest_of(path_param: DigestParam) -> Result<Digest, ErrorResponse> {
+    let digits = path_param.map(|Path(digits)| digits).unwrap_or_default();
     Digest::from_hex(&digits).ok_or_else(|| {
         let shown: String = digits.chars().take(80).collect();
         let error = format!("blob {shown:?}: expected 64 hexadecimal digits");
-        Refusal::new(StatusCode::BAD_REQUEST, error)
+        ErrorResponse::new(StatusCode::BAD_REQUEST, error)
     })
 }
 
-/// The header that carries a blob's [`Stamp`](wallaby_core::ids::Stamp).
+/// The header that carries a blob's [`FileStamp`](wallaby_core::ids::FileStamp).
 pub const STAMP: HeaderName = HeaderName::from_static("wallaby-stamp");
 
 /// `HEAD`: whether a blob is here, its length and its stamp.
-async fn tell(State(blobs): Blobs, named: Named) -> Result<Response, Refusal> {
-    let digest = digest_of(named)?;
+async fn head_blob(
+    State(blobs): Blobs,
+    path_param: DigestParam,
+) -> Result<Response, ErrorResponse> {
+    let digest = digest_of(path_param)?;
     let found =
         blocking(move || Ok((blobs.len(&digest)?, blobs.stamp(&digest).unwrap_or_default())));
     let (length, stamp) = found.await?;
     let stamp = [(STAMP, stamp.0.to_string())];
-    Ok((about(&digest, length), stamp, Body::empty()).into_response())
+    Ok((blob_headers(&digest, length), stamp, Body::empty()).into_response())
 }
 
 /// In a request: the sender takes a [`Recipe`](crate::Recipe) in place of a blob's bytes. In the
@@ -108,9 +111,13 @@ pub(super) const RECIPE: &str = "wallaby-recipe";
 pub(super) const LIMIT: &str = "wallaby-limit";
 
 /// `GET`: a blob, a part of it, or its recipe.
-async fn send(State(blobs): Blobs, named: Named, headers: HeaderMap) -> Result<Response, Refusal> {
-    let digest = digest_of(named)?;
-    let from = headers.get(RANGE).map(|range| start_of(range.as_bytes())).transpose()?;
+async fn get_blob(
+    State(blobs): Blobs,
+    path_param: DigestParam,
+    headers: HeaderMap,
+) -> Result<Response, ErrorResponse> {
+    let digest = digest_of(path_param)?;
+    let from = headers.get(RANGE).map(|range| parse_range_start(range.as_bytes())).transpose()?;
     if from.is_none() && headers.contains_key(RECIPE) {
         let blobs = Arc::clone(&blobs);
         if let Ok(recipe) = blocking(move || blobs.recipe(&digest)).await {
@@ -122,36 +129,37 @@ async fn send(State(blobs): Blobs, named: Named, headers: HeaderMap) -> Result<R
     let (reader, length) = blocking(move || blobs.reader(&digest, start)).await?;
     if from.is_some_and(|from| from >= length) {
         let error = format!("blob {digest} has {length} bytes, so offset {start} is out of range");
-        let mut refusal = Refusal::new(StatusCode::RANGE_NOT_SATISFIABLE, error);
-        refusal.header = Some((CONTENT_RANGE, format!("bytes */{length}")));
-        return Err(refusal);
+        let mut rejection = ErrorResponse::new(StatusCode::RANGE_NOT_SATISFIABLE, error);
+        rejection.header = Some((CONTENT_RANGE, format!("bytes */{length}")));
+        return Err(rejection);
     }
-    let limit = from.and(headers.get(LIMIT)).and_then(|it| it.to_str().ok()?.parse().ok());
+    let limit = from.and(headers.get(LIMIT)).and_then(|value| value.to_str().ok()?.parse().ok());
     let bytes = limit.map_or(u64::MAX, NonZeroU64::get).min(length - start);
-    let about = about(&digest, bytes);
+    let response_headers = blob_headers(&digest, bytes);
     let body = Body::new(FileBody::new(reader, bytes, Some(buffer)));
     Ok(match from {
-        None => (about, body).into_response(),
+        None => (response_headers, body).into_response(),
         Some(from) => {
             let part = format!("bytes {from}-{}/{length}", from + bytes - 1);
-            (StatusCode::PARTIAL_CONTENT, about, [(CONTENT_RANGE, part)], body).into_response()
+            (StatusCode::PARTIAL_CONTENT, response_headers, [(CONTENT_RANGE, part)], body)
+                .into_response()
         }
     })
 }
 
 /// Parses the start offset of a `Range` header of the form `bytes=N-`.
-pub(super) fn start_of(range: &[u8]) -> Result<u64, Refusal> {
+pub(super) fn parse_range_start(range: &[u8]) -> Result<u64, ErrorResponse> {
     let text = std::str::from_utf8(range).ok();
-    let place = text.and_then(|text| text.strip_prefix("bytes=")?.strip_suffix('-'));
-    let digits = place.filter(|place| place.bytes().all(|digit| digit.is_ascii_digit()));
+    let offset = text.and_then(|text| text.strip_prefix("bytes=")?.strip_suffix('-'));
+    let digits = offset.filter(|offset| offset.bytes().all(|digit| digit.is_ascii_digit()));
     digits.and_then(|digits| digits.parse().ok()).ok_or_else(|| {
         let error = format!("range \"{}\": expected bytes=N-", range.escape_ascii());
-        Refusal::new(StatusCode::BAD_REQUEST, error)
+        ErrorResponse::new(StatusCode::BAD_REQUEST, error)
     })
 }
 
 /// The response headers for `length` bytes of a blob.
-fn about(digest: &Digest, length: u64) -> [(HeaderName, String); 4] {
+fn blob_headers(digest: &Digest, length: u64) -> [(HeaderName, String); 4] {
     [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
         (CONTENT_LENGTH, length.to_string()),
@@ -161,49 +169,49 @@ fn about(digest: &Digest, length: u64) -> [(HeaderName, String); 4] {
 }
 
 /// `PUT`: stores a blob. A successful response means that it is durable.
-async fn receive(
+async fn put_blob(
     State(blobs): Blobs,
-    named: Named,
+    path_param: DigestParam,
     headers: HeaderMap,
     mut body: Body,
 ) -> Response {
-    let taken = async {
-        let digest = digest_of(named)?;
+    let stored = async {
+        let digest = digest_of(path_param)?;
         let length = length_of(&headers)?;
-        if is_here(&blobs, digest).await? {
+        if keep_if_intact(&blobs, digest).await? {
             return Ok(StatusCode::OK);
         }
-        take(&blobs, digest, length, &mut body).await.map(|()| StatusCode::CREATED)
+        store_upload(&blobs, digest, length, &mut body).await.map(|()| StatusCode::CREATED)
     };
-    let answer = match taken.await {
+    let response = match stored.await {
         Ok(status) => (status, Json(serde_json::json!({}))).into_response(),
-        Err(refusal) => Refusal::into_response(refusal),
+        Err(rejection) => ErrorResponse::into_response(rejection),
     };
     linger(body);
-    answer
+    response
 }
 
-fn length_of(headers: &HeaderMap) -> Result<u64, Refusal> {
+fn length_of(headers: &HeaderMap) -> Result<u64, ErrorResponse> {
     let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     match length {
         Some(length) if length <= BLOB_BYTES_MAX => Ok(length),
         Some(length) => {
             let error = format!("content-length {length}: expected at most {BLOB_BYTES_MAX} bytes");
-            Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, error))
+            Err(ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, error))
         }
         None => {
             let error = "content-length: expected the blob size in bytes";
-            Err(Refusal::new(StatusCode::LENGTH_REQUIRED, error))
+            Err(ErrorResponse::new(StatusCode::LENGTH_REQUIRED, error))
         }
     }
 }
 
 /// Whether an intact copy is stored. If so, syncs it and renews its stamp, so that no earlier
 /// removal command deletes it. A corrupt copy is overwritten: the upload is probably its repair.
-async fn is_here(blobs: &Arc<BlobStore>, digest: Digest) -> Result<bool, BlobError> {
+async fn keep_if_intact(blobs: &Arc<BlobStore>, digest: Digest) -> Result<bool, BlobError> {
     let blobs = Arc::clone(blobs);
     let here = blocking(move || {
-        if !blobs.is_whole(&digest)? {
+        if !blobs.is_intact(&digest)? {
             return Ok(false);
         }
         blobs.make_durable(&digest)?;
@@ -217,18 +225,18 @@ async fn is_here(blobs: &Arc<BlobStore>, digest: Digest) -> Result<bool, BlobErr
 }
 
 /// Writes, verifies and commits an uploaded blob.
-async fn take(
+async fn store_upload(
     blobs: &Arc<BlobStore>,
     digest: Digest,
     length: u64,
     body: &mut Body,
-) -> Result<(), Refusal> {
-    let mut sink = Sink::begin_aside(blobs, digest).await?;
+) -> Result<(), ErrorResponse> {
+    let mut sink = Sink::temporary(blobs, digest).await?;
     while sink.length() < length {
-        let stopped = match timeout(PATIENCE, body.frame()).await {
+        let stopped = match timeout(UPLOAD_IDLE_TIMEOUT, body.frame()).await {
             Err(_) => {
-                let error = format!("blob {digest}: received nothing for {PATIENCE:?}");
-                return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, error));
+                let error = format!("blob {digest}: received nothing for {UPLOAD_IDLE_TIMEOUT:?}");
+                return Err(ErrorResponse::new(StatusCode::REQUEST_TIMEOUT, error));
             }
             Ok(Some(Ok(frame))) => {
                 sink.write(frame.into_data().unwrap_or_default()).await?;
@@ -237,9 +245,9 @@ async fn take(
             Ok(Some(Err(error))) => error.to_string(),
             Ok(None) => "the body ended".to_owned(),
         };
-        let came = sink.length();
-        let error = format!("blob {digest}: received {came} of {length} bytes: {stopped}");
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, error));
+        let received = sink.length();
+        let error = format!("blob {digest}: received {received} of {length} bytes: {stopped}");
+        return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, error));
     }
     sink.finish(true).await?;
     Ok(())
@@ -250,19 +258,19 @@ fn linger(mut body: Body) {
     if http_body::Body::is_end_stream(&body) {
         return;
     }
-    let listen = async move {
-        let mut heard = 0;
-        while heard < LINGER_BYTES {
+    let drain = async move {
+        let mut drained = 0;
+        while drained < LINGER_BYTES {
             let Some(Ok(frame)) = body.frame().await else { return };
-            heard += frame.data_ref().map_or(0, |data| data.len() as u64);
+            drained += frame.data_ref().map_or(0, |data| data.len() as u64);
         }
     };
-    tokio::spawn(timeout(LINGER, listen));
+    tokio::spawn(timeout(LINGER, drain));
 }
 
-async fn not_allowed() -> Refusal {
+async fn not_allowed() -> ErrorResponse {
     let error = "method not allowed: expected GET or HEAD to read a blob, or PUT to write it";
-    let mut refusal = Refusal::new(StatusCode::METHOD_NOT_ALLOWED, error);
-    refusal.header = Some((ALLOW, "GET, HEAD, PUT".to_owned()));
-    refusal
+    let mut rejection = ErrorResponse::new(StatusCode::METHOD_NOT_ALLOWED, error);
+    rejection.header = Some((ALLOW, "GET, HEAD, PUT".to_owned()));
+    rejection
 }

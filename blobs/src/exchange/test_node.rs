@@ -24,7 +24,7 @@ use wallaby_util::test_disk::SmallDisk;
 /// The timeout of test waits.
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
 /// The idle timeout in tests with a silent source.
-pub(super) const SHORT_PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const SHORT_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pseudo-random bytes that differ for each `number`.
 pub(super) fn bytes(number: u64, length: usize) -> Vec<u8> {
@@ -44,32 +44,32 @@ impl Cluster {
     }
 
     pub(super) fn node(&self) -> TestNode {
-        self.node_with(PATIENCE)
+        self.node_with(IDLE_TIMEOUT)
     }
 
-    pub(super) fn node_with(&self, patience: Duration) -> TestNode {
+    pub(super) fn node_with(&self, idle_timeout: Duration) -> TestNode {
         let folder = TempDir::new().unwrap();
         let store = BlobStore::open(folder.path()).unwrap();
-        TestNode { folder: Some(folder), ..self.node_of(store, patience) }
+        TestNode { folder: Some(folder), ..self.node_of(store, idle_timeout) }
     }
 
     /// A node whose disk has four megabytes.
     pub(super) fn small_node(&self, disk: &SmallDisk) -> TestNode {
         let store = BlobStore::open(disk.path()).unwrap();
-        self.node_of(store, PATIENCE)
+        self.node_of(store, IDLE_TIMEOUT)
     }
 
-    fn node_of(&self, store: BlobStore, patience: Duration) -> TestNode {
+    fn node_of(&self, store: BlobStore, idle_timeout: Duration) -> TestNode {
         let blobs = Arc::new(store);
-        let given = Arc::new(AtomicU64::new(0));
-        let count = axum::middleware::map_response_with_state(Arc::clone(&given), count);
+        let served = Arc::new(AtomicU64::new(0));
+        let count = axum::middleware::map_response_with_state(Arc::clone(&served), count);
         let port = self.serve(routes(Arc::clone(&blobs)).layer(count));
         let peers = Peers::new(Arc::clone(&self.identity));
-        let exchange = Exchange::with_patience(Arc::clone(&blobs), Some(peers), patience);
+        let exchange = Exchange::with_idle_timeout(Arc::clone(&blobs), Some(peers), idle_timeout);
         TestNode {
             address: port.local_addr().to_string(),
             blobs,
-            given,
+            served,
             exchange,
             _port: port,
             folder: None,
@@ -82,8 +82,8 @@ impl Cluster {
         Port::bind(anywhere, Arc::clone(&self.identity), router, actors).unwrap()
     }
 
-    /// A source that answers every blob request by calling `answer` with the requested offset.
-    pub(super) fn source<A>(&self, answer: A) -> (Port, String)
+    /// A source that answers every blob request by calling `respond` with the requested offset.
+    pub(super) fn source<A>(&self, respond: A) -> (Port, String)
     where
         A: Fn(u64) -> http::Response<Body> + Clone + Send + Sync + 'static,
     {
@@ -91,8 +91,8 @@ impl Cluster {
             let from = headers.get("range").and_then(|range| {
                 range.to_str().ok()?.strip_prefix("bytes=")?.strip_suffix('-')?.parse().ok()
             });
-            let answer = answer(from.unwrap_or(0));
-            async move { answer }
+            let response = respond(from.unwrap_or(0));
+            async move { response }
         };
         let port = self.serve(Router::new().route("/v1/blobs/{digest}", get(handler)));
         let address = port.local_addr().to_string();
@@ -104,7 +104,7 @@ impl Cluster {
 pub(super) struct TestNode {
     pub(super) address: String,
     pub(super) blobs: Arc<BlobStore>,
-    given: Arc<AtomicU64>,
+    served: Arc<AtomicU64>,
     pub(super) exchange: Exchange,
     _port: Port,
     pub(super) folder: Option<TempDir>,
@@ -127,31 +127,31 @@ impl TestNode {
     }
 
     /// The blob bytes that it has served.
-    pub(super) fn given(&self) -> u64 {
-        self.given.load(Ordering::SeqCst)
+    pub(super) fn bytes_served(&self) -> u64 {
+        self.served.load(Ordering::SeqCst)
     }
 }
 
-async fn count(State(given): State<Arc<AtomicU64>>, answer: Response) -> Response {
-    if answer.status().is_success() {
-        let length = answer.headers().get("content-length");
+async fn count(State(served): State<Arc<AtomicU64>>, response: Response) -> Response {
+    if response.status().is_success() {
+        let length = response.headers().get("content-length");
         let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
-        given.fetch_add(length.unwrap_or(0), Ordering::SeqCst);
+        served.fetch_add(length.unwrap_or(0), Ordering::SeqCst);
     }
-    answer
+    response
 }
 
-/// A response whose headers announce the rest of a blob of `whole` bytes from offset `from`.
-pub(super) fn answer(whole: usize, from: u64, body: Body) -> http::Response<Body> {
-    let rest = whole as u64 - from;
-    let answer = http::Response::builder().header("content-length", rest);
-    let answer = if from == 0 {
-        answer
+/// A response whose headers announce the rest of a blob of `length` bytes from offset `from`.
+pub(super) fn blob_response(length: usize, from: u64, body: Body) -> http::Response<Body> {
+    let rest = length as u64 - from;
+    let response = http::Response::builder().header("content-length", rest);
+    let response = if from == 0 {
+        response
     } else {
-        let range = format!("bytes {from}-{}/{whole}", whole - 1);
-        answer.status(StatusCode::PARTIAL_CONTENT).header("content-range", range)
+        let range = format!("bytes {from}-{}/{length}", length - 1);
+        response.status(StatusCode::PARTIAL_CONTENT).header("content-range", range)
     };
-    answer.body(body).unwrap()
+    response.body(body).unwrap()
 }
 
 /// A body that yields some bytes, and then fails or stalls forever.
@@ -193,9 +193,9 @@ pub(super) fn files_below(folder: &Path) -> usize {
 }
 
 /// Waits until the condition holds.
-pub(super) async fn until(so: impl Fn() -> bool) {
+pub(super) async fn until(condition: impl Fn() -> bool) {
     let wait = async {
-        while !so() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };

@@ -3,11 +3,11 @@
 
 mod chunked;
 
-use super::announced::Announced;
-use super::error::{FetchError, Said};
+use super::announced::AnnouncedBody;
+use super::error::{FetchError, SourceFailure};
 use super::routes::RECIPE;
 use super::sink::{Sink, blocking};
-use super::{HURRY, Inner};
+use super::{FAILOVER_DIVISOR, Inner};
 use crate::BlobError;
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -23,7 +23,7 @@ use wallaby_links::peers::LinkError;
 const ROUNDS_MAX: u32 = 8;
 
 /// A blob to fetch, and its sources.
-pub(super) struct Order {
+pub(super) struct FetchRequest {
     pub(super) digest: Digest,
     pub(super) sources: Vec<String>,
     pub(super) durable: bool,
@@ -31,7 +31,7 @@ pub(super) struct Order {
 
 /// Which sources supplied the bytes received so far.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Givers {
+enum Provenance {
     /// All came from the source with this index.
     One(usize),
     /// Several sources, or unknown.
@@ -39,22 +39,22 @@ enum Givers {
 }
 
 /// The result of one request to a source.
-enum Pulled {
+enum PullResult {
     /// All bytes have been received.
-    All,
+    Complete,
     /// The blob arrived as chunks and is committed; this many bytes were transferred.
     Chunked(u64),
     /// The source has fewer bytes than have already been received.
-    TooMany,
+    OffsetOutOfRange,
     /// The source cannot supply the blob, and is not tried again.
-    Never(String),
+    Unusable(String),
     /// The request failed or was interrupted; the source may be retried.
     Stopped(String),
 }
 
 struct Source {
     address: String,
-    why: String,
+    last_failure: String,
     /// Whether it may still be tried.
     trusted: bool,
 }
@@ -64,34 +64,34 @@ struct Source {
 ///
 /// # Errors
 /// `Sources` if no source delivered it, `Store` if it cannot be stored.
-pub(super) async fn run(exchange: &Inner, order: &Order) -> Result<u64, FetchError> {
-    let store = |error| FetchError::store(order.digest, error);
+pub(super) async fn run(exchange: &Inner, request: &FetchRequest) -> Result<u64, FetchError> {
+    let store = |error| FetchError::store(request.digest, error);
     let blobs = Arc::clone(&exchange.blobs);
-    let digest = order.digest;
+    let digest = request.digest;
     match blocking(move || blobs.len(&digest)).await {
         Ok(bytes) => return Ok(bytes),
         Err(BlobError::Missing { .. }) => {}
         Err(error) => return Err(store(error)),
     }
-    let mut transfer = Transfer::new(exchange, order);
+    let mut transfer = Transfer::new(exchange, request);
     for round in 0..ROUNDS_MAX {
-        let mut gained = false;
-        let mut hurried = false;
-        for place in 0..transfer.sources.len() {
-            if !transfer.sources[place].trusted {
+        let mut progressed = false;
+        let mut used_short_timeout = false;
+        for index in 0..transfer.sources.len() {
+            if !transfer.sources[index].trusted {
                 continue;
             }
-            transfer.hurries =
-                round == 0 && transfer.sources[place + 1..].iter().any(|s| s.trusted);
-            hurried |= transfer.hurries;
-            let _turn = exchange.limits.turn(&transfer.sources[place].address).await;
-            match transfer.visit(place).await.map_err(store)? {
-                Visited::Done(bytes) => return Ok(bytes),
-                Visited::Gained => gained = true,
-                Visited::InVain => {}
+            transfer.fails_fast =
+                round == 0 && transfer.sources[index + 1..].iter().any(|s| s.trusted);
+            used_short_timeout |= transfer.fails_fast;
+            let _permit = exchange.limits.acquire(&transfer.sources[index].address).await;
+            match transfer.try_source(index).await.map_err(store)? {
+                AttemptResult::Done(bytes) => return Ok(bytes),
+                AttemptResult::Progress => progressed = true,
+                AttemptResult::NoProgress => {}
             }
         }
-        if !gained && !hurried {
+        if !progressed && !used_short_timeout {
             break;
         }
     }
@@ -99,63 +99,74 @@ pub(super) async fn run(exchange: &Inner, order: &Order) -> Result<u64, FetchErr
 }
 
 /// The result of one attempt with a source.
-enum Visited {
+enum AttemptResult {
     Done(u64),
-    Gained,
-    InVain,
+    Progress,
+    NoProgress,
 }
 
 struct Transfer<'a> {
     exchange: &'a Inner,
-    order: &'a Order,
+    request: &'a FetchRequest,
     sources: Vec<Source>,
     /// Whether to use the short timeout, because untried sources remain.
-    hurries: bool,
-    givers: Givers,
+    fails_fast: bool,
+    provenance: Provenance,
     /// The bytes received, including discarded ones.
-    taken: u64,
+    received: u64,
 }
 
 impl<'a> Transfer<'a> {
-    fn new(exchange: &'a Inner, order: &'a Order) -> Self {
+    fn new(exchange: &'a Inner, request: &'a FetchRequest) -> Self {
         let mut sources: Vec<Source> = Vec::new();
-        for address in &order.sources {
+        for address in &request.sources {
             if sources.iter().all(|source| source.address != *address) {
-                let why = "was not tried".to_owned();
-                sources.push(Source { address: address.clone(), why, trusted: true });
+                let reason = "was not tried".to_owned();
+                sources.push(Source {
+                    address: address.clone(),
+                    last_failure: reason,
+                    trusted: true,
+                });
             }
         }
-        Self { exchange, order, sources, hurries: false, givers: Givers::Several, taken: 0 }
+        Self {
+            exchange,
+            request,
+            sources,
+            fails_fast: false,
+            provenance: Provenance::Several,
+            received: 0,
+        }
     }
 
     /// How long the current source may be idle.
-    fn patience(&self) -> Duration {
-        let patience = self.exchange.patience;
-        if self.hurries { patience / HURRY } else { patience }
+    fn idle_timeout(&self) -> Duration {
+        let idle_timeout = self.exchange.idle_timeout;
+        if self.fails_fast { idle_timeout / FAILOVER_DIVISOR } else { idle_timeout }
     }
 
     /// Makes one attempt with a source. The file is open only meanwhile, because many transfers may
     /// be waiting for a permit.
-    async fn visit(&mut self, place: usize) -> Result<Visited, BlobError> {
-        let before = self.taken;
-        let mut sink = self.begin().await?;
-        let stopped = match self.pull_all(&mut sink, place).await? {
-            Ok(bytes) => return Ok(Visited::Done(bytes)),
+    async fn try_source(&mut self, index: usize) -> Result<AttemptResult, BlobError> {
+        let before = self.received;
+        let mut sink = self.open_sink().await?;
+        let stopped = match self.pull_all(&mut sink, index).await? {
+            Ok(bytes) => return Ok(AttemptResult::Done(bytes)),
             Err(stopped) => stopped,
         };
         sink.close().await?;
         tracing::debug!(
-            digest = %self.order.digest,
-            source = self.sources[place].address,
+            digest = %self.request.digest,
+            source = self.sources[index].address,
             why = stopped,
             "cannot fetch a blob from a source"
         );
-        self.sources[place].why = stopped;
-        Ok(if self.taken > before { Visited::Gained } else { Visited::InVain })
+        self.sources[index].last_failure = stopped;
+        Ok(if self.received > before { AttemptResult::Progress } else { AttemptResult::NoProgress })
     }
 
-    async fn begin(&self) -> Result<Sink, BlobError> {
-        Sink::begin(&self.exchange.blobs, self.order.digest).await
+    async fn open_sink(&self) -> Result<Sink, BlobError> {
+        Sink::resumable(&self.exchange.blobs, self.request.digest).await
     }
 
     /// Requests the remaining bytes from a source, and the whole blob if bytes from several sources
@@ -163,121 +174,128 @@ impl<'a> Transfer<'a> {
     async fn pull_all(
         &mut self,
         sink: &mut Sink,
-        place: usize,
+        index: usize,
     ) -> Result<Result<u64, String>, BlobError> {
         loop {
             if sink.length() == 0 {
-                self.givers = Givers::One(place);
-            } else if self.givers != Givers::One(place) {
-                self.givers = Givers::Several;
+                self.provenance = Provenance::One(index);
+            } else if self.provenance != Provenance::One(index) {
+                self.provenance = Provenance::Several;
             }
-            let alone = self.givers == Givers::One(place);
-            match self.pull(sink, place).await? {
-                Pulled::All => match sink.finish(self.order.durable).await {
+            let is_sole_source = self.provenance == Provenance::One(index);
+            match self.pull(sink, index).await? {
+                PullResult::Complete => match sink.finish(self.request.durable).await {
                     Ok(bytes) => return Ok(Ok(bytes)),
                     Err(error @ BlobError::Mismatch { .. }) => {
-                        *sink = self.begin().await?;
-                        if self.givers == Givers::One(place) {
-                            self.sources[place].trusted = false;
+                        *sink = self.open_sink().await?;
+                        if self.provenance == Provenance::One(index) {
+                            self.sources[index].trusted = false;
                             return Ok(Err(format!("sent corrupt data: {error}")));
                         }
                     }
                     Err(error) => return Err(error),
                 },
-                Pulled::Chunked(bytes) => return Ok(Ok(bytes)),
-                Pulled::TooMany if alone => {
+                PullResult::Chunked(bytes) => return Ok(Ok(bytes)),
+                PullResult::OffsetOutOfRange if is_sole_source => {
                     return Ok(Err("has fewer bytes than it already sent".to_owned()));
                 }
-                Pulled::TooMany => sink.restart().await?,
-                Pulled::Stopped(why) => return Ok(Err(why)),
-                Pulled::Never(why) => {
-                    self.sources[place].trusted = false;
-                    return Ok(Err(why));
+                PullResult::OffsetOutOfRange => sink.restart().await?,
+                PullResult::Stopped(reason) => return Ok(Err(reason)),
+                PullResult::Unusable(reason) => {
+                    self.sources[index].trusted = false;
+                    return Ok(Err(reason));
                 }
             }
         }
     }
 
     /// Requests and receives the missing bytes from a source.
-    async fn pull(&mut self, sink: &mut Sink, place: usize) -> Result<Pulled, BlobError> {
+    async fn pull(&mut self, sink: &mut Sink, index: usize) -> Result<PullResult, BlobError> {
         let from = sink.length();
-        let address = &self.sources[place].address;
-        let path = format!("/v1/blobs/{}", self.order.digest);
+        let address = &self.sources[index].address;
+        let path = format!("/v1/blobs/{}", self.request.digest);
         let header =
             if from > 0 { ("range", format!("bytes={from}-")) } else { (RECIPE, "1".to_owned()) };
-        let wait = self.patience();
+        let wait = self.idle_timeout();
         let Some(peers) = &self.exchange.peers else {
-            return Ok(Pulled::Never("this node has no peers".to_owned()));
+            return Ok(PullResult::Unusable("this node has no peers".to_owned()));
         };
         let opened = peers.open(address, Method::GET, &path, &[header], Bytes::new(), wait).await;
-        let answer = match opened {
-            Ok(answer) => answer,
-            Err(error) => return Ok(refused(&error)),
+        let response = match opened {
+            Ok(response) => response,
+            Err(error) => return Ok(classify_error(&error)),
         };
-        if answer.headers().contains_key(RECIPE) {
-            return self.take_chunks(place, answer.into_body()).await;
+        if response.headers().contains_key(RECIPE) {
+            return self.receive_chunks(index, response.into_body()).await;
         }
-        match Announced::read(answer.status(), answer.headers(), from) {
-            Ok(Announced::Rest(bytes)) => self.take(sink, answer.into_body(), bytes).await,
-            Ok(Announced::All(bytes)) => {
+        match AnnouncedBody::read(response.status(), response.headers(), from) {
+            Ok(AnnouncedBody::Rest(bytes)) => self.receive(sink, response.into_body(), bytes).await,
+            Ok(AnnouncedBody::All(bytes)) => {
                 // The source ignored the range, so start from the beginning.
                 sink.restart().await?;
-                self.givers = Givers::One(place);
-                self.take(sink, answer.into_body(), bytes).await
+                self.provenance = Provenance::One(index);
+                self.receive(sink, response.into_body(), bytes).await
             }
-            Err(why) => Ok(Pulled::Stopped(why)),
+            Err(reason) => Ok(PullResult::Stopped(reason)),
         }
     }
 
     /// Receives `bytes` bytes into the sink, unless the source stops or times out.
-    async fn take(
+    async fn receive(
         &mut self,
         sink: &mut Sink,
         mut body: Incoming,
         bytes: u64,
-    ) -> Result<Pulled, BlobError> {
-        let patience = self.patience();
-        let mut taken = 0;
-        while taken < bytes {
-            let stopped = match timeout(patience, body.frame()).await {
-                Err(_) => format!("sent nothing for {patience:?}"),
+    ) -> Result<PullResult, BlobError> {
+        let idle_timeout = self.idle_timeout();
+        let mut received = 0;
+        while received < bytes {
+            let stopped = match timeout(idle_timeout, body.frame()).await {
+                Err(_) => format!("sent nothing for {idle_timeout:?}"),
                 Ok(None) => "ended too early".to_owned(),
                 Ok(Some(Err(error))) => format!("was interrupted: {error}"),
                 Ok(Some(Ok(frame))) => {
                     let data = frame.into_data().unwrap_or_default();
                     let length = data.len() as u64;
-                    if length <= bytes - taken {
-                        taken += length;
-                        self.taken += length;
+                    if length <= bytes - received {
+                        received += length;
+                        self.received += length;
                         sink.write(data).await?;
                         continue;
                     }
                     "sent more than it announced".to_owned()
                 }
             };
-            return Ok(Pulled::Stopped(format!("{stopped}, after {taken} of {bytes} bytes")));
+            return Ok(PullResult::Stopped(format!(
+                "{stopped}, after {received} of {bytes} bytes"
+            )));
         }
-        Ok(Pulled::All)
+        Ok(PullResult::Complete)
     }
 
     /// The error with each source's failure. The bytes received so far are kept for the next
     /// attempt.
     fn failure(self) -> FetchError {
         let said = self.sources.into_iter();
-        let said = said.map(|Source { address, why, .. }| Said { source: address, why }).collect();
-        FetchError::Sources { digest: self.order.digest, said }
+        let said = said
+            .map(|Source { address, last_failure: reason, .. }| SourceFailure {
+                source: address,
+                reason,
+            })
+            .collect();
+        FetchError::Sources { digest: self.request.digest, said }
     }
 }
 
-fn refused(error: &LinkError) -> Pulled {
+fn classify_error(error: &LinkError) -> PullResult {
     match error.status() {
-        Some(StatusCode::NOT_FOUND) => Pulled::Never("does not have it".to_owned()),
-        Some(StatusCode::RANGE_NOT_SATISFIABLE) => Pulled::TooMany,
-        _ => Pulled::Stopped(why(error)),
+        Some(StatusCode::NOT_FOUND) => PullResult::Unusable("does not have it".to_owned()),
+        Some(StatusCode::RANGE_NOT_SATISFIABLE) => PullResult::OffsetOutOfRange,
+        _ => PullResult::Stopped(describe_link_error(error)),
     }
 }
 
 /// Describes a link error without the peer's address.
-pub(super) fn why(error: &LinkError) -> String {
+pub(super) fn describe_link_error(error: &LinkError) -> String {
     error.to_string().replacen(error.address(), "it", 1)
 }

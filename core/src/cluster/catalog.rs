@@ -1,12 +1,12 @@
 //! The cluster's replicated state: a pure fold over the records of its journal.
 
-use super::diary::Diary;
+use super::event_log::EventLog;
 use super::label::Label;
 use super::members::Members;
 use super::placement::Placement;
-use super::record::{ClusterRecord, PRIORITY, StudyId, Wanted};
+use super::record::{ClusterRecord, DEFAULT_PRIORITY, DesiredState, StudyId};
 use super::user::User;
-use crate::ids::{Moment, NodeId};
+use crate::ids::{NodeId, Timestamp};
 use crate::record::Record;
 use crate::study::{Contradiction, Phase, Study};
 use std::collections::BTreeMap;
@@ -15,23 +15,23 @@ use thiserror::Error;
 
 /// A study's entry in the [`Catalog`].
 #[derive(Debug, Clone, PartialEq)]
-pub struct Listed {
+pub struct CatalogEntry {
     /// The study's state after all its records.
     pub study: Study,
     /// When it was created.
-    pub created: Moment,
+    pub created: Timestamp,
     /// Number of its records.
     pub records: u64,
     /// Its share of the slots is proportional to this.
     pub priority: u32,
     /// The desired state that users requested.
-    pub wanted: Wanted,
+    pub wanted: DesiredState,
     /// User-supplied metadata.
     pub label: Label,
     /// Its record count when it last paused or ended; 0 if it never did.
     pub rested: u64,
     /// The phase it entered then, and its number of committed units.
-    rest: Option<(Discriminant<Phase>, u64)>,
+    last_stop: Option<(Discriminant<Phase>, u64)>,
     /// Its record count at the last webhook notification.
     pub told: u64,
     /// Which nodes hold its partitions.
@@ -42,9 +42,9 @@ pub struct Listed {
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Catalog {
     /// Excludes removed studies. Their ids are not reused.
-    studies: BTreeMap<StudyId, Listed>,
+    studies: BTreeMap<StudyId, CatalogEntry>,
     next_study: StudyId,
-    diary: Diary,
+    event_log: EventLog,
     members: Members,
     users: BTreeMap<String, User>,
 }
@@ -68,25 +68,25 @@ impl Catalog {
     pub fn apply(&mut self, record: &ClusterRecord) -> Result<(), CatalogError> {
         match record {
             ClusterRecord::Founded { cluster, voters, after } => {
-                self.members.found(*cluster, *voters, *after);
+                self.members.bootstrap(*cluster, *voters, *after);
             }
             ClusterRecord::NodeNamed { node, name, at } => {
-                self.members.name(*node, name.clone(), *at);
+                self.members.set_name(*node, name.clone(), *at);
             }
-            ClusterRecord::MembersOrdered(order) => self.members.obey(*order),
+            ClusterRecord::MembersOrdered(order) => self.members.apply(*order),
             // Compaction may have dropped the records of removed studies, so ids can have gaps.
             ClusterRecord::Study { study: id, entry } => match &entry.record {
                 Record::StudyCreated(creation) if *id >= self.next_study => {
                     let study = Study::new((**creation).clone());
-                    let listed = Listed {
+                    let listed = CatalogEntry {
                         study,
                         created: entry.at,
                         records: 1,
-                        priority: PRIORITY,
-                        wanted: Wanted::Running,
+                        priority: DEFAULT_PRIORITY,
+                        wanted: DesiredState::Running,
                         label: Label::default(),
                         rested: 0,
-                        rest: None,
+                        last_stop: None,
                         told: 0,
                         placement: Placement::new(),
                     };
@@ -94,38 +94,38 @@ impl Catalog {
                     self.next_study = StudyId(id.0 + 1);
                 }
                 _ => {
-                    let listed = self.listed(*id)?;
+                    let listed = self.entry_mut(*id)?;
                     let applied = listed.study.apply(entry);
                     applied.map_err(|contradiction| CatalogError::Study {
                         study: *id,
                         contradiction,
                     })?;
                     listed.records += 1;
-                    let rests = listed.study.phase != Phase::Running;
-                    let rest = Some((discriminant(&listed.study.phase), listed.study.commits));
+                    let is_stopped = listed.study.phase != Phase::Running;
+                    let stop = Some((discriminant(&listed.study.phase), listed.study.commits));
                     // A reopened study may end again at once in the same state. That is not a new
                     // stop.
-                    if rests && listed.rest != rest {
-                        (listed.rest, listed.rested) = (rest, listed.records);
+                    if is_stopped && listed.last_stop != stop {
+                        (listed.last_stop, listed.rested) = (stop, listed.records);
                     }
                 }
             },
             ClusterRecord::Placed { study, placement } => {
-                self.listed(*study)?.placement.clone_from(placement);
+                self.entry_mut(*study)?.placement.clone_from(placement);
             }
             ClusterRecord::Prioritised { study, priority } => {
-                self.listed(*study)?.priority = *priority;
+                self.entry_mut(*study)?.priority = *priority;
             }
-            ClusterRecord::Wanted { study, wanted } => self.listed(*study)?.wanted = *wanted,
+            ClusterRecord::Wanted { study, wanted } => self.entry_mut(*study)?.wanted = *wanted,
             ClusterRecord::Labelled { study, label } => {
-                self.listed(*study)?.label.clone_from(label);
+                self.entry_mut(*study)?.label.clone_from(label);
             }
-            ClusterRecord::Told { study, records } => self.listed(*study)?.told = *records,
+            ClusterRecord::Told { study, records } => self.entry_mut(*study)?.told = *records,
             ClusterRecord::Removed { study } => {
                 self.studies.remove(study);
                 self.next_study = self.next_study.max(StudyId(study.0 + 1));
             }
-            ClusterRecord::Noted(entry) => self.diary.add(entry.clone()),
+            ClusterRecord::Noted(entry) => self.event_log.add(entry.clone()),
             ClusterRecord::UserSet { name, user: Some(user) } => {
                 self.users.insert(name.clone(), *user);
             }
@@ -134,7 +134,7 @@ impl Catalog {
         Ok(())
     }
 
-    fn listed(&mut self, id: StudyId) -> Result<&mut Listed, CatalogError> {
+    fn entry_mut(&mut self, id: StudyId) -> Result<&mut CatalogEntry, CatalogError> {
         self.studies.get_mut(&id).ok_or(CatalogError::Unknown(id))
     }
 
@@ -144,28 +144,28 @@ impl Catalog {
     }
 
     /// The event log.
-    pub fn diary(&self) -> &Diary {
-        &self.diary
+    pub fn event_log(&self) -> &EventLog {
+        &self.event_log
     }
 
     /// All studies that were not removed, ordered by id.
-    pub fn studies(&self) -> impl Iterator<Item = (StudyId, &Listed)> {
+    pub fn studies(&self) -> impl Iterator<Item = (StudyId, &CatalogEntry)> {
         self.studies.iter().map(|(id, listed)| (*id, listed))
     }
 
     /// The study with this id.
-    pub fn study(&self, id: StudyId) -> Option<&Listed> {
+    pub fn study(&self, id: StudyId) -> Option<&CatalogEntry> {
         self.studies.get(&id)
     }
 
     /// The study with this name.
-    pub fn named(&self, name: &str) -> Option<(StudyId, &Listed)> {
+    pub fn study_by_name(&self, name: &str) -> Option<(StudyId, &CatalogEntry)> {
         self.studies().find(|(_, listed)| listed.study.creation.spec.name == name)
     }
 
     /// The name of a node, if the journal has recorded it.
     pub fn node_name(&self, node: NodeId) -> Option<&str> {
-        self.members.named(node).map(|named| named.name.as_str())
+        self.members.get(node).map(|named| named.name.as_str())
     }
 
     /// The dashboard's user accounts, by name.

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// A reason why a study makes no progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Cause {
+pub enum StallCause {
     /// There is no quorum, so nothing can be recorded.
     NoMajority {
         /// The total number of voters.
@@ -78,32 +78,32 @@ pub enum Cause {
     },
 }
 
-impl Cause {
+impl StallCause {
     /// A stable, machine-readable identifier.
-    pub fn word(&self) -> &'static str {
+    pub fn code(&self) -> &'static str {
         match self {
-            Cause::NoMajority { .. } => "no_majority",
-            Cause::DataLost { .. } => "data_lost",
-            Cause::NoRoomForData { .. } => "no_room_for_data",
-            Cause::NoNodeOfClass { .. } => "no_node_of_class",
-            Cause::NoOpenNode { .. } => "no_open_node",
-            Cause::NoSpace { .. } => "no_space",
-            Cause::Quarantined { .. } => "quarantined",
-            Cause::NoResources => "no_resources",
-            Cause::NoFreeSlot { .. } => "no_free_slot",
-            Cause::UnitsLost { .. } => "units_lost",
-            Cause::SlowUnit { .. } => "slow_unit",
+            StallCause::NoMajority { .. } => "no_majority",
+            StallCause::DataLost { .. } => "data_lost",
+            StallCause::NoRoomForData { .. } => "no_room_for_data",
+            StallCause::NoNodeOfClass { .. } => "no_node_of_class",
+            StallCause::NoOpenNode { .. } => "no_open_node",
+            StallCause::NoSpace { .. } => "no_space",
+            StallCause::Quarantined { .. } => "quarantined",
+            StallCause::NoResources => "no_resources",
+            StallCause::NoFreeSlot { .. } => "no_free_slot",
+            StallCause::UnitsLost { .. } => "units_lost",
+            StallCause::SlowUnit { .. } => "slow_unit",
         }
     }
 
     /// The names of the affected nodes.
     pub fn nodes(&self) -> Vec<String> {
         match self {
-            Cause::NoMajority { missing, .. } => missing.clone(),
-            Cause::DataLost { there, away, .. } => [&there[..], away].concat(),
-            Cause::NoOpenNode { draining, silent } => [&draining[..], silent].concat(),
-            Cause::NoSpace { nodes, .. } | Cause::Quarantined { nodes } => nodes.clone(),
-            Cause::SlowUnit { node, .. } => vec![node.clone()],
+            StallCause::NoMajority { missing, .. } => missing.clone(),
+            StallCause::DataLost { there, away, .. } => [&there[..], away].concat(),
+            StallCause::NoOpenNode { draining, silent } => [&draining[..], silent].concat(),
+            StallCause::NoSpace { nodes, .. } | StallCause::Quarantined { nodes } => nodes.clone(),
+            StallCause::SlowUnit { node, .. } => vec![node.clone()],
             _ => Vec::new(),
         }
     }
@@ -111,47 +111,49 @@ impl Cause {
     /// A suggested fix.
     pub fn help(&self) -> String {
         match self {
-            Cause::NoMajority { missing, .. } => {
+            StallCause::NoMajority { missing, .. } => {
                 format!(
                     "start {}, with the existing data; if that is permanently lost, `wallaby \
                      recover --help` explains how to continue without it",
-                    together(missing, "or")
+                    join_names(missing, "or")
                 )
             }
-            Cause::DataLost { away, .. } if !away.is_empty() => format!(
+            StallCause::DataLost { away, .. } if !away.is_empty() => format!(
                 "start {}, or submit the study again to restore the lost data",
-                together(away, "and")
+                join_names(away, "and")
             ),
-            Cause::DataLost { .. } => "submit the study again to restore the lost data".to_owned(),
-            Cause::NoRoomForData { .. } => {
+            StallCause::DataLost { .. } => {
+                "submit the study again to restore the lost data".to_owned()
+            }
+            StallCause::NoRoomForData { .. } => {
                 "free some space on a node, or add a node with more".to_owned()
             }
-            Cause::NoNodeOfClass { .. } => format!(
+            StallCause::NoNodeOfClass { .. } => format!(
                 "start a node of that class (`wallaby nodes` lists them); after {} s the study moves to \
                  another class, if live nodes hold its data: submit it again to restore the data",
                 super::coordinator::CLASS_WAIT_MILLIS / 1_000
             ),
-            Cause::NoResources => {
+            StallCause::NoResources => {
                 "start a node with `node.python` and the [resources] of the study".to_owned()
             }
-            Cause::Quarantined { .. } => {
+            StallCause::Quarantined { .. } => {
                 "fix the error there, then `wallaby resume` the study; or add a node".to_owned()
             }
-            Cause::NoOpenNode { .. } => "add a node, or restart one".to_owned(),
-            Cause::NoSpace { .. } => {
+            StallCause::NoOpenNode { .. } => "add a node, or restart one".to_owned(),
+            StallCause::NoSpace { .. } => {
                 "free some space there; the nodes retry automatically, and `wallaby resume` \
                  continues a paused study"
                     .to_owned()
             }
-            Cause::NoFreeSlot { study, .. } => {
+            StallCause::NoFreeSlot { study, .. } => {
                 format!("`wallaby priority {study} N` gives it a larger share; or add a node")
             }
-            Cause::UnitsLost { .. } => {
+            StallCause::UnitsLost { .. } => {
                 "check the node logs for why they exited; a model that is too large for their \
                  memory crashes them"
                     .to_owned()
             }
-            Cause::SlowUnit { node, .. } => {
+            StallCause::SlowUnit { node, .. } => {
                 format!(
                     "check what else is running on {node}; a unit that makes no progress is \
                      aborted"
@@ -161,34 +163,33 @@ impl Cause {
     }
 }
 
-impl fmt::Display for Cause {
+impl fmt::Display for StallCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Cause::NoMajority { voters, missing } => {
-                let there = voters - missing.len();
-                let missing = together(missing, "and");
-                write!(f, "only {there} of {voters} voters are online, missing {missing}")
+            StallCause::NoMajority { voters, missing } => {
+                let online = voters - missing.len();
+                let missing = join_names(missing, "and");
+                write!(f, "only {online} of {voters} voters are online, missing {missing}")
             }
-            Cause::DataLost { data, there, away } => {
-                write!(f, "no readable copy of {}", together(data, "and"))?;
-                let damaged = |f: &mut fmt::Formatter<'_>| {
-                    write!(f, "the copy on {} is corrupt or missing", together(there, "and"))
+            StallCause::DataLost { data, there, away } => {
+                write!(f, "no readable copy of {}", join_names(data, "and"))?;
+                let write_corrupt = |f: &mut fmt::Formatter<'_>| {
+                    write!(f, "the copy on {} is corrupt or missing", join_names(there, "and"))
                 };
                 match (there.is_empty(), away.is_empty()) {
                     (true, true) => Ok(()),
-                    (false, true) => write!(f, ": ").and_then(|()| damaged(f)),
-                    (true, false) => write!(f, ": {}", are(away, "offline")),
-                    (false, false) => {
-                        write!(f, ": {}, and ", are(away, "offline")).and_then(|()| damaged(f))
-                    }
+                    (false, true) => write!(f, ": ").and_then(|()| write_corrupt(f)),
+                    (true, false) => write!(f, ": {}", with_state(away, "offline")),
+                    (false, false) => write!(f, ": {}, and ", with_state(away, "offline"))
+                        .and_then(|()| write_corrupt(f)),
                 }
             }
-            Cause::NoRoomForData { data, bytes, room } => write!(
+            StallCause::NoRoomForData { data, bytes, room } => write!(
                 f,
                 "{data} has {bytes} bytes, and no node that can run the study has disk space for \
                  more than {room}"
             ),
-            Cause::NoNodeOfClass { class, others } => {
+            StallCause::NoNodeOfClass { class, others } => {
                 let class = &class.to_string()[..8];
                 write!(
                     f,
@@ -196,34 +197,34 @@ impl fmt::Display for Cause {
                      {others})"
                 )
             }
-            Cause::NoOpenNode { draining, silent } => {
-                let leaving = (!draining.is_empty()).then(|| are(draining, "draining"));
-                let silent = (!silent.is_empty()).then(|| are(silent, "unresponsive"));
+            StallCause::NoOpenNode { draining, silent } => {
+                let leaving = (!draining.is_empty()).then(|| with_state(draining, "draining"));
+                let silent = (!silent.is_empty()).then(|| with_state(silent, "unresponsive"));
                 let why: Vec<String> = leaving.into_iter().chain(silent).collect();
                 let why =
                     if why.is_empty() { "none has a slot".to_owned() } else { why.join(", ") };
                 write!(f, "no node accepts units: {why}")
             }
-            Cause::Quarantined { nodes } => f.write_str(&are(nodes, "quarantined")),
-            Cause::NoResources => f.write_str("no live node has the resources for one trial"),
-            Cause::NoSpace { nodes, said } => {
-                write!(f, "no space on {} ({said})", together(nodes, "and"))
+            StallCause::Quarantined { nodes } => f.write_str(&with_state(nodes, "quarantined")),
+            StallCause::NoResources => f.write_str("no live node has the resources for one trial"),
+            StallCause::NoSpace { nodes, said } => {
+                write!(f, "no space on {} ({said})", join_names(nodes, "and"))
             }
-            Cause::NoFreeSlot { priority, others, .. } => {
+            StallCause::NoFreeSlot { priority, others, .. } => {
                 let others =
                     others.iter().map(|(name, weight)| format!("{name} (priority {weight})"));
                 let others: Vec<String> = others.collect();
-                let others = together(&others, "and");
+                let others = join_names(&others, "and");
                 write!(f, "all slots are used by {others}; this study has priority {priority}")
             }
-            Cause::UnitsLost { trial, losses } => {
+            StallCause::UnitsLost { trial, losses } => {
                 write!(
                     f,
                     "a unit of {trial} was lost {losses} times in a row along with its trainer \
                      or node"
                 )
             }
-            Cause::SlowUnit { unit, node, millis, usual_millis } => {
+            StallCause::SlowUnit { unit, node, millis, usual_millis } => {
                 let seconds = |millis: &u64| *millis as f64 / 1000.0;
                 let elapsed = seconds(millis);
                 let usual = seconds(usual_millis);
@@ -234,13 +235,13 @@ impl fmt::Display for Cause {
 }
 
 /// The maximum number of names in a list. The rest are only counted.
-const NAMED_MAX: usize = 8;
+const LISTED_NAMES_MAX: usize = 8;
 
 /// `a`, `a and b`, `a, b and c`.
-fn together(names: &[String], word: &str) -> String {
-    let mut named: Vec<String> = names.iter().take(NAMED_MAX).cloned().collect();
-    if names.len() > NAMED_MAX {
-        named.push(format!("{} others", names.len() - NAMED_MAX));
+fn join_names(names: &[String], word: &str) -> String {
+    let mut named: Vec<String> = names.iter().take(LISTED_NAMES_MAX).cloned().collect();
+    if names.len() > LISTED_NAMES_MAX {
+        named.push(format!("{} others", names.len() - LISTED_NAMES_MAX));
     }
     match named.split_last() {
         Some((last, [])) => last.clone(),
@@ -250,9 +251,9 @@ fn together(names: &[String], word: &str) -> String {
 }
 
 /// `a is WHAT`, `a and b are WHAT`.
-fn are(names: &[String], what: &str) -> String {
+fn with_state(names: &[String], what: &str) -> String {
     let verb = if names.len() == 1 { "is" } else { "are" };
-    format!("{} {verb} {what}", together(names, "and"))
+    format!("{} {verb} {what}", join_names(names, "and"))
 }
 
 #[cfg(test)]
@@ -264,12 +265,12 @@ mod tests {
     }
 
     #[test]
-    fn lost_data_is_told_with_those_who_had_it() {
+    fn data_lost_message_names_former_holders() {
         let lost = |there: &[&str], away: &[&str]| {
             let data = names(&["partition 3"]);
             let there = names(there);
             let away = names(away);
-            Cause::DataLost { data, there, away }.to_string()
+            StallCause::DataLost { data, there, away }.to_string()
         };
         assert_eq!(
             lost(&["a", "b"], &[]),
@@ -284,8 +285,8 @@ mod tests {
     }
 
     #[test]
-    fn many_names_are_counted() {
+    fn long_name_lists_are_truncated() {
         let many: Vec<String> = (0..10).map(|n| n.to_string()).collect();
-        assert_eq!(together(&many, "and"), "0, 1, 2, 3, 4, 5, 6, 7 and 2 others");
+        assert_eq!(join_names(&many, "and"), "0, 1, 2, 3, 4, 5, 6, 7 and 2 others");
     }
 }

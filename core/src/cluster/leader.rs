@@ -2,12 +2,14 @@
 //! commands. All decisions about studies and data belong to the [`Coordinator`].
 
 use super::Catalog;
-use super::coordinator::{ClusterCommand, ClusterEvent, Coordinator, FindOrigins, Purpose, Ticket};
-use super::diary::{Absence, Happening};
-use super::letter::{Letter, Life, News, Order, Report};
-use super::reachability::{Presence, Reachability, Sight};
+use super::coordinator::{
+    ClusterCommand, ClusterEvent, Coordinator, CopyPurpose, FindOrigins, Ticket,
+};
+use super::event_log::{EventKind, LeaveReason};
+use super::message::{Incarnation, LeaderMessage, Message, NodeMessage, NodeReport};
+use super::reachability::{LivenessChange, NodeLiveness, Reachability};
 use super::record::{ClusterRecord, StudyId};
-use crate::ids::{Digest, Moment, NodeId, Term};
+use crate::ids::{Digest, NodeId, Term, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 
 /// An output of the leader. Commands are executed in order.
@@ -21,12 +23,12 @@ pub enum LeaderCommand {
     },
     /// Send a message to an incarnation of a node. Delivery is best effort: a lost unit is detected
     /// by its lease, and a lost copy by its timeout.
-    Send(Life, Letter),
+    Send(Incarnation, Message),
 }
 
 /// The bytes transferred for a study under one leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Moved {
+pub struct TransferredBytes {
     /// Checkpoints that hopped to their trial's next partition.
     pub hopped: u64,
     /// Checkpoint replicas and data.
@@ -37,12 +39,12 @@ pub struct Moved {
 pub struct Leader {
     term: Term,
     coordinator: Coordinator,
-    reachability: Reachability<Life>,
+    reachability: Reachability<Incarnation>,
     /// Multi-part reports that are still incomplete.
-    unfinished: BTreeMap<Life, Report>,
+    partial_reports: BTreeMap<Incarnation, NodeReport>,
     /// The study and purpose of each transfer, for byte accounting.
-    purposes: BTreeMap<(NodeId, Digest), (StudyId, Purpose)>,
-    moved: BTreeMap<StudyId, Moved>,
+    purposes: BTreeMap<(NodeId, Digest), (StudyId, CopyPurpose)>,
+    transferred: BTreeMap<StudyId, TransferredBytes>,
     commands: VecDeque<LeaderCommand>,
 }
 
@@ -53,18 +55,18 @@ impl Leader {
         term: Term,
         numerics: Digest,
         replicas: u32,
-        now: Moment,
+        now: Timestamp,
     ) -> Self {
         let mut leader = Self {
             term,
             coordinator: Coordinator::new(catalog, term, numerics, replicas, now),
             reachability: Reachability::default(),
-            unfinished: BTreeMap::new(),
+            partial_reports: BTreeMap::new(),
             purposes: BTreeMap::new(),
-            moved: BTreeMap::new(),
+            transferred: BTreeMap::new(),
             commands: VecDeque::new(),
         };
-        leader.obey();
+        leader.drain_coordinator();
         leader
     }
 
@@ -84,7 +86,7 @@ impl Leader {
     }
 
     /// The next deadline; see [`Coordinator::wake_at`].
-    pub fn wake_at(&self) -> Option<Moment> {
+    pub fn wake_at(&self) -> Option<Timestamp> {
         self.coordinator.wake_at()
     }
 
@@ -94,158 +96,182 @@ impl Leader {
     }
 
     /// The nodes that have reported, and their liveness.
-    pub fn reachability(&self) -> &Reachability<Life> {
+    pub fn reachability(&self) -> &Reachability<Incarnation> {
         &self.reachability
     }
 
     /// The bytes transferred in this term, by study.
-    pub fn moved(&self) -> &BTreeMap<StudyId, Moved> {
-        &self.moved
+    pub fn transferred_bytes(&self) -> &BTreeMap<StudyId, TransferredBytes> {
+        &self.transferred
     }
 
     /// Passes an event to the coordinator.
-    pub fn handle(&mut self, now: Moment, event: ClusterEvent) {
+    pub fn handle(&mut self, now: Timestamp, event: ClusterEvent) {
         self.coordinator.handle(now, event);
-        self.obey();
+        self.drain_coordinator();
     }
 
     /// Sends heartbeats and handles deadlines. Must be called at least once a second.
-    pub fn tick(&mut self, now: Moment) {
-        if let Some(number) = self.reachability.beat(now) {
-            let lives = self.reachability.lives().cloned();
-            let beat = |life| LeaderCommand::Send(life, Letter::Beat(self.term, number));
-            self.commands.extend(lives.map(beat));
+    pub fn tick(&mut self, now: Timestamp) {
+        if let Some(number) = self.reachability.next_heartbeat(now) {
+            let incarnations = self.reachability.incarnations().cloned();
+            let beat =
+                |incarnation| LeaderCommand::Send(incarnation, Message::Beat(self.term, number));
+            self.commands.extend(incarnations.map(beat));
         }
         self.handle(now, ClusterEvent::Ticked);
         for node in self.reachability.draining() {
             if self.coordinator.is_drained(node) {
-                self.order(node, Order::Leave);
+                self.send(node, LeaderMessage::Leave);
             }
         }
     }
 
     /// Updates a node's liveness from its gossip state and whether it has a session. Requests a
     /// report from a new node, and handles the loss of a known one.
-    pub fn look(
+    pub fn observe_node(
         &mut self,
-        now: Moment,
+        now: Timestamp,
         node: NodeId,
-        life: &Life,
-        gossip: Presence,
-        session: bool,
+        incarnation: &Incarnation,
+        gossip: NodeLiveness,
+        has_session: bool,
     ) {
         // A name has one incarnation at a time. The previous one may have ended undetected, and
         // this one may have ended before it could report.
-        if let Some((over, of)) = self.reachability.other_life(life) {
-            self.process_ended(now, of, &over);
+        if let Some((previous, previous_node)) = self.reachability.other_incarnation(incarnation) {
+            self.process_ended(now, previous_node, &previous);
         }
-        match self.reachability.look(node, life, gossip, session, now) {
+        match self.reachability.observe(node, incarnation, gossip, has_session, now) {
             None => {}
-            Some(Sight::Gone) => self.left(now, node, life, Absence::Silent),
-            Some(Sight::Suspected) => self.handle(now, ClusterEvent::NodeSuspected(node)),
-            Some(Sight::Trusted) => self.handle(now, ClusterEvent::NodeTrusted(node)),
-            Some(Sight::Unknown) => {
-                let letter = Letter::Order(self.term, Order::Report);
-                self.commands.push_back(LeaderCommand::Send(life.clone(), letter));
+            Some(LivenessChange::Gone) => {
+                self.node_left(now, node, incarnation, LeaveReason::Silent)
+            }
+            Some(LivenessChange::Suspected) => self.handle(now, ClusterEvent::NodeSuspected(node)),
+            Some(LivenessChange::Trusted) => self.handle(now, ClusterEvent::NodeTrusted(node)),
+            Some(LivenessChange::Unknown) => {
+                let message = Message::Order(self.term, LeaderMessage::Report);
+                self.commands.push_back(LeaderCommand::Send(incarnation.clone(), message));
             }
         }
     }
 
     /// The process of this incarnation is known to have exited.
-    pub fn process_ended(&mut self, now: Moment, node: NodeId, life: &Life) {
-        if self.reachability.forget(node, life) {
-            self.left(now, node, life, Absence::Ended);
+    pub fn process_ended(&mut self, now: Timestamp, node: NodeId, incarnation: &Incarnation) {
+        if self.reachability.forget(node, incarnation) {
+            self.node_left(now, node, incarnation, LeaveReason::Ended);
         }
     }
 
     /// Starts draining a node. Returns false if the node is unknown.
-    pub fn drain(&mut self, now: Moment, node: NodeId) -> bool {
-        let known = self.reachability.life(node).is_some();
+    pub fn drain(&mut self, now: Timestamp, node: NodeId) -> bool {
+        let known = self.reachability.incarnation(node).is_some();
         if known && self.reachability.drain(node) {
             self.handle(now, ClusterEvent::NodeDraining(node));
-            self.order(node, Order::Drain);
+            self.send(node, LeaderMessage::Drain);
         }
         known
     }
 
     /// Handles the end of an incarnation that had reported.
-    fn left(&mut self, now: Moment, node: NodeId, life: &Life, why: Absence) {
-        self.unfinished.remove(life);
+    fn node_left(
+        &mut self,
+        now: Timestamp,
+        node: NodeId,
+        incarnation: &Incarnation,
+        reason: LeaveReason,
+    ) {
+        self.partial_reports.remove(incarnation);
         self.purposes.retain(|(holder, _), _| *holder != node);
-        let name = life.name.to_string();
-        let boot = life.boot;
-        let gone = Happening::NodeLeft { node, boot, name, why };
+        let name = incarnation.name.to_string();
+        let boot = incarnation.boot;
+        let gone = EventKind::NodeLeft { node, boot, name, why: reason };
         self.handle(now, ClusterEvent::Happened(gone, None));
         self.handle(now, ClusterEvent::NodeLeft { node, boot });
     }
 
     /// Handles a node's message to the leader of `term`.
-    pub fn hear(&mut self, now: Moment, from: &Life, term: Term, news: News) {
+    pub fn receive(
+        &mut self,
+        now: Timestamp,
+        from: &Incarnation,
+        term: Term,
+        message: NodeMessage,
+    ) {
         if term != self.term {
             return;
         }
-        match news {
-            News::Report { report, more } => self.introduced(now, from, *report, more),
-            News::Holds { blobs, more } => {
-                let Some(mut report) = self.unfinished.remove(from) else { return };
+        match message {
+            NodeMessage::Report { report, more } => self.handle_report(now, from, *report, more),
+            NodeMessage::Holds { blobs, more } => {
+                let Some(mut report) = self.partial_reports.remove(from) else { return };
                 report.held.extend(blobs);
-                self.introduced(now, from, report, more);
+                self.handle_report(now, from, report, more);
             }
             // Messages from a node that has not reported are stale.
-            news => {
+            message => {
                 if let Some(node) = self.reachability.node(from) {
-                    self.told(now, node, news);
+                    self.handle_node_message(now, node, message);
                 }
             }
         }
     }
 
     /// Handles a node's report. If `more` is set, further parts follow.
-    fn introduced(&mut self, now: Moment, from: &Life, report: Report, more: bool) {
+    fn handle_report(
+        &mut self,
+        now: Timestamp,
+        from: &Incarnation,
+        report: NodeReport,
+        more: bool,
+    ) {
         if *from.name != *report.name || from.boot != report.boot {
             return;
         }
         if more {
-            self.unfinished.insert(from.clone(), report);
+            self.partial_reports.insert(from.clone(), report);
             return;
         }
         // The id may have passed to a node with another name, whose incarnation number need not be
         // higher.
-        let earlier =
-            self.reachability.life(report.node).filter(|life| life.name != from.name).cloned();
+        let earlier = self
+            .reachability
+            .incarnation(report.node)
+            .filter(|incarnation| incarnation.name != from.name)
+            .cloned();
         if let Some(earlier) = earlier {
-            self.left(now, report.node, &earlier, Absence::Replaced);
+            self.node_left(now, report.node, &earlier, LeaveReason::Replaced);
         }
         self.reachability.reported(report.node, from.clone(), report.draining, now);
         self.handle(now, ClusterEvent::NodeReported(report));
     }
 
-    fn told(&mut self, now: Moment, node: NodeId, news: News) {
-        match news {
-            News::Report { .. } | News::Holds { .. } => {}
-            News::Beat(number) => self.reachability.answered(node, number),
-            News::Told(study, event, stamp) => {
-                if !event.is_told_by(node) {
+    fn handle_node_message(&mut self, now: Timestamp, node: NodeId, message: NodeMessage) {
+        match message {
+            NodeMessage::Report { .. } | NodeMessage::Holds { .. } => {}
+            NodeMessage::Beat(number) => self.reachability.acknowledge(node, number),
+            NodeMessage::Told(study, event, stamp) => {
+                if !event.may_be_sent_by(node) {
                     return;
                 }
-                if let (Some(blob), Some(stamp)) = (event.made(), stamp) {
+                if let (Some(blob), Some(stamp)) = (event.output_checkpoint(), stamp) {
                     self.handle(now, ClusterEvent::Arrived { node, blob, stamp });
                 }
                 self.handle(now, ClusterEvent::Study { study, event });
             }
-            News::Arrived { blob, stamp, moved } => {
-                self.count(node, blob, moved);
+            NodeMessage::Arrived { blob, stamp, moved } => {
+                self.count_transfer(node, blob, moved);
                 self.handle(now, ClusterEvent::Arrived { node, blob, stamp });
             }
-            News::Missed { blob, why } => {
+            NodeMessage::Missed { blob, why } => {
                 self.handle(now, ClusterEvent::Missed { node, blob, why })
             }
-            News::SlotLost(slot) => {
+            NodeMessage::SlotLost(slot) => {
                 if slot.node == node {
                     self.handle(now, ClusterEvent::SlotLost(slot));
                 }
             }
-            News::WantsToDrain => {
+            NodeMessage::WantsToDrain => {
                 if self.reachability.drain(node) {
                     self.handle(now, ClusterEvent::NodeDraining(node));
                 }
@@ -253,61 +279,77 @@ impl Leader {
         }
     }
 
-    fn count(&mut self, node: NodeId, blob: Digest, bytes: u64) {
+    fn count_transfer(&mut self, node: NodeId, blob: Digest, bytes: u64) {
         let Some((study, purpose)) = self.purposes.get(&(node, blob)) else { return };
-        let moved = self.moved.entry(*study).or_default();
+        let moved = self.transferred.entry(*study).or_default();
         match purpose {
-            Purpose::Hop => moved.hopped += bytes,
-            Purpose::Safety | Purpose::Data => moved.copied += bytes,
+            CopyPurpose::Hop => moved.hopped += bytes,
+            CopyPurpose::Safety | CopyPurpose::Data => moved.copied += bytes,
         }
     }
 
     /// Translates the coordinator's commands into messages to nodes.
-    fn obey(&mut self) {
+    fn drain_coordinator(&mut self) {
         while let Some(command) = self.coordinator.poll() {
             match command {
                 ClusterCommand::Append { ticket, records } => {
                     self.commands.push_back(LeaderCommand::Append { ticket, records });
                 }
-                ClusterCommand::Start { study, start, sources, patience_millis } => {
+                ClusterCommand::Start {
+                    study,
+                    start,
+                    sources,
+                    patience_millis: timeout_millis,
+                } => {
                     let node = start.attempt.slot.node;
                     if let Some(state) = start.attempt.input {
-                        self.purposes.insert((node, state), (study, Purpose::Hop));
+                        self.purposes.insert((node, state), (study, CopyPurpose::Hop));
                     }
                     let start = Box::new(start);
-                    self.order(node, Order::Start { study, start, sources, patience_millis });
+                    self.send(
+                        node,
+                        LeaderMessage::Start {
+                            study,
+                            start,
+                            sources,
+                            patience_millis: timeout_millis,
+                        },
+                    );
                 }
                 ClusterCommand::Stop { study, attempt } => {
-                    self.order(attempt.slot.node, Order::Stop(study, attempt));
+                    self.send(attempt.slot.node, LeaderMessage::Stop(study, attempt));
                 }
                 ClusterCommand::Copy { node, blob, sources, durable, purpose, study } => {
                     self.purposes.insert((node, blob), (study, purpose));
-                    let data = purpose == Purpose::Data;
-                    self.order(node, Order::Copy { blob, sources, durable, data, origin: None });
+                    let data = purpose == CopyPurpose::Data;
+                    self.send(
+                        node,
+                        LeaderMessage::Copy { blob, sources, durable, data, origin: None },
+                    );
                 }
                 ClusterCommand::Download { node, blob, origin } => {
-                    let order = Order::Copy {
+                    let command = LeaderMessage::Copy {
                         blob,
                         sources: Vec::new(),
                         durable: true,
                         data: true,
                         origin: Some(origin),
                     };
-                    self.order(node, order);
+                    self.send(node, command);
                 }
-                ClusterCommand::Ask { node } => self.order(node, Order::Report),
+                ClusterCommand::Ask { node } => self.send(node, LeaderMessage::Report),
                 ClusterCommand::Release { node, blob, stamp } => {
                     self.purposes.remove(&(node, blob));
-                    self.order(node, Order::Release(blob, stamp));
+                    self.send(node, LeaderMessage::Release(blob, stamp));
                 }
             }
         }
     }
 
-    fn order(&mut self, node: NodeId, order: Order) {
-        let Some(life) = self.reachability.life(node) else { return };
-        let letter = Letter::Order(self.term, order);
-        self.commands.push_back(LeaderCommand::Send(life.clone(), letter));
+    fn send(&mut self, node: NodeId, command: LeaderMessage) {
+        let Some(incarnation) = self.reachability.incarnation(node) else { return };
+        let message = Message::Order(self.term, command);
+        self.commands.push_back(LeaderCommand::Send(incarnation.clone(), message));
     }
 }
 
@@ -316,12 +358,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_gone_when_its_name_has_another_life_even_if_that_ended_at_once() {
-        let now = Moment(0);
+    fn new_incarnation_ends_the_previous_one_even_if_it_has_already_left() {
+        let now = Timestamp(0);
         let mut leader = Leader::new(&Catalog::default(), Term(1), Digest([0; 32]), 2, now);
-        let first = Life::new("a", 1);
-        let second = Life::new("a", 2);
-        let report = Report {
+        let first = Incarnation::new("a", 1);
+        let second = Incarnation::new("a", 2);
+        let report = NodeReport {
             node: NodeId(1),
             boot: 1,
             name: "a".to_owned(),
@@ -334,11 +376,11 @@ mod tests {
             capacity: None,
             device: None,
         };
-        let news = News::Report { report: Box::new(report), more: false };
-        leader.hear(now, &first, Term(1), news);
-        leader.look(now, NodeId(1), &first, Presence::Alive, true);
+        let message = NodeMessage::Report { report: Box::new(report), more: false };
+        leader.receive(now, &first, Term(1), message);
+        leader.observe_node(now, NodeId(1), &first, NodeLiveness::Alive, true);
         assert_eq!(leader.reachability().node(&first), Some(NodeId(1)));
-        leader.look(now, NodeId(2), &second, Presence::Left, false);
+        leader.observe_node(now, NodeId(2), &second, NodeLiveness::Left, false);
         assert_eq!(leader.reachability().node(&first), None);
     }
 }

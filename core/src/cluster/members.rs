@@ -1,8 +1,8 @@
 //! The cluster's members and its target number of voters, derived from the journal. The current
 //! voters are in Raft's own membership.
 
-use super::founding::ClusterId;
-use crate::ids::{Moment, NodeId};
+use super::bootstrap::ClusterId;
+use crate::ids::{NodeId, Timestamp};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,13 +13,13 @@ pub const VOTERS: RangeInclusive<u32> = 1..=7;
 
 /// Whether this number of voters is allowed. An even number tolerates no more failures than the odd
 /// number below it.
-pub fn is_voters(count: u32) -> bool {
+pub fn is_valid_voter_count(count: u32) -> bool {
     VOTERS.contains(&count) && count % 2 == 1
 }
 
 /// An operator's membership command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
-pub enum MemberOrder {
+pub enum MembershipCommand {
     /// Sets the target number of voters.
     #[n(0)]
     Voters(#[n(0)] u32),
@@ -36,10 +36,10 @@ pub enum MemberOrder {
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Named {
+pub struct NamedMember {
     pub name: String,
     /// When it first had this name.
-    pub since: Moment,
+    pub since: Timestamp,
 }
 
 /// The cluster's membership.
@@ -51,7 +51,7 @@ pub struct Members {
     pub after: Option<ClusterId>,
     /// The target number of voters.
     pub voters: u32,
-    named: BTreeMap<NodeId, Named>,
+    by_id: BTreeMap<NodeId, NamedMember>,
     /// Nodes that are preferred as voters.
     promoted: BTreeSet<NodeId>,
     /// Nodes that must not vote.
@@ -61,31 +61,31 @@ pub struct Members {
 }
 
 impl Members {
-    pub(super) fn found(&mut self, cluster: ClusterId, voters: u32, after: Option<ClusterId>) {
+    pub(super) fn bootstrap(&mut self, cluster: ClusterId, voters: u32, after: Option<ClusterId>) {
         (self.cluster, self.voters, self.after) = (Some(cluster), voters, after);
     }
 
     /// Records a node's name. A previous owner of the name has lost its disk or is misconfigured.
     /// It is dropped, and recorded again if it returns.
-    pub(super) fn name(&mut self, node: NodeId, name: String, since: Moment) {
+    pub(super) fn set_name(&mut self, node: NodeId, name: String, since: Timestamp) {
         self.removed.remove(&node);
-        self.named.retain(|_, known| known.name != name);
-        self.named.insert(node, Named { name, since });
+        self.by_id.retain(|_, known| known.name != name);
+        self.by_id.insert(node, NamedMember { name, since });
     }
 
-    pub(super) fn obey(&mut self, order: MemberOrder) {
-        match order {
-            MemberOrder::Voters(voters) => self.voters = voters,
-            MemberOrder::Promoted(node) => {
+    pub(super) fn apply(&mut self, command: MembershipCommand) {
+        match command {
+            MembershipCommand::Voters(voters) => self.voters = voters,
+            MembershipCommand::Promoted(node) => {
                 self.demoted.remove(&node);
                 self.promoted.insert(node);
             }
-            MemberOrder::Demoted(node) => {
+            MembershipCommand::Demoted(node) => {
                 self.promoted.remove(&node);
                 self.demoted.insert(node);
             }
-            MemberOrder::Removed(node) => {
-                self.named.remove(&node);
+            MembershipCommand::Removed(node) => {
+                self.by_id.remove(&node);
                 self.promoted.remove(&node);
                 self.demoted.remove(&node);
                 self.removed.insert(node);
@@ -94,13 +94,13 @@ impl Members {
     }
 
     /// The member with this id.
-    pub fn named(&self, node: NodeId) -> Option<&Named> {
-        self.named.get(&node)
+    pub fn get(&self, node: NodeId) -> Option<&NamedMember> {
+        self.by_id.get(&node)
     }
 
     /// All members that were not removed.
-    pub fn all(&self) -> impl Iterator<Item = (NodeId, &Named)> {
-        self.named.iter().map(|(id, named)| (*id, named))
+    pub fn all(&self) -> impl Iterator<Item = (NodeId, &NamedMember)> {
+        self.by_id.iter().map(|(id, member)| (*id, member))
     }
 
     /// Whether a node is preferred as a voter.
@@ -124,13 +124,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_that_of_the_node_which_had_it_last() {
+    fn name_belongs_to_the_node_that_claimed_it_last() {
         let mut members = Members::default();
         for (node, name) in [(1, "a"), (2, "b"), (3, "a")] {
-            members.name(NodeId(node), name.to_owned(), Moment(node));
+            members.set_name(NodeId(node), name.to_owned(), Timestamp(node));
         }
         let named: Vec<_> = members.all().map(|(node, named)| (node.0, &*named.name)).collect();
         assert_eq!(named, [(2, "b"), (3, "a")]);
-        assert_eq!(members.named(NodeId(1)), None);
+        assert_eq!(members.get(NodeId(1)), None);
     }
 }

@@ -7,21 +7,23 @@
 
 mod slot;
 
-use super::letter::{Letter, Life, News, Order, Origin, Report};
+use super::message::{Incarnation, LeaderMessage, Message, NodeMessage, NodeReport, Origin};
 use super::record::StudyId;
-use crate::engine::{Event, Start, Try};
-use crate::ids::{Digest, Moment, NodeId, SlotId, Stamp, Term};
+use crate::engine::{Event, Start, UnitAttempt};
+use crate::ids::{Digest, NodeId, SlotId, Stamp, Term, Timestamp};
 use crate::resources::Capacity;
 use crate::unit::Failure;
-use slot::{Finished, Next, Slot};
+use slot::{QueuedUnit, Slot, UnitStatus};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+pub use crate::deprecated::cluster_node::*;
 
 /// The properties of a node that are fixed for the lifetime of its process.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct About {
+pub struct NodeProperties {
     pub node: NodeId,
     /// Its name and incarnation number.
-    pub life: Life,
+    pub life: Incarnation,
     /// Number of slots.
     pub slots: u32,
     /// Its numerics class.
@@ -49,12 +51,12 @@ pub enum NodeEvent {
     /// A command from the leader of a term.
     Ordered {
         /// The leader.
-        from: Life,
+        from: Incarnation,
         term: Term,
-        order: Order,
+        order: LeaderMessage,
     },
     /// A unit's inputs are ready, or could not be fetched.
-    Prepared(StudyId, Try, Result<(), Failure>),
+    Prepared(StudyId, UnitAttempt, Result<(), Failure>),
     /// A unit ended with [`Event::UnitFinished`] or [`Event::UnitFailed`]. Includes the stamp of
     /// the checkpoint that it wrote.
     Ended(StudyId, Event, Option<Stamp>),
@@ -76,7 +78,7 @@ pub enum NodeCommand {
     /// Fetch a unit's input checkpoint and whatever else its study needs.
     Prepare {
         study: StudyId,
-        attempt: Try,
+        attempt: UnitAttempt,
         /// The holders of the input checkpoint.
         sources: Vec<NodeId>,
     },
@@ -105,7 +107,7 @@ pub enum NodeCommand {
     /// List the blobs of this node.
     List(Term),
     /// Send a message to the leader.
-    Send(Life, Letter),
+    Send(Incarnation, Message),
     /// The drain is complete: exit.
     Leave,
 }
@@ -113,70 +115,70 @@ pub enum NodeCommand {
 /// The state machine of a node.
 #[derive(Debug, Clone)]
 pub struct Node {
-    about: About,
-    leader: Option<(Life, Term)>,
+    info: NodeProperties,
+    leader: Option<(Incarnation, Term)>,
     slots: Vec<Slot>,
     draining: bool,
     /// Its last checkpoint could not be stored.
-    full: bool,
+    is_disk_full: bool,
     /// Units that were running when the previous process died. Reported to every leader.
-    died_with: Vec<(StudyId, Try)>,
+    interrupted_units: Vec<(StudyId, UnitAttempt)>,
     /// Deduplicates downloads, because the leader repeats its command during a long one.
     downloading: BTreeSet<Digest>,
     commands: VecDeque<NodeCommand>,
 }
 
 impl Node {
-    /// A node that has just started. `died_with` were running when its previous process died.
-    pub fn new(about: About, died_with: Vec<(StudyId, Try)>) -> Self {
-        let slots = vec![Slot::default(); about.slots as usize];
+    /// A node that has just started. `interrupted_units` were running when its previous process died.
+    pub fn new(info: NodeProperties, interrupted_units: Vec<(StudyId, UnitAttempt)>) -> Self {
+        let slots = vec![Slot::default(); info.slots as usize];
         let leader = None;
         let draining = false;
         let full = false;
         Self {
-            about,
+            info,
             leader,
             slots,
             draining,
-            full,
-            died_with,
+            is_disk_full: full,
+            interrupted_units,
             downloading: BTreeSet::new(),
             commands: VecDeque::new(),
         }
     }
 
     /// Handles an event. `now` must never decrease.
-    pub fn handle(&mut self, now: Moment, event: NodeEvent) {
+    pub fn handle(&mut self, now: Timestamp, event: NodeEvent) {
         match event {
             NodeEvent::Ordered { from, term, order } => {
                 if self.leader.as_ref().is_none_or(|(_, known)| *known <= term) {
                     self.leader = Some((from, term));
-                    self.obey(now, term, order);
+                    self.apply(now, term, order);
                 }
             }
             NodeEvent::Prepared(study, attempt, outcome) => {
                 self.prepared(now, study, attempt, outcome);
             }
-            NodeEvent::Ended(study, event, stamp) => self.ended(now, study, event, stamp),
+            NodeEvent::Ended(study, event, stamp) => self.unit_ended(now, study, event, stamp),
             NodeEvent::TrainerLost(id) => {
                 if let Some(slot) = self.slot(id) {
                     *slot = Slot::default();
-                    self.tell(News::SlotLost(id));
+                    self.send(NodeMessage::SlotLost(id));
                 }
             }
             NodeEvent::Copied(blob, outcome) => {
                 self.downloading.remove(&blob);
-                self.tell(match outcome {
-                    Ok(Copied { stamp, moved }) => News::Arrived { blob, stamp, moved },
-                    Err(why) => News::Missed { blob, why },
+                self.send(match outcome {
+                    Ok(Copied { stamp, moved }) => NodeMessage::Arrived { blob, stamp, moved },
+                    Err(why) => NodeMessage::Missed { blob, why },
                 });
             }
-            NodeEvent::Listed(term, blobs, room) => self.report(term, blobs, room),
+            NodeEvent::Listed(term, blobs, free_bytes) => self.report(term, blobs, free_bytes),
             NodeEvent::DrainRequested => {
                 self.draining = true;
-                self.tell(News::WantsToDrain);
+                self.send(NodeMessage::WantsToDrain);
             }
-            NodeEvent::Beat(batches) => self.beat(now, &batches),
+            NodeEvent::Beat(batches) => self.heartbeat(now, &batches),
         }
     }
 
@@ -197,52 +199,52 @@ impl Node {
 
     /// Whether its last checkpoint could not be stored.
     pub fn is_full(&self) -> bool {
-        self.full
+        self.is_disk_full
     }
 
     fn slot(&mut self, id: SlotId) -> Option<&mut Slot> {
-        if id.node != self.about.node {
+        if id.node != self.info.node {
             return None;
         }
         self.slots.get_mut(id.index as usize)
     }
 
-    fn obey(&mut self, now: Moment, term: Term, order: Order) {
-        match order {
-            Order::Report => self.commands.push_back(NodeCommand::List(term)),
-            Order::Start { study, start, sources, patience_millis } => {
+    fn apply(&mut self, now: Timestamp, term: Term, command: LeaderMessage) {
+        match command {
+            LeaderMessage::Report => self.commands.push_back(NodeCommand::List(term)),
+            LeaderMessage::Start { study, start, sources, patience_millis: timeout_millis } => {
                 let attempt = start.attempt;
-                let order = Next { study, start, patience_millis, ready: false };
-                if self.slot(attempt.slot).is_some_and(|slot| slot.order(order)) {
+                let unit = QueuedUnit { study, start, timeout_millis, ready: false };
+                if self.slot(attempt.slot).is_some_and(|slot| slot.enqueue(unit)) {
                     self.commands.push_back(NodeCommand::Prepare { study, attempt, sources });
                 }
             }
-            Order::Stop(study, attempt) => self.stop(now, study, attempt),
-            Order::Copy { blob, origin: Some(origin), .. } => {
+            LeaderMessage::Stop(study, attempt) => self.stop(now, study, attempt),
+            LeaderMessage::Copy { blob, origin: Some(origin), .. } => {
                 if self.downloading.insert(blob) {
                     self.commands.push_back(NodeCommand::Download(blob, origin));
                 }
             }
-            Order::Copy { blob, sources, durable, data, origin: None } => {
+            LeaderMessage::Copy { blob, sources, durable, data, origin: None } => {
                 self.commands.push_back(NodeCommand::Copy { blob, sources, durable, data });
             }
-            Order::Release(blob, stamp) => {
+            LeaderMessage::Release(blob, stamp) => {
                 for slot in &mut self.slots {
-                    slot.removed(&blob, stamp);
+                    slot.blob_removed(&blob, stamp);
                 }
                 self.commands.push_back(NodeCommand::Remove(blob, stamp));
             }
-            Order::Drain => self.draining = true,
-            Order::Leave => self.commands.push_back(NodeCommand::Leave),
+            LeaderMessage::Drain => self.draining = true,
+            LeaderMessage::Leave => self.commands.push_back(NodeCommand::Leave),
         }
     }
 
     /// Stops a unit: at once if it is only queued, otherwise between two batches.
-    fn stop(&mut self, now: Moment, study: StudyId, attempt: Try) {
+    fn stop(&mut self, now: Timestamp, study: StudyId, attempt: UnitAttempt) {
         let Some(slot) = self.slot(attempt.slot) else { return };
-        if slot.waits(study, &attempt) {
-            self.ended(now, study, Event::UnitFailed(attempt, Failure::Stopped), None);
-        } else if slot.runs(study, &attempt) {
+        if slot.is_queued(study, &attempt) {
+            self.unit_ended(now, study, Event::UnitFailed(attempt, Failure::Stopped), None);
+        } else if slot.is_running(study, &attempt) {
             self.commands.push_back(NodeCommand::Stop(attempt.slot));
         } else if slot.release(study, &attempt) {
             self.vacate(attempt.slot);
@@ -259,13 +261,13 @@ impl Node {
     /// superseded it.
     fn prepared(
         &mut self,
-        now: Moment,
+        now: Timestamp,
         study: StudyId,
-        attempt: Try,
+        attempt: UnitAttempt,
         outcome: Result<(), Failure>,
     ) {
         let Some(slot) = self.slot(attempt.slot) else { return };
-        if !slot.waits(study, &attempt) {
+        if !slot.is_queued(study, &attempt) {
             return;
         }
         match outcome {
@@ -273,100 +275,106 @@ impl Node {
                 slot.set_ready();
                 self.run_next(now, attempt.slot);
             }
-            Err(failure) => self.ended(now, study, Event::UnitFailed(attempt, failure), None),
+            Err(failure) => self.unit_ended(now, study, Event::UnitFailed(attempt, failure), None),
         }
     }
 
-    fn run_next(&mut self, now: Moment, id: SlotId) {
+    fn run_next(&mut self, now: Timestamp, id: SlotId) {
         if let Some((study, start)) = self.slot(id).and_then(|slot| slot.run_next(now)) {
             self.commands.push_back(NodeCommand::Run(study, start));
         }
     }
 
     /// Records and reports a unit's outcome, then starts the queued unit.
-    fn ended(&mut self, now: Moment, study: StudyId, event: Event, stamp: Option<Stamp>) {
+    fn unit_ended(&mut self, now: Timestamp, study: StudyId, event: Event, stamp: Option<Stamp>) {
         let (Event::UnitFinished(attempt, _) | Event::UnitFailed(attempt, _)) = &event else {
             return;
         };
         let id = attempt.slot;
-        let result = Finished { study, event: event.clone(), stamp };
+        let result = UnitStatus { study, event: event.clone(), stamp };
         if !self.slot(id).is_some_and(|slot| slot.end(attempt, result)) {
             return;
         }
-        self.full = matches!(&event, Event::UnitFailed(_, Failure::StorageFull(_)));
+        self.is_disk_full = matches!(&event, Event::UnitFailed(_, Failure::StorageFull(_)));
         if matches!(event, Event::UnitFailed(..)) {
             self.vacate(id);
         }
-        self.tell(News::Told(study, event, stamp));
+        self.send(NodeMessage::Told(study, event, stamp));
         self.run_next(now, id);
     }
 
-    fn beat(&mut self, now: Moment, batches: &BTreeMap<SlotId, u64>) {
-        for index in 0..self.about.slots {
-            let id = SlotId { node: self.about.node, index };
+    fn heartbeat(&mut self, now: Timestamp, batches: &BTreeMap<SlotId, u64>) {
+        for index in 0..self.info.slots {
+            let id = SlotId { node: self.info.node, index };
             let done = batches.get(&id).copied().unwrap_or_default();
             if let Some((study, attempt, why)) =
-                self.slot(id).and_then(|slot| slot.watch(now, done))
+                self.slot(id).and_then(|slot| slot.check_hung(now, done))
             {
                 self.commands.push_back(NodeCommand::Abandon(id));
-                self.ended(now, study, Event::UnitFailed(attempt, Failure::Hung(why)), None);
+                self.unit_ended(now, study, Event::UnitFailed(attempt, Failure::Hung(why)), None);
             }
         }
-        for Finished { study, event, stamp } in self.at_hand() {
-            self.tell(News::Told(study, event, stamp));
+        for UnitStatus { study, event, stamp } in self.slot_statuses() {
+            self.send(NodeMessage::Told(study, event, stamp));
         }
         if self.draining {
-            self.tell(News::WantsToDrain);
+            self.send(NodeMessage::WantsToDrain);
         }
     }
 
     /// The running and queued units, and the results that may not have reached the leader.
-    fn at_hand(&self) -> Vec<Finished> {
-        self.slots.iter().flat_map(Slot::at_hand).collect()
+    fn slot_statuses(&self) -> Vec<UnitStatus> {
+        self.slots.iter().flat_map(Slot::statuses).collect()
     }
 
     /// Sends a full report to the leader of this term.
-    fn report(&mut self, term: Term, blobs: Vec<(Digest, Stamp)>, room: u64) {
+    fn report(&mut self, term: Term, blobs: Vec<(Digest, Stamp)>, free_bytes: u64) {
         if self.leader.as_ref().is_none_or(|(_, known)| *known != term) {
             return;
         }
         let mut held: BTreeMap<Digest, Stamp> = blobs.into_iter().collect();
-        let at_hand = self.at_hand();
+        let statuses = self.slot_statuses();
         // Include checkpoints that were written after the listing started.
-        held.extend(at_hand.iter().filter_map(|it| Some((it.event.made()?, it.stamp?))));
-        let lost = |(study, attempt): &(StudyId, Try)| {
+        held.extend(
+            statuses
+                .iter()
+                .filter_map(|status| Some((status.event.output_checkpoint()?, status.stamp?))),
+        );
+        let lost = |(study, attempt): &(StudyId, UnitAttempt)| {
             (*study, Event::UnitFailed(*attempt, Failure::TrainerLost))
         };
-        let told = self.died_with.iter().map(lost);
-        let told = told.chain(at_hand.into_iter().map(|it| (it.study, it.event))).collect();
+        let lost_units = self.interrupted_units.iter().map(lost);
+        let events = lost_units
+            .chain(statuses.into_iter().map(|status| (status.study, status.event)))
+            .collect();
         let held: Vec<(Digest, Stamp)> = held.into_iter().collect();
-        let mut parts = held.chunks(self.about.blobs_a_letter.max(1));
-        let report = Report {
-            node: self.about.node,
-            boot: self.about.life.boot,
-            name: self.about.life.name.to_string(),
-            slots: self.about.slots,
-            numerics: self.about.numerics,
-            room,
+        let mut parts = held.chunks(self.info.blobs_a_letter.max(1));
+        let report = NodeReport {
+            node: self.info.node,
+            boot: self.info.life.boot,
+            name: self.info.life.name.to_string(),
+            slots: self.info.slots,
+            numerics: self.info.numerics,
+            room: free_bytes,
             held: parts.next().unwrap_or_default().to_vec(),
             draining: self.draining,
-            told,
-            capacity: self.about.capacity,
-            device: self.about.device.clone(),
+            told: events,
+            capacity: self.info.capacity,
+            device: self.info.device.clone(),
         };
         let more = parts.len() > 0;
-        self.tell(News::Report { report: Box::new(report), more });
+        self.send(NodeMessage::Report { report: Box::new(report), more });
         while let Some(part) = parts.next() {
-            self.tell(News::Holds { blobs: part.to_vec(), more: parts.len() > 0 });
+            self.send(NodeMessage::Holds { blobs: part.to_vec(), more: parts.len() > 0 });
         }
     }
 
     /// Sends a message to the leader. If it is lost, it is resent, or the next leader requests a
     /// report.
-    fn tell(&mut self, news: News) {
+    fn send(&mut self, body: NodeMessage) {
         if let Some((leader, term)) = &self.leader {
-            let letter = Letter::News(*term, news);
-            self.commands.push_back(NodeCommand::Send(leader.clone(), letter));
+            let message = Message::News(*term, body);
+            self.commands.push_back(NodeCommand::Send(leader.clone(), message));
         }
     }
 }

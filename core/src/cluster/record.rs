@@ -1,15 +1,15 @@
 //! The records of a cluster's journal: those of individual studies, and cluster-wide ones.
 
-use super::diary::Entry as DiaryEntry;
-use super::founding::ClusterId;
+use super::bootstrap::ClusterId;
+use super::event_log::EventLogEntry as DiaryEntry;
 use super::label::Label;
-use super::members::MemberOrder;
+use super::members::MembershipCommand;
 use super::placement::Placement;
 use super::user::User;
 use crate::encoding::{self, Format};
 use crate::engine::Event;
-use crate::ids::{Moment, NodeId};
-use crate::record::{DecodeError, Entry};
+use crate::ids::{NodeId, Timestamp};
+use crate::record::{DecodeError, JournalEntry};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -19,7 +19,7 @@ use std::ops::RangeInclusive;
 pub const PRIORITIES: RangeInclusive<u32> = 1..=100;
 
 /// The default priority of a study.
-pub const PRIORITY: u32 = 10;
+pub const DEFAULT_PRIORITY: u32 = 10;
 
 /// A study of the cluster, numbered from 0 in order of submission.
 #[derive(
@@ -70,18 +70,18 @@ pub enum ClusterRecord {
         #[n(1)]
         name: String,
         #[n(2)]
-        at: Moment,
+        at: Timestamp,
     },
     /// An operator changed the membership.
     #[n(2)]
-    MembersOrdered(#[n(0)] MemberOrder),
+    MembersOrdered(#[n(0)] MembershipCommand),
     /// A record of one study. A study's first record is its creation.
     #[n(3)]
     Study {
         #[n(0)]
         study: StudyId,
         #[n(1)]
-        entry: Entry,
+        entry: JournalEntry,
     },
     /// A study's data placement was set.
     #[n(4)]
@@ -108,7 +108,7 @@ pub enum ClusterRecord {
         #[n(0)]
         study: StudyId,
         #[n(1)]
-        wanted: Wanted,
+        wanted: DesiredState,
     },
     /// A user removed an ended study. Its name is free, and its data is no longer needed.
     #[n(7)]
@@ -150,7 +150,7 @@ pub enum ClusterRecord {
 
 /// The state of a study that users have requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
-pub enum Wanted {
+pub enum DesiredState {
     /// Keep running.
     #[default]
     #[n(0)]
@@ -163,13 +163,13 @@ pub enum Wanted {
     Cancelled,
 }
 
-impl Wanted {
+impl DesiredState {
     /// The state that a user's event requests, if any.
-    pub(super) fn by(event: &Event) -> Option<Self> {
+    pub(super) fn requested_by(event: &Event) -> Option<Self> {
         match event {
-            Event::PauseRequested => Some(Wanted::Paused),
-            Event::ResumeRequested => Some(Wanted::Running),
-            Event::CancelRequested => Some(Wanted::Cancelled),
+            Event::PauseRequested => Some(DesiredState::Paused),
+            Event::ResumeRequested => Some(DesiredState::Running),
+            Event::CancelRequested => Some(DesiredState::Cancelled),
             _ => None,
         }
     }
@@ -177,9 +177,9 @@ impl Wanted {
     /// The event that moves an engine to this state.
     pub(super) fn event(self) -> Option<Event> {
         match self {
-            Wanted::Running => None,
-            Wanted::Paused => Some(Event::PauseRequested),
-            Wanted::Cancelled => Some(Event::CancelRequested),
+            DesiredState::Running => None,
+            DesiredState::Paused => Some(Event::PauseRequested),
+            DesiredState::Cancelled => Some(Event::CancelRequested),
         }
     }
 }
@@ -202,22 +202,29 @@ impl ClusterRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::diary::{Author, Happening};
-    use crate::cluster::user::Rights;
+    use crate::cluster::event_log::{Author, EventKind};
+    use crate::cluster::user::UserRole;
     use crate::ids::Digest;
     use crate::testing::{creation, journal};
 
     #[test]
-    fn records_survive_their_bytes_and_damage_is_refused() {
+    fn records_round_trip_and_corrupt_bytes_are_rejected() {
         let entry = journal(creation(1, 1, 2), vec![]).remove(0);
         let records = [
             ClusterRecord::Founded { cluster: ClusterId(7), voters: 3, after: None },
-            ClusterRecord::NodeNamed { node: NodeId(3), name: "node3".to_owned(), at: Moment(1) },
-            ClusterRecord::MembersOrdered(MemberOrder::Voters(5)),
-            ClusterRecord::Study { study: StudyId(1), entry: Entry { at: Moment(5), ..entry } },
+            ClusterRecord::NodeNamed {
+                node: NodeId(3),
+                name: "node3".to_owned(),
+                at: Timestamp(1),
+            },
+            ClusterRecord::MembersOrdered(MembershipCommand::Voters(5)),
+            ClusterRecord::Study {
+                study: StudyId(1),
+                entry: JournalEntry { at: Timestamp(5), ..entry },
+            },
             ClusterRecord::Placed { study: StudyId(1), placement: vec![vec![NodeId(1)]] },
             ClusterRecord::Prioritised { study: StudyId(1), priority: 10 },
-            ClusterRecord::Wanted { study: StudyId(1), wanted: Wanted::Paused },
+            ClusterRecord::Wanted { study: StudyId(1), wanted: DesiredState::Paused },
             ClusterRecord::Labelled {
                 study: StudyId(1),
                 label: Label { tags: vec!["first".to_owned()], ..Label::default() },
@@ -226,17 +233,17 @@ mod tests {
             ClusterRecord::Removed { study: StudyId(1) },
             ClusterRecord::Noted(DiaryEntry {
                 number: 7,
-                at: Moment(5),
-                what: Happening::StudyCancelled { study: "digits".to_owned() },
+                at: Timestamp(5),
+                what: EventKind::StudyCancelled { study: "digits".to_owned() },
                 by: Some(Author::new("ann@desk", "10.0.0.7")),
                 repeats: 2,
             }),
             ClusterRecord::UserSet {
                 name: "ann".to_owned(),
                 user: Some(User {
-                    rights: Rights::Viewer,
+                    rights: UserRole::Viewer,
                     token: Digest::of(b"token"),
-                    until: crate::ids::Moment(1),
+                    until: crate::ids::Timestamp(1),
                 }),
             },
         ];

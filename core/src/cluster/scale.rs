@@ -2,18 +2,18 @@
 //! nothing, but send the same events at the same rate as real ones.
 //!
 //! Core reads no clock. The benchmark calls [`World::next_event`], [`World::decide`] and
-//! [`World::carry_out`] in turn, and times only `decide`, which is the leader's cost.
+//! [`World::execute`] in turn, and times only `decide`, which is the leader's cost.
 
 use super::coordinator::{ClusterCommand, ClusterEvent, Coordinator, Ticket};
-use super::letter::Report;
-use super::placement::{Placement, Room, place};
-use super::record::{ClusterRecord, PRIORITY, StudyId};
-use crate::engine::{Event, Start, Try};
-use crate::ids::{Digest, Moment, NodeId, SlotId, Stamp, Term};
+use super::message::NodeReport;
+use super::placement::{NodeCapacity, Placement, place};
+use super::record::{ClusterRecord, DEFAULT_PRIORITY, StudyId};
+use crate::engine::{Event, Start, UnitAttempt};
+use crate::ids::{Digest, NodeId, SlotId, Stamp, Term, Timestamp};
 use crate::record::{Blob, Creation, Manifest, Record};
 use crate::space::{Domain, Scale};
 use crate::spec::Spec;
-use crate::unit::{Metrics, Output, Step};
+use crate::unit::{Metrics, UnitOutput, UnitStep};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The duration of a training unit, within 3 %.
@@ -29,7 +29,7 @@ const COPY_MILLIS: u64 = 10;
 const COMMIT_MILLIS: u64 = 5;
 
 /// How often a node reports its running units.
-const BEAT_MILLIS: u64 = 1_000;
+const HEARTBEAT_MILLIS: u64 = 1_000;
 
 const CLASS: Digest = Digest([7; 32]);
 
@@ -51,35 +51,35 @@ pub struct Case {
 }
 
 /// A scheduled simulation event.
-enum Happening {
+enum ScheduledEvent {
     /// Deliver an event to the coordinator.
-    Told(ClusterEvent),
+    Deliver(ClusterEvent),
     /// A unit finishes.
-    Computed(StudyId, Try),
+    Computed(StudyId, UnitAttempt),
     /// All appended records become durable.
     Committed,
     /// A node reports its running units.
-    Beat(NodeId),
+    Heartbeat(NodeId),
 }
 
 /// A node's disk and what its slots run.
 #[derive(Default)]
 struct Node {
     blobs: BTreeMap<Digest, Stamp>,
-    running: BTreeMap<SlotId, (StudyId, Try)>,
+    running: BTreeMap<SlotId, (StudyId, UnitAttempt)>,
 }
 
 /// The cluster and its coordinator.
 pub struct World {
     coordinator: Coordinator,
-    now: Moment,
-    agenda: BTreeMap<(Moment, u64), Happening>,
-    planned: u64,
+    now: Timestamp,
+    event_queue: BTreeMap<(Timestamp, u64), ScheduledEvent>,
+    sequence: u64,
     nodes: BTreeMap<NodeId, Node>,
     slots: u32,
     stamps: u64,
     /// Events that are ready for the coordinator.
-    told: VecDeque<ClusterEvent>,
+    inbox: VecDeque<ClusterEvent>,
     commands: Vec<ClusterCommand>,
     /// The newest appended batch that is not durable yet.
     pending: Option<Ticket>,
@@ -92,34 +92,35 @@ impl World {
     /// A cluster whose nodes have all joined and hold their data, with a newly submitted study.
     pub fn new(case: &Case) -> Self {
         let creation = creation(case);
-        let room = |node| Room { node: NodeId(node), slots: case.slots, bytes: 1 << 50 };
-        let rooms: Vec<Room> = (1..=u64::from(case.nodes)).map(room).collect();
+        let capacity =
+            |node| NodeCapacity { node: NodeId(node), slots: case.slots, bytes: 1 << 50 };
+        let capacities: Vec<NodeCapacity> = (1..=u64::from(case.nodes)).map(capacity).collect();
         let sizes = vec![1; case.partitions as usize];
-        let placement = place(&sizes, &rooms, case.replicas);
+        let placement = place(&sizes, &capacities, case.replicas);
         let catalog = super::Catalog::default();
         let mut world = Self {
-            coordinator: Coordinator::new(&catalog, Term(1), CLASS, case.replicas, Moment(0)),
-            now: Moment(0),
-            agenda: BTreeMap::new(),
-            planned: 0,
-            nodes: disks(&creation, &rooms, &placement),
+            coordinator: Coordinator::new(&catalog, Term(1), CLASS, case.replicas, Timestamp(0)),
+            now: Timestamp(0),
+            event_queue: BTreeMap::new(),
+            sequence: 0,
+            nodes: disks(&creation, &capacities, &placement),
             slots: case.slots,
             stamps: 0,
-            told: VecDeque::new(),
+            inbox: VecDeque::new(),
             commands: Vec::new(),
             pending: None,
             copy_millis: COPY_MILLIS,
             units: 0,
             ended: false,
         };
-        for node in rooms.iter().map(|room| room.node) {
-            world.told.push_back(world.report(node));
+        for node in capacities.iter().map(|capacity| capacity.node) {
+            world.inbox.push_back(world.report(node));
             // Stagger the heartbeats.
-            world.plan(node.0 % BEAT_MILLIS, Happening::Beat(node));
+            world.schedule(node.0 % HEARTBEAT_MILLIS, ScheduledEvent::Heartbeat(node));
         }
         let creation = Box::new(creation);
-        let priority = PRIORITY;
-        world.told.push_back(ClusterEvent::Created { creation, placement, priority });
+        let priority = DEFAULT_PRIORITY;
+        world.inbox.push_back(ClusterEvent::Created { creation, placement, priority });
         world
     }
 
@@ -130,20 +131,20 @@ impl World {
 
     /// The coordinator's next event; `None` when the study has ended.
     pub fn next_event(&mut self) -> Option<ClusterEvent> {
-        while self.told.is_empty() && !self.ended {
-            let next = self.agenda.first_key_value().map(|((at, _), _)| *at);
+        while self.inbox.is_empty() && !self.ended {
+            let next = self.event_queue.first_key_value().map(|((at, _), _)| *at);
             if let Some(at) = self.coordinator.wake_at().filter(|at| Some(*at) <= next) {
                 self.now = self.now.max(at);
                 return Some(ClusterEvent::Ticked);
             }
-            let ((now, _), happening) = self.agenda.pop_first()?;
+            let ((now, _), event) = self.event_queue.pop_first()?;
             self.now = now;
-            self.happen(happening);
+            self.fire(event);
         }
-        self.told.pop_front().filter(|_| !self.ended)
+        self.inbox.pop_front().filter(|_| !self.ended)
     }
 
-    /// Runs the coordinator on an event. Its commands are buffered for [`World::carry_out`].
+    /// Runs the coordinator on an event. Its commands are buffered for [`World::execute`].
     pub fn decide(&mut self, event: ClusterEvent) {
         self.coordinator.handle(self.now, event);
         self.commands.extend(std::iter::from_fn(|| self.coordinator.poll()));
@@ -161,12 +162,12 @@ impl World {
                 ClusterCommand::Start { study, start, .. } => self.start(study, &start),
                 ClusterCommand::Copy { node, blob, .. } => {
                     let arrived = self.store(node, blob);
-                    self.plan(self.copy_millis, Happening::Told(arrived));
+                    self.schedule(self.copy_millis, ScheduledEvent::Deliver(arrived));
                 }
                 ClusterCommand::Stop { .. } | ClusterCommand::Download { .. } => {}
                 ClusterCommand::Ask { node } => {
                     let report = self.report(node);
-                    self.plan(1, Happening::Told(report));
+                    self.schedule(1, ScheduledEvent::Deliver(report));
                 }
                 ClusterCommand::Release { node, blob, .. } => {
                     self.node(node).blobs.remove(&blob);
@@ -181,34 +182,34 @@ impl World {
     }
 
     /// The virtual time.
-    pub fn now(&self) -> Moment {
+    pub fn now(&self) -> Timestamp {
         self.now
     }
 
-    fn plan(&mut self, delay: u64, happening: Happening) {
-        self.planned += 1;
-        self.agenda.insert((Moment(self.now.0 + delay), self.planned), happening);
+    fn schedule(&mut self, delay: u64, event: ScheduledEvent) {
+        self.sequence += 1;
+        self.event_queue.insert((Timestamp(self.now.0 + delay), self.sequence), event);
     }
 
     fn node(&mut self, id: NodeId) -> &mut Node {
         self.nodes.get_mut(&id).expect("the coordinator only names existing nodes")
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Told(event) => self.told.push_back(event),
-            Happening::Computed(study, attempt) => self.computed(study, attempt),
-            Happening::Committed => {
-                self.told.extend(self.pending.take().map(ClusterEvent::Durable));
+    fn fire(&mut self, scheduled: ScheduledEvent) {
+        match scheduled {
+            ScheduledEvent::Deliver(event) => self.inbox.push_back(event),
+            ScheduledEvent::Computed(study, attempt) => self.computed(study, attempt),
+            ScheduledEvent::Committed => {
+                self.inbox.extend(self.pending.take().map(ClusterEvent::Durable));
             }
-            Happening::Beat(node) => {
+            ScheduledEvent::Heartbeat(node) => {
                 let running = self.nodes[&node].running.values();
                 let running = running.map(|(study, attempt)| ClusterEvent::Study {
                     study: *study,
                     event: Event::UnitRunning(*attempt),
                 });
-                self.told.extend(running);
-                self.plan(BEAT_MILLIS, Happening::Beat(node));
+                self.inbox.extend(running);
+                self.schedule(HEARTBEAT_MILLIS, ScheduledEvent::Heartbeat(node));
             }
         }
     }
@@ -221,7 +222,7 @@ impl World {
             }
         }
         if self.pending.replace(ticket).is_none() {
-            self.plan(COMMIT_MILLIS, Happening::Committed);
+            self.schedule(COMMIT_MILLIS, ScheduledEvent::Committed);
         }
     }
 
@@ -234,34 +235,34 @@ impl World {
         if let Some(state) = attempt.input.filter(lacks) {
             delay = self.copy_millis;
             let arrived = self.store(slot.node, state);
-            self.plan(delay, Happening::Told(arrived));
+            self.schedule(delay, ScheduledEvent::Deliver(arrived));
         }
         self.node(slot.node).running.insert(slot, (study, attempt));
-        let ordinary = match attempt.unit.step {
-            Step::Train(_) => UNIT_MILLIS,
-            Step::Validate => VALIDATION_MILLIS,
+        let base_millis = match attempt.unit.step {
+            UnitStep::Train(_) => UNIT_MILLIS,
+            UnitStep::Validate => VALIDATION_MILLIS,
         };
-        let luck = attempt.fence.attempt * 7919 % 61;
-        delay += ordinary * (970 + luck) / 1_000;
-        self.plan(delay, Happening::Computed(study, attempt));
+        let jitter = attempt.fence.attempt * 7919 % 61;
+        delay += base_millis * (970 + jitter) / 1_000;
+        self.schedule(delay, ScheduledEvent::Computed(study, attempt));
     }
 
-    fn computed(&mut self, study: StudyId, attempt: Try) {
+    fn computed(&mut self, study: StudyId, attempt: UnitAttempt) {
         let node = attempt.slot.node;
         let unit = attempt.unit;
         self.node(node).running.remove(&attempt.slot);
         let made = || Digest::of(format!("{unit} {:?}", attempt.input).as_bytes());
         let (state, millis) = match (unit.step, attempt.input) {
-            (Step::Validate, Some(state)) => (state, VALIDATION_MILLIS),
+            (UnitStep::Validate, Some(state)) => (state, VALIDATION_MILLIS),
             _ => (made(), UNIT_MILLIS),
         };
         let loss = 1.0 / f64::from(unit.epoch.0) + f64::from(state.0[0]) / 256.0;
         let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), 10.0)]);
-        let output = Output { state, bytes: 1, metrics, millis, program: None };
+        let output = UnitOutput { state, bytes: 1, metrics, millis, program: None };
         let arrived = self.store(node, state);
-        self.told.push_back(arrived);
+        self.inbox.push_back(arrived);
         let event = Event::UnitFinished(attempt, output);
-        self.told.push_back(ClusterEvent::Study { study, event });
+        self.inbox.push_back(ClusterEvent::Study { study, event });
     }
 
     /// Stores a blob on a node, and returns the event that the node sends.
@@ -275,7 +276,7 @@ impl World {
     fn report(&self, node: NodeId) -> ClusterEvent {
         let known = &self.nodes[&node];
         let running = known.running.values();
-        ClusterEvent::NodeReported(Report {
+        ClusterEvent::NodeReported(NodeReport {
             node,
             boot: 1,
             name: format!("node{}", node.0),
@@ -292,10 +293,14 @@ impl World {
 }
 
 /// Every node with the data that is placed on it.
-fn disks(creation: &Creation, rooms: &[Room], placement: &Placement) -> BTreeMap<NodeId, Node> {
+fn disks(
+    creation: &Creation,
+    capacities: &[NodeCapacity],
+    placement: &Placement,
+) -> BTreeMap<NodeId, Node> {
     let Manifest { partitions, validation, .. } = &creation.manifest;
     let mut held: BTreeMap<NodeId, BTreeSet<Digest>> =
-        rooms.iter().map(|room| (room.node, [validation.digest].into())).collect();
+        capacities.iter().map(|capacity| (capacity.node, [validation.digest].into())).collect();
     for (blob, holders) in partitions.iter().zip(placement) {
         for node in holders {
             held.entry(*node).or_default().insert(blob.digest);
@@ -317,7 +322,7 @@ fn creation(case: &Case) -> Creation {
     let mut spec = Spec::new("scale", space, case.trials, 1);
     spec.search.concurrency = case.under_way;
     let manifest = Manifest {
-        partitions: (0..case.partitions).map(|at| blob(format!("partition {at}"))).collect(),
+        partitions: (0..case.partitions).map(|index| blob(format!("partition {index}"))).collect(),
         validation: blob("validation".to_owned()),
         test: None,
         problem: String::new(),

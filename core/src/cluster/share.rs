@@ -1,7 +1,7 @@
 //! How many slots each study may use: weighted max-min fairness over whole slots.
 
 use super::record::StudyId;
-use crate::ids::Moment;
+use crate::ids::Timestamp;
 use std::collections::BTreeMap;
 
 /// A study's demand for slots, its weight and its recent usage.
@@ -12,7 +12,7 @@ pub(super) struct Claim {
     /// Its priority.
     pub(super) weight: u32,
     /// Its recent slot time, in milliseconds.
-    pub(super) had: u64,
+    pub(super) usage: u64,
 }
 
 /// Assigns `slots` one at a time, each to the study with unmet demand that has the fewest for its
@@ -20,22 +20,22 @@ pub(super) struct Claim {
 /// so a low priority never starves; among those, the lowest recent usage wins. Studies therefore
 /// take turns when the slots do not divide evenly or are too few.
 pub(super) fn shares(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeMap<StudyId, usize> {
-    let mut shares = shares_in_any_case(claims, slots);
+    let mut shares = guaranteed_shares(claims, slots);
     for _ in shares.values().sum()..slots {
-        let wanting = claims.iter().filter(|(study, claim)| shares[*study] < claim.demand);
+        let unsatisfied = claims.iter().filter(|(study, claim)| shares[*study] < claim.demand);
         // (share + 1) / weight, compared without division.
-        let next = wanting.min_by(|(a, of_a), (b, of_b)| {
+        let next = unsatisfied.min_by(|(a, claim_a), (b, claim_b)| {
             let has_a = shares[*a] as u64;
             let has_b = shares[*b] as u64;
-            let a = (has_a + 1) * u64::from(of_b.weight.max(1));
-            let b = (has_b + 1) * u64::from(of_a.weight.max(1));
-            let had_a = of_a.had * u64::from(of_b.weight.max(1));
-            let had_b = of_b.had * u64::from(of_a.weight.max(1));
-            let had = had_a.cmp(&had_b);
+            let a = (has_a + 1) * u64::from(claim_b.weight.max(1));
+            let b = (has_b + 1) * u64::from(claim_a.weight.max(1));
+            let usage_a = claim_a.usage * u64::from(claim_b.weight.max(1));
+            let usage_b = claim_b.usage * u64::from(claim_a.weight.max(1));
+            let usage = usage_a.cmp(&usage_b);
             let share = a.cmp(&b);
             match (has_a > 0, has_b > 0) {
-                (false, false) => had.then(share),
-                (true, true) => share.then(had),
+                (false, false) => usage.then(share),
+                (true, true) => share.then(usage),
                 (has_a, has_b) => has_a.cmp(&has_b),
             }
         });
@@ -48,11 +48,12 @@ pub(super) fn shares(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeMa
 /// The shares that do not depend on recent usage, which cover all but a few slots. Each study gets
 /// `level` hundredths of a slot per unit of weight, and at least one. Binary search finds the
 /// highest level that fits.
-fn shares_in_any_case(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeMap<StudyId, usize> {
+fn guaranteed_shares(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeMap<StudyId, usize> {
     let share = |claim: &Claim, level: usize| {
         (level * claim.weight.max(1) as usize / 100).max(1).min(claim.demand)
     };
-    let is_enough = |level| claims.values().map(|it| share(it, level)).sum::<usize>() <= slots;
+    let is_enough =
+        |level| claims.values().map(|claim| share(claim, level)).sum::<usize>() <= slots;
     let mut level = 0;
     let mut too_high = 100 * slots + 1;
     if !is_enough(level) {
@@ -66,7 +67,7 @@ fn shares_in_any_case(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeM
 }
 
 /// The time constant of the exponential decay of usage.
-const MEMORY_MILLIS: u64 = 30_000;
+const DECAY_MILLIS: u64 = 30_000;
 
 /// The interval at which the decay is applied.
 const STEP_MILLIS: u64 = 1_000;
@@ -76,45 +77,49 @@ const STEPS_MAX: u64 = 2_000;
 
 /// Each study's recent slot time, with exponential decay.
 #[derive(Debug, Clone)]
-pub(super) struct Account {
-    had: BTreeMap<StudyId, u64>,
-    since: Moment,
+pub(super) struct UsageTracker {
+    usage: BTreeMap<StudyId, u64>,
+    updated_at: Timestamp,
 }
 
-impl Account {
-    pub(super) fn since(now: Moment) -> Self {
-        Self { had: BTreeMap::new(), since: now }
+impl UsageTracker {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self { usage: BTreeMap::new(), updated_at: now }
     }
 
     /// Advances to `now`, charging each study for its `running` slots and forgetting all other
     /// studies. The result does not depend on how often this is called.
-    pub(super) fn pass(&mut self, now: Moment, running: impl Iterator<Item = (StudyId, usize)>) {
-        if now <= self.since {
+    pub(super) fn advance(
+        &mut self,
+        now: Timestamp,
+        running: impl Iterator<Item = (StudyId, usize)>,
+    ) {
+        if now <= self.updated_at {
             return;
         }
         let running: BTreeMap<StudyId, u64> = running.map(|(id, n)| (id, n as u64)).collect();
-        self.had.retain(|study, _| running.contains_key(study));
+        self.usage.retain(|study, _| running.contains_key(study));
         for study in running.keys() {
-            self.had.entry(*study).or_default();
+            self.usage.entry(*study).or_default();
         }
-        let steps = now.millis_since(self.since) / STEP_MILLIS;
-        self.since.0 += steps.saturating_sub(STEPS_MAX) * STEP_MILLIS;
-        while self.since < now {
-            let step_ends = (self.since.0 / STEP_MILLIS + 1) * STEP_MILLIS;
+        let steps = now.millis_since(self.updated_at) / STEP_MILLIS;
+        self.updated_at.0 += steps.saturating_sub(STEPS_MAX) * STEP_MILLIS;
+        while self.updated_at < now {
+            let step_ends = (self.updated_at.0 / STEP_MILLIS + 1) * STEP_MILLIS;
             let until = step_ends.min(now.0);
-            for (study, had) in &mut self.had {
-                *had += running[study] * (until - self.since.0);
+            for (study, usage) in &mut self.usage {
+                *usage += running[study] * (until - self.updated_at.0);
                 if until == step_ends {
-                    *had -= *had * STEP_MILLIS / MEMORY_MILLIS;
+                    *usage -= *usage * STEP_MILLIS / DECAY_MILLIS;
                 }
             }
-            self.since = Moment(until);
+            self.updated_at = Timestamp(until);
         }
     }
 
     /// A study's recent slot time, in milliseconds.
-    pub(super) fn of(&self, study: StudyId) -> u64 {
-        self.had.get(&study).copied().unwrap_or_default()
+    pub(super) fn usage_of(&self, study: StudyId) -> u64 {
+        self.usage.get(&study).copied().unwrap_or_default()
     }
 }
 
@@ -125,7 +130,7 @@ mod tests {
     fn shares_of(claims: &[(usize, u32)], slots: usize) -> Vec<usize> {
         let claims = claims.iter().zip(0..);
         let claims = claims.map(|((demand, weight), id)| {
-            (StudyId(id), Claim { demand: *demand, weight: *weight, had: 0 })
+            (StudyId(id), Claim { demand: *demand, weight: *weight, usage: 0 })
         });
         shares(&claims.collect(), slots).into_values().collect()
     }
@@ -139,16 +144,16 @@ mod tests {
 
     /// The slot time that studies of these priorities get in ten minutes of units of one second.
     fn times(weights: &[u32], slots: usize) -> Vec<u64> {
-        let mut account = Account::since(Moment(0));
+        let mut tracker = UsageTracker::new(Timestamp(0));
         let mut times = vec![0; weights.len()];
         let mut running = BTreeMap::new();
         for second in 1..=600 {
-            let had = (0..weights.len() as u32).map(StudyId);
-            let had = had.map(|id| (id, running.get(&id).copied().unwrap_or_default()));
-            account.pass(Moment(second * 1_000), had);
+            let usage = (0..weights.len() as u32).map(StudyId);
+            let usage = usage.map(|id| (id, running.get(&id).copied().unwrap_or_default()));
+            tracker.advance(Timestamp(second * 1_000), usage);
             let claims = weights.iter().zip(0..).map(|(weight, id)| {
-                let had = account.of(StudyId(id));
-                (StudyId(id), Claim { demand: 99, weight: *weight, had })
+                let usage = tracker.usage_of(StudyId(id));
+                (StudyId(id), Claim { demand: 99, weight: *weight, usage })
             });
             running = shares(&claims.collect(), slots);
             for (time, slots) in times.iter_mut().zip(running.values()) {
@@ -159,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn studies_take_turns_where_slots_do_not_come_out_even() {
+    fn studies_take_turns_when_slots_do_not_divide_evenly() {
         for (studies, slots) in [(7, 4), (2, 3), (3, 1), (5, 8)] {
             let times = times(&vec![10; studies], slots);
             let least = times.iter().min().unwrap();
@@ -176,13 +181,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_does_not_depend_on_how_often_time_is_told() {
-        let pass = |moments: &[u64]| {
-            let mut account = Account::since(Moment(123));
-            for moment in moments {
-                account.pass(Moment(*moment), [(StudyId(1), 3)].into_iter());
+    fn usage_does_not_depend_on_the_update_frequency() {
+        let pass = |timestamps: &[u64]| {
+            let mut tracker = UsageTracker::new(Timestamp(123));
+            for timestamp in timestamps {
+                tracker.advance(Timestamp(*timestamp), [(StudyId(1), 3)].into_iter());
             }
-            account.of(StudyId(1))
+            tracker.usage_of(StudyId(1))
         };
         let often: Vec<u64> = (3..=1_400).map(|at| at * 50).collect();
         assert_eq!(pass(&[70_000]), pass(&often));
@@ -195,15 +200,15 @@ mod tests {
             let mut shares: BTreeMap<StudyId, usize> = claims.keys().map(|id| (*id, 0)).collect();
             for _ in 0..slots {
                 // Compare the fractions over a common denominator.
-                let all: u64 = claims.values().map(|it| u64::from(it.weight)).product();
+                let all: u64 = claims.values().map(|claim| u64::from(claim.weight)).product();
                 let key = |(study, claim): &(&StudyId, &Claim)| {
                     let has = shares[*study] as u64;
                     let part = all / u64::from(claim.weight);
                     let share = (has + 1) * part;
-                    let had = claim.had * part;
-                    if has == 0 { (0, had, share, **study) } else { (1, share, had, **study) }
+                    let usage = claim.usage * part;
+                    if has == 0 { (0, usage, share, **study) } else { (1, share, usage, **study) }
                 };
-                let wanting = claims.iter().filter(|(study, it)| shares[*study] < it.demand);
+                let wanting = claims.iter().filter(|(study, claim)| shares[*study] < claim.demand);
                 let Some((study, _)) = wanting.min_by_key(key) else { break };
                 *shares.get_mut(study).unwrap() += 1;
             }
@@ -214,7 +219,7 @@ mod tests {
             let claim = |at: u64| Claim {
                 demand: draw(at, 60) as usize,
                 weight: 1 + draw(at + 10, 100) as u32,
-                had: draw(at + 20, 5_000),
+                usage: draw(at + 20, 5_000),
             };
             let claims = (0..1 + draw(40, 6)).map(|at| (StudyId(at as u32), claim(at))).collect();
             let slots = draw(50, 90) as usize;

@@ -1,10 +1,12 @@
 //! Users who access a cluster through the dashboard or the REST API, without its secret.
 
-use crate::ids::{Digest, Moment};
+use crate::ids::{Digest, Timestamp};
 use minicbor::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+pub use crate::deprecated::cluster_user::*;
 
 /// A user's role. Each role includes the permissions of those before it.
 #[derive(
@@ -23,7 +25,7 @@ use std::fmt;
 )]
 #[serde(rename_all = "lowercase")]
 #[schemars(rename = "Rights")]
-pub enum Rights {
+pub enum UserRole {
     /// May view everything.
     #[n(0)]
     Viewer,
@@ -35,12 +37,12 @@ pub enum Rights {
     Admin,
 }
 
-impl fmt::Display for Rights {
+impl fmt::Display for UserRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Rights::Viewer => "viewer",
-            Rights::User => "user",
-            Rights::Admin => "admin",
+            UserRole::Viewer => "viewer",
+            UserRole::User => "user",
+            UserRole::Admin => "admin",
         })
     }
 }
@@ -50,11 +52,11 @@ impl fmt::Display for Rights {
 pub struct User {
     /// The role that the token grants.
     #[n(0)]
-    pub rights: Rights,
+    pub rights: UserRole,
     /// The token's hash. The token itself is not stored.
     #[n(1)]
     pub token: Digest,
     /// When the token expires.
     #[n(2)]
-    pub until: Moment,
+    pub until: Timestamp,
 }

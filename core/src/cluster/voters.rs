@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 /// The leader's view of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct NodeObservation {
     pub node: NodeId,
     /// How long it has been unresponsive; `None` if it is live.
     pub gone_millis: Option<u64>,
@@ -21,7 +21,7 @@ pub struct Seen {
 
 /// The inputs from which the leader decides who should vote.
 #[derive(Debug, Clone)]
-pub struct Polls<'a> {
+pub struct VoterPlanner<'a> {
     /// The leader itself.
     pub me: NodeId,
     /// The current voters.
@@ -29,7 +29,7 @@ pub struct Polls<'a> {
     /// The nodes that replicate the journal without voting.
     pub learners: &'a BTreeSet<NodeId>,
     /// All live nodes, and all voters.
-    pub seen: &'a [Seen],
+    pub seen: &'a [NodeObservation],
     /// The operators' promotions, demotions and removals.
     pub members: &'a Members,
     /// The target number of voters.
@@ -51,21 +51,25 @@ pub enum VoterChange {
     HandOver,
 }
 
-impl Polls<'_> {
+impl VoterPlanner<'_> {
     /// The next change that is needed and possible. `None` if none is needed, or none is possible
     /// now.
     pub fn next_change(&self) -> Option<VoterChange> {
         let chosen = self.choose();
         let new = |node: &&NodeId| !self.voters.contains(node);
-        if let Some(stranger) = chosen.iter().filter(new).find(|it| !self.learners.contains(it)) {
-            return Some(VoterChange::Follow(*stranger));
+        if let Some(candidate) =
+            chosen.iter().filter(new).find(|node| !self.learners.contains(node))
+        {
+            return Some(VoterChange::Follow(*candidate));
         }
         if chosen == *self.voters {
             return self.gone_learner().map(VoterChange::Forget);
         }
-        let ready = |node: &NodeId| self.voters.contains(node) || self.of(*node).caught_up;
-        let there = chosen.iter().filter(|node| self.of(**node).gone_millis.is_none()).count();
-        if !chosen.iter().all(ready) || there * 2 <= chosen.len() {
+        let ready =
+            |node: &NodeId| self.voters.contains(node) || self.observation_of(*node).caught_up;
+        let live_count =
+            chosen.iter().filter(|node| self.observation_of(**node).gone_millis.is_none()).count();
+        if !chosen.iter().all(ready) || live_count * 2 <= chosen.len() {
             return None;
         }
         if chosen.contains(&self.me) {
@@ -79,15 +83,16 @@ impl Polls<'_> {
 
     /// The set of nodes that should vote.
     fn choose(&self) -> BTreeSet<NodeId> {
-        let mut able: Vec<&Seen> = self.seen.iter().filter(|seen| self.may_vote(seen)).collect();
-        able.sort_by_key(|seen| self.rank(seen));
-        able.truncate(self.wanted as usize);
+        let mut eligible: Vec<&NodeObservation> =
+            self.seen.iter().filter(|seen| self.may_vote(seen)).collect();
+        eligible.sort_by_key(|seen| self.rank(seen));
+        eligible.truncate(self.wanted as usize);
         // An even number of voters tolerates no more failures than the odd number below it.
-        let grows = able.len() > self.voters.len();
-        if able.len().is_multiple_of(2) && grows && able.len() < self.wanted as usize {
-            able.pop();
+        let grows = eligible.len() > self.voters.len();
+        if eligible.len().is_multiple_of(2) && grows && eligible.len() < self.wanted as usize {
+            eligible.pop();
         }
-        let mut chosen: BTreeSet<NodeId> = able.into_iter().map(|seen| seen.node).collect();
+        let mut chosen: BTreeSet<NodeId> = eligible.into_iter().map(|seen| seen.node).collect();
         // A voter without a successor keeps its vote, or the cluster would tolerate fewer failures.
         let kept = self.voters.iter().filter(|node| !self.members.is_removed(**node));
         for node in kept {
@@ -99,16 +104,16 @@ impl Polls<'_> {
         chosen
     }
 
-    fn may_vote(&self, seen: &Seen) -> bool {
+    fn may_vote(&self, seen: &NodeObservation) -> bool {
         let votes = self.voters.contains(&seen.node);
-        let there = seen.gone_millis.is_none_or(|gone| votes && gone < self.patience_millis);
-        there && !self.members.is_removed(seen.node) && !seen.replaced && !seen.draining
+        let is_available = seen.gone_millis.is_none_or(|gone| votes && gone < self.patience_millis);
+        is_available && !self.members.is_removed(seen.node) && !seen.replaced && !seen.draining
     }
 
     /// The preference for a node as a voter, lowest first: promoted nodes, then current voters with
     /// the leader first, then those with most of the journal. Demoted nodes vote only if there are
     /// too few others.
-    fn rank(&self, seen: &Seen) -> impl Ord + use<> {
+    fn rank(&self, seen: &NodeObservation) -> impl Ord + use<> {
         (
             self.members.is_demoted(seen.node),
             !self.members.is_promoted(seen.node),
@@ -123,7 +128,7 @@ impl Polls<'_> {
 
     fn gone_learner(&self) -> Option<NodeId> {
         let gone = |node: &&NodeId| {
-            let seen = self.of(**node);
+            let seen = self.observation_of(**node);
             seen.replaced
                 || self.members.is_removed(**node)
                 || seen.gone_millis.is_some_and(|gone| gone >= self.patience_millis)
@@ -132,10 +137,16 @@ impl Polls<'_> {
     }
 
     /// The observation of a node. One that was never seen counts as permanently gone.
-    fn of(&self, node: NodeId) -> Seen {
+    fn observation_of(&self, node: NodeId) -> NodeObservation {
         let seen = self.seen.iter().find(|seen| seen.node == node).cloned();
         let gone_millis = Some(u64::MAX);
-        let never = Seen { node, gone_millis, replaced: false, draining: false, caught_up: false };
+        let never = NodeObservation {
+            node,
+            gone_millis,
+            replaced: false,
+            draining: false,
+            caught_up: false,
+        };
         seen.unwrap_or(never)
     }
 }

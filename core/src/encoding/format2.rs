@@ -110,7 +110,9 @@ impl<'a> Upgrade<'a> {
             Layout::Map(key, item) => {
                 let length = self.take()?;
                 self.output.map(length)?;
-                (0..length).flat_map(|_| [key, item]).try_for_each(|it| self.value(it, depth))
+                (0..length)
+                    .flat_map(|_| [key, item])
+                    .try_for_each(|layout| self.value(layout, depth))
             }
             Layout::Struct(fields) => {
                 self.output.array(fields.len() as u64)?;
@@ -172,7 +174,7 @@ impl<'a> Downgrade<'a> {
             Layout::Map(key, item) => {
                 let length = self.input.map()?.ok_or("map without a length")?;
                 self.put(length)?;
-                (0..length).flat_map(|_| [key, item]).try_for_each(|it| self.value(it))
+                (0..length).flat_map(|_| [key, item]).try_for_each(|layout| self.value(layout))
             }
             Layout::Struct(fields) => {
                 let length = self.array()?;

@@ -91,7 +91,7 @@ const RECORD: Layout = Enum(&[
 pub(super) const ENTRY: Layout = Struct(&[Uint, RECORD]);
 
 const ROLE: Layout = Enum(&[NO_FIELDS; 3]);
-const HAPPENING: Layout = Enum(&[
+const EVENT_KIND: Layout = Enum(&[
     &[Uint, Uint, Text],                        // NodeJoined
     &[Uint, Uint, Text, Enum(&[NO_FIELDS; 4])], // NodeLeft
     &[Text],                                    // NodeDrained
@@ -110,8 +110,8 @@ const HAPPENING: Layout = Enum(&[
     &[Text],                                    // StudyEnqueued
     &[Text],                                    // StudyLabelled
 ]);
-const DIARY_ENTRY: Layout =
-    Struct(&[Uint, Uint, HAPPENING, Optional(&Struct(&[Text, Text])), Uint]);
+const EVENT_LOG_ENTRY: Layout =
+    Struct(&[Uint, Uint, EVENT_KIND, Optional(&Struct(&[Text, Text])), Uint]);
 const LABEL: Layout = Struct(&[Text, Text, List(&Text), Bool, Map(&Uint, &Text)]);
 pub(super) const CLUSTER_RECORD: Layout = Enum(&[
     &[Uint, Uint, Optional(&Uint)],                    // Founded
@@ -122,14 +122,14 @@ pub(super) const CLUSTER_RECORD: Layout = Enum(&[
     &[Uint, Uint],                                     // Prioritised
     &[Uint, Enum(&[NO_FIELDS; 3])],                    // Wanted
     &[Uint],                                           // Removed
-    &[DIARY_ENTRY],                                    // Noted
+    &[EVENT_LOG_ENTRY],                                // Noted
     &[Text, Optional(&Struct(&[ROLE, Digest, Uint]))], // UserSet
     &[Uint, LABEL],                                    // Labelled
     &[Uint, Uint],                                     // Told
 ]);
 
-const TRY: Layout = Struct(&[SLOT, UNIT, FENCE, Optional(&Digest)]);
-pub(super) const UNIT_NOTE: Layout = Struct(&[Uint, TRY]);
+const ATTEMPT: Layout = Struct(&[SLOT, UNIT, FENCE, Optional(&Digest)]);
+pub(super) const UNIT_NOTE: Layout = Struct(&[Uint, ATTEMPT]);
 pub(super) const EVENT: Layout = Enum(&[
     &[Uint, Uint, Struct(&[Uint, Map(&Uint, &Uint), Bool])], // NodeJoined
     &[Uint],                                                 // NodeSuspected
@@ -138,9 +138,9 @@ pub(super) const EVENT: Layout = Enum(&[
     &[Uint, Uint],                                           // NodeLeft
     &[SLOT],                                                 // SlotLost
     &[Uint, Digest],                                         // StateStored
-    &[TRY],                                                  // UnitRunning
-    &[TRY, OUTPUT],                                          // UnitFinished
-    &[TRY, FAILURE],                                         // UnitFailed
+    &[ATTEMPT],                                              // UnitRunning
+    &[ATTEMPT, OUTPUT],                                      // UnitFinished
+    &[ATTEMPT, FAILURE],                                     // UnitFailed
     &[Uint],                                                 // Appended
     &[],                                                     // PauseRequested
     &[],                                                     // ResumeRequested
@@ -150,11 +150,11 @@ pub(super) const EVENT: Layout = Enum(&[
     &[],                                                     // Ticked
 ]);
 
-const START: Layout = Struct(&[TRY, Optional(&Uint), CONFIG, Bool]);
-const ORDER: Layout = Enum(&[
+const START: Layout = Struct(&[ATTEMPT, Optional(&Uint), CONFIG, Bool]);
+const LEADER_MESSAGE: Layout = Enum(&[
     &[],                                // Report
     &[Uint, START, List(&Uint), Uint],  // Start
-    &[Uint, TRY],                       // Stop
+    &[Uint, ATTEMPT],                   // Stop
     &[Digest, List(&Uint), Bool, Bool], // Copy
     &[Digest, Uint],                    // Release
     &[],                                // Drain
@@ -163,7 +163,7 @@ const ORDER: Layout = Enum(&[
 const HELD: Layout = List(&Struct(&[Digest, Uint]));
 const REPORT: Layout =
     Struct(&[Uint, Uint, Text, Uint, Digest, Uint, HELD, Bool, List(&Struct(&[Uint, EVENT]))]);
-const NEWS: Layout = Enum(&[
+const NODE_MESSAGE: Layout = Enum(&[
     &[REPORT, Bool],                 // Report
     &[HELD, Bool],                   // Holds
     &[Uint, EVENT, Optional(&Uint)], // Told
@@ -173,4 +173,5 @@ const NEWS: Layout = Enum(&[
     &[],                             // WantsToDrain
     &[Uint],                         // Beat
 ]);
-pub(super) const LETTER: Layout = Enum(&[&[Uint, ORDER], &[Uint, Uint], &[Uint, NEWS]]);
+pub(super) const MESSAGE: Layout =
+    Enum(&[&[Uint, LEADER_MESSAGE], &[Uint, Uint], &[Uint, NODE_MESSAGE]]);

@@ -2,20 +2,20 @@
 //! on a second node. The first result counts, and the other attempt is cancelled. The race also
 //! distinguishes a slow node from an expensive trial.
 
-use super::costs::Kind;
+use super::costs::UnitKind;
 use super::running::Assignment;
-use super::{Command, Engine, Event, Try};
+use super::{Command, Engine, Event, UnitAttempt};
 use crate::deadlines::Deadlines;
 use crate::hop;
-use crate::ids::{Moment, NodeId, SlotId, TrialId};
-use crate::unit::{Failure, Output};
+use crate::ids::{NodeId, SlotId, Timestamp, TrialId};
+use crate::unit::{Failure, UnitOutput};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A unit is overdue after this many times its expected duration, and not before this many
 /// milliseconds. Each backup that does not win doubles both for that node.
-const PATIENCE: f64 = 2.0;
-const PATIENCE_MILLIS_MIN: f64 = 1_000.0;
-const DOUBLINGS_MAX: u32 = 10;
+const OVERDUE_FACTOR: f64 = 2.0;
+const OVERDUE_MILLIS_MIN: f64 = 1_000.0;
+const BACKOFF_DOUBLINGS_MAX: u32 = 10;
 
 /// How many holders are considered for a backup.
 const HOLDERS_MAX: usize = 64;
@@ -30,7 +30,7 @@ pub(super) struct Backups {
     overdue: BTreeSet<SlotId>,
     /// For each trial with a backup, the slot of the original.
     origins: BTreeMap<TrialId, SlotId>,
-    in_vain: BTreeMap<NodeId, u32>,
+    lost_races: BTreeMap<NodeId, u32>,
 }
 
 impl Backups {
@@ -46,36 +46,37 @@ impl Engine {
     /// Sets the time at which the unit of a slot gets a backup.
     pub(super) fn watch_unit(&mut self, slot: SlotId) {
         self.backups.forget(slot);
-        let input = self.running.get(slot).and_then(|it| it.attempt.input);
+        let input = self.running.get(slot).and_then(|assignment| assignment.attempt.input);
         if input.is_none_or(|state| self.knows_copy(slot.node, &state)) {
             self.running.mark_loaded(slot, self.now);
         }
         let spec = &self.study.creation.spec;
-        let may_race = |it: &&Assignment| {
+        let may_race = |assignment: &&Assignment| {
             // A program's validation only reads what its epoch has reported.
-            let is_trivial = spec.workload().keeps_slots() && it.kind == Kind::Validation;
-            let has_backup = self.running.backup_of(it.attempt.unit.trial).is_some();
+            let is_trivial =
+                spec.workload().keeps_slots() && assignment.kind == UnitKind::Validation;
+            let has_backup = self.running.backup_of(assignment.attempt.unit.trial).is_some();
             spec.speculates()
                 && self.view.len() > 1
-                && !(self.is_suspect(it.attempt.unit.trial) || is_trivial || has_backup)
+                && !(self.is_suspect(assignment.attempt.unit.trial) || is_trivial || has_backup)
         };
         let Some(unit) = self.running.get(slot).filter(may_race) else { return };
         let Some(loaded) = unit.loaded else { return };
-        let Some(expected) = self.costs.elsewhere(&unit.attempt, unit.kind) else {
+        let Some(expected) = self.costs.expected_elsewhere(&unit.attempt, unit.kind) else {
             self.backups.unwatched.insert(slot);
             return;
         };
-        let in_vain = self.backups.in_vain.get(&slot.node).copied().unwrap_or(0);
+        let lost_races = self.backups.lost_races.get(&slot.node).copied().unwrap_or(0);
         // A backup that replays earlier epochs costs more.
         let expected = if self.replays(&unit.attempt) { 2.0 * expected } else { expected };
-        let patience = match self.exclusions.is_slow(slot.node) && in_vain == 0 {
+        let timeout = match self.exclusions.is_slow(slot.node) && lost_races == 0 {
             true => 0.0,
             false => {
-                (PATIENCE * (expected + self.costs.delay())).max(PATIENCE_MILLIS_MIN)
-                    * f64::from(1 << in_vain)
+                (OVERDUE_FACTOR * (expected + self.costs.delay())).max(OVERDUE_MILLIS_MIN)
+                    * f64::from(1 << lost_races)
             }
         };
-        let due = Moment(loaded.0.saturating_add(patience as u64));
+        let due = Timestamp(loaded.0.saturating_add(timeout as u64));
         if due <= self.now {
             self.backups.overdue.insert(slot);
         } else {
@@ -102,7 +103,10 @@ impl Engine {
             if self.slots_held() >= self.bounds.units_max {
                 return;
             }
-            let Some(original) = self.running.get(origin).map(|it| it.attempt) else { continue };
+            let Some(original) = self.running.get(origin).map(|assignment| assignment.attempt)
+            else {
+                continue;
+            };
             let trial = original.unit.trial;
             let step = original.unit.step;
             let holders = self.view.holders(step).take(HOLDERS_MAX).filter(|node| {
@@ -119,8 +123,8 @@ impl Engine {
             self.watch_unit(origin);
             if self.backups.overdue.remove(&origin) {
                 self.backups.origins.insert(trial, origin);
-                self.planner.occupy(slot, self.costs.on(trial, slot.node), self.now);
-                self.launch(hop::Assignment { slot, trial, step }, Kind::Cold);
+                self.planner.occupy(slot, self.costs.millis_on(trial, slot.node), self.now);
+                self.launch(hop::Assignment { slot, trial, step }, UnitKind::Cold);
             }
         }
     }
@@ -128,16 +132,17 @@ impl Engine {
     /// Cancels the backups that have lost, and notes which units have become overdue.
     pub(super) fn review_backups(&mut self) {
         for (trial, origin) in self.backups.origins.clone() {
-            let backup = self.running.backup_of(trial).map(|it| it.attempt);
-            if backup.is_some_and(|backup| self.is_open() && self.is_racing(&backup, origin)) {
+            let backup = self.running.backup_of(trial).map(|assignment| assignment.attempt);
+            if backup.is_some_and(|backup| self.accepts_units() && self.is_racing(&backup, origin))
+            {
                 continue;
             }
             if let Some(backup) = backup {
                 self.cancel(backup);
             }
             self.backups.origins.remove(&trial);
-            let in_vain = self.backups.in_vain.entry(origin.node).or_default();
-            *in_vain = (*in_vain + 1).min(DOUBLINGS_MAX);
+            let lost_races = self.backups.lost_races.entry(origin.node).or_default();
+            *lost_races = (*lost_races + 1).min(BACKOFF_DOUBLINGS_MAX);
             self.watch_units_on(origin.node);
         }
         while let Some(slot) = self.backups.due.pop_due(self.now) {
@@ -146,41 +151,45 @@ impl Engine {
     }
 
     /// The attempt that a backup can still beat.
-    fn original_of(&self, backup: &Try) -> Option<Assignment> {
+    fn original_of(&self, backup: &UnitAttempt) -> Option<Assignment> {
         let original = self.running.get(self.running.slot_of(backup.unit.trial)?).copied();
-        original.filter(|it| (it.attempt.unit, it.attempt.input) == (backup.unit, backup.input))
+        original.filter(|assignment| {
+            (assignment.attempt.unit, assignment.attempt.input) == (backup.unit, backup.input)
+        })
     }
 
     /// A backup that must replay earlier epochs runs on after the original has finished the unit. It
     /// might otherwise lose every race, however slow the original's node is.
-    fn is_racing(&self, backup: &Try, origin: SlotId) -> bool {
+    fn is_racing(&self, backup: &UnitAttempt, origin: SlotId) -> bool {
         let trial = backup.unit.trial;
         let stays =
             self.running.slot_of(trial) == Some(origin) || self.residents.on(origin) == Some(trial);
         self.original_of(backup).is_some() || (stays && self.replays(backup))
     }
 
-    fn replays(&self, attempt: &Try) -> bool {
+    fn replays(&self, attempt: &UnitAttempt) -> bool {
         let trial = self.study.trial(attempt.unit.trial);
         self.study.creation.spec.workload().keeps_slots()
             && attempt.input.is_some()
             && trial.is_some_and(|trial| !trial.resumable)
     }
 
-    pub(super) fn is_backup(&self, attempt: &Try) -> bool {
-        self.running.backup_of(attempt.unit.trial).is_some_and(|it| it.attempt == *attempt)
+    pub(super) fn is_backup(&self, attempt: &UnitAttempt) -> bool {
+        self.running
+            .backup_of(attempt.unit.trial)
+            .is_some_and(|assignment| assignment.attempt == *attempt)
     }
 
     /// Handles a backup's result. Returns whether it has won and replaced the original.
-    pub(super) fn backup_finished(&mut self, backup: &Try, output: &Output) -> bool {
+    pub(super) fn backup_finished(&mut self, backup: &UnitAttempt, output: &UnitOutput) -> bool {
         let id = backup.unit.trial;
         let origin = self.backups.origins[&id];
         let trial = &self.study.trials[id.0 as usize];
-        let epochs = trial.last_epoch().0.saturating_sub(trial.born().0).max(1);
+        let epochs = trial.last_epoch().0.saturating_sub(trial.start_epoch().0).max(1);
         let epoch_millis = trial.compute_millis as f64 / f64::from(epochs);
         let replayed = |epochs: u32| epoch_millis * f64::from(epochs);
-        let own_epochs = backup.unit.epoch.0.saturating_sub(trial.born().0);
-        let is_valid = self.objection_to(backup, output).is_none();
+        let own_epochs = backup.unit.epoch.0.saturating_sub(trial.start_epoch().0);
+        let is_valid = self.failure_in(backup, output).is_none();
         let Some(original) = self.original_of(backup).filter(|_| is_valid) else {
             if is_valid {
                 let millis = replayed(own_epochs);
@@ -191,20 +200,20 @@ impl Engine {
         };
         // The original is unfinished, and is assumed to be halfway.
         let elapsed = self.now.millis_since(original.loaded.unwrap_or(self.now)) as f64;
-        let before = if self.replays(backup) { replayed(own_epochs - 1) } else { 0.0 };
-        let usual = self.costs.elsewhere(&original.attempt, original.kind).unwrap_or(0.0);
+        let replay_millis = if self.replays(backup) { replayed(own_epochs - 1) } else { 0.0 };
+        let usual = self.costs.expected_elsewhere(&original.attempt, original.kind).unwrap_or(0.0);
         let delay = self.costs.delay();
-        let here = (output.millis as f64).max(usual) + delay;
-        self.costs.observe_race(origin.node, before + 2.0 * elapsed, here, elapsed);
-        self.backups.in_vain.remove(&origin.node);
+        let backup_millis = (output.millis as f64).max(usual) + delay;
+        self.costs.observe_race(origin.node, replay_millis + 2.0 * elapsed, backup_millis, elapsed);
+        self.backups.lost_races.remove(&origin.node);
         self.cancel(original.attempt);
         self.promote_backup(&original.attempt)
     }
 
     /// Ignores a backup's failure unless it is a node fault: the original will report any other
     /// error itself.
-    pub(super) fn backup_failed(&mut self, backup: &Try, failure: Failure) {
-        self.take_back(backup.slot);
+    pub(super) fn backup_failed(&mut self, backup: &UnitAttempt, failure: Failure) {
+        self.reclaim_slot(backup.slot);
         if matches!(
             failure,
             Failure::StorageFull(_) | Failure::StorageBroken(_) | Failure::DataUnusable(_)
@@ -214,10 +223,11 @@ impl Engine {
     }
 
     /// Replaces a lost attempt with its backup. Returns false if there is none.
-    pub(super) fn promote_backup(&mut self, gone: &Try) -> bool {
-        let trial = gone.unit.trial;
-        let backup = self.running.backup_of(trial).map(|it| it.attempt);
-        let Some(backup) = backup.filter(|it| (it.unit, it.input) == (gone.unit, gone.input))
+    pub(super) fn promote_backup(&mut self, lost: &UnitAttempt) -> bool {
+        let trial = lost.unit.trial;
+        let backup = self.running.backup_of(trial).map(|assignment| assignment.attempt);
+        let Some(backup) =
+            backup.filter(|candidate| (candidate.unit, candidate.input) == (lost.unit, lost.input))
         else {
             return false;
         };
@@ -229,8 +239,8 @@ impl Engine {
     }
 
     /// Frees the slot of an attempt whose result will not count, and stops it.
-    fn cancel(&mut self, attempt: Try) {
-        self.take_back(attempt.slot);
+    fn cancel(&mut self, attempt: UnitAttempt) {
+        self.reclaim_slot(attempt.slot);
         self.audit(|auditor| auditor.observe_event(&Event::SlotLost(attempt.slot)));
         self.commands.push_back(Command::StopUnit(attempt));
     }

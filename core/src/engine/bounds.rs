@@ -1,8 +1,8 @@
 //! The engine's interface to the coordinator: the limits that it gets in a shared cluster, and its
 //! demand for slots and checkpoint copies.
 
-use super::{Engine, Try};
-use crate::ids::{Digest, Moment, NodeId, SlotId, TrialId};
+use super::{Engine, UnitAttempt};
+use crate::ids::{Digest, NodeId, SlotId, Timestamp, TrialId};
 use crate::program::GRACE_SECONDS;
 use crate::study::{Phase, Study};
 use crate::trial::Checkpoint;
@@ -28,7 +28,7 @@ impl Default for Bounds {
 
 /// A checkpoint that should be replicated to a second node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct StateToCopy {
+pub struct CheckpointToCopy {
     /// The checkpoint's digest.
     pub state: Digest,
     /// The node that needs it next, if known.
@@ -43,11 +43,11 @@ pub struct StateToCopy {
 pub const LARGE_STATE_BYTES: u64 = 4 << 20;
 
 /// How much unreplicated training a trial with large checkpoints may risk, in milliseconds.
-const AT_STAKE_MILLIS: f64 = 600_000.0;
+const UNREPLICATED_MILLIS_MAX: f64 = 600_000.0;
 
-impl StateToCopy {
+impl CheckpointToCopy {
     /// A checkpoint that must not be lost.
-    pub(crate) fn lasting(state: Digest) -> Self {
+    pub(crate) fn durable(state: Digest) -> Self {
         Self { state, home: None, durable: true, only_hops: false }
     }
 }
@@ -56,7 +56,7 @@ impl Engine {
     /// Sets how many nodes hold the study's data, including those that have not joined yet. Nodes
     /// report their checkpoints on joining, so an unreported checkpoint is treated as absent.
     pub fn expect_nodes(&mut self, nodes: usize) {
-        self.checkpoints.expected = Some(nodes);
+        self.checkpoints.expected_nodes = Some(nodes);
     }
 
     /// A checkpoint is safe only once this node has it.
@@ -70,12 +70,12 @@ impl Engine {
     }
 
     /// Notes that a unit of another study has taken or freed a slot.
-    pub fn slot_taken(&mut self, slot: SlotId, taken: bool, now: Moment) {
+    pub fn slot_taken(&mut self, slot: SlotId, taken: bool, now: Timestamp) {
         self.now = self.now.max(now);
         if taken {
             self.loaded.remove(slot);
             // How long another study's unit takes is not known here.
-            self.planner.occupy(slot, self.costs.any(), self.now);
+            self.planner.occupy(slot, self.costs.average_millis(), self.now);
         } else if !self.loaded.contains(slot) {
             self.with_planner(|planner, situation| planner.release(slot, situation));
         }
@@ -87,7 +87,7 @@ impl Engine {
     }
 
     /// Starts as many units as the bounds allow.
-    pub fn reconsider(&mut self, now: Moment) {
+    pub fn reconsider(&mut self, now: Timestamp) {
         self.now = self.now.max(now);
         self.advance();
         self.flush();
@@ -101,61 +101,63 @@ impl Engine {
     /// How many units could run with unlimited slots: the active trials, plus those still to be
     /// proposed.
     pub fn demand(&self) -> usize {
-        if self.study.phase != Phase::Running || self.cancelled || self.pausing.is_some() {
+        if self.study.phase != Phase::Running || self.cancelled || self.pending_pause.is_some() {
             return self.running.len();
         }
-        let left = self.study.trials_max() - self.study.trials.len() as u64;
-        let proposable = if self.exhausted { 0 } else { left as usize };
-        self.under_way.len().saturating_add(proposable)
+        let remaining = self.study.trials_max() - self.study.trials.len() as u64;
+        let proposable = if self.exhausted { 0 } else { remaining as usize };
+        self.active_trials.len().saturating_add(proposable)
     }
 
     /// The checkpoints that trials may resume from, and the best one, each with the node that will
     /// need it.
-    pub fn states_to_copy(&self) -> Vec<StateToCopy> {
-        let trials = self.under_way.trials().flat_map(|trial| self.states_of(trial));
-        let top = self.study.top.iter().flat_map(|trial| self.states_of(*trial));
-        trials.chain(top).chain(self.best_state()).collect()
+    pub fn states_to_copy(&self) -> Vec<CheckpointToCopy> {
+        let trials = self.active_trials.trials().flat_map(|trial| self.checkpoints_of(trial));
+        let top = self.study.top.iter().flat_map(|trial| self.checkpoints_of(*trial));
+        trials.chain(top).chain(self.best_checkpoint()).collect()
     }
 
     /// Like [`Self::states_to_copy`], but only for the trials that have changed since the last
     /// call, and the best checkpoint. Does not cover changes caused by nodes joining or leaving.
-    pub fn changed_states_to_copy(&mut self) -> Vec<StateToCopy> {
+    pub fn changed_states_to_copy(&mut self) -> Vec<CheckpointToCopy> {
         let changed = self.checkpoints.take_changed();
-        let best = self.best_state().filter(|best| self.checkpoints.is_news(best.state));
-        changed.into_iter().flat_map(|trial| self.states_of(trial)).chain(best).collect()
+        let best =
+            self.best_checkpoint().filter(|best| self.checkpoints.mark_best_reported(best.state));
+        changed.into_iter().flat_map(|trial| self.checkpoints_of(trial)).chain(best).collect()
     }
 
     /// Notes that copying this checkpoint failed, so that it is listed again.
     pub fn copy_failed(&mut self, state: &Digest) {
-        self.checkpoints.state_changed(state);
+        self.checkpoints.mark_copies_changed(state);
     }
 
-    fn best_state(&self) -> Option<StateToCopy> {
+    fn best_checkpoint(&self) -> Option<CheckpointToCopy> {
         let best = self.study.best().map(|(_, best)| best.state);
-        best.map(StateToCopy::lasting)
+        best.map(CheckpointToCopy::durable)
     }
 
-    fn states_of(&self, id: TrialId) -> Vec<StateToCopy> {
+    fn checkpoints_of(&self, id: TrialId) -> Vec<CheckpointToCopy> {
         let trial = self.study.trial(id).filter(|trial| trial.kept_best.is_some());
         let kept = trial.into_iter().flat_map(|trial| trial.lasting());
-        let mut states = self.restart_states_of(id);
+        let mut states = self.restart_checkpoints_of(id);
         for state in kept.map(|checkpoint| checkpoint.state) {
-            if states.iter().all(|known| known.state != state) {
-                states.push(StateToCopy::lasting(state));
+            if states.iter().all(|listed| listed.state != state) {
+                states.push(CheckpointToCopy::durable(state));
             }
         }
         states
     }
 
-    fn restart_states_of(&self, id: TrialId) -> Vec<StateToCopy> {
+    fn restart_checkpoints_of(&self, id: TrialId) -> Vec<CheckpointToCopy> {
         let trial = self.study.trial(id).filter(|trial| trial.end.is_none());
         let Some((trial, (newest, older))) =
             trial.and_then(|trial| Some((trial, trial.checkpoints.split_last()?)))
         else {
             return Vec::new();
         };
-        let interval = (AT_STAKE_MILLIS / self.costs.of(id)).ceil().max(1.0) as u32;
-        let to_copy = |checkpoint: &Checkpoint, home| StateToCopy {
+        let interval =
+            (UNREPLICATED_MILLIS_MAX / self.costs.trial_millis(id)).ceil().max(1.0) as u32;
+        let to_copy = |checkpoint: &Checkpoint, home| CheckpointToCopy {
             state: checkpoint.state,
             home,
             durable: self.closes_epoch(checkpoint),
@@ -189,14 +191,16 @@ impl Engine {
     }
 
     /// How long this attempt may make no progress before it counts as hung, in milliseconds.
-    pub fn patience_millis(&self, attempt: &Try) -> u64 {
-        let most = u64::from(self.study.creation.spec.budget.stall_seconds) * 1000;
+    pub fn stall_timeout_millis(&self, attempt: &UnitAttempt) -> u64 {
+        let limit = u64::from(self.study.creation.spec.budget.stall_seconds) * 1000;
         if let Some(program) = &self.study.creation.spec.program {
             // Epochs say nothing about imports or downloads, and the node ends a stalled program itself.
             let grace = program.grace_seconds.unwrap_or(GRACE_SECONDS);
-            return most + (u64::from(grace) + 60) * 1000;
+            return limit + (u64::from(grace) + 60) * 1000;
         }
-        self.costs.patience(attempt.unit.trial, attempt.slot.node).map_or(most, |it| it.min(most))
+        self.costs
+            .stall_timeout(attempt.unit.trial, attempt.slot.node)
+            .map_or(limit, |timeout| timeout.min(limit))
     }
 
     /// Whether the study is paused or has ended, and all its records are durable.

@@ -3,7 +3,7 @@
 
 use super::retention::Retention;
 use crate::ids::{Digest, NodeId, Seq, TrialId};
-use crate::membership::View;
+use crate::membership::ClusterView;
 use crate::study::Study;
 use crate::trial::Checkpoint;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -21,9 +21,9 @@ pub(super) struct Checkpoints {
     /// Trials whose checkpoints may need new copies since the coordinator last polled.
     changed: BTreeSet<TrialId>,
     /// The best checkpoint, if it has been reported to the coordinator.
-    told_best: Option<Digest>,
+    reported_best: Option<Digest>,
     /// The expected number of nodes, if known.
-    pub(super) expected: Option<usize>,
+    pub(super) expected_nodes: Option<usize>,
     /// The archive node, if there is one.
     pub(super) archive: Option<NodeId>,
 }
@@ -36,14 +36,14 @@ impl Checkpoints {
             releases: VecDeque::new(),
             abandoned: Vec::new(),
             changed: BTreeSet::new(),
-            told_best: None,
-            expected: None,
+            reported_best: None,
+            expected_nodes: None,
             archive: None,
         }
     }
 
     /// Notes a change of a trial or of its placement.
-    pub(super) fn changed(&mut self, trial: TrialId) {
+    pub(super) fn mark_changed(&mut self, trial: TrialId) {
         self.changed.insert(trial);
     }
 
@@ -52,27 +52,27 @@ impl Checkpoints {
     }
 
     /// Notes a change in the locations of a checkpoint.
-    pub(super) fn state_changed(&mut self, state: &Digest) {
+    pub(super) fn mark_copies_changed(&mut self, state: &Digest) {
         self.changed.extend(self.retention.owners(state));
-        self.told_best.take_if(|best| best == state);
+        self.reported_best.take_if(|best| best == state);
     }
 
     /// Marks the best checkpoint as reported. Returns whether it is new.
-    pub(super) fn is_news(&mut self, best: Digest) -> bool {
-        self.told_best.replace(best) != Some(best)
+    pub(super) fn mark_best_reported(&mut self, best: Digest) -> bool {
+        self.reported_best.replace(best) != Some(best)
     }
 
     /// Notes a copy on a node if the checkpoint is needed, and returns whether it is.
-    pub(super) fn stored(&mut self, node: NodeId, state: Digest) -> bool {
+    pub(super) fn add_copy_if_needed(&mut self, node: NodeId, state: Digest) -> bool {
         let kept = self.retention.keeps(&state);
         if kept {
-            self.made(node, state);
+            self.add_copy(node, state);
         }
         kept
     }
 
     /// Notes a copy on a node, also of a checkpoint that is about to be committed.
-    pub(super) fn made(&mut self, node: NodeId, state: Digest) {
+    pub(super) fn add_copy(&mut self, node: NodeId, state: Digest) {
         self.copies.entry(state).or_default().insert(node);
     }
 
@@ -83,15 +83,15 @@ impl Checkpoints {
     }
 
     /// Updates retention after the record `seq` has changed `trial`.
-    pub(super) fn update(&mut self, study: &Study, trial: TrialId, seq: Seq, view: &View) {
-        let released = self.let_go(study, trial, view);
+    pub(super) fn update(&mut self, study: &Study, trial: TrialId, seq: Seq, view: &ClusterView) {
+        let released = self.update_retention(study, trial, view);
         self.releases.extend(released.into_iter().map(|state| (seq, state)));
     }
 
     /// Stops keeping checkpoints that only a larger budget would need. Those of ended trials are
     /// released once the record `seq` is durable.
-    pub(super) fn make_room(&mut self, study: &Study, seq: Seq, view: &View) {
-        self.retention.make_room();
+    pub(super) fn free_space(&mut self, study: &Study, seq: Seq, view: &ClusterView) {
+        self.retention.free_space();
         let ended = study.trials.iter().filter(|trial| trial.end.is_some());
         for trial in ended {
             self.update(study, trial.id, seq, view);
@@ -100,20 +100,25 @@ impl Checkpoints {
 
     /// Updates retention after a rollback. The abandoned checkpoints are about to be recomputed bit
     /// for bit, so they are not released: a release could delete the new copy.
-    pub(super) fn roll_back(&mut self, study: &Study, trial: TrialId, view: &View) {
-        let abandoned = self.let_go(study, trial, view);
+    pub(super) fn roll_back(&mut self, study: &Study, trial: TrialId, view: &ClusterView) {
+        let abandoned = self.update_retention(study, trial, view);
         self.abandoned.extend(abandoned);
     }
 
-    fn let_go(&mut self, study: &Study, trial: TrialId, view: &View) -> Vec<Digest> {
+    fn update_retention(
+        &mut self,
+        study: &Study,
+        trial: TrialId,
+        view: &ClusterView,
+    ) -> Vec<Digest> {
         // The number of copies that makes a checkpoint safe.
-        let safe = view.len().max(self.expected.unwrap_or(1)).clamp(1, 2);
+        let copies_min = view.len().max(self.expected_nodes.unwrap_or(1)).clamp(1, 2);
         let copies = &self.copies;
         let archive = self.archive;
         let is_safe = |checkpoint: &Checkpoint| {
             copies.get(&checkpoint.state).is_some_and(|nodes| match archive {
                 Some(archive) => nodes.contains(&archive),
-                None => nodes.len() >= safe,
+                None => nodes.len() >= copies_min,
             })
         };
         self.retention.update(study, trial, is_safe)
@@ -162,12 +167,12 @@ impl Checkpoints {
     }
 
     /// Whether a node is known to have it.
-    pub(super) fn is_told_of(&self, state: &Digest) -> bool {
+    pub(super) fn has_known_copy(&self, state: &Digest) -> bool {
         self.copies.get(state).is_some_and(|nodes| !nodes.is_empty())
     }
 
     /// A live node that has a needed checkpoint: its producer if possible, else a node with a copy.
-    pub(super) fn locate(&self, checkpoint: &Checkpoint, view: &View) -> Option<NodeId> {
+    pub(super) fn locate(&self, checkpoint: &Checkpoint, view: &ClusterView) -> Option<NodeId> {
         let copies = self.copies.get(&checkpoint.state).into_iter().flatten().copied();
         let mut nodes = std::iter::once(checkpoint.node).chain(copies);
         nodes.find(|node| view.node(*node).is_some())

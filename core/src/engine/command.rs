@@ -1,9 +1,9 @@
 //! The engine's outputs.
 
-use super::event::Try;
+use super::event::UnitAttempt;
 use crate::ids::{Digest, NodeId, Seq};
 use crate::program::History;
-use crate::record::Entry;
+use crate::record::JournalEntry;
 use crate::value::Config;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
@@ -16,13 +16,13 @@ pub enum Command {
         /// The sequence number of the first entry.
         first: Seq,
         /// The records, in order; durable together or not at all.
-        entries: Vec<Entry>,
+        entries: Vec<JournalEntry>,
     },
     /// Start a unit.
     StartUnit(Start),
     /// Stop this unit between two batches: its result would no longer count. If the unit has
     /// finished, stop the process that it has left in its slot.
-    StopUnit(Try),
+    StopUnit(UnitAttempt),
     /// This checkpoint is no longer needed.
     ReleaseState(Digest),
     /// The study has ended or is paused, its journal is durable, and no unit is running.
@@ -34,7 +34,7 @@ pub enum Command {
 pub struct Start {
     /// The unit, its slot, its fence and its input checkpoint.
     #[n(0)]
-    pub attempt: Try,
+    pub attempt: UnitAttempt,
     /// A live node that has the input checkpoint; `None` for an untrained model.
     #[n(1)]
     pub source: Option<NodeId>,

@@ -4,13 +4,13 @@
 use super::Engine;
 use crate::deadlines::Deadlines;
 use crate::hop::Assignment;
-use crate::ids::{Moment, NodeId, TrialId};
-use crate::membership::Standing;
+use crate::ids::{NodeId, Timestamp, TrialId};
+use crate::membership::NodeStatus;
 use crate::unit::Unit;
 use std::collections::BTreeSet;
 
 /// How long a failed unit waits for a second holder of its data to report, in milliseconds.
-const HOLDER_MILLIS: u64 = 10_000;
+const HOLDER_WAIT_MILLIS: u64 = 10_000;
 
 /// The trials whose errors are to be confirmed.
 #[derive(Debug, Default)]
@@ -27,20 +27,20 @@ impl Engine {
         let trial = self.study.trial(trial)?;
         let (unit, nodes) = trial.failed_on.as_ref()?;
         // After a rollback, other units come first.
-        let is_next = trial.objection(unit, self.study.partitions()).is_none()
+        let is_next = trial.rejection_reason(unit, self.study.partitions()).is_none()
             && self.study.open_steps(trial).contains(&unit.step);
         is_next.then_some((*unit, nodes))
     }
 
     /// The nodes that could give a second opinion on a unit, now or soon.
     fn witnesses(&self, unit: Unit) -> impl Iterator<Item = NodeId> {
-        let able = self.view.nodes().filter(move |(id, node)| {
-            matches!(node.standing, Standing::Alive | Standing::Suspected)
+        let eligible = self.view.nodes().filter(move |(id, node)| {
+            matches!(node.standing, NodeStatus::Alive | NodeStatus::Suspected)
                 && node.offer.slots > 0
                 && node.offer.rank(unit.step).is_some()
                 && !self.study.health.is_quarantined(*id)
         });
-        able.map(|(id, _)| id)
+        eligible.map(|(id, _)| id)
     }
 
     /// Whether the trial's next attempt must avoid the nodes on which it has failed.
@@ -65,11 +65,11 @@ impl Engine {
             return false;
         }
         // After an election or a submission, the other holders may not have reported yet.
-        let expected = self.checkpoints.expected.unwrap_or(1);
+        let expected = self.checkpoints.expected_nodes.unwrap_or(1);
         let is_first = self.study.trial(trial).is_some_and(|trial| trial.failures() == 1);
         let waits = is_first && expected > 1 && self.view.holders_len(unit.step) < 2;
         if waits {
-            self.confirmations.held.set(trial, Moment(self.now.0 + HOLDER_MILLIS));
+            self.confirmations.held.set(trial, Timestamp(self.now.0 + HOLDER_WAIT_MILLIS));
         }
         !waits
     }
@@ -80,7 +80,7 @@ impl Engine {
             let errors = self.errors_of(id).filter(|_| self.needs_witness(id) && self.can_load(id));
             let Some((unit, failed)) = errors else {
                 self.confirmations.ready.remove(&id);
-                self.line_up(id);
+                self.queue_trial(id);
                 continue;
             };
             let nodes = self.witnesses(unit).filter(|node| !failed.contains(node));
@@ -96,7 +96,7 @@ impl Engine {
             }
             if let Some(slot) = idle(self).filter(|_| self.slots_held() < self.bounds.units_max) {
                 self.confirmations.ready.remove(&id);
-                self.planner.occupy(slot, self.costs.on(id, slot.node), self.now);
+                self.planner.occupy(slot, self.costs.millis_on(id, slot.node), self.now);
                 self.start(Assignment { slot, trial: id, step: unit.step });
             }
         }

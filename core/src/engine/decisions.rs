@@ -1,17 +1,17 @@
 //! Verifies a journal by replay: recomputes every decision from the results that were known at the
 //! time, and compares it with the recorded one.
 
-use super::suggestions::{Next, Suggestions};
+use super::suggestions::{Proposal, Suggestions};
 use crate::ids::TrialId;
 use crate::policy::{Boundary, Successor, policy};
-use crate::record::{Entry, Record};
+use crate::record::{JournalEntry, Record};
 use crate::study::Study;
 use crate::value::Config;
 use thiserror::Error;
 
 /// A recorded decision that differs from the recomputed one.
 #[derive(Debug, Clone, PartialEq, Error)]
-pub enum Deviation {
+pub enum DecisionMismatch {
     /// The journal is inconsistent at this index.
     #[error("record {0} is inconsistent with the records before it")]
     Record(usize),
@@ -37,7 +37,7 @@ pub enum Deviation {
 /// The configuration that a new study tries first.
 pub fn first_config(study: &Study) -> Option<Config> {
     match Suggestions::of(study).next(study) {
-        Next::Begin(point) => Some(study.creation.spec.models.complete(point)),
+        Proposal::Begin(point) => Some(study.creation.spec.models.complete(point)),
         _ => None,
     }
 }
@@ -46,60 +46,63 @@ pub fn first_config(study: &Study) -> Option<Config> {
 ///
 /// # Errors
 /// The first decision that differs.
-pub fn check_decisions(journal: &[Entry]) -> Result<usize, Deviation> {
+pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismatch> {
     let first = journal.first().map(|entry| &entry.record);
-    let Some(Record::StudyCreated(creation)) = first else { return Err(Deviation::Record(0)) };
+    let Some(Record::StudyCreated(creation)) = first else {
+        return Err(DecisionMismatch::Record(0));
+    };
     let mut study = Study::new((**creation).clone());
     let mut suggestions = Suggestions::of(&study);
     let policy = policy(&creation.spec.search);
-    let proposals = journal.iter().filter(|it| matches!(it.record, Record::TrialProposed { .. }));
+    let proposals =
+        journal.iter().filter(|entry| matches!(entry.record, Record::TrialProposed { .. }));
     let proposals = proposals.count();
     let mut decisions = 0;
-    for (at, entry) in journal.iter().enumerate().skip(1) {
+    for (index, entry) in journal.iter().enumerate().skip(1) {
         match &entry.record {
             Record::TrialProposed { trial, config, from } => {
                 decisions += 1;
                 let expected = suggestions.next(&study);
                 let is_same = match &expected {
-                    Next::Begin(point) => {
-                        let whole = study.creation.spec.models.complete(point.clone());
-                        from.is_none() && whole == *config
+                    Proposal::Begin(point) => {
+                        let completed = study.creation.spec.models.complete(point.clone());
+                        from.is_none() && completed == *config
                     }
-                    Next::GoOn(Successor { donor, epoch, config: whole }) => {
+                    Proposal::GoOn(Successor { donor, epoch, config: whole }) => {
                         *from == Some((*donor, *epoch)) && whole == config
                     }
-                    Next::Wait | Next::Nothing => false,
+                    Proposal::Wait | Proposal::Nothing => false,
                 };
                 if !is_same {
                     let found = config.clone();
                     let expected = format!("{expected:?}");
-                    return Err(Deviation::Proposal { trial: *trial, found, expected });
+                    return Err(DecisionMismatch::Proposal { trial: *trial, found, expected });
                 }
             }
             Record::EpochDecided { trial: id, epoch, decision } => {
-                let about = study.trial(*id).ok_or(Deviation::Record(at))?;
+                let trial = study.trial(*id).ok_or(DecisionMismatch::Record(index))?;
                 // The policy is not consulted again for an epoch that is repeated after a rollback.
-                if *epoch > about.decided {
+                if *epoch > trial.decided {
                     decisions += 1;
-                    let known = study.trials.len();
-                    let is_exhausted = known == proposals
-                        && (known as u64) < study.trials_max()
-                        && suggestions.next(&study) == Next::Nothing;
-                    let most = study.trials_max().max(known as u64);
-                    let most = if is_exhausted { known as u64 } else { most };
-                    let trials = u32::try_from(most).unwrap_or(u32::MAX);
+                    let proposed = study.trials.len();
+                    let is_exhausted = proposed == proposals
+                        && (proposed as u64) < study.trials_max()
+                        && suggestions.next(&study) == Proposal::Nothing;
+                    let total = study.trials_max().max(proposed as u64);
+                    let total = if is_exhausted { proposed as u64 } else { total };
+                    let trials = u32::try_from(total).unwrap_or(u32::MAX);
                     let boundary = Boundary { study: &study, trial: *id, epoch: *epoch, trials };
                     let expected = policy.decide(&boundary);
                     if expected != Some(*decision) {
                         let what = format!("{id} after {epoch}: {decision:?}");
                         let expected = format!("{expected:?}");
-                        return Err(Deviation::Policy { what, expected });
+                        return Err(DecisionMismatch::Policy { what, expected });
                     }
                 }
             }
             _ => {}
         }
-        study.apply(entry).map_err(|_| Deviation::Record(at))?;
+        study.apply(entry).map_err(|_| DecisionMismatch::Record(index))?;
         if matches!(entry.record, Record::BudgetChanged { .. } | Record::TrialRetried { .. }) {
             suggestions = Suggestions::of(&study);
         }

@@ -1,14 +1,14 @@
 //! Turns ready trials and idle slots into units: keeps the planner up to date and executes its
 //! assignments.
 
-use super::costs::Kind;
+use super::costs::UnitKind;
 use super::losses::STALL_MILLIS_MAX;
-use super::{Command, Engine, Start, Try};
+use super::{Command, Engine, Start, UnitAttempt};
 use crate::hop::{self, Candidate, Planner, Situation};
-use crate::ids::{Epoch, Fence, Moment, NodeId, TrialId};
-use crate::membership::View;
+use crate::ids::{Epoch, Fence, NodeId, Timestamp, TrialId};
+use crate::membership::ClusterView;
 use crate::trial::Trial;
-use crate::unit::{Step, Unit};
+use crate::unit::{Unit, UnitStep};
 
 impl Engine {
     /// Calls the planner with the current situation.
@@ -29,30 +29,30 @@ impl Engine {
     }
 
     /// Applies a change to a node in the view, and notifies the planner.
-    pub(super) fn change_node(&mut self, node: NodeId, change: impl FnOnce(&mut View)) {
+    pub(super) fn change_node(&mut self, node: NodeId, change: impl FnOnce(&mut ClusterView)) {
         change(&mut self.view);
         let now = self.now;
         self.with_planner(|planner, situation| planner.node_changed(node, now, situation));
     }
 
     /// Queues the trials whose records have become durable.
-    pub(super) fn line_up_all(&mut self) {
-        while let Some(trial) = self.under_way.pop_ready(|seq| self.records.is_durable(seq)) {
+    pub(super) fn queue_ready_trials(&mut self) {
+        while let Some(trial) = self.active_trials.pop_ready(|seq| self.records.is_durable(seq)) {
             if self.running.slot_of(trial).is_none() {
-                self.line_up(trial);
+                self.queue_trial(trial);
             }
         }
     }
 
     /// Queues a trial for a slot, or makes it wait for a node that has its checkpoint.
-    pub(super) fn line_up(&mut self, id: TrialId) {
+    pub(super) fn queue_trial(&mut self, id: TrialId) {
         let Some(trial) = self.study.trial(id) else { return };
-        self.checkpoints.changed(id);
+        self.checkpoints.mark_changed(id);
         let newest = trial.newest();
-        let place = newest.and_then(|newest| self.checkpoints.locate(newest, &self.view));
-        if let (Some(newest), None) = (newest, place) {
-            let until = Moment(self.now.0 + STALL_MILLIS_MAX);
-            return self.under_way.miss(newest.node, id, until);
+        let location = newest.and_then(|newest| self.checkpoints.locate(newest, &self.view));
+        if let (Some(newest), None) = (newest, location) {
+            let until = Timestamp(self.now.0 + STALL_MILLIS_MAX);
+            return self.active_trials.mark_missing(newest.node, id, until);
         }
         if self.residents.mark_ready(id) {
             return;
@@ -63,12 +63,12 @@ impl Engine {
             return;
         }
         let copies = newest.and_then(|newest| self.checkpoints.copies.get(&newest.state));
-        let since = self.under_way.since(id).expect("only trials running get in line");
-        let cost = self.costs.of(id);
+        let since = self.active_trials.queue_position(id).expect("only trials running get in line");
+        let cost = self.costs.trial_millis(id);
         let candidate = Candidate {
             trial: id,
             steps: self.study.open_steps(trial),
-            place,
+            place: location,
             copies: copies.cloned().unwrap_or_default(),
             since: if self.loaded.awaits(id) { hop::URGENT } else { since },
             chosen: self.policy.has_chosen(id, trial.last_epoch()),
@@ -79,7 +79,7 @@ impl Engine {
     }
 
     /// Removes a trial from the queue for slots.
-    pub(super) fn leave_line(&mut self, trial: TrialId) {
+    pub(super) fn dequeue_trial(&mut self, trial: TrialId) {
         self.planner.remove(trial);
         self.confirmations.ready.remove(&trial);
     }
@@ -94,8 +94,8 @@ impl Engine {
     fn units_left(&self, trial: &Trial) -> f64 {
         let units = f64::from(self.study.partitions()) + 1.0;
         let epochs = Epoch(self.study.creation.spec.budget.epochs);
-        let left = f64::from((epochs.0 + 1).saturating_sub(trial.epoch.0));
-        left * units - trial.visited.len() as f64
+        let epochs_left = f64::from((epochs.0 + 1).saturating_sub(trial.epoch.0));
+        epochs_left * units - trial.visited.len() as f64
     }
 
     /// Whether the trial's unit has failed more than once in a row: one loss may have any cause.
@@ -133,23 +133,23 @@ impl Engine {
 
     /// Starts a unit that has no resident process.
     pub(super) fn start(&mut self, planned: hop::Assignment) {
-        self.launch(planned, Kind::Cold);
+        self.launch(planned, UnitKind::Cold);
     }
 
     /// `kind` is that of a program's training unit; for others it follows from the step and the slot.
-    pub(super) fn launch(&mut self, planned: hop::Assignment, kind: Kind) {
+    pub(super) fn launch(&mut self, planned: hop::Assignment, kind: UnitKind) {
         let kind = match planned.step {
-            Step::Validate => Kind::Validation,
-            Step::Train(_) if self.study.creation.spec.workload().keeps_slots() => kind,
-            Step::Train(_) if self.costs.is_warm(planned.slot) => Kind::Training,
-            Step::Train(_) => Kind::Cold,
+            UnitStep::Validate => UnitKind::Validation,
+            UnitStep::Train(_) if self.study.creation.spec.workload().keeps_slots() => kind,
+            UnitStep::Train(_) if self.costs.is_warm(planned.slot) => UnitKind::Training,
+            UnitStep::Train(_) => UnitKind::Cold,
         };
         let trial = self.study.trial(planned.trial).expect("the planner assigns known trials");
         let newest = trial.newest();
         let source = newest.and_then(|newest| self.checkpoints.locate(newest, &self.view));
         let unit = Unit { trial: trial.id, epoch: trial.epoch, step: planned.step };
         self.attempts += 1;
-        let attempt = Try {
+        let attempt = UnitAttempt {
             slot: planned.slot,
             unit,
             fence: Fence { term: self.term, attempt: self.attempts },
@@ -160,7 +160,7 @@ impl Engine {
         let closes_epoch = trial.visited.len() + 1 == self.study.partitions() as usize;
         self.orphans.remove(&planned.trial);
         self.running.insert(attempt, kind, self.is_suspect(planned.trial), self.now);
-        self.checkpoints.changed(planned.trial);
+        self.checkpoints.mark_changed(planned.trial);
         if !self.is_backup(&attempt) {
             self.watch_timeout(&attempt);
             self.watch_unit(attempt.slot);

@@ -3,14 +3,14 @@
 use crate::ids::{Digest, Fence, NodeId, Seq, SlotId, TrialId};
 use crate::membership::Offer;
 use crate::spec::Budget;
-use crate::unit::{Failure, Output, Unit};
+use crate::unit::{Failure, Unit, UnitOutput};
 use crate::value::Config;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 /// One attempt at a unit, as a trainer reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
-pub struct Try {
+pub struct UnitAttempt {
     #[n(0)]
     pub slot: SlotId,
     #[n(1)]
@@ -70,13 +70,13 @@ pub enum Event {
     },
     /// A trainer is running this attempt. Sent every few seconds, and to every new leader.
     #[n(7)]
-    UnitRunning(#[n(0)] Try),
+    UnitRunning(#[n(0)] UnitAttempt),
     /// A unit has finished.
     #[n(8)]
-    UnitFinished(#[n(0)] Try, #[n(1)] Output),
+    UnitFinished(#[n(0)] UnitAttempt, #[n(1)] UnitOutput),
     /// A unit has failed.
     #[n(9)]
-    UnitFailed(#[n(0)] Try, #[n(1)] Failure),
+    UnitFailed(#[n(0)] UnitAttempt, #[n(1)] Failure),
     /// The journal is durable up to and including this record.
     #[n(10)]
     Appended(#[n(0)] Seq),
@@ -123,7 +123,7 @@ impl Event {
     }
 
     /// Whether this request may reopen a study that has ended.
-    pub fn wants_more(&self) -> bool {
+    pub fn may_reopen_study(&self) -> bool {
         matches!(
             self.bare(),
             Event::BudgetWanted(_) | Event::ConfigWanted(_) | Event::RetryWanted(_)
@@ -131,7 +131,7 @@ impl Event {
     }
 
     /// The output checkpoint, if this is a result.
-    pub fn made(&self) -> Option<Digest> {
+    pub fn output_checkpoint(&self) -> Option<Digest> {
         match self {
             Event::UnitFinished(_, output) => Some(output.state),
             _ => None,
@@ -140,7 +140,7 @@ impl Event {
 
     /// Whether `node` may send this event: only about its own slots, and nothing that only a leader
     /// knows.
-    pub fn is_told_by(&self, node: NodeId) -> bool {
+    pub fn may_be_sent_by(&self, node: NodeId) -> bool {
         match self {
             Event::UnitRunning(attempt)
             | Event::UnitFinished(attempt, _)

@@ -2,7 +2,7 @@
 //! the study ends sooner without them. When an exclusion expires, the next units probe the node.
 
 use super::Engine;
-use crate::ids::{Moment, NodeId};
+use crate::ids::{NodeId, Timestamp};
 use crate::membership::Node;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,17 +12,17 @@ const QUARANTINE_MILLIS_MAX: u64 = 600_000;
 
 /// A slow node is first excluded for this many unit durations. Each further exclusion is longer by
 /// the same factor.
-const SLOW_UNITS: u64 = 4;
+const SLOW_BACKOFF_FACTOR: u64 = 4;
 const SLOW_MILLIS_MIN: u64 = 1_000;
 const SLOW_MILLIS_MAX: u64 = 3_600_000;
 
 /// Slow nodes that add at most this share of the throughput together are not worth their delays.
-const NEGLIGIBLE: f64 = 0.125;
+const NEGLIGIBLE_SHARE: f64 = 0.125;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Exclusion {
     /// `None` while the node is being probed.
-    until: Option<Moment>,
+    until: Option<Timestamp>,
     times: u32,
 }
 
@@ -35,22 +35,29 @@ pub(super) struct Exclusions {
 
 impl Exclusions {
     /// When a node is probed next.
-    pub(super) fn next(&self) -> Option<Moment> {
-        self.quarantined.values().chain(self.slow.values()).filter_map(|it| it.until).min()
+    pub(super) fn next(&self) -> Option<Timestamp> {
+        self.quarantined
+            .values()
+            .chain(self.slow.values())
+            .filter_map(|exclusion| exclusion.until)
+            .min()
     }
 
     /// A node has failed; if that was a probe, its quarantine starts again.
-    pub(super) fn probe_failed(&mut self, node: NodeId, now: Moment) {
-        if let Some(probed) = self.quarantined.get_mut(&node).filter(|it| it.until.is_none()) {
+    pub(super) fn probe_failed(&mut self, node: NodeId, now: Timestamp) {
+        if let Some(probed) =
+            self.quarantined.get_mut(&node).filter(|exclusion| exclusion.until.is_none())
+        {
             probed.times += 1;
             let millis = (QUARANTINE_MILLIS << probed.times.min(8)).min(QUARANTINE_MILLIS_MAX);
-            probed.until = Some(Moment(now.0 + millis));
+            probed.until = Some(Timestamp(now.0 + millis));
         }
     }
 
     /// An operator may have repaired this node, or all of them.
     pub(super) fn probe_now(&mut self, node: Option<NodeId>) {
-        let chosen = self.quarantined.iter_mut().filter(|(id, _)| node.is_none_or(|it| it == **id));
+        let chosen =
+            self.quarantined.iter_mut().filter(|(id, _)| node.is_none_or(|only| only == **id));
         for (_, exclusion) in chosen {
             *exclusion = Exclusion::default();
         }
@@ -73,11 +80,12 @@ impl Engine {
         self.review_quarantines();
         self.review_slow_nodes();
         let all = self.exclusions.quarantined.iter().chain(&self.exclusions.slow);
-        let wanted: BTreeSet<NodeId> =
-            all.filter(|(_, it)| it.until.is_some()).map(|(node, _)| *node).collect();
-        let changed: Vec<_> = wanted.symmetric_difference(self.view.excluded()).copied().collect();
+        let excluded: BTreeSet<NodeId> =
+            all.filter(|(_, exclusion)| exclusion.until.is_some()).map(|(node, _)| *node).collect();
+        let changed: Vec<_> =
+            excluded.symmetric_difference(self.view.excluded()).copied().collect();
         for node in changed {
-            self.change_node(node, |view| view.exclude(node, wanted.contains(&node)));
+            self.change_node(node, |view| view.exclude(node, excluded.contains(&node)));
             self.watch_units_on(node);
         }
     }
@@ -88,7 +96,7 @@ impl Engine {
         let quarantined = &mut self.exclusions.quarantined;
         quarantined.retain(|node, _| health.is_quarantined(*node));
         for (node, _) in health.quarantined() {
-            let until = Some(Moment(now.0 + QUARANTINE_MILLIS));
+            let until = Some(Timestamp(now.0 + QUARANTINE_MILLIS));
             let exclusion = quarantined.entry(node).or_insert(Exclusion { until, times: 0 });
             exclusion.until.take_if(|until| *until <= now);
         }
@@ -109,8 +117,10 @@ impl Engine {
             let exclusion = self.exclusions.slow.entry(node).or_default();
             if exclusion.until.is_none() {
                 exclusion.times += 1;
-                let millis = unit.max(SLOW_MILLIS_MIN) * SLOW_UNITS.pow(exclusion.times.min(8));
-                exclusion.until = Some(Moment(self.now.0 + millis.min(SLOW_MILLIS_MAX.max(unit))));
+                let millis =
+                    unit.max(SLOW_MILLIS_MIN) * SLOW_BACKOFF_FACTOR.pow(exclusion.times.min(8));
+                exclusion.until =
+                    Some(Timestamp(self.now.0 + millis.min(SLOW_MILLIS_MAX.max(unit))));
             }
         }
     }
@@ -131,20 +141,24 @@ impl Engine {
             |(id, node): (NodeId, &Node)| f64::from(node.offer.slots) / self.costs.slowness_of(id);
         let total: f64 = working().map(speed).sum();
         let mut dropped = 0.0;
-        for (id, node) in slow.into_iter().filter_map(|id| working().find(|(it, _)| *it == id)) {
+        for (id, node) in
+            slow.into_iter().filter_map(|id| working().find(|(other, _)| *other == id))
+        {
             let slowness = self.costs.slowness_of(id);
             let faster =
-                || working().filter(|(it, _)| 2.0 * self.costs.slowness_of(*it) <= slowness);
-            let stands_in = |step| {
-                faster().any(|(it, other)| {
+                || working().filter(|(other, _)| 2.0 * self.costs.slowness_of(*other) <= slowness);
+            let has_substitute = |step| {
+                faster().any(|(other_id, other)| {
                     other.offer.rank(step).is_some()
-                        && !health.is_in_doubt(it)
-                        && !dispensable.contains(&it)
+                        && !health.is_in_doubt(other_id)
+                        && !dispensable.contains(&other_id)
                 })
             };
             let share = speed((id, node)) / total;
             let is_late = self.is_too_late_for(slowness, faster().map(speed).sum());
-            if (dropped + share <= NEGLIGIBLE || is_late) && node.offer.steps().all(stands_in) {
+            if (dropped + share <= NEGLIGIBLE_SHARE || is_late)
+                && node.offer.steps().all(has_substitute)
+            {
                 dropped += share;
                 dispensable.insert(id);
             }

@@ -3,20 +3,20 @@
 //! work.
 
 use super::Engine;
-use crate::ids::Moment;
+use crate::ids::Timestamp;
 
 /// Allowance for attempts that start slowly, in milliseconds.
 const MARGIN_MILLIS: u64 = 5_000;
 
 impl Engine {
     pub(super) fn withholds_proposals(&self) -> bool {
-        self.study.fails_always() && self.proposals_resume().is_none_or(|at| at > self.now)
+        self.study.fails_always() && self.proposals_resume_at().is_none_or(|at| at > self.now)
     }
 
     /// When a running attempt will have outlived every failed one.
-    pub(super) fn proposals_resume(&self) -> Option<Moment> {
+    pub(super) fn proposals_resume_at(&self) -> Option<Timestamp> {
         let running = self.study.fails_always().then(|| self.running.all())?;
         let oldest = running.map(|assignment| assignment.started).min()?;
-        Some(Moment(oldest.0 + 2 * self.longest_failure + MARGIN_MILLIS))
+        Some(Timestamp(oldest.0 + 2 * self.longest_failure_millis + MARGIN_MILLIS))
     }
 }

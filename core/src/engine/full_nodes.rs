@@ -2,7 +2,7 @@
 
 use super::losses::STALL_MILLIS_MAX;
 use crate::deadlines::Deadlines;
-use crate::ids::{Moment, NodeId};
+use crate::ids::{NodeId, Timestamp};
 use crate::record::Pause;
 
 /// How long a node without free space gets no units, in milliseconds. Longer than a study stalls
@@ -12,29 +12,29 @@ pub const FULL_MILLIS: u64 = 2 * STALL_MILLIS_MAX;
 /// The full nodes, and the last error that one of them reported.
 #[derive(Debug, Default)]
 pub(super) struct FullNodes {
-    pub(super) said: Option<Pause>,
+    pub(super) last_error: Option<Pause>,
     until: Deadlines<NodeId>,
 }
 
 impl FullNodes {
-    pub(super) fn insert(&mut self, node: NodeId, said: Pause, now: Moment) {
-        self.said = Some(said);
-        self.until.set(node, Moment(now.0 + FULL_MILLIS));
+    pub(super) fn insert(&mut self, node: NodeId, error: Pause, now: Timestamp) {
+        self.last_error = Some(error);
+        self.until.set(node, Timestamp(now.0 + FULL_MILLIS));
     }
 
     /// Removes and returns a node that is due for a retry.
-    pub(super) fn pop_due(&mut self, now: Moment) -> Option<NodeId> {
+    pub(super) fn pop_due(&mut self, now: Timestamp) -> Option<NodeId> {
         self.until.pop_due(now)
     }
 
     /// When the next retry is due.
-    pub(super) fn next(&self) -> Option<Moment> {
+    pub(super) fn next(&self) -> Option<Timestamp> {
         self.until.next()
     }
 
     /// Removes and returns all nodes, to retry them now.
     pub(super) fn take(&mut self) -> Vec<NodeId> {
-        self.said = None;
+        self.last_error = None;
         let nodes = self.until.keys().copied().collect();
         self.until.clear();
         nodes

@@ -33,7 +33,8 @@ impl Engine {
         let Some(trial) = trial.filter(|_| spec.workload().uses_workers()) else {
             return;
         };
-        let stays = self.study.open_steps(trial).iter().any(|it| self.view.serves(slot.node, *it));
+        let stays =
+            self.study.open_steps(trial).iter().any(|step| self.view.serves(slot.node, *step));
         if stays && self.is_idle(slot) {
             self.loaded.0.insert(slot, (id, self.records.newest()));
             self.planner.occupy(slot, 0.0, self.now);

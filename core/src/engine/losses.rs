@@ -1,11 +1,11 @@
 //! Handles lost trainers and checkpoints, and detects stalls.
 
-use super::{Engine, Event, Try};
-use crate::ids::{Digest, Epoch, Moment, PartitionId, SlotId, TrialId};
-use crate::membership::Standing;
-use crate::record::{End, Pause, Record};
+use super::{Engine, Event, UnitAttempt};
+use crate::ids::{Digest, Epoch, PartitionId, SlotId, Timestamp, TrialId};
+use crate::membership::NodeStatus;
+use crate::record::{Pause, Record, TrialEnd};
 use crate::trial::{Checkpoint, Trial};
-use crate::unit::{Failure, Step};
+use crate::unit::{Failure, UnitStep};
 use std::collections::BTreeSet;
 
 /// How long the engine waits for absent nodes while nothing runs; if data is missing, the study
@@ -22,32 +22,34 @@ pub(crate) struct DownloadStatus {
 }
 
 impl Engine {
-    pub(crate) fn set_download_status(&mut self, status: DownloadStatus, now: Moment) {
+    pub(crate) fn set_download_status(&mut self, status: DownloadStatus, now: Timestamp) {
         // The last shard has just arrived, and its partition may still have to be placed.
-        if self.downloads.is_pending && !status.is_pending && self.stalled.is_some() {
-            self.stalled = Some(now);
+        if self.downloads.is_pending && !status.is_pending && self.stalled_since.is_some() {
+            self.stalled_since = Some(now);
         }
         self.downloads = status;
     }
 
     /// Reclaims the units of trainers whose leases have expired.
-    pub(super) fn end_leases(&mut self) {
-        while let Some(slot) = self.running.pop_silent(self.now) {
+    pub(super) fn expire_leases(&mut self) {
+        while let Some(slot) = self.running.pop_expired(self.now) {
             self.audit(|auditor| auditor.observe_event(&Event::SlotLost(slot)));
             self.slot_lost(slot);
         }
     }
 
     pub(super) fn slot_lost(&mut self, slot: SlotId) {
-        let Some(attempt) = self.running.get(slot).map(|it| it.attempt) else { return };
+        let Some(attempt) = self.running.get(slot).map(|assignment| assignment.attempt) else {
+            return;
+        };
         let is_backup = self.is_backup(&attempt);
-        self.take_back(slot);
+        self.reclaim_slot(slot);
         if is_backup {
             return;
         }
         if self.promote_backup(&attempt) {
             // Recorded anyway: a trial that crashes its nodes must become suspect.
-            let Try { unit, fence, .. } = attempt;
+            let UnitAttempt { unit, fence, .. } = attempt;
             let others = self.others_of(&attempt);
             self.record(Record::UnitFailed {
                 unit,
@@ -63,29 +65,30 @@ impl Engine {
         }
     }
 
-    /// The newest checkpoint that `trial` can resume from, other than `but`.
-    fn newest_living(&self, trial: &Trial, but: Option<Digest>) -> Option<Checkpoint> {
+    /// The newest checkpoint that `trial` can resume from, other than `except`.
+    fn newest_available(&self, trial: &Trial, except: Option<Digest>) -> Option<Checkpoint> {
         let needed: BTreeSet<Digest> = trial.needed().map(|c| c.state).collect();
-        let lives = |c: &&Checkpoint| {
+        let is_available = |c: &&Checkpoint| {
             // A checkpoint that may have been released counts only if a copy is known. Where nodes
             // report their checkpoints, that applies to all.
-            let told = self.checkpoints.is_told_of(&c.state);
-            let known = told || (self.checkpoints.expected.is_none() && needed.contains(&c.state));
-            let there = self.checkpoints.locate(c, &self.view).is_some();
-            known && there && self.checkpoints.is_kept(&c.state)
+            let has_copy = self.checkpoints.has_known_copy(&c.state);
+            let exists = has_copy
+                || (self.checkpoints.expected_nodes.is_none() && needed.contains(&c.state));
+            let is_reachable = self.checkpoints.locate(c, &self.view).is_some();
+            exists && is_reachable && self.checkpoints.is_kept(&c.state)
         };
         let fits = |c: &&Checkpoint| {
-            let (epoch, visited) = self.resumption(trial, **c);
+            let (epoch, visited) = self.resume_point(trial, **c);
             trial.can_roll_back(epoch, visited, self.study.partitions())
         };
-        let others = trial.checkpoints.iter().rev().filter(|c| Some(c.state) != but);
-        others.filter(lives).find(fits).copied()
+        let others = trial.checkpoints.iter().rev().filter(|c| Some(c.state) != except);
+        others.filter(is_available).find(fits).copied()
     }
 
     /// Rolls back to the previous checkpoint, because the newest is unusable.
-    pub(super) fn forget_state(&mut self, id: TrialId, state: Digest) {
+    pub(super) fn discard_checkpoint(&mut self, id: TrialId, state: Digest) {
         let Some(trial) = self.study.trial(id) else { return };
-        let target = self.newest_living(trial, Some(state));
+        let target = self.newest_available(trial, Some(state));
         self.roll_back(id, target);
     }
 
@@ -97,10 +100,10 @@ impl Engine {
         if self.checkpoints.locate(newest, &self.view).is_none() {
             // With no node left nothing could run anyway, and the next one may bring the checkpoint.
             if !self.view.is_empty() {
-                let target = self.newest_living(trial, None);
+                let target = self.newest_available(trial, None);
                 self.roll_back(id, target);
             }
-            self.settle(id);
+            self.reschedule(id);
         }
     }
 
@@ -109,20 +112,21 @@ impl Engine {
         self.evict(id);
         let Some(trial) = self.study.trial(id) else { return };
         if let (None, Some((donor, epoch))) = (target, trial.from) {
-            let state = trial.checkpoints.first().map_or(Digest([0; 32]), |it| it.state);
+            let state =
+                trial.checkpoints.first().map_or(Digest([0; 32]), |checkpoint| checkpoint.state);
             let detail =
                 format!("the state of {donor} after {epoch}, from which it continues, is lost");
-            let end = End::Failed(Failure::StateUnusable { state, detail });
+            let end = TrialEnd::Failed(Failure::StateUnusable { state, detail });
             return self.record(Record::TrialEnded { trial: id, end });
         }
         let (epoch, visited) =
-            target.map_or((Epoch(1), 0), |checkpoint| self.resumption(trial, checkpoint));
+            target.map_or((Epoch(1), 0), |checkpoint| self.resume_point(trial, checkpoint));
         self.record(Record::TrialRolledBack { trial: id, epoch, visited });
     }
 
     /// The epoch and partition count at which `trial` resumes from a checkpoint. One that closes
     /// the trial's current epoch leaves only the validation to do.
-    fn resumption(&self, trial: &Trial, checkpoint: Checkpoint) -> (Epoch, u32) {
+    fn resume_point(&self, trial: &Trial, checkpoint: Checkpoint) -> (Epoch, u32) {
         if checkpoint.epoch == trial.epoch {
             (checkpoint.epoch, checkpoint.visited)
         } else {
@@ -131,60 +135,63 @@ impl Engine {
     }
 
     /// Rolls back the trials whose newest checkpoint has been unavailable for too long.
-    pub(super) fn give_up_missing(&mut self) {
-        if !self.is_open() || self.view.is_empty() {
+    pub(super) fn roll_back_missing(&mut self) {
+        if !self.accepts_units() || self.view.is_empty() {
             return;
         }
-        while let Some(trial) = self.under_way.pop_missing(self.now) {
+        while let Some(trial) = self.active_trials.pop_missing(self.now) {
             self.roll_back_if_lost(trial);
         }
     }
 
     /// If nothing runs for a while although trials are active, pauses the study with the cause.
     pub(super) fn watch_for_stalls(&mut self) {
-        let waits = self.running.is_empty() && !self.under_way.is_empty();
+        let waits = self.running.is_empty() && !self.active_trials.is_empty();
         if !waits || self.view.is_empty() || !self.records.are_all_durable() {
-            self.stalled = None;
+            self.stalled_since = None;
             return;
         }
-        let since = *self.stalled.get_or_insert(self.now);
+        let since = *self.stalled_since.get_or_insert(self.now);
         if self.now.millis_since(since) >= STALL_MILLIS_MAX {
-            self.stalled = Some(self.now);
+            self.stalled_since = Some(self.now);
             let lost_data = if self.downloads.is_pending { None } else { self.lost_data() };
-            if let Some(cause) = lost_data.or_else(|| self.full_somewhere()) {
+            if let Some(cause) = lost_data.or_else(|| self.pause_if_any_full()) {
                 self.record(Record::StudyPaused { cause });
             }
         }
     }
 
     /// When the current stall times out.
-    pub(super) fn stall_ends(&self) -> Option<Moment> {
-        self.stalled.map(|since| Moment(since.0 + STALL_MILLIS_MAX))
+    pub(super) fn stall_deadline(&self) -> Option<Timestamp> {
+        self.stalled_since.map(|since| Timestamp(since.0 + STALL_MILLIS_MAX))
     }
 
     /// Retries the nodes that have been full for a while.
     pub(super) fn reopen_full_nodes(&mut self) {
-        while let Some(node) = self.full.pop_due(self.now) {
+        while let Some(node) = self.full_nodes.pop_due(self.now) {
             self.reopen(node);
         }
     }
 
-    fn full_somewhere(&self) -> Option<Pause> {
+    fn pause_if_any_full(&self) -> Option<Pause> {
         let mut nodes = self.view.nodes();
-        let full = nodes.any(|(_, node)| node.standing == Standing::Full);
-        if full { self.full.said.clone() } else { None }
+        let full = nodes.any(|(_, node)| node.standing == NodeStatus::Full);
+        if full { self.full_nodes.last_error.clone() } else { None }
     }
 
     /// The cause for a pause if some data has no live holder.
     pub(super) fn lost_data(&self) -> Option<Pause> {
-        let steps = (0..self.study.partitions()).map(|p| Step::Train(PartitionId(p)));
-        let lost: Vec<Step> =
-            steps.chain([Step::Validate]).filter(|it| self.view.holders_len(*it) == 0).collect();
+        let steps = (0..self.study.partitions()).map(|p| UnitStep::Train(PartitionId(p)));
+        let lost: Vec<UnitStep> = steps
+            .chain([UnitStep::Validate])
+            .filter(|step| self.view.holders_len(*step) == 0)
+            .collect();
         let manifest = &self.study.creation.manifest;
-        let names: Vec<String> = lost.iter().map(|it| manifest.describe(*it, |_| true)).collect();
+        let names: Vec<String> =
+            lost.iter().map(|step| manifest.describe(*step, |_| true)).collect();
         let reasons = lost.iter().filter_map(|step| self.unreadable.get(step)).take(3);
         let reasons = reasons.chain(self.downloads.failures.iter().take(3));
-        let reasons: String = reasons.map(|why| format!("; {why}")).collect();
+        let reasons: String = reasons.map(|reason| format!("; {reason}")).collect();
         let advice = "; start its node, or restore the file and submit the study again";
         let reasons = reasons + if manifest.is_in_place() { advice } else { "" };
         let no_holder = || format!("no live node holds {}{reasons}", names.join(", "));

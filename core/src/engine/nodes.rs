@@ -2,57 +2,59 @@
 
 use super::losses::STALL_MILLIS_MAX;
 use super::{Engine, Event};
-use crate::ids::{Digest, Moment, NodeId, SlotId, TrialId};
+use crate::ids::{Digest, NodeId, SlotId, Timestamp, TrialId};
 use crate::membership::Offer;
 use crate::record::Pause;
 use crate::study::Phase;
 
 impl Engine {
-    pub(super) fn node_joined(&mut self, node: NodeId, boot: u64, offer: Offer) {
-        if self.view.node(node).is_some_and(|known| known.is_alive_with(boot, &offer)) {
+    pub(super) fn node_joined(&mut self, node: NodeId, incarnation: u64, offer: Offer) {
+        if self.view.node(node).is_some_and(|member| member.is_alive_with(incarnation, &offer)) {
             return;
         }
-        if let Some(earlier) = self.view.node(node).map(|known| known.boot).filter(|b| *b < boot) {
+        if let Some(earlier) =
+            self.view.node(node).map(|member| member.boot).filter(|b| *b < incarnation)
+        {
             self.node_left(node, earlier);
         }
-        let first = self.view.is_empty();
-        let fresh = self.view.node(node).is_none();
-        let slots = offer.slots;
-        if !self.view.join(node, boot, offer) {
+        let is_first_node = self.view.is_empty();
+        let is_new = self.view.node(node).is_none();
+        let slot_count = offer.slots;
+        if !self.view.join(node, incarnation, offer) {
             return;
         }
         // A new node's slots count as long idle, so that they do not wait for a better trial.
-        let idle_since = if fresh { Moment(0) } else { self.now };
+        let idle_since = if is_new { Timestamp(0) } else { self.now };
         self.with_planner(|planner, situation| planner.node_changed(node, idle_since, situation));
         // Slots beyond the new offer are lost, with their units.
-        let gone = |slot: &SlotId| slot.index >= slots;
+        let gone = |slot: &SlotId| slot.index >= slot_count;
         for slot in self.running.slots_of(node).into_iter().filter(gone) {
             self.slot_lost(slot);
         }
-        if first {
-            self.under_way.miss_all_until(Moment(self.now.0 + STALL_MILLIS_MAX));
+        if is_first_node {
+            self.active_trials.extend_missing_deadlines(Timestamp(self.now.0 + STALL_MILLIS_MAX));
         }
-        if fresh && self.view.len() == 2 {
+        if is_new && self.view.len() == 2 {
             let first = self.view.nodes().map(|(id, _)| id).find(|id| *id != node);
             if let Some(first) = first {
                 self.watch_units_on(first);
             }
         }
-        for trial in self.under_way.missing_of(node) {
-            self.under_way.find(trial);
-            self.line_up(trial);
+        for trial in self.active_trials.missing_of(node) {
+            self.active_trials.mark_found(trial);
+            self.queue_trial(trial);
         }
         let waits_for_data = matches!(self.study.phase, Phase::Paused(Pause::DataLost(_)));
-        if waits_for_data && self.pausing.is_none() && self.lost_data().is_none() {
-            self.take_in(Event::ResumeRequested);
+        if waits_for_data && self.pending_pause.is_none() && self.lost_data().is_none() {
+            self.apply_event(Event::ResumeRequested);
         }
     }
 
-    pub(super) fn node_left(&mut self, node: NodeId, boot: u64) {
-        if self.view.leave(node, boot).is_none() {
+    pub(super) fn node_left(&mut self, node: NodeId, incarnation: u64) {
+        if self.view.leave(node, incarnation).is_none() {
             return;
         }
-        self.note_death(node);
+        self.note_node_failure(node);
         self.costs.forget_node(node);
         // Restarting a node is the usual end of its repair.
         self.exclusions.probe_now(Some(node));
@@ -63,14 +65,15 @@ impl Engine {
         self.checkpoints.lose_node(node);
         let now = self.now;
         self.with_planner(|planner, situation| planner.node_changed(node, now, situation));
-        let idle = self.under_way.trials().filter(|trial| self.running.slot_of(*trial).is_none());
+        let idle =
+            self.active_trials.trials().filter(|trial| self.running.slot_of(*trial).is_none());
         let idle: Vec<TrialId> = idle.collect();
         for trial in idle {
             self.roll_back_if_lost(trial);
         }
         // The remaining trials that were placed there have copies elsewhere.
         for trial in self.planner.placed_on(node) {
-            self.line_up(trial);
+            self.queue_trial(trial);
         }
     }
 
@@ -90,10 +93,10 @@ impl Engine {
     }
 
     pub(super) fn state_stored(&mut self, node: NodeId, state: Digest) {
-        if self.view.node(node).is_none() || !self.checkpoints.stored(node, state) {
+        if self.view.node(node).is_none() || !self.checkpoints.add_copy_if_needed(node, state) {
             return;
         }
-        self.checkpoints.state_changed(&state);
+        self.checkpoints.mark_copies_changed(&state);
         for id in self.checkpoints.owners(&state) {
             let newest = self.study.trial(id).and_then(|trial| trial.newest());
             if newest.is_none_or(|newest| newest.state != state) {
@@ -102,8 +105,8 @@ impl Engine {
             if let Some(slot) = self.running.slot_of(id).filter(|slot| slot.node == node) {
                 self.watch_unit(slot);
             }
-            if self.under_way.find(id) {
-                self.line_up(id);
+            if self.active_trials.mark_found(id) {
+                self.queue_trial(id);
             } else {
                 self.planner.copied(id, node);
             }

@@ -2,7 +2,7 @@
 
 use super::Command;
 use crate::ids::Seq;
-use crate::record::Entry;
+use crate::record::JournalEntry;
 
 /// The tail of the study's journal, as this engine knows it.
 #[derive(Debug)]
@@ -10,7 +10,7 @@ pub(super) struct Records {
     next: Seq,
     durable: Option<Seq>,
     /// Decided, but not yet sent to the journal.
-    decided: Vec<Entry>,
+    decided: Vec<JournalEntry>,
 }
 
 impl Records {
@@ -20,7 +20,7 @@ impl Records {
     }
 
     /// Adds a record and returns its sequence number.
-    pub(super) fn push(&mut self, entry: Entry) -> Seq {
+    pub(super) fn push(&mut self, entry: JournalEntry) -> Seq {
         let seq = self.next;
         self.next = Seq(seq.0 + 1);
         self.decided.push(entry);

@@ -2,15 +2,15 @@
 //! would restart it. It leaves when it ends or fails, or when it is parked: it waits for a policy,
 //! and another trial needs the slot.
 
-use super::costs::Kind;
-use super::{Command, Engine, Try};
+use super::costs::UnitKind;
+use super::{Command, Engine, UnitAttempt};
 use crate::hop::Assignment;
-use crate::ids::{Moment, NodeId, SlotId, TrialId};
-use crate::membership::Standing;
+use crate::ids::{NodeId, SlotId, Timestamp, TrialId};
+use crate::membership::NodeStatus;
 use crate::spec::PolicyKind;
 use crate::study::Study;
 use crate::trial::Trial;
-use crate::unit::{Output, Step};
+use crate::unit::{UnitOutput, UnitStep};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a new leader waits for nodes to report their processes before it starts others.
@@ -20,18 +20,21 @@ const AWAIT_MILLIS: u64 = 3_000;
 #[derive(Debug, Default)]
 pub(super) struct Residents {
     /// Each trial's last unit.
-    trials: BTreeMap<TrialId, Try>,
+    trials: BTreeMap<TrialId, UnitAttempt>,
     slots: BTreeMap<SlotId, TrialId>,
     /// The trials whose next unit can start.
     ready: BTreeSet<TrialId>,
-    pub(super) awaited_until: Option<Moment>,
+    pub(super) awaited_until: Option<Timestamp>,
 }
 
 impl Residents {
-    pub(super) fn new(study: &Study, now: Moment) -> Self {
+    pub(super) fn new(study: &Study, now: Timestamp) -> Self {
         let may_exist =
             study.creation.spec.workload().keeps_slots() && study.active().next().is_some();
-        Self { awaited_until: may_exist.then_some(Moment(now.0 + AWAIT_MILLIS)), ..Self::default() }
+        Self {
+            awaited_until: may_exist.then_some(Timestamp(now.0 + AWAIT_MILLIS)),
+            ..Self::default()
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -54,7 +57,7 @@ impl Residents {
         self.contains(trial)
     }
 
-    pub(super) fn remove(&mut self, trial: TrialId) -> Option<Try> {
+    pub(super) fn remove(&mut self, trial: TrialId) -> Option<UnitAttempt> {
         let last = self.trials.remove(&trial)?;
         self.slots.remove(&last.slot);
         self.ready.remove(&trial);
@@ -74,20 +77,20 @@ impl Engine {
     }
 
     /// Keeps the slot of a finished unit for its trial, if it is free.
-    pub(super) fn reserve(&mut self, last: Try) {
+    pub(super) fn reserve(&mut self, last: UnitAttempt) {
         let trial = last.unit.trial;
         let slot = last.slot;
         if self.is_idle(slot) && !self.residents.contains(trial) {
             self.residents.trials.insert(trial, last);
             self.residents.slots.insert(slot, trial);
-            self.planner.occupy(slot, self.costs.of(trial), self.now);
+            self.planner.occupy(slot, self.costs.trial_millis(trial), self.now);
             self.running.mark_changed(slot);
         }
     }
 
     /// A node repeats a result that was committed by an earlier leader, or before the node went
     /// silent: its process still waits there.
-    pub(super) fn adopt_resident(&mut self, last: Try, output: &Output) {
+    pub(super) fn adopt_resident(&mut self, last: UnitAttempt, output: &UnitOutput) {
         let id = last.unit.trial;
         let trial = self.study.trial(id).filter(|trial| trial.end.is_none());
         let is_current = trial.is_some_and(|trial| trial.last_state == Some(output.state));
@@ -96,7 +99,7 @@ impl Engine {
         if is_current && !is_placed && is_unknown && self.is_idle(last.slot) {
             self.orphans.remove(&id);
             self.reserve(last);
-            self.settle(id);
+            self.reschedule(id);
         }
     }
 
@@ -111,13 +114,13 @@ impl Engine {
     /// Evicts from one node, or from all.
     pub(super) fn evict_all(&mut self, node: Option<NodeId>) {
         let all = self.residents.slots.iter();
-        let there = all.filter(|(slot, _)| node.is_none_or(|node| slot.node == node));
-        for trial in there.map(|(_, trial)| *trial).collect::<Vec<_>>() {
+        let affected = all.filter(|(slot, _)| node.is_none_or(|node| slot.node == node));
+        for trial in affected.map(|(_, trial)| *trial).collect::<Vec<_>>() {
             if node.is_some() {
                 self.orphans.insert(trial, self.residents.trials[&trial]);
             }
             self.evict(trial);
-            self.settle(trial);
+            self.reschedule(trial);
         }
     }
 
@@ -128,18 +131,18 @@ impl Engine {
             let trial = &self.study.trials[id.0 as usize];
             let step = self.study.open_steps(trial)[0];
             let may_stay = self.view.node(slot.node).is_some_and(|node| match node.standing {
-                Standing::Alive | Standing::Suspected => true,
-                Standing::Draining => !trial.resumable,
-                Standing::Full => false,
+                NodeStatus::Alive | NodeStatus::Suspected => true,
+                NodeStatus::Draining => !trial.resumable,
+                NodeStatus::Full => false,
             });
             let may_stay =
-                may_stay && (step == Step::Validate || !self.is_faster_elsewhere(trial, slot));
+                may_stay && (step == UnitStep::Validate || !self.is_faster_elsewhere(trial, slot));
             if may_stay && self.view.has_slot(slot) && self.view.holds(slot.node, step) {
                 self.residents.remove(id);
-                self.launch(Assignment { slot, trial: id, step }, Kind::Training);
+                self.launch(Assignment { slot, trial: id, step }, UnitKind::Training);
             } else {
                 self.evict(id);
-                self.line_up(id);
+                self.queue_trial(id);
             }
         }
     }
@@ -150,16 +153,17 @@ impl Engine {
             return false;
         }
         let epochs = self.study.creation.spec.epochs().unwrap_or(2 * trial.epoch.0);
-        let all = f64::from(epochs);
-        let left = f64::from((epochs + 1).saturating_sub(trial.epoch.0));
+        let total = f64::from(epochs);
+        let remaining = f64::from((epochs + 1).saturating_sub(trial.epoch.0));
         let has_slot = self.view.nodes().any(|(node, _)| self.planner.idle_slot(node).is_some());
-        let moved = if trial.resumable { left } else { all } + if has_slot { 0.0 } else { all };
-        moved < left * self.costs.slowness_of(slot.node)
+        let cost_if_moved =
+            if trial.resumable { remaining } else { total } + if has_slot { 0.0 } else { total };
+        cost_if_moved < remaining * self.costs.slowness_of(slot.node)
     }
 
     /// Whether a node that has not reported yet may still run a trial of this study.
     pub(super) fn awaits_residents(&mut self) -> bool {
-        let all_reported = self.view.len() >= self.checkpoints.expected.unwrap_or(1);
+        let all_reported = self.view.len() >= self.checkpoints.expected_nodes.unwrap_or(1);
         self.residents.awaited_until.take_if(|until| all_reported || *until <= self.now);
         self.residents.awaited_until.is_some()
     }
@@ -172,13 +176,17 @@ impl Engine {
     }
 
     /// Parks one waiting process on a node that suits the trial `ready`; false if there is none.
-    pub(super) fn park_for(&mut self, ready: TrialId, suits: impl Fn(NodeId) -> bool) -> bool {
+    pub(super) fn park_for(
+        &mut self,
+        ready: TrialId,
+        is_suitable: impl Fn(NodeId) -> bool,
+    ) -> bool {
         // The median rule waits at every epoch, and only for earlier trials. Parking for a later one
         // would restart every trial at every epoch.
         let is_median = matches!(self.study.creation.spec.search.policy, PolicyKind::Median { .. });
         let waiting = self.residents.trials.iter().filter(|(trial, last)| {
-            suits(last.slot.node)
-                && self.under_way.undecided().contains(trial)
+            is_suitable(last.slot.node)
+                && self.active_trials.undecided().contains(trial)
                 && (!is_median || ready < **trial)
         });
         let cheapest = waiting.min_by_key(|(_, last)| last.unit.epoch).map(|(trial, _)| *trial);

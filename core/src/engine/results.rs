@@ -1,16 +1,16 @@
 //! Handles trainers' reports: accepts or rejects them by fence, commits results, and applies the
 //! policy.
 
-use super::costs::Kind;
+use super::costs::UnitKind;
 use super::running::Assignment;
-use super::{Command, Engine, Try};
-use crate::ids::{Moment, SlotId, TrialId};
-use crate::membership::Standing;
+use super::{Command, Engine, UnitAttempt};
+use crate::ids::{SlotId, Timestamp, TrialId};
+use crate::membership::NodeStatus;
 use crate::policy::Boundary;
 use crate::program::{Annotations, Exit};
-use crate::record::{Commit, Decision, End, Pause, Record};
+use crate::record::{Commit, Decision, Pause, Record, TrialEnd};
 use crate::trouble::Others;
-use crate::unit::{Failure, Output, Step, Unit};
+use crate::unit::{Failure, Unit, UnitOutput, UnitStep};
 
 /// A unit whose model panics this many times in a row fails its trial.
 pub const PANICS_MAX: u32 = 3;
@@ -25,7 +25,7 @@ pub const UNUSABLE_MAX: u32 = 16;
 
 impl Engine {
     /// Frees a slot and returns its assignment, if it has one.
-    pub(super) fn take_back(&mut self, slot: SlotId) -> Option<Assignment> {
+    pub(super) fn reclaim_slot(&mut self, slot: SlotId) -> Option<Assignment> {
         let assignment = self.running.remove(slot)?;
         self.timeouts.remove(&slot);
         self.backups.forget(slot);
@@ -35,17 +35,17 @@ impl Engine {
 
     /// Ends the assignment that this report belongs to, and returns its start time. `None` for a
     /// report that does not count: late, duplicate, or from an earlier term and since superseded.
-    fn accept(&mut self, attempt: &Try) -> Option<Moment> {
+    fn accept(&mut self, attempt: &UnitAttempt) -> Option<Timestamp> {
         let current = self.running.get(attempt.slot);
         if current.is_some_and(|assignment| assignment.attempt == *attempt) {
-            return self.take_back(attempt.slot).map(|assignment| assignment.started);
+            return self.reclaim_slot(attempt.slot).map(|assignment| assignment.started);
         }
-        self.may_inherit(attempt).then_some(self.now)
+        self.may_adopt(attempt).then_some(self.now)
     }
 
     /// Whether an attempt that this leader does not track still fits the trial: one that an earlier
     /// leader started, or whose node was silent for a while.
-    fn may_inherit(&self, attempt: &Try) -> bool {
+    fn may_adopt(&self, attempt: &UnitAttempt) -> bool {
         let id = attempt.unit.trial;
         let idle = self.running.slot_of(id).is_none() && !self.residents.contains(id);
         let Some(trial) = self.study.trial(id).filter(|_| idle) else { return false };
@@ -55,32 +55,35 @@ impl Engine {
         let is_inherited = attempt.fence.term < self.term && trial.failed.is_none_or(is_newest);
         (is_inherited || self.orphans.get(&id) == Some(attempt))
             && self.view.holds(attempt.slot.node, attempt.unit.step)
-            && trial.objection(&attempt.unit, self.study.partitions()).is_none()
+            && trial.rejection_reason(&attempt.unit, self.study.partitions()).is_none()
             && trial.newest().map(|checkpoint| checkpoint.state) == attempt.input
     }
 
     /// Handles a trainer's heartbeat: renews the lease, adopts the attempt, or stops it if it is
     /// superseded.
-    pub(super) fn unit_running(&mut self, attempt: Try) {
+    pub(super) fn unit_running(&mut self, attempt: UnitAttempt) {
         let slot = attempt.slot;
         let trial = attempt.unit.trial;
         if self.running.get(slot).is_some_and(|assignment| assignment.attempt == attempt) {
-            self.running.seen(slot, self.now);
-        } else if !self.may_inherit(&attempt) {
+            self.running.renew_lease(slot, self.now);
+        } else if !self.may_adopt(&attempt) {
             // A late report must not end the process that waits for the trial's next unit.
             if self.residents.on(slot) != Some(trial) {
                 self.commands.push_back(Command::StopUnit(attempt));
             }
         } else if self.is_idle(slot) {
             self.orphans.remove(&trial);
-            self.under_way.find(trial);
+            self.active_trials.mark_found(trial);
             // Its duration says nothing about the node.
-            let kind =
-                if attempt.unit.step == Step::Validate { Kind::Validation } else { Kind::Cold };
+            let kind = if attempt.unit.step == UnitStep::Validate {
+                UnitKind::Validation
+            } else {
+                UnitKind::Cold
+            };
             self.running.insert(attempt, kind, self.is_suspect(trial), self.now);
-            self.leave_line(trial);
-            self.planner.occupy(slot, self.costs.on(trial, slot.node), self.now);
-            self.checkpoints.changed(trial);
+            self.dequeue_trial(trial);
+            self.planner.occupy(slot, self.costs.millis_on(trial, slot.node), self.now);
+            self.checkpoints.mark_changed(trial);
             self.watch_timeout(&attempt);
             self.watch_unit(slot);
             self.audit(|auditor| auditor.adopt(&attempt));
@@ -91,13 +94,17 @@ impl Engine {
         self.view.has_slot(slot) && !self.holds(slot)
     }
 
-    pub(super) fn unit_finished(&mut self, attempt: Try, output: Output) {
+    pub(super) fn unit_finished(&mut self, attempt: UnitAttempt, output: UnitOutput) {
         if self.is_backup(&attempt) && !self.backup_finished(&attempt, &output) {
             return;
         }
-        let tracked = self.running.get(attempt.slot).filter(|it| it.attempt == attempt);
-        let untracked =
-            if attempt.unit.step == Step::Validate { Kind::Validation } else { Kind::Cold };
+        let tracked =
+            self.running.get(attempt.slot).filter(|assignment| assignment.attempt == attempt);
+        let untracked = if attempt.unit.step == UnitStep::Validate {
+            UnitKind::Validation
+        } else {
+            UnitKind::Cold
+        };
         let kind = tracked.map_or(untracked, |assignment| assignment.kind);
         if let Some(loaded) = tracked.and_then(|assignment| assignment.loaded) {
             self.costs.observe_delay(self.now.millis_since(loaded).saturating_sub(output.millis));
@@ -108,16 +115,20 @@ impl Engine {
             }
             return;
         };
-        if let Some(failure) = self.objection_to(&attempt, &output) {
-            return self.fail_with(&attempt, failure, output.program.and_then(|it| it.annotations));
+        if let Some(failure) = self.failure_in(&attempt, &output) {
+            return self.fail_with(
+                &attempt,
+                failure,
+                output.program.and_then(|program| program.annotations),
+            );
         }
         let unit = attempt.unit;
         self.costs.observe(unit.trial, attempt.slot, kind, output.millis);
         self.watch_unwatched_units();
-        self.progressed = self.now;
+        self.last_progress = self.now;
         let fence = attempt.fence;
         let slot = attempt.slot;
-        self.checkpoints.made(slot.node, output.state);
+        self.checkpoints.add_copy(slot.node, output.state);
         if output.holds_slot() {
             self.reserve(attempt);
         }
@@ -127,33 +138,33 @@ impl Engine {
         self.record(Record::UnitCommitted(Commit { unit, fence, slot, started, output, numerics }));
         if let Some(end) = early_end {
             self.record(Record::TrialEnded { trial: unit.trial, end });
-        } else if unit.step == Step::Validate {
+        } else if unit.step == UnitStep::Validate {
             self.decide(unit.trial);
         } else {
             self.keep_loaded(unit.trial, slot);
         }
         self.unreadable.remove(&unit.step);
-        self.settle(unit.trial);
+        self.reschedule(unit.trial);
     }
 
     /// Checks a result for a reported failure, non-finite metrics and a missing objective.
-    pub(super) fn objection_to(&self, attempt: &Try, output: &Output) -> Option<Failure> {
+    pub(super) fn failure_in(&self, attempt: &UnitAttempt, output: &UnitOutput) -> Option<Failure> {
         if let Some(failure) = output.failure() {
             return Some(failure.clone());
         }
-        let bad = output.metrics.iter().find(|(_, value)| !value.is_finite());
-        if let Some((name, value)) = bad {
+        let non_finite = output.metrics.iter().find(|(_, value)| !value.is_finite());
+        if let Some((name, value)) = non_finite {
             return Some(Failure::Diverged(format!("{name} is {value}")));
         }
         let objective = &self.study.creation.spec.objective.metric;
-        let validated = attempt.unit.step == Step::Validate;
+        let validated = attempt.unit.step == UnitStep::Validate;
         if validated && !output.metrics.contains_key(objective) {
             return Some(Failure::Refused(format!("no metric named {objective} was reported")));
         }
         None
     }
 
-    pub(super) fn unit_failed(&mut self, attempt: Try, failure: Failure) {
+    pub(super) fn unit_failed(&mut self, attempt: UnitAttempt, failure: Failure) {
         if self.is_backup(&attempt) {
             return self.backup_failed(&attempt, failure);
         }
@@ -163,7 +174,8 @@ impl Engine {
         if !is_tracked && trial.is_some_and(|trial| trial.lost == Some(attempt.fence)) {
             self.orphans.remove(&attempt.unit.trial);
         } else if let Some(started) = self.accept(&attempt) {
-            self.longest_failure = self.longest_failure.max(self.now.millis_since(started));
+            self.longest_failure_millis =
+                self.longest_failure_millis.max(self.now.millis_since(started));
             let timeout =
                 self.timeout(attempt.unit.trial, started).filter(|_| failure == Failure::Stopped);
             self.fail(&attempt, timeout.unwrap_or(failure));
@@ -171,42 +183,47 @@ impl Engine {
     }
 
     /// Handles the failure of an accepted attempt.
-    pub(super) fn fail(&mut self, attempt: &Try, failure: Failure) {
+    pub(super) fn fail(&mut self, attempt: &UnitAttempt, failure: Failure) {
         self.fail_with(attempt, failure, None);
     }
 
-    fn fail_with(&mut self, attempt: &Try, failure: Failure, annotations: Option<Annotations>) {
+    fn fail_with(
+        &mut self,
+        attempt: &UnitAttempt,
+        failure: Failure,
+        annotations: Option<Annotations>,
+    ) {
         let trial = attempt.unit.trial;
         match &failure {
             Failure::StorageFull(_) | Failure::StorageBroken(_) => {
                 let node = attempt.slot.node;
-                let words = failure.to_string();
-                self.change_node(node, |view| view.set_standing(node, Standing::Full));
-                let said = match failure {
-                    Failure::StorageBroken(_) => Pause::StorageBroken(words),
-                    _ => Pause::StorageFull(words),
+                let message = failure.to_string();
+                self.change_node(node, |view| view.set_status(node, NodeStatus::Full));
+                let cause = match failure {
+                    Failure::StorageBroken(_) => Pause::StorageBroken(message),
+                    _ => Pause::StorageFull(message),
                 };
-                self.full.insert(node, said, self.now);
+                self.full_nodes.insert(node, cause, self.now);
                 let newest = self.records.newest();
-                self.checkpoints.make_room(&self.study, newest, &self.view);
-                self.release_states();
-                return self.settle(trial);
+                self.checkpoints.free_space(&self.study, newest, &self.view);
+                self.release_checkpoints();
+                return self.reschedule(trial);
             }
-            Failure::Stopped => return self.settle(trial),
+            Failure::Stopped => return self.reschedule(trial),
             Failure::CodeChanged(files) => {
-                (self.pausing, self.pause_ends) =
+                (self.pending_pause, self.pause_deadline) =
                     (Some(Pause::CodeChanged(files.clone())), Some(self.now));
-                return self.settle(trial);
+                return self.reschedule(trial);
             }
-            Failure::DataUnusable(why) => {
+            Failure::DataUnusable(reason) => {
                 if self.study.creation.manifest.shards.is_some() {
-                    self.unreadable.insert(attempt.unit.step, why.clone());
+                    self.unreadable.insert(attempt.unit.step, reason.clone());
                 }
                 self.audit_loss_of_data(attempt);
                 let node = attempt.slot.node;
                 let step = attempt.unit.step;
                 self.change_node(node, |view| view.drop_data(node, step));
-                return self.settle(trial);
+                return self.reschedule(trial);
             }
             _ => {}
         }
@@ -225,20 +242,20 @@ impl Engine {
             others,
             annotations,
         });
-        let may_be_the_nodes = failure.may_be_the_nodes();
-        if may_be_the_nodes {
+        let may_be_node_fault = failure.may_be_node_fault();
+        if may_be_node_fault {
             self.exclusions.probe_failed(slot.node, self.now);
         }
         match failure {
             failure
-                if self.is_fatal(unit, &failure) && (!may_be_the_nodes || self.confirm(trial)) =>
+                if self.is_fatal(unit, &failure) && (!may_be_node_fault || self.confirm(trial)) =>
             {
-                self.record(Record::TrialEnded { trial, end: End::Failed(failure) });
+                self.record(Record::TrialEnded { trial, end: TrialEnd::Failed(failure) });
             }
-            Failure::StateUnusable { state, .. } => self.forget_state(trial, state),
+            Failure::StateUnusable { state, .. } => self.discard_checkpoint(trial, state),
             _ => {}
         }
-        self.settle(trial);
+        self.reschedule(trial);
     }
 
     /// Whether a retry is pointless.
@@ -250,7 +267,7 @@ impl Engine {
             Failure::Diverged(_) | Failure::Refused(_) | Failure::Misread(_) => true,
             Failure::Program(_) => trouble.panics >= KILLS_MAX,
             Failure::Panicked(_) | Failure::Hung(_) => trouble.panics >= PANICS_MAX,
-            Failure::TrainerLost => trouble.is_no_accident(),
+            Failure::TrainerLost => trouble.losses_are_significant(),
             _ => trouble.unusable >= UNUSABLE_MAX,
         }
     }
@@ -261,11 +278,11 @@ impl Engine {
         let trial = self.study.trial(id).expect("only a known trial is validated");
         let epoch = trial.epoch;
         if epoch.0 >= self.study.creation.spec.budget.epochs || trial.exit.is_some() {
-            let end = trial.exit.as_ref().map_or(End::Completed, Exit::end);
+            let end = trial.exit.as_ref().map_or(TrialEnd::Completed, Exit::end);
             return self.record(Record::TrialEnded { trial: id, end });
         }
         if let Some(failure) = self.timeout(id, self.now) {
-            return self.record(Record::TrialEnded { trial: id, end: End::Failed(failure) });
+            return self.record(Record::TrialEnded { trial: id, end: TrialEnd::Failed(failure) });
         }
         let decision = if epoch <= trial.decided {
             Some(Decision::Continue)
@@ -276,7 +293,7 @@ impl Engine {
         let Some(decision) = decision else { return };
         self.record(Record::EpochDecided { trial: id, epoch, decision });
         if decision == Decision::Stop {
-            self.record(Record::TrialEnded { trial: id, end: End::Stopped });
+            self.record(Record::TrialEnded { trial: id, end: TrialEnd::Stopped });
         }
     }
 
@@ -286,41 +303,41 @@ impl Engine {
         let overdue: Vec<TrialId> = overdue.map(|trial| trial.id).collect();
         for trial in overdue {
             self.decide(trial);
-            self.settle(trial);
+            self.reschedule(trial);
         }
     }
 
     /// Applies the policy to the trials that wait for other trials' results. Repeats, because a
     /// trial that ends may unblock others.
     pub(super) fn decide_waiting(&mut self) {
-        while std::mem::take(&mut self.results_are_new) {
-            for trial in self.under_way.undecided().clone() {
+        while std::mem::take(&mut self.has_new_results) {
+            for trial in self.active_trials.undecided().clone() {
                 self.decide(trial);
                 if self.study.trial(trial).is_some_and(|trial| !trial.undecided) {
-                    self.settle(trial);
+                    self.reschedule(trial);
                 }
             }
         }
     }
 
     /// After a unit: requeues the trial, holds it for the policy, or drops it if it has ended.
-    pub(super) fn settle(&mut self, trial: TrialId) {
-        let about = self.study.trial(trial).filter(|trial| trial.end.is_none());
-        if let Some(undecided) = about.map(|trial| trial.undecided) {
+    pub(super) fn reschedule(&mut self, trial: TrialId) {
+        let active = self.study.trial(trial).filter(|trial| trial.end.is_none());
+        if let Some(undecided) = active.map(|trial| trial.undecided) {
             self.make_ready(trial);
             if undecided {
-                self.under_way.hold(trial);
+                self.active_trials.hold(trial);
             }
         } else {
             self.evict(trial);
-            self.under_way.remove(trial);
-            self.leave_line(trial);
+            self.active_trials.remove(trial);
+            self.dequeue_trial(trial);
             self.costs.forget(trial);
         }
     }
 
     /// The auditor tracks data placement separately.
-    fn audit_loss_of_data(&mut self, attempt: &Try) {
+    fn audit_loss_of_data(&mut self, attempt: &UnitAttempt) {
         let node = attempt.slot.node;
         let step = attempt.unit.step;
         self.audit(|auditor| {

@@ -16,7 +16,7 @@ pub(super) struct Retention {
     trials: BTreeMap<TrialId, Vec<Digest>>,
     best: Option<Digest>,
     /// Storage is short, so checkpoints that only a larger budget would need are not kept.
-    lacks_room: bool,
+    is_low_on_space: bool,
 }
 
 impl Retention {
@@ -33,47 +33,50 @@ impl Retention {
     }
 
     /// Updates the checkpoints kept for `trial`, and returns those that are no longer needed.
-    /// `safe` says whether a checkpoint is replicated.
+    /// `is_safe` says whether a checkpoint is replicated.
     pub(super) fn update(
         &mut self,
         study: &Study,
         trial: TrialId,
-        safe: impl Fn(&Checkpoint) -> bool,
+        is_safe: impl Fn(&Checkpoint) -> bool,
     ) -> Vec<Digest> {
-        let about = study.trial(trial);
-        let live = about.filter(|trial| trial.end.is_none());
+        let current = study.trial(trial);
+        let live = current.filter(|trial| trial.end.is_none());
         let kept = live.map(|trial| {
             let needed: Vec<Digest> = trial.needed().map(|c| c.state).collect();
             let newest = trial.newest().map(|c| c.state);
             let before = self.kept_for(trial.id);
             let all = trial.checkpoints.iter();
             // While none is safe, all are kept.
-            let from = trial.checkpoints.iter().rposition(&safe);
-            let lasting = all.enumerate().filter(|(at, checkpoint)| {
-                needed.contains(&checkpoint.state) || from.is_none_or(|from| *at == from)
+            let newest_safe = trial.checkpoints.iter().rposition(&is_safe);
+            let lasting = all.enumerate().filter(|(index, checkpoint)| {
+                needed.contains(&checkpoint.state)
+                    || newest_safe.is_none_or(|safe_index| *index == safe_index)
             });
             // A checkpoint that was released earlier, such as before a rollback, no longer exists.
-            let there = |state: &Digest| Some(*state) == newest || before.contains(state);
-            lasting.map(|(_, checkpoint)| checkpoint.state).filter(there).collect()
+            let exists = |state: &Digest| Some(*state) == newest || before.contains(state);
+            lasting.map(|(_, checkpoint)| checkpoint.state).filter(exists).collect()
         });
         let mut kept: Vec<Digest> = kept.unwrap_or_default();
-        let has_room = live.is_some() || !self.lacks_room;
-        let lasting = about.into_iter().flat_map(|trial| {
+        let has_space = live.is_some() || !self.is_low_on_space;
+        let lasting = current.into_iter().flat_map(|trial| {
             let pinned = || trial.pinned.iter().chain(&trial.kept_best);
-            trial.lasting().filter(move |it| has_room || pinned().any(|pinned| pinned == *it))
+            trial
+                .lasting()
+                .filter(move |checkpoint| has_space || pinned().any(|pinned| pinned == *checkpoint))
         });
         kept.extend(lasting.map(|checkpoint| checkpoint.state));
-        let mut left = self.keep(trial, kept);
+        let mut released = self.keep(trial, kept);
         let best = study.best().map(|(_, best)| best.state);
         let best_before = std::mem::replace(&mut self.best, best);
-        left.extend(best_before.filter(|state| !left.contains(state)));
-        left.retain(|state| !self.keeps(state));
-        left
+        released.extend(best_before.filter(|state| !released.contains(state)));
+        released.retain(|state| !self.keeps(state));
+        released
     }
 
     /// Stops keeping checkpoints that only a larger budget would need.
-    pub(super) fn make_room(&mut self) {
-        self.lacks_room = true;
+    pub(super) fn free_space(&mut self) {
+        self.is_low_on_space = true;
     }
 
     /// Replaces the checkpoints kept for a trial, and returns the previous ones.

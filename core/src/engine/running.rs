@@ -1,9 +1,9 @@
 //! The running units: their slots, start times and leases.
 
-use super::costs::Kind;
-use super::event::Try;
+use super::costs::UnitKind;
+use super::event::UnitAttempt;
 use crate::deadlines::Deadlines;
-use crate::ids::{Moment, NodeId, SlotId, TrialId};
+use crate::ids::{NodeId, SlotId, Timestamp, TrialId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a trainer may be silent about a unit before the unit is reclaimed. Catches what gossip
@@ -13,11 +13,11 @@ pub const LEASE_MILLIS_MAX: u64 = 15_000;
 /// A running unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Assignment {
-    pub(super) attempt: Try,
-    pub(super) started: Moment,
+    pub(super) attempt: UnitAttempt,
+    pub(super) started: Timestamp,
     /// Since when its node has had the input checkpoint. Transfer time does not count as slowness.
-    pub(super) loaded: Option<Moment>,
-    pub(super) kind: Kind,
+    pub(super) loaded: Option<Timestamp>,
+    pub(super) kind: UnitKind,
     /// Its unit has failed more than once in a row: it may crash its node.
     pub(super) suspect: bool,
     /// A stop command has been issued for it.
@@ -26,7 +26,7 @@ pub(super) struct Assignment {
 
 /// All running units, at most one for each slot. A trial has at most one, and a backup.
 #[derive(Debug, Default)]
-pub(super) struct Running {
+pub(super) struct RunningUnits {
     slots: BTreeMap<SlotId, Assignment>,
     trials: BTreeMap<TrialId, SlotId>,
     backups: BTreeMap<TrialId, SlotId>,
@@ -36,9 +36,15 @@ pub(super) struct Running {
     changed: BTreeSet<SlotId>,
 }
 
-impl Running {
+impl RunningUnits {
     /// A second attempt of a trial is its backup.
-    pub(super) fn insert(&mut self, attempt: Try, kind: Kind, suspect: bool, now: Moment) {
+    pub(super) fn insert(
+        &mut self,
+        attempt: UnitAttempt,
+        kind: UnitKind,
+        suspect: bool,
+        now: Timestamp,
+    ) {
         let slot = attempt.slot;
         let trial = attempt.unit.trial;
         self.slots.insert(
@@ -49,7 +55,7 @@ impl Running {
         if is_backup { &mut self.backups } else { &mut self.trials }.insert(trial, slot);
         self.suspects += usize::from(suspect);
         self.changed.insert(slot);
-        self.seen(slot, now);
+        self.renew_lease(slot, now);
     }
 
     pub(super) fn remove(&mut self, slot: SlotId) -> Option<Assignment> {
@@ -63,7 +69,7 @@ impl Running {
         Some(assignment)
     }
 
-    pub(super) fn mark_loaded(&mut self, slot: SlotId, now: Moment) {
+    pub(super) fn mark_loaded(&mut self, slot: SlotId, now: Timestamp) {
         if let Some(assignment) = self.slots.get_mut(&slot) {
             assignment.loaded.get_or_insert(now);
         }
@@ -79,7 +85,7 @@ impl Running {
     }
 
     /// Marks all units as stopped, and returns those that were not marked yet.
-    pub(super) fn stop_all(&mut self) -> Vec<Try> {
+    pub(super) fn stop_all(&mut self) -> Vec<UnitAttempt> {
         let mut newly_stopped = Vec::new();
         for assignment in self.slots.values_mut() {
             if !assignment.stopped {
@@ -91,17 +97,17 @@ impl Running {
     }
 
     /// Renews a slot's lease after a heartbeat from its trainer.
-    pub(super) fn seen(&mut self, slot: SlotId, now: Moment) {
-        self.leases.set(slot, Moment(now.0 + LEASE_MILLIS_MAX + 1));
+    pub(super) fn renew_lease(&mut self, slot: SlotId, now: Timestamp) {
+        self.leases.set(slot, Timestamp(now.0 + LEASE_MILLIS_MAX + 1));
     }
 
     /// Removes and returns a slot whose lease has expired.
-    pub(super) fn pop_silent(&mut self, now: Moment) -> Option<SlotId> {
+    pub(super) fn pop_expired(&mut self, now: Timestamp) -> Option<SlotId> {
         self.leases.pop_due(now)
     }
 
     /// When the next lease expires.
-    pub(super) fn next_silent(&self) -> Option<Moment> {
+    pub(super) fn next_expiry(&self) -> Option<Timestamp> {
         self.leases.next()
     }
 

@@ -8,8 +8,8 @@
 use super::dynamic;
 use crate::ids::{Epoch, TrialId};
 use crate::policy::{Halving, Population, Successor};
-use crate::record::End;
-use crate::search::{Ask, History, Measured, Outcome, Sampler, sampler};
+use crate::record::TrialEnd;
+use crate::search::{Ask, History, Measurement, Sampler, TrialOutcome, sampler};
 use crate::spec::{Inputs, PolicyKind, Ranking, SamplerKind, Spec};
 use crate::study::Study;
 use crate::trial::{EpochResult, Trial};
@@ -17,7 +17,7 @@ use crate::value::Config;
 
 /// How many trials can be proposed while one trial trains to its first rung. With more slots, the
 /// study waits.
-const PROPOSED_MEANWHILE: u64 = 4;
+const PROPOSALS_PER_RUNG: u64 = 4;
 
 /// The sampler and its history.
 pub(super) struct Suggestions {
@@ -25,14 +25,14 @@ pub(super) struct Suggestions {
     halving: Option<Halving>,
     history: History,
     /// How many history entries come from earlier studies (warm start).
-    before: usize,
+    warm_start_len: usize,
     /// The outcomes of this many first trials are final.
     settled: u32,
 }
 
 /// The next proposal. Its `Debug` output is shown to users.
 #[derive(Debug, PartialEq)]
-pub(super) enum Next {
+pub(super) enum Proposal {
     /// A new trial with the searched part of its configuration.
     Begin(Config),
     /// A PBT successor, which starts from another trial's checkpoint.
@@ -48,47 +48,55 @@ impl Suggestions {
         let spec = &study.creation.spec;
         let search = &spec.search;
         let mut history = History::of(search);
-        for known in &search.known {
-            let values = spec.objectives().zip(&known.values);
+        for prior in &search.known {
+            let values = spec.objectives().zip(&prior.values);
             let values =
                 values.map(|(objective, value)| objective.direction.cost(*value)).collect();
-            let measured = Measured { values, violation: 0.0, epochs: spec.budget.epochs };
-            history.push(&search.space, &known.config, Outcome::Measured(measured));
+            let measured = Measurement { values, violation: 0.0, epochs: spec.budget.epochs };
+            history.push(&search.space, &prior.config, TrialOutcome::Measured(measured));
         }
         let halving = Halving::of(search.policy);
         let sampler = sampler(search.sampler);
-        Self { sampler, halving, before: history.len(), history, settled: 0 }
+        Self { sampler, halving, warm_start_len: history.len(), history, settled: 0 }
     }
 
     /// Whether the sampler's proposals depend on results.
-    pub(super) fn learn(&self) -> bool {
+    pub(super) fn is_adaptive(&self) -> bool {
         self.sampler.learns()
     }
 
     /// Proposes the study's next trial.
-    pub(super) fn next(&mut self, study: &Study) -> Next {
+    pub(super) fn next(&mut self, study: &Study) -> Proposal {
         let spec = &study.creation.spec;
         let trial = study.trials.len() as u32;
-        if let Some(population) = Population::of(spec).filter(|it| trial >= it.size) {
+        if let Some(population) = Population::of(spec).filter(|population| trial >= population.size)
+        {
             return match population.successor(study) {
-                None => Next::Wait,
-                Some(Ok(successor)) => Next::GoOn(successor),
+                None => Proposal::Wait,
+                Some(Ok(successor)) => Proposal::GoOn(successor),
                 Some(Err(())) => self.ask(study, trial),
             };
         }
         if let Some(dynamic) = spec.dynamic() {
-            return self.in_dynamic_space(study, trial, dynamic.chooses_sampler);
+            return self.next_in_dynamic_space(study, trial, dynamic.chooses_sampler);
         }
-        for known in self.history.len() - self.before..study.trials.len() {
-            self.history.push(&spec.search.space, &study.trials[known].config, Outcome::Pending);
+        for index in self.history.len() - self.warm_start_len..study.trials.len() {
+            self.history.push(
+                &spec.search.space,
+                &study.trials[index].config,
+                TrialOutcome::Pending,
+            );
         }
-        if self.learn() && !self.history.is_designing() && !self.learn_results(study, trial) {
-            return Next::Wait;
+        if self.is_adaptive()
+            && !self.history.is_in_initial_design()
+            && !self.update_history(study, trial)
+        {
+            return Proposal::Wait;
         }
         self.ask(study, trial)
     }
 
-    fn ask(&self, study: &Study, trial: u32) -> Next {
+    fn ask(&self, study: &Study, trial: u32) -> Proposal {
         let Spec { search, seed, models, .. } = &study.creation.spec;
         let planned = u32::try_from(study.trials_max()).unwrap_or(u32::MAX);
         let history = &self.history;
@@ -99,18 +107,18 @@ impl Suggestions {
                 self.sampler.propose(&Ask { trial: trial - study.wanted, ..ask })
             }
             None => self.sampler.propose(&ask),
-            Some(wanted) => Some(ask.completed(wanted)),
+            Some(enqueued) => Some(ask.completed(enqueued)),
         };
-        config.map_or(Next::Nothing, Next::Begin)
+        config.map_or(Proposal::Nothing, Proposal::Begin)
     }
 
-    fn in_dynamic_space(&self, study: &Study, trial: u32, chooses_sampler: bool) -> Next {
+    fn next_in_dynamic_space(&self, study: &Study, trial: u32, chooses_sampler: bool) -> Proposal {
         let Spec { search, seed, models, .. } = &study.creation.spec;
-        let is_designing = !self.learn() || (trial as usize) < search.design();
-        let through = if is_designing { 0 } else { rests_on(study, trial) };
-        let known = (0..through).map(|other| self.result(study, other, through));
-        let Some(known) = known.collect::<Option<Vec<_>>>() else { return Next::Wait };
-        let dynamic::Inferred { space, history, is_static } = dynamic::inferred(study, &known);
+        let is_designing = !self.is_adaptive() || (trial as usize) < search.design();
+        let through = if is_designing { 0 } else { visible_trials(study, trial) };
+        let results = (0..through).map(|other| self.result(study, other, through));
+        let Some(results) = results.collect::<Option<Vec<_>>>() else { return Proposal::Wait };
+        let dynamic::Inferred { space, history, is_static } = dynamic::infer(study, &results);
         let planned = u32::try_from(study.trials_max()).unwrap_or(u32::MAX);
         let ask = Ask { space: &space, models, history: &history, seed: *seed, trial, planned };
         let kind = match SamplerKind::fit_for(&space, search.policy, planned) {
@@ -121,16 +129,16 @@ impl Suggestions {
         let proposed = (!space.is_empty()).then(|| sampler(kind).propose(&ask)).flatten();
         let mut config = proposed.unwrap_or_default();
         config.extend(study.enqueued.front().cloned().unwrap_or_default());
-        Next::Begin(config)
+        Proposal::Begin(config)
     }
 
     /// Adds the results that the proposal of `trial` depends on to the history. Returns false if
     /// one is missing.
-    fn learn_results(&mut self, study: &Study, trial: u32) -> bool {
-        let through = rests_on(study, trial);
+    fn update_history(&mut self, study: &Study, trial: u32) -> bool {
+        let through = visible_trials(study, trial);
         for other in self.settled..through {
             let Some((epoch, outcome)) = self.result(study, other, through) else { return false };
-            self.history.set(self.before + other as usize, outcome);
+            self.history.set(self.warm_start_len + other as usize, outcome);
             if is_settled(&study.trials[other as usize], epoch) && other == self.settled {
                 self.settled += 1;
             }
@@ -140,21 +148,21 @@ impl Suggestions {
 
     /// The last epoch of `trial` that counts for a proposal based on all trials below `through`,
     /// and the outcome at that epoch. `None` if it is not known yet.
-    fn result(&self, study: &Study, trial: u32, through: u32) -> Option<(Epoch, Outcome)> {
+    fn result(&self, study: &Study, trial: u32, through: u32) -> Option<(Epoch, TrialOutcome)> {
         let spec = &study.creation.spec;
-        let about = &study.trials[trial as usize];
+        let current = &study.trials[trial as usize];
         let has_arrived = spec.search.inputs == Inputs::Arrived;
-        let epoch = if has_arrived { Epoch(u32::MAX) } else { self.named(trial, through) };
-        let is_known = has_arrived || is_settled(about, epoch) || about.last_epoch() >= epoch;
-        is_known.then(|| (epoch, outcome(spec, about, epoch)))
+        let epoch = if has_arrived { Epoch(u32::MAX) } else { self.visible_epoch(trial, through) };
+        let is_known = has_arrived || is_settled(current, epoch) || current.last_epoch() >= epoch;
+        is_known.then(|| (epoch, outcome(spec, current, epoch)))
     }
 
     /// The last epoch of `trial` that counts for a proposal based on all trials below `through`.
-    fn named(&self, trial: u32, through: u32) -> Epoch {
+    fn visible_epoch(&self, trial: u32, through: u32) -> Epoch {
         let Some(halving) = &self.halving else { return Epoch(u32::MAX) };
         let (cohort, bracket) = halving.cohort_of(TrialId(trial));
         // A trial passes a rung only when its whole cohort has reached it.
-        let rungs = u64::from(through.saturating_sub(cohort.end)) / PROPOSED_MEANWHILE;
+        let rungs = u64::from(through.saturating_sub(cohort.end)) / PROPOSALS_PER_RUNG;
         if rungs < u64::from(halving.eta()) {
             return Epoch(bracket.min_epochs);
         }
@@ -167,9 +175,9 @@ impl Suggestions {
 }
 
 /// How many of the first trials the proposal of `trial` depends on.
-fn rests_on(study: &Study, trial: u32) -> u32 {
+fn visible_trials(study: &Study, trial: u32) -> u32 {
     match study.creation.spec.search.inputs {
-        Inputs::Named { .. } => study.rests_on(trial),
+        Inputs::Named { .. } => study.visible_trials(trial),
         Inputs::Arrived => trial,
     }
 }
@@ -182,22 +190,26 @@ fn is_settled(trial: &Trial, epoch: Epoch) -> bool {
 
 /// A trial's outcome up to an epoch: its best feasible result, or else the one with the smallest
 /// violation.
-fn outcome(spec: &Spec, trial: &Trial, through: Epoch) -> Outcome {
+fn outcome(spec: &Spec, trial: &Trial, through: Epoch) -> TrialOutcome {
     // Under multi-fidelity policies, results are comparable only at equal epoch counts.
-    let is_compared = matches!(
+    let is_multi_fidelity = matches!(
         spec.search.policy,
         PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. } | PolicyKind::Asha { .. }
     );
-    let epochs = if is_compared { trial.last_epoch().min(through).0 } else { spec.budget.epochs };
+    let epochs =
+        if is_multi_fidelity { trial.last_epoch().min(through).0 } else { spec.budget.epochs };
     let measure = |result: &EpochResult| {
         let value = |metric: &str| result.metrics.get(metric).copied();
-        let values = spec.objectives().map(|it| Some(it.direction.cost(value(&it.metric)?)));
+        let values = spec
+            .objectives()
+            .map(|objective| Some(objective.direction.cost(value(&objective.metric)?)));
         let limits = spec.limits.iter();
-        let violation = limits.map(|it| it.violation(&|name| value(name).map(Into::into))).sum();
-        Some(Measured { values: values.collect::<Option<_>>()?, violation, epochs })
+        let violation =
+            limits.map(|limit| limit.violation(&|name| value(name).map(Into::into))).sum();
+        Some(Measurement { values: values.collect::<Option<_>>()?, violation, epochs })
     };
     let results = trial.results.iter().take_while(|result| result.epoch <= through);
-    let is_final = trial.end == Some(End::Completed) && trial.last_epoch() < through;
+    let is_final = trial.end == Some(TrialEnd::Completed) && trial.last_epoch() < through;
     let ranked = match spec.ranking {
         Some(Ranking::Last) => results.clone().last(),
         Some(Ranking::Returned) if is_final => trial.best_result(),
@@ -208,11 +220,11 @@ fn outcome(spec: &Spec, trial: &Trial, through: Epoch) -> Outcome {
         let order = next.violation.total_cmp(&best.violation);
         if order.then(next.values[0].total_cmp(&best.values[0])).is_lt() { next } else { best }
     });
-    let has_failed = matches!(trial.end, Some(End::Failed(_))) && trial.last_epoch() < through;
+    let has_failed = matches!(trial.end, Some(TrialEnd::Failed(_))) && trial.last_epoch() < through;
     match best {
-        _ if has_failed => Outcome::Failed,
-        Some(best) => Outcome::Measured(best),
-        None if trial.end.is_some() => Outcome::Failed,
-        None => Outcome::Pending,
+        _ if has_failed => TrialOutcome::Failed,
+        Some(best) => TrialOutcome::Measured(best),
+        None if trial.end.is_some() => TrialOutcome::Failed,
+        None => TrialOutcome::Pending,
     }
 }

@@ -1,8 +1,8 @@
 //! `budget.trial_timeout`: a limit on the time that one trial's units take together.
 
-use super::{Command, Engine, Try};
-use crate::ids::{Moment, TrialId};
-use crate::unit::{Failure, Step};
+use super::{Command, Engine, UnitAttempt};
+use crate::ids::{Timestamp, TrialId};
+use crate::unit::{Failure, UnitStep};
 
 /// A stop command may be lost, so it is repeated.
 const REPEAT_MILLIS: u64 = 5_000;
@@ -15,11 +15,11 @@ impl Engine {
 
     /// Sets the timeout of a unit that has started. Validation is never interrupted, so that a
     /// trained epoch is recorded.
-    pub(super) fn watch_timeout(&mut self, attempt: &Try) {
-        if let (Step::Train(_), Some(left)) =
+    pub(super) fn watch_timeout(&mut self, attempt: &UnitAttempt) {
+        if let (UnitStep::Train(_), Some(remaining)) =
             (attempt.unit.step, self.millis_left(attempt.unit.trial))
         {
-            self.timeouts.set(attempt.slot, Moment(self.now.0.saturating_add(left)));
+            self.timeouts.set(attempt.slot, Timestamp(self.now.0.saturating_add(remaining)));
         }
     }
 
@@ -30,12 +30,12 @@ impl Engine {
             if self.timeout(running.attempt.unit.trial, running.started).is_some() {
                 self.commands.push_back(Command::StopUnit(running.attempt));
             }
-            self.timeouts.set(slot, Moment(self.now.0 + REPEAT_MILLIS));
+            self.timeouts.set(slot, Timestamp(self.now.0 + REPEAT_MILLIS));
         }
     }
 
     /// The failure of a trial that is out of time, counting a unit that has run since `started`.
-    pub(super) fn timeout(&self, trial: TrialId, started: Moment) -> Option<Failure> {
+    pub(super) fn timeout(&self, trial: TrialId, started: Timestamp) -> Option<Failure> {
         let seconds = self.study.creation.spec.budget.trial_timeout_seconds?;
         let is_overdue = self.now.millis_since(started) >= self.millis_left(trial)?;
         is_overdue.then(|| Failure::timeout(seconds))

@@ -16,9 +16,9 @@ const TICK_MILLIS: u64 = 250;
 fn idle_share(trials: u32, epochs: u32, nodes: &[&[(u32, u32)]]) -> f64 {
     let partitions = 8;
     let study = crate::testing::study(creation(trials, epochs, partitions), vec![]);
-    let mut engine = Engine::new(study, Seq(1), Term(1), Digest::of(b"class"), Moment(0));
+    let mut engine = Engine::new(study, Seq(1), Term(1), Digest::of(b"class"), Timestamp(0));
     let mut random = Random::new(3);
-    let mut ends: BTreeMap<(u64, SlotId), Try> = BTreeMap::new();
+    let mut ends: BTreeMap<(u64, SlotId), UnitAttempt> = BTreeMap::new();
     let mut now = 0;
     let mut busy = 0.0;
     let mut until = 0;
@@ -30,7 +30,7 @@ fn idle_share(trials: u32, epochs: u32, nodes: &[&[(u32, u32)]]) -> f64 {
     }
     loop {
         while let Some(event) = events.pop() {
-            engine.handle(Moment(now), event);
+            engine.handle(Timestamp(now), event);
             while let Some(command) = engine.poll() {
                 match command {
                     Command::Append { first, entries } => {
@@ -38,7 +38,7 @@ fn idle_share(trials: u32, epochs: u32, nodes: &[&[(u32, u32)]]) -> f64 {
                         events.push(Event::Appended(last));
                     }
                     Command::StartUnit(start) => {
-                        let millis = UNIT_MILLIS * (0.97 + 0.06 * random.real());
+                        let millis = UNIT_MILLIS * (0.97 + 0.06 * random.uniform());
                         busy += millis;
                         ends.insert((now + millis as u64, start.attempt.slot), start.attempt);
                     }
@@ -59,8 +59,8 @@ fn idle_share(trials: u32, epochs: u32, nodes: &[&[(u32, u32)]]) -> f64 {
                 now = key.0;
                 let unit = attempt.unit;
                 let state = match unit.step {
-                    Step::Train(_) => Digest::of(format!("{unit}").as_bytes()),
-                    Step::Validate => attempt.input.unwrap(),
+                    UnitStep::Train(_) => Digest::of(format!("{unit}").as_bytes()),
+                    UnitStep::Validate => attempt.input.unwrap(),
                 };
                 let mut output = output(state, 0.5);
                 output.millis = UNIT_MILLIS as u64;
@@ -90,7 +90,7 @@ fn a_node_with_little_data_has_as_much_to_do_as_the_others() {
 }
 
 #[test]
-fn nodes_with_equal_shares_are_idle_for_next_to_no_time() {
+fn nodes_with_equal_shares_are_rarely_idle() {
     let even: [&[(u32, u32)]; 4] = [
         &[(0, 0), (1, 0), (2, 1), (4, 1)],
         &[(2, 0), (3, 0), (5, 1), (6, 1)],

@@ -8,44 +8,44 @@ fn two_nodes() -> [Offer; 2] {
 }
 
 /// A single trial after `units` units on two nodes, and its next attempt.
-fn after(units: usize) -> (Leader, Try) {
-    let (mut leader, tries) = Leader::with_nodes(creation(1, 3, 2), two_nodes());
-    let attempt = leader.advance(tries[0], units, 0.5);
+fn after(units: usize) -> (Leader, UnitAttempt) {
+    let (mut leader, attempts) = Leader::with_nodes(creation(1, 3, 2), two_nodes());
+    let attempt = leader.advance(attempts[0], units, 0.5);
     (leader, attempt)
 }
 
 #[test]
-fn a_lost_node_gives_its_units_back() {
+fn units_of_a_lost_node_are_reassigned() {
     let nodes = [offer(1, [0]), Offer { partitions: [(PARTITION_0, 1)].into(), ..offer(1, []) }];
-    let (mut leader, tries) = Leader::with_nodes(creation(1, 1, 1), nodes);
-    let commands = leader.tell(left(1, 1));
-    assert_eq!(commands, [append(3, 0, [lost(tries[0], 1)])]);
-    assert_eq!(leader.persist(), [closing(begin(slot(2, 0), train(0, 1, 0), fence(1, 2)))]);
+    let (mut leader, attempts) = Leader::with_nodes(creation(1, 1, 1), nodes);
+    let commands = leader.send(left(1, 1));
+    assert_eq!(commands, [append(3, 0, [lost(attempts[0], 1)])]);
+    assert_eq!(leader.persist(), [closing(start_fresh(slot(2, 0), train(0, 1, 0), fence(1, 2)))]);
 }
 
 const PARTITION_0: crate::ids::PartitionId = crate::ids::PartitionId(0);
 
 #[test]
-fn a_unit_that_was_lost_with_its_node_goes_before_trials_that_have_waited_for_long() {
+fn a_unit_lost_with_its_node_goes_before_waiting_trials() {
     let both = |rank| Offer { partitions: [(PARTITION_0, rank)].into(), ..offer(1, []) };
-    let (mut leader, tries) = Leader::with_nodes(creation(6, 1, 1), [both(0), both(1)]);
-    let [lost, other] = tries[..] else { panic!("both nodes run something: {tries:?}") };
+    let (mut leader, attempts) = Leader::with_nodes(creation(6, 1, 1), [both(0), both(1)]);
+    let [lost, other] = attempts[..] else { panic!("both nodes run something: {attempts:?}") };
     assert_eq!(leader.settle(left(1, 1)), [], "the other node is busy");
     let next = leader.complete(other, 0.5);
     assert_eq!(next.iter().map(|attempt| attempt.unit).collect::<Vec<_>>(), [lost.unit]);
 }
 
 #[test]
-fn a_node_that_has_just_come_takes_over_at_once_although_trials_would_come_to_another() {
+fn a_new_replica_holder_takes_work_immediately() {
     let both = |rank| Offer { partitions: [(PARTITION_0, rank)].into(), ..offer(1, []) };
-    let (mut leader, tries) = Leader::with_nodes(creation(4, 1, 1), [both(0)]);
-    assert_eq!(tries.len(), 1);
+    let (mut leader, attempts) = Leader::with_nodes(creation(4, 1, 1), [both(0)]);
+    assert_eq!(attempts.len(), 1);
     let next = leader.settle(joined(2, 1, both(1)));
     assert_eq!(next.iter().map(|attempt| attempt.slot).collect::<Vec<_>>(), [slot(2, 0)]);
 }
 
 #[test]
-fn of_trials_whose_units_were_lost_twice_one_runs_at_a_time() {
+fn only_one_suspect_trial_runs_at_a_time() {
     let (mut leader, _) = Leader::with_nodes(creation(2, 1, 1), [offer(2, [0])]);
     let mut lose = |index| leader.settle(Event::SlotLost(slot(1, index)));
     assert_eq!([lose(0).len(), lose(1).len()], [1, 1], "one loss may have any cause");
@@ -57,83 +57,83 @@ fn of_trials_whose_units_were_lost_twice_one_runs_at_a_time() {
 }
 
 #[test]
-fn a_node_that_leaves_under_another_boot_number_stays() {
+fn a_departure_of_another_incarnation_is_ignored() {
     let (mut leader, attempt) = after(0);
-    assert_eq!(leader.tell(left(1, 0)), []);
-    assert_eq!(leader.tell(left(1, 2)), []);
+    assert_eq!(leader.send(left(1, 0)), []);
+    assert_eq!(leader.send(left(1, 2)), []);
     assert_eq!(leader.engine.running().copied().collect::<Vec<_>>(), [attempt]);
 }
 
 #[test]
-fn a_node_that_comes_back_as_another_has_lost_its_units() {
+fn a_node_that_rejoins_as_a_new_incarnation_has_lost_its_units() {
     let (mut leader, attempt) = after(0);
-    let commands = leader.tell(joined(1, 2, offer(1, [0])));
+    let commands = leader.send(joined(1, 2, offer(1, [0])));
     assert_eq!(commands, [append(3, 0, [lost(attempt, 1)])]);
-    assert_eq!(leader.persist(), [begin(slot(1, 0), train(0, 1, 0), fence(1, 2))]);
-    assert_eq!(leader.tell(joined(1, 1, offer(0, []))), [], "news of its earlier life");
+    assert_eq!(leader.persist(), [start_fresh(slot(1, 0), train(0, 1, 0), fence(1, 2))]);
+    assert_eq!(leader.send(joined(1, 1, offer(0, []))), [], "news of its earlier life");
 }
 
 #[test]
-fn a_node_that_offers_anew_keeps_its_units_and_starts_new_ones() {
-    let (mut leader, tries) = Leader::with_nodes(creation(2, 1, 1), [offer(1, [0])]);
-    let second = closing(begin(slot(1, 1), train(1, 1, 0), fence(1, 2)));
-    assert_eq!(leader.tell(joined(1, 1, offer(2, [0]))), [second]);
-    assert!(leader.engine.running().any(|attempt| *attempt == tries[0]));
+fn a_node_that_updates_its_offer_keeps_its_units_and_starts_new_ones() {
+    let (mut leader, attempts) = Leader::with_nodes(creation(2, 1, 1), [offer(1, [0])]);
+    let second = closing(start_fresh(slot(1, 1), train(1, 1, 0), fence(1, 2)));
+    assert_eq!(leader.send(joined(1, 1, offer(2, [0]))), [second]);
+    assert!(leader.engine.running().any(|attempt| *attempt == attempts[0]));
 }
 
 #[test]
-fn a_node_that_offers_fewer_slots_gives_back_what_ran_on_the_others() {
-    let (mut leader, tries) = Leader::with_nodes(creation(2, 1, 1), [offer(2, [0])]);
-    let commands = leader.tell(joined(1, 1, offer(1, [0])));
-    assert_eq!(commands, [append(4, 0, [failed(tries[1], Failure::TrainerLost)])]);
+fn a_node_that_offers_fewer_slots_loses_the_units_on_the_others() {
+    let (mut leader, attempts) = Leader::with_nodes(creation(2, 1, 1), [offer(2, [0])]);
+    let commands = leader.send(joined(1, 1, offer(1, [0])));
+    assert_eq!(commands, [append(4, 0, [failed(attempts[1], Failure::TrainerLost)])]);
     assert_eq!(leader.persist(), []);
 }
 
 #[test]
-fn a_lost_slot_gives_its_unit_back_and_takes_units_again() {
+fn a_lost_slot_loses_its_unit_and_accepts_units_again() {
     let (mut leader, attempt) = after(0);
-    let commands = leader.tell(Event::SlotLost(slot(1, 0)));
+    let commands = leader.send(Event::SlotLost(slot(1, 0)));
     assert_eq!(commands, [append(3, 0, [lost(attempt, 1)])]);
-    assert_eq!(leader.persist(), [begin(slot(1, 0), train(0, 1, 0), fence(1, 2))]);
-    assert_eq!(leader.tell(Event::SlotLost(slot(2, 0))), [], "it was idle");
+    assert_eq!(leader.persist(), [start_fresh(slot(1, 0), train(0, 1, 0), fence(1, 2))]);
+    assert_eq!(leader.send(Event::SlotLost(slot(2, 0))), [], "it was idle");
 }
 
 #[test]
-fn a_unit_goes_on_although_the_node_it_came_from_is_lost() {
+fn a_unit_continues_when_its_source_node_is_lost() {
     let (mut leader, attempt) = after(1);
     assert_eq!(attempt.slot, slot(2, 0));
-    assert_eq!(leader.tell(left(1, 1)), []);
+    assert_eq!(leader.send(left(1, 1)), []);
     assert_eq!(appended(&leader.finish(attempt, 0.5)).len(), 1);
 }
 
 #[test]
-fn a_lost_node_costs_only_the_unit_in_flight_if_the_checkpoint_before_it_lives() {
+fn a_lost_node_costs_only_the_unit_in_flight_if_its_input_survives() {
     let (mut leader, attempt) = after(1);
-    let commands = leader.tell(left(2, 1));
+    let commands = leader.send(left(2, 1));
     assert_eq!(commands, [append(4, 0, [lost(attempt, 1)])]);
     assert_eq!(leader.persist(), [], "nobody else has partition 1");
-    let again = closing(go_on(slot(2, 0), train(0, 1, 1), fence(1, 3), state(0, 1, 1), 1));
-    assert_eq!(leader.tell(joined(2, 2, offer(1, [1]))), [again]);
+    let again = closing(start_from(slot(2, 0), train(0, 1, 1), fence(1, 3), state(0, 1, 1), 1));
+    assert_eq!(leader.send(joined(2, 2, offer(1, [1]))), [again]);
 }
 
 #[test]
-fn a_trial_rolls_back_to_the_checkpoint_on_a_living_node_in_the_middle_of_an_epoch() {
+fn a_trial_rolls_back_to_a_mid_epoch_checkpoint_on_a_live_node() {
     let (mut leader, validation) = after(2);
     assert_eq!(validation.slot, slot(2, 0), "validated where it is");
-    let commands = leader.tell(left(2, 1));
+    let commands = leader.send(left(2, 1));
     let lost = lost(validation, 1);
     assert_eq!(commands, [append(5, 0, [lost, rolled_back(0, 1, 1)])]);
     assert_eq!(leader.persist(), [], "partition 1 is gone with the node");
-    let again = closing(go_on(slot(2, 0), train(0, 1, 1), fence(1, 4), state(0, 1, 1), 1));
-    assert_eq!(leader.tell(joined(2, 2, offer(1, [1]))), [again]);
+    let again = closing(start_from(slot(2, 0), train(0, 1, 1), fence(1, 4), state(0, 1, 1), 1));
+    assert_eq!(leader.send(joined(2, 2, offer(1, [1]))), [again]);
 }
 
 #[test]
 fn a_trial_rolls_back_to_the_boundary_of_its_epoch() {
     let (mut leader, attempt) = after(4);
     assert_eq!((attempt.slot, attempt.unit), (slot(2, 0), train(0, 2, 1)));
-    leader.tell(Event::SlotLost(slot(2, 0)));
-    let records = appended(&leader.tell(left(1, 1)));
+    leader.send(Event::SlotLost(slot(2, 0)));
+    let records = appended(&leader.send(left(1, 1)));
     assert_eq!(records, [rolled_back(0, 2, 0)], "the state after epoch 1 is on node 2");
 }
 
@@ -141,26 +141,26 @@ fn a_trial_rolls_back_to_the_boundary_of_its_epoch() {
 fn a_trial_rolls_back_over_the_boundary_into_the_epoch_before() {
     let (mut leader, attempt) = after(3);
     assert_eq!((attempt.slot, attempt.unit), (slot(1, 0), train(0, 2, 0)));
-    leader.tell(Event::SlotLost(slot(1, 0)));
-    let records = appended(&leader.tell(left(2, 1)));
+    leader.send(Event::SlotLost(slot(1, 0)));
+    let records = appended(&leader.send(left(2, 1)));
     assert_eq!(records, [rolled_back(0, 1, 1)], "the state before the last partition");
     assert_eq!(leader.engine.study().trials[0].results, []);
 }
 
 #[test]
-fn a_trial_without_a_living_checkpoint_starts_again() {
+fn a_trial_without_a_surviving_checkpoint_restarts() {
     let (mut leader, _) = after(1);
-    assert_eq!(leader.tell(left(1, 1)), []);
-    let records = appended(&leader.tell(left(2, 1)));
+    assert_eq!(leader.send(left(1, 1)), []);
+    let records = appended(&leader.send(left(2, 1)));
     // The other node died just before.
     let Record::UnitFailed { others, .. } = &records[0] else { panic!("{records:?}") };
     assert_eq!(*others, Others { stayed: 0, lost: 1 });
     assert_eq!(records[1..], [], "the next node may bring the checkpoint");
     leader.persist();
-    leader.tell(joined(3, 1, offer(1, [0])));
-    let records = appended(&leader.wait(STALL_MILLIS_MAX).tell(Event::Ticked));
+    leader.send(joined(3, 1, offer(1, [0])));
+    let records = appended(&leader.wait(STALL_MILLIS_MAX).send(Event::Ticked));
     assert_eq!(records, [rolled_back(0, 1, 0)]);
-    let again = begin(slot(3, 0), train(0, 1, 0), fence(1, 3));
+    let again = start_fresh(slot(3, 0), train(0, 1, 0), fence(1, 3));
     assert_eq!(leader.persist(), [again]);
 }
 
@@ -168,11 +168,11 @@ fn a_trial_without_a_living_checkpoint_starts_again() {
 fn a_copy_on_another_node_saves_a_checkpoint() {
     let (mut leader, attempt) = after(1);
     let state = state(0, 1, 1);
-    assert_eq!(leader.tell(Event::StateStored { node: NodeId(2), state }), []);
-    leader.tell(Event::SlotLost(slot(2, 0)));
-    let records = appended(&leader.tell(left(1, 1)));
+    assert_eq!(leader.send(Event::StateStored { node: NodeId(2), state }), []);
+    leader.send(Event::SlotLost(slot(2, 0)));
+    let records = appended(&leader.send(left(1, 1)));
     assert_eq!(records, [], "node 2 has a copy");
-    let again = closing(go_on(slot(2, 0), attempt.unit, fence(1, 3), state, 2));
+    let again = closing(start_from(slot(2, 0), attempt.unit, fence(1, 3), state, 2));
     assert_eq!(leader.persist(), [again]);
 }
 
@@ -180,20 +180,20 @@ fn a_copy_on_another_node_saves_a_checkpoint() {
 fn copies_on_a_lost_node_are_lost() {
     let (mut leader, _) = after(1);
     let state = state(0, 1, 1);
-    leader.tell(Event::StateStored { node: NodeId(2), state });
-    leader.tell(left(2, 1));
-    leader.tell(joined(2, 2, offer(1, [])));
-    assert_eq!(appended(&leader.tell(left(1, 1))), [rolled_back(0, 1, 0)]);
+    leader.send(Event::StateStored { node: NodeId(2), state });
+    leader.send(left(2, 1));
+    leader.send(joined(2, 2, offer(1, [])));
+    assert_eq!(appended(&leader.send(left(1, 1))), [rolled_back(0, 1, 0)]);
 }
 
 #[test]
-fn a_copy_on_an_unknown_node_or_of_an_unknown_state_is_no_copy() {
+fn copies_on_unknown_nodes_or_of_unknown_checkpoints_are_ignored() {
     let (mut leader, _) = after(1);
-    leader.tell(Event::StateStored { node: NodeId(9), state: state(0, 1, 1) });
-    leader.tell(Event::StateStored { node: NodeId(2), state: state(5, 5, 5) });
+    leader.send(Event::StateStored { node: NodeId(9), state: state(0, 1, 1) });
+    leader.send(Event::StateStored { node: NodeId(2), state: state(5, 5, 5) });
     let copies = &leader.engine.checkpoints.copies;
-    let known: Vec<NodeId> = copies.values().flatten().copied().collect();
-    assert_eq!((copies.len(), known), (1, vec![NodeId(1)]), "only who made it");
+    let holders: Vec<NodeId> = copies.values().flatten().copied().collect();
+    assert_eq!((copies.len(), holders), (1, vec![NodeId(1)]), "only who made it");
 }
 
 #[test]
@@ -201,19 +201,19 @@ fn an_unusable_checkpoint_rolls_its_trial_back_to_the_one_before() {
     let (mut leader, validation) = after(2);
     let newest = state(0, 1, 2);
     let failure = Failure::StateUnusable { state: newest, detail: "bad hash".to_owned() };
-    let commands = leader.tell(Event::UnitFailed(validation, failure.clone()));
+    let commands = leader.send(Event::UnitFailed(validation, failure.clone()));
     assert_eq!(commands, [append(5, 0, [failed(validation, failure), rolled_back(0, 1, 1)])]);
-    let again = closing(go_on(slot(2, 0), train(0, 1, 1), fence(1, 4), state(0, 1, 1), 1));
+    let again = closing(start_from(slot(2, 0), train(0, 1, 1), fence(1, 4), state(0, 1, 1), 1));
     assert_eq!(leader.persist(), [again]);
 }
 
 #[test]
-fn a_report_about_a_state_that_the_trial_does_not_have_costs_only_the_try() {
+fn a_report_about_an_unrelated_checkpoint_costs_only_the_attempt() {
     // In the middle of an epoch, before its validation, and at the start of the next one.
     for (units, epoch, visited) in [(1, 1, 1), (2, 1, 2), (3, 2, 0)] {
         let (mut leader, attempt) = after(units);
         let failure = Failure::StateUnusable { state: state(9, 9, 9), detail: "gone".to_owned() };
-        let records = appended(&leader.tell(Event::UnitFailed(attempt, failure.clone())));
+        let records = appended(&leader.send(Event::UnitFailed(attempt, failure.clone())));
         assert_eq!(records, [failed(attempt, failure), rolled_back(0, epoch, visited)]);
         let again = only(&leader.persist());
         assert_eq!((again.unit, again.input), (attempt.unit, attempt.input));
@@ -224,127 +224,127 @@ fn a_report_about_a_state_that_the_trial_does_not_have_costs_only_the_try() {
 const LOSSES: u64 = 16;
 
 #[test]
-fn a_unit_that_takes_its_node_down_every_time_fails_its_trial() {
+fn a_unit_that_always_crashes_its_node_fails_its_trial() {
     // The node comes back with the checkpoint.
-    let (mut leader, tries) = Leader::with_nodes(creation(1, 1, 2), [offer(1, [0, 1])]);
-    let mut attempt = leader.advance(tries[0], 1, 0.5);
-    for boot in 1..LOSSES {
-        let records = appended(&leader.tell(left(1, boot)));
+    let (mut leader, attempts) = Leader::with_nodes(creation(1, 1, 2), [offer(1, [0, 1])]);
+    let mut attempt = leader.advance(attempts[0], 1, 0.5);
+    for incarnation in 1..LOSSES {
+        let records = appended(&leader.send(left(1, incarnation)));
         assert_eq!(records, [failed(attempt, Failure::TrainerLost)]);
-        attempt = leader.settle(joined(1, boot + 1, offer(1, [0, 1])))[0];
+        attempt = leader.settle(joined(1, incarnation + 1, offer(1, [0, 1])))[0];
         assert_eq!(attempt.unit, train(0, 1, 1));
     }
-    let records = appended(&leader.tell(left(1, LOSSES)));
-    assert_eq!(records[1], ended(0, End::Failed(Failure::TrainerLost)));
+    let records = appended(&leader.send(left(1, LOSSES)));
+    assert_eq!(records[1], ended(0, TrialEnd::Failed(Failure::TrainerLost)));
 }
 
 /// A single trial on four single-slot nodes, all of which hold its partition.
-fn on_four() -> (Leader, Try) {
+fn on_four_nodes() -> (Leader, UnitAttempt) {
     let holder = |rank| Offer { partitions: [(PARTITION_0, rank)].into(), ..offer(1, []) };
-    let (leader, tries) = Leader::with_nodes(creation(1, 1, 1), (0..4).map(holder));
-    (leader, tries[0])
+    let (leader, attempts) = Leader::with_nodes(creation(1, 1, 1), (0..4).map(holder));
+    (leader, attempts[0])
 }
 
 /// Restarts a node, and returns the running attempts.
-fn restart(leader: &mut Leader, node: NodeId) -> Vec<Try> {
-    let known = leader.engine.view().node(node).expect("it is there").clone();
-    leader.settle(left(node.0, known.boot));
-    leader.settle(joined(node.0, known.boot + 1, known.offer));
+fn restart(leader: &mut Leader, node: NodeId) -> Vec<UnitAttempt> {
+    let member = leader.engine.view().node(node).expect("it is there").clone();
+    leader.settle(left(node.0, member.boot));
+    leader.settle(joined(node.0, member.boot + 1, member.offer));
     leader.engine.running().copied().collect()
 }
 
 #[test]
-fn where_the_other_nodes_live_on_few_deaths_end_a_trial() {
-    let (mut leader, mut attempt) = on_four();
-    let mut deaths = 1;
+fn few_crashes_fail_a_trial_if_other_nodes_are_stable() {
+    let (mut leader, mut attempt) = on_four_nodes();
+    let mut crashes = 1;
     while let [next] = restart(&mut leader, attempt.slot.node)[..] {
         attempt = next;
-        deaths += 1;
+        crashes += 1;
     }
-    assert_eq!(deaths, 5);
+    assert_eq!(crashes, 5);
     let end = leader.engine.study().trials[0].end.clone();
-    assert_eq!(end, Some(End::Failed(Failure::TrainerLost)));
+    assert_eq!(end, Some(TrialEnd::Failed(Failure::TrainerLost)));
 }
 
 #[test]
-fn where_the_other_nodes_die_as_well_no_number_of_deaths_that_is_likely_ends_a_trial() {
-    let (mut leader, mut attempt) = on_four();
+fn crashes_do_not_fail_a_trial_if_other_nodes_crash_as_often() {
+    let (mut leader, mut attempt) = on_four_nodes();
     for _ in 0..20 {
         for node in (1..=4).map(NodeId).filter(|node| *node != attempt.slot.node) {
             assert_eq!(restart(&mut leader, node), [attempt]);
         }
         attempt = restart(&mut leader, attempt.slot.node)[0];
         leader.wait(5_000);
-        leader.tell(Event::UnitRunning(attempt));
+        leader.send(Event::UnitRunning(attempt));
     }
 }
 
 #[test]
-fn a_state_that_cannot_be_fetched_time_and_again_fails_its_trial() {
+fn a_checkpoint_that_repeatedly_cannot_be_fetched_fails_its_trial() {
     let (mut leader, mut hop) = after(1);
     let unusable = Failure::StateUnusable { state: state(0, 1, 1), detail: "timed out".to_owned() };
     for _ in 1..UNUSABLE_MAX {
         let again = leader.settle(Event::UnitFailed(hop, unusable.clone()))[0];
         hop = leader.advance(again, 1, 0.5);
     }
-    let records = appended(&leader.tell(Event::UnitFailed(hop, unusable.clone())));
-    assert_eq!(records[1], ended(0, End::Failed(unusable)));
+    let records = appended(&leader.send(Event::UnitFailed(hop, unusable.clone())));
+    assert_eq!(records[1], ended(0, TrialEnd::Failed(unusable)));
 }
 
 #[test]
-fn a_damaged_partition_is_served_by_another_holder() {
+fn a_corrupt_partition_is_served_by_another_holder() {
     let second = Offer { partitions: [(PARTITION_0, 1)].into(), ..offer(1, []) };
     let nodes = [offer(1, [0]), second];
-    let (mut leader, tries) = Leader::with_nodes(creation(1, 1, 1), nodes);
-    let damaged = Failure::DataUnusable("bad hash".to_owned());
-    let commands = leader.tell(Event::UnitFailed(tries[0], damaged));
-    assert_eq!(commands, [closing(begin(slot(2, 0), train(0, 1, 0), fence(1, 2)))]);
-    assert!(!leader.engine.view().holds(NodeId(1), Step::Train(PARTITION_0)));
+    let (mut leader, attempts) = Leader::with_nodes(creation(1, 1, 1), nodes);
+    let corrupt = Failure::DataUnusable("bad hash".to_owned());
+    let commands = leader.send(Event::UnitFailed(attempts[0], corrupt));
+    assert_eq!(commands, [closing(start_fresh(slot(2, 0), train(0, 1, 0), fence(1, 2)))]);
+    assert!(!leader.engine.view().holds(NodeId(1), UnitStep::Train(PARTITION_0)));
 }
 
 #[test]
-fn a_silent_trainer_loses_its_unit_when_the_lease_is_over() {
+fn a_silent_trainer_loses_its_unit_when_the_lease_expires() {
     let (mut leader, attempt) = after(0);
-    assert_eq!(leader.wait(LEASE_MILLIS_MAX).tell(Event::Ticked), []);
-    let commands = leader.wait(1).tell(Event::Ticked);
+    assert_eq!(leader.wait(LEASE_MILLIS_MAX).send(Event::Ticked), []);
+    let commands = leader.wait(1).send(Event::Ticked);
     let lost = lost(attempt, 1);
     assert_eq!(commands, [append(3, LEASE_MILLIS_MAX + 1, [lost])]);
     let again = leader.persist();
-    assert_eq!(again, [begin(slot(1, 0), train(0, 1, 0), fence(1, 2))]);
+    assert_eq!(again, [start_fresh(slot(1, 0), train(0, 1, 0), fence(1, 2))]);
     assert_eq!(leader.finish(attempt, 0.5), [], "too late");
 }
 
 #[test]
-fn a_trainer_that_speaks_keeps_its_unit() {
+fn heartbeats_renew_the_lease() {
     let (mut leader, attempt) = after(0);
     for _ in 0..5 {
         leader.wait(LEASE_MILLIS_MAX);
-        assert_eq!(leader.tell(Event::UnitRunning(attempt)), []);
-        assert_eq!(leader.tell(Event::Ticked), []);
+        assert_eq!(leader.send(Event::UnitRunning(attempt)), []);
+        assert_eq!(leader.send(Event::Ticked), []);
     }
-    let other = Try { fence: fence(1, 7), ..attempt };
-    leader.wait(LEASE_MILLIS_MAX + 1).tell(Event::UnitRunning(other));
-    assert_eq!(appended(&leader.tell(Event::Ticked)).len(), 1, "that was another try");
+    let other = UnitAttempt { fence: fence(1, 7), ..attempt };
+    leader.wait(LEASE_MILLIS_MAX + 1).send(Event::UnitRunning(other));
+    assert_eq!(appended(&leader.send(Event::Ticked)).len(), 1, "that was another try");
 }
 
 #[test]
 fn a_suspected_node_finishes_its_unit_and_gets_no_other_until_it_is_trusted() {
-    let (mut leader, tries) = Leader::with_nodes(creation(2, 1, 1), [offer(1, [0])]);
-    assert_eq!(leader.tell(Event::NodeSuspected(NodeId(1))), []);
-    let commands = leader.finish(tries[0], 0.5);
+    let (mut leader, attempts) = Leader::with_nodes(creation(2, 1, 1), [offer(1, [0])]);
+    assert_eq!(leader.send(Event::NodeSuspected(NodeId(1))), []);
+    let commands = leader.finish(attempts[0], 0.5);
     assert_eq!((appended(&commands).len(), started(&commands).len()), (1, 0));
     assert_eq!(leader.persist(), []);
-    let next = closing(begin(slot(1, 0), train(1, 1, 0), fence(1, 2)));
-    assert_eq!(leader.tell(Event::NodeTrusted(NodeId(1))), [next]);
+    let next = closing(start_fresh(slot(1, 0), train(1, 1, 0), fence(1, 2)));
+    assert_eq!(leader.send(Event::NodeTrusted(NodeId(1))), [next]);
 }
 
 #[test]
 fn a_draining_node_finishes_its_unit_and_gets_no_other_even_if_it_is_trusted_again() {
-    let (mut leader, tries) = Leader::with_nodes(creation(2, 1, 1), [offer(1, [0])]);
-    assert_eq!(leader.tell(Event::NodeDraining(NodeId(1))), []);
-    assert_eq!(leader.complete(tries[0], 0.5), []);
-    leader.tell(Event::NodeSuspected(NodeId(1)));
-    assert_eq!(leader.tell(Event::NodeTrusted(NodeId(1))), []);
+    let (mut leader, attempts) = Leader::with_nodes(creation(2, 1, 1), [offer(1, [0])]);
+    assert_eq!(leader.send(Event::NodeDraining(NodeId(1))), []);
+    assert_eq!(leader.complete(attempts[0], 0.5), []);
+    leader.send(Event::NodeSuspected(NodeId(1)));
+    assert_eq!(leader.send(Event::NodeTrusted(NodeId(1))), []);
     assert_eq!(leader.settle(left(1, 1)), []);
     assert_eq!(leader.settle(joined(1, 2, offer(1, [0]))).len(), 1);
 }

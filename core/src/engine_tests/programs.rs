@@ -11,17 +11,17 @@ fn program(trials: u32, epochs: u32) -> Creation {
     study
 }
 
-fn finished(leader: &Leader, attempt: Try, loss: f64, exit: Option<Exit>) -> Event {
+fn finished(leader: &Leader, attempt: UnitAttempt, loss: f64, exit: Option<Exit>) -> Event {
     let program =
         Some(Box::new(ProgramOutput { holds_slot: true, exit, ..ProgramOutput::default() }));
-    Event::UnitFinished(attempt, Output { program, ..leader.output_of(attempt, loss) })
+    Event::UnitFinished(attempt, UnitOutput { program, ..leader.output_of(attempt, loss) })
 }
 
 /// Trains and validates one epoch. Returns the commands that follow the validation.
-fn epoch(leader: &mut Leader, training: Try, loss: f64) -> Vec<Command> {
+fn epoch(leader: &mut Leader, training: UnitAttempt, loss: f64) -> Vec<Command> {
     let validating = leader.settle(finished(leader, training, loss, None))[0];
     assert_eq!((validating.slot, validating.unit.trial), (training.slot, training.unit.trial));
-    [leader.tell(finished(leader, validating, loss, None)), leader.persist()].concat()
+    [leader.send(finished(leader, validating, loss, None)), leader.persist()].concat()
 }
 
 fn evicts(commands: &[Command]) -> bool {
@@ -33,18 +33,18 @@ fn a_waiting_trial_is_parked_only_if_another_needs_its_slot() {
     for (slots, is_parked) in [(1, true), (2, false)] {
         let mut study = program(2, 2);
         study.spec.search.policy = PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 2 };
-        let (mut leader, tries) = Leader::with_nodes(study, [offer(slots, [0])]);
-        let commands = epoch(&mut leader, tries[0], 1.0);
+        let (mut leader, attempts) = Leader::with_nodes(study, [offer(slots, [0])]);
+        let commands = epoch(&mut leader, attempts[0], 1.0);
         assert_eq!((evicts(&commands), started(&commands).len()), (is_parked, is_parked.into()));
     }
 }
 
 #[test]
 fn a_new_leader_continues_a_process_where_it_waits() {
-    let (mut leader, tries) = Leader::with_nodes(program(1, 3), [offer(1, [0]), offer(1, [0])]);
-    let result = finished(&leader, tries[0], 1.0, None);
-    let home = tries[0].slot;
-    leader.tell(result.clone());
+    let (mut leader, attempts) = Leader::with_nodes(program(1, 3), [offer(1, [0]), offer(1, [0])]);
+    let result = finished(&leader, attempts[0], 1.0, None);
+    let home = attempts[0].slot;
+    leader.send(result.clone());
     let (mut next, _) = leader.successor();
     next.engine.expect_nodes(3);
     for node in [1, 2] {
@@ -56,8 +56,9 @@ fn a_new_leader_continues_a_process_where_it_waits() {
 
 #[test]
 fn a_return_value_replaces_a_lucky_epoch_and_the_winner_keeps_its_checkpoint() {
-    let (mut leader, tries) = Leader::with_nodes(program(2, 5), [offer(2, [0])]);
-    let second = [(0, 0.1), (1, 0.5)].map(|(at, loss)| only(&epoch(&mut leader, tries[at], loss)));
+    let (mut leader, attempts) = Leader::with_nodes(program(2, 5), [offer(2, [0])]);
+    let second =
+        [(0, 0.1), (1, 0.5)].map(|(index, loss)| only(&epoch(&mut leader, attempts[index], loss)));
     for (attempt, returned) in second.into_iter().zip([0.9, 0.5]) {
         let exit = Exit {
             pruned: None,
@@ -69,7 +70,7 @@ fn a_return_value_replaces_a_lucky_epoch_and_the_winner_keeps_its_checkpoint() {
     let study = leader.engine.study();
     let (winner, best) = study.best().unwrap();
     assert_eq!((winner, best.value, best.state), (TrialId(1), 0.5, state(1, 1, 1)));
-    assert!(study.trials.iter().all(|trial| trial.results.len() == 1 && !trial.may_go_on(9)));
+    assert!(study.trials.iter().all(|trial| trial.results.len() == 1 && !trial.can_extend(9)));
     assert!(leader.engine.keeps(&best.state) && !leader.engine.keeps(&state(0, 1, 1)));
 }
 
@@ -77,10 +78,10 @@ fn a_return_value_replaces_a_lucky_epoch_and_the_winner_keeps_its_checkpoint() {
 fn a_timeout_counts_all_epochs_and_a_retry_starts_afresh() {
     let mut study = program(1, 3);
     study.spec.budget.trial_timeout_seconds = Some(1);
-    let (mut leader, tries) = Leader::with_nodes(study, [offer(1, [0])]);
-    let second = only(&epoch(&mut leader, tries[0], 1.0));
-    assert_eq!(leader.wait(799).tell(Event::Ticked), []);
-    assert_eq!(leader.wait(1).tell(Event::Ticked), [Command::StopUnit(second)]);
+    let (mut leader, attempts) = Leader::with_nodes(study, [offer(1, [0])]);
+    let second = only(&epoch(&mut leader, attempts[0], 1.0));
+    assert_eq!(leader.wait(799).send(Event::Ticked), []);
+    assert_eq!(leader.wait(1).send(Event::Ticked), [Command::StopUnit(second)]);
     leader.settle(Event::UnitFailed(second, Failure::Stopped));
     assert_eq!(leader.engine.study().failures()[0].0, "exceeded budget.trial_timeout of 1s");
     let again = leader.settle(Event::RetryWanted(vec![TrialId(0); 2]))[0];
@@ -92,9 +93,9 @@ fn a_timeout_counts_all_epochs_and_a_retry_starts_afresh() {
 
 #[test]
 fn ambiguous_output_ends_the_study_without_a_winner() {
-    let (mut leader, tries) = Leader::with_nodes(program(9, 3), [offer(2, [0])]);
-    let second = [0, 1].map(|at| only(&epoch(&mut leader, tries[at], 1.0)));
-    assert!(evicts(&leader.tell(Event::UnitFailed(second[0], Failure::Misread(String::new())))));
+    let (mut leader, attempts) = Leader::with_nodes(program(9, 3), [offer(2, [0])]);
+    let second = [0, 1].map(|index| only(&epoch(&mut leader, attempts[index], 1.0)));
+    assert!(evicts(&leader.send(Event::UnitFailed(second[0], Failure::Misread(String::new())))));
     leader.settle(Event::UnitFailed(second[1], Failure::Stopped));
     let study = leader.engine.study();
     assert_eq!((&study.phase, study.best()), (&Phase::Ended(Conclusion::Misread), None));

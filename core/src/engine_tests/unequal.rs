@@ -1,7 +1,7 @@
 //! Broken and slow nodes: confirmation of errors, quarantine, giving up, and backup attempts.
 
 use super::*;
-use crate::cluster::diary::{self, Happening};
+use crate::cluster::event_log::{self, EventKind};
 use crate::space::{Domain, Space};
 use crate::spec::{SamplerKind, Scheduling};
 
@@ -9,9 +9,9 @@ fn error() -> Failure {
     Failure::Refused("no module named tqdm".to_owned())
 }
 
-fn one_trial_on(nodes: usize) -> (Leader, Try) {
-    let (leader, tries) = Leader::with_nodes(creation(1, 9, 1), vec![offer(1, [0]); nodes]);
-    (leader, tries[0])
+fn one_trial_on(nodes: usize) -> (Leader, UnitAttempt) {
+    let (leader, attempts) = Leader::with_nodes(creation(1, 9, 1), vec![offer(1, [0]); nodes]);
+    (leader, attempts[0])
 }
 
 fn quarantined(leader: &Leader) -> Vec<NodeId> {
@@ -42,16 +42,18 @@ fn two_broken_nodes_do_not_confirm_each_other() {
 
 #[test]
 fn two_nodes_that_break_in_a_later_epoch_do_not_confirm_each_other() {
-    let (mut leader, tries) = Leader::with_nodes(creation(3, 9, 1), vec![offer(1, [0]); 3]);
-    let mut running: VecDeque<Try> = tries.into();
+    let (mut leader, attempts) = Leader::with_nodes(creation(3, 9, 1), vec![offer(1, [0]); 3]);
+    let mut running: VecDeque<UnitAttempt> = attempts.into();
     while let Some(attempt) = running.pop_front() {
         running.extend(match attempt.slot.node != NodeId(3) && attempt.unit.epoch.0 > 1 {
             true => leader.settle(Event::UnitFailed(attempt, error())),
             false => leader.complete(attempt, 1.0),
         });
-        running.extend(started(&leader.wait(200).tell(Event::Ticked)));
+        running.extend(started(&leader.wait(200).send(Event::Ticked)));
     }
-    assert!(leader.engine.study().trials.iter().all(|trial| trial.end == Some(End::Completed)));
+    assert!(
+        leader.engine.study().trials.iter().all(|trial| trial.end == Some(TrialEnd::Completed))
+    );
 }
 
 #[test]
@@ -59,23 +61,23 @@ fn an_attempt_whose_node_was_silent_is_adopted_by_the_next_leader_too() {
     let (mut leader, attempt) = one_trial_on(1);
     leader.settle(left(1, 1));
     let (mut successor, _) = Leader::take_over(leader.journal.clone(), 2, 0);
-    successor.tell(joined(1, 1, offer(1, [0])));
+    successor.send(joined(1, 1, offer(1, [0])));
     assert_eq!(successor.settle(Event::UnitRunning(attempt)), []);
     assert_eq!(appended(&successor.finish(attempt, 1.0)).len(), 1);
 }
 
 #[test]
-fn an_error_that_a_second_node_repeats_after_one_has_worked_is_the_trials() {
+fn an_error_repeated_on_a_working_node_is_charged_to_the_trial() {
     let mut study = creation(2, 1, 1);
     study.spec.search.concurrency = Some(1);
-    let (mut leader, tries) = Leader::with_nodes(study, vec![offer(1, [0]); 3]);
-    let validation = leader.complete(tries[0], 1.0)[0];
+    let (mut leader, attempts) = Leader::with_nodes(study, vec![offer(1, [0]); 3]);
+    let validation = leader.complete(attempts[0], 1.0)[0];
     let mut next = leader.complete(validation, 1.0);
     next.extend(started(&leader.persist()));
     let later = next[0];
     let second = leader.settle(Event::UnitFailed(later, error()))[0];
     assert_eq!(leader.settle(Event::UnitFailed(second, error())), []);
-    assert_eq!(leader.engine.study().trials[1].end, Some(End::Failed(error())));
+    assert_eq!(leader.engine.study().trials[1].end, Some(TrialEnd::Failed(error())));
     assert_eq!(quarantined(&leader), []);
 }
 
@@ -85,13 +87,13 @@ fn grid_with(fails: impl Fn(TrialId) -> bool, sampler: SamplerKind) -> Leader {
     let values = |count: i64| Domain::Choice((0..count).map(Into::into).collect());
     study.spec.search.space = Space::from([("a", values(3)), ("b", values(20))]);
     study.spec.search.sampler = sampler;
-    let (mut leader, mut tries) = Leader::with_nodes(study, [offer(1, [0])]);
-    while let Some(attempt) = tries.pop() {
-        tries = match fails(attempt.unit.trial) {
+    let (mut leader, mut attempts) = Leader::with_nodes(study, [offer(1, [0])]);
+    while let Some(attempt) = attempts.pop() {
+        attempts = match fails(attempt.unit.trial) {
             true => leader.settle(Event::UnitFailed(attempt, error())),
             false => leader.complete(attempt, 1.0),
         };
-        tries.extend(started(&leader.persist()));
+        attempts.extend(started(&leader.persist()));
     }
     leader
 }
@@ -100,25 +102,25 @@ fn grid_with(fails: impl Fn(TrialId) -> bool, sampler: SamplerKind) -> Leader {
 fn a_study_gives_up_on_code_that_always_fails_but_not_on_an_invalid_first_value() {
     let broken = grid_with(|_| true, SamplerKind::Random);
     assert!(broken.engine.study().gave_up() && broken.engine.study().trials.len() <= 10);
-    let sound = grid_with(|trial| trial.0 < 20, SamplerKind::Grid);
-    assert!(!sound.engine.study().gave_up());
-    assert_eq!(sound.engine.study().trials.len(), 60);
+    let valid = grid_with(|trial| trial.0 < 20, SamplerKind::Grid);
+    assert!(!valid.engine.study().gave_up());
+    assert_eq!(valid.engine.study().trials.len(), 60);
 }
 
 /// Two trials on two nodes: the first is done, and the second has run for ten seconds.
-fn with_a_straggler(no_backups: bool) -> (Leader, Try, Vec<Try>) {
+fn with_a_straggler(no_backups: bool) -> (Leader, UnitAttempt, Vec<UnitAttempt>) {
     let mut study = creation(2, 1, 1);
     study.spec.scheduling = Some(Scheduling { no_backups, ..Scheduling::default() });
-    let (mut leader, _) = Leader::begin(study);
+    let (mut leader, _) = Leader::start(study);
     for node in 1..=2 {
-        drop(leader.tell(joined(node, 1, offer(1, [0]))));
+        drop(leader.send(joined(node, 1, offer(1, [0]))));
     }
-    let mut tries = started(&leader.persist());
-    tries.extend(started(&leader.wait(1_500).tell(Event::Ticked)));
-    let validation = leader.complete(tries[0], 1.0)[0];
+    let mut attempts = started(&leader.persist());
+    attempts.extend(started(&leader.wait(1_500).send(Event::Ticked)));
+    let validation = leader.complete(attempts[0], 1.0)[0];
     leader.complete(validation, 1.0);
-    let backups = started(&leader.wait(10_000).tell(Event::Ticked));
-    (leader, tries[1], backups)
+    let backups = started(&leader.wait(10_000).send(Event::Ticked));
+    (leader, attempts[1], backups)
 }
 
 #[test]
@@ -132,9 +134,9 @@ fn the_first_result_of_a_race_counts_and_the_other_attempt_is_stopped() {
         let commands = leader.finish(winner, 1.0);
         assert!(commands.contains(&Command::StopUnit(loser)), "{commands:?}");
         assert!(
-            matches!(&appended(&commands)[..], [Record::UnitCommitted(it)] if it.fence == winner.fence)
+            matches!(&appended(&commands)[..], [Record::UnitCommitted(commit)] if commit.fence == winner.fence)
         );
-        assert_eq!(appended(&leader.tell(Event::UnitFinished(loser, late))), []);
+        assert_eq!(appended(&leader.send(Event::UnitFinished(loser, late))), []);
     }
     assert_eq!(with_a_straggler(true).2, []);
 }
@@ -142,7 +144,7 @@ fn the_first_result_of_a_race_counts_and_the_other_attempt_is_stopped() {
 #[test]
 fn a_backup_takes_over_when_the_originals_node_is_lost() {
     let (mut leader, original, backups) = with_a_straggler(false);
-    let commands = [leader.tell(left(original.slot.node.0, 1)), leader.persist()].concat();
+    let commands = [leader.send(left(original.slot.node.0, 1)), leader.persist()].concat();
     assert_eq!((appended(&commands), started(&commands)), (vec![lost(original, 1)], vec![]));
     assert_eq!(appended(&leader.finish(backups[0], 1.0)).len(), 1);
 }
@@ -151,14 +153,15 @@ fn a_backup_takes_over_when_the_originals_node_is_lost() {
 fn a_release_without_quarantines_can_read_their_events() {
     let study = "digits".to_owned();
     let name = "node2".to_owned();
-    let what = Happening::NodeReadmitted { study: study.clone(), name };
-    let entry = diary::Entry { number: 1, at: Moment(2), what, by: None, repeats: 0 };
+    let what = EventKind::NodeReadmitted { study: study.clone(), name };
+    let entry =
+        event_log::EventLogEntry { number: 1, at: Timestamp(2), what, by: None, repeats: 0 };
     let bytes = minicbor::to_vec(&entry).unwrap();
-    assert_eq!(minicbor::decode::<diary::Entry>(&bytes).unwrap(), entry);
+    assert_eq!(minicbor::decode::<event_log::EventLogEntry>(&bytes).unwrap(), entry);
     let mut older = minicbor::Decoder::new(&bytes);
     older.array().unwrap();
     for _ in 0..2 {
         older.skip().unwrap();
     }
-    assert_eq!(older.decode::<Happening>().unwrap(), Happening::DataMoved { study });
+    assert_eq!(older.decode::<EventKind>().unwrap(), EventKind::DataMoved { study });
 }

@@ -5,23 +5,23 @@
 //! because it breaks up the rotation in which no trial waits for another. In that case trials
 //! follow the cycle first, and an idle slot is reserved for a trial that is about to arrive.
 
-use super::{COMPARED_MAX, Candidate, Found, Planner, Situation, rotation_order};
-use crate::ids::{Moment, NodeId, PartitionId, SlotId, TrialId};
-use crate::membership::{Offer, View};
-use crate::unit::Step;
+use super::{COMPARED_MAX, Candidate, Planner, Situation, Steal, rotation_order};
+use crate::ids::{NodeId, PartitionId, SlotId, Timestamp, TrialId};
+use crate::membership::{ClusterView, Offer};
+use crate::unit::UnitStep;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A slot waits for an arriving trial for at most this fraction of the trial's unit. From 0.15 to
 /// 0.4, equal trials gain the same; above that, studies on uneven nodes get slower.
-const PATIENCE: f64 = 0.2;
+const RESERVATION_FRACTION: f64 = 0.2;
 
 /// Trials are scarce if there are fewer than this many for each slot. With more, there is nearly
 /// always another one to fill an idle slot.
-const PLENTY: usize = 2;
+const SCARCE_TRIALS_PER_SLOT: usize = 2;
 
 impl Planner {
-    pub(super) fn are_scarce(&self, view: &View) -> bool {
-        self.ready.len() + self.slots.busy_len() < PLENTY * view.slots_len()
+    pub(super) fn trials_are_scarce(&self, view: &ClusterView) -> bool {
+        self.ready.len() + self.slots.busy_len() < SCARCE_TRIALS_PER_SLOT * view.slots_len()
     }
 
     /// A trial's home when trials are scarce: preferably the node that has its checkpoint, else an
@@ -33,34 +33,35 @@ impl Planner {
     ) -> Option<NodeId> {
         let view = situation.view;
         let serves = |node: &NodeId| candidate.steps.iter().any(|step| view.serves(*node, *step));
-        let has_time = |node: &NodeId| self.slots.idle_at(*node) > self.ready.line_len(*node);
+        let has_idle_slot = |node: &NodeId| self.slots.idle_at(*node) > self.ready.queue_len(*node);
         let cycle = || view.holders(candidate.steps[0]).take(COMPARED_MAX);
         let stays = candidate.place.filter(serves);
         stays
-            .filter(has_time)
-            .or_else(|| cycle().find(has_time))
+            .filter(has_idle_slot)
+            .or_else(|| cycle().find(has_idle_slot))
             .or(stays)
             .or_else(|| cycle().next())
     }
 
     /// The highest-priority trial that this slot could run.
-    pub(super) fn find_in_free_order(&self, slot: SlotId, situation: &Situation<'_>) -> Found {
+    pub(super) fn steal_in_free_order(&self, slot: SlotId, situation: &Situation<'_>) -> Steal {
         let view = situation.view;
-        let Some(node) = view.node(slot.node) else { return Found::Nothing(None) };
-        if self.are_scarce(view)
-            && let Some(until) = self.arrivals.kept_until(&node.offer, slot.node, situation)
+        let Some(node) = view.node(slot.node) else { return Steal::Nothing(None) };
+        if self.trials_are_scarce(view)
+            && let Some(until) = self.arrivals.reserved_until(&node.offer, slot.node, situation)
         {
-            return Found::Nothing(Some(until));
+            return Steal::Nothing(Some(until));
         }
-        let steps = self.ready.wanted(&node.offer);
+        let steps = self.ready.steps_in_demand(&node.offer);
         let Some(waiting) = self.ready.first_for(steps, situation.deferred_too) else {
-            return Found::Nothing(None);
+            return Steal::Nothing(None);
         };
         // Avoid an unnecessary hop.
         let candidate = &waiting.candidate;
         let serves = |node: &NodeId| candidate.steps.iter().any(|step| view.serves(*node, *step));
-        let there = candidate.place.filter(serves).and_then(|node| self.slots.first_idle(node));
-        Found::Trial(candidate.trial, there.unwrap_or(slot))
+        let local_slot =
+            candidate.place.filter(serves).and_then(|node| self.slots.first_idle(node));
+        Steal::Trial(candidate.trial, local_slot.unwrap_or(slot))
     }
 }
 
@@ -68,8 +69,8 @@ impl Planner {
 #[derive(Debug, Clone, Copy)]
 struct Arrival {
     /// Its next step in the cycle.
-    step: Step,
-    at: Moment,
+    step: UnitStep,
+    at: Timestamp,
     /// Expected duration of its next unit in milliseconds, on a node of ordinary speed.
     cost: f64,
 }
@@ -78,7 +79,7 @@ struct Arrival {
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     trials: BTreeMap<TrialId, Arrival>,
-    steps: BTreeMap<Step, BTreeSet<(Moment, TrialId)>>,
+    steps: BTreeMap<UnitStep, BTreeSet<(Timestamp, TrialId)>>,
 }
 
 impl Arrivals {
@@ -86,13 +87,13 @@ impl Arrivals {
     pub(super) fn expect(
         &mut self,
         candidate: &Candidate,
-        step: Step,
+        step: UnitStep,
         partitions: u32,
         millis: f64,
-        now: Moment,
+        now: Timestamp,
     ) {
         let trial = candidate.trial;
-        let at = Moment(now.0 + millis as u64);
+        let at = Timestamp(now.0 + millis as u64);
         let Some(step) = next_in_cycle(candidate, step, partitions) else { return };
         self.steps.entry(step).or_default().insert((at, trial));
         self.trials.insert(trial, Arrival { step, at, cost: candidate.cost });
@@ -110,26 +111,32 @@ impl Arrivals {
 
     /// Until when an idle slot of `node` is reserved for a trial that is about to arrive, if at
     /// all.
-    fn kept_until(&self, held: &Offer, node: NodeId, situation: &Situation<'_>) -> Option<Moment> {
+    fn reserved_until(
+        &self,
+        held: &Offer,
+        node: NodeId,
+        situation: &Situation<'_>,
+    ) -> Option<Timestamp> {
         let steps = self.steps.iter().filter(|(step, _)| held.rank(**step).is_some());
         let soon = steps.flat_map(|(_, expected)| expected.iter().take(COMPARED_MAX));
         let until = soon.filter_map(|(at, trial)| {
-            let patience =
-                (PATIENCE * self.trials[trial].cost * situation.slowness_of(node)) as u64;
-            let near = at.0.abs_diff(situation.now.0) <= patience;
-            near.then_some(Moment(at.0 + patience + 1))
+            let window = (RESERVATION_FRACTION
+                * self.trials[trial].cost
+                * situation.slowness_of(node)) as u64;
+            let near = at.0.abs_diff(situation.now.0) <= window;
+            near.then_some(Timestamp(at.0 + window + 1))
         });
         until.max()
     }
 }
 
 /// The step that follows `step` in the trial's cycle.
-fn next_in_cycle(candidate: &Candidate, step: Step, partitions: u32) -> Option<Step> {
-    let at = candidate.steps.iter().position(|open| *open == step)?;
-    let first = |order: &mut dyn Iterator<Item = PartitionId>| order.next().map(Step::Train);
+fn next_in_cycle(candidate: &Candidate, step: UnitStep, partitions: u32) -> Option<UnitStep> {
+    let index = candidate.steps.iter().position(|open| *open == step)?;
+    let first = |order: &mut dyn Iterator<Item = PartitionId>| order.next().map(UnitStep::Train);
     match step {
-        Step::Validate => first(&mut rotation_order(candidate.trial, partitions)),
-        Step::Train(_) if candidate.steps.len() == 1 => None,
-        Step::Train(_) => candidate.steps.iter().cycle().nth(at + 1).copied(),
+        UnitStep::Validate => first(&mut rotation_order(candidate.trial, partitions)),
+        UnitStep::Train(_) if candidate.steps.len() == 1 => None,
+        UnitStep::Train(_) => candidate.steps.iter().cycle().nth(index + 1).copied(),
     }
 }

@@ -3,11 +3,11 @@
 //! al., "Cerebro", VLDB 2020, section 5.1).
 
 use super::{Assignment, Candidate, Planner, Situation, URGENT, open_steps};
-use crate::ids::{Moment, NodeId, PartitionId, SlotId, TrialId};
-use crate::membership::{Offer, View};
+use crate::ids::{NodeId, PartitionId, SlotId, Timestamp, TrialId};
+use crate::membership::{ClusterView, Offer};
 use crate::random::Random;
-use crate::spec::Order;
-use crate::unit::Step;
+use crate::spec::PartitionOrder;
+use crate::unit::UnitStep;
 use std::collections::{BTreeMap, BTreeSet};
 
 const EPOCHS: u32 = 5;
@@ -31,7 +31,7 @@ pub enum Costs {
 
 /// A simulated trial.
 #[derive(Debug, Clone)]
-struct Runner {
+struct SimulatedTrial {
     size: f64,
     epochs_done: u32,
     visited: Vec<PartitionId>,
@@ -41,65 +41,73 @@ struct Runner {
 }
 
 /// A study on nodes of one slot each, with as many partitions as nodes.
-struct Race {
-    order: Order,
+struct Simulation {
+    order: PartitionOrder,
     random: Random,
-    view: View,
+    view: ClusterView,
     slowness: BTreeMap<NodeId, f64>,
     planner: Planner,
     partitions: u32,
-    runners: Vec<Runner>,
+    trials: Vec<SimulatedTrial>,
     /// Each busy slot's end time and assignment.
     running: BTreeMap<SlotId, (f64, Assignment)>,
     busy: BTreeMap<NodeId, f64>,
     now: f64,
-    waited: u64,
+    last_ticket: u64,
 }
 
-impl Race {
+impl Simulation {
     /// Each node holds its own partition first, and the ones of the `replicas - 1` nodes before.
-    fn new(order: Order, costs: Costs, size: (u32, u32), replicas: u32, seed: u64) -> Self {
+    fn new(
+        order: PartitionOrder,
+        costs: Costs,
+        size: (u32, u32),
+        replicas: u32,
+        seed: u64,
+    ) -> Self {
         let (trials, nodes) = size;
         let mut random = Random::new(seed);
         let mut runner = |_| {
-            let size = if costs == Costs::Models { 1.0 + 5.0 * random.real() } else { 1.0 };
+            let size = if costs == Costs::Models { 1.0 + 5.0 * random.uniform() } else { 1.0 };
             let visited = Vec::new();
             let place = None;
-            Runner { size, epochs_done: 0, visited, place, since: 0, trained: 0.0 }
+            SimulatedTrial { size, epochs_done: 0, visited, place, since: 0, trained: 0.0 }
         };
         let runners = (0..trials).map(&mut runner).collect();
-        let mut race = Self {
+        let mut simulation = Self {
             order,
             random,
-            view: View::default(),
+            view: ClusterView::default(),
             slowness: BTreeMap::new(),
             planner: Planner::new(order, nodes),
             partitions: nodes,
-            runners,
+            trials: runners,
             running: BTreeMap::new(),
             busy: BTreeMap::new(),
             now: 0.0,
-            waited: 0,
+            last_ticket: 0,
         };
         for node in 0..nodes {
             let held = (0..replicas).map(|rank| (PartitionId((node + nodes - rank) % nodes), rank));
             let slow = if costs == Costs::Nodes { f64::from(node % 4) / 3.0 } else { 0.0 };
-            race.join(NodeId(u64::from(node) + 1), held.collect(), 1.0 + slow);
+            simulation.join(NodeId(u64::from(node) + 1), held.collect(), 1.0 + slow);
         }
-        race
+        simulation
     }
 
     fn join(&mut self, node: NodeId, partitions: BTreeMap<PartitionId, u32>, slowness: f64) {
         self.slowness.insert(node, slowness);
         self.view.join(node, 1, Offer { slots: 1, partitions, validation: true });
-        self.with_planner(|planner, now| planner.node_changed(node, now.now, now));
+        self.with_planner(|planner, situation| {
+            planner.node_changed(node, situation.now, situation)
+        });
     }
 
     fn with_planner<T>(&mut self, act: impl FnOnce(&mut Planner, &Situation<'_>) -> T) -> T {
         let situation = Situation {
             view: &self.view,
             slowness: &self.slowness,
-            now: Moment((self.now * UNIT_MILLIS).round() as u64),
+            now: Timestamp((self.now * UNIT_MILLIS).round() as u64),
             contended: false,
             deferred_too: true,
         };
@@ -108,11 +116,13 @@ impl Race {
 
     /// Runs until all trials are done.
     fn run(mut self) -> Self {
-        for trial in 0..self.runners.len() as u32 {
-            self.line_up(trial);
+        for trial in 0..self.trials.len() as u32 {
+            self.queue_trial(trial);
         }
         loop {
-            while let Some(assignment) = self.with_planner(|planner, now| planner.next(now)) {
+            while let Some(assignment) =
+                self.with_planner(|planner, situation| planner.next(situation))
+            {
                 self.start(assignment);
             }
             let first = self.running.values().min_by(|a, b| a.0.total_cmp(&b.0));
@@ -126,13 +136,13 @@ impl Race {
             self.now = end;
             self.finish(assignment);
         }
-        assert!(self.runners.iter().all(|runner| runner.epochs_done == EPOCHS), "all are done");
+        assert!(self.trials.iter().all(|runner| runner.epochs_done == EPOCHS), "all are done");
         self
     }
 
     /// Each idle node takes a random idle trial that has not visited it yet.
     fn run_epoch_to_barrier(&mut self) {
-        let trials: BTreeSet<TrialId> = (0..self.runners.len() as u32).map(TrialId).collect();
+        let trials: BTreeSet<TrialId> = (0..self.trials.len() as u32).map(TrialId).collect();
         let mut open: Vec<_> = self.slowness.keys().map(|node| (*node, trials.clone())).collect();
         let mut idle = trials;
         let mut running = BTreeMap::new();
@@ -155,28 +165,28 @@ impl Race {
     }
 
     fn ratio(&self) -> f64 {
-        let trained = self.runners.iter().map(|runner| runner.trained);
+        let trained = self.trials.iter().map(|runner| runner.trained);
         self.now / self.busy.values().copied().chain(trained).fold(0.0, f64::max)
     }
 
     fn start(&mut self, assignment: Assignment) {
-        let units = if assignment.step == Step::Validate { VALIDATION } else { 1.0 };
+        let units = if assignment.step == UnitStep::Validate { VALIDATION } else { 1.0 };
         let end = self.spend(assignment.trial, assignment.slot.node, units);
         self.running.insert(assignment.slot, (end, assignment));
     }
 
     /// Draws and accounts for the duration of work that starts now; returns its end.
     fn spend(&mut self, trial: TrialId, node: NodeId, units: f64) -> f64 {
-        let runner = &mut self.runners[trial.0 as usize];
-        let luck = 1.0 + JITTER * (2.0 * self.random.real() - 1.0);
-        let duration = units * runner.size * self.slowness[&node] * luck;
+        let runner = &mut self.trials[trial.0 as usize];
+        let jitter = 1.0 + JITTER * (2.0 * self.random.uniform() - 1.0);
+        let duration = units * runner.size * self.slowness[&node] * jitter;
         runner.trained += duration;
         *self.busy.entry(node).or_default() += duration;
         self.now + duration
     }
 
-    fn line_up(&mut self, trial: u32) {
-        let runner = &self.runners[trial as usize];
+    fn queue_trial(&mut self, trial: u32) {
+        let runner = &self.trials[trial as usize];
         if runner.epochs_done >= EPOCHS {
             return self.planner.remove(TrialId(trial));
         }
@@ -198,19 +208,19 @@ impl Race {
 
     fn finish(&mut self, assignment: Assignment) {
         self.running.remove(&assignment.slot);
-        self.with_planner(|planner, now| planner.release(assignment.slot, now));
-        self.waited += 1;
-        let runner = &mut self.runners[assignment.trial.0 as usize];
-        runner.since = self.waited;
+        self.with_planner(|planner, situation| planner.release(assignment.slot, situation));
+        self.last_ticket += 1;
+        let runner = &mut self.trials[assignment.trial.0 as usize];
+        runner.since = self.last_ticket;
         runner.place = Some(assignment.slot.node);
         match assignment.step {
-            Step::Train(partition) => runner.visited.push(partition),
-            Step::Validate => {
+            UnitStep::Train(partition) => runner.visited.push(partition),
+            UnitStep::Validate => {
                 runner.visited.clear();
                 runner.epochs_done += 1;
             }
         }
-        self.line_up(assignment.trial.0);
+        self.queue_trial(assignment.trial.0);
     }
 }
 
@@ -218,7 +228,7 @@ impl Race {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheduler {
     /// Our planner.
-    Planner(Order),
+    Planner(PartitionOrder),
     /// Cerebro's: random order, a barrier after each epoch. Its validation is not counted.
     Cerebro,
 }
@@ -226,13 +236,13 @@ pub enum Scheduler {
 /// The makespan over its lower bound, for `(trials, nodes)` and the durations that `seed` draws.
 pub fn ratio(scheduler: Scheduler, costs: Costs, size: (u32, u32), seed: u64) -> f64 {
     match scheduler {
-        Scheduler::Planner(order) => Race::new(order, costs, size, 1, seed).run().ratio(),
+        Scheduler::Planner(order) => Simulation::new(order, costs, size, 1, seed).run().ratio(),
         Scheduler::Cerebro => {
-            let mut race = Race::new(Order::Free, costs, size, 1, seed);
+            let mut simulation = Simulation::new(PartitionOrder::Free, costs, size, 1, seed);
             for _ in 0..EPOCHS {
-                race.run_epoch_to_barrier();
+                simulation.run_epoch_to_barrier();
             }
-            race.ratio()
+            simulation.ratio()
         }
     }
 }
@@ -244,9 +254,9 @@ mod tests {
     const DRAWS: u64 = 8;
 
     /// The mean over several seeds.
-    fn ratio(order: Order, costs: Costs, size: (u32, u32), replicas: u32) -> f64 {
-        let ratios =
-            (0..DRAWS).map(|seed| Race::new(order, costs, size, replicas, seed).run().ratio());
+    fn ratio(order: PartitionOrder, costs: Costs, size: (u32, u32), replicas: u32) -> f64 {
+        let ratios = (0..DRAWS)
+            .map(|seed| Simulation::new(order, costs, size, replicas, seed).run().ratio());
         ratios.sum::<f64>() / DRAWS as f64
     }
 
@@ -260,9 +270,9 @@ mod tests {
     fn studies_take_little_more_than_the_shortest_possible_time() {
         for costs in [Costs::Equal, Costs::Models, Costs::Nodes] {
             for size in [(8, 8), (16, 8), (16, 16), (32, 8)] {
-                let rotation = ratio(Order::Rotation, costs, size, 1);
+                let rotation = ratio(PartitionOrder::Rotation, costs, size, 1);
                 assert!(rotation <= 1.02, "{size:?} {costs:?}: {rotation}");
-                let free = ratio(Order::Free, costs, size, 1);
+                let free = ratio(PartitionOrder::Free, costs, size, 1);
                 let plenty = size.0 >= 2 * size.1;
                 assert!(free <= if plenty { 1.02 } else { 1.05 }, "{size:?} {costs:?}: {free}");
             }
@@ -271,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_single_trial_on_a_single_node_takes_the_shortest_time() {
-        for order in [Order::Rotation, Order::Free] {
+        for order in [PartitionOrder::Rotation, PartitionOrder::Free] {
             assert!((ratio(order, Costs::Models, (1, 1), 1) - 1.0).abs() < 1e-9, "{order:?}");
         }
     }
@@ -280,10 +290,10 @@ mod tests {
     fn replicas_cost_no_more_than_a_twentieth() {
         for (trials, nodes, replicas) in [(8, 8, 2), (16, 8, 2), (16, 8, 3), (12, 6, 2), (9, 4, 2)]
         {
-            let ratio = ratio(Order::Rotation, Costs::Equal, (trials, nodes), replicas);
+            let ratio = ratio(PartitionOrder::Rotation, Costs::Equal, (trials, nodes), replicas);
             assert!(ratio <= 1.05, "{trials} trials, {nodes} nodes, {replicas} holders: {ratio}");
         }
-        for order in [Order::Rotation, Order::Free] {
+        for order in [PartitionOrder::Rotation, PartitionOrder::Free] {
             for size in [(8, 8), (16, 8)] {
                 let ratio = ratio(order, Costs::Equal, size, size.1);
                 assert!(ratio <= 1.05, "{order:?}, {size:?}, all on all: {ratio}");
@@ -292,11 +302,15 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_is_used_although_no_trial_has_to_go_there() {
+    fn a_new_node_is_used_although_it_is_no_primary_holder() {
         // Three nodes hold everything among them; a fourth holds each partition as the last one.
-        let mut race = Race::new(Order::Rotation, Costs::Equal, (8, 3), 2, 1);
-        race.join(NodeId(4), (0..3).map(|partition| (PartitionId(partition), 9)).collect(), 1.0);
-        let done = race.run();
+        let mut simulation = Simulation::new(PartitionOrder::Rotation, Costs::Equal, (8, 3), 2, 1);
+        simulation.join(
+            NodeId(4),
+            (0..3).map(|partition| (PartitionId(partition), 9)).collect(),
+            1.0,
+        );
+        let done = simulation.run();
         let ratio = done.now / (done.busy.values().sum::<f64>() / 4.0);
         assert!(ratio <= 1.15, "{ratio} of the shortest time on four nodes");
     }

@@ -3,13 +3,13 @@
 
 use super::{Candidate, DEFERRED, URGENT};
 use crate::ids::{NodeId, TrialId};
-use crate::spec::Order;
-use crate::unit::Step;
+use crate::spec::PartitionOrder;
+use crate::unit::UnitStep;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// After this many rounds of all trials, needing a hop no longer lowers a trial's priority. Fewer
 /// rounds cause unnecessary hops.
-const ROUNDS: u64 = 4;
+const STARVATION_ROUNDS: u64 = 4;
 
 /// A trial's priority; smaller goes first. Lost units come first, then promoted trials, then the
 /// rest, then deferred trials. Within a class, `rotation` prefers the longest wait and `free` the
@@ -24,7 +24,7 @@ struct Rank {
 }
 
 impl Rank {
-    fn of(order: Order, candidate: &Candidate) -> Self {
+    fn of(order: PartitionOrder, candidate: &Candidate) -> Self {
         let trial = candidate.trial;
         let since = candidate.since;
         let class = match since {
@@ -33,8 +33,8 @@ impl Rank {
             _ => 2 - u8::from(candidate.chosen),
         };
         match order {
-            Order::Rotation => Self { class, done: 0, since, trial },
-            Order::Free => {
+            PartitionOrder::Rotation => Self { class, done: 0, since, trial },
+            PartitionOrder::Free => {
                 // Non-negative floats sort like their bit patterns.
                 let done = u64::MAX - candidate.remaining.max(0.0).to_bits();
                 Self { class, done, since, trial }
@@ -49,7 +49,7 @@ impl Rank {
 
 /// A ready trial.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct QueuedTrial {
     pub(super) candidate: Candidate,
     /// The node in whose queue it waits; `None` if no live node has its data.
     pub(super) home: Option<NodeId>,
@@ -60,15 +60,15 @@ pub(super) struct Waiting {
 
 /// The trials that wait for one node.
 #[derive(Debug, Default)]
-struct Line {
+struct NodeQueue {
     staying: BTreeSet<Rank>,
     hopping: BTreeSet<Rank>,
     /// Their total expected work on a node of ordinary speed.
     micros: u64,
 }
 
-impl Line {
-    fn part(&mut self, hops: bool) -> &mut BTreeSet<Rank> {
+impl NodeQueue {
+    fn ranks_mut(&mut self, hops: bool) -> &mut BTreeSet<Rank> {
         if hops { &mut self.hopping } else { &mut self.staying }
     }
 
@@ -79,12 +79,12 @@ impl Line {
 
 /// All ready trials.
 #[derive(Debug)]
-pub(super) struct Ready {
-    order: Order,
-    trials: BTreeMap<TrialId, Waiting>,
-    lines: BTreeMap<Option<NodeId>, Line>,
+pub(super) struct ReadyTrials {
+    order: PartitionOrder,
+    trials: BTreeMap<TrialId, QueuedTrial>,
+    queues: BTreeMap<Option<NodeId>, NodeQueue>,
     /// Indexed by possible next step.
-    steps: BTreeMap<Step, BTreeSet<Rank>>,
+    steps: BTreeMap<UnitStep, BTreeSet<Rank>>,
     deferred: BTreeSet<TrialId>,
     /// The largest `since` of any trial that is not deferred.
     newest: u64,
@@ -94,19 +94,19 @@ fn micros(candidate: &Candidate) -> u64 {
     (candidate.cost * 1e3) as u64
 }
 
-impl Ready {
-    pub(super) fn new(order: Order) -> Self {
+impl ReadyTrials {
+    pub(super) fn new(order: PartitionOrder) -> Self {
         let trials = BTreeMap::new();
         let lines = BTreeMap::new();
         let steps = BTreeMap::new();
-        Self { order, trials, lines, steps, deferred: BTreeSet::new(), newest: 0 }
+        Self { order, trials, queues: lines, steps, deferred: BTreeSet::new(), newest: 0 }
     }
 
     pub(super) fn insert(&mut self, candidate: Candidate, home: Option<NodeId>) {
         let rank = Rank::of(self.order, &candidate);
         let trial = candidate.trial;
         let moves = candidate.place.is_some() && candidate.place != home;
-        let hops = self.order == Order::Rotation
+        let hops = self.order == PartitionOrder::Rotation
             && moves
             && home.is_none_or(|home| !candidate.copies.contains(&home));
         if rank.is_deferred() {
@@ -117,13 +117,13 @@ impl Ready {
         for step in &candidate.steps {
             self.steps.entry(*step).or_default().insert(rank);
         }
-        let line = self.lines.entry(home).or_default();
-        line.micros += micros(&candidate);
-        line.part(hops).insert(rank);
-        self.trials.insert(trial, Waiting { candidate, home, rank, hops });
+        let queue = self.queues.entry(home).or_default();
+        queue.micros += micros(&candidate);
+        queue.ranks_mut(hops).insert(rank);
+        self.trials.insert(trial, QueuedTrial { candidate, home, rank, hops });
     }
 
-    pub(super) fn remove(&mut self, trial: TrialId) -> Option<Waiting> {
+    pub(super) fn remove(&mut self, trial: TrialId) -> Option<QueuedTrial> {
         let waiting = self.trials.remove(&trial)?;
         self.deferred.remove(&trial);
         for step in &waiting.candidate.steps {
@@ -134,17 +134,17 @@ impl Ready {
                 }
             }
         }
-        if let Some(line) = self.lines.get_mut(&waiting.home) {
-            line.micros -= micros(&waiting.candidate);
-            line.part(waiting.hops).remove(&waiting.rank);
-            if line.len() == 0 {
-                self.lines.remove(&waiting.home);
+        if let Some(queue) = self.queues.get_mut(&waiting.home) {
+            queue.micros -= micros(&waiting.candidate);
+            queue.ranks_mut(waiting.hops).remove(&waiting.rank);
+            if queue.len() == 0 {
+                self.queues.remove(&waiting.home);
             }
         }
         Some(waiting)
     }
 
-    pub(super) fn get(&self, trial: TrialId) -> Option<&Waiting> {
+    pub(super) fn get(&self, trial: TrialId) -> Option<&QueuedTrial> {
         self.trials.get(&trial)
     }
 
@@ -162,9 +162,9 @@ impl Ready {
         waiting.candidate.copies.insert(node);
         if waiting.hops && waiting.home == Some(node) {
             waiting.hops = false;
-            let line = self.lines.entry(waiting.home).or_default();
-            line.hopping.remove(&waiting.rank);
-            line.staying.insert(waiting.rank);
+            let queue = self.queues.entry(waiting.home).or_default();
+            queue.hopping.remove(&waiting.rank);
+            queue.staying.insert(waiting.rank);
         }
     }
 
@@ -173,50 +173,55 @@ impl Ready {
     /// starvation: with prefetching hardly any trial needs a hop, and one whose copy was lost with
     /// a node would wait until all others end.
     pub(super) fn first(&self, node: NodeId, busy: usize, deferred_too: bool) -> Option<TrialId> {
-        let line = self.lines.get(&Some(node))?;
+        let queue = self.queues.get(&Some(node))?;
         let round = (self.len() + busy) as u64;
-        let patient = self.newest.saturating_sub(ROUNDS * round).max(URGENT + 1);
-        let key = |rank: &Rank, hops| (rank.is_deferred(), hops && rank.since >= patient, *rank);
-        let staying = line.staying.first().map(|rank| key(rank, false));
-        let hopping = line.hopping.first().map(|rank| key(rank, true));
+        let starved_before = self.newest.saturating_sub(STARVATION_ROUNDS * round).max(URGENT + 1);
+        let key =
+            |rank: &Rank, hops| (rank.is_deferred(), hops && rank.since >= starved_before, *rank);
+        let staying = queue.staying.first().map(|rank| key(rank, false));
+        let hopping = queue.hopping.first().map(|rank| key(rank, true));
         let (deferred, _, rank) = staying.into_iter().chain(hopping).min()?;
         (deferred_too || !deferred).then_some(rank.trial)
     }
 
     /// The trials in a node's queue, or with `None` those whose data has no holder.
-    pub(super) fn line(&self, home: Option<NodeId>) -> impl Iterator<Item = TrialId> {
-        let line = self.lines.get(&home).into_iter();
-        line.flat_map(|line| line.staying.iter().chain(&line.hopping)).map(|rank| rank.trial)
+    pub(super) fn queue(&self, home: Option<NodeId>) -> impl Iterator<Item = TrialId> {
+        let queue = self.queues.get(&home).into_iter();
+        queue.flat_map(|queue| queue.staying.iter().chain(&queue.hopping)).map(|rank| rank.trial)
     }
 
-    pub(super) fn line_len(&self, node: NodeId) -> usize {
-        self.lines.get(&Some(node)).map_or(0, Line::len)
+    pub(super) fn queue_len(&self, node: NodeId) -> usize {
+        self.queues.get(&Some(node)).map_or(0, NodeQueue::len)
     }
 
     /// The expected work in the queue of `node`, at ordinary speed.
-    pub(super) fn line_millis(&self, node: NodeId) -> f64 {
-        self.lines.get(&Some(node)).map_or(0.0, |line| line.micros as f64 / 1e3)
+    pub(super) fn queue_millis(&self, node: NodeId) -> f64 {
+        self.queues.get(&Some(node)).map_or(0.0, |queue| queue.micros as f64 / 1e3)
     }
 
     /// Whether some ready trial can take this step next.
-    pub(super) fn is_wanted(&self, step: Step) -> bool {
+    pub(super) fn has_trial_for(&self, step: UnitStep) -> bool {
         self.steps.contains_key(&step)
     }
 
     /// The steps that some ready trial can take next and whose data is in `held`.
-    pub(super) fn wanted<'a>(
+    pub(super) fn steps_in_demand<'a>(
         &'a self,
         held: &'a crate::membership::Offer,
-    ) -> Box<dyn Iterator<Item = Step> + 'a> {
+    ) -> Box<dyn Iterator<Item = UnitStep> + 'a> {
         if held.partitions.len() < self.steps.len() {
-            Box::new(held.steps().filter(|step| self.is_wanted(*step)))
+            Box::new(held.steps().filter(|step| self.has_trial_for(*step)))
         } else {
             Box::new(self.steps.keys().copied().filter(|step| held.rank(*step).is_some()))
         }
     }
 
     /// The trials that can take `step` next, lowest priority first.
-    pub(super) fn last(&self, step: Step, deferred_too: bool) -> impl Iterator<Item = &Waiting> {
+    pub(super) fn last(
+        &self,
+        step: UnitStep,
+        deferred_too: bool,
+    ) -> impl Iterator<Item = &QueuedTrial> {
         let ranks = self.steps.get(&step).into_iter().flat_map(|ranks| ranks.iter().rev());
         let ranks = ranks.skip_while(move |rank| !deferred_too && rank.is_deferred());
         ranks.map(|rank| &self.trials[&rank.trial])
@@ -225,9 +230,9 @@ impl Ready {
     /// The highest-priority trial that can take one of these steps next.
     pub(super) fn first_for(
         &self,
-        steps: impl Iterator<Item = Step>,
+        steps: impl Iterator<Item = UnitStep>,
         deferred_too: bool,
-    ) -> Option<&Waiting> {
+    ) -> Option<&QueuedTrial> {
         let first = steps.filter_map(|step| self.steps.get(&step)?.first()).min();
         let first = first.filter(|rank| deferred_too || !rank.is_deferred());
         first.map(|rank| &self.trials[&rank.trial])

@@ -7,18 +7,18 @@
 //! is no trial's home, and would otherwise never be visited. When studies compete, an idle slot
 //! steals at once, so that this study does not lose its share.
 
-use super::ready::Waiting;
-use super::{COMPARED_MAX, Candidate, Found, Planner, Situation};
-use crate::ids::{Moment, NodeId, SlotId, TrialId};
+use super::ready::QueuedTrial;
+use super::{COMPARED_MAX, Candidate, Planner, Situation, Steal};
+use crate::ids::{NodeId, SlotId, Timestamp, TrialId};
 
 /// A detour is taken if the expected wait exceeds this many times the unit's own duration on the
 /// other node. Taking any idle holder at once costs 1.03 to 1.15 of the makespan.
-const DETOUR: f64 = 2.0;
+const DETOUR_FACTOR: f64 = 2.0;
 
 /// A slot that has been idle for this many times a trial's unit steals it from a busy node. A lower
 /// value costs hops and time with equal trials on equal nodes, which never leave a slot idle this
 /// long.
-const IDLE: f64 = 1.0;
+const IDLE_FACTOR: f64 = 1.0;
 
 /// The minimum idle time before stealing: gaps between shorter units are noise.
 pub(super) const IDLE_MILLIS_MIN: f64 = 100.0;
@@ -41,42 +41,43 @@ impl Planner {
         let holders = view.holders_len(step).max(1) as u32;
         let others = view.holders_from(step, candidate.trial.0 % holders).take(COMPARED_MAX);
         let others = others.filter(|node| *node != first).filter_map(|node| {
-            let there = self.wait_at(node, situation);
-            (wait > there + DETOUR * situation.cost_on(candidate, node)).then_some((there, node))
+            let other_wait = self.wait_at(node, situation);
+            (wait > other_wait + DETOUR_FACTOR * situation.cost_on(candidate, node))
+                .then_some((other_wait, node))
         });
         let least = others.min_by(|(a, _), (b, _)| a.total_cmp(b));
         Some(least.map_or(first, |(_, node)| node))
     }
 
     /// The trial that an idle slot steals: the one with the longest expected wait.
-    pub(super) fn find_in_rotation(&self, slot: SlotId, situation: &Situation<'_>) -> Found {
+    pub(super) fn steal_in_rotation(&self, slot: SlotId, situation: &Situation<'_>) -> Steal {
         let node = situation.view.node(slot.node);
         let (Some(node), Some(since)) = (node, self.slots.idle_since(slot)) else {
-            return Found::Nothing(None);
+            return Steal::Nothing(None);
         };
         let idle = situation.now.millis_since(since) as f64;
-        let mut until: Option<Moment> = None;
+        let mut until: Option<Timestamp> = None;
         let mut best: Option<(f64, TrialId)> = None;
-        let steps = self.ready.wanted(&node.offer);
+        let steps = self.ready.steps_in_demand(&node.offer);
         let last = |step| self.ready.last(step, situation.deferred_too).take(COMPARED_MAX);
         for waiting in steps.flat_map(last).take(COMPARED_MAX * COMPARED_MAX) {
             let cost = situation.cost_on(&waiting.candidate, slot.node);
-            let patience = (IDLE * cost).max(IDLE_MILLIS_MIN);
+            let idle_timeout = (IDLE_FACTOR * cost).max(IDLE_MILLIS_MIN);
             let wait = self.wait_of(waiting, situation);
-            if situation.contended || wait > DETOUR * cost || idle > patience {
-                if best.is_none_or(|(most, _)| wait > most) {
+            if situation.contended || wait > DETOUR_FACTOR * cost || idle > idle_timeout {
+                if best.is_none_or(|(longest, _)| wait > longest) {
                     best = Some((wait, waiting.candidate.trial));
                 }
             } else {
-                let then = Moment(since.0 + patience as u64 + 1);
-                until = Some(until.map_or(then, |until| until.min(then)));
+                let deadline = Timestamp(since.0 + idle_timeout as u64 + 1);
+                until = Some(until.map_or(deadline, |until| until.min(deadline)));
             }
         }
-        best.map_or(Found::Nothing(until), |(_, trial)| Found::Trial(trial, slot))
+        best.map_or(Steal::Nothing(until), |(_, trial)| Steal::Trial(trial, slot))
     }
 
     /// How long a trial would wait if all others in its queue went first.
-    fn wait_of(&self, waiting: &Waiting, situation: &Situation<'_>) -> f64 {
+    fn wait_of(&self, waiting: &QueuedTrial, situation: &Situation<'_>) -> f64 {
         let Some(home) = waiting.home else { return 0.0 };
         let slots = situation.view.node(home).map_or(1, |node| node.offer.slots.max(1));
         let own = situation.cost_on(&waiting.candidate, home) / f64::from(slots);

@@ -2,10 +2,10 @@
 //! search for a trial, and which have found none and sleep until something changes.
 
 use super::rotation::IDLE_MILLIS_MIN;
-use super::shortage::{Mark, Shortage};
+use super::shortage::{IdleMark, Shortage};
 use crate::deadlines::Deadlines;
-use crate::ids::{Moment, NodeId, SlotId};
-use crate::unit::Step;
+use crate::ids::{NodeId, SlotId, Timestamp};
+use crate::unit::UnitStep;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Caps a slot's starvation, in unit durations.
@@ -14,7 +14,7 @@ const SHORTAGE_UNITS_MAX: f64 = 2.0;
 /// The timing of a running unit.
 #[derive(Debug, Clone, Copy)]
 struct Busy {
-    since: Moment,
+    since: Timestamp,
     /// How long it is expected to take, in milliseconds.
     millis: f64,
 }
@@ -22,7 +22,7 @@ struct Busy {
 impl Busy {
     /// Expected time until the slot is idle again. A unit that is overdue is expected to take as
     /// long again as it is late.
-    fn millis_left(&self, now: Moment) -> f64 {
+    fn millis_left(&self, now: Timestamp) -> f64 {
         (self.millis - now.millis_since(self.since) as f64).abs()
     }
 }
@@ -31,10 +31,10 @@ impl Busy {
 #[derive(Debug)]
 struct Idle {
     /// Since when it counts as idle; backdated if it has recently been starved.
-    since: Moment,
-    mark: Mark,
+    since: Timestamp,
+    mark: IdleMark,
     /// The steps under which it is listed in `waiting`.
-    steps: Vec<Step>,
+    steps: Vec<UnitStep>,
 }
 
 /// All slots of nodes that take units, and those that still run one.
@@ -43,13 +43,13 @@ pub(super) struct Slots {
     busy: BTreeMap<SlotId, Busy>,
     idle: BTreeMap<SlotId, Idle>,
     /// Idle slots that must check their own node's queue.
-    unseen: BTreeSet<SlotId>,
+    to_check_home: BTreeSet<SlotId>,
     /// Idle slots that must try to steal from other nodes.
-    looking: BTreeSet<SlotId>,
+    to_steal: BTreeSet<SlotId>,
     /// Idle slots that have found nothing, by the steps that their nodes hold, longest idle first.
-    waiting: BTreeMap<Step, BTreeSet<(Moment, SlotId)>>,
+    waiting: BTreeMap<UnitStep, BTreeSet<(Timestamp, SlotId)>>,
     /// When slots will have been idle for long enough to steal a trial.
-    patience: Deadlines<SlotId>,
+    idle_timeouts: Deadlines<SlotId>,
     shortage: Shortage,
 }
 
@@ -59,36 +59,36 @@ fn slots_of(node: NodeId) -> std::ops::RangeInclusive<SlotId> {
 
 impl Slots {
     /// Marks a slot as busy for an expected `millis`. Returns the steps that it was waiting for.
-    pub(super) fn occupy(&mut self, slot: SlotId, millis: f64, now: Moment) -> Vec<Step> {
+    pub(super) fn occupy(&mut self, slot: SlotId, millis: f64, now: Timestamp) -> Vec<UnitStep> {
         self.busy.insert(slot, Busy { since: now, millis });
         let Some(idle) = self.close(slot) else { return Vec::new() };
-        let most = SHORTAGE_UNITS_MAX * millis.max(IDLE_MILLIS_MIN);
-        self.shortage.end(slot, idle.mark, now, most);
+        let millis_max = SHORTAGE_UNITS_MAX * millis.max(IDLE_MILLIS_MIN);
+        self.shortage.end_idle(slot, idle.mark, now, millis_max);
         idle.steps
     }
 
     /// Marks a slot as no longer busy. It counts as idle from `since`, which is `None` if it takes
     /// no units.
-    pub(super) fn release(&mut self, slot: SlotId, since: Option<Moment>, now: Moment) {
+    pub(super) fn release(&mut self, slot: SlotId, since: Option<Timestamp>, now: Timestamp) {
         self.busy.remove(&slot);
         let Some(since) = since.filter(|_| !self.idle.contains_key(&slot)) else { return };
-        let mark = self.shortage.begin(slot, now);
-        let since = Moment(since.0.saturating_sub(mark.millis as u64));
+        let mark = self.shortage.start_idle(slot, now);
+        let since = Timestamp(since.0.saturating_sub(mark.millis as u64));
         self.idle.insert(slot, Idle { since, mark, steps: Vec::new() });
-        self.unseen.insert(slot);
+        self.to_check_home.insert(slot);
     }
 
     /// Forgets an idle slot.
     fn close(&mut self, slot: SlotId) -> Option<Idle> {
         let idle = self.idle.remove(&slot)?;
-        self.unseen.remove(&slot);
-        self.looking.remove(&slot);
-        self.patience.remove(&slot);
+        self.to_check_home.remove(&slot);
+        self.to_steal.remove(&slot);
+        self.idle_timeouts.remove(&slot);
         self.unlist(slot, idle.since, &idle.steps);
         Some(idle)
     }
 
-    fn unlist(&mut self, slot: SlotId, since: Moment, steps: &[Step]) {
+    fn unlist(&mut self, slot: SlotId, since: Timestamp, steps: &[UnitStep]) {
         for step in steps {
             if let Some(waiting) = self.waiting.get_mut(step) {
                 waiting.remove(&(since, slot));
@@ -100,13 +100,14 @@ impl Slots {
     }
 
     /// Sets a node's number of usable slots. Its data may have changed too.
-    pub(super) fn open(&mut self, node: NodeId, slots: u32, since: Moment, now: Moment) {
-        let known: Vec<SlotId> = self.idle.range(slots_of(node)).map(|(slot, _)| *slot).collect();
-        for slot in known {
+    pub(super) fn open(&mut self, node: NodeId, slots: u32, since: Timestamp, now: Timestamp) {
+        let idle_slots: Vec<SlotId> =
+            self.idle.range(slots_of(node)).map(|(slot, _)| *slot).collect();
+        for slot in idle_slots {
             if slot.index >= slots {
                 self.close(slot);
             } else {
-                self.look_anew(slot);
+                self.reset_search(slot);
             }
         }
         for slot in (0..slots).map(|index| SlotId { node, index }) {
@@ -117,18 +118,18 @@ impl Slots {
     }
 
     /// Makes an idle slot search again from the start.
-    fn look_anew(&mut self, slot: SlotId) {
+    fn reset_search(&mut self, slot: SlotId) {
         let Some(idle) = self.idle.get_mut(&slot) else { return };
         let since = idle.since;
         let steps = std::mem::take(&mut idle.steps);
         self.unlist(slot, since, &steps);
-        self.patience.remove(&slot);
-        self.looking.remove(&slot);
-        self.unseen.insert(slot);
+        self.idle_timeouts.remove(&slot);
+        self.to_steal.remove(&slot);
+        self.to_check_home.insert(slot);
     }
 
     /// Treats all idle slots as if they had just become idle.
-    pub(super) fn restart(&mut self, now: Moment) {
+    pub(super) fn restart(&mut self, now: Timestamp) {
         self.shortage.clear();
         let idle: Vec<SlotId> = self.idle.keys().copied().collect();
         for slot in idle {
@@ -138,44 +139,44 @@ impl Slots {
     }
 
     /// Makes one more idle slot of `node` check its queue. Returns false if there is none.
-    pub(super) fn look_at_line(&mut self, node: NodeId) -> bool {
+    pub(super) fn wake_on_node(&mut self, node: NodeId) -> bool {
         let mut idle = self.idle.range(slots_of(node)).map(|(slot, _)| *slot);
-        let other = idle.find(|slot| !self.unseen.contains(slot));
+        let other = idle.find(|slot| !self.to_check_home.contains(slot));
         if let Some(slot) = other {
-            self.look_anew(slot);
+            self.reset_search(slot);
         }
         other.is_some()
     }
 
     /// Wakes the longest-idle slot that could run `step`.
-    pub(super) fn look_for(&mut self, step: Step) {
+    pub(super) fn wake_for_step(&mut self, step: UnitStep) {
         let longest = self.waiting.get(&step).and_then(|waiting| waiting.first());
         if let Some((_, slot)) = longest.copied() {
-            self.patience.remove(&slot);
-            self.looking.insert(slot);
+            self.idle_timeouts.remove(&slot);
+            self.to_steal.insert(slot);
         }
     }
 
     /// Makes a slot try to steal, because its own node's queue has nothing for it.
-    pub(super) fn look_elsewhere(&mut self, slot: SlotId) {
-        self.looking.insert(slot);
+    pub(super) fn mark_to_steal(&mut self, slot: SlotId) {
+        self.to_steal.insert(slot);
     }
 
     /// Wakes the slots whose idle timeout has expired. With `all`, used when studies compete, wakes
     /// every slot that has a timeout.
-    pub(super) fn wake(&mut self, now: Moment, all: bool) {
-        let until = if all { Moment(u64::MAX) } else { now };
-        while let Some(slot) = self.patience.pop_due(until) {
-            self.looking.insert(slot);
+    pub(super) fn wake(&mut self, now: Timestamp, all: bool) {
+        let until = if all { Timestamp(u64::MAX) } else { now };
+        while let Some(slot) = self.idle_timeouts.pop_due(until) {
+            self.to_steal.insert(slot);
         }
     }
 
-    pub(super) fn pop_unseen(&mut self) -> Option<SlotId> {
-        self.unseen.pop_first()
+    pub(super) fn pop_to_check_home(&mut self) -> Option<SlotId> {
+        self.to_check_home.pop_first()
     }
 
-    pub(super) fn pop_looking(&mut self) -> Option<SlotId> {
-        self.looking.pop_first()
+    pub(super) fn pop_to_steal(&mut self) -> Option<SlotId> {
+        self.to_steal.pop_first()
     }
 
     /// Puts an idle slot that has found nothing to sleep until `until`, or until one of `steps` is
@@ -183,8 +184,8 @@ impl Slots {
     pub(super) fn wait(
         &mut self,
         slot: SlotId,
-        until: Option<Moment>,
-        steps: impl Iterator<Item = Step>,
+        until: Option<Timestamp>,
+        steps: impl Iterator<Item = UnitStep>,
     ) {
         let Some(idle) = self.idle.get_mut(&slot) else { return };
         if idle.steps.is_empty() {
@@ -194,20 +195,20 @@ impl Slots {
             }
         }
         if let Some(until) = until {
-            self.patience.set(slot, until);
+            self.idle_timeouts.set(slot, until);
         }
     }
 
-    pub(super) fn note_waiting(&mut self, waiting: bool, now: Moment) {
+    pub(super) fn note_waiting(&mut self, waiting: bool, now: Timestamp) {
         self.shortage.note_waiting(waiting, now);
     }
 
-    pub(super) fn wake_at(&self) -> Option<Moment> {
-        self.patience.next()
+    pub(super) fn wake_at(&self) -> Option<Timestamp> {
+        self.idle_timeouts.next()
     }
 
     /// Since when an idle slot counts as idle.
-    pub(super) fn idle_since(&self, slot: SlotId) -> Option<Moment> {
+    pub(super) fn idle_since(&self, slot: SlotId) -> Option<Timestamp> {
         self.idle.get(&slot).map(|idle| idle.since)
     }
 
@@ -225,7 +226,7 @@ impl Slots {
     }
 
     /// Expected work of the units that a node runs.
-    pub(super) fn millis_left(&self, node: NodeId, now: Moment) -> f64 {
+    pub(super) fn millis_left(&self, node: NodeId, now: Timestamp) -> f64 {
         self.busy.range(slots_of(node)).map(|(_, busy)| busy.millis_left(now)).sum()
     }
 }

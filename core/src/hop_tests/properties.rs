@@ -5,27 +5,27 @@ use proptest::prelude::*;
 
 /// A random cluster and trials, small enough that slots, trials and partitions are contended.
 #[derive(Debug, Clone)]
-struct Drawn {
-    view: View,
+struct RandomProblem {
+    view: ClusterView,
     busy: Vec<(SlotId, f64)>,
     candidates: Vec<Candidate>,
     slowness: BTreeMap<NodeId, f64>,
 }
 
-fn any_view() -> impl Strategy<Value = View> {
+fn any_view() -> impl Strategy<Value = ClusterView> {
     let partitions = prop::collection::btree_map((0u32..5).prop_map(PartitionId), 0u32..3, 0..5);
     let standing = prop_oneof![
-        6 => Just(Standing::Alive),
-        1 => Just(Standing::Suspected),
-        1 => Just(Standing::Draining),
-        1 => Just(Standing::Full),
+        6 => Just(NodeStatus::Alive),
+        1 => Just(NodeStatus::Suspected),
+        1 => Just(NodeStatus::Draining),
+        1 => Just(NodeStatus::Full),
     ];
     let node = (0u32..4, partitions, any::<bool>(), standing);
     prop::collection::vec(node, 0..6).prop_map(|nodes| {
-        let mut view = View::default();
+        let mut view = ClusterView::default();
         for (id, (slots, partitions, validation, standing)) in (1..).zip(nodes) {
             view.join(NodeId(id), 1, Offer { slots, partitions, validation });
-            view.set_standing(NodeId(id), standing);
+            view.set_status(NodeId(id), standing);
         }
         view
     })
@@ -38,7 +38,7 @@ fn any_candidate(trial: u32) -> impl Strategy<Value = Candidate> {
     (visited, (place, copies), 0u64..5, 1.0f64..1000.0, 0.0f64..1e5).prop_map(
         move |(visited, (place, copies), since, cost, remaining)| {
             let visited: Vec<PartitionId> = visited.into_iter().collect();
-            let steps = open_steps(Order::Free, TrialId(trial), &visited, 5);
+            let steps = open_steps(PartitionOrder::Free, TrialId(trial), &visited, 5);
             Candidate {
                 trial: TrialId(trial),
                 steps,
@@ -53,7 +53,7 @@ fn any_candidate(trial: u32) -> impl Strategy<Value = Candidate> {
     )
 }
 
-fn any_problem() -> impl Strategy<Value = Drawn> {
+fn any_problem() -> impl Strategy<Value = RandomProblem> {
     let slots = ((1u64..7), (0u32..4)).prop_map(|(node, index)| slot(node, index));
     let busy = prop::collection::btree_map(slots, 0.0f64..5000.0, 0..8);
     let busy = busy.prop_map(|busy| busy.into_iter().collect());
@@ -63,18 +63,15 @@ fn any_problem() -> impl Strategy<Value = Drawn> {
         all.truncate(len);
         all
     });
-    (any_view(), busy, candidates, slowness).prop_map(|(view, busy, candidates, slowness)| Drawn {
-        view,
-        busy,
-        candidates,
-        slowness,
+    (any_view(), busy, candidates, slowness).prop_map(|(view, busy, candidates, slowness)| {
+        RandomProblem { view, busy, candidates, slowness }
     })
 }
 
 /// The plan, where in rotation each trial has only its first open step.
-fn solve(order: Order, drawn: &Drawn) -> Vec<Assignment> {
+fn solve(order: PartitionOrder, drawn: &RandomProblem) -> Vec<Assignment> {
     let mut candidates = drawn.candidates.clone();
-    if order == Order::Rotation {
+    if order == PartitionOrder::Rotation {
         for candidate in candidates.iter_mut() {
             candidate.steps.truncate(1);
         }
@@ -85,24 +82,27 @@ fn solve(order: Order, drawn: &Drawn) -> Vec<Assignment> {
     Problem { view, busy, idle: &[], slowness, candidates }.solve(order)
 }
 
-fn is_busy(drawn: &Drawn, slot: SlotId) -> bool {
+fn is_busy(drawn: &RandomProblem, slot: SlotId) -> bool {
     drawn.busy.iter().any(|(busy, _)| *busy == slot)
 }
 
 /// The slots that are idle even after the plan.
-fn idle_slots(drawn: &Drawn, plan: &[Assignment]) -> Vec<SlotId> {
+fn idle_slots(drawn: &RandomProblem, plan: &[Assignment]) -> Vec<SlotId> {
     let taken = |slot: &SlotId| is_busy(drawn, *slot) || plan.iter().any(|a| a.slot == *slot);
     drawn.view.slots().filter(|slot| !taken(slot)).collect()
 }
 
 /// The trials that the plan leaves out.
-fn waiting<'a>(drawn: &'a Drawn, plan: &'a [Assignment]) -> impl Iterator<Item = &'a Candidate> {
+fn waiting<'a>(
+    drawn: &'a RandomProblem,
+    plan: &'a [Assignment],
+) -> impl Iterator<Item = &'a Candidate> {
     let assigned = |trial| plan.iter().any(|a| a.trial == trial);
     drawn.candidates.iter().filter(move |candidate| !assigned(candidate.trial))
 }
 
-fn both_orders() -> impl Strategy<Value = Order> {
-    prop_oneof![Just(Order::Rotation), Just(Order::Free)]
+fn both_orders() -> impl Strategy<Value = PartitionOrder> {
+    prop_oneof![Just(PartitionOrder::Rotation), Just(PartitionOrder::Free)]
 }
 
 proptest! {
@@ -128,8 +128,8 @@ proptest! {
             let of = |c: &&Candidate| c.trial == assignment.trial;
             let candidate = drawn.candidates.iter().find(of).unwrap();
             match order {
-                Order::Rotation => prop_assert_eq!(assignment.step, candidate.steps[0]),
-                Order::Free => prop_assert!(candidate.steps.contains(&assignment.step)),
+                PartitionOrder::Rotation => prop_assert_eq!(assignment.step, candidate.steps[0]),
+                PartitionOrder::Free => prop_assert!(candidate.steps.contains(&assignment.step)),
             }
         }
     }
@@ -141,7 +141,7 @@ proptest! {
         // On a much faster node a trial finishes almost at once, so a slot would be reserved for
         // it.
         drawn.slowness.clear();
-        let plan = solve(Order::Free, &drawn);
+        let plan = solve(PartitionOrder::Free, &drawn);
         for idle in idle_slots(&drawn, &plan) {
             let mut waiting = waiting(&drawn, &plan);
             let served = |c: &Candidate| c.steps.iter().any(|s| drawn.view.holds(idle.node, *s));
@@ -151,7 +151,7 @@ proptest! {
 
     #[test]
     fn in_rotation_no_slot_idles_beside_a_trial_whose_first_holder_it_is(drawn in any_problem()) {
-        let plan = solve(Order::Rotation, &drawn);
+        let plan = solve(PartitionOrder::Rotation, &drawn);
         for idle in idle_slots(&drawn, &plan) {
             let mut waiting = waiting(&drawn, &plan);
             let first = |c: &Candidate| drawn.view.holders(c.steps[0]).next() == Some(idle.node);

@@ -4,11 +4,11 @@ use super::{Violation, require};
 use crate::ids::{Digest, Epoch, PartitionId, Seq};
 use crate::record::{Commit, Decision};
 use crate::trial::Trial;
-use crate::unit::{Step, Unit};
+use crate::unit::{Unit, UnitStep};
 use std::collections::BTreeMap;
 
 /// For how many epochs checkpoints are remembered: longer than a trial itself remembers them.
-const EPOCHS: u32 = 9;
+const HISTORY_EPOCHS: u32 = 9;
 
 /// What the auditor knows about an active trial.
 #[derive(Debug, Clone)]
@@ -69,11 +69,11 @@ impl Account {
             format!("{unit}, but the trial is in {}, validated: {}", self.epoch, self.validated)
         })?;
         match unit.step {
-            Step::Train(partition) => {
+            UnitStep::Train(partition) => {
                 let fresh = partition.0 < partitions && !self.visited.contains(&partition);
                 require(1, fresh, || format!("{unit} is committed already, or no such partition"))
             }
-            Step::Validate => require(6, self.visited.len() == partitions as usize, || {
+            UnitStep::Validate => require(6, self.visited.len() == partitions as usize, || {
                 format!("{unit} after {} of {partitions} partitions", self.visited.len())
             }),
         }
@@ -88,8 +88,8 @@ impl Account {
         self.check_next(&commit.unit, partitions)?;
         self.newest_record = seq;
         match commit.unit.step {
-            Step::Validate => self.validated = true,
-            Step::Train(partition) => {
+            UnitStep::Validate => self.validated = true,
+            UnitStep::Train(partition) => {
                 self.visited.push(partition);
                 let progress = (self.epoch, self.visited.len() as u32);
                 self.states.insert(progress, commit.output.state);
@@ -112,7 +112,7 @@ impl Account {
         if decision == Decision::Continue {
             self.epoch = Epoch(epoch.0 + 1);
             self.earlier = std::mem::take(&mut self.visited);
-            self.states.retain(|(made_in, _), _| made_in.0 + EPOCHS >= epoch.0);
+            self.states.retain(|(made_in, _), _| made_in.0 + HISTORY_EPOCHS >= epoch.0);
         }
         Ok(())
     }

@@ -79,7 +79,7 @@ impl Accounts {
     }
 
     /// A trial whose newest checkpoint is `state`.
-    pub(super) fn at(&self, state: &Digest) -> Option<TrialId> {
+    pub(super) fn trial_at(&self, state: &Digest) -> Option<TrialId> {
         let trials = (*state, TrialId(0))..=(*state, TrialId(u32::MAX));
         self.states.range(trials).next().map(|(_, trial)| *trial)
     }

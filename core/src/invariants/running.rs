@@ -1,19 +1,19 @@
 //! The running attempts, as the auditor observes them.
 
-use crate::engine::Try;
+use crate::engine::UnitAttempt;
 use crate::ids::{NodeId, SlotId, TrialId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The running attempts, by slot and by trial.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Running {
-    slots: BTreeMap<SlotId, Try>,
+pub(super) struct RunningAttempts {
+    slots: BTreeMap<SlotId, UnitAttempt>,
     /// The attempts whose results can still count.
     trials: BTreeMap<TrialId, BTreeSet<SlotId>>,
 }
 
-impl Running {
-    pub(super) fn begin(&mut self, attempt: Try) {
+impl RunningAttempts {
+    pub(super) fn start(&mut self, attempt: UnitAttempt) {
         self.end(attempt.slot);
         self.trials.entry(attempt.unit.trial).or_default().insert(attempt.slot);
         self.slots.insert(attempt.slot, attempt);
@@ -38,19 +38,19 @@ impl Running {
 
     /// Ends the attempts on all but the first `slots` slots of a node.
     pub(super) fn end_on(&mut self, node: NodeId, slots: u32) {
-        let gone = SlotId { node, index: slots }..=SlotId { node, index: u32::MAX };
-        let gone: Vec<SlotId> = self.slots.range(gone).map(|(slot, _)| *slot).collect();
-        for slot in gone {
+        let evicted = SlotId { node, index: slots }..=SlotId { node, index: u32::MAX };
+        let evicted: Vec<SlotId> = self.slots.range(evicted).map(|(slot, _)| *slot).collect();
+        for slot in evicted {
             self.end(slot);
         }
     }
 
-    pub(super) fn on(&self, slot: SlotId) -> Option<&Try> {
+    pub(super) fn on(&self, slot: SlotId) -> Option<&UnitAttempt> {
         self.slots.get(&slot)
     }
 
     /// A trial's running attempts.
-    pub(super) fn of(&self, trial: TrialId) -> Vec<&Try> {
+    pub(super) fn of(&self, trial: TrialId) -> Vec<&UnitAttempt> {
         self.trials.get(&trial).into_iter().flatten().filter_map(|slot| self.on(*slot)).collect()
     }
 

@@ -37,8 +37,8 @@ impl Policy for Asha {
             return Some(Decision::Continue);
         };
         let direction = at.study.creation.spec.objective.direction;
-        let ahead = || match at.is_by_front() {
-            true => at.place_among(at.study.trials.iter().map(|trial| trial.id)).0,
+        let ahead = || match at.prunes_by_front() {
+            true => at.rank_among(at.study.trials.iter().map(|trial| trial.id)).0,
             false => all.objectives.partition_point(|other| direction.better(*other, own)),
         };
         let places = (all.objectives.len() / self.eta.max(2) as usize).max(1);

@@ -2,7 +2,7 @@
 //! checkpoint. Parameters that shape the checkpoint stay fixed.
 
 use crate::random::Random;
-use crate::search::{Progress, Standpoint};
+use crate::search::{IntervalStart, Pb2Bandit};
 use crate::space::{Domain, Point, Scale, Space};
 use crate::study::Study;
 use crate::value::{Config, Value};
@@ -15,28 +15,28 @@ const DRAWS_MAX: usize = 100;
 const CANDIDATES: usize = 300;
 
 /// The donor's configuration, and which of its parameters may change.
-pub(super) struct Settings<'a> {
+pub(super) struct Explorer<'a> {
     study: &'a Study,
     donor: &'a Config,
     /// The donor's position in the unit cube.
     point: Point,
     /// The parameters that must not change.
-    kept: BTreeSet<&'a str>,
+    frozen: BTreeSet<&'a str>,
 }
 
-impl<'a> Settings<'a> {
+impl<'a> Explorer<'a> {
     pub(super) fn of(study: &'a Study, donor: &'a Config) -> Self {
         let search = &study.creation.spec.search;
         let kept = with_conditions(&search.space, &search.shaping);
-        Self { study, donor, point: search.space.point_of(donor), kept }
+        Self { study, donor, point: search.space.point_of(donor), frozen: kept }
     }
 
     /// PBT: a random perturbation of the donor's configuration.
-    pub(super) fn perturbed(&self, dice: &mut Random) -> Config {
-        let other = |dice: &mut Random, at, domain: &Domain, value: &Value| {
-            nearby(domain, value, dice).unwrap_or(self.point[at])
+    pub(super) fn perturbed(&self, rng: &mut Random) -> Config {
+        let perturb = |rng: &mut Random, index, domain: &Domain, value: &Value| {
+            perturb_value(domain, value, rng).unwrap_or(self.point[index])
         };
-        let drawn = (0..DRAWS_MAX).find_map(|_| self.config_at(&self.drawn(dice, other)));
+        let drawn = (0..DRAWS_MAX).find_map(|_| self.config_at(&self.draw_point(rng, perturb)));
         drawn.unwrap_or_else(|| self.donor.clone())
     }
 
@@ -44,53 +44,53 @@ impl<'a> Settings<'a> {
     /// `siblings` start from the same epoch, so their configurations need not be tried again.
     pub(super) fn most_promising(
         &self,
-        progress: &Progress,
-        from: Standpoint,
+        progress: &Pb2Bandit,
+        from: IntervalStart,
         siblings: Range<u32>,
-        dice: &mut Random,
+        rng: &mut Random,
     ) -> Config {
         let space = &self.study.creation.spec.search.space;
-        let other = |dice: &mut Random, at: usize, _: &Domain, _: &Value| {
-            let near = self.point[at] + 0.1 * dice.normal();
-            if dice.chance(0.5) { near.clamp(0.0, 1.0) } else { dice.real() }
+        let perturb = |rng: &mut Random, index: usize, _: &Domain, _: &Value| {
+            let near = self.point[index] + 0.1 * rng.normal();
+            if rng.bernoulli(0.5) { near.clamp(0.0, 1.0) } else { rng.uniform() }
         };
-        let drawn = (0..CANDIDATES).filter_map(|_| self.config_at(&self.drawn(dice, other)));
+        let drawn = (0..CANDIDATES).filter_map(|_| self.config_at(&self.draw_point(rng, perturb)));
         let mut drawn: Vec<Config> = drawn.collect();
         let points: Vec<Point> = drawn.iter().map(|config| space.point_of(config)).collect();
         let siblings = siblings.map(|trial| &self.study.trials[trial as usize].config);
         let siblings: Vec<Point> = siblings.map(|config| space.point_of(config)).collect();
         match progress.most_promising(space, &points, from, &siblings) {
             Some(best) => drawn.swap_remove(best),
-            None => self.perturbed(dice),
+            None => self.perturbed(rng),
         }
     }
 
-    /// A point whose mutable coordinates are drawn by `other`.
-    fn drawn(
+    /// A point whose mutable coordinates are drawn by `perturb`.
+    fn draw_point(
         &self,
-        dice: &mut Random,
-        other: impl Fn(&mut Random, usize, &Domain, &Value) -> f64,
+        rng: &mut Random,
+        perturb: impl Fn(&mut Random, usize, &Domain, &Value) -> f64,
     ) -> Point {
         let domains = self.study.creation.spec.search.space.domains.iter().enumerate();
-        let place = |(at, (name, domain)): (usize, (&String, &Domain))| {
-            if self.kept.contains(name.as_str()) {
-                return self.point[at];
+        let coordinate = |(index, (name, domain)): (usize, (&String, &Domain))| {
+            if self.frozen.contains(name.as_str()) {
+                return self.point[index];
             }
             // A parameter that is inactive in the donor may become active when others change.
-            let value = self.donor.get(name).filter(|_| !self.point[at].is_nan());
+            let value = self.donor.get(name).filter(|_| !self.point[index].is_nan());
             match value {
-                Some(value) => other(dice, at, domain, value),
-                None => dice.real(),
+                Some(value) => perturb(rng, index, domain, value),
+                None => rng.uniform(),
             }
         };
-        domains.map(place).collect()
+        domains.map(coordinate).collect()
     }
 
     /// The full configuration at a point; `None` if it violates a constraint.
     fn config_at(&self, point: &[f64]) -> Option<Config> {
         let spec = &self.study.creation.spec;
         let mut config = spec.models.complete(spec.search.space.config_at(point));
-        for name in &self.kept {
+        for name in &self.frozen {
             if let Some(value) = self.donor.get(*name) {
                 config.insert((*name).to_owned(), value.clone());
             }
@@ -115,11 +115,11 @@ fn with_conditions<'a>(space: &'a Space, names: &'a BTreeSet<String>) -> BTreeSe
 /// PBT's perturbation of one value, as a unit coordinate. It is resampled with probability 0.25.
 /// Otherwise a real number is scaled by 0.8 or 1.2, and an ordinal moves by a tenth of its range or
 /// at least one step. `None` if the value stays.
-fn nearby(domain: &Domain, value: &Value, dice: &mut Random) -> Option<f64> {
-    if dice.chance(0.25) {
-        return Some(dice.real());
+fn perturb_value(domain: &Domain, value: &Value, rng: &mut Random) -> Option<f64> {
+    if rng.bernoulli(0.25) {
+        return Some(rng.uniform());
     }
-    let up = dice.chance(0.5);
+    let up = rng.bernoulli(0.5);
     match domain {
         Domain::Choice(_) => None,
         Domain::Float { low, high, scale: Scale::Linear | Scale::Log, .. } => {
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_shapes_the_state_stays_and_so_does_what_it_depends_on() {
+    fn shaping_parameters_and_their_conditions_are_not_perturbed() {
         let mut creation = creation(4, 9, 1);
         let search = &mut creation.spec.search;
         search.space = Space::from([
@@ -162,11 +162,11 @@ mod tests {
             ("layers".to_owned(), Value::Int(3)),
             ("rate".to_owned(), Value::Float(0.01)),
         ]);
-        let settings = Settings::of(&study, &donor);
-        let mut dice = Random::new(1);
+        let settings = Explorer::of(&study, &donor);
+        let mut rng = Random::new(1);
         let mut rates = BTreeSet::new();
         for _ in 0..50 {
-            let config = settings.perturbed(&mut dice);
+            let config = settings.perturbed(&mut rng);
             assert_eq!((&config["kind"], &config["layers"]), (&donor["kind"], &donor["layers"]));
             rates.insert(config["rate"].to_string());
         }
@@ -174,12 +174,13 @@ mod tests {
     }
 
     #[test]
-    fn numbers_become_a_fifth_more_or_less() {
+    fn real_values_are_scaled_by_twenty_percent() {
         let rate = number(1e-4, 1.0);
-        let mut dice = Random::new(2);
-        let near = (0..100).filter_map(|_| nearby(&rate, &Value::Float(0.1), &mut dice));
+        let mut rng = Random::new(2);
+        let near = (0..100).filter_map(|_| perturb_value(&rate, &Value::Float(0.1), &mut rng));
         let values = near.filter_map(|unit| rate.at(unit).as_f64());
-        let steps = values.filter(|it| (it - 0.12).abs() < 1e-9 || (it - 0.08).abs() < 1e-9);
+        let steps =
+            values.filter(|value| (value - 0.12).abs() < 1e-9 || (value - 0.08).abs() < 1e-9);
         assert!((60..90).contains(&steps.count()));
     }
 }

@@ -7,25 +7,28 @@ use crate::spec::Objective;
 
 impl Boundary<'_> {
     /// Whether trials are compared in all objectives.
-    pub(super) fn is_by_front(&self) -> bool {
+    pub(super) fn prunes_by_front(&self) -> bool {
         let spec = &self.study.creation.spec;
         spec.search.prunes_by_front == Some(true) && !spec.others.is_empty()
     }
 
     /// How many of `trials` rank before this one at the epoch, and how many have reached it.
     /// Earlier fronts come first; within a front, larger crowding distances.
-    pub(super) fn place_among(&self, trials: impl Iterator<Item = TrialId>) -> (usize, usize) {
+    pub(super) fn rank_among(&self, trials: impl Iterator<Item = TrialId>) -> (usize, usize) {
         let (ids, costs): (Vec<TrialId>, Vec<Vec<f64>>) =
             trials.filter_map(|trial| Some((trial, self.costs_of(trial)?))).unzip();
         let mut ahead = 0;
         for mut front in fronts(&costs, &vec![0.0; costs.len()], costs.len()) {
             front.sort_unstable();
-            let Some(own) = front.iter().position(|at| ids[*at] == self.trial) else {
+            let Some(own) = front.iter().position(|index| ids[*index] == self.trial) else {
                 ahead += front.len();
                 continue;
             };
-            let room = crowding(&front.iter().map(|at| costs[*at].clone()).collect::<Vec<_>>());
-            let is_ahead = |at: &usize| room[own].total_cmp(&room[*at]).then(at.cmp(&own)).is_lt();
+            let distances =
+                crowding(&front.iter().map(|index| costs[*index].clone()).collect::<Vec<_>>());
+            let is_ahead = |index: &usize| {
+                distances[own].total_cmp(&distances[*index]).then(index.cmp(&own)).is_lt()
+            };
             ahead += (0..front.len()).filter(is_ahead).count();
             break;
         }
@@ -43,7 +46,7 @@ impl Boundary<'_> {
     fn costs_of(&self, trial: TrialId) -> Option<Vec<f64>> {
         let is_usable = self.value_of(trial)?.is_finite();
         let trial = self.study.trial(trial)?;
-        let result = trial.results.get((self.epoch.0 - trial.born().0 - 1) as usize)?;
+        let result = trial.results.get((self.epoch.0 - trial.start_epoch().0 - 1) as usize)?;
         let cost = |objective: &Objective| {
             let value = result.metrics.get(&objective.metric).filter(|_| is_usable);
             value.map_or(f64::MAX, |value| objective.direction.cost(*value))

@@ -56,7 +56,7 @@ impl Halving {
     /// trials do not wait for too many others.
     pub fn usual_cohort(min_epochs: u32, eta: u32, epochs: u32) -> u32 {
         let before_the_end =
-            rungs(min_epochs.max(1), eta.max(2)).take_while(|it| *it < epochs.into());
+            rungs(min_epochs.max(1), eta.max(2)).take_while(|rung| *rung < epochs.into());
         eta.saturating_pow(before_the_end.count() as u32).clamp(eta, COHORT_MAX)
     }
 
@@ -67,12 +67,12 @@ impl Halving {
         let first = min_epochs.max(1);
         let rungs =
             |from: u32| rungs(from, eta).take_while(|rung| *rung < epochs.into()).count() as u32;
-        let most = rungs(first);
-        let bracket = |left: u32| Bracket {
-            min_epochs: first.saturating_mul(eta.saturating_pow(most - left)),
-            cohort: ((most + 1) * eta.saturating_pow(left)).div_ceil(left + 1),
+        let s_max = rungs(first);
+        let bracket = |s: u32| Bracket {
+            min_epochs: first.saturating_mul(eta.saturating_pow(s_max - s)),
+            cohort: ((s_max + 1) * eta.saturating_pow(s)).div_ceil(s + 1),
         };
-        Self { eta, brackets: (0..=most).rev().map(bracket).collect() }
+        Self { eta, brackets: (0..=s_max).rev().map(bracket).collect() }
     }
 
     /// The brackets, in the order in which cohorts use them.
@@ -105,7 +105,7 @@ impl Halving {
     }
 
     /// How many trials of a cohort of `size` remain after `rungs` rungs.
-    fn reach(&self, size: u32, rungs: u32) -> u32 {
+    fn survivors(&self, size: u32, rungs: u32) -> u32 {
         (size / self.eta.saturating_pow(rungs)).max(1)
     }
 }
@@ -130,13 +130,13 @@ impl Policy for Halving {
             return Some(Decision::Continue);
         };
         let size = cohort.len() as u32;
-        let reach = self.reach(size, rung as u32);
-        let pass = self.reach(size, rung as u32 + 1);
+        let reach = self.survivors(size, rung as u32);
+        let pass = self.survivors(size, rung as u32 + 1);
         let Some(own) = at.value_of(at.trial) else { return Some(Decision::Continue) };
         let direction = at.study.creation.spec.objective.direction;
         let mut ahead = 0;
         let mut arrived = 0;
-        let mut open = 0;
+        let mut pending = 0;
         for other in cohort.clone().map(TrialId) {
             match at.value_of(other) {
                 Some(value) => {
@@ -145,17 +145,17 @@ impl Policy for Halving {
                     ahead +=
                         u32::from(direction.compare(value, own).then(other.cmp(&at.trial)).is_lt());
                 }
-                None => open += u32::from(at.is_open(other)),
+                None => pending += u32::from(at.is_open(other)),
             }
         }
-        let open = open.min(reach.saturating_sub(arrived));
-        if at.is_by_front() {
+        let pending = pending.min(reach.saturating_sub(arrived));
+        if at.prunes_by_front() {
             // Any newcomer can change the order within a front.
-            let passes = || at.place_among(cohort.map(TrialId)).0 < pass as usize;
-            (open == 0).then(|| if passes() { Decision::Continue } else { Decision::Stop })
+            let passes = || at.rank_among(cohort.map(TrialId)).0 < pass as usize;
+            (pending == 0).then(|| if passes() { Decision::Continue } else { Decision::Stop })
         } else if ahead >= pass {
             Some(Decision::Stop)
-        } else if ahead + open < pass || size == 1 {
+        } else if ahead + pending < pass || size == 1 {
             Some(Decision::Continue)
         } else {
             None
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn cohorts_take_turns() {
+    fn cohorts_cycle_through_the_brackets() {
         let halving = Halving::hyperband(1, 3, 9);
         let cohorts: Vec<_> =
             [0, 8, 9, 13, 14, 16, 17].map(|t| halving.cohort_of(TrialId(t)).0).into();

@@ -5,7 +5,7 @@ use super::{Boundary, Policy};
 use crate::ids::TrialId;
 use crate::record::Decision;
 use crate::spec::Inputs;
-use crate::study::standings::place_of;
+use crate::study::standings::sorted_index;
 
 /// Stops a trial whose running mean of the objective is worse than the median of other trials'
 /// running means at the same epoch. With several objectives: one that is dominated, and in the worse
@@ -34,9 +34,9 @@ impl Policy for Median {
         if is_named && others.clone().any(|other| at.is_open(other)) {
             return None;
         }
-        if at.is_by_front() {
+        if at.prunes_by_front() {
             let end = if is_named { at.trial.0 + 1 } else { at.study.trials.len() as u32 };
-            let (ahead, all) = at.place_among((0..end).map(TrialId));
+            let (ahead, all) = at.rank_among((0..end).map(TrialId));
             let is_behind = all > self.min_trials as usize && 2 * ahead >= all;
             let stops = is_behind && at.is_dominated((0..end).map(TrialId));
             return Some(if stops { Decision::Stop } else { Decision::Continue });
@@ -45,12 +45,12 @@ impl Policy for Median {
             Inputs::Named { .. } => {
                 let mut means: Vec<f64> = others.filter_map(mean).collect();
                 means.sort_by(|a, b| objective.direction.compare(*a, *b));
-                self.middle(means.len(), |place| means[place])
+                self.median(means.len(), |place| means[place])
             }
             Inputs::Arrived => {
                 let all = &at.study.standings(at.epoch)?.means;
-                let place = place_of(own, all, objective.direction);
-                self.middle(all.len() - 1, |other| all[other + usize::from(other >= place)])
+                let place = sorted_index(own, all, objective.direction);
+                self.median(all.len() - 1, |other| all[other + usize::from(other >= place)])
             }
         };
         let is_worse = median.is_some_and(|median| objective.direction.better(median, own));
@@ -60,8 +60,8 @@ impl Policy for Median {
 
 impl Median {
     /// The median of `len` sorted values; `None` if there are too few.
-    fn middle(&self, len: usize, at: impl Fn(usize) -> f64) -> Option<f64> {
+    fn median(&self, len: usize, value_at: impl Fn(usize) -> f64) -> Option<f64> {
         let enough = len >= self.min_trials.max(1) as usize;
-        enough.then(|| at((len - 1) / 2).midpoint(at(len / 2)))
+        enough.then(|| value_at((len - 1) / 2).midpoint(value_at(len / 2)))
     }
 }

@@ -19,8 +19,8 @@ impl Policy for Patience {
 
     fn decide(&self, at: &Boundary<'_>) -> Option<Decision> {
         let trial = at.study.trial(at.trial);
-        let begun = trial.map_or(Epoch(0), |trial| trial.born());
-        let best = trial.and_then(|trial| trial.peak).map_or(begun, |best| best.epoch);
+        let first_epoch = trial.map_or(Epoch(0), |trial| trial.start_epoch());
+        let best = trial.and_then(|trial| trial.peak).map_or(first_epoch, |best| best.epoch);
         let since = at.epoch.0.saturating_sub(best.0);
         if since >= self.epochs { Some(Decision::Stop) } else { self.policy.decide(at) }
     }

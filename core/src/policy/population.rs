@@ -6,19 +6,19 @@
 //! boundary for the slowest member, and the ranking depends on a fixed set of results: it is the
 //! same on any number of machines.
 
-use super::explore::Settings;
+use super::explore::Explorer;
 use super::{Boundary, Policy};
 use crate::ids::{Epoch, TrialId};
 use crate::random::Random;
 use crate::record::Decision;
-use crate::search::{Progress, Standpoint};
+use crate::search::{IntervalStart, Pb2Bandit};
 use crate::seed::Seed;
 use crate::spec::{Explore, PolicyKind, Spec};
 use crate::study::Study;
 use crate::value::Config;
 
 /// One member in this many is replaced at each comparison (truncation selection).
-const REPLACED: u32 = 4;
+const TRUNCATION_DIVISOR: u32 = 4;
 
 /// A population of trials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Population {
 
     /// How many trials are replaced at each comparison; none if there is only one member.
     fn replaced(&self) -> u32 {
-        if self.size < 2 { 0 } else { (self.size / REPLACED).max(1) }
+        if self.size < 2 { 0 } else { (self.size / TRUNCATION_DIVISOR).max(1) }
     }
 
     /// The number of comparisons. There is none after the last epoch.
@@ -78,7 +78,7 @@ impl Population {
     }
 
     /// The epoch whose results decide comparison `number`.
-    fn judged(&self, number: u32) -> Epoch {
+    fn ranking_epoch(&self, number: u32) -> Epoch {
         let boundary = number * self.interval;
         Epoch(if self.interval > 1 { boundary - 1 } else { boundary })
     }
@@ -98,9 +98,9 @@ impl Population {
     fn generation(&self, study: &Study, number: u32) -> Option<Generation> {
         let mut members: Vec<TrialId> = (0..self.size).map(TrialId).collect();
         let mut next = self.size;
-        for at in 1.. {
-            let generation = self.compare(study, members, self.judged(at))?;
-            if at == number {
+        for round in 1.. {
+            let generation = self.compare(study, members, self.ranking_epoch(round))?;
+            if round == number {
                 return Some(generation);
             }
             members = generation.winners;
@@ -113,21 +113,21 @@ impl Population {
 
     fn compare(&self, study: &Study, members: Vec<TrialId>, epoch: Epoch) -> Option<Generation> {
         let direction = study.creation.spec.objective.direction;
-        let mut judged = Vec::with_capacity(members.len());
+        let mut ranked = Vec::with_capacity(members.len());
         for member in members {
             let trial = study.trial(member)?;
-            let value = trial.standing_at(epoch).map(|it| it.objective);
+            let value = trial.standing_at(epoch).map(|standing| standing.objective);
             // A failed trial ranks last.
             if value.is_none() && trial.end.is_none() {
                 return None;
             }
-            judged.push((member, value));
+            ranked.push((member, value));
         }
-        judged.sort_by(|(a, x), (b, y)| match (x, y) {
+        ranked.sort_by(|(a, x), (b, y)| match (x, y) {
             (Some(x), Some(y)) => direction.compare(*x, *y).then(a.cmp(b)),
             _ => y.is_some().cmp(&x.is_some()).then(a.cmp(b)),
         });
-        let mut winners: Vec<TrialId> = judged.into_iter().map(|(member, _)| member).collect();
+        let mut winners: Vec<TrialId> = ranked.into_iter().map(|(member, _)| member).collect();
         let mut losers = winners.split_off(winners.len() - self.replaced() as usize);
         losers.reverse();
         Some(Generation { losers, winners })
@@ -140,25 +140,25 @@ impl Population {
         let number = (next - self.size) / self.replaced().max(1) + 1;
         let generation = self.generation(study, number)?;
         let epoch = Epoch(number * self.interval);
-        let mut dice: Random =
+        let mut rng: Random =
             Seed::of_trial_number(study.creation.spec.seed, next).child("donor").into();
-        let first = dice.from(0..=u64::from(self.replaced()) - 1) as usize;
+        let first = rng.from(0..=u64::from(self.replaced()) - 1) as usize;
         // The drawn donor, or the next one if it has failed since.
         let order = generation.winners.iter().cycle().skip(first).take(generation.winners.len());
         for donor in order {
             let trial = study.trial(*donor)?;
             if trial.can_donate(epoch) {
-                let settings = Settings::of(study, &trial.config);
+                let settings = Explorer::of(study, &trial.config);
                 let config = match self.explore {
-                    Explore::Perturb => settings.perturbed(&mut dice),
+                    Explore::Perturb => settings.perturbed(&mut rng),
                     Explore::Bandit => {
-                        let judged = self.judged(number);
+                        let judged = self.ranking_epoch(number);
                         let cost = cost_at(study, *donor, judged);
                         let cost = cost.filter(|cost| cost.is_finite()).unwrap_or_default();
-                        let from = Standpoint { epoch: judged, cost };
+                        let from = IntervalStart { epoch: judged, cost };
                         let siblings = (number - 1) * self.replaced() + self.size..next;
                         let progress = self.progress(study, number);
-                        settings.most_promising(&progress, from, siblings, &mut dice)
+                        settings.most_promising(&progress, from, siblings, &mut rng)
                     }
                 };
                 return Some(Ok(Successor { donor: *donor, epoch, config }));
@@ -170,13 +170,13 @@ impl Population {
 
     /// PB2's training data: each trial's improvement between consecutive comparisons, up to
     /// comparison `through`.
-    fn progress(&self, study: &Study, through: u32) -> Progress {
+    fn progress(&self, study: &Study, through: u32) -> Pb2Bandit {
         let space = &study.creation.spec.search.space;
-        let mut progress = Progress::default();
+        let mut progress = Pb2Bandit::default();
         for number in 1..=through {
             let Some(generation) = self.generation(study, number) else { break };
-            let until = self.judged(number);
-            let since = if number > 1 { self.judged(number - 1) } else { Epoch(1) };
+            let until = self.ranking_epoch(number);
+            let since = if number > 1 { self.ranking_epoch(number - 1) } else { Epoch(1) };
             let epochs = f64::from(until.0.saturating_sub(since.0));
             let members = generation.winners.iter().chain(&generation.losers);
             for member in members.filter(|_| epochs > 0.0) {
@@ -185,7 +185,7 @@ impl Population {
                 // A failed trial counts as the worst change.
                 let after = cost_at(study, *member, until).unwrap_or(f64::INFINITY);
                 let settings = space.point_of(&study.trials[member.0 as usize].config);
-                let from = Standpoint { epoch: since, cost: before };
+                let from = IntervalStart { epoch: since, cost: before };
                 progress.add(&settings, from, (after - before) / epochs);
             }
         }

@@ -1,7 +1,7 @@
 //! The blobs that a study's data consists of.
 
 use crate::ids::Digest;
-use crate::unit::Step;
+use crate::unit::UnitStep;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
@@ -77,10 +77,10 @@ pub struct Shard {
 
 impl Shards {
     /// The files that a step reads.
-    pub fn of(&self, step: Step) -> &[Shard] {
+    pub fn of(&self, step: UnitStep) -> &[Shard] {
         match step {
-            Step::Train(id) => self.partitions.get(id.0 as usize).map_or(&[], Vec::as_slice),
-            Step::Validate => &self.validation,
+            UnitStep::Train(id) => self.partitions.get(id.0 as usize).map_or(&[], Vec::as_slice),
+            UnitStep::Validate => &self.validation,
         }
     }
 
@@ -102,7 +102,11 @@ fn stored<'a>(
 fn sum(shards: &[Shard]) -> Blob {
     let digests: Vec<u8> = shards.iter().flat_map(|shard| shard.blob.digest.0).collect();
     let total = |part: fn(&Blob) -> u64| shards.iter().map(|shard| part(&shard.blob)).sum();
-    Blob { digest: Digest::of(&digests), rows: total(|it| it.rows), bytes: total(|it| it.bytes) }
+    Blob {
+        digest: Digest::of(&digests),
+        rows: total(|blob| blob.rows),
+        bytes: total(|blob| blob.bytes),
+    }
 }
 
 impl Manifest {
@@ -119,17 +123,17 @@ impl Manifest {
     }
 
     /// The blobs that a node must hold to run a step.
-    pub fn blobs_of(&self, step: Step) -> impl Iterator<Item = &Blob> + Clone {
+    pub fn blobs_of(&self, step: UnitStep) -> impl Iterator<Item = &Blob> + Clone {
         let whole = match step {
-            Step::Train(id) => self.partitions.get(id.0 as usize),
-            Step::Validate => Some(&self.validation),
+            UnitStep::Train(id) => self.partitions.get(id.0 as usize),
+            UnitStep::Validate => Some(&self.validation),
         };
         stored(whole, self.shards.as_ref().map(|shards| shards.of(step)))
     }
 
     /// The blobs of the partition at an index.
-    pub fn partition(&self, at: usize) -> impl Iterator<Item = &Blob> + Clone {
-        self.blobs_of(Step::Train(crate::ids::PartitionId(at as u32)))
+    pub fn partition(&self, index: usize) -> impl Iterator<Item = &Blob> + Clone {
+        self.blobs_of(UnitStep::Train(crate::ids::PartitionId(index as u32)))
     }
 
     /// The blobs of the test set.
@@ -144,13 +148,13 @@ impl Manifest {
 
     /// The blobs that every node has: validation rows, test rows and code.
     pub fn shared(&self) -> impl Iterator<Item = &Blob> {
-        self.blobs_of(Step::Validate).chain(self.test_blobs()).chain(&self.code)
+        self.blobs_of(UnitStep::Validate).chain(self.test_blobs()).chain(&self.code)
     }
 
     /// The blobs that can be rebuilt from the data source: all but the code.
     pub fn data(&self) -> impl Iterator<Item = &Blob> {
-        let partitions = (0..self.partitions.len()).flat_map(|at| self.partition(at));
-        partitions.chain(self.blobs_of(Step::Validate)).chain(self.test_blobs())
+        let partitions = (0..self.partitions.len()).flat_map(|index| self.partition(index));
+        partitions.chain(self.blobs_of(UnitStep::Validate)).chain(self.test_blobs())
     }
 
     /// Whether the data is files that stay where they were found.
@@ -159,10 +163,11 @@ impl Manifest {
     }
 
     /// Describes a step's data for messages: `partition 3`, with the names of the shards that
-    /// `is_meant` selects.
-    pub fn describe(&self, step: Step, is_meant: impl Fn(&Blob) -> bool) -> String {
+    /// `select` selects.
+    pub fn describe(&self, step: UnitStep, select: impl Fn(&Blob) -> bool) -> String {
         let shards = self.shards.iter().flat_map(|shards| shards.of(step));
-        let names: Vec<&str> = shards.filter(|it| is_meant(&it.blob)).map(|it| &*it.name).collect();
+        let names: Vec<&str> =
+            shards.filter(|shard| select(&shard.blob)).map(|shard| &*shard.name).collect();
         match names.len() {
             0 => step.to_string(),
             1..=3 => format!("{step} ({})", names.join(", ")),

@@ -68,8 +68,8 @@ impl Curves {
         let taken: RefCell<Vec<(Config, usize)>> = RefCell::default();
         let curve = |config: &Config| {
             let mut taken = taken.borrow_mut();
-            let known = taken.iter().find(|(other, _)| other == config).map(|(_, row)| *row);
-            let row = known.unwrap_or_else(|| {
+            let assigned = taken.iter().find(|(other, _)| other == config).map(|(_, row)| *row);
+            let row = assigned.unwrap_or_else(|| {
                 let row = self.row(config, |row| taken.iter().all(|(_, other)| *other != row));
                 taken.push((config.clone(), row));
                 row
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_learns_or_stops_trials_finds_more() {
+    fn adaptive_sampling_and_pruning_both_lower_regret() {
         let halving = PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 9 };
         let regret = |sampler, policy| -> f64 {
             let case = |seed| Case { seed, ..case(sampler, policy, 4) };

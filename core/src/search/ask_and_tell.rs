@@ -1,7 +1,7 @@
 //! The ask-and-tell interface: a sampler without actors, data or a study. Ask for a configuration,
 //! evaluate it yourself, and tell the result.
 
-use super::{Ask, History, Measured, Outcome, Sampler, sampler};
+use super::{Ask, History, Measurement, Sampler, TrialOutcome, sampler};
 use crate::models::Models;
 use crate::space::Space;
 use crate::spec::{Direction, SamplerKind, Search};
@@ -38,7 +38,7 @@ pub struct AskAndTell {
 
 /// Why a result was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum NotTold {
+pub enum TellError {
     /// No such trial has been asked for.
     #[error("there is no trial {0}: its configuration has not been asked for")]
     Unknown(usize),
@@ -77,7 +77,7 @@ impl AskAndTell {
     }
 
     /// Uses the initial design of a study's search.
-    pub(super) fn like(self, search: &Search) -> Self {
+    pub(super) fn with_design_of(self, search: &Search) -> Self {
         Self { history: History::of(search), ..self }
     }
 
@@ -93,7 +93,7 @@ impl AskAndTell {
             planned: self.planned,
         };
         let config = self.sampler.propose(&ask)?;
-        let trial = self.history.push(&self.space, &config, Outcome::Pending);
+        let trial = self.history.push(&self.space, &config, TrialOutcome::Pending);
         self.configs.push(config.clone());
         Some((trial, config))
     }
@@ -102,26 +102,30 @@ impl AskAndTell {
     ///
     /// # Errors
     /// There is no such trial, or the number of values is wrong.
-    pub fn tell(&mut self, trial: usize, values: &[f64]) -> Result<(), NotTold> {
+    pub fn tell(&mut self, trial: usize, values: &[f64]) -> Result<(), TellError> {
         let found = values.len();
         let expected = self.directions.len();
         if trial >= self.configs.len() {
-            return Err(NotTold::Unknown(trial));
+            return Err(TellError::Unknown(trial));
         }
         if found != expected {
-            return Err(NotTold::Values { found, expected });
+            return Err(TellError::Values { found, expected });
         }
-        let costs = self.directions.iter().zip(values).map(|(way, value)| way.cost(*value));
-        let measured = Measured { values: costs.collect(), violation: 0.0, epochs: 1 };
+        let costs =
+            self.directions.iter().zip(values).map(|(direction, value)| direction.cost(*value));
+        let measured = Measurement { values: costs.collect(), violation: 0.0, epochs: 1 };
         let failed = values.iter().any(|value| value.is_nan());
-        self.history.set(trial, if failed { Outcome::Failed } else { Outcome::Measured(measured) });
+        self.history.set(
+            trial,
+            if failed { TrialOutcome::Failed } else { TrialOutcome::Measured(measured) },
+        );
         Ok(())
     }
 
     /// The trial that is best by the first objective, and its configuration.
     pub fn best(&self) -> Option<(usize, &Config)> {
-        let cost = |outcome: &Outcome| match outcome {
-            Outcome::Measured(measured) => measured.values.first().copied(),
+        let cost = |outcome: &TrialOutcome| match outcome {
+            TrialOutcome::Measured(measured) => measured.values.first().copied(),
             _ => None,
         };
         let all = self.history.all().map(|(_, outcome)| cost(outcome)).enumerate();
@@ -136,12 +140,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_told_is_refused() {
+    fn invalid_results_are_rejected() {
         let mut search =
             AskAndTell::new(Space::default(), SamplerKind::Random, &[Direction::Maximize], 1);
-        assert_eq!(search.tell(0, &[1.0]), Err(NotTold::Unknown(0)));
+        assert_eq!(search.tell(0, &[1.0]), Err(TellError::Unknown(0)));
         let (trial, _) = search.ask().unwrap();
-        assert_eq!(search.tell(trial, &[]), Err(NotTold::Values { found: 0, expected: 1 }));
+        assert_eq!(search.tell(trial, &[]), Err(TellError::Values { found: 0, expected: 1 }));
         assert_eq!(search.tell(trial, &[f64::NAN]), Ok(()));
         assert_eq!(search.best(), None, "it failed");
         let (trial, _) = search.ask().unwrap();

@@ -4,8 +4,10 @@
 
 mod distribution;
 
-use super::seen::Seen;
-use super::{Ask, FIRST, History, Measured, Outcome, Random, Sampler, pareto};
+use super::seen::ProposedPoints;
+use super::{
+    Ask, History, INITIAL_DESIGN_SIZE, Measurement, Random, Sampler, TrialOutcome, pareto,
+};
 use crate::space::Domain;
 use crate::value::Config;
 use distribution::Distribution;
@@ -23,17 +25,19 @@ pub struct CmaEs;
 
 impl Sampler for CmaEs {
     fn propose(&self, ask: &Ask<'_>) -> Option<Config> {
-        if ask.history.len() < FIRST || ask.space.is_empty() {
-            return Seen::of(ask.history).unseen(ask);
+        if ask.history.len() < INITIAL_DESIGN_SIZE || ask.space.is_empty() {
+            return ProposedPoints::of(ask.history).fresh_or_repeat(ask);
         }
-        let distribution = after(ask);
-        let mut dice = ask.dice("cma-es");
-        let mut draw = |_| ask.space.config_at(&distribution.draw(&mut dice));
+        let distribution = current_distribution(ask);
+        let mut rng = ask.rng("cma-es");
+        let mut draw = |_| ask.space.config_at(&distribution.draw(&mut rng));
         if ask.space.domains.values().all(|domain| domain.values_len().is_some()) {
-            let seen = Seen::of(ask.history);
+            let seen = ProposedPoints::of(ask.history);
             let is_new = |config: &Config| !seen.has(&ask.space.point_of(config));
             let mut new = (0..DRAWS_MAX).map(&mut draw).filter(is_new);
-            return new.find(|config| ask.permits_config(config)).or_else(|| seen.unseen(ask));
+            return new
+                .find(|config| ask.permits_config(config))
+                .or_else(|| seen.fresh_or_repeat(ask));
         }
         ask.first_permitted(draw).or_else(|| Random.propose(ask))
     }
@@ -44,33 +48,33 @@ impl Sampler for CmaEs {
 }
 
 /// The distribution after all complete generations.
-fn after(ask: &Ask<'_>) -> Distribution {
+fn current_distribution(ask: &Ask<'_>) -> Distribution {
     let domains: Vec<&Domain> = ask.space.domains.values().collect();
     let ended = ended(ask.history);
-    let (first, mut rest) = ended.split_at(ended.len().min(FIRST));
-    let mut distribution = Distribution::first(&domains, &ranked(first));
+    let (first, mut rest) = ended.split_at(ended.len().min(INITIAL_DESIGN_SIZE));
+    let mut distribution = Distribution::initial(&domains, &ranked(first));
     let mut runs = 1;
     while rest.len() >= distribution.population() {
-        let (generation, after) = rest.split_at(distribution.population());
+        let (generation, later) = rest.split_at(distribution.population());
         let is_flat = generation.windows(2).all(|pair| pair[0].1 == pair[1].1);
-        distribution.learn(&ranked(generation));
-        if is_flat || distribution.is_narrow() {
-            distribution = distribution.next(ask.seed, runs);
+        distribution.update(&ranked(generation));
+        if is_flat || distribution.has_converged() {
+            distribution = distribution.restart(ask.seed, runs);
             runs += 1;
         }
-        rest = after;
+        rest = later;
     }
     distribution
 }
 
 /// A finished trial: its point, and its result unless it failed.
-type Ended<'a> = (&'a [f64], Option<&'a Measured>);
+type Ended<'a> = (&'a [f64], Option<&'a Measurement>);
 
 fn ended(history: &History) -> Vec<Ended<'_>> {
     let ended = history.all().filter_map(|(point, outcome)| match outcome {
-        Outcome::Pending => None,
-        Outcome::Failed => Some((point, None)),
-        Outcome::Measured(measured) => Some((point, Some(measured))),
+        TrialOutcome::Pending => None,
+        TrialOutcome::Failed => Some((point, None)),
+        TrialOutcome::Measured(measured) => Some((point, Some(measured))),
     });
     ended.collect()
 }
@@ -78,12 +82,13 @@ fn ended(history: &History) -> Vec<Ended<'_>> {
 /// The points that were measured, the best first.
 fn ranked<'a>(generation: &[Ended<'a>]) -> Vec<&'a [f64]> {
     let measured = generation.iter().filter_map(|(point, measured)| Some((*point, (*measured)?)));
-    let mut measured: Vec<(&[f64], &Measured)> = measured.collect();
+    let mut measured: Vec<(&[f64], &Measurement)> = measured.collect();
     if measured.first().is_some_and(|(_, measured)| measured.values.len() > 1) {
-        let costs: Vec<Vec<f64>> = measured.iter().map(|(_, it)| it.values.clone()).collect();
-        let violations: Vec<f64> = measured.iter().map(|(_, it)| it.violation).collect();
+        let costs: Vec<Vec<f64>> =
+            measured.iter().map(|(_, result)| result.values.clone()).collect();
+        let violations: Vec<f64> = measured.iter().map(|(_, result)| result.violation).collect();
         let fronts = pareto::fronts(&costs, &violations, costs.len());
-        return fronts.into_iter().flatten().map(|place| measured[place].0).collect();
+        return fronts.into_iter().flatten().map(|index| measured[index].0).collect();
     }
     measured.sort_by(|(_, a), (_, b)| compare(a, b));
     measured.into_iter().map(|(point, _)| point).collect()
@@ -91,8 +96,8 @@ fn ranked<'a>(generation: &[Ended<'a>]) -> Vec<&'a [f64]> {
 
 /// Orders by violation, then epochs, then cost. Longer-trained trials come first, because the
 /// others were pruned for being worse.
-fn compare(a: &Measured, b: &Measured) -> Ordering {
-    let cost = |measured: &Measured| measured.values.first().copied().unwrap_or(f64::INFINITY);
+fn compare(a: &Measurement, b: &Measurement) -> Ordering {
+    let cost = |measured: &Measurement| measured.values.first().copied().unwrap_or(f64::INFINITY);
     let by_cost = || cost(a).total_cmp(&cost(b));
     a.violation.total_cmp(&b.violation).then(b.epochs.cmp(&a.epochs)).then_with(by_cost)
 }

@@ -1,7 +1,7 @@
 //! Which results may be compared with each other.
 
 use super::pareto::{dominates, fronts};
-use super::{History, Measured, Outcome};
+use super::{History, Measurement, TrialOutcome};
 
 /// The number of groups of strong results that are used to prefilter dominated ones.
 const GROUPS: usize = 32;
@@ -9,8 +9,8 @@ const GROUPS: usize = 32;
 /// The results, with their history indices, at the highest epoch count that `enough` trials have
 /// reached, or all results if there are fewer (Falkner et al., "BOHB", ICML 2018). Trials with an
 /// infinite cost are left out.
-pub(super) fn comparable(history: &History, enough: usize) -> Vec<(usize, &Measured)> {
-    let mut results: Vec<(usize, &Measured)> =
+pub(super) fn comparable(history: &History, enough: usize) -> Vec<(usize, &Measurement)> {
+    let mut results: Vec<(usize, &Measurement)> =
         history.all().enumerate().filter_map(usable).collect();
     let mut epochs: Vec<u32> = results.iter().map(|(_, result)| result.epochs).collect();
     epochs.sort_unstable_by(|a, b| b.cmp(a));
@@ -21,26 +21,29 @@ pub(super) fn comparable(history: &History, enough: usize) -> Vec<(usize, &Measu
 
 /// The indices of at least the `enough` best results, grouped into Pareto fronts, best first. With
 /// one objective each result is its own front.
-pub(super) fn best_fronts(results: &[(usize, &Measured)], enough: usize) -> Vec<Vec<usize>> {
+pub(super) fn best_fronts(results: &[(usize, &Measurement)], enough: usize) -> Vec<Vec<usize>> {
     if results.first().is_none_or(|(_, first)| first.values.len() < 2) {
-        let cost = |result: &Measured| result.values.first().copied().unwrap_or_default();
-        return least(results, enough, cost).into_iter().map(|at| vec![at]).collect();
+        let cost = |result: &Measurement| result.values.first().copied().unwrap_or_default();
+        return lowest_cost(results, enough, cost).into_iter().map(|at| vec![at]).collect();
     }
-    let places = not_beaten_often(results, enough);
-    let costs: Vec<Vec<f64>> = places.iter().map(|at| results[*at].1.values.clone()).collect();
-    let violations: Vec<f64> = places.iter().map(|at| results[*at].1.violation).collect();
+    let indices = prefilter_dominated(results, enough);
+    let costs: Vec<Vec<f64>> = indices.iter().map(|at| results[*at].1.values.clone()).collect();
+    let violations: Vec<f64> = indices.iter().map(|at| results[*at].1.violation).collect();
     let fronts = fronts(&costs, &violations, enough).into_iter();
-    fronts.map(|front| front.into_iter().map(|at| places[at]).collect()).collect()
+    fronts.map(|front| front.into_iter().map(|at| indices[at]).collect()).collect()
 }
 
 /// The indices of the `count` results with the lowest cost, lowest first.
-fn least(
-    results: &[(usize, &Measured)],
+fn lowest_cost(
+    results: &[(usize, &Measurement)],
     count: usize,
-    cost: impl Fn(&Measured) -> f64,
+    cost: impl Fn(&Measurement) -> f64,
 ) -> Vec<usize> {
     type Key = (f64, f64, usize);
-    let keys = results.iter().enumerate().map(|(at, (_, it))| (it.violation, cost(it), at));
+    let keys = results
+        .iter()
+        .enumerate()
+        .map(|(index, (_, result))| (result.violation, cost(result), index));
     let mut keys: Vec<Key> = keys.collect();
     let order =
         |a: &Key, b: &Key| a.0.total_cmp(&b.0).then(a.1.total_cmp(&b.1)).then(a.2.cmp(&b.2));
@@ -55,45 +58,46 @@ fn least(
 /// Drops most results that cannot be in the fronts holding the `enough` best: those dominated by
 /// `enough` others. Strong results are split into groups of that size; a result dominated by a
 /// group's nadir point is dominated by the whole group.
-fn not_beaten_often(results: &[(usize, &Measured)], enough: usize) -> Vec<usize> {
+fn prefilter_dominated(results: &[(usize, &Measurement)], enough: usize) -> Vec<usize> {
     if enough == 0 || results.len() <= GROUPS * enough {
         return (0..results.len()).collect();
     }
     let scales = scales(results);
-    let sum = |result: &Measured| {
+    let sum = |result: &Measurement| {
         result.values.iter().zip(&scales).map(|(cost, scale)| cost * scale).sum::<f64>()
     };
-    let strong = least(results, GROUPS * enough, sum).into_iter().map(|at| results[at].1);
-    let mut strong: Vec<&Measured> = strong.collect();
+    let strong = lowest_cost(results, GROUPS * enough, sum).into_iter().map(|at| results[at].1);
+    let mut strong: Vec<&Measurement> = strong.collect();
     let mut worst = Vec::new();
-    add_worst_of_groups(&mut strong, enough, 0, &mut worst);
-    let is_beaten = |result: &Measured| worst.iter().any(|worst| beats(worst, result));
+    collect_nadir_points(&mut strong, enough, 0, &mut worst);
+    let is_beaten =
+        |result: &Measurement| worst.iter().any(|worst| constrained_dominates(worst, result));
     (0..results.len()).filter(|at| !is_beaten(results[*at].1)).collect()
 }
 
-fn beats(a: &Measured, b: &Measured) -> bool {
+fn constrained_dominates(a: &Measurement, b: &Measurement) -> bool {
     a.violation < b.violation || (a.violation == b.violation && dominates(&a.values, &b.values))
 }
 
 /// Splits the results at the median of each objective in turn while each half has `enough`, and
 /// collects the groups' nadir points.
-fn add_worst_of_groups(
-    results: &mut [&Measured],
+fn collect_nadir_points(
+    results: &mut [&Measurement],
     enough: usize,
     objective: usize,
-    worst: &mut Vec<Measured>,
+    worst: &mut Vec<Measurement>,
 ) {
     if results.len() < 2 * enough {
-        return worst.push(worst_in_everything(results));
+        return worst.push(nadir_point(results));
     }
     results.sort_by(|a, b| a.values[objective].total_cmp(&b.values[objective]));
     let next = (objective + 1) % results[0].values.len();
     let (low, high) = results.split_at_mut(results.len() / 2);
-    add_worst_of_groups(low, enough, next, worst);
-    add_worst_of_groups(high, enough, next, worst);
+    collect_nadir_points(low, enough, next, worst);
+    collect_nadir_points(high, enough, next, worst);
 }
 
-fn worst_in_everything(group: &[&Measured]) -> Measured {
+fn nadir_point(group: &[&Measurement]) -> Measurement {
     let mut worst = group[0].clone();
     for result in &group[1..] {
         worst.violation = worst.violation.max(result.violation);
@@ -105,9 +109,10 @@ fn worst_in_everything(group: &[&Measured]) -> Measured {
 }
 
 /// For each objective, the reciprocal of the distance from the lowest to the median cost.
-fn scales(results: &[(usize, &Measured)]) -> Vec<f64> {
+fn scales(results: &[(usize, &Measurement)]) -> Vec<f64> {
     let scale = |objective: usize| {
-        let mut costs: Vec<f64> = results.iter().map(|(_, it)| it.values[objective]).collect();
+        let mut costs: Vec<f64> =
+            results.iter().map(|(_, result)| result.values[objective]).collect();
         let middle = costs.len() / 2;
         let (before, middle, _) = costs.select_nth_unstable_by(middle, f64::total_cmp);
         let distance = *middle - before.iter().copied().fold(f64::INFINITY, f64::min);
@@ -117,11 +122,11 @@ fn scales(results: &[(usize, &Measured)]) -> Vec<f64> {
 }
 
 fn usable<'a>(
-    (place, (_, outcome)): (usize, (&[f64], &'a Outcome)),
-) -> Option<(usize, &'a Measured)> {
-    let Outcome::Measured(measured) = outcome else { return None };
+    (index, (_, outcome)): (usize, (&[f64], &'a TrialOutcome)),
+) -> Option<(usize, &'a Measurement)> {
+    let TrialOutcome::Measured(measured) = outcome else { return None };
     let is_usable = measured.values.iter().all(|value| *value < f64::INFINITY);
-    is_usable.then_some((place, measured))
+    is_usable.then_some((index, measured))
 }
 
 #[cfg(test)]
@@ -134,10 +139,10 @@ mod tests {
     fn the_most_epochs_that_enough_trials_have_reached_are_compared() {
         let mut history = History::new();
         for (value, epochs) in [(1.0, 1), (2.0, 9), (3.0, 3), (f64::INFINITY, 9), (4.0, 3)] {
-            let measured = Measured { epochs, ..Measured::of(value) };
-            history.push(&Space::default(), &Config::new(), Outcome::Measured(measured));
+            let measured = Measurement { epochs, ..Measurement::of(value) };
+            history.push(&Space::default(), &Config::new(), TrialOutcome::Measured(measured));
         }
-        history.push(&Space::default(), &Config::new(), Outcome::Failed);
+        history.push(&Space::default(), &Config::new(), TrialOutcome::Failed);
         let places = |enough| -> Vec<usize> {
             comparable(&history, enough).into_iter().map(|(place, _)| place).collect()
         };
@@ -151,17 +156,17 @@ mod tests {
 
     #[test]
     fn the_best_fronts_are_those_of_all_results() {
-        let mut dice = crate::random::Random::new(4);
+        let mut rng = crate::random::Random::new(4);
         for objectives in 1..=3 {
-            let mut result = |at: u32| Measured {
-                values: (0..objectives).map(|_| dice.real() * 100.0).collect(),
+            let mut result = |at: u32| Measurement {
+                values: (0..objectives).map(|_| rng.uniform() * 100.0).collect(),
                 violation: f64::from(at % 9 / 8),
                 epochs: 1,
             };
-            let results: Vec<Measured> = (0..500).map(&mut result).collect();
-            let costs: Vec<Vec<f64>> = results.iter().map(|it| it.values.clone()).collect();
-            let violations: Vec<f64> = results.iter().map(|it| it.violation).collect();
-            let results: Vec<(usize, &Measured)> = results.iter().enumerate().collect();
+            let results: Vec<Measurement> = (0..500).map(&mut result).collect();
+            let costs: Vec<Vec<f64>> = results.iter().map(|result| result.values.clone()).collect();
+            let violations: Vec<f64> = results.iter().map(|result| result.violation).collect();
+            let results: Vec<(usize, &Measurement)> = results.iter().enumerate().collect();
             let sorted = |mut fronts: Vec<Vec<usize>>| {
                 for front in fronts.iter_mut() {
                     front.sort_unstable();

@@ -1,31 +1,31 @@
 //! Bayesian optimisation: a Gaussian process (GP) models the results, and the next trial maximises
 //! the LogEI acquisition function. It needs few results, but each proposal takes milliseconds.
 
+mod acquisition;
 mod candidates;
 mod fit;
-mod improvement;
 mod kernel;
-mod known;
-mod minimise;
+mod lbfgs;
+mod log_ei;
 mod model;
 mod outputs;
-mod progress;
-mod scores;
+mod pb2;
+mod training_data;
 mod warp;
 
-use super::seen::Seen;
+use super::seen::ProposedPoints;
 use super::{Ask, Sampler};
 use crate::space::Point;
 use crate::value::Config;
-use candidates::Candidates;
+use acquisition::Acquisition;
+use candidates::AcquisitionOptimizer;
 use kernel::Axis;
-use known::Knowledge;
-use scores::Scores;
+use training_data::TrainingData;
 
-pub(crate) use progress::{Progress, Standpoint};
+pub(crate) use pb2::{IntervalStart, Pb2Bandit};
 
 /// The LogEI below which the expected improvement is negligible.
-const NOTHING: f64 = -10.0;
+const NEGLIGIBLE_LOG_EI: f64 = -10.0;
 
 /// Bayesian optimisation. Pending trials are assumed to yield the posterior mean (kriging
 /// believer). Failures and constraint violations lower the probability of feasibility nearby.
@@ -35,12 +35,12 @@ pub struct Gp;
 
 impl Sampler for Gp {
     fn propose(&self, ask: &Ask<'_>) -> Option<Config> {
-        let seen = Seen::of(ask.history);
-        if ask.history.is_designing() {
-            return seen.unseen(ask);
+        let seen = ProposedPoints::of(ask.history);
+        if ask.history.is_in_initial_design() {
+            return seen.fresh_or_repeat(ask);
         }
-        let point = most_promising(ask, &seen);
-        point.map(|point| ask.space.config_at(&point)).or_else(|| seen.unseen(ask))
+        let point = maximise_acquisition(ask, &seen);
+        point.map(|point| ask.space.config_at(&point)).or_else(|| seen.fresh_or_repeat(ask))
     }
 
     fn learns(&self) -> bool {
@@ -51,15 +51,15 @@ impl Sampler for Gp {
 /// The point that maximises the acquisition function. If its expected improvement is negligible,
 /// the GP may be wrong where it has little data, so every other trial explores there instead.
 /// `None` if there is no usable data or no new point.
-fn most_promising(ask: &Ask<'_>, seen: &Seen) -> Option<Point> {
-    let knowledge = Knowledge::of(ask);
-    let axes = Axis::of(ask.space, &knowledge);
-    let scores = Scores::new(&axes, &knowledge)?;
-    let best = Candidates::new(ask, &scores, &knowledge, seen).best()?;
-    if best.score > NOTHING || ask.trial.is_multiple_of(2) {
+fn maximise_acquisition(ask: &Ask<'_>, seen: &ProposedPoints) -> Option<Point> {
+    let data = TrainingData::of(ask);
+    let axes = Axis::of(ask.space, &data);
+    let acquisition = Acquisition::new(&axes, &data)?;
+    let best = AcquisitionOptimizer::new(ask, &acquisition, &data, seen).best()?;
+    if best.score > NEGLIGIBLE_LOG_EI || ask.trial.is_multiple_of(2) {
         return Some(best.point);
     }
-    let scores = scores.by_distance(&axes, &knowledge);
-    let other = Candidates::new(ask, &scores, &knowledge, seen).drawn();
+    let acquisition = acquisition.into_exploration(&axes, &data);
+    let other = AcquisitionOptimizer::new(ask, &acquisition, &data, seen).best_global_sample();
     Some(other.unwrap_or(best).point)
 }

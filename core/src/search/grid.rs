@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 #[derive(Debug, Clone, Default)]
 pub struct Grid {
     /// The indices of the valid combinations, computed on first use.
-    left: OnceLock<Vec<u64>>,
+    valid: OnceLock<Vec<u64>>,
 }
 
 impl Sampler for Grid {
@@ -17,14 +17,14 @@ impl Sampler for Grid {
         let space = ask.space;
         let axes = space.domains.iter().map(|(name, domain)| Some((name, domain.grid().ok()?)));
         let axes: Vec<(&String, Vec<Value>)> = axes.collect::<Option<_>>()?;
-        let whole = space.grid_len()?;
+        let total = space.grid_len()?;
         if space.conditions.is_empty() && space.constraints.is_empty() {
-            return (u64::from(ask.trial) < whole).then(|| combination(&axes, ask.trial.into()));
+            return (u64::from(ask.trial) < total).then(|| combination(&axes, ask.trial.into()));
         }
-        let config = |place: u64| {
-            let full = combination(&axes, place);
+        let config = |index: u64| {
+            let full = combination(&axes, index);
             let mut config = full.clone();
-            space.leave_out(&mut config);
+            space.remove_inactive(&mut config);
             // Of equivalent combinations keep the first, in which inactive parameters have their
             // first value.
             let is_first = |(name, values): &(&String, Vec<Value>)| {
@@ -32,18 +32,18 @@ impl Sampler for Grid {
             };
             (axes.iter().all(is_first) && ask.permits_config(&config)).then_some(config)
         };
-        let left =
-            self.left.get_or_init(|| (0..whole).filter(|at| config(*at).is_some()).collect());
-        config(*left.get(ask.trial as usize)?)
+        let valid =
+            self.valid.get_or_init(|| (0..total).filter(|at| config(*at).is_some()).collect());
+        config(*valid.get(ask.trial as usize)?)
     }
 }
 
-fn combination(axes: &[(&String, Vec<Value>)], mut place: u64) -> Config {
+fn combination(axes: &[(&String, Vec<Value>)], mut index: u64) -> Config {
     let mut config = Config::new();
     for (name, points) in axes.iter().rev() {
         let len = points.len() as u64;
-        config.insert((*name).clone(), points[(place % len) as usize].clone());
-        place /= len;
+        config.insert((*name).clone(), points[(index % len) as usize].clone());
+        index /= len;
     }
     config
 }

@@ -1,6 +1,6 @@
 //! A sampler's view of earlier trials: their points and outcomes.
 
-use super::FIRST;
+use super::INITIAL_DESIGN_SIZE;
 use crate::space::{Point, Space};
 use crate::spec::Search;
 use crate::value::Config;
@@ -9,7 +9,7 @@ use crate::value::Config;
 #[derive(Debug, Clone, Default)]
 pub struct History {
     points: Vec<Point>,
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<TrialOutcome>,
     /// The size of the initial design, if it is not the default.
     design: Option<usize>,
     /// It belongs to a study without a [`super::Adaptation`], whose proposals must not change.
@@ -18,18 +18,18 @@ pub struct History {
 
 /// The outcome of a trial, as a sampler sees it.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Outcome {
+pub enum TrialOutcome {
     /// No result yet, or none that this proposal may see.
     Pending,
     /// It will never have a result: it diverged, or the model rejected it.
     Failed,
     /// It was measured.
-    Measured(Measured),
+    Measured(Measurement),
 }
 
 /// A result as costs: lower is always better, whatever the study's directions.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Measured {
+pub struct Measurement {
     /// One number for each objective, never NaN, perhaps infinite.
     pub values: Vec<f64>,
     /// By how much it violates the study's limits; 0 if it is feasible.
@@ -38,7 +38,7 @@ pub struct Measured {
     pub epochs: u32,
 }
 
-impl Measured {
+impl Measurement {
     /// A feasible result of a single objective.
     pub fn of(value: f64) -> Self {
         Self { values: vec![value], violation: 0.0, epochs: 1 }
@@ -61,20 +61,20 @@ impl History {
     }
 
     /// Whether the next trial belongs to the initial design.
-    pub(crate) fn is_designing(&self) -> bool {
-        self.len() < self.design.unwrap_or(FIRST)
+    pub(crate) fn is_in_initial_design(&self) -> bool {
+        self.len() < self.design.unwrap_or(INITIAL_DESIGN_SIZE)
     }
 
     /// Adds a proposed configuration and returns its index.
-    pub fn push(&mut self, space: &Space, config: &Config, outcome: Outcome) -> usize {
+    pub fn push(&mut self, space: &Space, config: &Config, outcome: TrialOutcome) -> usize {
         self.points.push(space.point_of(config));
         self.outcomes.push(outcome);
         self.points.len() - 1
     }
 
-    /// Sets the outcome of the trial at `place`.
-    pub fn set(&mut self, place: usize, outcome: Outcome) {
-        self.outcomes[place] = outcome;
+    /// Sets the outcome of the trial at `index`.
+    pub fn set(&mut self, index: usize, outcome: TrialOutcome) {
+        self.outcomes[index] = outcome;
     }
 
     /// The number of trials.
@@ -88,14 +88,14 @@ impl History {
     }
 
     /// All trials, in proposal order.
-    pub fn all(&self) -> impl ExactSizeIterator<Item = (&[f64], &Outcome)> {
+    pub fn all(&self) -> impl ExactSizeIterator<Item = (&[f64], &TrialOutcome)> {
         self.points.iter().map(Vec::as_slice).zip(&self.outcomes)
     }
 
     /// The trials that have a result.
-    pub fn measured(&self) -> impl Iterator<Item = (&[f64], &Measured)> {
+    pub fn measured(&self) -> impl Iterator<Item = (&[f64], &Measurement)> {
         self.all().filter_map(|(point, outcome)| match outcome {
-            Outcome::Measured(measured) => Some((point, measured)),
+            TrialOutcome::Measured(measured) => Some((point, measured)),
             _ => None,
         })
     }

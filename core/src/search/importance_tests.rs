@@ -9,14 +9,14 @@ fn float() -> Domain {
     Domain::Float { low: 0.0, high: 1.0, scale: Scale::Linear, points: None }
 }
 
-fn words(count: i64) -> Domain {
+fn categories(count: i64) -> Domain {
     Domain::Choice((0..count).map(|at| Value::Text(format!("word {at}"))).collect())
 }
 
 /// Two continuous ranges, a categorical and a small integer range.
 fn mixed() -> Space {
     let few = Domain::Int { low: 1, high: 5, scale: Scale::Linear, points: None };
-    Space::from([("a", float()), ("b", float()), ("c", words(3)), ("d", few)])
+    Space::from([("a", float()), ("b", float()), ("c", categories(3)), ("d", few)])
 }
 
 /// Random points of a space, with their costs.
@@ -26,12 +26,12 @@ fn drawn(
     seed: u64,
     cost: impl Fn(&[f64]) -> f64,
 ) -> Vec<(Point, f64)> {
-    let mut dice = Random::new(seed);
-    let points = (0..count).map(|_| space.point_of(&space.at(|_, _| dice.real())));
+    let mut rng = Random::new(seed);
+    let points = (0..count).map(|_| space.point_of(&space.at(|_, _| rng.uniform())));
     points.map(|point| (point.clone(), cost(&point))).collect()
 }
 
-fn most(shares: &[f64]) -> usize {
+fn argmax(shares: &[f64]) -> usize {
     (0..shares.len()).max_by(|a, b| shares[*a].total_cmp(&shares[*b])).unwrap()
 }
 
@@ -48,7 +48,7 @@ fn the_only_parameter_that_matters_matters_most() {
 }
 
 #[test]
-fn what_matters_more_has_the_larger_share() {
+fn a_stronger_effect_has_the_larger_share() {
     let cost = |point: &[f64]| (point[0] - 0.5).powi(2) + 0.3 * (point[1] - 0.5).powi(2);
     let shares = importance(&mixed(), &drawn(&mixed(), 1000, 5, cost)).unwrap();
     assert!(
@@ -58,7 +58,7 @@ fn what_matters_more_has_the_larger_share() {
 }
 
 #[test]
-fn it_is_found_among_the_trials_of_a_sampler_that_learns() {
+fn importance_is_found_in_the_trials_of_an_adaptive_sampler() {
     let mut sums = [0.0; 4];
     for seed in 0..8 {
         let mut search = AskAndTell::new(mixed(), SamplerKind::Tpe, &[Direction::Minimize], seed);
@@ -76,11 +76,11 @@ fn it_is_found_among_the_trials_of_a_sampler_that_learns() {
         }
     }
     // What else good trials have in common is different each time.
-    assert_eq!(most(&sums), 1, "{sums:?}");
+    assert_eq!(argmax(&sums), 1, "{sums:?}");
 }
 
 #[test]
-fn other_names_change_nothing() {
+fn parameter_names_and_order_do_not_matter() {
     let results = drawn(&mixed(), 60, 7, |point| point[0] + 0.2 * point[2]);
     let shares = importance(&mixed(), &results).unwrap();
     let mut domains: Vec<Domain> = mixed().domains.into_values().collect();
@@ -99,7 +99,7 @@ fn other_names_change_nothing() {
 }
 
 #[test]
-fn results_that_tell_nothing_give_nothing() {
+fn uninformative_results_give_no_importance() {
     let costs =
         |count, cost: fn(&[f64]) -> f64| importance(&mixed(), &drawn(&mixed(), count, 1, cost));
     assert_eq!(costs(0, |point| point[0]), None);
@@ -108,7 +108,11 @@ fn results_that_tell_nothing_give_nothing() {
     assert_eq!(costs(100, |_| f64::INFINITY), None);
     assert_eq!(costs(100, |_| f64::NAN), None);
     assert_eq!(importance(&Space::default(), &vec![(Vec::new(), 1.0); 20]), None);
-    assert_eq!(importance(&Space::from([("a", words(1))]), &one_value()), None, "only one value");
+    assert_eq!(
+        importance(&Space::from([("a", categories(1))]), &one_value()),
+        None,
+        "only one value"
+    );
 }
 
 fn one_value() -> Vec<(Point, f64)> {
@@ -125,8 +129,8 @@ fn ties_and_infinite_costs_are_results() {
 }
 
 #[test]
-fn a_parameter_is_judged_where_it_is_there() {
-    let with_gaps = |mut point: Point, cost: f64| {
+fn a_conditional_parameter_is_judged_where_it_is_active() {
+    let with_inactive = |mut point: Point, cost: f64| {
         if point[0] < 0.5 {
             point[1] = f64::NAN;
         }
@@ -134,7 +138,7 @@ fn a_parameter_is_judged_where_it_is_there() {
     };
     let of = |cost: fn(&[f64]) -> f64| {
         let results = drawn(&mixed(), 500, 4, cost).into_iter();
-        let results = results.map(|(point, cost)| with_gaps(point, cost)).collect::<Vec<_>>();
+        let results = results.map(|(point, cost)| with_inactive(point, cost)).collect::<Vec<_>>();
         importance(&mixed(), &results).unwrap()
     };
     // That the second parameter is active says nothing about its values.
@@ -144,12 +148,13 @@ fn a_parameter_is_judged_where_it_is_there() {
 }
 
 #[test]
-fn many_words_seem_no_more_important_than_few() {
-    let space = Space::from([("few", words(2)), ("many", words(200)), ("range", float())]);
+fn many_categories_seem_no_more_important_than_few() {
+    let space =
+        Space::from([("few", categories(2)), ("many", categories(200)), ("range", float())]);
     let means = (0..40).filter_map(|seed| {
-        let mut dice = Random::new(seed + 100);
+        let mut rng = Random::new(seed + 100);
         let results = drawn(&space, 100, seed, |_| 0.0).into_iter();
-        importance(&space, &results.map(|(point, _)| (point, dice.real())).collect::<Vec<_>>())
+        importance(&space, &results.map(|(point, _)| (point, rng.uniform())).collect::<Vec<_>>())
     });
     let all: Vec<Vec<f64>> = means.collect();
     let mean = |at: usize| all.iter().map(|shares| shares[at]).sum::<f64>() / all.len() as f64;

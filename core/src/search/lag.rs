@@ -1,7 +1,7 @@
 //! Which results a proposal waits for. The rule depends on trial numbers alone, so a study gives the
 //! same trials on any number of slots.
 
-use super::FIRST;
+use super::INITIAL_DESIGN_SIZE;
 use crate::spec::{Inputs, LAG, LAGS, PolicyKind, SamplerKind, Search};
 use minicbor::{Decode, Encode};
 
@@ -9,10 +9,10 @@ use minicbor::{Decode, Encode};
 const LAG_MIN: u32 = 3;
 
 /// The default lag is the trial budget divided by this.
-const BUDGET_SHARE: u32 = 16;
+const BUDGET_DIVISOR: u32 = 16;
 
 /// A growing lag is at least the trial's number divided by this.
-const TRIAL_SHARE: u32 = 8;
+const TRIAL_DIVISOR: u32 = 8;
 
 /// How an adaptive sampler is fed. Studies without it keep the fixed lag and the Gaussian process of
 /// the releases before it.
@@ -51,20 +51,20 @@ impl Search {
         let has_rungs =
             matches!(self.policy, PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. });
         // Such a study starts many short trials.
-        (trials / BUDGET_SHARE).clamp(if has_rungs { LAG } else { LAG_MIN }, *LAGS.end())
+        (trials / BUDGET_DIVISOR).clamp(if has_rungs { LAG } else { LAG_MIN }, *LAGS.end())
     }
 
     /// Makes a new study follow `rule`, if its sampler is adaptive.
     pub fn adapt(&mut self, rule: LagRule) {
         let design = match (rule, self.inputs) {
             (LagRule::Growing, Inputs::Named { lag }) => {
-                let of_space = match self.sampler {
+                let for_space = match self.sampler {
                     SamplerKind::Gp => self.space.len().next_multiple_of(4).clamp(8, 16),
-                    _ => FIRST,
+                    _ => INITIAL_DESIGN_SIZE,
                 };
-                (of_space as u32).max(lag + 1)
+                (for_space as u32).max(lag + 1)
             }
-            _ => FIRST as u32,
+            _ => INITIAL_DESIGN_SIZE as u32,
         };
         self.adaptation = self.sampler.learns().then_some(Adaptation { design, rule });
     }
@@ -78,12 +78,12 @@ impl Search {
 
     /// How its lag is determined.
     pub fn lag_rule(&self) -> LagRule {
-        self.adaptation.map_or(LagRule::Fixed, |it| it.rule)
+        self.adaptation.map_or(LagRule::Fixed, |adaptation| adaptation.rule)
     }
 
     /// The size of the initial design.
     pub fn design(&self) -> usize {
-        self.adaptation.map_or(FIRST, |it| it.design as usize)
+        self.adaptation.map_or(INITIAL_DESIGN_SIZE, |adaptation| adaptation.design as usize)
     }
 
     /// How many of the latest trials the proposal of `trial` does not wait for; `None` if it waits for
@@ -92,13 +92,13 @@ impl Search {
         match (self.inputs, self.lag_rule()) {
             _ if !self.sampler.learns() => None,
             (Inputs::Arrived, _) => None,
-            (Inputs::Named { lag }, LagRule::Growing) => Some(lag.max(trial / TRIAL_SHARE)),
+            (Inputs::Named { lag }, LagRule::Growing) => Some(lag.max(trial / TRIAL_DIVISOR)),
             (Inputs::Named { lag }, _) => Some(lag),
         }
     }
 
     /// How many of the first trials the proposal of `trial` depends on.
-    pub fn rests_on(&self, trial: u32) -> u32 {
+    pub fn visible_trials(&self, trial: u32) -> u32 {
         let designed = self.design().saturating_sub(self.known.len()) as u32;
         let lagged = trial.saturating_sub(self.lag_at(trial).unwrap_or(0));
         match self.lag_rule() {
@@ -129,7 +129,7 @@ mod tests {
         let mut done = 0;
         let mut rounds = 0;
         while done < trials {
-            let may_start = |it: &u32| search.rests_on(*it) <= done;
+            let may_start = |trial: &u32| search.visible_trials(*trial) <= done;
             done += (done..trials.min(done + slots)).take_while(may_start).count() as u32;
             rounds += 1;
         }
@@ -137,11 +137,11 @@ mod tests {
     }
 
     #[test]
-    fn the_first_proposal_sees_the_whole_design_and_none_sees_less_than_the_one_before() {
+    fn the_first_proposal_sees_the_whole_design_and_visibility_never_shrinks() {
         for (parameters, trials, design) in [(2, 20, 8), (9, 50, 12), (20, 100, 16), (5, 200, 13)] {
             let search = search(parameters, trials, LagRule::Growing);
-            assert_eq!((search.design(), search.rests_on(design)), (design as usize, design));
-            assert!((0..2 * trials).map(|trial| search.rests_on(trial)).is_sorted());
+            assert_eq!((search.design(), search.visible_trials(design)), (design as usize, design));
+            assert!((0..2 * trials).map(|trial| search.visible_trials(trial)).is_sorted());
         }
     }
 

@@ -32,11 +32,11 @@ fn distance(config: &Config) -> f64 {
 }
 
 /// Runs a search in which `outcome` evaluates each configuration. Returns the configurations.
-fn searched(
+fn run_search(
     kind: SamplerKind,
     space: &Space,
     trials: u32,
-    outcome: impl Fn(&Config) -> Outcome,
+    outcome: impl Fn(&Config) -> TrialOutcome,
 ) -> Vec<Config> {
     let mut history = History::new();
     let mut configs = Vec::new();
@@ -53,19 +53,19 @@ fn next(kind: SamplerKind, space: &Space, history: &History, trial: u32) -> Opti
     sampler(kind).propose(&Ask { space, models, history, seed: 3, trial, planned: 100 })
 }
 
-fn told(value: f64) -> Outcome {
-    Outcome::Measured(Measured::of(value))
+fn measured(value: f64) -> TrialOutcome {
+    TrialOutcome::Measured(Measurement::of(value))
 }
 
 /// The median value of the last 30 configurations.
-fn late(configs: &[Config], value: impl Fn(&Config) -> f64) -> f64 {
+fn late_median(configs: &[Config], value: impl Fn(&Config) -> f64) -> f64 {
     let mut values: Vec<f64> = configs.iter().rev().take(30).map(value).collect();
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
 }
 
 #[test]
-fn what_was_good_is_approached_in_both_directions() {
+fn the_optimum_is_approached_in_both_directions() {
     for kind in KINDS {
         for (direction, sign) in [(Direction::Minimize, 1.0), (Direction::Maximize, -1.0)] {
             let mut search = AskAndTell::new(square(), kind, &[direction], 5);
@@ -75,7 +75,7 @@ fn what_was_good_is_approached_in_both_directions() {
                 search.tell(trial, &[sign * distance(&config)]).unwrap();
                 configs.push(config);
             }
-            let late = late(&configs, distance);
+            let late = late_median(&configs, distance);
             assert!(late < 0.03, "{kind:?} {direction:?}: {late}");
         }
     }
@@ -84,13 +84,13 @@ fn what_was_good_is_approached_in_both_directions() {
 #[test]
 fn the_same_history_gives_the_same_configuration() {
     for kind in KINDS {
-        let search = || searched(kind, &square(), 40, |config| told(distance(config)));
+        let search = || run_search(kind, &square(), 40, |config| measured(distance(config)));
         assert_eq!(search(), search(), "{kind:?}");
     }
 }
 
 #[test]
-fn trials_under_way_are_not_proposed_again() {
+fn pending_trials_are_not_proposed_again() {
     for kind in KINDS {
         let space = Space::from([("a", int(1, 40, Scale::Log)), ("b", int(1, 3, Scale::Linear))]);
         let mut history = History::new();
@@ -98,7 +98,8 @@ fn trials_under_way_are_not_proposed_again() {
         for trial in 0..60 {
             let config = next(kind, &space, &history, trial).unwrap();
             // From the twentieth trial on, no result arrives.
-            let outcome = if trial < 20 { told(number(&config, "a")) } else { Outcome::Pending };
+            let outcome =
+                if trial < 20 { measured(number(&config, "a")) } else { TrialOutcome::Pending };
             history.push(&space, &config, outcome);
             assert!(trial < 20 || !seen.contains(&config), "{kind:?}: {config:?} at {trial}");
             seen.push(config);
@@ -107,11 +108,11 @@ fn trials_under_way_are_not_proposed_again() {
 }
 
 #[test]
-fn a_small_space_is_tried_whole_before_something_is_tried_again() {
+fn a_small_space_is_exhausted_before_any_repeat() {
     for kind in KINDS {
-        let words = Domain::Choice(vec!["x".into(), "y".into(), "z".into()]);
-        let space = Space::from([("a", int(1, 9, Scale::Log)), ("b", words)]);
-        let configs = searched(kind, &space, 60, |config| told(number(config, "a")));
+        let categories = Domain::Choice(vec!["x".into(), "y".into(), "z".into()]);
+        let space = Space::from([("a", int(1, 9, Scale::Log)), ("b", categories)]);
+        let configs = run_search(kind, &space, 60, |config| measured(number(config, "a")));
         let mut learned: Vec<String> = configs[..50].iter().map(|c| format!("{c:?}")).collect();
         learned.sort();
         learned.dedup();
@@ -120,18 +121,18 @@ fn a_small_space_is_tried_whole_before_something_is_tried_again() {
 }
 
 #[test]
-fn a_space_of_one_point_or_of_none_is_searched_for_ever() {
+fn an_empty_or_single_point_space_never_runs_out() {
     for kind in KINDS {
         let point = Space::from([("a", Domain::Choice(vec![Value::Int(7)]))]);
         for space in [point, Space::default()] {
-            let configs = searched(kind, &space, 30, |_| told(1.0));
+            let configs = run_search(kind, &space, 30, |_| measured(1.0));
             assert!(configs.iter().all(|config| config.len() == space.len()), "{kind:?}");
         }
     }
 }
 
 #[test]
-fn parameters_are_there_only_under_their_conditions() {
+fn parameters_are_active_only_under_their_conditions() {
     let mut space = square();
     space.domains.insert("kind".to_owned(), Domain::Choice(vec!["p".into(), "q".into()]));
     let when = Condition { parameter: "kind".to_owned(), values: vec!["p".into()] };
@@ -141,32 +142,32 @@ fn parameters_are_there_only_under_their_conditions() {
             let a = config.get("a").and_then(Value::as_f64);
             a.map_or(0.5, |a| (a - 0.8).abs()) + number(config, "b")
         };
-        let configs = searched(kind, &space, 100, |config| told(cost(config)));
+        let configs = run_search(kind, &space, 100, |config| measured(cost(config)));
         let is_whole = |config: &Config| config.contains_key("a") == (config["kind"] == "p".into());
         assert!(configs.iter().all(is_whole), "{kind:?}");
-        assert!(late(&configs, cost) < 0.25, "{kind:?}: {}", late(&configs, cost));
+        assert!(late_median(&configs, cost) < 0.25, "{kind:?}: {}", late_median(&configs, cost));
     }
 }
 
 #[test]
-fn constraints_are_kept() {
+fn constraints_are_satisfied() {
     let mut space = square();
     space.constraints = vec![Constraint::parse("a + b <= 0.5").unwrap()];
     for kind in KINDS {
-        let configs = searched(kind, &space, 60, |config| told(distance(config)));
+        let configs = run_search(kind, &space, 60, |config| measured(distance(config)));
         assert!(configs.iter().all(|config| space.permits(config)), "{kind:?}");
     }
 }
 
 #[test]
-fn what_fails_is_avoided() {
+fn failing_regions_are_avoided() {
     for kind in KINDS {
-        for failure in [Outcome::Failed, told(f64::INFINITY)] {
+        for failure in [TrialOutcome::Failed, measured(f64::INFINITY)] {
             let is_bad = |config: &Config| number(config, "a") > 0.5;
             let outcome = |config: &Config| {
-                if is_bad(config) { failure.clone() } else { told(number(config, "b")) }
+                if is_bad(config) { failure.clone() } else { measured(number(config, "b")) }
             };
-            let configs = searched(kind, &square(), 100, outcome);
+            let configs = run_search(kind, &square(), 100, outcome);
             let failed = configs[50..].iter().filter(|config| is_bad(config)).count();
             assert!(failed < 15, "{kind:?}: {failed} of 50");
         }
@@ -174,14 +175,14 @@ fn what_fails_is_avoided() {
 }
 
 #[test]
-fn odd_results_do_no_harm() {
+fn extreme_results_do_no_harm() {
     for kind in KINDS {
         for value in [0.0, f64::INFINITY, f64::NEG_INFINITY, f64::MAX, -f64::MAX] {
-            let configs = searched(kind, &square(), 40, |_| told(value));
+            let configs = run_search(kind, &square(), 40, |_| measured(value));
             assert_eq!(configs.len(), 40);
         }
-        assert_eq!(searched(kind, &square(), 40, |_| Outcome::Failed).len(), 40);
-        assert_eq!(searched(kind, &square(), 40, |_| Outcome::Pending).len(), 40);
+        assert_eq!(run_search(kind, &square(), 40, |_| TrialOutcome::Failed).len(), 40);
+        assert_eq!(run_search(kind, &square(), 40, |_| TrialOutcome::Pending).len(), 40);
     }
 }
 
@@ -191,16 +192,16 @@ fn limits_come_before_objectives() {
         // The best values violate the limit.
         let outcome = |config: &Config| {
             let violation = (number(config, "a") - 0.4).max(0.0);
-            Outcome::Measured(Measured { violation, ..Measured::of(distance(config)) })
+            TrialOutcome::Measured(Measurement { violation, ..Measurement::of(distance(config)) })
         };
-        let configs = searched(kind, &square(), 150, outcome);
+        let configs = run_search(kind, &square(), 150, outcome);
         let kept = configs[100..].iter().filter(|config| number(config, "a") <= 0.4).count();
         assert!(kept > 25, "{kind:?}: {kept} of 50");
     }
 }
 
 #[test]
-fn results_after_more_epochs_are_believed() {
+fn higher_fidelity_results_take_precedence() {
     for kind in KINDS {
         // After one epoch the ranking is reversed; only a fifth of the trials train longer.
         let mut history = History::new();
@@ -218,12 +219,16 @@ fn results_after_more_epochs_are_believed() {
             history.push(
                 &space,
                 &config,
-                Outcome::Measured(Measured { epochs, ..Measured::of(value) }),
+                TrialOutcome::Measured(Measurement { epochs, ..Measurement::of(value) }),
             );
         }
         let proposed: Vec<Config> =
             (200..230).map(|trial| next(kind, &space, &history, trial).unwrap()).collect();
-        assert!(late(&proposed, distance) < 0.1, "{kind:?}: {}", late(&proposed, distance));
+        assert!(
+            late_median(&proposed, distance) < 0.1,
+            "{kind:?}: {}",
+            late_median(&proposed, distance)
+        );
     }
 }
 
@@ -239,9 +244,9 @@ fn several_objectives_are_traded_against_each_other() {
     };
     let volume = |kind| {
         let outcome = |config: &Config| {
-            Outcome::Measured(Measured { values: costs(config), violation: 0.0, epochs: 1 })
+            TrialOutcome::Measured(Measurement { values: costs(config), violation: 0.0, epochs: 1 })
         };
-        let configs = searched(kind, &space, 150, outcome);
+        let configs = run_search(kind, &space, 150, outcome);
         hypervolume(&configs.iter().map(costs).collect::<Vec<_>>(), &[2.0, 2.0])
     };
     let random = volume(SamplerKind::Random);
@@ -251,14 +256,14 @@ fn several_objectives_are_traded_against_each_other() {
 }
 
 #[test]
-fn a_hundred_parameters_are_not_too_many() {
+fn a_hundred_parameters_are_supported() {
     let space: Space = (0..100).map(|at| (format!("x{at}"), float())).collect();
     let cost = |config: &Config| {
         config.values().filter_map(Value::as_f64).map(|x| (x - 0.3) * (x - 0.3)).sum::<f64>()
     };
     for kind in KINDS {
-        let configs = searched(kind, &space, 200, |config| told(cost(config)));
-        assert!(late(&configs, cost) < 0.8 * late(&configs[..30], cost), "{kind:?}");
+        let configs = run_search(kind, &space, 200, |config| measured(cost(config)));
+        assert!(late_median(&configs, cost) < 0.8 * late_median(&configs[..30], cost), "{kind:?}");
     }
 }
 
@@ -266,9 +271,11 @@ fn a_hundred_parameters_are_not_too_many() {
 fn a_gaussian_process_avoids_divergence_that_its_trend_leads_into() {
     // Two fifths of the space diverge, and the cost falls towards them.
     let diverges = |config: &Config| number(config, "a") > 0.6;
-    let outcome = |it: &Config| if diverges(it) { Outcome::Failed } else { told(distance(it)) };
+    let outcome = |config: &Config| {
+        if diverges(config) { TrialOutcome::Failed } else { measured(distance(config)) }
+    };
     let (failed, usable): (Vec<_>, Vec<_>) =
-        searched(SamplerKind::Gp, &square(), 50, outcome).into_iter().partition(diverges);
+        run_search(SamplerKind::Gp, &square(), 50, outcome).into_iter().partition(diverges);
     assert!(failed.len() <= 10, "{} trials failed", failed.len());
     let best = usable.iter().map(distance).fold(f64::INFINITY, f64::min);
     assert!(best < 0.06, "{best}, where 0.04 is possible");

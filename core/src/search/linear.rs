@@ -3,7 +3,7 @@
 
 /// The lower triangle of a square matrix.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Triangle {
+pub(super) struct LowerTriangular {
     size: usize,
     cells: Vec<f64>,
 }
@@ -31,14 +31,14 @@ pub(super) fn dot(a: &[f64], b: &[f64]) -> f64 {
     sum + rest
 }
 
-/// Adds `factor` times `more` to `sum` (BLAS axpy).
-pub(super) fn add(sum: &mut [f64], factor: f64, more: &[f64]) {
-    for (sum, more) in sum.iter_mut().zip(more) {
-        *sum += factor * more;
+/// Adds `factor` times `addend` to `sum` (BLAS axpy).
+pub(super) fn add_scaled(sum: &mut [f64], factor: f64, addend: &[f64]) {
+    for (sum, addend) in sum.iter_mut().zip(addend) {
+        *sum += factor * addend;
     }
 }
 
-impl Triangle {
+impl LowerTriangular {
     /// A matrix from packed entries: row 0 has one, row 1 has two, and so on.
     pub(super) fn new(size: usize, cells: Vec<f64>) -> Self {
         assert_eq!(cells.len(), size * (size + 1) / 2);
@@ -63,16 +63,20 @@ impl Triangle {
     }
 
     /// A rank-one update: adds `factor` times the outer product of `vector` with itself.
-    pub(super) fn add_products(&mut self, factor: f64, vector: &[f64]) {
+    pub(super) fn add_outer_product(&mut self, factor: f64, vector: &[f64]) {
         for (row, number) in vector.iter().enumerate() {
-            add(&mut self.cells[Self::start(row)..Self::start(row + 1)], factor * number, vector);
+            add_scaled(
+                &mut self.cells[Self::row_start(row)..Self::row_start(row + 1)],
+                factor * number,
+                vector,
+            );
         }
     }
 
-    /// Raises a diagonal entry to at least `least`.
-    pub(super) fn raise(&mut self, row: usize, least: f64) {
-        let cell = &mut self.cells[Self::start(row + 1) - 1];
-        *cell = cell.max(least);
+    /// Raises a diagonal entry to at least `minimum`.
+    pub(super) fn raise_diagonal(&mut self, row: usize, minimum: f64) {
+        let cell = &mut self.cells[Self::row_start(row + 1) - 1];
+        *cell = cell.max(minimum);
     }
 
     /// The product L · `vector`.
@@ -80,7 +84,7 @@ impl Triangle {
         (0..self.size).map(|row| dot(self.row(row), &vector[..=row])).collect()
     }
 
-    fn start(row: usize) -> usize {
+    fn row_start(row: usize) -> usize {
         row * (row + 1) / 2
     }
 
@@ -90,7 +94,7 @@ impl Triangle {
 
     /// A row up to the diagonal.
     pub(super) fn row(&self, row: usize) -> &[f64] {
-        &self.cells[Self::start(row)..Self::start(row + 1)]
+        &self.cells[Self::row_start(row)..Self::row_start(row + 1)]
     }
 
     /// All rows up to the diagonal.
@@ -100,11 +104,11 @@ impl Triangle {
 
     /// The diagonal entries.
     pub(super) fn diagonal(&self) -> impl Iterator<Item = f64> {
-        (1..=self.size).map(|row| self.cells[Self::start(row) - 1])
+        (1..=self.size).map(|row| self.cells[Self::row_start(row) - 1])
     }
 
     /// The Cholesky factor L; `None` if the matrix is not positive definite.
-    pub(super) fn factor(&self) -> Option<Self> {
+    pub(super) fn cholesky(&self) -> Option<Self> {
         let mut factor = Self { size: 0, cells: Vec::with_capacity(self.cells.len()) };
         for row in 0..self.size {
             factor.extend(self.row(row))?;
@@ -142,21 +146,21 @@ impl Triangle {
             let row = self.row(at);
             let solved = right[at] / row[at];
             right[at] = solved;
-            add(&mut right[..at], -solved, &row[..at]);
+            add_scaled(&mut right[..at], -solved, &row[..at]);
         }
         right
     }
 
     /// The inverse of L Lᵀ, where `self` is L.
     pub(super) fn inverse(&self) -> Self {
-        let mut roots = vec![0.0; self.cells.len()];
+        let mut factor_inverse = vec![0.0; self.cells.len()];
         for at in 0..self.size {
-            let (before, rest) = roots.split_at_mut(Self::start(at));
+            let (before, rest) = factor_inverse.split_at_mut(Self::row_start(at));
             let row = &mut rest[..=at];
             let factors = self.row(at);
             for (other, factor) in factors[..at].iter().enumerate() {
-                let start = Self::start(other);
-                add(row, -factor, &before[start..=start + other]);
+                let start = Self::row_start(other);
+                add_scaled(row, -factor, &before[start..=start + other]);
             }
             row[at] = 1.0;
             for cell in row.iter_mut() {
@@ -165,9 +169,13 @@ impl Triangle {
         }
         let mut cells = vec![0.0; self.cells.len()];
         for at in 0..self.size {
-            let root = &roots[Self::start(at)..=Self::start(at) + at];
+            let root = &factor_inverse[Self::row_start(at)..=Self::row_start(at) + at];
             for row in 0..=at {
-                add(&mut cells[Self::start(row)..=Self::start(row) + row], root[row], root);
+                add_scaled(
+                    &mut cells[Self::row_start(row)..=Self::row_start(row) + row],
+                    root[row],
+                    root,
+                );
             }
         }
         Self { size: self.size, cells }
@@ -179,8 +187,8 @@ mod tests {
     use super::*;
 
     /// 4 2 0 / 2 5 3 / 0 3 6
-    fn matrix() -> Triangle {
-        Triangle::new(3, vec![4.0, 2.0, 5.0, 0.0, 3.0, 6.0])
+    fn matrix() -> LowerTriangular {
+        LowerTriangular::new(3, vec![4.0, 2.0, 5.0, 0.0, 3.0, 6.0])
     }
 
     fn near(a: &[f64], b: &[f64]) -> bool {
@@ -188,8 +196,8 @@ mod tests {
     }
 
     #[test]
-    fn a_factor_solves_what_its_matrix_multiplies() {
-        let factor = matrix().factor().unwrap();
+    fn cholesky_solves_a_linear_system() {
+        let factor = matrix().cholesky().unwrap();
         // matrix · (1, -2, 3)
         let solved = factor.solve_transposed(factor.solve(&[0.0, 1.0, 12.0]));
         assert!(near(&solved, &[1.0, -2.0, 3.0]), "{solved:?}");
@@ -198,8 +206,8 @@ mod tests {
     }
 
     #[test]
-    fn a_matrix_times_its_inverse_is_one() {
-        let inverse = matrix().factor().unwrap().inverse();
+    fn a_matrix_times_its_inverse_is_the_identity() {
+        let inverse = matrix().cholesky().unwrap().inverse();
         let a = inverse.row(1);
         let b = inverse.row(2);
         assert!(near(
@@ -209,13 +217,13 @@ mod tests {
     }
 
     #[test]
-    fn a_matrix_that_is_not_positive_has_no_factor() {
-        assert!(Triangle::new(2, vec![1.0, 1.0, 1.0]).factor().is_none());
-        assert!(Triangle::new(1, vec![f64::NAN]).factor().is_none());
+    fn a_matrix_that_is_not_positive_definite_has_no_cholesky_factor() {
+        assert!(LowerTriangular::new(2, vec![1.0, 1.0, 1.0]).cholesky().is_none());
+        assert!(LowerTriangular::new(1, vec![f64::NAN]).cholesky().is_none());
     }
 
     #[test]
-    fn long_sums_leave_nothing_out() {
+    fn dot_includes_the_remainder_after_full_chunks() {
         let numbers: Vec<f64> = (1..=21).map(f64::from).collect();
         assert_eq!(dot(&numbers, &numbers), 3311.0);
     }

@@ -23,13 +23,13 @@ pub fn fronts(costs: &[Vec<f64>], violations: &[f64], enough: usize) -> Vec<Vec<
     };
     let mut fronts = Vec::<Vec<usize>>::new();
     let mut placed = 0;
-    for place in order {
+    for index in order {
         // A result that is dominated in one front is dominated in all earlier fronts.
-        let front = fronts.partition_point(|front| front.iter().any(|other| beats(*other, place)));
+        let front = fronts.partition_point(|front| front.iter().any(|other| beats(*other, index)));
         if front < fronts.len() {
-            fronts[front].push(place);
+            fronts[front].push(index);
         } else if placed < enough {
-            fronts.push(vec![place]);
+            fronts.push(vec![index]);
         } else {
             continue;
         }
@@ -54,7 +54,7 @@ pub fn dominates(a: &[f64], b: &[f64]) -> bool {
 pub fn crowding(costs: &[Vec<f64>]) -> Vec<f64> {
     let mut distances = vec![0.0; costs.len()];
     for objective in 0..costs.first().map_or(0, Vec::len) {
-        let cost = |place: usize| costs[place][objective];
+        let cost = |index: usize| costs[index][objective];
         let mut order: Vec<usize> = (0..costs.len()).collect();
         order.sort_by(|a, b| cost(*a).total_cmp(&cost(*b)));
         let first = order[0];
@@ -76,33 +76,37 @@ pub fn hypervolume(costs: &[Vec<f64>], reference: &[f64]) -> f64 {
     if inside.is_empty() || reference.is_empty() {
         return 0.0;
     }
-    if reference.len() > 3 { sampled(&inside, reference) } else { sliced(inside, reference) }
+    if reference.len() > 3 {
+        hypervolume_by_sampling(&inside, reference)
+    } else {
+        hypervolume_by_slicing(inside, reference)
+    }
 }
 
 /// Each result's exclusive hypervolume contribution.
 pub fn contributions(costs: &[Vec<f64>], reference: &[f64]) -> Vec<f64> {
     let whole = hypervolume(costs, reference);
-    let without = |place: usize| {
-        let others = [&costs[..place], &costs[place + 1..]].concat();
+    let without = |index: usize| {
+        let others = [&costs[..index], &costs[index + 1..]].concat();
         (whole - hypervolume(&others, reference)).max(0.0)
     };
     (0..costs.len()).map(without).collect()
 }
 
 /// The exact hypervolume, by slicing along the last objective; each slice has one dimension less.
-fn sliced(mut costs: Vec<&[f64]>, reference: &[f64]) -> f64 {
+fn hypervolume_by_slicing(mut costs: Vec<&[f64]>, reference: &[f64]) -> f64 {
     let last = reference.len() - 1;
     costs.sort_by(|a, b| a[last].total_cmp(&b[last]));
     let mut volume = 0.0;
     let mut least = f64::INFINITY;
-    for (place, cost) in costs.iter().enumerate() {
-        let end = costs.get(place + 1).map_or(reference[last], |next| next[last]);
+    for (index, cost) in costs.iter().enumerate() {
+        let end = costs.get(index + 1).map_or(reference[last], |next| next[last]);
         least = least.min(cost[0]);
         if end > cost[last] {
             let face = match last {
                 0 => 1.0,
                 1 => reference[0] - least,
-                _ => sliced(costs[..=place].to_vec(), &reference[..last]),
+                _ => hypervolume_by_slicing(costs[..=index].to_vec(), &reference[..last]),
             };
             volume += face * (end - cost[last]);
         }
@@ -111,19 +115,19 @@ fn sliced(mut costs: Vec<&[f64]>, reference: &[f64]) -> f64 {
 }
 
 /// Estimates the hypervolume from Sobol points between the ideal point and the reference.
-fn sampled(costs: &[&[f64]], reference: &[f64]) -> f64 {
+fn hypervolume_by_sampling(costs: &[&[f64]], reference: &[f64]) -> f64 {
     let least = |objective: usize| costs.iter().map(|c| c[objective]).fold(f64::INFINITY, f64::min);
     let sides: Vec<(f64, f64)> = (0..reference.len()).map(|o| (least(o), reference[o])).collect();
-    let is_beaten = |point: &u32| {
+    let is_dominated = |point: &u32| {
         let at = |(axis, (low, high)): (usize, &(f64, f64))| {
             low + (high - low) * f64::from(sobol_burley::sample(*point, axis as u32, 0))
         };
         let point: Vec<f64> = sides.iter().enumerate().map(at).collect();
         costs.iter().any(|cost| cost.iter().zip(&point).all(|(cost, at)| cost <= at))
     };
-    let beaten = (0..SAMPLES).filter(is_beaten).count();
+    let dominated = (0..SAMPLES).filter(is_dominated).count();
     let whole: f64 = sides.iter().map(|(low, high)| high - low).product();
-    whole * beaten as f64 / f64::from(SAMPLES)
+    whole * dominated as f64 / f64::from(SAMPLES)
 }
 
 #[cfg(test)]
@@ -132,12 +136,12 @@ mod tests {
     use crate::random::Random;
 
     fn drawn(count: usize, objectives: usize, seed: u64) -> Vec<Vec<f64>> {
-        let mut dice = Random::new(seed);
-        (0..count).map(|_| (0..objectives).map(|_| dice.from(0..=9) as f64).collect()).collect()
+        let mut rng = Random::new(seed);
+        (0..count).map(|_| (0..objectives).map(|_| rng.from(0..=9) as f64).collect()).collect()
     }
 
     #[test]
-    fn fronts_are_as_their_definition_says() {
+    fn fronts_match_their_definition() {
         for objectives in 1..=4 {
             let costs = drawn(60, objectives, objectives as u64);
             let limits: Vec<f64> = (0..60).map(|at| f64::from(at % 7 / 5)).collect();
@@ -152,7 +156,7 @@ mod tests {
                 expected.sort_unstable();
                 found.sort_unstable();
                 assert_eq!(found, expected);
-                left.retain(|place| !found.contains(place));
+                left.retain(|index| !found.contains(index));
             }
             assert!(left.is_empty());
         }
@@ -174,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_that_are_far_apart_leave_room() {
+    fn distant_neighbours_give_a_large_crowding_distance() {
         let costs = [0.0, 1.0, 2.0, 9.0, 10.0].map(|x| vec![x, 10.0 - x]);
         let distances = crowding(&costs);
         assert_eq!(distances[0], f64::INFINITY);
@@ -185,31 +189,31 @@ mod tests {
     }
 
     #[test]
-    fn volumes_are_those_that_counting_cells_gives() {
+    fn hypervolumes_match_cell_counts() {
         for objectives in 1..=3 {
             for seed in 0..20 {
                 let costs = drawn(6, objectives, seed);
                 let reference = vec![8.0; objectives];
                 let cells = 8usize.pow(objectives as u32);
-                let is_beaten = |cell: &usize| {
+                let is_dominated = |cell: &usize| {
                     let axis = |o: usize| (cell / 8usize.pow(o as u32) % 8) as f64;
                     costs.iter().any(|cost| (0..objectives).all(|o| cost[o] <= axis(o)))
                 };
-                let counted = (0..cells).filter(is_beaten).count() as f64;
+                let counted = (0..cells).filter(is_dominated).count() as f64;
                 assert_eq!(hypervolume(&costs, &reference), counted);
             }
         }
     }
 
     #[test]
-    fn volumes_of_more_objectives_are_nearly_right() {
+    fn sampled_hypervolumes_are_nearly_exact() {
         let costs = [vec![0.0, 0.5, 0.5, 0.0], vec![0.5, 0.0, 0.0, 0.5]];
         let volume = hypervolume(&costs, &[1.0; 4]);
         assert!((volume - 0.4375).abs() < 0.01, "{volume}");
     }
 
     #[test]
-    fn who_is_beaten_adds_nothing() {
+    fn a_dominated_result_contributes_nothing() {
         let costs = [vec![0.0, 2.0], vec![1.0, 1.0], vec![2.0, 2.0], vec![2.0, 0.0]];
         assert_eq!(contributions(&costs, &[3.0, 3.0]), [1.0, 1.0, 0.0, 1.0]);
         assert_eq!(hypervolume(&[vec![f64::INFINITY, 0.0]], &[3.0, 3.0]), 0.0);

@@ -33,11 +33,11 @@ impl Problem {
         let value = move |config: &Config| {
             let point = lists.point_of(config);
             let places = point.iter().zip(lists.domains.values());
-            let place = places.fold(0, |place, (unit, domain)| {
+            let index = places.fold(0, |index, (unit, domain)| {
                 let len = domain.values_len().unwrap_or(1) as usize;
-                place * len + (unit * len as f64) as usize
+                index * len + (unit * len as f64) as usize
             });
-            spread.regret(costs[place])
+            spread.regret(costs[index])
         };
         Self::new(&name, space, 0.0, value)
     }
@@ -51,15 +51,15 @@ impl Problem {
         Self { name: name.to_owned(), space, least, value: Box::new(value) }
     }
 
-    /// The simple regret after 1, 2, … `trials` trials, with `under_way` trials pending at a time.
+    /// The simple regret after 1, 2, … `trials` trials, with `in_flight` trials pending at a time.
     pub fn regrets(
         &self,
         sampler: SamplerKind,
         trials: usize,
-        under_way: usize,
+        in_flight: usize,
         seed: u64,
     ) -> Vec<f64> {
-        let lag = under_way.saturating_sub(1) as u32;
+        let lag = in_flight.saturating_sub(1) as u32;
         let mut search = self.search(sampler);
         search.inputs = Inputs::Named { lag };
         search.adapt(LagRule::Fixed);
@@ -79,18 +79,18 @@ impl Problem {
     }
 
     fn regrets_of(&self, search: &Search, trials: usize, seed: u64) -> Vec<f64> {
-        let asked =
+        let optimizer =
             AskAndTell::new(self.space.clone(), search.sampler, &[Direction::Minimize], seed);
-        let mut asked = asked.planned(trials as u32).like(search);
+        let mut optimizer = optimizer.planned(trials as u32).with_design_of(search);
         let mut values = Vec::new();
         let mut told = 0;
         let mut regrets = Vec::<f64>::new();
         for trial in 0..trials {
-            while told < search.rests_on(trial as u32) as usize {
-                asked.tell(told, &values[told..=told]).expect("it was asked for");
+            while told < search.visible_trials(trial as u32) as usize {
+                optimizer.tell(told, &values[told..=told]).expect("it was asked for");
                 told += 1;
             }
-            let Some((_, config)) = asked.ask() else { break };
+            let Some((_, config)) = optimizer.ask() else { break };
             values.push((self.value)(&config));
             regrets.push(regrets.last().unwrap_or(&f64::INFINITY).min(values[trial] - self.least));
         }
@@ -134,7 +134,7 @@ fn hartmann6() -> Problem {
         [3.0, 3.5, 1.7, 10.0, 17.0, 8.0],
         [17.0, 8.0, 0.05, 10.0, 0.1, 14.0],
     ];
-    const PLACES: [[f64; 6]; 4] = [
+    const CENTRES: [[f64; 6]; 4] = [
         [0.1312, 0.1696, 0.5569, 0.0124, 0.8283, 0.5886],
         [0.2329, 0.4135, 0.8307, 0.3736, 0.1004, 0.9991],
         [0.2348, 0.1451, 0.3522, 0.2883, 0.3047, 0.6650],
@@ -144,7 +144,7 @@ fn hartmann6() -> Problem {
         let x = numbers(config);
         let hill = |at: usize| {
             let terms =
-                (0..6).map(|i| WIDTHS[at][i] * (x[i] - PLACES[at][i]) * (x[i] - PLACES[at][i]));
+                (0..6).map(|i| WIDTHS[at][i] * (x[i] - CENTRES[at][i]) * (x[i] - CENTRES[at][i]));
             HEIGHTS[at] * libm::exp(-terms.sum::<f64>())
         };
         -(0..4).map(hill).sum::<f64>()
@@ -189,11 +189,11 @@ fn mixed() -> Problem {
         let gate = f64::from(u8::from(config.get("gate") != Some(&Value::Bool(true))));
         0.3 * rate * rate + 0.05 * layers * layers + penalty + 0.1 * gate
     };
-    let words = ["adam", "sgd", "rmsprop", "adagrad"];
+    let categories = ["adam", "sgd", "rmsprop", "adagrad"];
     let space = Space::from([
         ("rate", Domain::Float { low: 1e-6, high: 1.0, scale: Scale::Log, points: None }),
         ("layers", Domain::Int { low: 1, high: 12, scale: Scale::Linear, points: None }),
-        ("kind", Domain::Choice(words.map(Value::from).into())),
+        ("kind", Domain::Choice(categories.map(Value::from).into())),
         ("gate", Domain::Choice(vec![true.into(), false.into()])),
     ]);
     Problem::new("mixed", space, 0.0, value)
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_problem_has_its_least_value_where_the_literature_says() {
+    fn every_problem_has_its_published_minimum() {
         let minima: [&[(&str, Value)]; 6] = [
             &[("x0", PI.into()), ("x1", 2.275.into())],
             &[

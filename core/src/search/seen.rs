@@ -10,7 +10,7 @@ const DRAWS_MAX: u32 = 200;
 const COMBINATIONS_MAX: u64 = 1 << 14;
 
 /// The sorted hashes of a history's points.
-pub(super) struct Seen(Vec<u64>);
+pub(super) struct ProposedPoints(Vec<u64>);
 
 /// A 64-bit hash of a point.
 fn digest(point: &[f64]) -> u64 {
@@ -20,7 +20,7 @@ fn digest(point: &[f64]) -> u64 {
     point.iter().fold(1, mix)
 }
 
-impl Seen {
+impl ProposedPoints {
     pub(super) fn of(history: &History) -> Self {
         let mut digests: Vec<u64> = history.all().map(|(point, _)| digest(point)).collect();
         digests.sort_unstable();
@@ -32,31 +32,31 @@ impl Seen {
         self.0.binary_search(&digest(point)).is_ok()
     }
 
-    /// Like [`Seen::fresh`], but repeats a configuration if there is no new one.
-    pub(super) fn unseen(&self, ask: &Ask<'_>) -> Option<Config> {
-        self.fresh(ask).or_else(|| evenly(ask))
+    /// Like [`ProposedPoints::fresh`], but repeats a configuration if there is no new one.
+    pub(super) fn fresh_or_repeat(&self, ask: &Ask<'_>) -> Option<Config> {
+        self.fresh(ask).or_else(|| space_filling(ask))
     }
 
     /// The next Sobol point or, if that is a duplicate, another new configuration. `None` if none
     /// is found that satisfies the constraints.
     pub(super) fn fresh(&self, ask: &Ask<'_>) -> Option<Config> {
         let is_new = |config: &Config| !self.has(&ask.space.point_of(config));
-        if let Some(first) = evenly(ask).filter(is_new) {
+        if let Some(first) = space_filling(ask).filter(is_new) {
             return Some(first);
         }
-        let mut dice = ask.dice("unseen");
-        let drawn = (0..DRAWS_MAX).map(|_| ask.space.at(|_, _| dice.real()));
+        let mut rng = ask.rng("unseen");
+        let drawn = (0..DRAWS_MAX).map(|_| ask.space.at(|_, _| rng.uniform()));
         let mut drawn = drawn.filter(|config| is_new(config) && ask.permits_config(config));
-        let counted = || {
+        let enumerated = || {
             let mut all = combinations(ask.space);
             all.find(|config| is_new(config) && ask.permits_config(config))
         };
-        drawn.next().or_else(counted)
+        drawn.next().or_else(enumerated)
     }
 }
 
 /// The next Sobol point, or a random one if the space has too many dimensions.
-pub(super) fn evenly(ask: &Ask<'_>) -> Option<Config> {
+pub(super) fn space_filling(ask: &Ask<'_>) -> Option<Config> {
     Sobol.propose(ask).or_else(|| Random.propose(ask))
 }
 
@@ -66,15 +66,15 @@ fn combinations(space: &Space) -> impl Iterator<Item = Config> {
     let all = space.domains.values().try_fold(1, each).filter(|all| *all <= COMBINATIONS_MAX);
     let lists = all.map(|_| space.domains.values().map(values).collect::<Vec<_>>());
     let lists = lists.unwrap_or_default();
-    (0..all.unwrap_or(0)).map(move |place| {
-        let mut place = place as usize;
+    (0..all.unwrap_or(0)).map(move |index| {
+        let mut index = index as usize;
         let value = |(name, list): (&String, &Vec<Value>)| {
-            let value = list[place % list.len()].clone();
-            place /= list.len();
+            let value = list[index % list.len()].clone();
+            index /= list.len();
             (name.clone(), value)
         };
         let mut config = space.domains.keys().zip(&lists).map(value).collect();
-        space.leave_out(&mut config);
+        space.remove_inactive(&mut config);
         config
     })
 }
@@ -92,7 +92,7 @@ fn values(domain: &Domain) -> Vec<Value> {
 mod tests {
     use super::*;
     use crate::models::Models;
-    use crate::search::Outcome;
+    use crate::search::TrialOutcome;
     use crate::space::{Condition, Scale};
 
     #[test]
@@ -112,10 +112,10 @@ mod tests {
                 trial,
                 planned: 12,
             };
-            let config = Seen::of(&history).unseen(&ask).unwrap();
+            let config = ProposedPoints::of(&history).fresh_or_repeat(&ask).unwrap();
             let is_old = history.has(&space.point_of(&config));
             assert_eq!(is_old, trial >= 10, "nine sizes of a, one b: {config:?}");
-            history.push(&space, &config, Outcome::Pending);
+            history.push(&space, &config, TrialOutcome::Pending);
         }
     }
 }

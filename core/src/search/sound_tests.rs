@@ -33,7 +33,7 @@ impl Search {
     }
 
     /// Runs this many trials sequentially.
-    fn run(mut self, trials: usize, mut outcome: impl FnMut(&Config) -> Outcome) -> Self {
+    fn run(mut self, trials: usize, mut outcome: impl FnMut(&Config) -> TrialOutcome) -> Self {
         for _ in 0..trials {
             let config = self.propose();
             let outcome = outcome(&config);
@@ -42,7 +42,7 @@ impl Search {
         self
     }
 
-    fn least(&self) -> f64 {
+    fn best_cost(&self) -> f64 {
         let values = self.history.measured().map(|(_, measured)| measured.values[0]);
         values.fold(f64::INFINITY, f64::min)
     }
@@ -61,8 +61,8 @@ fn number(config: &Config, name: &str) -> f64 {
 }
 
 /// Every kind of domain, a conditional parameter, and a constraint.
-fn everything() -> Space {
-    let text = |words: &[&str]| words.iter().map(|word| Value::from(*word)).collect();
+fn mixed_space() -> Space {
+    let text = |categories: &[&str]| categories.iter().map(|word| Value::from(*word)).collect();
     let mut space = Space::from([
         ("rate", Domain::Float { low: 1e-4, high: 1.0, scale: Scale::Log, points: None }),
         ("depth", Domain::Int { low: 1, high: 9, scale: Scale::Linear, points: None }),
@@ -78,45 +78,51 @@ fn everything() -> Space {
 }
 
 /// A random outcome, including extreme values.
-fn anything(dice: &mut Rng, objectives: usize) -> Outcome {
+fn anything(rng: &mut Rng, objectives: usize) -> TrialOutcome {
     let special = [f64::INFINITY, f64::NEG_INFINITY, f64::MAX, f64::MIN, 0.0, 1.0, 1.0, 1e-300];
-    match dice.from(0..=9) {
-        0 => Outcome::Pending,
-        1 => Outcome::Failed,
+    match rng.from(0..=9) {
+        0 => TrialOutcome::Pending,
+        1 => TrialOutcome::Failed,
         odd => {
-            let mut value = || if odd < 5 { dice.pick(&special) } else { dice.normal() };
+            let mut value = || if odd < 5 { rng.pick(&special) } else { rng.normal() };
             let values = (0..objectives).map(|_| value()).collect();
-            let violation = dice.pick(&[0.0, 0.0, 0.5, f64::INFINITY]);
-            let epochs = dice.pick(&[0, 1, 3, 9]);
-            Outcome::Measured(Measured { values, violation, epochs })
+            let violation = rng.pick(&[0.0, 0.0, 0.5, f64::INFINITY]);
+            let epochs = rng.pick(&[0, 1, 3, 9]);
+            TrialOutcome::Measured(Measurement { values, violation, epochs })
         }
     }
 }
 
 #[test]
-fn whatever_came_before_the_next_proposal_is_sound() {
+fn proposals_are_valid_after_any_history() {
     for kind in KINDS {
         for seed in 0..6 {
-            let mut dice = Rng::new(seed);
+            let mut rng = Rng::new(seed);
             let objectives = 1 + seed as usize % 3;
-            let search = Search::new(kind, everything());
-            let search = search.run(35, |_| anything(&mut dice, objectives));
+            let search = Search::new(kind, mixed_space());
+            let search = search.run(35, |_| anything(&mut rng, objectives));
             let config = search.propose();
             assert_eq!(config, search.propose(), "{kind:?} is a function of what it is asked");
             assert!(search.space.permits(&config), "{kind:?}: {config:?}");
             assert_eq!(config.contains_key("momentum"), config["kind"] == "sgd".into());
             let point = search.space.point_of(&config);
-            let there = point.iter().filter(|at| !at.is_nan()).count();
-            assert_eq!(there, config.len(), "all in their domains");
+            let active = point.iter().filter(|at| !at.is_nan()).count();
+            assert_eq!(active, config.len(), "all in their domains");
         }
     }
 }
 
 #[test]
-fn what_always_ends_in_the_same_way_teaches_nothing_and_harms_nothing() {
-    let measured = |value| Outcome::Measured(Measured::of(value));
-    let broken = Outcome::Measured(Measured { violation: 1.0, ..Measured::of(2.0) });
-    let ends = [Outcome::Pending, Outcome::Failed, measured(3.0), measured(f64::INFINITY), broken];
+fn constant_outcomes_keep_the_search_spread_out() {
+    let measured = |value| TrialOutcome::Measured(Measurement::of(value));
+    let broken = TrialOutcome::Measured(Measurement { violation: 1.0, ..Measurement::of(2.0) });
+    let ends = [
+        TrialOutcome::Pending,
+        TrialOutcome::Failed,
+        measured(3.0),
+        measured(f64::INFINITY),
+        broken,
+    ];
     for kind in KINDS {
         for end in &ends {
             let search = Search::new(kind, cube(2)).run(40, |_| end.clone());
@@ -132,12 +138,12 @@ fn what_always_ends_in_the_same_way_teaches_nothing_and_harms_nothing() {
 }
 
 #[test]
-fn learning_finds_what_drawing_does_not() {
+fn adaptive_samplers_beat_random_search() {
     let bowl = |config: &Config| {
         let square = |(_, value): (&String, &Value)| (value.as_f64().unwrap() - 0.7).powi(2);
-        Outcome::Measured(Measured::of(config.iter().map(square).sum()))
+        TrialOutcome::Measured(Measurement::of(config.iter().map(square).sum()))
     };
-    let found = |kind, trials| Search::new(kind, cube(4)).run(trials, bowl).least();
+    let found = |kind, trials| Search::new(kind, cube(4)).run(trials, bowl).best_cost();
     let drawn = found(SamplerKind::Random, 60);
     assert!(found(SamplerKind::Gp, 30) < 0.01 * drawn);
     assert!(found(SamplerKind::CmaEs, 200) < 0.1 * drawn);
@@ -150,8 +156,8 @@ fn no_configuration_comes_twice_while_there_are_others() {
     for sampler in KINDS {
         let search =
             Search::new(sampler, Space::from([("kind", kind.clone()), ("size", size.clone())]));
-        let search =
-            search.run(26, |config| Outcome::Measured(Measured::of(number(config, "size"))));
+        let search = search
+            .run(26, |config| TrialOutcome::Measured(Measurement::of(number(config, "size"))));
         let points = search.history.all().map(|(point, _)| format!("{point:?}"));
         let different: std::collections::BTreeSet<String> = points.collect();
         assert_eq!(different.len(), 24, "{sampler:?}");
@@ -164,37 +170,38 @@ fn a_space_of_one_point_or_of_none_has_proposals() {
         for space in [Space::default(), Space::from([("a", Domain::Choice(vec![Value::Int(1)]))])] {
             let len = space.len();
             let search = Search::new(kind, space);
-            let search = search.run(15, |_| Outcome::Measured(Measured::of(1.0)));
+            let search = search.run(15, |_| TrialOutcome::Measured(Measurement::of(1.0)));
             assert_eq!(search.propose().len(), len);
         }
     }
 }
 
 #[test]
-fn a_hundred_parameters_are_not_too_many() {
+fn a_hundred_parameters_are_supported() {
     for kind in KINDS {
         let search = Search::new(kind, cube(100)).run(13, |config| {
-            Outcome::Measured(Measured::of(config.values().filter_map(Value::as_f64).sum()))
+            TrialOutcome::Measured(Measurement::of(config.values().filter_map(Value::as_f64).sum()))
         });
         assert_eq!(search.propose().len(), 100);
     }
 }
 
 #[test]
-fn trials_under_way_are_not_proposed_again() {
-    let measured =
-        |config: &Config| Outcome::Measured(Measured::of((number(config, "x000") - 0.3).abs()));
+fn pending_trials_are_not_proposed_again() {
+    let measured = |config: &Config| {
+        TrialOutcome::Measured(Measurement::of((number(config, "x000") - 0.3).abs()))
+    };
     for kind in KINDS {
-        let search = Search::new(kind, cube(1)).run(14, measured).run(6, |_| Outcome::Pending);
-        let mut under_way: Vec<f64> =
+        let search = Search::new(kind, cube(1)).run(14, measured).run(6, |_| TrialOutcome::Pending);
+        let mut in_flight: Vec<f64> =
             search.history.all().skip(14).map(|(point, _)| point[0]).collect();
-        under_way.sort_by(f64::total_cmp);
-        assert!(under_way.windows(2).all(|pair| pair[0] < pair[1]), "{kind:?}: {under_way:?}");
+        in_flight.sort_by(f64::total_cmp);
+        assert!(in_flight.windows(2).all(|pair| pair[0] < pair[1]), "{kind:?}: {in_flight:?}");
     }
 }
 
 #[test]
-fn where_trials_fail_or_break_limits_few_others_follow() {
+fn failing_and_infeasible_regions_are_avoided() {
     for kind in KINDS {
         for fails in [true, false] {
             let search = Search::new(kind, cube(2)).run(60, |config| {
@@ -202,10 +209,10 @@ fn where_trials_fail_or_break_limits_few_others_follow() {
                 let y = number(config, "x001");
                 let violation = (0.5 - x).max(0.0);
                 match fails && violation > 0.0 {
-                    true => Outcome::Failed,
+                    true => TrialOutcome::Failed,
                     false => {
-                        let measured = Measured::of((x - 0.7).abs() + y);
-                        Outcome::Measured(Measured { violation, ..measured })
+                        let measured = Measurement::of((x - 0.7).abs() + y);
+                        TrialOutcome::Measured(Measurement { violation, ..measured })
                     }
                 }
             });
@@ -216,12 +223,12 @@ fn where_trials_fail_or_break_limits_few_others_follow() {
 }
 
 #[test]
-fn of_several_objectives_the_whole_front_is_searched() {
+fn the_whole_pareto_front_is_searched() {
     let search = Search::new(SamplerKind::Gp, cube(2)).run(45, |config| {
         let x = number(config, "x000");
         let y = number(config, "x001");
         let values = vec![x * x + y, (1.0 - x) * (1.0 - x) + y];
-        Outcome::Measured(Measured { values, ..Measured::of(0.0) })
+        TrialOutcome::Measured(Measurement { values, ..Measurement::of(0.0) })
     });
     let front: Vec<f64> =
         search.history.all().skip(10).filter(|(at, _)| at[1] < 0.1).map(|(at, _)| at[0]).collect();
@@ -232,14 +239,14 @@ fn of_several_objectives_the_whole_front_is_searched() {
 }
 
 #[test]
-fn who_was_trained_for_a_shorter_time_is_not_taken_for_worse() {
+fn low_fidelity_results_are_not_mistaken_for_worse_ones() {
     let mut trial = 0;
     let search = Search::new(SamplerKind::Gp, cube(1)).run(30, |config| {
         trial += 1;
         let epochs = if trial % 3 == 0 { 9 } else { 1 };
         let far = number(config, "x000") - 0.4;
         let value = far * far + 1.0 / f64::from(epochs);
-        Outcome::Measured(Measured { epochs, ..Measured::of(value) })
+        TrialOutcome::Measured(Measurement { epochs, ..Measurement::of(value) })
     });
     let near = search.history.all().skip(10).filter(|(at, _)| (at[0] - 0.4).abs() < 0.15).count();
     assert!(near >= 8, "{near} of 20");

@@ -12,10 +12,10 @@ pub struct Spread {
 impl Spread {
     /// The spread of these costs; NaN counts as infinite.
     pub fn of(costs: impl Iterator<Item = f64>) -> Self {
-        let or_endless = |cost: f64| if cost.is_nan() { f64::INFINITY } else { cost };
-        let mut costs: Vec<f64> = costs.map(or_endless).collect();
+        let nan_to_infinity = |cost: f64| if cost.is_nan() { f64::INFINITY } else { cost };
+        let mut costs: Vec<f64> = costs.map(nan_to_infinity).collect();
         costs.sort_by(f64::total_cmp);
-        let at = |place: usize| costs.get(place).copied().unwrap_or(f64::INFINITY);
+        let at = |index: usize| costs.get(index).copied().unwrap_or(f64::INFINITY);
         Self { least: at(0), median: at(costs.len() / 2) }
     }
 

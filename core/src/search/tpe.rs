@@ -7,7 +7,7 @@ mod density;
 mod kernels;
 mod split;
 
-use super::seen::{Seen, evenly};
+use super::seen::{ProposedPoints, space_filling};
 use super::{Ask, Sampler};
 use crate::space::Point;
 use crate::value::Config;
@@ -20,7 +20,7 @@ const CANDIDATES: usize = 24;
 const DRAWS_PER_CANDIDATE: usize = 20;
 /// The bandwidth of bad trials' kernels relative to good ones: the neighbourhood of a bad trial is
 /// hardly better.
-const WIDENING_OF_BAD: f64 = 2.0;
+const BAD_BANDWIDTH_FACTOR: f64 = 2.0;
 
 /// A multivariate tree-structured Parzen estimator.
 #[derive(Debug, Clone, Copy)]
@@ -28,14 +28,14 @@ pub struct Tpe;
 
 impl Sampler for Tpe {
     fn propose(&self, ask: &Ask<'_>) -> Option<Config> {
-        let Some(split) = Split::of(ask.history) else { return evenly(ask) };
+        let Some(split) = Split::of(ask.history) else { return space_filling(ask) };
         let ranked = ranked_candidates(ask, &split);
         let config = |point: &Point| ask.space.config_at(point);
         let fresh = ranked.iter().find(|point| !ask.history.has(point)).map(config);
         fresh
-            .or_else(|| Seen::of(ask.history).fresh(ask))
+            .or_else(|| ProposedPoints::of(ask.history).fresh(ask))
             .or_else(|| ranked.first().map(config))
-            .or_else(|| evenly(ask))
+            .or_else(|| space_filling(ask))
     }
 
     fn learns(&self) -> bool {
@@ -46,12 +46,12 @@ impl Sampler for Tpe {
 /// Feasible samples from the good density, sorted by descending log density ratio.
 fn ranked_candidates(ask: &Ask<'_>, split: &Split<'_>) -> Vec<Point> {
     let good = Density::new(ask.space, &split.good, 1.0);
-    let bad = Density::new(ask.space, &split.bad, WIDENING_OF_BAD);
-    let mut dice = ask.dice("tpe");
-    let draws = (0..CANDIDATES * DRAWS_PER_CANDIDATE).map(|_| good.draw(&mut dice));
+    let bad = Density::new(ask.space, &split.bad, BAD_BANDWIDTH_FACTOR);
+    let mut rng = ask.rng("tpe");
+    let draws = (0..CANDIDATES * DRAWS_PER_CANDIDATE).map(|_| good.draw(&mut rng));
     let permitted = draws.filter(|point| ask.permits(point)).take(CANDIDATES);
-    let points: Vec<Point> = permitted.map(|point| ask.settled(&point)).collect();
-    let scores = good.logs_at(&points).into_iter().zip(bad.logs_at(&points));
+    let points: Vec<Point> = permitted.map(|point| ask.snapped(&point)).collect();
+    let scores = good.log_densities(&points).into_iter().zip(bad.log_densities(&points));
     let mut ranked: Vec<(f64, Point)> = scores.map(|(good, bad)| good - bad).zip(points).collect();
     ranked.sort_by(|(a, _), (b, _)| b.total_cmp(a));
     ranked.into_iter().map(|(_, point)| point).collect()

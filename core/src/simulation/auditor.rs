@@ -2,28 +2,31 @@
 //! its effects.
 
 use super::world::World;
-use crate::cluster::{Catalog, Coordinator, LeaderCommand, Letter, Order, StudyId};
+use crate::cluster::{Catalog, Coordinator, LeaderCommand, LeaderMessage, Message, StudyId};
 use crate::ids::{Digest, SlotId, Term, TrialId};
 use crate::study::Study;
 use crate::trial::Trial;
-use crate::unit::Step;
+use crate::unit::UnitStep;
 use std::collections::BTreeMap;
 
 impl World {
     /// Checks that a leader's command is valid according to the leader's own knowledge.
     pub(super) fn audit_command(&mut self, term: Term, command: &LeaderCommand) {
-        let Some(leading) = self.leaders.get(&term) else { return };
-        let coordinator = leading.leader.coordinator();
-        let LeaderCommand::Send(to, Letter::Order(_, order)) = command else { return };
-        let wrong = match order {
-            Order::Report | Order::Stop(..) | Order::Drain | Order::Leave => None,
-            Order::Start { study, start, sources, .. } => {
+        let Some(process) = self.leaders.get(&term) else { return };
+        let coordinator = process.leader.coordinator();
+        let LeaderCommand::Send(to, Message::Order(_, order)) = command else { return };
+        let violation = match order {
+            LeaderMessage::Report
+            | LeaderMessage::Stop(..)
+            | LeaderMessage::Drain
+            | LeaderMessage::Leave => None,
+            LeaderMessage::Start { study, start, sources, .. } => {
                 let attempt = &start.attempt;
                 let manifest = coordinator.studies().find(|(id, _)| id == study);
                 let manifest = manifest.map(|(_, study)| &study.creation.manifest);
                 let data = manifest.and_then(|manifest| match attempt.unit.step {
-                    Step::Train(partition) => manifest.partitions.get(partition.0 as usize),
-                    Step::Validate => Some(&manifest.validation),
+                    UnitStep::Train(partition) => manifest.partitions.get(partition.0 as usize),
+                    UnitStep::Validate => Some(&manifest.validation),
                 });
                 let node = attempt.slot.node;
                 let holds =
@@ -34,96 +37,100 @@ impl World {
                     let holders = coordinator.holders(state);
                     let named = sources.iter().any(|source| holders.contains(source));
                     // If no node has reported a copy, the node that produced it is the source.
-                    let maker = start.source.is_some_and(|maker| *sources == [maker]);
-                    (!named && !maker).then(|| {
+                    let is_producer =
+                        start.source.is_some_and(|is_producer| *sources == [is_producer]);
+                    (!named && !is_producer).then(|| {
                         format!("{study} {} starts from {state} of {sources:?}", attempt.unit)
                     })
                 } else {
                     None
                 }
             }
-            Order::Copy { blob, sources, .. } => {
+            LeaderMessage::Copy { blob, sources, .. } => {
                 let holders = coordinator.holders(blob);
                 let named = sources.iter().any(|source| holders.contains(source));
                 (!named).then(|| format!("{to} is to fetch {blob} from {sources:?}"))
             }
-            Order::Release(blob, _) => {
+            LeaderMessage::Release(blob, _) => {
                 // A corrupt copy may be removed while other nodes hold the blob.
                 let last = coordinator.holders(blob).is_empty();
                 let mut studies = coordinator.studies().filter(|_| last);
                 let needing = studies.find(|(_, study)| needs(study, blob));
                 // A deposed leader's trials are stale: its successor has trained them further.
-                let bared = if term < self.term {
+                let unreplicated = if term < self.term {
                     let studies = self.catalog.studies().map(|(id, listed)| (id, &listed.study));
-                    self.bared_by_the_loss_of(coordinator, studies, blob)
+                    self.trial_left_unreplicated(coordinator, studies, blob)
                 } else {
-                    self.bared_by_the_loss_of(coordinator, coordinator.studies(), blob)
+                    self.trial_left_unreplicated(coordinator, coordinator.studies(), blob)
                 };
-                let bared = bared.map(|(id, trial)| {
+                let unreplicated = unreplicated.map(|(id, trial)| {
                     format!("{blob} is released on {to}, nothing of {trial} of {id} lies twice")
                 });
                 let needing =
                     needing.map(|(id, _)| format!("{blob} is released on {to}, {id} needs it"));
-                needing.or(bared)
+                needing.or(unreplicated)
             }
         };
-        if let Some(wrong) = wrong {
-            self.accuse(|| format!("{term}: {wrong}"));
+        if let Some(violation) = violation {
+            self.report_violation(|| format!("{term}: {violation}"));
         }
     }
 
     /// After a leader's step, checks the engines' invariants, and that no slot runs two units.
     pub(super) fn audit_leader(&mut self, term: Term) {
-        let Some(leading) = self.leaders.get(&term) else { return };
-        let coordinator = leading.leader.coordinator();
-        let mut wrong = coordinator.violation().map(ToString::to_string);
+        let Some(process) = self.leaders.get(&term) else { return };
+        let coordinator = process.leader.coordinator();
+        let mut violation = coordinator.violation().map(ToString::to_string);
         let mut slots: BTreeMap<SlotId, StudyId> = BTreeMap::new();
         for (study, attempt, _) in coordinator.running() {
             if let Some(other) = slots.insert(attempt.slot, study) {
-                wrong = Some(format!("{} runs units of {other} and of {study}", attempt.slot));
+                violation = Some(format!("{} runs units of {other} and of {study}", attempt.slot));
             }
         }
-        if let Some(wrong) = wrong {
-            self.accuse(|| format!("{term}: {wrong}"));
+        if let Some(violation) = violation {
+            self.report_violation(|| format!("{term}: {violation}"));
         }
     }
 
     /// Checks that a release command did not remove the last copy of a needed blob.
-    pub(super) fn audit_removal(&mut self, at: usize, blob: Digest) {
-        let needed = needs_any(&self.catalog, &blob);
+    pub(super) fn audit_removal(&mut self, machine_index: usize, blob: Digest) {
+        let needed = study_needing(&self.catalog, &blob);
         let elsewhere = self.machines.iter().any(|machine| machine.disk.contains(&blob));
         if let Some(study) = needed
             && !elsewhere
         {
-            self.accuse(|| format!("machine {at} removes {blob}, the last one; {study} needs it"));
+            self.report_violation(|| {
+                format!("machine {machine_index} removes {blob}, the last one; {study} needs it")
+            });
         }
     }
 
     /// A live trial that has `blob` as a checkpoint and has no replicated checkpoint, either in the
     /// leader's view or in reality. Copies lost to faults do not count against the leader, nor do
     /// studies that were placed on a single node.
-    fn bared_by_the_loss_of<'a>(
+    fn trial_left_unreplicated<'a>(
         &self,
         coordinator: &Coordinator,
         studies: impl Iterator<Item = (StudyId, &'a Study)>,
         blob: &Digest,
     ) -> Option<(StudyId, TrialId)> {
-        let lies_twice = |state: &Digest| {
+        let is_replicated = |state: &Digest| {
             let disks = self.machines.iter().filter(|machine| machine.disk.contains(state));
             disks.count() >= 2 || coordinator.holders(state).len() >= 2
         };
-        let studies = studies.filter(|(id, _)| !self.lonely.contains(id));
+        let studies = studies.filter(|(id, _)| !self.single_node_studies.contains(id));
         let live = studies.flat_map(|(id, study)| study.active().map(move |trial| (id, trial)));
         let states = |trial: &Trial| {
             let states = trial.checkpoints.iter().map(|checkpoint| checkpoint.state);
             states.collect::<Vec<_>>()
         };
-        let mut its = live.filter(|(_, trial)| states(trial).contains(blob));
+        let mut owners = live.filter(|(_, trial)| states(trial).contains(blob));
         // If two trials share the checkpoint, the one that released it first is not affected.
-        let (Some((id, trial)), None) = (its.next(), its.next()) else { return None };
+        let (Some((id, trial)), None) = (owners.next(), owners.next()) else { return None };
         let states = states(trial);
-        let spared = states.iter().any(|state| lies_twice(state) || self.hurt.contains(state));
-        (!spared).then_some((id, trial.id))
+        let is_excused =
+            states.iter().any(|state| is_replicated(state) || self.degraded.contains(state));
+        (!is_excused).then_some((id, trial.id))
     }
 }
 
@@ -137,14 +144,14 @@ fn needs(study: &Study, state: &Digest) -> bool {
 }
 
 /// Whether a study in the journal needs this checkpoint, or would with a larger budget.
-pub(super) fn is_of_use(catalog: &Catalog, state: &Digest) -> bool {
+pub(super) fn is_retained(catalog: &Catalog, state: &Digest) -> bool {
     let trials = catalog.studies().flat_map(|(_, listed)| &listed.study.trials);
     let mut lasting = trials.flat_map(Trial::lasting);
-    needs_any(catalog, state).is_some() || lasting.any(|checkpoint| checkpoint.state == *state)
+    study_needing(catalog, state).is_some() || lasting.any(|checkpoint| checkpoint.state == *state)
 }
 
 /// A study in the journal that needs this checkpoint.
-pub(super) fn needs_any(catalog: &Catalog, state: &Digest) -> Option<StudyId> {
+pub(super) fn study_needing(catalog: &Catalog, state: &Digest) -> Option<StudyId> {
     let mut studies = catalog.studies();
     studies.find(|(_, listed)| needs(&listed.study, state)).map(|(id, _)| id)
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Disk {
     blobs: BTreeMap<Digest, Stamp>,
-    newest: u64,
+    last_stamp: u64,
 }
 
 impl Disk {
@@ -21,9 +21,9 @@ impl Disk {
 
     /// Stores a blob with a new stamp, even if it is already present. Returns the stamp.
     pub(super) fn insert(&mut self, blob: Digest) -> Stamp {
-        self.newest += 1;
-        self.blobs.insert(blob, Stamp(self.newest));
-        Stamp(self.newest)
+        self.last_stamp += 1;
+        self.blobs.insert(blob, Stamp(self.last_stamp));
+        Stamp(self.last_stamp)
     }
 
     /// Removes a blob unless it has a newer stamp. Returns whether it was removed.
@@ -39,7 +39,7 @@ impl Disk {
 
     /// Resets the stamps, which do not survive a restart.
     pub(super) fn restart(&mut self) {
-        self.newest = 0;
+        self.last_stamp = 0;
         for stamp in self.blobs.values_mut() {
             *stamp = Stamp(0);
         }

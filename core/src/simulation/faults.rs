@@ -2,10 +2,10 @@
 //! nothing could repair that.
 
 use super::disk::Disk;
-use super::world::{Happening, World};
-use crate::cluster::{ClusterEvent, Life};
+use super::world::{SimulationEvent, World};
+use crate::cluster::{ClusterEvent, Incarnation};
 use crate::engine::Event;
-use crate::ids::{Digest, Moment, NodeId, SlotId};
+use crate::ids::{Digest, NodeId, SlotId, Timestamp};
 use crate::study::Phase;
 
 /// A fault to inject. `usize` fields are machine indices.
@@ -36,9 +36,9 @@ pub(super) enum Fault {
     /// A disk is full for a while.
     Full(usize),
     /// A checkpoint on a disk is corrupted.
-    Damaged(usize),
+    Corrupt(usize),
     /// A data blob that another machine also holds is corrupted.
-    DataDamaged(usize),
+    DataCorrupt(usize),
     /// A trainer dies.
     TrainerKilled(usize),
     /// Another leader is elected.
@@ -58,234 +58,250 @@ pub(super) enum Fault {
 impl World {
     pub(super) fn draw_fault(&mut self) -> Fault {
         let count = self.machines.len() as u64;
-        let at = self.random.from(0..=count - 1) as usize;
-        let other = (at + self.random.from(1..=count.max(2) - 1) as usize) % count as usize;
-        let coin = self.random.chance(0.5);
-        match self.random.from(0..=30) {
-            0..=3 => Fault::Killed(at),
+        let machine_index = self.rng.from(0..=count - 1) as usize;
+        let other = (machine_index + self.rng.from(1..=count.max(2) - 1) as usize) % count as usize;
+        let coin = self.rng.bernoulli(0.5);
+        match self.rng.from(0..=30) {
+            0..=3 => Fault::Killed(machine_index),
             4 => Fault::AllKilled,
-            5 | 6 => Fault::Wiped(at),
-            7..=9 => Fault::Frozen(at),
-            10..=12 => Fault::Cut(at, other, coin),
-            13 => Fault::Isolated(at),
-            14 | 15 => Fault::SessionLost(at, other),
-            16 | 17 => Fault::Slandered(at, coin),
-            18 => Fault::Full(at),
-            19 => Fault::Damaged(at),
-            28 => Fault::DataDamaged(at),
-            29 | 30 => Fault::Vanished(at),
-            20 => Fault::TrainerKilled(at),
+            5 | 6 => Fault::Wiped(machine_index),
+            7..=9 => Fault::Frozen(machine_index),
+            10..=12 => Fault::Cut(machine_index, other, coin),
+            13 => Fault::Isolated(machine_index),
+            14 | 15 => Fault::SessionLost(machine_index, other),
+            16 | 17 => Fault::Slandered(machine_index, coin),
+            18 => Fault::Full(machine_index),
+            19 => Fault::Corrupt(machine_index),
+            28 => Fault::DataCorrupt(machine_index),
+            29 | 30 => Fault::Vanished(machine_index),
+            20 => Fault::TrainerKilled(machine_index),
             21 => Fault::Deposed,
             22 | 23 => Fault::LeaderKilled,
-            24 => Fault::Drained(at),
+            24 => Fault::Drained(machine_index),
             25 => Fault::Paused,
             26 => Fault::Prioritised,
-            _ if self.random.chance(0.2) => Fault::Cancelled,
-            _ => Fault::Killed(at),
+            _ if self.rng.bernoulli(0.2) => Fault::Cancelled,
+            _ => Fault::Killed(machine_index),
         }
     }
 
-    pub(super) fn strike(&mut self, fault: Fault) {
-        self.outcome.faults += 1;
+    pub(super) fn inject(&mut self, fault: Fault) {
+        self.stats.faults += 1;
         match fault {
-            Fault::Killed(at) => self.kill(at),
+            Fault::Killed(machine_index) => self.kill(machine_index),
             Fault::KilledInTurn => self.kill_in_turn(),
             Fault::AllKilled => {
-                for at in 0..self.machines.len() {
-                    self.kill(at);
+                for machine_index in 0..self.machines.len() {
+                    self.kill(machine_index);
                 }
             }
-            Fault::Wiped(at) => self.wipe(at),
-            Fault::Vanished(at) => self.vanish(at),
-            Fault::Frozen(at) => self.freeze(at, None),
-            Fault::FrozenFor(at, millis) => self.freeze(at, Some(millis)),
+            Fault::Wiped(machine_index) => self.wipe(machine_index),
+            Fault::Vanished(machine_index) => self.vanish(machine_index),
+            Fault::Frozen(machine_index) => self.freeze(machine_index, None),
+            Fault::FrozenFor(machine_index, millis) => self.freeze(machine_index, Some(millis)),
             Fault::Cut(a, b, one_way) => {
-                let millis = self.random.from(200..=40_000);
+                let millis = self.rng.from(200..=40_000);
                 self.cut(a, b, millis);
                 if !one_way {
                     self.cut(b, a, millis);
                 }
             }
-            Fault::Isolated(at) => self.isolate(at),
+            Fault::Isolated(machine_index) => self.isolate(machine_index),
             Fault::SessionLost(a, b) => {
-                let millis = self.random.from(0..=2_000);
+                let millis = self.rng.from(0..=2_000);
                 self.lose_session(a, b, millis);
             }
-            Fault::Slandered(at, left) => {
-                let until = Moment(self.now.0 + self.random.from(300..=12_000));
-                self.machines[at].slandered = Some((until, left));
+            Fault::Slandered(machine_index, left) => {
+                let until = Timestamp(self.now.0 + self.rng.from(300..=12_000));
+                self.machines[machine_index].falsely_suspected = Some((until, left));
             }
-            Fault::Full(at) => {
-                let until = Moment(self.now.0 + self.random.from(500..=20_000));
-                self.machines[at].full_until = until;
+            Fault::Full(machine_index) => {
+                let until = Timestamp(self.now.0 + self.rng.from(500..=20_000));
+                self.machines[machine_index].full_until = until;
             }
-            Fault::Damaged(at) => self.damage(at),
-            Fault::DataDamaged(at) => self.damage_data(at),
-            Fault::TrainerKilled(at) => {
-                let slots = u64::from(self.machines[at].slots);
-                let index = self.random.from(0..=slots - 1) as u32;
-                let slot = SlotId { node: self.machines[at].id, index };
-                self.kill_trainer(slot, at);
+            Fault::Corrupt(machine_index) => self.corrupt_checkpoint(machine_index),
+            Fault::DataCorrupt(machine_index) => self.corrupt_data(machine_index),
+            Fault::TrainerKilled(machine_index) => {
+                let slots = u64::from(self.machines[machine_index].slots);
+                let index = self.rng.from(0..=slots - 1) as u32;
+                let slot = SlotId { node: self.machines[machine_index].id, index };
+                self.kill_trainer(slot, machine_index);
             }
             Fault::Deposed => self.depose(),
             Fault::LeaderKilled => {
-                if let Some(at) = self.leader().map(|leading| leading.at) {
-                    self.kill(at);
+                if let Some(machine_index) = self.leader().map(|process| process.machine) {
+                    self.kill(machine_index);
                 }
             }
-            Fault::Drained(at) => self.ask_to_drain(at),
+            Fault::Drained(machine_index) => self.request_drain(machine_index),
             Fault::Paused => {
-                if let Some(study) = self.some_study() {
+                if let Some(study) = self.random_live_study() {
                     self.users.paused.insert(study);
-                    self.steer(study, Event::PauseRequested);
+                    self.send_user_request(study, Event::PauseRequested);
                 }
             }
             Fault::Prioritised => {
-                if let Some(study) = self.some_study() {
-                    let priority = self.random.from(1..=100) as u32;
-                    self.lead(self.term, ClusterEvent::Prioritised { study, priority });
+                if let Some(study) = self.random_live_study() {
+                    let priority = self.rng.from(1..=100) as u32;
+                    self.send_to_leader(self.term, ClusterEvent::Prioritised { study, priority });
                 }
             }
             Fault::Cancelled => {
-                if let Some(study) = self.some_study()
+                if let Some(study) = self.random_live_study()
                     && let Some(creation) = self.creation_of(study)
                 {
                     let name = creation.spec.name.clone();
                     self.users.cancelled.push(name);
-                    self.steer(study, Event::CancelRequested);
+                    self.send_user_request(study, Event::CancelRequested);
                 }
             }
         }
     }
 
-    fn isolate(&mut self, at: usize) {
-        let millis = self.random.from(200..=30_000);
-        for other in (0..self.machines.len()).filter(|other| *other != at) {
-            self.cut(at, other, millis);
-            self.cut(other, at, millis);
+    fn isolate(&mut self, machine_index: usize) {
+        let millis = self.rng.from(200..=30_000);
+        for other in (0..self.machines.len()).filter(|other| *other != machine_index) {
+            self.cut(machine_index, other, millis);
+            self.cut(other, machine_index, millis);
         }
     }
 
     /// Elects another leader, if a majority could.
     fn depose(&mut self) {
         let now = self.now;
-        let able = self.machines.iter().filter(|m| m.is_well(now) && self.voters.contains(&m.id));
-        let able: Vec<usize> = able.map(|machine| machine.index).collect();
-        if self.leader().is_some() && able.len() * 2 > self.voters.len() {
-            let at = self.random.pick(&able);
-            self.elect(at);
+        let candidates =
+            self.machines.iter().filter(|m| m.is_healthy(now) && self.voters.contains(&m.id));
+        let candidates: Vec<usize> = candidates.map(|machine| machine.index).collect();
+        if self.leader().is_some() && candidates.len() * 2 > self.voters.len() {
+            let machine_index = self.rng.pick(&candidates);
+            self.elect(machine_index);
         }
     }
 
     /// Ends the process on a machine. Its in-flight messages and transfers are lost.
-    pub(super) fn stop(&mut self, at: usize) -> Option<Life> {
-        if !self.machines[at].is_up() {
+    pub(super) fn stop(&mut self, machine_index: usize) -> Option<Incarnation> {
+        if !self.machines[machine_index].is_up() {
             return None;
         }
-        let life = self.machines[at].life();
-        if self.leader().is_some_and(|leading| leading.at == at) {
+        let incarnation = self.machines[machine_index].incarnation();
+        if self.leader().is_some_and(|process| process.machine == machine_index) {
             self.settle_batches();
         }
-        self.leaders.retain(|_, leading| leading.at != at);
+        self.leaders.retain(|_, process| process.machine != machine_index);
         let now = self.now;
-        self.machines[at].die(now);
-        self.transfers.retain(|(machine, _), _| *machine != at);
-        self.lose_sessions_of(at);
-        if self.random.chance(0.7) {
-            let delay = self.random.from(5..=1200);
-            self.plan(delay, Happening::Gone(life.clone()));
+        self.machines[machine_index].die(now);
+        self.transfers.retain(|(machine, _), _| *machine != machine_index);
+        self.lose_sessions_of(machine_index);
+        if self.rng.bernoulli(0.7) {
+            let delay = self.rng.from(5..=1200);
+            self.schedule(delay, SimulationEvent::Gone(incarnation.clone()));
         }
-        Some(life)
+        Some(incarnation)
     }
 
-    pub(super) fn kill(&mut self, at: usize) {
-        let back = self.random.from(300..=15_000);
-        let late = self.random.chance(0.2);
-        self.kill_for(at, if late { back + 30_000 } else { back });
+    pub(super) fn kill(&mut self, machine_index: usize) {
+        let back = self.rng.from(300..=15_000);
+        let late = self.rng.bernoulli(0.2);
+        self.kill_for(machine_index, if late { back + 30_000 } else { back });
     }
 
-    fn kill_for(&mut self, at: usize, millis: u64) {
-        if self.stop(at).is_some() {
-            self.plan(millis, Happening::Booted(at));
+    fn kill_for(&mut self, machine_index: usize, millis: u64) {
+        if self.stop(machine_index).is_some() {
+            self.schedule(millis, SimulationEvent::Booted(machine_index));
         }
     }
 
     fn kill_in_turn(&mut self) {
         let Some(kills) = self.scenario.kills else { return };
-        let at = self.random.from(0..=self.machines.len() as u64 - 1) as usize;
-        let away = self.random.from(300..=kills.away_millis);
-        self.kill_for(at, away);
+        let machine_index = self.rng.from(0..=self.machines.len() as u64 - 1) as usize;
+        let away = self.rng.from(300..=kills.away_millis);
+        self.kill_for(machine_index, away);
         if self.now.0 + kills.every_millis < kills.until_millis {
-            self.plan(kills.every_millis, Happening::Struck(Fault::KilledInTurn));
+            self.schedule(kills.every_millis, SimulationEvent::FaultInjected(Fault::KilledInTurn));
         }
     }
 
     /// A machine loses its disk. What comes back is another node under the same name.
-    fn wipe(&mut self, at: usize) {
-        if self.machines[at].gone || !self.can_spare(at) || !self.can_lose_vote(at) {
-            return self.kill(at);
+    fn wipe(&mut self, machine_index: usize) {
+        if self.machines[machine_index].gone
+            || !self.can_spare(machine_index)
+            || !self.can_lose_vote(machine_index)
+        {
+            return self.kill(machine_index);
         }
-        let was_up = self.lose_disk(at);
-        self.newborn += 1;
-        self.machines[at].next_id = Some(NodeId(1000 + self.newborn));
+        let was_up = self.lose_disk(machine_index);
+        self.wiped_count += 1;
+        self.machines[machine_index].next_id = Some(NodeId(1000 + self.wiped_count));
         if was_up {
-            let back = self.random.from(300..=15_000);
-            self.plan(back, Happening::Booted(at));
+            let back = self.rng.from(300..=15_000);
+            self.schedule(back, SimulationEvent::Booted(machine_index));
         }
     }
 
     /// Removes a machine and its disk permanently. At least two others remain.
-    fn vanish(&mut self, at: usize) {
-        let others = self.machines.iter().filter(|it| it.index != at && !it.gone && it.boot > 0);
-        let stays = others.count() < 2 || !self.can_spare(at) || !self.can_lose_vote(at);
-        if stays || self.machines[at].gone {
-            return self.kill(at);
+    fn vanish(&mut self, machine_index: usize) {
+        let others = self
+            .machines
+            .iter()
+            .filter(|other| other.index != machine_index && !other.gone && other.boot > 0);
+        let stays = others.count() < 2
+            || !self.can_spare(machine_index)
+            || !self.can_lose_vote(machine_index);
+        if stays || self.machines[machine_index].gone {
+            return self.kill(machine_index);
         }
-        self.lose_disk(at);
-        self.machines[at].gone = true;
-        self.outcome.vanished += 1;
+        self.lose_disk(machine_index);
+        self.machines[machine_index].gone = true;
+        self.stats.vanished += 1;
     }
 
     /// Erases a machine's disk. Returns whether its process was running.
-    fn lose_disk(&mut self, at: usize) -> bool {
-        let was_up = self.stop(at).is_some();
-        let others =
-            |blob: &&Digest| self.machines.iter().any(|m| m.index != at && m.disk.contains(blob));
-        let last: Vec<Digest> =
-            self.machines[at].disk.blobs().filter(|blob| !others(blob)).copied().collect();
-        self.damaged.extend(last);
-        self.hurt.extend(self.machines[at].disk.blobs());
-        let machine = &mut self.machines[at];
+    fn lose_disk(&mut self, machine_index: usize) -> bool {
+        let was_up = self.stop(machine_index).is_some();
+        let others = |blob: &&Digest| {
+            self.machines.iter().any(|m| m.index != machine_index && m.disk.contains(blob))
+        };
+        let last: Vec<Digest> = self.machines[machine_index]
+            .disk
+            .blobs()
+            .filter(|blob| !others(blob))
+            .copied()
+            .collect();
+        self.corrupted.extend(last);
+        self.degraded.extend(self.machines[machine_index].disk.blobs());
+        let machine = &mut self.machines[machine_index];
         machine.disk = Disk::default();
-        machine.died_with.clear();
+        machine.interrupted_units.clear();
         was_up
     }
 
     /// Whether other machines hold all needed data on this machine's disk, and the best checkpoints
     /// of ended studies.
-    fn can_spare(&self, at: usize) -> bool {
+    fn can_spare(&self, machine_index: usize) -> bool {
         let ended = |name: &str| {
-            let listed = self.catalog.named(name);
+            let listed = self.catalog.study_by_name(name);
             listed.is_some_and(|(_, listed)| matches!(listed.study.phase, Phase::Ended(_)))
         };
         let open = self.creations.iter().filter(|creation| !ended(&creation.spec.name));
         let mut data = open.flat_map(|creation| {
-            let placement = self.catalog.named(&creation.spec.name).map(|(_, l)| &l.placement);
+            let placement =
+                self.catalog.study_by_name(&creation.spec.name).map(|(_, l)| &l.placement);
             let manifest = &creation.manifest;
-            let places = (0..manifest.partitions.len()).map(move |at| placement?.get(at));
+            let places =
+                (0..manifest.partitions.len()).map(move |partition| placement?.get(partition));
             let shared = manifest.shared().map(|blob| (blob, None));
             manifest.partitions.iter().zip(places).chain(shared)
         });
         // A copy that is about to be removed, or is on a draining node, does not count.
         let has = |blob: &Digest, placed: Option<&Vec<NodeId>>| {
-            let mut others = self.machines.iter().filter(|m| m.index != at && !m.gone);
+            let mut others = self.machines.iter().filter(|m| m.index != machine_index && !m.gone);
             others.any(|machine| {
                 let stays = placed.is_none_or(|holders| holders.contains(&machine.id));
                 stays && !machine.is_draining() && machine.disk.contains(blob)
             })
         };
         let elsewhere = |blob: &Digest| has(blob, None);
-        let disk = &self.machines[at].disk;
+        let disk = &self.machines[machine_index].disk;
         let ended = self.catalog.studies().map(|(_, listed)| &listed.study);
         let ended = ended.filter(|study| matches!(study.phase, Phase::Ended(_)));
         let mut best = ended.filter_map(|study| Some(study.best()?.1.state));
@@ -293,29 +309,33 @@ impl World {
             && best.all(|state| elsewhere(&state))
     }
 
-    fn freeze(&mut self, at: usize, millis: Option<u64>) {
-        if !self.machines[at].is_up() {
+    fn freeze(&mut self, machine_index: usize, millis: Option<u64>) {
+        if !self.machines[machine_index].is_up() {
             return;
         }
-        let millis = millis.unwrap_or_else(|| self.random.from(300..=45_000));
-        let until = Moment(self.now.0 + millis);
-        let machine = &mut self.machines[at];
+        let millis = millis.unwrap_or_else(|| self.rng.from(300..=45_000));
+        let until = Timestamp(self.now.0 + millis);
+        let machine = &mut self.machines[machine_index];
         machine.frozen_until = machine.frozen_until.max(until);
         machine.silent_since.get_or_insert(self.now);
-        self.plan(millis, Happening::Thawed { machine: at });
-        if millis > super::network::SILENCE_MILLIS_MAX {
-            for other in (0..self.machines.len()).filter(|other| *other != at) {
-                let lost = Happening::SessionLost { a: at, b: other, until: Moment(0) };
-                self.plan(super::network::SILENCE_MILLIS_MAX, lost);
+        self.schedule(millis, SimulationEvent::Thawed { machine: machine_index });
+        if millis > super::network::SESSION_TIMEOUT_MILLIS {
+            for other in (0..self.machines.len()).filter(|other| *other != machine_index) {
+                let lost = SimulationEvent::SessionLost {
+                    a: machine_index,
+                    b: other,
+                    until: Timestamp(0),
+                };
+                self.schedule(super::network::SESSION_TIMEOUT_MILLIS, lost);
             }
         }
     }
 
     /// Resumes a frozen machine.
-    pub(super) fn thaw(&mut self, at: usize) {
+    pub(super) fn thaw(&mut self, machine_index: usize) {
         let now = self.now;
-        let machine = &mut self.machines[at];
-        if machine.is_well(now) {
+        let machine = &mut self.machines[machine_index];
+        if machine.is_healthy(now) {
             machine.silent_since = None;
         }
     }
@@ -326,28 +346,29 @@ impl World {
     }
 
     /// Drops a random data blob of a disk that another machine also holds.
-    fn damage_data(&mut self, at: usize) {
+    fn corrupt_data(&mut self, machine_index: usize) {
         let elsewhere = |blob: &&Digest| {
-            let mut others = self.machines.iter().filter(|m| m.index != at && !m.gone);
+            let mut others = self.machines.iter().filter(|m| m.index != machine_index && !m.gone);
             others.any(|machine| !machine.is_draining() && machine.disk.contains(blob))
         };
-        let data = self.machines[at].disk.blobs().filter(|blob| self.is_data(blob));
+        let data = self.machines[machine_index].disk.blobs().filter(|blob| self.is_data(blob));
         let data: Vec<Digest> = data.filter(elsewhere).copied().collect();
-        if !data.is_empty() && self.can_spare(at) {
-            let blob = self.random.pick(&data);
-            self.machines[at].disk.lose(&blob);
+        if !data.is_empty() && self.can_spare(machine_index) {
+            let blob = self.rng.pick(&data);
+            self.machines[machine_index].disk.lose(&blob);
         }
     }
 
     /// Drops a random checkpoint of a disk.
-    fn damage(&mut self, at: usize) {
-        let states = self.machines[at].disk.blobs().filter(|blob| !self.is_data(blob)).copied();
+    fn corrupt_checkpoint(&mut self, machine_index: usize) {
+        let states =
+            self.machines[machine_index].disk.blobs().filter(|blob| !self.is_data(blob)).copied();
         let states: Vec<Digest> = states.collect();
         if !states.is_empty() {
-            let state = self.random.pick(&states);
-            self.machines[at].disk.lose(&state);
-            self.damaged.insert(state);
-            self.hurt.insert(state);
+            let state = self.rng.pick(&states);
+            self.machines[machine_index].disk.lose(&state);
+            self.corrupted.insert(state);
+            self.degraded.insert(state);
         }
     }
 }

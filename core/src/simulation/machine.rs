@@ -3,10 +3,10 @@
 
 use super::disk::Disk;
 use super::scenario::MachineSpec;
-use crate::cluster::node::{About, Node};
-use crate::cluster::{Life, StudyId};
-use crate::engine::{Start, Try};
-use crate::ids::{Digest, Moment, NodeId, SlotId, TrialId};
+use crate::cluster::node::{Node, NodeProperties};
+use crate::cluster::{Incarnation, StudyId};
+use crate::engine::{Start, UnitAttempt};
+use crate::ids::{Digest, NodeId, SlotId, Timestamp, TrialId};
 use crate::resources::Capacity;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use std::sync::Arc;
 pub(super) const CLASS: Digest = Digest([7; 32]);
 
 /// Small, so that reports are split into several messages.
-const BLOBS_A_LETTER: usize = 10;
+const BLOBS_PER_MESSAGE: usize = 10;
 
 /// A unit that a trainer computes.
 #[derive(Debug, Clone)]
 pub(super) struct Job {
     pub(super) study: StudyId,
     pub(super) start: Box<Start>,
-    pub(super) began: Moment,
+    pub(super) started_at: Timestamp,
     /// Distinguishes it from earlier jobs.
     pub(super) number: u64,
     /// It never finishes.
@@ -47,16 +47,16 @@ pub(super) struct Machine {
     pub(super) processes: BTreeMap<SlotId, (StudyId, TrialId)>,
     pub(super) disk: Disk,
     /// The units that were running when the last process died.
-    pub(super) died_with: Vec<(StudyId, Try)>,
+    pub(super) interrupted_units: Vec<(StudyId, UnitAttempt)>,
     pub(super) slowness: f64,
     /// Until then it neither computes nor sends messages.
-    pub(super) frozen_until: Moment,
+    pub(super) frozen_until: Timestamp,
     /// Until then its disk is full.
-    pub(super) full_until: Moment,
+    pub(super) full_until: Timestamp,
     /// When it became unresponsive.
-    pub(super) silent_since: Option<Moment>,
+    pub(super) silent_since: Option<Timestamp>,
     /// Until then it is wrongly suspected, or declared dead if the flag is set.
-    pub(super) slandered: Option<(Moment, bool)>,
+    pub(super) falsely_suspected: Option<(Timestamp, bool)>,
 }
 
 impl Machine {
@@ -73,21 +73,21 @@ impl Machine {
             jobs: BTreeMap::new(),
             processes: BTreeMap::new(),
             disk: Disk::default(),
-            died_with: Vec::new(),
+            interrupted_units: Vec::new(),
             slowness: spec.slowness,
-            frozen_until: Moment(0),
-            full_until: Moment(0),
-            silent_since: Some(Moment(0)),
-            slandered: None,
+            frozen_until: Timestamp(0),
+            full_until: Timestamp(0),
+            silent_since: Some(Timestamp(0)),
+            falsely_suspected: None,
         }
     }
 
-    pub(super) fn life(&self) -> Life {
-        Life { name: Arc::clone(&self.name), boot: self.boot }
+    pub(super) fn incarnation(&self) -> Incarnation {
+        Incarnation { name: Arc::clone(&self.name), boot: self.boot }
     }
 
-    pub(super) fn is_called(&self, life: &Life) -> bool {
-        self.name == life.name
+    pub(super) fn has_name_of(&self, incarnation: &Incarnation) -> bool {
+        self.name == incarnation.name
     }
 
     /// Whether its process runs.
@@ -96,7 +96,7 @@ impl Machine {
     }
 
     /// Whether this incarnation is still running.
-    pub(super) fn lives(&self, boot: u64) -> bool {
+    pub(super) fn runs_incarnation(&self, boot: u64) -> bool {
         self.is_up() && self.boot == boot
     }
 
@@ -104,12 +104,12 @@ impl Machine {
         self.node.as_ref().is_some_and(Node::is_draining)
     }
 
-    pub(super) fn is_frozen(&self, now: Moment) -> bool {
+    pub(super) fn is_frozen(&self, now: Timestamp) -> bool {
         self.frozen_until > now
     }
 
     /// Whether it is running and not frozen.
-    pub(super) fn is_well(&self, now: Moment) -> bool {
+    pub(super) fn is_healthy(&self, now: Timestamp) -> bool {
         self.is_up() && !self.is_frozen(now)
     }
 
@@ -118,26 +118,26 @@ impl Machine {
         self.boot += 1;
         self.id = self.next_id.take().unwrap_or(self.id);
         self.silent_since = None;
-        let about = About {
+        let info = NodeProperties {
             node: self.id,
-            life: self.life(),
+            life: self.incarnation(),
             slots: self.slots,
             numerics,
             device: None,
-            blobs_a_letter: BLOBS_A_LETTER,
+            blobs_a_letter: BLOBS_PER_MESSAGE,
             capacity: Some(Capacity::new(2, 4, 1 << 30, None)),
         };
-        self.node = Some(Node::new(about, self.died_with.clone()));
+        self.node = Some(Node::new(info, self.interrupted_units.clone()));
     }
 
     /// Kills the process. Its disk survives, with the list of units that were running.
-    pub(super) fn die(&mut self, now: Moment) {
-        let noted = self.jobs.values().map(|job| (job.study, job.start.attempt));
-        self.died_with = noted.collect();
+    pub(super) fn die(&mut self, now: Timestamp) {
+        let running = self.jobs.values().map(|job| (job.study, job.start.attempt));
+        self.interrupted_units = running.collect();
         self.node = None;
         self.jobs.clear();
         self.processes.clear();
-        self.frozen_until = Moment(0);
+        self.frozen_until = Timestamp(0);
         self.silent_since.get_or_insert(now);
         self.disk.restart();
     }

@@ -1,13 +1,13 @@
 //! Simulated sessions between machines. Messages arrive in order, but may be late, duplicated or
 //! lost. Those in flight are lost with their session.
 
-use super::world::{Happening, World};
+use super::world::{SimulationEvent, World};
 use crate::cluster::node::NodeEvent;
-use crate::cluster::{Letter, Life, News};
-use crate::ids::Moment;
+use crate::cluster::{Incarnation, Message, NodeMessage};
+use crate::ids::Timestamp;
 
 /// A session is dropped after this long without traffic.
-pub(super) const SILENCE_MILLIS_MAX: u64 = 15_000;
+pub(super) const SESSION_TIMEOUT_MILLIS: u64 = 15_000;
 
 /// The connection between two machines.
 #[derive(Debug, Clone, Copy, Default)]
@@ -15,11 +15,11 @@ pub(super) struct Link {
     /// Increases when a session is lost.
     session: u64,
     /// No session until then.
-    down_until: Moment,
+    down_until: Timestamp,
     /// Partitioned until then, per direction: towards the higher index, and back.
-    cut_until: [Moment; 2],
+    cut_until: [Timestamp; 2],
     /// The arrival time of the last message, per direction.
-    last: [Moment; 2],
+    last_arrival: [Timestamp; 2],
 }
 
 impl World {
@@ -28,14 +28,14 @@ impl World {
     }
 
     /// Whether packets get from one machine to another.
-    pub(super) fn comes_through(&self, from: usize, to: usize) -> bool {
+    pub(super) fn can_reach(&self, from: usize, to: usize) -> bool {
         let link = self.links.get(&(from.min(to), from.max(to))).copied().unwrap_or_default();
         from == to || link.cut_until[usize::from(from > to)] <= self.now
     }
 
     /// Whether two machines can talk.
     pub(super) fn can_talk(&self, a: usize, b: usize) -> bool {
-        self.comes_through(a, b) && self.comes_through(b, a)
+        self.can_reach(a, b) && self.can_reach(b, a)
     }
 
     /// Whether there is a session between two machines, as far as they know.
@@ -48,8 +48,8 @@ impl World {
         let now = self.now;
         let link = self.link(a, b);
         link.session += 1;
-        link.last = [now; 2];
-        link.down_until = link.down_until.max(Moment(now.0 + millis));
+        link.last_arrival = [now; 2];
+        link.down_until = link.down_until.max(Timestamp(now.0 + millis));
     }
 
     pub(super) fn lose_sessions_of(&mut self, machine: usize) {
@@ -61,77 +61,93 @@ impl World {
 
     /// Partitions one direction of a link for a while.
     pub(super) fn cut(&mut self, from: usize, to: usize, millis: u64) {
-        let until = Moment(self.now.0 + millis);
-        let way = usize::from(from > to);
+        let until = Timestamp(self.now.0 + millis);
+        let direction = usize::from(from > to);
         let link = self.link(from, to);
-        link.cut_until[way] = link.cut_until[way].max(until);
-        if millis > SILENCE_MILLIS_MAX {
-            let lost = Happening::SessionLost { a: from, b: to, until };
-            self.plan(SILENCE_MILLIS_MAX, lost);
+        link.cut_until[direction] = link.cut_until[direction].max(until);
+        if millis > SESSION_TIMEOUT_MILLIS {
+            let lost = SimulationEvent::SessionLost { a: from, b: to, until };
+            self.schedule(SESSION_TIMEOUT_MILLIS, lost);
         }
     }
 
     /// Sends a message, which may be lost.
-    pub(super) fn send(&mut self, from: &Life, to: &Life, letter: Letter) {
-        let (Some(a), Some(b)) = (self.place(from), self.place(to)) else { return };
+    pub(super) fn send(&mut self, from: &Incarnation, to: &Incarnation, message: Message) {
+        let (Some(a), Some(b)) = (self.machine_index_of(from), self.machine_index_of(to)) else {
+            return;
+        };
         let now = self.now;
         let here = a == b;
-        let stormy = now.0 <= self.scenario.stormy_millis;
-        let lost = !here && stormy && self.random.chance(self.scenario.losses);
+        let injects_faults = now.0 <= self.scenario.stormy_millis;
+        let lost = !here && injects_faults && self.rng.bernoulli(self.scenario.losses);
         let down = self.link(a, b).down_until > now;
-        let known = self.machines[b].lives(to.boot);
+        let known = self.machines[b].runs_incarnation(to.boot);
         if lost || (down && !here) || !known {
-            self.outcome.lost += 1;
+            self.stats.lost += 1;
             return;
         }
-        let slow = !here && self.random.chance(0.03);
-        let delay = if slow { self.random.from(10..=1500) } else { self.random.from(0..=5) };
+        let slow = !here && self.rng.bernoulli(0.03);
+        let delay = if slow { self.rng.from(10..=1500) } else { self.rng.from(0..=5) };
         let delay = delay + if here { 0 } else { self.scenario.unequal.round_trip_millis / 2 };
-        let twice = !here && self.random.chance(self.scenario.duplicates);
-        let way = usize::from(a > b);
+        let twice = !here && self.rng.bernoulli(self.scenario.duplicates);
+        let direction = usize::from(a > b);
         let link = self.link(a, b);
-        let at = Moment(now.0 + delay).max(link.last[way]).max(link.cut_until[way]);
-        link.last[way] = at;
+        let arrives_at = Timestamp(now.0 + delay)
+            .max(link.last_arrival[direction])
+            .max(link.cut_until[direction]);
+        link.last_arrival[direction] = arrives_at;
         let session = link.session;
         let from = from.clone();
         let to = to.clone();
-        let letter = Box::new(letter);
-        let delivered = Happening::Delivered { from, to, session, letter };
-        let delay = at.millis_since(now);
+        let message = Box::new(message);
+        let delivered = SimulationEvent::Delivered { from, to, session, letter: message };
+        let delay = arrives_at.millis_since(now);
         if twice {
-            self.outcome.duplicates += 1;
-            self.plan(delay, delivered.clone());
+            self.stats.duplicates += 1;
+            self.schedule(delay, delivered.clone());
         }
-        self.plan(delay, delivered);
+        self.schedule(delay, delivered);
     }
 
-    pub(super) fn delivered(&mut self, from: &Life, to: &Life, session: u64, letter: Letter) {
-        let (Some(a), Some(b)) = (self.place(from), self.place(to)) else { return };
-        if !self.machines[b].lives(to.boot) {
+    pub(super) fn delivered(
+        &mut self,
+        from: &Incarnation,
+        to: &Incarnation,
+        session: u64,
+        message: Message,
+    ) {
+        let (Some(a), Some(b)) = (self.machine_index_of(from), self.machine_index_of(to)) else {
+            return;
+        };
+        if !self.machines[b].runs_incarnation(to.boot) {
             return;
         }
         if self.link(a, b).session != session {
-            self.outcome.lost += 1;
+            self.stats.lost += 1;
             return;
         }
-        match letter {
-            Letter::Order(term, order) => {
-                self.tell(b, NodeEvent::Ordered { from: from.clone(), term, order });
+        match message {
+            Message::Order(term, order) => {
+                self.send_to_node(b, NodeEvent::Ordered { from: from.clone(), term, order });
             }
             // The transport acknowledges heartbeats, as it does in the product.
-            Letter::Beat(term, number) => {
-                self.send(to, from, Letter::News(term, News::Beat(number)));
+            Message::Beat(term, number) => {
+                self.send(to, from, Message::News(term, NodeMessage::Beat(number)));
             }
-            Letter::News(term, news) => {
-                if self.leaders.get(&term).is_some_and(|it| it.at == b && it.boot == to.boot) {
-                    self.lead_by(term, |leader, now| leader.hear(now, from, term, news));
+            Message::News(term, body) => {
+                if self
+                    .leaders
+                    .get(&term)
+                    .is_some_and(|process| process.machine == b && process.incarnation == to.boot)
+                {
+                    self.with_leader(term, |leader, now| leader.receive(now, from, term, body));
                 }
             }
         }
     }
 
     /// The index of the machine with this node name.
-    pub(super) fn place(&self, life: &Life) -> Option<usize> {
-        self.machines.iter().position(|machine| machine.is_called(life))
+    pub(super) fn machine_index_of(&self, incarnation: &Incarnation) -> Option<usize> {
+        self.machines.iter().position(|machine| machine.has_name_of(incarnation))
     }
 }

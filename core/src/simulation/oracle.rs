@@ -1,14 +1,14 @@
 //! Checks the journal and the disks at the end of a simulation, and formats trace lines.
 
-use super::auditor::is_of_use;
-use super::states::{check_states, check_trial};
-use super::world::{Happening, World};
-use crate::cluster::{LeaderCommand, Letter, Listed, News, Order, StudyId};
+use super::auditor::is_retained;
+use super::checkpoints::{check_checkpoint_chain, check_trial};
+use super::world::{SimulationEvent, World};
+use crate::cluster::{CatalogEntry, LeaderCommand, LeaderMessage, Message, NodeMessage, StudyId};
 use crate::ids::{Digest, NodeId};
 use crate::record::Conclusion;
 use crate::study::{Phase, Study};
 
-pub(super) fn judge(world: &World) -> Result<(), String> {
+pub(super) fn check_final_state(world: &World) -> Result<(), String> {
     let Some(leader) = world.leader() else { return Err("nobody leads at the end".to_owned()) };
     for (id, listed) in world.catalog.studies() {
         let known = leader.leader.coordinator().studies().find(|(study, _)| *study == id);
@@ -16,22 +16,23 @@ pub(super) fn judge(world: &World) -> Result<(), String> {
             return Err(format!("the journal's {id} differs from the leader's"));
         }
         // Removed studies were checked at their removal.
-        judge_study(world, id, listed).map_err(|what| format!("{id}: {what}"))?;
+        check_study(world, id, listed).map_err(|what| format!("{id}: {what}"))?;
     }
-    world.judge_waste()?;
-    judge_disks(world)
+    world.check_waste()?;
+    check_disks(world)
 }
 
 /// Checks the result of an ended study.
-pub(super) fn judge_study(world: &World, id: StudyId, listed: &Listed) -> Result<(), String> {
+pub(super) fn check_study(world: &World, id: StudyId, listed: &CatalogEntry) -> Result<(), String> {
     let study = &listed.study;
     let plan = world.plan_of(id).ok_or("nobody submitted it")?;
     let journal = world.journals.get(&id).map(Vec::as_slice).unwrap_or_default();
-    let replayed = Study::replay(journal).map_err(|(at, why)| format!("record {at}: {why}"))?;
+    let replayed =
+        Study::replay(journal).map_err(|(index, why)| format!("record {index}: {why}"))?;
     if replayed != *study {
         return Err("the replayed study differs".to_owned());
     }
-    check_states(journal, Some(plan.untrained()))?;
+    check_checkpoint_chain(journal, Some(plan.untrained()))?;
     if study.phase == Phase::Ended(Conclusion::Cancelled) {
         let cancelled = world.users.cancelled.contains(&study.creation.spec.name);
         return cancelled.then_some(()).ok_or("nobody cancelled it".to_owned());
@@ -43,31 +44,31 @@ pub(super) fn judge_study(world: &World, id: StudyId, listed: &Listed) -> Result
     if study.trials.len() as u64 != expected {
         return Err(format!("{} trials of {expected}", study.trials.len()));
     }
-    let mut trials = study.trials.iter().filter(|trial| !world.excuses(trial));
+    let mut trials = study.trials.iter().filter(|trial| !world.is_failure_excused(trial));
     trials.try_for_each(|trial| check_trial(plan, study, trial))
 }
 
 /// Checks that no garbage or process remains, and that best checkpoints have two replicas.
-fn judge_disks(world: &World) -> Result<(), String> {
-    let there: Vec<_> = world.machines.iter().filter(|m| m.is_up() && !m.is_draining()).collect();
-    for machine in &there {
+fn check_disks(world: &World) -> Result<(), String> {
+    let live: Vec<_> = world.machines.iter().filter(|m| m.is_up() && !m.is_draining()).collect();
+    for machine in &live {
         if let Some((study, trial)) = machine.processes.values().next() {
             return Err(format!(
                 "the process of {trial} of {study} outlives it on {}",
-                machine.life()
+                machine.incarnation()
             ));
         }
         for blob in machine.disk.blobs() {
-            if !is_of_use(&world.catalog, blob) && !is_data_of(world, machine.id, blob) {
-                return Err(format!("{} keeps {blob}, which nobody needs", machine.life()));
+            if !is_retained(&world.catalog, blob) && !is_data_of(world, machine.id, blob) {
+                return Err(format!("{} keeps {blob}, which nobody needs", machine.incarnation()));
             }
         }
     }
     for (id, listed) in world.catalog.studies() {
         let Some((_, best)) = listed.study.best() else { continue };
-        let copies = there.iter().filter(|machine| machine.disk.contains(&best.state)).count();
+        let copies = live.iter().filter(|machine| machine.disk.contains(&best.state)).count();
         // Corruption of a blob that is never read goes undetected.
-        if copies < there.len().min(2) && !world.damaged.contains(&best.state) {
+        if copies < live.len().min(2) && !world.corrupted.contains(&best.state) {
             return Err(format!("the best state of {id} lies on {copies} nodes"));
         }
     }
@@ -84,13 +85,13 @@ fn is_data_of(world: &World, node: NodeId, blob: &Digest) -> bool {
         let manifest = &listed.study.creation.manifest;
         let placed = manifest.partitions.iter().zip(&listed.placement);
         let mut placed = placed.filter(|(data, _)| data.digest == *blob);
-        manifest.shared().any(|it| it.digest == *blob)
+        manifest.shared().any(|shared| shared.digest == *blob)
             || placed.any(|(_, holders)| holders.contains(&node) || !holders.iter().all(has))
     })
 }
 
 /// Describes the state of a simulation that did not finish.
-pub(super) fn what_is_open(world: &World) -> String {
+pub(super) fn describe_unfinished(world: &World) -> String {
     let studies = world.catalog.studies().map(|(id, listed)| {
         let ended = listed.study.trials.iter().filter(|trial| trial.end.is_some()).count();
         let phase = &listed.study.phase;
@@ -98,29 +99,30 @@ pub(super) fn what_is_open(world: &World) -> String {
         format!("{id} {phase:?} with {ended} ended trials, placed on {placement:?}")
     });
     let studies: Vec<String> = studies.collect();
-    let leader =
-        world.leader().map_or(String::new(), |it| world.machines[it.at].life().to_string());
+    let leader = world
+        .leader()
+        .map_or(String::new(), |process| world.machines[process.machine].incarnation().to_string());
     format!("{}; {} leads", studies.join(", "), leader)
 }
 
 /// A trace line for a simulation event.
-pub(super) fn words(happening: &Happening) -> String {
-    match happening {
-        Happening::Delivered { from, to, letter, .. } => {
-            format!("{from} to {to}: {}", letter_words(letter))
+pub(super) fn describe_event(scheduled: &SimulationEvent) -> String {
+    match scheduled {
+        SimulationEvent::Delivered { from, to, letter: message, .. } => {
+            format!("{from} to {to}: {}", describe_message(message))
         }
-        Happening::Struck(fault) => format!("fault: {fault:?}"),
-        Happening::Computed { machine, slot, .. } => {
+        SimulationEvent::FaultInjected(fault) => format!("fault: {fault:?}"),
+        SimulationEvent::Computed { machine, slot, .. } => {
             format!("machine {machine} computed on {slot}")
         }
-        Happening::Booted(machine) => format!("machine {machine} starts"),
+        SimulationEvent::Booted(machine) => format!("machine {machine} starts"),
         other => format!("{other:?}"),
     }
 }
 
-fn letter_words(letter: &Letter) -> String {
-    match letter {
-        Letter::Order(term, Order::Start { study, start, sources, .. }) => {
+fn describe_message(message: &Message) -> String {
+    match message {
+        Message::Order(term, LeaderMessage::Start { study, start, sources, .. }) => {
             let unit = start.attempt.unit;
             let fence = start.attempt.fence;
             format!(
@@ -128,30 +130,34 @@ fn letter_words(letter: &Letter) -> String {
                 start.attempt.slot
             )
         }
-        Letter::Order(term, Order::Copy { blob, sources, .. }) => {
+        Message::Order(term, LeaderMessage::Copy { blob, sources, .. }) => {
             format!("{term}: copy {} from {sources:?}", short(blob))
         }
-        Letter::Order(term, Order::Release(blob, _)) => format!("{term}: release {}", short(blob)),
-        Letter::Order(term, order) => format!("{term}: {order:?}"),
-        Letter::Beat(term, number) => format!("{term}: beat {number}"),
-        Letter::News(term, News::Report { report, .. }) => {
+        Message::Order(term, LeaderMessage::Release(blob, _)) => {
+            format!("{term}: release {}", short(blob))
+        }
+        Message::Order(term, order) => format!("{term}: {order:?}"),
+        Message::Beat(term, number) => format!("{term}: beat {number}"),
+        Message::News(term, NodeMessage::Report { report, .. }) => {
             let node = report.node;
             let blobs = report.held.len();
             let told = report.told.len();
             format!("{term}: {node} reports {blobs} blobs, tells {told} things")
         }
-        Letter::News(term, News::Arrived { blob, .. }) => {
+        Message::News(term, NodeMessage::Arrived { blob, .. }) => {
             format!("{term}: {} arrived", short(blob))
         }
-        Letter::News(term, News::Missed { blob, .. }) => format!("{term}: {} missed", short(blob)),
-        Letter::News(term, News::Told(study, event, _)) => {
-            format!("{term}: {study} {}", told(event))
+        Message::News(term, NodeMessage::Missed { blob, .. }) => {
+            format!("{term}: {} missed", short(blob))
         }
-        Letter::News(term, news) => format!("{term}: {news:?}"),
+        Message::News(term, NodeMessage::Told(study, event, _)) => {
+            format!("{term}: {study} {}", describe_study_event(event))
+        }
+        Message::News(term, body) => format!("{term}: {body:?}"),
     }
 }
 
-fn told(event: &crate::engine::Event) -> String {
+fn describe_study_event(event: &crate::engine::Event) -> String {
     use crate::engine::Event;
     match event {
         Event::UnitFinished(attempt, output) => {
@@ -166,12 +172,12 @@ fn told(event: &crate::engine::Event) -> String {
 }
 
 /// A trace line for a leader's command.
-pub(super) fn command_words(command: &LeaderCommand) -> String {
+pub(super) fn describe_command(command: &LeaderCommand) -> String {
     match command {
         LeaderCommand::Append { ticket, records } => {
             format!("{} records in batch {}", records.len(), ticket.0)
         }
-        LeaderCommand::Send(to, letter) => format!("{to}: {}", letter_words(letter)),
+        LeaderCommand::Send(to, message) => format!("{to}: {}", describe_message(message)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The inputs of a simulation: machines, studies and fault rates.
 
+use super::heterogeneity::Heterogeneity;
 use super::study::StudyPlan;
-use super::unequal::Unequal;
 use crate::random::Random;
 
 /// A machine of the cluster.
@@ -48,7 +48,7 @@ pub struct Scenario {
     /// How often leaders poll the nodes' liveness.
     pub look_millis: u64,
     /// How its machines and links differ.
-    pub unequal: Unequal,
+    pub unequal: Heterogeneity,
 }
 
 impl Scenario {
@@ -59,37 +59,43 @@ impl Scenario {
         for study in scenario.studies.iter_mut() {
             study.draw_program(&mut random);
         }
-        scenario.unequal = Unequal::draw(scenario.machines.len(), &mut random);
+        scenario.unequal = Heterogeneity::draw(scenario.machines.len(), &mut random);
         scenario
     }
 
-    /// Like [`Scenario::draw`], with only built-in models and no [`Unequal`]. Regression seeds
+    /// Like [`Scenario::draw`], with only built-in models and no [`Heterogeneity`]. Regression seeds
     /// depend on the order of its draws.
     pub fn draw_without_programs(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0xc105_7e25_eed0_0002);
         let voters = random.pick(&[1, 3, 3, 3, 5]);
         let count = voters + random.from(0..=3) as usize;
-        let machine = |at: usize, random: &mut Random| MachineSpec {
+        let machine = |machine_index: usize, random: &mut Random| MachineSpec {
             slots: random.pick(&[1, 1, 1, 2, 3]),
-            slowness: if random.chance(0.2) { 1.0 + 9.0 * random.real() } else { 1.0 },
-            joins_at: if at < voters || random.chance(0.5) { 0 } else { random.from(1..=60_000) },
+            slowness: if random.bernoulli(0.2) { 1.0 + 9.0 * random.uniform() } else { 1.0 },
+            joins_at: if machine_index < voters || random.bernoulli(0.5) {
+                0
+            } else {
+                random.from(1..=60_000)
+            },
         };
-        let machines: Vec<_> = (0..count).map(|at| machine(at, &mut random)).collect();
+        let machines: Vec<_> =
+            (0..count).map(|machine_index| machine(machine_index, &mut random)).collect();
         let studies = random.pick(&[1, 1, 2, 2, 3, 4]);
-        let studies: Vec<_> = (0..studies).map(|at| StudyPlan::draw(at, &mut random)).collect();
-        let weather = random.real();
+        let studies: Vec<_> =
+            (0..studies).map(|index| StudyPlan::draw(index, &mut random)).collect();
+        let fault_level = random.uniform();
         let units: u64 = studies.iter().map(StudyPlan::work_millis).sum();
         let slots: u64 = machines.iter().map(|machine| u64::from(machine.slots)).sum();
         Self {
             voters,
             replicas: random.pick(&[1, 2, 2, 2, 3]),
-            faults: if weather < 0.15 { 0 } else { random.from(1..=20) as u32 },
+            faults: if fault_level < 0.15 { 0 } else { random.from(1..=20) as u32 },
             stormy_millis: (2 * units / slots).clamp(5_000, 240_000),
             kills: None,
-            duplicates: if weather < 0.15 { 0.0 } else { random.real() * 0.1 },
-            losses: if weather < 0.4 { 0.0 } else { random.real() * 0.03 },
+            duplicates: if fault_level < 0.15 { 0.0 } else { random.uniform() * 0.1 },
+            losses: if fault_level < 0.4 { 0.0 } else { random.uniform() * 0.03 },
             look_millis: random.pick(&[250, 500, 1000]),
-            unequal: Unequal::default(),
+            unequal: Heterogeneity::default(),
             machines,
             studies,
         }

@@ -1,13 +1,13 @@
 //! A simulated study: its size, its failure rates and its submission time.
 
-use crate::cluster::{PRIORITIES, PRIORITY};
+use crate::cluster::{DEFAULT_PRIORITY, PRIORITIES};
 use crate::ids::{Digest, TrialId};
 use crate::program::ProgramSpec;
 use crate::random::Random;
 use crate::record::{Blob, Creation, Manifest};
 use crate::resources::Request;
 use crate::space::{Domain, Scale, Space};
-use crate::spec::{Explore, Order, PolicyKind, Spec};
+use crate::spec::{Explore, PartitionOrder, PolicyKind, Spec};
 
 /// A study that a simulated user will submit.
 #[derive(Debug, Clone, PartialEq)]
@@ -19,7 +19,7 @@ pub struct StudyPlan {
     /// Number of partitions.
     pub partitions: u32,
     /// The visit order.
-    pub order: Order,
+    pub order: PartitionOrder,
     /// The policy.
     pub policy: PolicyKind,
     /// The number of concurrent trials.
@@ -49,8 +49,8 @@ pub struct StudyPlan {
 }
 
 impl StudyPlan {
-    /// A random plan for study number `at` of a scenario.
-    pub(super) fn draw(at: u64, random: &mut Random) -> Self {
+    /// A random plan for study number `index` of a scenario.
+    pub(super) fn draw(index: u64, random: &mut Random) -> Self {
         let trials = random.from(1..=8) as u32;
         let policies = [
             PolicyKind::None,
@@ -61,22 +61,27 @@ impl StudyPlan {
             PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 3 },
             PolicyKind::Population { size: trials, interval: 1, explore: Explore::Perturb },
         ];
-        let priorities = [PRIORITY, PRIORITY, *PRIORITIES.start(), 30, *PRIORITIES.end()];
+        let priorities =
+            [DEFAULT_PRIORITY, DEFAULT_PRIORITY, *PRIORITIES.start(), 30, *PRIORITIES.end()];
         Self {
             trials,
             epochs: random.from(1..=3) as u32,
             partitions: random.from(1..=8) as u32,
-            order: random.pick(&[Order::Rotation, Order::Rotation, Order::Free]),
+            order: random.pick(&[
+                PartitionOrder::Rotation,
+                PartitionOrder::Rotation,
+                PartitionOrder::Free,
+            ]),
             policy: random.pick(&policies),
-            concurrency: random.chance(0.3).then(|| random.from(1..=8) as u32),
-            panics: if random.chance(0.6) { 0.0 } else { random.real() * 0.05 },
-            hangs: if random.chance(0.8) { 0.0 } else { random.real() * 0.02 },
-            bad_trials: random.chance(0.2),
+            concurrency: random.bernoulli(0.3).then(|| random.from(1..=8) as u32),
+            panics: if random.bernoulli(0.6) { 0.0 } else { random.uniform() * 0.05 },
+            hangs: if random.bernoulli(0.8) { 0.0 } else { random.uniform() * 0.02 },
+            bad_trials: random.bernoulli(0.2),
             unit_millis: random.pick(&[20, 200, 200, 1000, 3000]) + random.from(0..=100),
             spread: random.from(1..=4),
-            kind: if random.chance(0.2) { 0 } else { at },
+            kind: if random.bernoulli(0.2) { 0 } else { index },
             priority: random.pick(&priorities),
-            at: if random.chance(0.5) { random.from(0..=1000) } else { random.from(0..=60_000) },
+            at: if random.bernoulli(0.5) { random.from(0..=1000) } else { random.from(0..=60_000) },
             checkpoint_millis: random.pick(&[1, 10, 10, 100, 2000]),
             partition_millis: random.pick(&[10, 100, 1000, 10_000]),
             program: None,
@@ -85,7 +90,7 @@ impl StudyPlan {
 
     /// Turns some studies into users' programs.
     pub(super) fn draw_program(&mut self, random: &mut Random) {
-        if random.chance(0.25) && !matches!(self.policy, PolicyKind::Population { .. }) {
+        if random.bernoulli(0.25) && !matches!(self.policy, PolicyKind::Population { .. }) {
             let milligpus = random.pick(&[None, Some(0), Some(500), Some(2000)]);
             self.program = Some(Request { milligpus, ..Request::default() });
             (self.epochs, self.partitions) = (self.epochs * self.partitions.div_ceil(2), 1);
@@ -127,12 +132,12 @@ impl StudyPlan {
         Digest::of(&[name.as_bytes(), &self.kind.to_le_bytes()].concat())
     }
 
-    /// The creation record of study number `at`.
-    pub(super) fn creation(&self, at: usize) -> Creation {
+    /// The creation record of study number `index`.
+    pub(super) fn creation(&self, index: usize) -> Creation {
         let blob = |name: &str| Blob { digest: self.digest(name), rows: 10, bytes: 100 };
         let partitions = (0..self.partitions).map(|p| blob(&format!("partition {p}"))).collect();
         let rate = Domain::Float { low: 1e-4, high: 1.0, scale: Scale::Log, points: None };
-        let name = format!("study{at}");
+        let name = format!("study{index}");
         let space = Space::from([("rate", rate)]);
         let mut spec = Spec::new(&name, space, self.trials, self.epochs);
         (spec.search.policy, spec.search.concurrency) = (self.policy, self.concurrency);

@@ -1,22 +1,22 @@
 //! Simulated users, who submit, control, resume and remove studies.
 
 use super::scenario::Scenario;
-use super::world::{Happening, World};
+use super::world::{SimulationEvent, World};
 use crate::cluster::{ClusterEvent, StudyId};
 use crate::engine::Event;
-use crate::ids::{Digest, Moment};
+use crate::ids::{Digest, Timestamp};
 use crate::record::Pause;
 use crate::study::Phase;
 use std::collections::BTreeSet;
 
 /// How often users check their studies.
-const VISIT_MILLIS: u64 = 1000;
+const POLL_MILLIS: u64 = 1000;
 
 /// The submission state of a planned study.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Submission {
     /// It is due at this time.
-    Planned(Moment),
+    Planned(Timestamp),
     /// Its data is uploaded, and it will be submitted soon.
     Uploaded,
     /// It has reached the journal.
@@ -34,96 +34,97 @@ pub(super) struct Users {
 
 impl Users {
     pub(super) fn new(scenario: &Scenario) -> Self {
-        let at = scenario.studies.iter().map(|plan| Submission::Planned(Moment(plan.at)));
-        Self { submissions: at.collect(), cancelled: Vec::new(), paused: BTreeSet::new() }
+        let submissions =
+            scenario.studies.iter().map(|plan| Submission::Planned(Timestamp(plan.at)));
+        Self { submissions: submissions.collect(), cancelled: Vec::new(), paused: BTreeSet::new() }
     }
 }
 
 impl World {
-    pub(super) fn visit_studies(&mut self) {
-        self.plan(VISIT_MILLIS, Happening::Visited);
-        if !self.leader().is_some_and(|leader| self.machines[leader.at].is_well(self.now)) {
+    pub(super) fn poll_studies(&mut self) {
+        self.schedule(POLL_MILLIS, SimulationEvent::UsersPolled);
+        if !self.leader().is_some_and(|leader| self.machines[leader.machine].is_healthy(self.now)) {
             return;
         }
-        for at in 0..self.creations.len() {
-            self.submit(at);
+        for plan_index in 0..self.creations.len() {
+            self.submit(plan_index);
         }
-        self.resume_what_waits();
-        self.remove_what_is_over();
+        self.resume_paused_studies();
+        self.remove_ended_studies();
     }
 
     /// Advances a study's submission, retrying until it is in the journal.
-    fn submit(&mut self, at: usize) {
-        let creation = self.creations[at].clone();
-        if self.catalog.named(&creation.spec.name).is_some() {
-            self.users.submissions[at] = Submission::Done;
+    fn submit(&mut self, plan_index: usize) {
+        let creation = self.creations[plan_index].clone();
+        if self.catalog.study_by_name(&creation.spec.name).is_some() {
+            self.users.submissions[plan_index] = Submission::Done;
             return;
         }
-        let submission = self.users.submissions[at];
+        let submission = self.users.submissions[plan_index];
         match submission {
-            Submission::Planned(due) if due <= self.now && self.bring_data(at) => {
-                self.users.submissions[at] = Submission::Uploaded;
+            Submission::Planned(due) if due <= self.now && self.upload_data(plan_index) => {
+                self.users.submissions[plan_index] = Submission::Uploaded;
             }
-            Submission::Uploaded if self.random.chance(0.5) => self.create(at),
+            Submission::Uploaded if self.rng.bernoulli(0.5) => self.create(plan_index),
             _ => {}
         }
     }
 
     /// Uploads a study's data to the nodes that the leader chooses. Returns false if that fails.
-    fn bring_data(&mut self, at: usize) -> bool {
-        let manifest = self.creations[at].manifest.clone();
+    fn upload_data(&mut self, plan_index: usize) -> bool {
+        let manifest = self.creations[plan_index].manifest.clone();
         let blobs: Vec<_> = manifest.blobs().collect();
         let sizes: Vec<u64> = blobs.iter().map(|blob| blob.bytes).collect();
         let digests: Vec<Digest> = blobs.iter().map(|blob| blob.digest).collect();
         let Some(leader) = self.leader() else { return false };
         let placement = leader.leader.coordinator().plan(&sizes);
-        self.lead(self.term, ClusterEvent::Reserved(digests.clone()));
+        self.send_to_leader(self.term, ClusterEvent::Reserved(digests.clone()));
         for (blob, holders) in digests.into_iter().zip(placement) {
             let now = self.now;
             let takes = |id: &crate::ids::NodeId| {
-                let of = |machine: &&super::machine::Machine| machine.id == *id;
-                let machine = self.machines.iter().find(of)?;
-                let takes = machine.is_well(now) && machine.full_until <= now;
+                let has_id = |machine: &&super::machine::Machine| machine.id == *id;
+                let machine = self.machines.iter().find(has_id)?;
+                let takes = machine.is_healthy(now) && machine.full_until <= now;
                 takes.then_some(machine.index)
             };
             let Some(holder) = holders.iter().find_map(takes) else { return false };
             let stamp = self.machines[holder].disk.insert(blob);
-            self.transfer_millis.insert(blob, self.scenario.studies[at].partition_millis);
+            self.transfer_millis.insert(blob, self.scenario.studies[plan_index].partition_millis);
             let node = self.machines[holder].id;
-            self.lead(self.term, ClusterEvent::Arrived { node, blob, stamp });
+            self.send_to_leader(self.term, ClusterEvent::Arrived { node, blob, stamp });
         }
         true
     }
 
-    fn create(&mut self, at: usize) {
-        let creation = self.creations[at].clone();
+    fn create(&mut self, plan_index: usize) {
+        let creation = self.creations[plan_index].clone();
         // Report where the blobs are, like a client that has just uploaded them.
         let digests: Vec<Digest> = creation.manifest.blobs().map(|blob| blob.digest).collect();
         for blob in &digests {
-            let well = self.machines.iter().filter(|machine| machine.is_well(self.now));
-            let has = well.filter_map(|machine| Some((machine.id, machine.disk.stamp(blob)?)));
+            let healthy = self.machines.iter().filter(|machine| machine.is_healthy(self.now));
+            let has = healthy.filter_map(|machine| Some((machine.id, machine.disk.stamp(blob)?)));
             let has: Vec<_> = has.collect();
             for (node, stamp) in has {
-                self.lead(self.term, ClusterEvent::Arrived { node, blob: *blob, stamp });
+                self.send_to_leader(self.term, ClusterEvent::Arrived { node, blob: *blob, stamp });
             }
         }
         let Some(leader) = self.leader() else { return };
         let coordinator = leader.leader.coordinator();
-        if coordinator.named(&creation.spec.name).is_some() {
+        if coordinator.study_by_name(&creation.spec.name).is_some() {
             return;
         }
         if coordinator.data_missing(&creation.manifest) > 0 {
-            self.users.submissions[at] = Submission::Planned(self.now);
+            self.users.submissions[plan_index] = Submission::Planned(self.now);
             return;
         }
         let placement = coordinator.plan_study(&creation);
-        let priority = self.scenario.studies[at].priority;
+        let priority = self.scenario.studies[plan_index].priority;
         let creation = Box::new(creation);
-        self.lead(self.term, ClusterEvent::Created { creation, placement, priority });
+        self.send_to_leader(self.term, ClusterEvent::Created { creation, placement, priority });
     }
 
     /// Resumes some of the studies that are paused by a user or for lack of space.
-    fn resume_what_waits(&mut self) {
+    fn resume_paused_studies(&mut self) {
         let paused = &self.users.paused;
         let waits = self.catalog.studies().filter(|(id, listed)| match &listed.study.phase {
             Phase::Paused(Pause::DataLost(_)) => paused.contains(id),
@@ -132,39 +133,39 @@ impl World {
         });
         let waits: Vec<StudyId> = waits.map(|(id, _)| id).collect();
         for study in waits {
-            if self.random.chance(0.4) {
-                self.steer(study, Event::ResumeRequested);
+            if self.rng.bernoulli(0.4) {
+                self.send_user_request(study, Event::ResumeRequested);
             }
         }
     }
 
     /// Removes ended studies at random.
-    fn remove_what_is_over(&mut self) {
-        if self.quiet.is_some() {
+    fn remove_ended_studies(&mut self) {
+        if self.idle_since.is_some() {
             return;
         }
-        let over = self
+        let ended = self
             .catalog
             .studies()
             .filter(|(_, listed)| matches!(listed.study.phase, Phase::Ended(_)));
-        let over: Vec<StudyId> = over.map(|(id, _)| id).collect();
-        for study in over {
-            if self.random.chance(0.02) {
-                self.lead(self.term, ClusterEvent::Removed(study));
+        let ended: Vec<StudyId> = ended.map(|(id, _)| id).collect();
+        for study in ended {
+            if self.rng.bernoulli(0.02) {
+                self.send_to_leader(self.term, ClusterEvent::Removed(study));
             }
         }
     }
 
     /// Sends a user's request for a study to the leader.
-    pub(super) fn steer(&mut self, study: StudyId, event: Event) {
-        self.lead(self.term, ClusterEvent::Study { study, event });
+    pub(super) fn send_user_request(&mut self, study: StudyId, event: Event) {
+        self.send_to_leader(self.term, ClusterEvent::Study { study, event });
     }
 
     /// A random study that has not ended.
-    pub(super) fn some_study(&mut self) -> Option<StudyId> {
+    pub(super) fn random_live_study(&mut self) -> Option<StudyId> {
         let open = self.catalog.studies();
         let open = open.filter(|(_, listed)| !matches!(listed.study.phase, Phase::Ended(_)));
         let open: Vec<StudyId> = open.map(|(id, _)| id).collect();
-        (!open.is_empty()).then(|| self.random.pick(&open))
+        (!open.is_empty()).then(|| self.rng.pick(&open))
     }
 }

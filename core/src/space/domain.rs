@@ -117,7 +117,7 @@ impl Domain {
     /// A list of values: ordinal if they are ascending numbers, else categorical.
     pub fn of(values: Vec<Value>) -> Self {
         let numbers: Option<Vec<f64>> = values.iter().map(Value::as_f64).collect();
-        match numbers.filter(|it| it.len() > 1 && it.is_sorted_by(|a, b| a < b)) {
+        match numbers.filter(|numbers| numbers.len() > 1 && numbers.is_sorted_by(|a, b| a < b)) {
             Some(_) => Self::Ordered(values),
             None => Self::Choice(values),
         }
@@ -185,12 +185,15 @@ impl Domain {
                 Value::Int((libm::round(value) as i64).clamp(*low, *high))
             }
             Domain::Int { low, high, scale: Scale::Step(step), .. } => {
-                let place = index(unit, steps(*low as f64, *high as f64, *step)) as i64;
-                Value::Int(low.saturating_add(place.saturating_mul(*step as i64)).min(*high))
+                let position = index(unit, step_count(*low as f64, *high as f64, *step)) as i64;
+                Value::Int(low.saturating_add(position.saturating_mul(*step as i64)).min(*high))
             }
-            Domain::Float { low, high, scale: Scale::Step(step), .. } => {
-                Value::Float(step_to(*low, *high, *step, index(unit, steps(*low, *high, *step))))
-            }
+            Domain::Float { low, high, scale: Scale::Step(step), .. } => Value::Float(step_value(
+                *low,
+                *high,
+                *step,
+                index(unit, step_count(*low, *high, *step)),
+            )),
             Domain::Float { low, high, scale, .. } => {
                 Value::Float(between(*low, *high, *scale, unit).clamp(*low, *high))
             }
@@ -202,8 +205,8 @@ impl Domain {
     pub fn unit_of(&self, value: &Value) -> Option<f64> {
         match self {
             Domain::Choice(values) | Domain::Ordered(values) => {
-                let place = values.iter().position(|other| is_same(other, value))?;
-                Some((place as f64 + 0.5) / values.len() as f64)
+                let position = values.iter().position(|other| is_same(other, value))?;
+                Some((position as f64 + 0.5) / values.len() as f64)
             }
             Domain::Int { low, high, scale, .. } => {
                 let number = value.as_i64().filter(|number| (low..=high).contains(&number))?;
@@ -212,16 +215,16 @@ impl Domain {
                 let number = number as f64;
                 Some(match scale {
                     Scale::Linear => (number - low + 0.5) / (high - low + 1.0),
-                    Scale::Log => log_place(low - 0.5, high + 0.5, number),
-                    Scale::Step(step) => step_place(low, high, *step, number)?,
+                    Scale::Log => log_position(low - 0.5, high + 0.5, number),
+                    Scale::Step(step) => step_position(low, high, *step, number)?,
                 })
             }
             Domain::Float { low, high, scale, .. } => {
                 let number = value.as_f64().filter(|number| (low..=high).contains(&number))?;
                 Some(match scale {
                     Scale::Linear => (number - low) / (high - low),
-                    Scale::Log => log_place(*low, *high, number),
-                    Scale::Step(step) => step_place(*low, *high, *step, number)?,
+                    Scale::Log => log_position(*low, *high, number),
+                    Scale::Step(step) => step_position(*low, *high, *step, number)?,
                 })
             }
         }
@@ -232,11 +235,11 @@ impl Domain {
         match self {
             Domain::Choice(values) | Domain::Ordered(values) => Some(values.len() as u64),
             Domain::Int { low, high, scale: Scale::Step(step), .. } => {
-                Some(steps(*low as f64, *high as f64, *step))
+                Some(step_count(*low as f64, *high as f64, *step))
             }
             Domain::Int { low, high, .. } => Some(high.abs_diff(*low).saturating_add(1)),
             Domain::Float { low, high, scale: Scale::Step(step), .. } => {
-                Some(steps(*low, *high, *step))
+                Some(step_count(*low, *high, *step))
             }
             Domain::Float { .. } => None,
         }
@@ -260,7 +263,7 @@ impl Domain {
             Domain::Int { scale: Scale::Step(_), points: None, .. }
             | Domain::Float { scale: Scale::Step(_), points: None, .. } => {
                 let all = self.values_len().unwrap_or_default();
-                Ok((0..all).map(|place| self.at((place as f64 + 0.5) / all as f64)).collect())
+                Ok((0..all).map(|position| self.at((position as f64 + 0.5) / all as f64)).collect())
             }
             Domain::Int { low, high, points: None, .. } => {
                 Ok((*low..=*high).map(Value::Int).collect())
@@ -268,21 +271,21 @@ impl Domain {
             Domain::Float { points: None, .. } => Err(DomainError::NeedsPoints),
             Domain::Int { scale: Scale::Step(_), points: Some(points), .. }
             | Domain::Float { scale: Scale::Step(_), points: Some(points), .. } => {
-                let mut values: Vec<Value> = spread(*points).map(|unit| self.at(unit)).collect();
+                let mut values: Vec<Value> = linspace(*points).map(|unit| self.at(unit)).collect();
                 values.dedup();
                 Ok(values)
             }
             Domain::Int { low, high, scale, points: Some(points) } => {
                 let low = *low as f64;
                 let high = *high as f64;
-                let mut values: Vec<Value> = spread(*points)
+                let mut values: Vec<Value> = linspace(*points)
                     .map(|unit| between(low, high, *scale, unit))
                     .map(|value| Value::Int(libm::round(value) as i64))
                     .collect();
                 values.dedup();
                 Ok(values)
             }
-            Domain::Float { low, high, scale, points: Some(points) } => Ok(spread(*points)
+            Domain::Float { low, high, scale, points: Some(points) } => Ok(linspace(*points)
                 .map(|unit| Value::Float(between(*low, *high, *scale, unit).clamp(*low, *high)))
                 .collect()),
         }
@@ -301,8 +304,8 @@ impl Domain {
     }
 }
 
-fn at_most(found: u64, most: u64) -> Result<(), DomainError> {
-    if found > most { Err(DomainError::TooMany { found, most }) } else { Ok(()) }
+fn at_most(found: u64, limit: u64) -> Result<(), DomainError> {
+    if found > limit { Err(DomainError::TooMany { found, most: limit }) } else { Ok(()) }
 }
 
 fn check_range(
@@ -343,22 +346,22 @@ fn index(unit: f64, len: u64) -> u64 {
 }
 
 /// The number of values from `low` to `high` at this step, tolerating a rounding error at the end.
-fn steps(low: f64, high: f64, step: f64) -> u64 {
+fn step_count(low: f64, high: f64, step: f64) -> u64 {
     (((high - low) / step + 1e-9) as u64).saturating_add(1)
 }
 
-fn step_to(low: f64, high: f64, step: f64, place: u64) -> f64 {
+fn step_value(low: f64, high: f64, step: f64, position: u64) -> f64 {
     // Rounded to decimal digits, so that 0.1 + 2 × 0.1 is 0.3.
-    let exact = low + place as f64 * step;
+    let exact = low + position as f64 * step;
     let digits = 1e12 / libm::exp10(libm::floor(libm::log10(high.abs().max(low.abs()).max(step))));
     let rounded = libm::round(exact * digits) / digits;
     if rounded.is_finite() { rounded.clamp(low, high) } else { exact.clamp(low, high) }
 }
 
-fn step_place(low: f64, high: f64, step: f64, number: f64) -> Option<f64> {
-    let place = libm::round((number - low) / step);
-    let is_step = ((number - low) / step - place).abs() < 1e-6;
-    is_step.then(|| ((place + 0.5) / steps(low, high, step) as f64).min(1.0))
+fn step_position(low: f64, high: f64, step: f64, number: f64) -> Option<f64> {
+    let position = libm::round((number - low) / step);
+    let is_step = ((number - low) / step - position).abs() < 1e-6;
+    is_step.then(|| ((position + 0.5) / step_count(low, high, step) as f64).min(1.0))
 }
 
 /// Uses `libm` rather than the platform's math library, for the same bits on every machine.
@@ -368,7 +371,7 @@ fn log_between(low: f64, high: f64, unit: f64) -> f64 {
     libm::exp(low + unit * (high - low))
 }
 
-fn log_place(low: f64, high: f64, number: f64) -> f64 {
+fn log_position(low: f64, high: f64, number: f64) -> f64 {
     let low = libm::log(low);
     let high = libm::log(high);
     ((libm::log(number) - low) / (high - low)).clamp(0.0, 1.0)
@@ -379,7 +382,7 @@ fn between(low: f64, high: f64, scale: Scale, unit: f64) -> f64 {
 }
 
 /// `points` numbers from 0 to 1, ends included; a single one lies in the middle.
-fn spread(points: u32) -> impl Iterator<Item = f64> {
+fn linspace(points: u32) -> impl Iterator<Item = f64> {
     let last = f64::from(points.max(2) - 1);
     (0..points).map(move |at| if points == 1 { 0.5 } else { f64::from(at) / last })
 }
@@ -432,7 +435,7 @@ mod tests {
         }
 
         #[test]
-        fn a_value_leads_back_to_itself(domain in any_domain(), unit in 0.0f64..1.0) {
+        fn a_value_round_trips_through_the_unit_interval(domain in any_domain(), unit in 0.0f64..1.0) {
             let value = domain.at(unit);
             let place = domain.unit_of(&value).unwrap();
             prop_assert!((0.0..=1.0).contains(&place));
@@ -465,14 +468,14 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_of_a_logarithmic_whole_range_are_drawn() {
+    fn both_ends_of_a_logarithmic_integer_range_are_drawn() {
         let domain = Domain::Int { low: 1, high: 4, scale: Scale::Log, points: None };
         assert_eq!(domain.at(0.0), Value::Int(1));
         assert_eq!(domain.at(0.999_999), Value::Int(4));
     }
 
     #[test]
-    fn steps_are_numbers_as_people_write_them() {
+    fn stepped_values_are_round_decimals() {
         let scale = Scale::Step(0.1);
         let domain = Domain::Float { low: 0.0, high: 0.5, scale, points: None };
         let all: Vec<String> = domain.grid().unwrap().iter().map(Value::to_string).collect();
@@ -487,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_bounds_are_named() {
+    fn invalid_bounds_are_reported() {
         let upside_down = Domain::Int { low: 3, high: 3, scale: Scale::Linear, points: None };
         assert_eq!(
             upside_down.check().unwrap_err().to_string(),
@@ -501,7 +504,7 @@ mod tests {
         assert_eq!(continuous.check_for_grid(), Err(DomainError::NeedsPoints));
     }
     #[test]
-    fn more_values_than_fit_into_memory_are_refused_before_they_are_made() {
+    fn oversized_domains_are_rejected_before_they_are_built() {
         let too_many = |found, most| Err(DomainError::TooMany { found, most });
         let long = Domain::Choice((0..5000).map(Value::Int).collect());
         assert_eq!(long.check(), too_many(5000, CHOICES_MAX));

@@ -20,7 +20,8 @@ impl Space {
 
     /// Makes a parameter conditional where a discrete one decides whether these trials have it.
     pub(crate) fn infer_conditions(&mut self, trials: &[&Config]) {
-        let is_branch = |domain: &Domain| domain.values_len().is_some_and(|it| it <= BRANCHES_MAX);
+        let is_branch =
+            |domain: &Domain| domain.values_len().is_some_and(|len| len <= BRANCHES_MAX);
         let branches = self.domains.iter().filter(|(_, domain)| is_branch(domain));
         let branches: Vec<(&String, Vec<Value>)> =
             branches.filter_map(|(name, domain)| Some((name, domain.grid().ok()?))).collect();
@@ -29,11 +30,13 @@ impl Space {
             let (with, without): (Vec<&Config>, Vec<&Config>) =
                 trials.iter().partition(|config| config.contains_key(name));
             let explained = branches.iter().filter_map(|(parent, values)| {
-                let excludes = |value| without.iter().any(|it| it.get(*parent) == Some(value));
+                let excludes =
+                    |value| without.iter().any(|config| config.get(*parent) == Some(value));
                 let allowed: Vec<Value> =
-                    values.iter().filter(|it| !excludes(it)).cloned().collect();
-                let is_allowed =
-                    |it: &&Config| it.get(*parent).is_some_and(|it| allowed.contains(it));
+                    values.iter().filter(|value| !excludes(value)).cloned().collect();
+                let is_allowed = |config: &&Config| {
+                    config.get(*parent).is_some_and(|value| allowed.contains(value))
+                };
                 // A parent is in more trials than its child, so there is no cycle.
                 let decides = allowed.len() < values.len() && with.iter().all(is_allowed);
                 decides.then(|| {
@@ -41,7 +44,7 @@ impl Space {
                 })
             });
             if let Some((_, condition)) =
-                explained.min_by_key(|it| it.0).filter(|_| !with.is_empty())
+                explained.min_by_key(|candidate| candidate.0).filter(|_| !with.is_empty())
             {
                 conditions.insert(name.clone(), vec![condition]);
             }
@@ -51,23 +54,23 @@ impl Space {
 }
 
 impl Domain {
-    /// The value of this domain that is nearest to `wish`; `None` if that is out of its range.
-    pub fn nearest(&self, wish: &Value) -> Option<Value> {
+    /// The value of this domain that is nearest to `proposed`; `None` if that is out of its range.
+    pub fn nearest(&self, proposed: &Value) -> Option<Value> {
         let (low, high, scale) = match self {
             Domain::Choice(values) | Domain::Ordered(values) => {
-                let equal = || self.unit_of(wish).map(|unit| self.at(unit));
-                return values.iter().find(|value| *value == wish).cloned().or_else(equal);
+                let equal = || self.unit_of(proposed).map(|unit| self.at(unit));
+                return values.iter().find(|value| *value == proposed).cloned().or_else(equal);
             }
             _ => self.range()?,
         };
-        let number = wish.as_f64().filter(|it| (low..=high).contains(it))?;
+        let number = proposed.as_f64().filter(|number| (low..=high).contains(number))?;
         Some(match (self, scale) {
             (_, Scale::Step(step)) => {
                 self.at((libm::round((number - low) / step) + 0.5) / self.values_len()? as f64)
             }
-            (Domain::Int { low, high, .. }, _) => {
-                Value::Int(wish.as_i64().unwrap_or(libm::round(number) as i64).clamp(*low, *high))
-            }
+            (Domain::Int { low, high, .. }, _) => Value::Int(
+                proposed.as_i64().unwrap_or(libm::round(number) as i64).clamp(*low, *high),
+            ),
             _ => Value::Float(number),
         })
     }
@@ -89,7 +92,7 @@ impl Domain {
             _ if self == other => return,
             (Self::Choice(a) | Self::Ordered(a), Self::Choice(b) | Self::Ordered(b), _) => {
                 Self::Choice(
-                    a.iter().chain(b.iter().filter(|it| !a.contains(it))).cloned().collect(),
+                    a.iter().chain(b.iter().filter(|value| !a.contains(value))).cloned().collect(),
                 )
             }
             (_, _, Some((a, b))) => {
@@ -129,9 +132,9 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_becomes_the_nearest_value_of_the_range_that_is_asked_for() {
+    fn a_proposal_becomes_the_nearest_value_in_the_requested_range() {
         let words = Domain::Choice(vec![1.0.into(), 1.into(), "a".into()]);
-        for (domain, wish, nearest) in [
+        for (domain, proposed, nearest) in [
             (int(0, 10, Scale::Linear), Value::Int(60), None),
             (int(0, 10, Scale::Linear), 3.6.into(), Some(4.into())),
             (int(1, 10, Scale::Step(4.0)), 10.into(), Some(9.into())),
@@ -141,7 +144,7 @@ mod tests {
             (words.clone(), 1.into(), Some(1.into())),
             (words, "b".into(), None),
         ] {
-            assert_eq!(domain.nearest(&wish), nearest, "{wish} in {domain:?}");
+            assert_eq!(domain.nearest(&proposed), nearest, "{proposed} in {domain:?}");
         }
     }
 

@@ -101,8 +101,9 @@ pub enum SpecError {
 /// Whether this is a valid study name. Names appear in paths, URLs and log lines.
 #[must_use]
 pub fn is_name(name: &str) -> bool {
-    let usable = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
-    (1..=NAME_MAX).contains(&name.len()) && name.chars().all(usable)
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
+    (1..=NAME_MAX).contains(&name.len()) && name.chars().all(is_allowed)
 }
 
 impl Creation {
@@ -111,10 +112,10 @@ impl Creation {
     /// # Errors
     /// The first reason why it cannot.
     pub fn check(&self) -> Result<(), SpecError> {
-        within("partitions", self.manifest.partitions.len() as u64, PARTITIONS)?;
+        check_within("partitions", self.manifest.partitions.len() as u64, PARTITIONS)?;
         if let Some(shards) = &self.manifest.shards {
             let partitions = self.manifest.partitions.len() as u32;
-            within(
+            check_within(
                 "partitions of shards",
                 shards.partitions.len() as u64,
                 partitions..=partitions,
@@ -134,17 +135,17 @@ impl Spec {
             return Err(SpecError::Name(self.name.chars().take(2 * NAME_MAX).collect()));
         }
         let Budget { trials, epochs, stall_seconds, target, .. } = self.budget;
-        within("epochs", epochs.into(), EPOCHS)?;
-        within("stall_seconds", stall_seconds.into(), STALL_SECONDS)?;
+        check_within("epochs", epochs.into(), EPOCHS)?;
+        check_within("stall_seconds", stall_seconds.into(), STALL_SECONDS)?;
         match trials {
-            Some(trials) => within("trials", trials.into(), 1..=u32::MAX)?,
+            Some(trials) => check_within("trials", trials.into(), 1..=u32::MAX)?,
             None if self.search.sampler == SamplerKind::Grid => {}
             None => return Err(SpecError::NoTrials),
         }
         if target.is_some_and(|target| !target.is_finite()) {
             return Err(SpecError::Target);
         }
-        within("objectives", self.objectives().count() as u64, 1..=OBJECTIVES_MAX)?;
+        check_within("objectives", self.objectives().count() as u64, 1..=OBJECTIVES_MAX)?;
         self.search.check(epochs, self.objectives().count())
     }
 }
@@ -152,16 +153,16 @@ impl Spec {
 impl Search {
     fn check(&self, epochs: u32, objectives: usize) -> Result<(), SpecError> {
         if let Some(concurrency) = self.concurrency {
-            within("concurrency", concurrency.into(), CONCURRENCY)?;
+            check_within("concurrency", concurrency.into(), CONCURRENCY)?;
         }
         if let Some(patience) = self.patience {
-            within("patience", patience.into(), EPOCHS)?;
+            check_within("patience", patience.into(), EPOCHS)?;
         }
         if let Inputs::Named { lag } = self.inputs {
-            within("lag", lag.into(), LAGS)?;
+            check_within("lag", lag.into(), LAGS)?;
         }
         if let Some(adaptation) = self.adaptation {
-            within("initial design", adaptation.design.into(), 1..=LAGS.end() + 1)?;
+            check_within("initial design", adaptation.design.into(), 1..=LAGS.end() + 1)?;
         }
         self.check_policy(epochs)?;
         if self.known.iter().any(|known| known.values.len() != objectives) {
@@ -174,31 +175,31 @@ impl Search {
         match self.policy {
             PolicyKind::None => {}
             PolicyKind::Median { grace_epochs, min_trials } => {
-                within("grace_epochs", grace_epochs.into(), 1..=budget)?;
-                within("min_trials", min_trials.into(), MIN_TRIALS)?;
+                check_within("grace_epochs", grace_epochs.into(), 1..=budget)?;
+                check_within("min_trials", min_trials.into(), MIN_TRIALS)?;
             }
             PolicyKind::Halving { min_epochs, eta, cohort } => {
-                within("min_epochs", min_epochs.into(), 1..=budget)?;
-                within("eta", eta.into(), ETA)?;
-                within("cohort", cohort.into(), COHORT)?;
+                check_within("min_epochs", min_epochs.into(), 1..=budget)?;
+                check_within("eta", eta.into(), ETA)?;
+                check_within("cohort", cohort.into(), COHORT)?;
             }
             PolicyKind::Asha { min_epochs, eta } => {
-                within("min_epochs", min_epochs.into(), 1..=budget)?;
-                within("eta", eta.into(), ETA)?;
+                check_within("min_epochs", min_epochs.into(), 1..=budget)?;
+                check_within("eta", eta.into(), ETA)?;
             }
             PolicyKind::Hyperband { min_epochs, eta, epochs } => {
-                within("min_epochs", min_epochs.into(), 1..=budget)?;
-                within("eta", eta.into(), ETA)?;
-                within("epochs", epochs.into(), EPOCHS)?;
+                check_within("min_epochs", min_epochs.into(), 1..=budget)?;
+                check_within("eta", eta.into(), ETA)?;
+                check_within("epochs", epochs.into(), EPOCHS)?;
                 let cohort = Halving::hyperband(min_epochs, eta, epochs).cohort_max();
-                within("trials of a cohort", cohort.into(), COHORT)?;
+                check_within("trials of a cohort", cohort.into(), COHORT)?;
             }
             PolicyKind::Population { size, interval, explore: _ } => {
                 if self.sampler.learns() || self.sampler == SamplerKind::Grid {
                     return Err(SpecError::Population);
                 }
-                within("size", size.into(), POPULATION)?;
-                within("interval", interval.into(), 1..=budget)?;
+                check_within("size", size.into(), POPULATION)?;
+                check_within("interval", interval.into(), 1..=budget)?;
             }
         }
         Ok(())
@@ -211,7 +212,7 @@ fn check_space(space: &Space, sampler: SamplerKind) -> Result<(), SpecError> {
         let checked = if grid { domain.check_for_grid() } else { domain.check() };
         checked.map_err(|error| SpecError::Domain { name: name.clone(), error })?;
     }
-    if let Some(name) = space.circle() {
+    if let Some(name) = space.find_invalid_condition() {
         return Err(SpecError::Condition { name: name.to_owned() });
     }
     let found = space.len() as u64;
@@ -227,7 +228,11 @@ fn check_space(space: &Space, sampler: SamplerKind) -> Result<(), SpecError> {
     if found > expected { Err(SpecError::Space { what, found, expected }) } else { Ok(()) }
 }
 
-fn within(what: &'static str, found: u64, expected: RangeInclusive<u32>) -> Result<(), SpecError> {
+fn check_within(
+    what: &'static str,
+    found: u64,
+    expected: RangeInclusive<u32>,
+) -> Result<(), SpecError> {
     if u32::try_from(found).is_ok_and(|found| expected.contains(&found)) {
         return Ok(());
     }
@@ -240,55 +245,55 @@ mod tests {
     use crate::space::{Domain, Scale};
     use crate::testing::creation;
 
-    fn refused(change: impl FnOnce(&mut Creation)) -> String {
+    fn rejection(change: impl FnOnce(&mut Creation)) -> String {
         let mut creation = creation(4, 2, 3);
         assert_eq!(creation.check(), Ok(()));
         change(&mut creation);
         creation.check().unwrap_err().to_string()
     }
 
-    fn searched(domain: Domain, sampler: SamplerKind) -> String {
-        refused(|creation| {
+    fn domain_rejection(domain: Domain, sampler: SamplerKind) -> String {
+        rejection(|creation| {
             creation.spec.search.sampler = sampler;
             creation.spec.search.space.domains.insert("rate".to_owned(), domain);
         })
     }
 
     #[test]
-    fn a_study_without_partitions_trials_epochs_or_a_name_is_refused() {
-        let no_partitions = refused(|creation| creation.manifest.partitions.clear());
+    fn a_study_without_partitions_trials_epochs_or_a_name_is_rejected() {
+        let no_partitions = rejection(|creation| creation.manifest.partitions.clear());
         assert_eq!(no_partitions, "partitions = 0: expected 1 to 65536");
         assert_eq!(
-            refused(|creation| creation.spec.budget.epochs = 0),
+            rejection(|creation| creation.spec.budget.epochs = 0),
             "epochs = 0: expected 1 to 1000000"
         );
         assert_eq!(
-            refused(|creation| creation.spec.budget.epochs = u32::MAX),
+            rejection(|creation| creation.spec.budget.epochs = u32::MAX),
             "epochs = 4294967295: expected 1 to 1000000"
         );
-        let no_trials = refused(|creation| creation.spec.budget.trials = None);
+        let no_trials = rejection(|creation| creation.spec.budget.trials = None);
         assert!(no_trials.starts_with("the number of trials is missing"), "{no_trials}");
         for name in ["", "a/b", "../x", "a b", "a\nb", "é", &"x".repeat(65)] {
-            let error = refused(|creation| creation.spec.name = name.to_owned());
+            let error = rejection(|creation| creation.spec.name = name.to_owned());
             assert!(error.starts_with("the name "), "{error}");
         }
     }
 
     #[test]
-    fn a_domain_that_has_no_value_or_too_many_is_refused() {
-        let empty = searched(Domain::Choice(vec![]), SamplerKind::Random);
+    fn an_empty_or_oversized_domain_is_rejected() {
+        let empty = domain_rejection(Domain::Choice(vec![]), SamplerKind::Random);
         assert_eq!(empty, "parameter \"rate\" has no values, expected at least one");
         let float = |low, high, points| Domain::Float { low, high, scale: Scale::Linear, points };
         for (low, high) in [(f64::NAN, 1.0), (2.0, 1.0), (0.0, f64::INFINITY)] {
-            searched(float(low, high, None), SamplerKind::Random);
+            domain_rejection(float(low, high, None), SamplerKind::Random);
         }
-        let cut = searched(float(0.0, 1.0, Some(u32::MAX)), SamplerKind::Grid);
+        let cut = domain_rejection(float(0.0, 1.0, Some(u32::MAX)), SamplerKind::Grid);
         assert_eq!(cut, "parameter \"rate\" has 4294967295 values, expected at most 65536");
-        searched(float(0.0, 1.0, None), SamplerKind::Grid);
+        domain_rejection(float(0.0, 1.0, None), SamplerKind::Grid);
         let all = Domain::Int { low: i64::MIN, high: i64::MAX, scale: Scale::Linear, points: None };
-        let endless = searched(all, SamplerKind::Grid);
+        let endless = domain_rejection(all, SamplerKind::Grid);
         assert!(endless.ends_with("values, expected at most 65536"), "{endless}");
-        let wide = refused(|creation| {
+        let wide = rejection(|creation| {
             creation.spec.search.sampler = SamplerKind::Grid;
             for name in ["a", "b", "c"] {
                 let domain = Domain::Int { low: 1, high: 2000, scale: Scale::Linear, points: None };
@@ -299,14 +304,14 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_could_not_decide_is_refused() {
-        let with = |policy| refused(|creation| creation.spec.search.policy = policy);
+    fn invalid_policy_settings_are_rejected() {
+        let with = |policy| rejection(|creation| creation.spec.search.policy = policy);
         assert_eq!(with(PolicyKind::Asha { min_epochs: 1, eta: 0 }), "eta = 0: expected 2 to 16");
         assert_eq!(
             with(PolicyKind::Median { grace_epochs: 3, min_trials: 1 }),
             "grace_epochs = 3: expected 1 to 2"
         );
-        let many = refused(|creation| creation.spec.search.concurrency = Some(0));
+        let many = rejection(|creation| creation.spec.search.concurrency = Some(0));
         assert_eq!(many, "concurrency = 0: expected 1 to 65536");
     }
 }

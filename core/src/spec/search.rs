@@ -106,11 +106,11 @@ impl SamplerKind {
     /// GP for up to 200 trials and 20 unconditional parameters, if no policy prunes at rungs; else
     /// TPE.
     pub fn fit_for(space: &Space, policy: PolicyKind, trials: u32) -> Self {
-        let all = space.domains.values().try_fold(1u64, |product, domain| {
+        let grid_size = space.domains.values().try_fold(1u64, |product, domain| {
             let values = domain.values_len().filter(|len| Some(*len) == domain.grid_len());
             Some(product.saturating_mul(values?))
         });
-        let compares_early = matches!(
+        let prunes_at_rungs = matches!(
             policy,
             PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. } | PolicyKind::Asha { .. }
         );
@@ -118,10 +118,10 @@ impl SamplerKind {
             SamplerKind::Random
         } else if matches!(policy, PolicyKind::Population { .. }) {
             if space.len() <= MAX_DIMENSIONS { SamplerKind::Sobol } else { SamplerKind::Random }
-        } else if all.is_some_and(|all| all <= trials.into()) {
+        } else if grid_size.is_some_and(|all| all <= trials.into()) {
             SamplerKind::Grid
         } else if trials <= GP_TRIALS_MAX
-            && !compares_early
+            && !prunes_at_rungs
             && space.len() <= GP_PARAMETERS_MAX
             && space.conditions.is_empty()
         {

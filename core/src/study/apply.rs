@@ -2,12 +2,12 @@
 
 use super::standings::Standings;
 use super::{LOSSES_MAX, Loss, Phase, Study};
-use crate::ids::{Digest, Epoch, Moment, NodeId, Term, TrialId};
+use crate::ids::{Digest, Epoch, NodeId, Term, Timestamp, TrialId};
 use crate::policy::Population;
-use crate::record::{Commit, Conclusion, Decision, Entry, Record};
+use crate::record::{Commit, Conclusion, Decision, JournalEntry, Record};
 use crate::spec::Budget;
 use crate::trial::{Definition, Trial};
-use crate::unit::{Failure, Step};
+use crate::unit::{Failure, UnitStep};
 use crate::value::Config;
 use thiserror::Error;
 
@@ -54,15 +54,15 @@ impl Study {
     ///
     /// # Errors
     /// A record that contradicts those before it; the study is then unchanged.
-    pub fn apply(&mut self, entry: &Entry) -> Result<(), Contradiction> {
-        let outlives = matches!(
+    pub fn apply(&mut self, entry: &JournalEntry) -> Result<(), Contradiction> {
+        let is_allowed_after_end = matches!(
             entry.record,
             Record::TermBegan { .. }
                 | Record::BudgetChanged { .. }
                 | Record::ConfigEnqueued { .. }
                 | Record::TrialRetried { .. }
         );
-        if matches!(self.phase, Phase::Ended(_)) && !outlives {
+        if matches!(self.phase, Phase::Ended(_)) && !is_allowed_after_end {
             return Err(Contradiction::Ended);
         }
         self.apply_record(&entry.record)?;
@@ -74,7 +74,7 @@ impl Study {
         Ok(())
     }
 
-    fn note_loss(&mut self, at: Moment, node: NodeId, trial: TrialId) {
+    fn note_loss(&mut self, at: Timestamp, node: NodeId, trial: TrialId) {
         // `failures` already includes this loss.
         let suspect = self.trial(trial).is_some_and(|trial| trial.failures() > 2);
         if self.losses.len() >= LOSSES_MAX {
@@ -86,7 +86,7 @@ impl Study {
     fn apply_record(&mut self, record: &Record) -> Result<(), Contradiction> {
         match record {
             Record::StudyCreated(_) => return Err(Contradiction::Creation),
-            Record::TermBegan { term, numerics } => self.begin_term(*term, *numerics)?,
+            Record::TermBegan { term, numerics } => self.start_term(*term, *numerics)?,
             Record::TrialProposed { trial, config, from } => {
                 self.propose(*trial, config, *from)?;
             }
@@ -103,9 +103,9 @@ impl Study {
                 self.decide(*trial, *epoch, *decision)?
             }
             Record::UnitFailed { unit, fence, slot, failure, others, annotations } => {
-                let trial = self.live(unit.trial, record)?;
+                let trial = self.active_trial_mut(unit.trial, record)?;
                 trial.fail(*unit, *fence, failure, *others);
-                if failure.may_be_the_nodes() {
+                if failure.may_be_node_fault() {
                     trial.fail_on(*unit, slot.node);
                     self.health.failed(slot.node, *unit, failure);
                 }
@@ -115,7 +115,7 @@ impl Study {
                 self.roll_back(*trial, *epoch, *visited, record)?;
             }
             Record::TrialEnded { trial, end } => {
-                self.live(*trial, record)?.finish(end.clone());
+                self.active_trial_mut(*trial, record)?.finish(end.clone());
                 self.rank_ended(*trial);
                 self.health.trial_ended(*trial);
                 self.fails_always = self.has_only_one_error();
@@ -149,18 +149,22 @@ impl Study {
             None => Trial::new(id, config.clone()),
             Some((donor, epoch)) => {
                 let pinned = self.trial(donor).map(|donor| donor.pinned.iter());
-                let state = pinned.into_iter().flatten().find(|it| it.epoch == epoch).copied();
+                let state = pinned
+                    .into_iter()
+                    .flatten()
+                    .find(|checkpoint| checkpoint.epoch == epoch)
+                    .copied();
                 let state = state.ok_or_else(|| Contradiction::Progress {
                     what: format!("{id} after {epoch} of {donor}"),
                     why: "that checkpoint is not pinned for cloning".to_owned(),
                 })?;
-                Trial::after(id, config.clone(), donor, state)
+                Trial::from_donor(id, config.clone(), donor, state)
             }
         };
         if self.creation.spec.dynamic().is_some() {
             let mut proposed = config.clone();
             proposed.retain(|name, _| {
-                self.creation.spec.models.0.iter().all(|it| !it.contains_key(name))
+                self.creation.spec.models.0.iter().all(|fixed| !fixed.contains_key(name))
             });
             trial.definition = Some(
                 Definition::new(proposed, self.enqueued.front().cloned().unwrap_or_default())
@@ -189,23 +193,24 @@ impl Study {
         let search = &self.creation.spec.search;
         let trials = self.trials.len();
         if trials > 0 && search.known.len() + trials > search.design() {
-            self.rested_on = self.rests_on(trials as u32 - 1);
+            self.visible_trials_min = self.visible_trials(trials as u32 - 1);
         }
         self.creation.spec.budget = budget;
         let population = Population::of(&self.creation.spec);
         for trial in &mut self.trials {
             let is_pinned = population.is_some_and(|population| population.pins(trial.epoch));
-            if trial.go_on(budget.epochs) && trial.undecided && is_pinned {
+            if trial.extend(budget.epochs) && trial.undecided && is_pinned {
                 trial.pin();
             }
         }
-        let left = self.active().next().is_some() || (self.trials.len() as u64) < self.trials_max();
-        if matches!(self.phase, Phase::Ended(_)) && left {
+        let has_work_left =
+            self.active().next().is_some() || (self.trials.len() as u64) < self.trials_max();
+        if matches!(self.phase, Phase::Ended(_)) && has_work_left {
             (self.phase, self.fails_always) = (Phase::Running, false);
         }
     }
 
-    fn begin_term(&mut self, term: Term, numerics: Digest) -> Result<(), Contradiction> {
+    fn start_term(&mut self, term: Term, numerics: Digest) -> Result<(), Contradiction> {
         if term <= self.term {
             return Err(Contradiction::Term { current: self.term, found: term });
         }
@@ -223,7 +228,7 @@ impl Study {
         let loss_breaks_ties = !self.began_in_format_1();
         let id = commit.unit.trial;
         let trial = self.trials.get_mut(id.0 as usize).ok_or(Contradiction::UnknownTrial(id))?;
-        if let Some(why) = trial.objection(&commit.unit, partitions) {
+        if let Some(why) = trial.rejection_reason(&commit.unit, partitions) {
             return Err(Contradiction::Progress {
                 what: format!("commit of {}", commit.unit),
                 why,
@@ -232,12 +237,13 @@ impl Study {
         let spec = &self.creation.spec;
         let objective = &spec.objective;
         trial.commit(commit, spec, loss_breaks_ties);
-        let pins = || Population::of(spec).is_some_and(|it| it.pins(commit.unit.epoch));
-        if commit.unit.step == Step::Validate && pins() {
+        let pins =
+            || Population::of(spec).is_some_and(|population| population.pins(commit.unit.epoch));
+        if commit.unit.step == UnitStep::Validate && pins() {
             trial.pin();
         }
         let epoch = commit.unit.epoch;
-        if commit.unit.step == Step::Validate
+        if commit.unit.step == UnitStep::Validate
             && let Some(standing) = trial.standing_at(epoch)
         {
             let epochs = self.standings.len().max(epoch.0 as usize);
@@ -250,7 +256,7 @@ impl Study {
         self.commits += 1;
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
         self.note_program_output(commit);
-        self.consider(id);
+        self.update_best(id);
         Ok(())
     }
 
@@ -279,7 +285,7 @@ impl Study {
         record: &Record,
     ) -> Result<(), Contradiction> {
         let partitions = self.partitions();
-        let trial = self.live(id, record)?;
+        let trial = self.active_trial_mut(id, record)?;
         if !trial.can_roll_back(epoch, visited, partitions) {
             return Err(Contradiction::Progress {
                 what: format!("roll-back of {id} to {epoch} after {visited} partitions"),
@@ -293,7 +299,11 @@ impl Study {
         Ok(())
     }
 
-    fn live(&mut self, id: TrialId, record: &Record) -> Result<&mut Trial, Contradiction> {
+    fn active_trial_mut(
+        &mut self,
+        id: TrialId,
+        record: &Record,
+    ) -> Result<&mut Trial, Contradiction> {
         let trial = self.trials.get_mut(id.0 as usize).ok_or(Contradiction::UnknownTrial(id))?;
         if trial.end.is_some() {
             let what = format!("{record:?}");
@@ -303,9 +313,10 @@ impl Study {
     }
 
     /// Adds the time since the last record, unless an interruption or a pause lies between.
-    fn advance_clock(&mut self, entry: &Entry) {
-        let fresh = matches!(entry.record, Record::TermBegan { .. } | Record::StudyResumed);
-        if let Some(last) = self.clock.filter(|_| !fresh) {
+    fn advance_clock(&mut self, entry: &JournalEntry) {
+        let restarts_clock =
+            matches!(entry.record, Record::TermBegan { .. } | Record::StudyResumed);
+        if let Some(last) = self.clock.filter(|_| !restarts_clock) {
             let elapsed = entry.at.millis_since(last);
             self.active_millis = self.active_millis.saturating_add(elapsed);
         }

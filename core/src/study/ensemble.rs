@@ -18,16 +18,16 @@ impl Study {
         let mut turns = BTreeMap::new();
         let mut members: Vec<(u32, TrialId, Best)> = Vec::new();
         for trial in [&winner].into_iter().chain(others).filter_map(|id| self.trial(*id)) {
-            if let Some(own) =
-                trial.best.filter(|it| it.loss <= LOSS_RATIO_MAX * best.loss || trial.id == winner)
-            {
+            if let Some(own) = trial.best.filter(|own_best| {
+                own_best.loss <= LOSS_RATIO_MAX * best.loss || trial.id == winner
+            }) {
                 let turn = turns.entry(family_of(&trial.config)).or_insert(0);
                 members.push((*turn, trial.id, own));
                 *turn += 1;
             }
         }
         members.sort_by_key(|member| member.0);
-        let most = self.creation.spec.average.unwrap_or(1) as usize;
-        members.into_iter().take(most).map(|(_, id, best)| (id, best)).collect()
+        let size_max = self.creation.spec.average.unwrap_or(1) as usize;
+        members.into_iter().take(size_max).map(|(_, id, best)| (id, best)).collect()
     }
 }

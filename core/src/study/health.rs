@@ -2,7 +2,7 @@
 //! and reader reaches the same verdict.
 
 use crate::ids::{Epoch, NodeId, TrialId};
-use crate::unit::{Failure, Step, Unit};
+use crate::unit::{Failure, Unit, UnitStep};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node that has worked before is quarantined after this many confirmed errors: one may be flaky.
@@ -46,7 +46,8 @@ impl Health {
         let errors = self.errors.get(&node).into_iter().flatten();
         let is_alone =
             |error: &&NodeError| !self.has_done(node, error.unit) && self.any_has_done(error.unit);
-        let trials: BTreeSet<TrialId> = errors.filter(is_alone).map(|it| it.unit.trial).collect();
+        let trials: BTreeSet<TrialId> =
+            errors.filter(is_alone).map(|error| error.unit.trial).collect();
         self.is_broken(node) || trials.len() >= UNCONFIRMED_MIN
     }
 
@@ -65,11 +66,11 @@ impl Health {
 
     /// Whether the node has finished a step of this kind, in this epoch or a later one.
     pub(crate) fn has_done(&self, node: NodeId, unit: Unit) -> bool {
-        self.workers(unit.step).get(&node).is_some_and(|epoch| *epoch >= unit.epoch)
+        self.latest_epochs(unit.step).get(&node).is_some_and(|epoch| *epoch >= unit.epoch)
     }
 
     fn any_has_done(&self, unit: Unit) -> bool {
-        self.workers(unit.step).values().any(|epoch| *epoch >= unit.epoch)
+        self.latest_epochs(unit.step).values().any(|epoch| *epoch >= unit.epoch)
     }
 
     /// Whether all these nodes have had errors in the unit's epoch, and no node has got past it.
@@ -86,8 +87,8 @@ impl Health {
         !self.validated.is_empty()
     }
 
-    fn workers(&self, step: Step) -> &BTreeMap<NodeId, Epoch> {
-        if step == Step::Validate { &self.validated } else { &self.trained }
+    fn latest_epochs(&self, step: UnitStep) -> &BTreeMap<NodeId, Epoch> {
+        if step == UnitStep::Validate { &self.validated } else { &self.trained }
     }
 
     pub(super) fn failed(&mut self, node: NodeId, unit: Unit, failure: &Failure) {
@@ -103,15 +104,15 @@ impl Health {
     /// `node` has finished `unit`. A program that keeps its slot may fail only late, so only an epoch
     /// at least as late as an error clears it.
     pub(super) fn succeeded(&mut self, node: NodeId, unit: Unit, keeps_slots: bool) {
-        let validates = unit.step == Step::Validate;
-        let workers = if validates { &mut self.validated } else { &mut self.trained };
-        let latest = workers.entry(node).or_insert(unit.epoch);
+        let validates = unit.step == UnitStep::Validate;
+        let latest_epochs = if validates { &mut self.validated } else { &mut self.trained };
+        let latest = latest_epochs.entry(node).or_insert(unit.epoch);
         *latest = unit.epoch.max(*latest);
         let reached = if keeps_slots { unit.epoch } else { Epoch(u32::MAX) };
-        self.retain(|at, error| {
-            error.confirmed |= at != node && error.unit == unit;
-            let is_alike = (error.unit.step == Step::Validate) == validates;
-            !(at == node && is_alike && error.unit.epoch <= reached)
+        self.retain(|error_node, error| {
+            error.confirmed |= error_node != node && error.unit == unit;
+            let is_alike = (error.unit.step == UnitStep::Validate) == validates;
+            !(error_node == node && is_alike && error.unit.epoch <= reached)
         });
     }
 

@@ -4,7 +4,7 @@
 use super::{Contradiction, Phase, Study};
 use crate::ids::{Digest, Epoch, TrialId};
 use crate::program::Annotations;
-use crate::record::{Commit, Conclusion, End};
+use crate::record::{Commit, Conclusion, TrialEnd};
 use crate::trial::{Best, Trial};
 use crate::unit::{Failure, Unit};
 use std::cmp::{Ordering, Reverse};
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const WARNINGS_MAX: usize = 16;
 
 /// A study gives up after this many trials that all fail with the same error.
-const ALIKE_MIN: usize = 8;
+const SAME_ERROR_MIN: usize = 8;
 
 impl Study {
     /// Whether its code seems to fail for every configuration, so that it proposes no more trials.
@@ -38,13 +38,15 @@ impl Study {
         let [(_, failed)] = &self.failures()[..] else { return false };
         let new = failed.iter().filter(|id| id.0 as usize >= self.ended_with);
         let new: Vec<&Trial> = new.filter_map(|id| self.trial(*id)).collect();
-        let is_error =
-            |trial: &&Trial| matches!(&trial.end, Some(End::Failed(it)) if it.may_be_the_nodes());
-        let varies =
-            |name: &String| new.iter().any(|it| it.config.get(name) != new[0].config.get(name));
+        let is_error = |trial: &&Trial| matches!(&trial.end, Some(TrialEnd::Failed(failure)) if failure.may_be_node_fault());
+        let varies = |name: &String| {
+            new.iter().any(|trial| trial.config.get(name) != new[0].config.get(name))
+        };
         let domains = self.creation.spec.search.space.domains.iter();
         let mut searched = domains.filter(|(_, domain)| domain.values_len() != Some(1));
-        new.len() >= ALIKE_MIN && new.iter().all(is_error) && searched.all(|(name, _)| varies(name))
+        new.len() >= SAME_ERROR_MIN
+            && new.iter().all(is_error)
+            && searched.all(|(name, _)| varies(name))
     }
 
     /// The failed trials, grouped by error, most frequent first. Errors that differ only in numbers
@@ -52,9 +54,12 @@ impl Study {
     pub fn failures(&self) -> Vec<(String, Vec<TrialId>)> {
         let mut groups: BTreeMap<String, (String, Vec<TrialId>)> = BTreeMap::new();
         for trial in &self.trials {
-            let Some(End::Failed(failure)) = &trial.end else { continue };
+            let Some(TrialEnd::Failed(failure)) = &trial.end else { continue };
             let error = failure.to_string();
-            let kind = error.replace(|it: char| it.is_ascii_digit() || "-.".contains(it), "");
+            let kind = error.replace(
+                |character: char| character.is_ascii_digit() || "-.".contains(character),
+                "",
+            );
             groups.entry(kind).or_insert((error, Vec::new())).1.push(trial.id);
         }
         let mut groups: Vec<_> = groups.into_values().collect();
@@ -64,7 +69,11 @@ impl Study {
 
     /// The best and the last checkpoints of the ended trials among [`crate::spec::Spec::keep`].
     pub fn top_states(&self) -> impl Iterator<Item = Digest> {
-        self.top.iter().filter_map(|id| self.trial(*id)).flat_map(Trial::lasting).map(|it| it.state)
+        self.top
+            .iter()
+            .filter_map(|id| self.trial(*id))
+            .flat_map(Trial::lasting)
+            .map(|checkpoint| checkpoint.state)
     }
 
     fn ranked(&self, id: TrialId) -> Option<(TrialId, Best)> {
@@ -76,11 +85,11 @@ impl Study {
     }
 
     /// Keeps `best` up to date after one trial's value has changed.
-    pub(super) fn consider(&mut self, id: TrialId) {
+    pub(super) fn update_best(&mut self, id: TrialId) {
         let new = self.ranked(id);
         if new.is_some_and(|new| self.best.is_none_or(|old| self.compare(&new, &old).is_le())) {
             self.best = new;
-        } else if self.best.is_some_and(|(leader, _)| leader == id) {
+        } else if self.best.is_some_and(|(best_id, _)| best_id == id) {
             let all = self.trials.iter().filter_map(|trial| self.ranked(trial.id));
             self.best = all.min_by(|a, b| self.compare(a, b));
         }
@@ -89,30 +98,33 @@ impl Study {
     pub(super) fn rank_ended(&mut self, id: TrialId) {
         let trial = &mut self.trials[id.0 as usize];
         match trial.end {
-            Some(End::Completed) => trial.rank_completed(&self.creation.spec),
-            Some(End::Failed(Failure::Misread(_))) => {
-                self.is_misread |= self.trials.iter().all(|it| it.end != Some(End::Completed));
+            Some(TrialEnd::Completed) => trial.rank_completed(&self.creation.spec),
+            Some(TrialEnd::Failed(Failure::Misread(_))) => {
+                self.is_misread |=
+                    self.trials.iter().all(|trial| trial.end != Some(TrialEnd::Completed));
                 self.remove_standings(id, Epoch(1));
                 self.trials[id.0 as usize].discard_results();
             }
             _ => {}
         }
         let trial = &self.trials[id.0 as usize];
-        let definition = trial.definition.iter().filter(|_| trial.end == Some(End::Completed));
+        let definition = trial.definition.iter().filter(|_| trial.end == Some(TrialEnd::Completed));
         let ignored: Vec<String> = definition
-            .flat_map(|it| it.ignored())
+            .flat_map(|definition| definition.ignored())
             .map(|(name, value)| format!("{name} = {value}"))
             .collect();
         if !ignored.is_empty() {
             let why = "not used: the function asked for other values, or not for this name";
             self.warn(&format!("enqueued {} was {why}", ignored.join(", ")), id);
         }
-        self.consider(id);
+        self.update_best(id);
         let Some(keep) = self.creation.spec.keep else { return };
         // A retry or a larger budget may have reopened some.
-        let others =
-            self.top.iter().filter(|it| **it != id && self.trials[it.0 as usize].end.is_some());
-        let mut top: Vec<_> = others.chain([&id]).filter_map(|it| self.ranked(*it)).collect();
+        let others = self
+            .top
+            .iter()
+            .filter(|other| **other != id && self.trials[other.0 as usize].end.is_some());
+        let mut top: Vec<_> = others.chain([&id]).filter_map(|other| self.ranked(*other)).collect();
         top.sort_by(|a, b| self.compare(a, b));
         for (dropped, _) in top.split_off(top.len().min(keep as usize)) {
             self.trials[dropped.0 as usize].kept_best = None;
@@ -136,7 +148,7 @@ impl Study {
             self.remove_standings(id, Epoch(1));
         }
         self.trials[id.0 as usize].retry();
-        self.consider(id);
+        self.update_best(id);
         if matches!(self.phase, Phase::Ended(_)) {
             (self.phase, self.fails_always) = (Phase::Running, false);
         }

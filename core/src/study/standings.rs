@@ -23,21 +23,25 @@ pub struct Standings {
 
 impl Standings {
     /// Adds a trial's result.
-    pub(super) fn add(&mut self, of: Standing, direction: Direction) {
-        for (values, value) in [(&mut self.objectives, of.objective), (&mut self.means, of.mean)] {
-            values.insert(place_of(value, values, direction), value);
+    pub(super) fn add(&mut self, standing: Standing, direction: Direction) {
+        for (values, value) in
+            [(&mut self.objectives, standing.objective), (&mut self.means, standing.mean)]
+        {
+            values.insert(sorted_index(value, values, direction), value);
         }
     }
 
     /// Removes the result of a trial that is rolled back.
-    pub(super) fn remove(&mut self, of: Standing, direction: Direction) {
-        for (values, value) in [(&mut self.objectives, of.objective), (&mut self.means, of.mean)] {
-            values.remove(place_of(value, values, direction));
+    pub(super) fn remove(&mut self, standing: Standing, direction: Direction) {
+        for (values, value) in
+            [(&mut self.objectives, standing.objective), (&mut self.means, standing.mean)]
+        {
+            values.remove(sorted_index(value, values, direction));
         }
     }
 }
 
 /// The first index at which `value` is, or would be inserted, in the sorted `values`.
-pub(crate) fn place_of(value: f64, values: &[f64], direction: Direction) -> usize {
+pub(crate) fn sorted_index(value: f64, values: &[f64], direction: Direction) -> usize {
     values.partition_point(|other| direction.compare(*other, value).is_lt())
 }

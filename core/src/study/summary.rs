@@ -13,19 +13,18 @@ const CURVE_POINTS: usize = 40;
 impl Study {
     /// The study's progress in units: done, and expected in total. Trials that ended early count as
     /// fully done.
-    pub fn extent(&self) -> (f64, f64) {
+    pub fn progress_units(&self) -> (f64, f64) {
         let units = f64::from(self.partitions()) + 1.0;
         let ended = self.trials.iter().filter(|trial| trial.end.is_some());
         let longest = || ended.map(|trial| trial.last_epoch().0).max().unwrap_or(0).max(1);
-        let whole = units * f64::from(self.creation.spec.epochs().unwrap_or_else(longest));
+        let trial_units = units * f64::from(self.creation.spec.epochs().unwrap_or_else(longest));
         let done = self.trials.iter().map(|trial| match trial.end {
-            Some(_) => whole,
-            None => {
-                (f64::from(trial.epoch.0 - 1) * units + trial.visited.len() as f64).min(whole - 1.0)
-            }
+            Some(_) => trial_units,
+            None => (f64::from(trial.epoch.0 - 1) * units + trial.visited.len() as f64)
+                .min(trial_units - 1.0),
         });
         let trials = self.trials_max().max(self.trials.len() as u64);
-        (done.sum(), whole * trials as f64)
+        (done.sum(), trial_units * trials as f64)
     }
 
     /// The best-so-far curve: pairs of a trial count and the best objective among those first
@@ -34,8 +33,9 @@ impl Study {
         let direction = self.creation.spec.objective.direction;
         let mut best: Option<Best> = None;
         let after = self.trials.iter().filter_map(|trial| {
-            let better =
-                trial.best.filter(|it| best.is_none_or(|b| it.compare(&b, direction).is_lt()));
+            let better = trial
+                .best
+                .filter(|candidate| best.is_none_or(|b| candidate.compare(&b, direction).is_lt()));
             best = better.or(best);
             best.map(|best| (trial.id.0 + 1, best.value))
         });
@@ -51,13 +51,18 @@ impl Study {
         let costs = |trial: &&Trial| {
             let values = self.values(trial)?;
             let objectives = self.creation.spec.objectives();
-            Some(objectives.zip(values).map(|(it, value)| it.direction.cost(value)).collect())
+            Some(
+                objectives
+                    .zip(values)
+                    .map(|(objective, value)| objective.direction.cost(value))
+                    .collect(),
+            )
         };
         let (trials, costs): (Vec<&Trial>, Vec<Vec<f64>>) =
             self.ranking().into_iter().filter_map(|trial| Some((trial, costs(&trial)?))).unzip();
         let mut front = fronts(&costs, &vec![0.0; costs.len()], 1).into_iter().next();
-        for places in front.iter_mut() {
-            places.sort_unstable();
+        for indices in front.iter_mut() {
+            indices.sort_unstable();
         }
         front.into_iter().flatten().map(|at| trials[at]).collect()
     }
@@ -100,8 +105,8 @@ mod tests {
         let rows = Objective { metric: "rows".to_owned(), direction: Direction::Maximize };
         creation.spec.others = vec![rows];
         let records = results.iter().zip(0..).flat_map(|((loss, rows), trial)| {
-            let mut begun = proposed(trial);
-            if let Record::TrialProposed { config, .. } = &mut begun {
+            let mut proposal = proposed(trial);
+            if let Record::TrialProposed { config, .. } = &mut proposal {
                 config.insert("a".to_owned(), loss.clamp(0.0, 1.0).into());
                 config.insert("b".to_owned(), (f64::from(trial * 7 % 10) / 10.0).into());
             }
@@ -109,13 +114,13 @@ mod tests {
             if let Record::UnitCommitted(commit) = &mut result {
                 commit.output.metrics.insert("rows".to_owned(), *rows);
             }
-            [begun, committed(train(trial, 1, 0), state(trial, 1, 1), *loss), result]
+            [proposal, committed(train(trial, 1, 0), state(trial, 1, 1), *loss), result]
         });
         study(creation, records.collect())
     }
 
     #[test]
-    fn the_front_has_the_trials_that_no_other_one_beats() {
+    fn the_front_has_the_non_dominated_trials() {
         let study = measured(&[(3.0, 9.0), (1.0, 5.0), (2.0, 5.0), (2.0, 7.0), (4.0, 1.0)]);
         let front: Vec<u32> = study.front().iter().map(|trial| trial.id.0).collect();
         assert_eq!(front, [1, 3, 0], "the best in the first objective first");
@@ -123,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_to_the_best_result_keeps_its_ends_however_few_points_it_has() {
+    fn the_best_so_far_curve_keeps_its_endpoints_when_downsampled() {
         let study = measured(&[(3.0, 1.0), (4.0, 1.0), (2.0, 1.0), (2.5, 1.0), (1.0, 1.0)]);
         assert_eq!(study.best_so_far(), [(1, 3.0), (2, 3.0), (3, 2.0), (4, 2.0), (5, 1.0)]);
         let many: Vec<(f64, f64)> = (0..1000).map(|at| (f64::from(1000 - at), 1.0)).collect();
@@ -133,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parameter_that_the_results_follow_matters() {
+    fn the_parameter_that_determines_the_results_is_important() {
         let results: Vec<(f64, f64)> = (0..40).map(|at| (f64::from(at) / 40.0, 1.0)).collect();
         let study = measured(&results);
         let importance = study.importance().unwrap();

@@ -8,7 +8,7 @@ use crate::unit::Failure;
 use proptest::prelude::*;
 
 /// The error for `record` after `records`. Asserts that the study is unchanged.
-fn refusal(records: Vec<Record>, record: Record) -> Contradiction {
+fn rejection(records: Vec<Record>, record: Record) -> Contradiction {
     let mut study = study(creation(3, 3, 2), records);
     let before = study.clone();
     let contradiction = study.apply(&at(999, record)).unwrap_err();
@@ -16,7 +16,7 @@ fn refusal(records: Vec<Record>, record: Record) -> Contradiction {
     contradiction
 }
 
-fn why(contradiction: Contradiction) -> String {
+fn reason(contradiction: Contradiction) -> String {
     match contradiction {
         Contradiction::Progress { why, .. } => why,
         other => other.to_string(),
@@ -33,7 +33,7 @@ fn failed(trial: u32) -> Record {
 }
 
 #[test]
-fn a_journal_begins_with_the_creation_and_has_no_other() {
+fn a_journal_has_exactly_one_creation_at_its_start() {
     assert_eq!(Study::replay(&[]), Err((0, Contradiction::Creation)));
     assert_eq!(Study::replay(&[at(0, proposed(0))]), Err((0, Contradiction::Creation)));
     let created = Record::StudyCreated(Box::new(creation(1, 1, 1)));
@@ -42,11 +42,11 @@ fn a_journal_begins_with_the_creation_and_has_no_other() {
 }
 
 #[test]
-fn terms_rise() {
+fn terms_increase() {
     for found in [2, 3] {
         let current = Term(3);
         let found = Term(found);
-        let contradiction = refusal(vec![term_began(3)], term_began(found.0));
+        let contradiction = rejection(vec![term_began(3)], term_began(found.0));
         assert_eq!(contradiction, Contradiction::Term { current, found });
     }
 }
@@ -56,52 +56,52 @@ fn trials_are_numbered_without_gaps() {
     for number in [0, 2] {
         let expected = TrialId(1);
         let found = TrialId(number);
-        let contradiction = refusal(vec![proposed(0)], proposed(number));
+        let contradiction = rejection(vec![proposed(0)], proposed(number));
         assert_eq!(contradiction, Contradiction::Numbering { expected, found });
     }
 }
 
 #[test]
-fn nothing_happens_to_a_trial_that_does_not_exist() {
+fn records_of_unknown_trials_are_rejected() {
     let records = [
         committed(train(1, 1, 0), state(1, 1, 1), 0.5),
         decided(1, 1, Decision::Continue),
         rolled_back(1, 1, 0),
-        ended(1, End::Completed),
+        ended(1, TrialEnd::Completed),
         failed(1),
     ];
     for record in records {
-        let contradiction = refusal(vec![proposed(0)], record);
+        let contradiction = rejection(vec![proposed(0)], record);
         assert_eq!(contradiction, Contradiction::UnknownTrial(TrialId(1)));
     }
 }
 
 #[test]
-fn nothing_happens_to_a_trial_that_has_ended() {
+fn records_of_ended_trials_are_rejected() {
     let mut path = vec![proposed(0)];
     path.extend(epoch_of(0, 1, 2, 0.5).into_iter().take(3));
-    path.push(ended(0, End::Completed));
+    path.push(ended(0, TrialEnd::Completed));
     let records = [
         committed(train(0, 1, 0), state(0, 1, 1), 0.5),
         rolled_back(0, 1, 0),
-        ended(0, End::Stopped),
+        ended(0, TrialEnd::Stopped),
         failed(0),
     ];
     for record in records {
-        assert_eq!(why(refusal(path.clone(), record)), "the trial has ended");
+        assert_eq!(reason(rejection(path.clone(), record)), "the trial has ended");
     }
-    let overdue = refusal(path, decided(0, 1, Decision::Stop));
-    assert_eq!(why(overdue), "the trial is in epoch 1 and is not waiting for a decision");
+    let overdue = rejection(path, decided(0, 1, Decision::Stop));
+    assert_eq!(reason(overdue), "the trial is in epoch 1 and is not waiting for a decision");
 }
 
 #[test]
 fn a_unit_is_committed_once_in_its_epoch_and_in_its_turn() {
     let begun = vec![proposed(0), committed(train(0, 1, 0), state(0, 1, 1), 0.5)];
-    let refused = |unit| why(refusal(begun.clone(), committed(unit, state(0, 9, 9), 0.5)));
-    assert_eq!(refused(train(0, 1, 0)), "it is already committed");
-    assert_eq!(refused(train(0, 2, 1)), "the trial is in epoch 1");
-    assert_eq!(refused(train(0, 1, 2)), "there are only 2 partitions");
-    assert_eq!(refused(validation(0, 1)), "only 1 of 2 partitions are visited");
+    let rejected = |unit| reason(rejection(begun.clone(), committed(unit, state(0, 9, 9), 0.5)));
+    assert_eq!(rejected(train(0, 1, 0)), "it is already committed");
+    assert_eq!(rejected(train(0, 2, 1)), "the trial is in epoch 1");
+    assert_eq!(rejected(train(0, 1, 2)), "there are only 2 partitions");
+    assert_eq!(rejected(validation(0, 1)), "only 1 of 2 partitions are visited");
 }
 
 #[test]
@@ -110,19 +110,19 @@ fn a_validated_epoch_waits_for_its_decision_and_gets_only_one() {
     path.extend(epoch_of(0, 1, 2, 0.5));
     let undecided = path[..path.len() - 1].to_vec();
     let again = committed(validation(0, 1), state(0, 1, 2), 0.5);
-    assert_eq!(why(refusal(undecided.clone(), again)), "epoch 1 is waiting for a decision");
-    let early = why(refusal(undecided, decided(0, 2, Decision::Continue)));
+    assert_eq!(reason(rejection(undecided.clone(), again)), "epoch 1 is waiting for a decision");
+    let early = reason(rejection(undecided, decided(0, 2, Decision::Continue)));
     assert_eq!(early, "the trial is in epoch 1 and is not waiting for a decision");
-    let twice = why(refusal(path, decided(0, 1, Decision::Continue)));
+    let twice = reason(rejection(path, decided(0, 1, Decision::Continue)));
     assert_eq!(twice, "the trial is in epoch 2 and is not waiting for a decision");
 }
 
 #[test]
-fn after_the_end_only_leaders_come_and_go() {
+fn an_ended_study_accepts_new_terms_but_no_progress() {
     let over = vec![proposed(0), Record::StudyEnded { cause: Conclusion::TrialsSpent }];
-    let records = [proposed(1), Record::StudyResumed, ended(0, End::Completed), failed(0)];
+    let records = [proposed(1), Record::StudyResumed, ended(0, TrialEnd::Completed), failed(0)];
     for record in records {
-        assert_eq!(refusal(over.clone(), record), Contradiction::Ended);
+        assert_eq!(rejection(over.clone(), record), Contradiction::Ended);
     }
     let mut study = study(creation(3, 3, 2), over);
     assert_eq!(study.apply(&at(9, term_began(1))), Ok(()));
@@ -158,7 +158,7 @@ fn any_record() -> impl Strategy<Value = Record> {
         2 => place.clone().prop_map(|(t, e, _)| decided(t, e, Decision::Continue)),
         2 => place.clone().prop_map(|(t, e, _)| decided(t, e, Decision::Stop)),
         6 => place.prop_map(|(t, e, v)| rolled_back(t, e, v)),
-        1 => trial.clone().prop_map(|trial| ended(trial, End::Stopped)),
+        1 => trial.clone().prop_map(|trial| ended(trial, TrialEnd::Stopped)),
         2 => trial.prop_map(failed),
         1 => Just(Record::StudyPaused { cause: pause }),
         1 => Just(Record::StudyResumed),
@@ -184,7 +184,7 @@ fn next(study: &Study, id: u32) -> Record {
 
 /// Applies the entry to a copy as well, and checks that a rejection changes nothing and that the
 /// outcome is deterministic.
-fn apply_checked(study: &mut Study, entry: &Entry) -> Result<bool, TestCaseError> {
+fn apply_checked(study: &mut Study, entry: &JournalEntry) -> Result<bool, TestCaseError> {
     let mut copy = study.clone();
     let outcome = copy.apply(entry);
     if outcome.is_err() {
@@ -202,7 +202,7 @@ fn apply_checked(study: &mut Study, entry: &Entry) -> Result<bool, TestCaseError
 
 proptest! {
     #[test]
-    fn no_sequence_of_records_panics_and_a_refused_one_changes_nothing(
+    fn no_record_sequence_panics_and_a_rejected_record_changes_nothing(
         partitions in 0u32..4,
         moves in prop::collection::vec(
             (
@@ -226,7 +226,7 @@ proptest! {
     }
 
     #[test]
-    fn a_shuffled_journal_is_refused_or_sound_record_by_record(
+    fn each_record_of_a_shuffled_journal_is_rejected_or_valid(
         records in Just([vec![proposed(0), proposed(1)], epochs(0, 2, 2, 0.5), epochs(1, 2, 2, 0.25)].concat())
             .prop_shuffle(),
     ) {

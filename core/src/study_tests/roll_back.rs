@@ -15,7 +15,7 @@ fn after(records: usize) -> Study {
 }
 
 /// The (epoch, visited) targets to which the study accepts a rollback.
-fn places(study: &Study) -> Vec<(u32, u32)> {
+fn rollback_targets(study: &Study) -> Vec<(u32, u32)> {
     let all = (0..6).flat_map(|epoch| (0..=PARTITIONS + 1).map(move |visited| (epoch, visited)));
     let accepts =
         |place: &(u32, u32)| study.clone().apply(&at(99, rolled_back(0, place.0, place.1))).is_ok();
@@ -23,17 +23,17 @@ fn places(study: &Study) -> Vec<(u32, u32)> {
 }
 
 #[test]
-fn an_untrained_trial_can_only_begin() {
-    assert_eq!(places(&after(0)), [(1, 0)]);
+fn an_untrained_trial_can_only_roll_back_to_its_start() {
+    assert_eq!(rollback_targets(&after(0)), [(1, 0)]);
 }
 
 #[test]
-fn in_the_middle_of_an_epoch_there_are_its_checkpoints_and_those_of_the_epoch_before() {
-    assert_eq!(places(&after(2)), [(1, 0), (1, 1), (1, 2)]);
+fn mid_epoch_targets_are_in_this_epoch_and_the_previous_one() {
+    assert_eq!(rollback_targets(&after(2)), [(1, 0), (1, 1), (1, 2)]);
     let middle_of_second = EPOCH_LEN + 2;
     let boundary = [(1, 3), (2, 0)];
     assert_eq!(
-        places(&after(middle_of_second)),
+        rollback_targets(&after(middle_of_second)),
         [&[(1, 0), (1, 1), (1, 2)], &boundary[..], &[(2, 1), (2, 2)]].concat()
     );
 }
@@ -42,33 +42,37 @@ fn in_the_middle_of_an_epoch_there_are_its_checkpoints_and_those_of_the_epoch_be
 fn at_the_boundary_the_epoch_can_be_validated_again() {
     let visited = EPOCH_LEN - 2;
     for records in [visited, visited + 1] {
-        assert_eq!(places(&after(records)), [(1, 0), (1, 1), (1, 2), (1, 3)], "{records}");
+        assert_eq!(
+            rollback_targets(&after(records)),
+            [(1, 0), (1, 1), (1, 2), (1, 3)],
+            "{records}"
+        );
     }
     let decided = [(1, 0), (1, 1), (1, 2), (1, 3), (2, 0)];
-    assert_eq!(places(&after(EPOCH_LEN)), decided);
+    assert_eq!(rollback_targets(&after(EPOCH_LEN)), decided);
 }
 
 #[test]
-fn further_back_than_one_epoch_only_the_beginning_is_left() {
+fn beyond_the_previous_epoch_only_the_start_is_a_target() {
     let third = 2 * EPOCH_LEN;
     let before = [(1, 0), (2, 0), (2, 1), (2, 2), (2, 3), (3, 0)];
-    assert_eq!(places(&after(third)), before);
-    assert_eq!(places(&after(third + 1)), [&before[..], &[(3, 1)]].concat());
+    assert_eq!(rollback_targets(&after(third)), before);
+    assert_eq!(rollback_targets(&after(third + 1)), [&before[..], &[(3, 1)]].concat());
 }
 
 #[test]
-fn a_refused_roll_back_says_what_is_missing() {
+fn a_rejected_rollback_says_what_is_missing() {
     let mut study = after(2 * EPOCH_LEN + 1);
-    let refused = study.apply(&at(99, rolled_back(0, 1, 1))).unwrap_err();
+    let rejected = study.apply(&at(99, rolled_back(0, 1, 1))).unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "roll-back of trial 0 to epoch 1 after 1 partitions is invalid: no checkpoint is kept \
          for that point"
     );
 }
 
 #[test]
-fn a_roll_back_forgets_what_came_after_the_place() {
+fn a_rollback_discards_later_progress() {
     let mut study = after(EPOCH_LEN + 2);
     study.apply(&at(99, rolled_back(0, 1, 3))).unwrap();
     let trial = &study.trials[0];
@@ -90,12 +94,12 @@ fn the_best_epoch_survives_a_roll_back_to_the_beginning() {
 }
 
 #[test]
-fn from_every_place_at_every_time_the_same_path_leads_to_the_same_trial() {
+fn replaying_from_any_rollback_target_gives_the_same_trial() {
     let path = epochs(0, 3, PARTITIONS, 0.5);
     let mut tried = 0;
     for progress in 0..=path.len() {
         let undisturbed = after(progress);
-        for (epoch, visited) in places(&undisturbed) {
+        for (epoch, visited) in rollback_targets(&undisturbed) {
             let mut study = undisturbed.clone();
             study.apply(&at(99, rolled_back(0, epoch, visited))).unwrap();
             let done = (epoch as usize - 1) * EPOCH_LEN + visited as usize;
@@ -121,7 +125,7 @@ fn from_every_place_at_every_time_the_same_path_leads_to_the_same_trial() {
 fn a_trial_can_roll_back_twice_in_a_row() {
     let mut study = after(2 * EPOCH_LEN);
     study.apply(&at(98, rolled_back(0, 2, 2))).unwrap();
-    assert_eq!(places(&study), [(1, 0), (2, 2)], "what epoch 2 began with may be gone");
+    assert_eq!(rollback_targets(&study), [(1, 0), (2, 2)], "what epoch 2 began with may be gone");
     study.apply(&at(99, rolled_back(0, 1, 0))).unwrap();
     let trial = &study.trials[0];
     assert_eq!((trial.epoch, trial.visited.len()), (Epoch(1), 0));

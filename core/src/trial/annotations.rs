@@ -26,18 +26,24 @@ impl Definition {
 
     /// The enqueued values that the function has not used.
     pub(crate) fn ignored(&self) -> impl Iterator<Item = (&String, &Value)> {
-        let is_used = |name: &String, wish: &Value| {
-            let given = self.asked.get(name).map(|it| &it.1.value);
-            given.is_some_and(|it| {
-                it == wish || it.as_f64().is_some_and(|it| Some(it) == wish.as_f64())
+        let is_used = |name: &String, requested: &Value| {
+            let given = self.asked.get(name).map(|entry| &entry.1.value);
+            given.is_some_and(|value| {
+                value == requested
+                    || value.as_f64().is_some_and(|number| Some(number) == requested.as_f64())
             })
         };
-        self.enqueued.iter().filter(move |(name, wish)| self.is_known && !is_used(name, wish))
+        self.enqueued
+            .iter()
+            .filter(move |(name, requested)| self.is_known && !is_used(name, requested))
     }
 
     /// What the function had asked for by the end of an epoch.
     pub(crate) fn asked(&self, through: Epoch) -> impl Iterator<Item = (&String, &Suggestion)> {
-        self.asked.iter().filter(move |(_, it)| it.0 <= through).map(|(name, it)| (name, &it.1))
+        self.asked
+            .iter()
+            .filter(move |(_, entry)| entry.0 <= through)
+            .map(|(name, entry)| (name, &entry.1))
     }
 }
 
@@ -47,16 +53,17 @@ impl Trial {
         let Some(definition) = &mut self.definition else { return };
         definition.is_known = true;
         for (name, suggestion) in &annotations.suggested {
-            let since = definition.asked.get(name).map_or(epoch, |it| it.0);
+            let since = definition.asked.get(name).map_or(epoch, |entry| entry.0);
             definition.asked.insert(name.clone(), (since, suggestion.clone()));
             self.config.insert(name.clone(), suggestion.value.clone());
         }
     }
 
     /// An ended trial has only the hyperparameters that it used. One that runs again needs the others.
-    pub(super) fn settle_config(&mut self) {
+    pub(super) fn update_config(&mut self) {
         let Some(definition) = self.definition.as_deref() else { return };
-        let unused = definition.proposed.iter().filter(|it| !definition.asked.contains_key(it.0));
+        let unused =
+            definition.proposed.iter().filter(|entry| !definition.asked.contains_key(entry.0));
         for (name, value) in unused {
             // If it was killed before its first report, the proposal is all that is known of it.
             match self.end.is_some() && definition.is_known {

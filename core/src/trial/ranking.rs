@@ -32,7 +32,9 @@ impl Best {
 }
 
 pub(super) fn is_within_limits(metrics: &Metrics, spec: &Spec) -> bool {
-    spec.limits.iter().all(|it| it.holds(&|name| metrics.get(name).map(|it| (*it).into())))
+    spec.limits
+        .iter()
+        .all(|limit| limit.holds(&|name| metrics.get(name).map(|value| (*value).into())))
 }
 
 fn candidate(result: &EpochResult, spec: &Spec, loss_breaks_ties: bool) -> Option<Best> {
@@ -47,7 +49,7 @@ fn candidate(result: &EpochResult, spec: &Spec, loss_breaks_ties: bool) -> Optio
 impl Trial {
     /// Updates the ranking with the newest result.
     pub(super) fn rank_epoch(&mut self, spec: &Spec, loss_breaks_ties: bool) {
-        let new = self.results.last().and_then(|it| candidate(it, spec, loss_breaks_ties));
+        let new = self.results.last().and_then(|result| candidate(result, spec, loss_breaks_ties));
         let beats = |new: Best, old: Best| {
             let new = Best { is_provisional: old.is_provisional, ..new };
             new.compare(&old, spec.objective.direction).is_lt()

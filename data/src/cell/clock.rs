@@ -1,6 +1,6 @@
 //! The time of day within a date, with its UTC offset. A time without an offset is taken as UTC.
 
-use super::date::Spans;
+use super::date::SpanCallback;
 use super::number::are_digits;
 
 /// Hours east of UTC: the zones of RFC 2822, and others whose abbreviation has one usual meaning.
@@ -47,20 +47,22 @@ pub(super) struct Time {
 }
 
 /// Reads the time that starts at byte `start`.
-pub(super) fn parse(text: &str, start: usize, spans: Spans<'_>) -> Option<Time> {
-    let mut cursor = Cursor { text, at: start, spans };
+pub(super) fn parse(text: &str, start: usize, spans: SpanCallback<'_>) -> Option<Time> {
+    let mut cursor = Cursor { text, position: start, spans };
     let follows_t = text[..start].ends_with(['T', 't']);
     let hour = cursor.field("", None)?;
-    let hour_span = start..cursor.at;
-    let separator =
-        [":", "."].into_iter().find(|it| cursor.rest().starts_with(it)).or(follows_t.then_some(""));
-    let minute = separator.and_then(|it| cursor.field(it, Some("%M")));
-    let second = minute.and(separator).and_then(|it| cursor.field(it, Some("%S")));
+    let hour_span = start..cursor.position;
+    let separator = [":", "."]
+        .into_iter()
+        .find(|separator| cursor.rest().starts_with(separator))
+        .or(follows_t.then_some(""));
+    let minute = separator.and_then(|separator| cursor.field(separator, Some("%M")));
+    let second = minute.and(separator).and_then(|separator| cursor.field(separator, Some("%S")));
     let fraction = second.and_then(|_| cursor.fraction()).unwrap_or(0.0);
-    let half = cursor.word(&[("AM", 0), ("PM", 12), ("a.m.", 0), ("p.m.", 12)], Some("%p"));
-    (cursor.spans)(hour_span, if half.is_some() { "%I" } else { "%H" });
-    let hour = match half {
-        Some(half) if hour <= 12 => hour % 12 + half,
+    let meridiem = cursor.keyword(&[("AM", 0), ("PM", 12), ("a.m.", 0), ("p.m.", 12)], Some("%p"));
+    (cursor.spans)(hour_span, if meridiem.is_some() { "%I" } else { "%H" });
+    let hour = match meridiem {
+        Some(meridiem) if hour <= 12 => hour % 12 + meridiem,
         None if minute.is_some() || follows_t => hour,
         _ => return None,
     };
@@ -72,7 +74,7 @@ pub(super) fn parse(text: &str, start: usize, spans: Spans<'_>) -> Option<Time> 
     (local <= 86_400 && minute < 60 && second <= 60).then_some(Time {
         seconds,
         fraction,
-        end: cursor.at,
+        end: cursor.position,
     })
 }
 
@@ -81,36 +83,38 @@ pub(super) fn duration(text: &str) -> Option<f64> {
     let (rest, seconds) = text.rsplit_once(':')?;
     let (rest, minutes) = rest.split_once(':')?;
     let (days, hours) = rest.split_once(" days ").unwrap_or(("0", rest));
-    let integer = |it: &str| it.parse::<u32>().ok().filter(|_| are_digits(it)).map(f64::from);
-    let sixtieth = |it: &str| integer(it).filter(|value| it.len() == 2 && *value < 60.0);
+    let integer =
+        |digits: &str| digits.parse::<u32>().ok().filter(|_| are_digits(digits)).map(f64::from);
+    let base_60_field =
+        |digits: &str| integer(digits).filter(|value| digits.len() == 2 && *value < 60.0);
     let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
     let fraction = format!("0.{fraction}").parse::<f64>().ok().filter(|_| are_digits(fraction))?;
     let hours = 24.0 * integer(days)? + integer(hours)?;
-    Some(3600.0 * hours + 60.0 * sixtieth(minutes)? + sixtieth(whole)? + fraction)
+    Some(3600.0 * hours + 60.0 * base_60_field(minutes)? + base_60_field(whole)? + fraction)
 }
 
 /// Parses a zone abbreviation or a numeric offset into seconds east of UTC.
-pub(super) fn offset_of(zone: &str) -> Option<i32> {
-    let mut cursor = Cursor { text: zone, at: 0, spans: &mut |_, _| () };
-    cursor.offset().filter(|_| cursor.at == zone.len())
+pub(super) fn parse_offset(zone: &str) -> Option<i32> {
+    let mut cursor = Cursor { text: zone, position: 0, spans: &mut |_, _| () };
+    cursor.offset().filter(|_| cursor.position == zone.len())
 }
 
 struct Cursor<'a, 's> {
     text: &'a str,
-    at: usize,
-    spans: Spans<'s>,
+    position: usize,
+    spans: SpanCallback<'s>,
 }
 
 impl<'a> Cursor<'a, '_> {
     fn rest(&self) -> &'a str {
-        &self.text[self.at..]
+        &self.text[self.position..]
     }
 
     /// Consumes `length` bytes of `from`, which is a suffix of the text.
     fn take(&mut self, from: &str, length: usize, role: Option<&'static str>) {
-        self.at = self.text.len() - from.len() + length;
+        self.position = self.text.len() - from.len() + length;
         if let Some(role) = role {
-            (self.spans)(self.at - length..self.at, role);
+            (self.spans)(self.position - length..self.position, role);
         }
     }
 
@@ -130,18 +134,18 @@ impl<'a> Cursor<'a, '_> {
         Some(f64::from(value) / f64::from(10u32.pow(used as u32)))
     }
 
-    fn word(&mut self, words: &[(&str, i32)], role: Option<&'static str>) -> Option<i32> {
-        let rest = Some(self.rest().trim_start()).filter(|it| !it.is_empty())?;
-        let (word, value) = words.iter().find(|(word, _)| {
-            rest.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word))
+    fn keyword(&mut self, words: &[(&str, i32)], role: Option<&'static str>) -> Option<i32> {
+        let rest = Some(self.rest().trim_start()).filter(|rest| !rest.is_empty())?;
+        let (category, value) = words.iter().find(|(category, _)| {
+            rest.get(..category.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(category))
         })?;
-        self.take(rest, word.len(), role);
+        self.take(rest, category.len(), role);
         Some(*value)
     }
 
     /// Seconds east of UTC; `None` if the offset is malformed.
     fn offset(&mut self) -> Option<i32> {
-        let zone = self.word(&ZONES, None);
+        let zone = self.keyword(&ZONES, None);
         let rest = self.rest().trim_start();
         let Some(digits) = rest.strip_prefix(['+', '-', '−']) else {
             zone.inspect(|_| self.skip_zone_name());
@@ -160,9 +164,9 @@ impl<'a> Cursor<'a, '_> {
     fn skip_zone_name(&mut self) {
         let rest = self.rest().trim_start();
         if rest.starts_with(['[', '(']) && rest.ends_with([']', ')'])
-            || rest.bytes().all(|it| it.is_ascii_uppercase())
+            || rest.bytes().all(|byte| byte.is_ascii_uppercase())
         {
-            self.at = self.text.len();
+            self.position = self.text.len();
         }
     }
 }

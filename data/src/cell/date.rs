@@ -26,30 +26,30 @@ const WEEKDAYS: [&str; 7] =
 /// The order of day, month and year.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Order {
+pub(crate) enum DateOrder {
     Dmy,
     Mdy,
     Ymd,
 }
 
-impl Order {
+impl DateOrder {
     pub(crate) const ALL: [Self; 3] = [Self::Dmy, Self::Mdy, Self::Ymd];
 }
 
 /// A field order applies to one separator only: `1.2.2024` says nothing about `1/2/2024`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FieldOrder {
-    pub(crate) order: Order,
+    pub(crate) order: DateOrder,
     pub(crate) separator: char,
 }
 
 impl FieldOrder {
     /// The order that a `strftime` format starts with.
-    pub(crate) fn of_format(format: &str) -> Option<Self> {
+    pub(crate) fn from_format(format: &str) -> Option<Self> {
         let (order, separator) = match *format.as_bytes() {
-            [b'%', b'd', separator, b'%', b'm', ..] => (Order::Dmy, separator),
-            [b'%', b'm', separator, b'%', b'd', ..] => (Order::Mdy, separator),
-            [b'%', b'y', separator, b'%', b'm', ..] => (Order::Ymd, separator),
+            [b'%', b'd', separator, b'%', b'm', ..] => (DateOrder::Dmy, separator),
+            [b'%', b'm', separator, b'%', b'd', ..] => (DateOrder::Mdy, separator),
+            [b'%', b'y', separator, b'%', b'm', ..] => (DateOrder::Ymd, separator),
             _ => return None,
         };
         Some(Self { order, separator: separator.into() })
@@ -59,8 +59,8 @@ impl FieldOrder {
 /// A cell that is a date in at least one order.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Date {
-    /// The Unix time in each of [`Order::ALL`].
-    pub(crate) readings: [Option<f64>; 3],
+    /// The Unix time in each of [`DateOrder::ALL`].
+    pub(crate) times_by_order: [Option<f64>; 3],
     /// The separator between the fields, if their order matters.
     pub(crate) separator: Option<char>,
     pub(crate) has_short_year: bool,
@@ -71,14 +71,14 @@ impl Date {
         if !(6..=80).contains(&text.len()) || !text.bytes().any(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        let parts = Parts::of(text, &mut |_, _| ())?;
-        let roles = Order::ALL.map(|order| parts.roles(order));
+        let parts = DateParts::parse(text, &mut |_, _| ())?;
+        let roles = DateOrder::ALL.map(|order| parts.specifiers(order));
         let reading =
             |roles: Option<&[&str]>| Some(parts.day(roles?)? + parts.seconds + parts.fraction);
         let order_matters = roles[0] != roles[1];
         let readings = if order_matters { roles.map(reading) } else { [reading(roles[0]); 3] };
         readings.iter().any(Option::is_some).then(|| Self {
-            readings,
+            times_by_order: readings,
             separator: text[parts.fields[0].end..].chars().next().filter(|_| order_matters),
             has_short_year: roles.iter().flatten().any(|roles| roles.contains(&"%y")),
         })
@@ -87,8 +87,8 @@ impl Date {
     /// The Unix time under the first of `orders` that applies. If none does, the year is last where
     /// possible, dotted dates start with the day, and `01/02/2024` is ambiguous (`None`).
     pub(crate) fn resolve(&self, mut orders: impl Iterator<Item = FieldOrder>) -> Option<f64> {
-        match (orders.find(|it| Some(it.separator) == self.separator), self.readings) {
-            (Some(known), readings) => readings[known.order as usize],
+        match (orders.find(|order| Some(order.separator) == self.separator), self.times_by_order) {
+            (Some(order), readings) => readings[order.order as usize],
             (None, [Some(one), Some(other), _]) if one != other && self.separator != Some('.') => {
                 None
             }
@@ -98,11 +98,15 @@ impl Date {
 }
 
 /// The `strftime` format of a date.
-pub(crate) fn format_of(text: &str, order: Order) -> Option<String> {
+pub(crate) fn format_of(text: &str, order: DateOrder) -> Option<String> {
     let mut spans = Vec::new();
-    let parts = Parts::of(text, &mut |span, role| spans.push((span, role)))?;
+    let parts = DateParts::parse(text, &mut |span, role| spans.push((span, role)))?;
     spans.extend(
-        parts.fields.iter().zip(parts.roles(order)?).map(|(it, role)| (it.start..it.end, *role)),
+        parts
+            .fields
+            .iter()
+            .zip(parts.specifiers(order)?)
+            .map(|(field, role)| (field.start..field.end, *role)),
     );
     spans.sort_by_key(|(span, _)| std::cmp::Reverse(span.start));
     let mut format = text.to_owned();
@@ -113,10 +117,10 @@ pub(crate) fn format_of(text: &str, order: Order) -> Option<String> {
 }
 
 /// A callback that receives each byte range of a cell with its `strftime` specifier.
-pub(super) type Spans<'a> = &'a mut dyn FnMut(Range<usize>, &'static str);
+pub(super) type SpanCallback<'a> = &'a mut dyn FnMut(Range<usize>, &'static str);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-enum Shape {
+enum FieldShape {
     Digits(usize),
     MonthName,
     Quarter,
@@ -126,14 +130,14 @@ enum Shape {
 
 #[derive(Clone, Copy, Default)]
 struct Field {
-    shape: Shape,
+    shape: FieldShape,
     value: u32,
     start: usize,
     end: usize,
 }
 
 #[derive(Default)]
-struct Parts<'a> {
+struct DateParts<'a> {
     text: &'a str,
     fields: [Field; 3],
     has_time: bool,
@@ -142,8 +146,8 @@ struct Parts<'a> {
     fraction: f64,
 }
 
-impl<'a> Parts<'a> {
-    fn of(text: &'a str, spans: Spans<'_>) -> Option<Self> {
+impl<'a> DateParts<'a> {
+    fn parse(text: &'a str, spans: SpanCallback<'_>) -> Option<Self> {
         let mut parts = Self { text, ..Self::default() };
         let mut at = 0;
         let mut count = 0;
@@ -151,10 +155,10 @@ impl<'a> Parts<'a> {
             let start = at;
             let rest = &text[at..];
             let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-            let word = &rest[..rest.bytes().take_while(u8::is_ascii_alphabetic).count()];
-            at += digits.max(word.len()).max(first.len_utf8());
-            let is_complete = count == 3 || parts.fields[0].shape == Shape::Digits(8);
-            let (shape, value) = match (digits, word) {
+            let category = &rest[..rest.bytes().take_while(u8::is_ascii_alphabetic).count()];
+            at += digits.max(category.len()).max(first.len_utf8());
+            let is_complete = count == 3 || parts.fields[0].shape == FieldShape::Digits(8);
+            let (shape, value) = match (digits, category) {
                 (1.., _)
                     if is_complete || digits <= 2 && count == 2 && text[at..].starts_with(':') =>
                 {
@@ -164,9 +168,9 @@ impl<'a> Parts<'a> {
                     continue;
                 }
                 (1, _) if text[..start].ends_with(['Q', 'q']) => {
-                    (Shape::Quarter, rest[..1].parse().ok()?)
+                    (FieldShape::Quarter, rest[..1].parse().ok()?)
                 }
-                (1.., _) => (Shape::Digits(digits), rest[..digits].parse().ok()?),
+                (1.., _) => (FieldShape::Digits(digits), rest[..digits].parse().ok()?),
                 (_, "Q" | "q") if text[at..].starts_with(['1', '2', '3', '4']) => continue,
                 (_, "M") if count == 1 && start == 4 => continue,
                 (_, "T" | "t" | "at") if is_complete && at < text.len() => continue,
@@ -178,12 +182,14 @@ impl<'a> Parts<'a> {
                     continue;
                 }
                 (_, "") if is_complete && matches!(first, ':' | '_') => continue,
-                (_, "") if first == ':' && parts.fields[0].shape == Shape::Digits(4) => continue,
-                _ if named(word, &WEEKDAYS).is_some() => {
-                    spans(start..at, if word.len() == 3 { "%a" } else { "%A" });
+                (_, "") if first == ':' && parts.fields[0].shape == FieldShape::Digits(4) => {
                     continue;
                 }
-                _ => (Shape::MonthName, named(word, &MONTHS)?),
+                _ if name_number(category, &WEEKDAYS).is_some() => {
+                    spans(start..at, if category.len() == 3 { "%a" } else { "%A" });
+                    continue;
+                }
+                _ => (FieldShape::MonthName, name_number(category, &MONTHS)?),
             };
             *parts.fields.get_mut(count)? = Field { shape, value, start, end: at };
             count += 1;
@@ -192,11 +198,11 @@ impl<'a> Parts<'a> {
     }
 
     /// The `strftime` specifier of each field.
-    fn roles(&self, order: Order) -> Option<&'static [&'static str]> {
-        use Shape::{Absent, Digits, MonthName, Quarter};
+    fn specifiers(&self, order: DateOrder) -> Option<&'static [&'static str]> {
+        use FieldShape::{Absent, Digits, MonthName, Quarter};
         let gap = |at: usize| &self.text[self.fields[at].end..self.fields[at + 1].start];
         let is_separated = || gap(0) == gap(1) && matches!(gap(0), "-" | "/" | "." | ". ");
-        Some(match (self.fields.map(|it| it.shape), order) {
+        Some(match (self.fields.map(|field| field.shape), order) {
             ([Digits(4), Digits(1 | 2), Digits(1 | 2)], _)
                 if is_separated() || gap(0) == "年" || gap(0) == ":" && self.has_time =>
             {
@@ -220,11 +226,11 @@ impl<'a> Parts<'a> {
             ([Quarter, Digits(4), Absent], _) => &["%q", "%Y"],
             ([Digits(first @ (1 | 2)), Digits(1 | 2), Digits(last)], _) if is_separated() => {
                 match (order, first, last) {
-                    (Order::Dmy, _, 4) => &["%d", "%m", "%Y"],
-                    (Order::Mdy, _, 4) => &["%m", "%d", "%Y"],
-                    (Order::Dmy, _, 2) => &["%d", "%m", "%y"],
-                    (Order::Mdy, _, 2) => &["%m", "%d", "%y"],
-                    (Order::Ymd, 2, 2) => &["%y", "%m", "%d"],
+                    (DateOrder::Dmy, _, 4) => &["%d", "%m", "%Y"],
+                    (DateOrder::Mdy, _, 4) => &["%m", "%d", "%Y"],
+                    (DateOrder::Dmy, _, 2) => &["%d", "%m", "%y"],
+                    (DateOrder::Mdy, _, 2) => &["%m", "%d", "%y"],
+                    (DateOrder::Ymd, 2, 2) => &["%y", "%m", "%d"],
                     _ => return None,
                 }
             }
@@ -251,10 +257,13 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// The position, from 1, of the name that `word` abbreviates.
-fn named(word: &str, names: &[&str]) -> Option<u32> {
+/// The position, from 1, of the name that `category` abbreviates.
+fn name_number(category: &str, names: &[&str]) -> Option<u32> {
     let abbreviates = |name: &&str| {
-        word.len() >= 3 && name.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word))
+        category.len() >= 3
+            && name
+                .get(..category.len())
+                .is_some_and(|prefix| prefix.eq_ignore_ascii_case(category))
     };
     names.iter().position(abbreviates).map(|at| at as u32 + 1)
 }
@@ -291,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_and_ambiguous_dates_have_no_reading() {
+    fn codes_and_ambiguous_dates_are_not_parsed() {
         for text in "01/02/2021|10.2.3|1970-13-01|1970-01-é1|4711-03|2012-13|May 12|10 11 12|12:30:00|2023-01-14 25:00|2023-01-14 13:00 IST|2023-01-14-07|2023-01-14 13:00+99|10.1.12.13|2023-01-14 to 15".split('|') {
             assert_eq!(read(text), None, "{text}");
         }
@@ -299,9 +308,9 @@ mod tests {
 
     #[test]
     fn the_format_is_derived_from_a_cell() {
-        assert_eq!(format_of("1/2/23 1:00 PM", Order::Mdy).unwrap(), "%m/%d/%y %I:%M %p");
+        assert_eq!(format_of("1/2/23 1:00 PM", DateOrder::Mdy).unwrap(), "%m/%d/%y %I:%M %p");
         assert_eq!(
-            format_of("2023-01-14T18:30:00.5+0530", Order::Dmy).unwrap(),
+            format_of("2023-01-14T18:30:00.5+0530", DateOrder::Dmy).unwrap(),
             "%Y-%m-%dT%H:%M:%S%.f%z"
         );
     }

@@ -10,7 +10,7 @@ const CURRENCIES: [&str; 22] = [
 
 /// What a number reveals about the decimal mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mark {
+pub(crate) enum MarkEvidence {
     None,
     /// The decimal mark is this one.
     Certain(char),
@@ -22,21 +22,21 @@ pub(crate) enum Mark {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Number<'a> {
     pub(crate) value: f64,
-    pub(crate) mark: Mark,
+    pub(crate) mark: MarkEvidence,
     /// A currency, `%` or nothing.
     pub(crate) unit: &'a str,
 }
 
 /// `None` for text, for infinity, and for codes such as `00501`.
 pub(crate) fn parse(text: &str, decimal: char) -> Option<Number<'_>> {
-    plain(text, decimal).or_else(|| formatted(text, decimal))
+    parse_plain(text, decimal).or_else(|| parse_formatted(text, decimal))
 }
 
 /// The common case, `-12.5`, in one pass. Up to 15 digits and their power of ten are exact in an
 /// `f64`, so the quotient is correctly rounded (Clinger, "How to Read Floating Point Numbers
 /// Accurately", 1990).
 #[inline(always)]
-pub(super) fn plain(text: &str, decimal: char) -> Option<Number<'_>> {
+pub(super) fn parse_plain(text: &str, decimal: char) -> Option<Number<'_>> {
     const POWERS: [f64; 15] =
         [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14];
     let bytes = text.as_bytes();
@@ -61,23 +61,27 @@ pub(super) fn plain(text: &str, decimal: char) -> Option<Number<'_>> {
         ..=15 => f64::from_bits(
             (mantissa as i64 as f64 / POWERS[decimals]).to_bits() | u64::from(is_negative) << 63,
         ),
-        _ => text.parse().ok().filter(|it: &f64| it.is_finite())?,
+        _ => text.parse().ok().filter(|value: &f64| value.is_finite())?,
     };
     let mark = match (whole < digits.len(), is_ambiguous) {
-        (false, _) => Mark::None,
-        (true, false) => Mark::Certain('.'),
-        (true, true) => Mark::Ambiguous('.'),
+        (false, _) => MarkEvidence::None,
+        (true, false) => MarkEvidence::Certain('.'),
+        (true, true) => MarkEvidence::Ambiguous('.'),
     };
     Some(Number { value, mark, unit: "" })
 }
 
-fn formatted(text: &str, decimal: char) -> Option<Number<'_>> {
+fn parse_formatted(text: &str, decimal: char) -> Option<Number<'_>> {
     // `1.5e-7`, without an allocation.
     if let [b'-', b'1'..=b'9', b'.', ..] | [b'1'..=b'9', b'.', ..] = text.as_bytes()
         && text.contains(['e', 'E'])
         && let Ok(value) = text.parse::<f64>()
     {
-        return value.is_finite().then_some(Number { value, mark: Mark::Certain('.'), unit: "" });
+        return value.is_finite().then_some(Number {
+            value,
+            mark: MarkEvidence::Certain('.'),
+            unit: "",
+        });
     }
     let Some(start) = text.bytes().position(|byte| byte.is_ascii_digit()) else {
         return accounting_zero(text);
@@ -86,9 +90,9 @@ fn formatted(text: &str, decimal: char) -> Option<Number<'_>> {
     let start =
         start - usize::from(text[..start].ends_with(['.', ',']) && !text[..start].ends_with("kr."));
     let end = end + usize::from(text[end..].starts_with(['.', decimal]));
-    let before = affix(&text[..start])?;
+    let before = parse_affix(&text[..start])?;
     let digits = &text[start..end];
-    let after = affix(&text[end..])?;
+    let after = parse_affix(&text[end..])?;
     let sign = match (before.sign, after.sign) {
         (None | Some('+'), None) => 1.0,
         (Some('-'), None) | (Some('('), Some(')')) => -1.0,
@@ -97,11 +101,11 @@ fn formatted(text: &str, decimal: char) -> Option<Number<'_>> {
         _ => return None,
     };
     let unit = if before.unit.is_empty() { after.unit } else { before.unit };
-    let (value, mark) = unsigned(digits, decimal)?;
+    let (value, mark) = parse_unsigned(digits, decimal)?;
     let is_code = match digits.as_bytes() {
         // A month, as in `01.2024`.
         [b'0', _, b'.', b'1', b'9', _, _] | [b'0', _, b'.', b'2', b'0', _, _] => true,
-        [b'0', b'0'..=b'9', ..] => mark == Mark::None && unit.is_empty(),
+        [b'0', b'0'..=b'9', ..] => mark == MarkEvidence::None && unit.is_empty(),
         _ => false,
     };
     (!is_code).then_some(Number { value: sign * value, mark, unit })
@@ -109,10 +113,10 @@ fn formatted(text: &str, decimal: char) -> Option<Number<'_>> {
 
 /// Excel's accounting format shows zero as `$ -`.
 fn accounting_zero(text: &str) -> Option<Number<'_>> {
-    let Affix { sign, unit } = text.contains('-').then(|| affix(text))??;
+    let Affix { sign, unit } = text.contains('-').then(|| parse_affix(text))??;
     (sign == Some('-') && unit.starts_with(is_currency_sign)).then_some(Number {
         value: 0.0,
-        mark: Mark::None,
+        mark: MarkEvidence::None,
         unit,
     })
 }
@@ -124,58 +128,66 @@ struct Affix<'a> {
     unit: &'a str,
 }
 
-fn affix(mut text: &str) -> Option<Affix<'_>> {
-    let mut found = Affix::default();
+fn parse_affix(mut text: &str) -> Option<Affix<'_>> {
+    let mut parsed = Affix::default();
     while let Some(first) = text.chars().next() {
         let mut length = first.len_utf8();
         if MINUS.contains(&first) || matches!(first, '+' | '(' | ')') {
-            if found.sign.replace(if MINUS.contains(&first) { '-' } else { first }).is_some() {
+            if parsed.sign.replace(if MINUS.contains(&first) { '-' } else { first }).is_some() {
                 return None;
             }
         } else if !SPACES.contains(&first) {
             if first != '%' && !is_currency_sign(first) {
                 length = CURRENCIES.iter().find(|name| text.starts_with(**name))?.len();
             }
-            found.unit = &text[..length];
+            parsed.unit = &text[..length];
         }
         text = &text[length..];
     }
-    Some(found)
+    Some(parsed)
 }
 
 fn is_currency_sign(sign: char) -> bool {
     matches!(sign, '$' | '¢'..='¥' | '\u{20a0}'..='\u{20cf}' | '฿' | '֏' | '؋' | '৳' | '៛' | '﷼' | '＄' | '￡' | '￥' | '￦')
 }
 
-fn unsigned(digits: &str, decimal: char) -> Option<(f64, Mark)> {
+fn parse_unsigned(digits: &str, decimal: char) -> Option<(f64, MarkEvidence)> {
     let (mantissa, exponent) = digits.split_at(digits.find(['e', 'E']).unwrap_or(digits.len()));
     let (whole, fraction, mark) = match mantissa.rfind(['.', ',']) {
-        None => (mantissa, "", Mark::None),
+        None => (mantissa, "", MarkEvidence::None),
         Some(at) => {
             let whole = &mantissa[..at];
             let last = char::from(mantissa.as_bytes()[at]);
             let fraction = &mantissa[at + 1..];
             if whole.contains(last) {
-                (mantissa, "", Mark::Certain(other_mark(last)))
+                (mantissa, "", MarkEvidence::Certain(other_mark(last)))
             } else if !exponent.is_empty() || !is_grouped(mantissa, last) {
-                (whole, fraction, Mark::Certain(last))
+                (whole, fraction, MarkEvidence::Certain(last))
             } else if last == decimal {
-                (whole, fraction, Mark::Ambiguous(last))
+                (whole, fraction, MarkEvidence::Ambiguous(last))
             } else {
-                (mantissa, "", Mark::Ambiguous(last))
+                (mantissa, "", MarkEvidence::Ambiguous(last))
             }
         }
     };
-    let groups = |it: char| {
-        (SPACES.contains(&it) || matches!(it, '.' | ',' | '\'' | '’')) && is_grouped(whole, it)
+    let is_group_separator = |separator: char| {
+        (SPACES.contains(&separator) || matches!(separator, '.' | ',' | '\'' | '’'))
+            && is_grouped(whole, separator)
     };
-    if !are_digits(fraction) || !whole.chars().find(|it| !it.is_ascii_digit()).is_none_or(groups) {
+    if !are_digits(fraction)
+        || !whole
+            .chars()
+            .find(|character| !character.is_ascii_digit())
+            .is_none_or(is_group_separator)
+    {
         return None;
     }
     let mut plain = String::with_capacity(digits.len() + 1);
     plain.extend(whole.chars().filter(char::is_ascii_digit));
     plain.extend([".", fraction]);
-    plain.extend(exponent.chars().map(|it| if MINUS.contains(&it) { '-' } else { it }));
+    plain.extend(
+        exponent.chars().map(|character| if MINUS.contains(&character) { '-' } else { character }),
+    );
     Some((plain.parse().ok().filter(|value: &f64| value.is_finite())?, mark))
 }
 
@@ -210,7 +222,7 @@ pub(crate) fn zero_padded(text: &str) -> Option<f64> {
     text.trim_start_matches(['-', '+'])
         .starts_with('0')
         .then(|| text.parse().ok())?
-        .filter(|it: &f64| it.is_finite())
+        .filter(|value: &f64| value.is_finite())
 }
 
 #[cfg(test)]
@@ -232,8 +244,9 @@ mod tests {
             (15.0, "1.5e1|15"),
             (0.0, "0|$ -|- €"),
         ] {
-            for (text, decimal) in spellings.split('|').flat_map(|it| [(it, '.'), (it, ',')]) {
-                assert_eq!(parse(text, decimal).map(|it| it.value), Some(value), "{text}");
+            for (text, decimal) in spellings.split('|').flat_map(|text| [(text, '.'), (text, ',')])
+            {
+                assert_eq!(parse(text, decimal).map(|number| number.value), Some(value), "{text}");
             }
         }
     }

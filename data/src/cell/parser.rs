@@ -3,26 +3,26 @@
 
 use super::clock;
 use super::date::{Date, FieldOrder};
-use super::number::{self, Mark, Number, are_digits, zero_padded};
+use super::number::{self, MarkEvidence, Number, are_digits, zero_padded};
 use super::text::normalised;
-use super::timestamp::{TimeUnit, in_format};
-use super::{Cell, DOTTED_MONTH, EXACT, Notation, Spelling};
-use crate::rows::{Cells, ColumnHead, Form};
-use crate::transform::moment_as_text;
+use super::timestamp::{TimeUnit, parse_with_format};
+use super::{CellValue, DOTTED_MONTH, EXACT_INTEGER_LIMIT, Notation, Spelling};
+use crate::rows::{Cells, ColumnHeader, StorageType};
+use crate::transform::format_timestamp;
 use foldhash::HashMap;
 use std::borrow::Cow;
 use std::sync::Arc;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Parser {
-    shared: Arc<Shared>,
-    pub(crate) form: Form,
+    shared: Arc<SharedSettings>,
+    pub(crate) form: StorageType,
     pub(crate) spelling: Spelling,
 }
 
 /// The settings that all columns share.
 #[derive(Debug)]
-struct Shared {
+struct SharedSettings {
     missing: Vec<String>,
     /// Missing-value markers that are numbers, such as -999 and infinity. They match by value.
     sentinels: Vec<f64>,
@@ -39,7 +39,7 @@ struct Shared {
 pub(crate) enum Detail<'a> {
     None,
     Number {
-        mark: Mark,
+        mark: MarkEvidence,
         unit: &'a str,
     },
     /// Also set for a date that stays text because the parser's field order does not fit.
@@ -53,35 +53,43 @@ impl Parser {
         let inferred = notation.dates.iter().filter(|_| legacy);
         let formats: Vec<String> = notation.stated_dates.iter().chain(inferred).cloned().collect();
         let value = |marker: &String| {
-            let infinite = marker.parse().ok().filter(|it: &f64| it.is_infinite()).map(f64::abs);
+            let infinite =
+                marker.parse().ok().filter(|value: &f64| value.is_infinite()).map(f64::abs);
             infinite
-                .or(number::parse(marker, notation.decimal).map(|it| it.value))
+                .or(number::parse(marker, notation.decimal).map(|number| number.value))
                 .filter(|_| !legacy)
         };
         let sentinels = notation.missing.iter().filter_map(value);
-        let shared = Shared {
+        let shared = SharedSettings {
             missing: notation.missing.clone(),
             sentinels: sentinels
-                .flat_map(|it| {
-                    [it, if it.abs() < 1e7 || it.abs() > 1e19 { f64::from(it as f32) } else { it }]
+                .flat_map(|value| {
+                    [
+                        value,
+                        if value.abs() < 1e7 || value.abs() > 1e19 {
+                            f64::from(value as f32)
+                        } else {
+                            value
+                        },
+                    ]
                 })
                 .collect(),
             decimal: notation.decimal,
-            orders: formats.iter().filter_map(|it| FieldOrder::of_format(it)).collect(),
+            orders: formats.iter().filter_map(|format| FieldOrder::from_format(format)).collect(),
             formats,
             plain: notation.plain,
             legacy,
         };
-        Self { shared: Arc::new(shared), form: Form::Text, spelling: Spelling::default() }
+        Self { shared: Arc::new(shared), form: StorageType::Text, spelling: Spelling::default() }
     }
 
-    pub(crate) fn for_column(&self, form: Form, spelling: Spelling) -> Self {
+    pub(crate) fn for_column(&self, form: StorageType, spelling: Spelling) -> Self {
         Self { shared: self.shared.clone(), form, spelling }
     }
 
     /// One parser per column, each with the default spelling.
-    pub(crate) fn for_columns(&self, heads: &[ColumnHead]) -> Vec<Self> {
-        heads.iter().map(|head| self.for_column(head.form, Spelling::default())).collect()
+    pub(crate) fn for_columns(&self, heads: &[ColumnHeader]) -> Vec<Self> {
+        heads.iter().map(|head| self.for_column(head.storage_type, Spelling::default())).collect()
     }
 
     pub(crate) fn decimal(&self) -> char {
@@ -93,10 +101,10 @@ impl Parser {
     }
 
     /// Parses trimmed text.
-    pub(crate) fn parse<'a>(&'a self, text: &'a str) -> (Cell, Detail<'a>) {
+    pub(crate) fn parse<'a>(&'a self, text: &'a str) -> (CellValue, Detail<'a>) {
         match number::parse(text, self.decimal()) {
             Some(Number { value, mark, unit }) if self.numbers_are_final() => {
-                (Cell::Number(value), Detail::Number { mark, unit })
+                (CellValue::Number(value), Detail::Number { mark, unit })
             }
             number => self.parse_slowly(text, number),
         }
@@ -104,7 +112,7 @@ impl Parser {
 
     /// Whether text that parses as a number cannot also be a date or a missing-value marker.
     fn numbers_are_final(&self) -> bool {
-        let Shared { legacy, formats, sentinels, .. } = &*self.shared;
+        let SharedSettings { legacy, formats, sentinels, .. } = &*self.shared;
         !legacy
             && !self.spelling.dotted_months
             && sentinels.is_empty()
@@ -112,51 +120,61 @@ impl Parser {
     }
 
     /// A caching parser for one column of a chunk.
-    pub(crate) fn reader(&self) -> Reader<'_> {
+    pub(crate) fn cached(&self) -> CachedParser<'_> {
         let plain = self.numbers_are_final().then(|| self.decimal());
-        Reader { parser: self, plain, known: HashMap::default() }
+        CachedParser { parser: self, fast_path_decimal: plain, cache: HashMap::default() }
     }
 
-    fn parse_slowly<'a>(&'a self, text: &'a str, number: Option<Number<'a>>) -> (Cell, Detail<'a>) {
+    fn parse_slowly<'a>(
+        &'a self,
+        text: &'a str,
+        number: Option<Number<'a>>,
+    ) -> (CellValue, Detail<'a>) {
         let shared = &*self.shared;
         if shared.plain {
-            let value = text.parse().ok().filter(|it: &f64| it.is_finite());
-            return (value.map_or(Cell::Text, Cell::Number), Detail::None);
+            let value = text.parse().ok().filter(|value: &f64| value.is_finite());
+            return (value.map_or(CellValue::Text, CellValue::Number), Detail::None);
         }
         let value = || {
             number
-                .map(|it| it.value)
-                .or_else(|| text.parse().ok().filter(|it: &f64| it.is_infinite()))
+                .map(|number| number.value)
+                .or_else(|| text.parse().ok().filter(|value: &f64| value.is_infinite()))
         };
         let is_sentinel =
-            !shared.sentinels.is_empty() && value().is_some_and(|it| self.is_sentinel(it));
+            !shared.sentinels.is_empty() && value().is_some_and(|value| self.is_sentinel(value));
         if text.is_empty() || is_sentinel || shared.missing.iter().any(|marker| marker == text) {
-            return (Cell::Missing, Detail::None);
+            return (CellValue::Missing, Detail::None);
         }
-        let date = |time: f64| Cell::Date(if shared.legacy { time.floor() } else { time });
-        let own = self.spelling.dotted_months.then_some(DOTTED_MONTH);
+        let date = |time: f64| CellValue::Date(if shared.legacy { time.floor() } else { time });
+        let column_format = self.spelling.dotted_months.then_some(DOTTED_MONTH);
         let formats = shared
             .formats
             .iter()
             .filter(|_| number.is_none() || shared.legacy || !self.spelling.numeric);
-        for format in formats.map(String::as_str).chain(own) {
-            if let Some(time) = in_format(text, format, shared.legacy) {
+        for format in formats.map(String::as_str).chain(column_format) {
+            if let Some(time) = parse_with_format(text, format, shared.legacy) {
                 return (date(time), Detail::Format(format));
             }
         }
         if let Some(Number { value, mark, unit }) = number {
-            return (Cell::Number(value), Detail::Number { mark, unit });
+            return (CellValue::Number(value), Detail::Number { mark, unit });
         }
-        if let Some(found) = Date::parse(text) {
-            let time = found.resolve(shared.orders.iter().copied().chain(self.spelling.date_order));
-            return (time.map_or(Cell::Text, date), Detail::Date(found));
+        if let Some(parsed) = Date::parse(text) {
+            let time =
+                parsed.resolve(shared.orders.iter().copied().chain(self.spelling.date_order));
+            return (time.map_or(CellValue::Text, date), Detail::Date(parsed));
         }
         if let Some(seconds) = clock::duration(text).filter(|_| !shared.legacy) {
-            return (Cell::Number(seconds), Detail::Number { mark: Mark::None, unit: "" });
+            return (
+                CellValue::Number(seconds),
+                Detail::Number { mark: MarkEvidence::None, unit: "" },
+            );
         }
         let flags = [("true", true), ("yes", true), ("false", false), ("no", false)];
-        if let Some((_, flag)) = flags.iter().find(|(word, _)| text.eq_ignore_ascii_case(word)) {
-            return (Cell::Flag(*flag), Detail::None);
+        if let Some((_, flag)) =
+            flags.iter().find(|(category, _)| text.eq_ignore_ascii_case(category))
+        {
+            return (CellValue::Flag(*flag), Detail::None);
         }
         match (!text.is_ascii() && !shared.legacy).then(|| normalised(text)) {
             Some(visible) if visible.len() < text.len() => match self.parse(&visible) {
@@ -164,7 +182,7 @@ impl Parser {
                 (cell, Detail::Date(date)) => (cell, Detail::Date(date)),
                 (cell, _) => (cell, Detail::None),
             },
-            _ => (Cell::Text, Detail::None),
+            _ => (CellValue::Text, Detail::None),
         }
     }
 
@@ -174,62 +192,67 @@ impl Parser {
 
     /// Interprets a value of a typed column. The returned text is for messages and labels.
     #[inline]
-    pub(crate) fn typed(&self, value: f64) -> (Cell, &'static str) {
+    pub(crate) fn parse_typed(&self, value: f64) -> (CellValue, &'static str) {
         match self.form {
-            _ if value.is_nan() => (Cell::Missing, ""),
-            Form::Flag if value == 0.0 => (Cell::Flag(false), "false"),
-            Form::Flag => (Cell::Flag(true), "true"),
-            Form::Date | Form::Day => (Cell::Date(value), ""),
-            _ if self.is_sentinel(value) => (Cell::Missing, ""),
-            _ if value.is_infinite() => (Cell::Text, "infinity"),
-            _ => (Cell::Number(value), ""),
+            _ if value.is_nan() => (CellValue::Missing, ""),
+            StorageType::Flag if value == 0.0 => (CellValue::Flag(false), "false"),
+            StorageType::Flag => (CellValue::Flag(true), "true"),
+            StorageType::Date | StorageType::Day => (CellValue::Date(value), ""),
+            _ if self.is_sentinel(value) => (CellValue::Missing, ""),
+            _ if value.is_infinite() => (CellValue::Text, "infinity"),
+            _ => (CellValue::Number(value), ""),
         }
     }
 
     /// A cell, and its text if it has one.
     #[inline]
-    pub(crate) fn cell<'a>(&self, cells: &'a Cells, row: usize) -> (Cell, &'a str) {
+    pub(crate) fn cell<'a>(&self, cells: &'a Cells, row: usize) -> (CellValue, &'a str) {
         match cells {
             Cells::Texts(texts) => (self.parse(texts.get(row)).0, texts.get(row)),
-            Cells::Numbers(numbers) => self.typed(numbers[row]),
-            Cells::Pixels(_) => (Cell::Missing, ""),
+            Cells::Numbers(numbers) => self.parse_typed(numbers[row]),
+            Cells::Pixels(_) => (CellValue::Missing, ""),
         }
     }
 
     /// The value of a cell in a numeric or date column; `None` if it is missing or has none.
     #[inline]
-    pub(crate) fn value(&self, (cell, text): (Cell, &str)) -> Option<f64> {
+    pub(crate) fn value(&self, (cell, text): (CellValue, &str)) -> Option<f64> {
         match cell {
-            Cell::Missing => None,
-            Cell::Number(number) => {
-                self.spelling.time_unit.map_or(Some(number), |unit| unit.time(number))
+            CellValue::Missing => None,
+            CellValue::Number(number) => {
+                self.spelling.time_unit.map_or(Some(number), |unit| unit.to_unix_seconds(number))
             }
-            Cell::Date(time) => Some(time),
-            Cell::Flag(flag) => Some(f64::from(u8::from(flag))),
-            Cell::Text => zero_padded(text),
+            CellValue::Date(time) => Some(time),
+            CellValue::Flag(flag) => Some(f64::from(u8::from(flag))),
+            CellValue::Text => zero_padded(text),
         }
     }
 
     /// As [`Parser::value`], for a date column.
-    pub(crate) fn time(&self, cell: (Cell, &str)) -> Option<f64> {
-        let value =
-            self.value(cell).filter(|_| matches!(cell.0, Cell::Date(_) | Cell::Number(_)))?;
-        if self.shared.legacy { TimeUnit::of_version_1(value).time(value) } else { Some(value) }
+    pub(crate) fn time(&self, cell: (CellValue, &str)) -> Option<f64> {
+        let value = self
+            .value(cell)
+            .filter(|_| matches!(cell.0, CellValue::Date(_) | CellValue::Number(_)))?;
+        if self.shared.legacy {
+            TimeUnit::infer_legacy(value).to_unix_seconds(value)
+        } else {
+            Some(value)
+        }
     }
 
     /// The category of a cell; `None` if it is missing.
-    pub(crate) fn category<'a>(&self, (cell, text): (Cell, &'a str)) -> Option<Cow<'a, str>> {
+    pub(crate) fn category<'a>(&self, (cell, text): (CellValue, &'a str)) -> Option<Cow<'a, str>> {
         let is_verbatim = || {
             if self.shared.legacy {
-                !self.shared.plain && !was_number(text)
+                !self.shared.plain && !is_legacy_number(text)
             } else {
                 self.spelling.verbatim
             }
         };
         Some(match cell {
-            Cell::Missing => return None,
+            CellValue::Missing => return None,
             // A float32 0.1 is the category 0.1.
-            Cell::Number(number)
+            CellValue::Number(number)
                 if text.is_empty()
                     && !self.shared.legacy
                     && number.fract() != 0.0
@@ -237,9 +260,11 @@ impl Parser {
             {
                 (number as f32).to_string().into()
             }
-            Cell::Number(number) if text.is_empty() || !is_verbatim() => canonical(number, text),
-            Cell::Date(time) if text.is_empty() => moment_as_text(self.form, time).into(),
-            Cell::Flag(flag) => if flag { "true" } else { "false" }.into(),
+            CellValue::Number(number) if text.is_empty() || !is_verbatim() => {
+                canonical(number, text)
+            }
+            CellValue::Date(time) if text.is_empty() => format_timestamp(self.form, time).into(),
+            CellValue::Flag(flag) => if flag { "true" } else { "false" }.into(),
             _ if self.shared.legacy => text.into(),
             _ => normalised(text),
         })
@@ -247,39 +272,39 @@ impl Parser {
 }
 
 /// A [`Parser`] for many cells: plain numbers take a fast path, and repeated text is parsed once.
-pub(crate) struct Reader<'a> {
+pub(crate) struct CachedParser<'a> {
     parser: &'a Parser,
     /// The decimal mark, if the fast path applies.
-    plain: Option<char>,
-    known: HashMap<&'a str, (Cell, Detail<'a>)>,
+    fast_path_decimal: Option<char>,
+    cache: HashMap<&'a str, (CellValue, Detail<'a>)>,
 }
 
-impl<'a> Reader<'a> {
-    const KNOWN_MAX: usize = 256;
+impl<'a> CachedParser<'a> {
+    const CACHE_ENTRIES_MAX: usize = 256;
 
     #[inline(always)]
-    pub(crate) fn plain(&self, text: &'a str) -> Option<Number<'a>> {
-        number::plain(text, self.plain?)
+    pub(crate) fn parse_plain(&self, text: &'a str) -> Option<Number<'a>> {
+        number::parse_plain(text, self.fast_path_decimal?)
     }
 
-    pub(crate) fn parse(&mut self, text: &'a str) -> (Cell, Detail<'a>) {
-        if let Some(known) = self.known.get(text) {
-            return *known;
+    pub(crate) fn parse(&mut self, text: &'a str) -> (CellValue, Detail<'a>) {
+        if let Some(cached) = self.cache.get(text) {
+            return *cached;
         }
         let parsed = self.parser.parse(text);
-        if self.known.len() < Self::KNOWN_MAX {
-            self.known.insert(text, parsed);
+        if self.cache.len() < Self::CACHE_ENTRIES_MAX {
+            self.cache.insert(text, parsed);
         }
         parsed
     }
 
     /// As [`Parser::cell`].
     #[inline(always)]
-    pub(crate) fn cell(&mut self, cells: &'a Cells, row: usize) -> (Cell, &'a str) {
+    pub(crate) fn cell(&mut self, cells: &'a Cells, row: usize) -> (CellValue, &'a str) {
         let Cells::Texts(texts) = cells else { return self.parser.cell(cells, row) };
         let text = texts.get(row);
-        match self.plain(text) {
-            Some(number) => (Cell::Number(number.value), text),
+        match self.parse_plain(text) {
+            Some(number) => (CellValue::Number(number.value), text),
             None => (self.parse(text).0, text),
         }
     }
@@ -289,21 +314,21 @@ impl<'a> Reader<'a> {
 pub(crate) fn canonical(number: f64, text: &str) -> Cow<'_, str> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let is_integer = !digits.is_empty() && are_digits(digits);
-    match is_integer && (number.abs() >= EXACT || !digits.starts_with('0')) {
+    match is_integer && (number.abs() >= EXACT_INTEGER_LIMIT || !digits.starts_with('0')) {
         true => Cow::Borrowed(text),
         false => Cow::Owned((number + 0.0).to_string()),
     }
 }
 
 /// Whether transform version 1 parsed this text as a number.
-fn was_number(text: &str) -> bool {
+fn is_legacy_number(text: &str) -> bool {
     let digits = text.trim_start_matches([' ', '\u{a0}', '$', '€', '£', '¥', '%', '-', '+']);
     let digits = digits.trim_end_matches([' ', '\u{a0}', '$', '€', '£', '¥', '%']);
     let is_padded =
         matches!(text.trim_start_matches(['-', '+']).as_bytes(), [b'0', b'0'..=b'9', ..]);
     !is_padded
         && !text.ends_with('-')
-        && digits.bytes().all(|it| it.is_ascii_digit() || b".,eE+-".contains(&it))
+        && digits.bytes().all(|byte| byte.is_ascii_digit() || b".,eE+-".contains(&byte))
 }
 
 #[cfg(test)]
@@ -318,16 +343,16 @@ mod tests {
         };
         let parser = Parser::new(&notation, false);
         for text in ["-99.90", "-99,9", "-Infinity", "0.0", "", "\u{200b}"] {
-            assert_eq!(parser.parse(text).0, Cell::Missing, "{text}");
+            assert_eq!(parser.parse(text).0, CellValue::Missing, "{text}");
         }
         for value in [f64::from(-99.9f32), f64::NEG_INFINITY] {
-            assert_eq!(parser.typed(value).0, Cell::Missing);
+            assert_eq!(parser.parse_typed(value).0, CellValue::Missing);
         }
         assert_eq!(
-            parser.for_column(Form::Flag, Spelling::default()).typed(0.0).0,
-            Cell::Flag(false)
+            parser.for_column(StorageType::Flag, Spelling::default()).parse_typed(0.0).0,
+            CellValue::Flag(false)
         );
-        assert_eq!(Parser::new(&notation, true).parse("0.0").0, Cell::Number(0.0));
+        assert_eq!(Parser::new(&notation, true).parse("0.0").0, CellValue::Number(0.0));
     }
 
     #[test]
@@ -342,14 +367,14 @@ mod tests {
             ("Yes", "true", "true"),
         ] {
             assert_eq!(
-                [&old, &new].map(|it| it.category((it.parse(text).0, text)).unwrap()),
+                [&old, &new].map(|parser| parser.category((parser.parse(text).0, text)).unwrap()),
                 [then, now]
             );
         }
         assert_eq!(
-            [&old, &new].map(|it| it.parse("1970-01-01T00:00:01.5Z").0),
-            [Cell::Date(1.0), Cell::Date(1.5)]
+            [&old, &new].map(|parser| parser.parse("1970-01-01T00:00:01.5Z").0),
+            [CellValue::Date(1.0), CellValue::Date(1.5)]
         );
-        assert_eq!(new.category(new.typed(0.1f32.into())).unwrap(), "0.1");
+        assert_eq!(new.category(new.parse_typed(0.1f32.into())).unwrap(), "0.1");
     }
 }

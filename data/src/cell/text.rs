@@ -12,7 +12,8 @@ pub(crate) fn normalised(text: &str) -> Cow<'_, str> {
     }) {
         return Cow::Borrowed(text);
     }
-    let visible: String = text.chars().filter(|it| !is_invisible(*it)).nfc().collect();
+    let visible: String =
+        text.chars().filter(|character| !is_invisible(*character)).nfc().collect();
     Cow::Owned(visible.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
@@ -21,12 +22,12 @@ fn is_invisible(character: char) -> bool {
 }
 
 /// A column name in lower case, without the `#` that NumPy puts before a header.
-pub(crate) fn folded(name: &str) -> String {
+pub(crate) fn case_folded(name: &str) -> String {
     normalised(name.strip_prefix("# ").unwrap_or(name)).to_lowercase()
 }
 
 /// Truncates a cell for display in a message.
-pub(crate) fn shortened(cell: &str) -> String {
+pub(crate) fn truncated(cell: &str) -> String {
     const SHOWN: usize = 40;
     match cell.char_indices().nth(SHOWN) {
         Some((end, _)) => format!("{}…", &cell[..end]),

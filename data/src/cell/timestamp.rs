@@ -1,6 +1,6 @@
 //! Unix times: from a `strftime` format, from numbers in some unit, and back to ISO 8601.
 
-use super::clock::offset_of;
+use super::clock::parse_offset;
 use chrono::format::{Parsed, StrftimeItems, parse};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveTime};
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub(crate) enum TimeUnit {
 
 impl TimeUnit {
     /// The unit in which a range of numbers is a likely range of dates.
-    pub(crate) fn of_range(low: f64, high: f64) -> Self {
+    pub(crate) fn infer_from_range(low: f64, high: f64) -> Self {
         let calendars = [
             (Self::Year, 1_600.0..2_200.0),
             (Self::Serial, 1_000.0..100_000.0),
@@ -35,14 +35,16 @@ impl TimeUnit {
             (Self::Yyyymmdd, 19_000_101.0..21_001_232.0),
         ];
         let calendar = calendars.into_iter().find(|(unit, range)| {
-            [low, high].iter().all(|it| range.contains(it) && unit.time(*it).is_some())
+            [low, high]
+                .iter()
+                .all(|bound| range.contains(bound) && unit.to_unix_seconds(*bound).is_some())
         });
         calendar.map_or(Self::unix(low.abs().max(high.abs())), |(unit, _)| unit)
     }
 
     /// Transform version 1 inferred the unit per value, and knew fewer units.
-    pub(crate) fn of_version_1(number: f64) -> Self {
-        match Self::of_range(number, number) {
+    pub(crate) fn infer_legacy(number: f64) -> Self {
+        match Self::infer_from_range(number, number) {
             Self::Yyyymmdd => Self::Yyyymmdd,
             _ => Self::unix(number.abs()),
         }
@@ -57,7 +59,7 @@ impl TimeUnit {
         }
     }
 
-    pub(crate) fn time(self, number: f64) -> Option<f64> {
+    pub(crate) fn to_unix_seconds(self, number: f64) -> Option<f64> {
         let digits = number as u32;
         let is_integer = number.fract() == 0.0;
         match self {
@@ -95,7 +97,7 @@ pub(crate) fn midnight(year: u32, month: u32, day: u32) -> Option<f64> {
 }
 
 /// Converts ticks to seconds. The same instant gives the same result at every tick resolution.
-pub(crate) fn seconds_of(ticks: i64, per_second: i64) -> f64 {
+pub(crate) fn ticks_to_seconds(ticks: i64, per_second: i64) -> f64 {
     ticks.div_euclid(per_second) as f64 + ticks.rem_euclid(per_second) as f64 / per_second as f64
 }
 
@@ -103,11 +105,12 @@ pub(crate) fn seconds_of(ticks: i64, per_second: i64) -> f64 {
 pub fn is_date_form(form: &str) -> bool {
     let mut written = String::new();
     let time = DateTime::from_timestamp(981_173_106, 0).expect("a time in 2001");
-    write!(written, "{}", time.format(form)).is_ok() && in_format(&written, form, false).is_some()
+    write!(written, "{}", time.format(form)).is_ok()
+        && parse_with_format(&written, form, false).is_some()
 }
 
 /// A month or a year stands for its first day. `legacy` ignores an hour without minutes.
-pub(crate) fn in_format(text: &str, format: &str, legacy: bool) -> Option<f64> {
+pub(crate) fn parse_with_format(text: &str, format: &str, legacy: bool) -> Option<f64> {
     let mut parsed = Parsed::new();
     parse(&mut parsed, text, StrftimeItems::new(format)).ok()?;
     if let Some(seconds) = parsed.timestamp() {
@@ -117,7 +120,7 @@ pub(crate) fn in_format(text: &str, format: &str, legacy: bool) -> Option<f64> {
         // A setter leaves a parsed field alone.
         let _ = (
             parsed.set_day(1),
-            parsed.set_month(parsed.quarter().map_or(1, |it| 3 * it - 2).into()),
+            parsed.set_month(parsed.quarter().map_or(1, |quarter| 3 * quarter - 2).into()),
         );
         parsed.to_naive_date().ok()
     });
@@ -130,21 +133,22 @@ pub(crate) fn in_format(text: &str, format: &str, legacy: bool) -> Option<f64> {
         .and_time(parsed.to_naive_time().unwrap_or(NaiveTime::MIN))
         .and_utc();
     // chrono skips the text that `%Z` matches.
-    let zone =
-        || text.split(' ').skip(1).find_map(offset_of).filter(|_| !legacy && format.contains("%Z"));
+    let zone = || {
+        text.split(' ').skip(1).find_map(parse_offset).filter(|_| !legacy && format.contains("%Z"))
+    };
     let seconds = time.timestamp() - i64::from(parsed.offset().or_else(zone).unwrap_or(0));
     Some(seconds as f64 + f64::from(parsed.nanosecond().unwrap_or(0)) / 1e9)
 }
 
 pub(crate) fn as_iso(time: f64) -> String {
-    written(time, "%Y-%m-%dT%H:%M:%S%.f")
+    format_time(time, "%Y-%m-%dT%H:%M:%S%.f")
 }
 
 pub(crate) fn as_iso_day(time: f64) -> String {
-    written(time, "%Y-%m-%d")
+    format_time(time, "%Y-%m-%d")
 }
 
-fn written(time: f64, format: &str) -> String {
+fn format_time(time: f64, format: &str) -> String {
     // An f64 of seconds resolves about a microsecond.
     let time = DateTime::from_timestamp_micros((time * 1e6).round() as i64);
     time.map_or_else(String::new, |time| time.format(format).to_string())
@@ -163,16 +167,16 @@ mod tests {
             assert!(!is_date_form(format), "{format}");
         }
         assert_eq!(
-            in_format("1970|02 03h +0100", "%Y|%m %Hh %z", false),
+            parse_with_format("1970|02 03h +0100", "%Y|%m %Hh %z", false),
             Some(31.0 * DAY + 7200.0)
         );
         for zone in ["BST", "+0100"] {
             assert_eq!(
-                in_format(&format!("1970-01-01 01:00 {zone}"), "%F %R %Z", false),
+                parse_with_format(&format!("1970-01-01 01:00 {zone}"), "%F %R %Z", false),
                 Some(0.0)
             );
         }
-        assert_eq!(in_format("30.02.2020", "%d.%m.%Y", false), None);
+        assert_eq!(parse_with_format("30.02.2020", "%d.%m.%Y", false), None);
     }
 
     #[test]
@@ -181,8 +185,12 @@ mod tests {
         for number in
             [day, 1e3 * day, 1e6 * day, 1e9 * day, 20_210_101.0, 202_101.0, 2021.0, 44_197.0]
         {
-            assert_eq!(TimeUnit::of_range(number, number).time(number), Some(day), "{number}");
+            assert_eq!(
+                TimeUnit::infer_from_range(number, number).to_unix_seconds(number),
+                Some(day),
+                "{number}"
+            );
         }
-        assert_eq!(TimeUnit::of_range(1e3 * DAY, 1e3 * day), TimeUnit::Milliseconds);
+        assert_eq!(TimeUnit::infer_from_range(1e3 * DAY, 1e3 * day), TimeUnit::Milliseconds);
     }
 }

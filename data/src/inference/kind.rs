@@ -1,21 +1,21 @@
 //! Infers the type of each column from the statistics of the first pass.
 
+use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::error::DataError;
-use crate::inference::look::Look;
-use crate::inference::odd_cells::{Expected, odd_cells, unresolved_dates};
-use crate::inference::seen::{NEARLY_ALL, Seen};
-use crate::inference::spelling::{doubts, marks_of};
-use crate::inference::task::{TaskSeen, doubtful_classes, task};
-use crate::mistake::{Mistake, Mistakes};
-use crate::rows::{Form, ImageSize};
-use crate::spec::{DataSpec, KindName, TaskKind};
+use crate::inference::column_stats::{ColumnStats, NEARLY_ALL};
+use crate::inference::scan::Scan;
+use crate::inference::spelling::{ambiguity_warnings, numeric_column_marks};
+use crate::inference::task::{InferredTask, ambiguous_task_warning, infer_task};
+use crate::inference::type_mismatch::{ExpectedType, type_mismatch, unresolved_dates};
+use crate::rows::{ImageSize, StorageType};
+use crate::spec::{ColumnKind, DataSpec, TaskKind};
 
 /// A wide table can have the same warning for every column.
-const REMARKS_MAX: usize = 20;
+const WARNINGS_MAX: usize = 20;
 
 /// The inferred type of a column.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum InferredKind {
     Number,
     Date,
     Category,
@@ -38,57 +38,59 @@ pub(crate) enum UnusedReason {
 }
 
 /// The inferred column types and task of a data set.
-pub(crate) struct Decided {
-    pub(crate) kinds: Vec<Kind>,
-    pub(crate) task: TaskSeen,
+pub(crate) struct InferredSchema {
+    pub(crate) kinds: Vec<InferredKind>,
+    pub(crate) task: InferredTask,
     /// One sentence each.
-    pub(crate) remarks: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Infers the kind of each column, and the task.
-pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError> {
-    let mut mistakes = Vec::new();
-    let mut remarks = Vec::new();
+pub(crate) fn infer_schema(spec: &DataSpec, scan: &Scan) -> Result<InferredSchema, DataError> {
+    let mut diagnostics = Vec::new();
+    let mut warnings = Vec::new();
     let mut kinds = Vec::new();
-    let marks = marks_of(spec, &look.roles, &look.columns);
-    let doubts =
-        |at: usize| doubts(spec, look.rows.data(), marks, &look.columns[at], &look.parsers[at]);
-    for (at, seen) in look.columns.iter().enumerate() {
-        if at == look.roles.target {
-            remarks.extend(doubts(at));
-            kinds.push(Kind::Unused(UnusedReason::Other("the target")));
+    let marks = numeric_column_marks(spec, &scan.roles, &scan.columns);
+    let doubts = |at: usize| {
+        ambiguity_warnings(spec, scan.rows.data(), marks, &scan.columns[at], &scan.parsers[at])
+    };
+    for (at, stats) in scan.columns.iter().enumerate() {
+        if at == scan.roles.target {
+            warnings.extend(doubts(at));
+            kinds.push(InferredKind::Unused(UnusedReason::Other("the target")));
             continue;
         }
-        let kind = kind(spec, look, at, &mut mistakes);
-        remarks.extend(
-            of_words_among_numbers(&kind, seen)
-                .filter(|_| !spec.kinds.contains_key(&seen.head.name)),
+        let kind = infer_kind(spec, scan, at, &mut diagnostics);
+        warnings.extend(
+            mixed_column_warning(&kind, stats)
+                .filter(|_| !spec.kinds.contains_key(&stats.head.name)),
         );
         match &kind {
-            Kind::Number | Kind::Date => remarks.extend(doubts(at)),
-            Kind::Unused(UnusedReason::UnresolvedDates(why)) => {
-                remarks.push(format!("column {} is not used: {why}", seen.head.name))
+            InferredKind::Number | InferredKind::Date => warnings.extend(doubts(at)),
+            InferredKind::Unused(UnusedReason::UnresolvedDates(reason)) => {
+                warnings.push(format!("column {} is not used: {reason}", stats.head.name))
             }
             _ => {}
         }
         kinds.push(kind);
     }
-    if remarks.len() > REMARKS_MAX {
-        let more = remarks.split_off(REMARKS_MAX).len();
-        remarks.push(format!("{more} more warnings about columns are not shown"));
+    if warnings.len() > WARNINGS_MAX {
+        let more = warnings.split_off(WARNINGS_MAX).len();
+        warnings.push(format!("{more} more warnings about columns are not shown"));
     }
-    let target = &look.columns[look.roles.target];
-    let task = task(spec, look, target, &mut mistakes, &mut remarks);
-    if !mistakes.is_empty() {
-        return Err(DataError::Mistakes(Mistakes(mistakes)));
+    let target = &scan.columns[scan.roles.target];
+    let task = infer_task(spec, scan, target, &mut diagnostics, &mut warnings);
+    if !diagnostics.is_empty() {
+        return Err(DataError::Mistakes(Diagnostics(diagnostics)));
     }
     let task = task.expect("without a task there is a mistake");
-    let has_images = kinds.iter().any(|kind| matches!(kind, Kind::Image(_)));
+    let has_images = kinds.iter().any(|kind| matches!(kind, InferredKind::Image(_)));
     if spec.task.is_none() && task.task == TaskKind::Classification && !has_images {
-        remarks.extend(doubtful_classes(target, look));
+        warnings.extend(ambiguous_task_warning(target, scan));
     }
-    let images = kinds.iter().zip(&look.columns).filter(|(kind, _)| matches!(kind, Kind::Image(_)));
-    let images: Vec<&str> = images.map(|(_, seen)| &*seen.head.name).collect();
+    let images =
+        kinds.iter().zip(&scan.columns).filter(|(kind, _)| matches!(kind, InferredKind::Image(_)));
+    let images: Vec<&str> = images.map(|(_, stats)| &*stats.head.name).collect();
     if images.len() > 1 {
         let problem = format!(
             "the columns {} hold images, expected all but one of them here",
@@ -96,104 +98,127 @@ pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError>
         );
         return Err(DataError::Key { key: "leave_out", problem });
     }
-    let is_used = |kind: &Kind| !matches!(kind, Kind::Unused(_));
+    let is_used = |kind: &InferredKind| !matches!(kind, InferredKind::Unused(_));
     if !kinds.iter().any(is_used) && spec.horizon == 0 {
         // With no other feature, even a row counter is worth a try.
-        for (kind, seen) in kinds.iter_mut().zip(&look.columns) {
-            if *kind == Kind::Unused(UnusedReason::RowCounter) && seen.head.name != target.head.name
+        for (kind, stats) in kinds.iter_mut().zip(&scan.columns) {
+            if *kind == InferredKind::Unused(UnusedReason::RowCounter)
+                && stats.head.name != target.head.name
             {
-                *kind = Kind::Number;
+                *kind = InferredKind::Number;
             }
         }
     }
-    Ok(Decided { kinds, task, remarks })
+    Ok(InferredSchema { kinds, task, warnings })
 }
 
 /// Warns of a column of mostly numbers or dates that is categorical because of other text in it.
-fn of_words_among_numbers(kind: &Kind, seen: &Seen) -> Option<String> {
-    let expected = [Expected::Numbers, Expected::Dates]
+fn mixed_column_warning(kind: &InferredKind, stats: &ColumnStats) -> Option<String> {
+    let expected = [ExpectedType::Numbers, ExpectedType::Dates]
         .into_iter()
-        .find(|it| 2 * it.fitting(seen) > seen.filled())?;
-    let expected = Some(expected).filter(|_| *kind == Kind::Category && !seen.holds_codes())?;
-    let Mistake { problem, examples, .. } = odd_cells(seen, expected, "")?;
+        .find(|expected| 2 * expected.matching_count(stats) > stats.non_missing())?;
+    let expected =
+        Some(expected).filter(|_| *kind == InferredKind::Category && !stats.holds_codes())?;
+    let Diagnostic { problem, examples, .. } = type_mismatch(stats, expected, "")?;
     let example = examples.first()?;
-    let fix = expected.fix(seen);
+    let fix = expected.advice(stats);
     Some(format!("{problem}, such as {example}, so it is treated as categorical; otherwise {fix}"))
 }
 
 /// Whether a column is the index of a table: pandas writes it without a name.
-fn is_index(columns: &[Seen], at: usize) -> bool {
-    let seen = &columns[at];
-    let numbers = seen.numbers > 2 && seen.numbers == seen.filled() && seen.missing == 0;
+fn is_index(columns: &[ColumnStats], at: usize) -> bool {
+    let stats = &columns[at];
+    let numbers = stats.numbers > 2 && stats.numbers == stats.non_missing() && stats.missing == 0;
     let next_is_named = columns.get(1).is_some_and(|next| next.head.name != "column_1");
-    let is_nameless = match &*seen.head.name {
+    let is_nameless = match &*stats.head.name {
         "column_0" => at == 0 && next_is_named,
         "Unnamed: 0" => true,
-        "index" | "level_0" => seen.rises,
+        "index" | "level_0" => stats.is_increasing,
         _ => false,
     };
-    numbers && seen.is_whole && is_nameless
+    numbers && stats.all_integers && is_nameless
 }
 
-fn kind(spec: &DataSpec, look: &Look, at: usize, mistakes: &mut Vec<Mistake>) -> Kind {
-    let seen = &look.columns[at];
-    let roles = &look.roles;
-    let unused = |why| Kind::Unused(UnusedReason::Other(why));
-    if roles.left_out.contains(&at) {
+fn infer_kind(
+    spec: &DataSpec,
+    scan: &Scan,
+    at: usize,
+    diagnostics: &mut Vec<Diagnostic>,
+) -> InferredKind {
+    let stats = &scan.columns[at];
+    let roles = &scan.roles;
+    let unused = |why| InferredKind::Unused(UnusedReason::Other(why));
+    if roles.excluded.contains(&at) {
         return unused("in data.leave_out");
     }
-    match spec.kinds.get(&seen.head.name) {
-        Some(KindName::Category) => return Kind::Category,
-        Some(KindName::Number) => {
-            mistakes.extend(odd_cells(seen, Expected::NumbersOrFlags, &words_for(seen)));
-            return Kind::Number;
+    match spec.kinds.get(&stats.head.name) {
+        Some(ColumnKind::Category) => return InferredKind::Category,
+        Some(ColumnKind::Number) => {
+            diagnostics.extend(type_mismatch(
+                stats,
+                ExpectedType::NumbersOrFlags,
+                &categorical_setting(stats),
+            ));
+            return InferredKind::Number;
         }
-        Some(KindName::Date) => {
-            mistakes.extend(odd_cells(seen, Expected::DatesOrNumbers, &words_for(seen)));
-            return Kind::Date;
+        Some(ColumnKind::Date) => {
+            diagnostics.extend(type_mismatch(
+                stats,
+                ExpectedType::DatesOrNumbers,
+                &categorical_setting(stats),
+            ));
+            return InferredKind::Date;
         }
         None => {}
     }
-    let share = |cells: u64| cells as f64 / seen.filled() as f64;
-    match seen.head.form {
-        Form::Image(size) => Kind::Image(size),
+    let share = |cells: u64| cells as f64 / stats.non_missing() as f64;
+    match stats.head.storage_type {
+        StorageType::Image(size) => InferredKind::Image(size),
         _ if roles.group == Some(at) => unused("the group column"),
         _ if roles.split == Some(at) => unused("the split column"),
-        _ if seen.filled() == 0 => unused("empty"),
-        _ if seen.is_constant() && seen.missing == 0 => unused("constant"),
-        _ if seen.counts_rows && seen.numbers > counted_from(seen.first) => {
-            Kind::Unused(UnusedReason::RowCounter)
+        _ if stats.non_missing() == 0 => unused("empty"),
+        _ if stats.is_constant() && stats.missing == 0 => unused("constant"),
+        _ if stats.is_consecutive && stats.numbers > row_counter_threshold(stats.first) => {
+            InferredKind::Unused(UnusedReason::RowCounter)
         }
-        _ if is_index(&look.columns, at) => unused("the row index"),
-        _ if seen.holds_codes() => Kind::Category,
-        _ if seen.is_mostly_numbers() => {
-            mistakes.extend(odd_cells(seen, Expected::Numbers, &words_for(seen)));
-            Kind::Number
+        _ if is_index(&scan.columns, at) => unused("the row index"),
+        _ if stats.holds_codes() => InferredKind::Category,
+        _ if stats.is_mostly_numbers() => {
+            diagnostics.extend(type_mismatch(
+                stats,
+                ExpectedType::Numbers,
+                &categorical_setting(stats),
+            ));
+            InferredKind::Number
         }
-        _ if seen.flags == seen.filled() => Kind::Number,
-        _ if share(seen.dates) >= NEARLY_ALL => {
-            mistakes.extend(odd_cells(seen, Expected::Dates, &words_for(seen)));
-            Kind::Date
+        _ if stats.flags == stats.non_missing() => InferredKind::Number,
+        _ if share(stats.dates) >= NEARLY_ALL => {
+            diagnostics.extend(type_mismatch(
+                stats,
+                ExpectedType::Dates,
+                &categorical_setting(stats),
+            ));
+            InferredKind::Date
         }
-        _ => unresolved_dates(seen)
+        _ => unresolved_dates(stats)
             .map(UnusedReason::UnresolvedDates)
-            .map_or(Kind::Category, Kind::Unused),
+            .map_or(InferredKind::Category, InferredKind::Unused),
     }
 }
 
 /// Consecutive integers are a row counter above this many rows. The limit is high unless they start
 /// at 0 or 1, because a short run may be years.
-fn counted_from(first: f64) -> u64 {
+fn row_counter_threshold(first: f64) -> u64 {
     if first == 0.0 || first == 1.0 { 2 } else { 1_000 }
 }
 
 /// The setting that declares the column categorical.
-fn words_for(seen: &Seen) -> String {
-    format!("data.kinds = {{ {} = \"category\" }}", key(&seen.head.name))
+fn categorical_setting(stats: &ColumnStats) -> String {
+    format!("data.kinds = {{ {} = \"category\" }}", toml_key(&stats.head.name))
 }
 
 /// Formats a name as a TOML key, quoted if necessary.
-pub(crate) fn key(name: &str) -> String {
+pub(crate) fn toml_key(name: &str) -> String {
     let is_bare = |letter: char| letter.is_ascii_alphanumeric() || letter == '_' || letter == '-';
     match !name.is_empty() && name.chars().all(is_bare) {
         true => name.to_owned(),

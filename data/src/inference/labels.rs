@@ -1,6 +1,6 @@
 //! Collects the target's values as labels, before the task is known.
 
-use crate::cell::{Cell, Parser, as_iso, normalised};
+use crate::cell::{CellValue, Parser, as_iso, normalised};
 use foldhash::HashMap;
 
 /// The most labels that a classification may have. A target with more is taken as continuous.
@@ -21,13 +21,13 @@ pub(crate) struct Labels {
 
 impl Labels {
     /// Adds the target of the next row.
-    pub(crate) fn push(&mut self, cell: Cell, text: &str, parser: &Parser) {
+    pub(crate) fn push(&mut self, cell: CellValue, text: &str, parser: &Parser) {
         if self.too_many {
             return;
         }
         let code = match cell {
-            Cell::Missing => NO_LABEL,
-            Cell::Flag(flag) => match self.flags[usize::from(flag)] {
+            CellValue::Missing => NO_LABEL,
+            CellValue::Flag(flag) => match self.flags[usize::from(flag)] {
                 Some(code) => code,
                 None => {
                     let code = self.code(&normalised(text));
@@ -35,7 +35,7 @@ impl Labels {
                     code
                 }
             },
-            Cell::Date(moment) if text.is_empty() => self.code(&as_iso(moment)),
+            CellValue::Date(timestamp) if text.is_empty() => self.code(&as_iso(timestamp)),
             _ => self.code(&parser.category((cell, text)).unwrap_or_default()),
         };
         self.rows.push(code);
@@ -54,7 +54,7 @@ impl Labels {
     }
 
     /// The number of distinct labels; `None` if it exceeds [`LABELS_MAX`].
-    pub(crate) fn len(&self) -> Option<usize> {
+    pub(crate) fn distinct_count(&self) -> Option<usize> {
         (!self.too_many).then_some(self.codes.len())
     }
 
@@ -97,19 +97,23 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_classes_in_their_order_however_they_are_written() {
+    fn numeric_labels_sort_by_value_regardless_of_spelling() {
         let (names, rows) = labels(&["10", "2", "2.0", "", "x"]).take_classes();
         assert_eq!(names, ["2", "10", "x"]);
         assert_eq!(rows, [1, 0, 0, NO_LABEL, 2]);
     }
 
     #[test]
-    fn a_column_of_values_is_given_up() {
+    fn labels_are_discarded_beyond_the_limit() {
         let mut labels = Labels::default();
         for number in 0..LABELS_MAX + 10 {
-            labels.push(Cell::Number(number as f64), "", &Parser::new(&Notation::default(), false));
+            labels.push(
+                CellValue::Number(number as f64),
+                "",
+                &Parser::new(&Notation::default(), false),
+            );
         }
-        assert_eq!(labels.len(), None);
+        assert_eq!(labels.distinct_count(), None);
         assert!(labels.rows.is_empty());
     }
 }

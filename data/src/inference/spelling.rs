@@ -4,13 +4,13 @@
 use crate::cell::timestamp::TimeUnit;
 use crate::cell::{Notation, Parser, Spelling};
 use crate::column_ref::ColumnRef;
-use crate::inference::kind::key;
-use crate::inference::look::Roles;
-use crate::inference::marks::Marks;
-use crate::inference::seen::{NEARLY_ALL, Seen};
+use crate::inference::column_stats::{ColumnStats, NEARLY_ALL};
+use crate::inference::decimal_marks::DecimalMarks;
+use crate::inference::kind::toml_key;
+use crate::inference::scan::ColumnRoles;
 use crate::source::files::Files;
 use crate::source::format::Format;
-use crate::spec::{DataSpec, KindName, TaskKind};
+use crate::spec::{ColumnKind, DataSpec, TaskKind};
 use std::ops::Range;
 
 /// Spreadsheet serials of 1950 to 2050, and parts of the names that their columns tend to have.
@@ -18,109 +18,119 @@ const SERIALS: Range<f64> = 18_264.0..54_789.0;
 const DATE_NAMES: [&str; 6] = ["date", "day", "time", "month", "datum", "fecha"];
 
 /// The decimal marks of the columns that are read as numbers.
-pub(crate) fn marks_of(spec: &DataSpec, roles: &Roles, columns: &[Seen]) -> Marks {
-    let voters = columns
+pub(crate) fn numeric_column_marks(
+    spec: &DataSpec,
+    roles: &ColumnRoles,
+    columns: &[ColumnStats],
+) -> DecimalMarks {
+    let numeric_columns = columns
         .iter()
         .enumerate()
-        .filter(|(at, it)| roles.may_be_numeric(spec, *at, &it.head.name));
-    Marks::of_file(voters.map(|(_, seen)| seen))
+        .filter(|(at, stats)| roles.may_be_numeric(spec, *at, &stats.head.name));
+    DecimalMarks::from_columns(numeric_columns.map(|(_, stats)| stats))
 }
 
 /// The notation of the file, and a parser for each column.
 pub(crate) fn infer(
     spec: &DataSpec,
     files: &Files,
-    roles: &Roles,
-    columns: &[Seen],
+    roles: &ColumnRoles,
+    columns: &[ColumnStats],
 ) -> (Notation, Vec<Parser>) {
     let mut notation = spec.notation(files);
-    let marks = marks_of(spec, roles, columns);
+    let marks = numeric_column_marks(spec, roles, columns);
     notation.decimal = marks.for_file(files, spec.decimal).unwrap_or('.');
-    let is_shown = marks != Marks::default()
+    let is_shown = marks != DecimalMarks::default()
         && (marks.is_mixed() || notation.decimal == ',' || files.delimiter() != Some(','));
     notation.delimiter = files.delimiter().filter(|_| is_shown);
-    let is_stated = spec.decimal.is_some() && !files.has_typed_numbers();
+    let is_configured = spec.decimal.is_some() && !files.has_typed_numbers();
     let base = Parser::new(&notation, false);
 
     let mut orders = Vec::new();
-    for order in
-        columns.iter().filter(|it| it.is_mostly_dates()).filter_map(|it| it.date_evidence.order())
+    for order in columns
+        .iter()
+        .filter(|stats| stats.is_mostly_dates())
+        .filter_map(|stats| stats.date_evidence.order())
     {
         if !orders.contains(&order) {
             orders.push(order);
         }
     }
-    let parser = |(at, seen): (usize, &Seen)| {
-        let kind = spec.kinds.get(&seen.head.name).copied();
+    let parser = |(at, stats): (usize, &ColumnStats)| {
+        let kind = spec.kinds.get(&stats.head.name).copied();
         let has_classes =
             spec.task == Some(TaskKind::Classification) || files.format() == Format::Images;
-        let is_declared = kind == Some(KindName::Category)
+        let is_declared = kind == Some(ColumnKind::Category)
             || roles.group == Some(at)
             || at == roles.target && has_classes;
         let is_categorical =
-            is_declared || kind.is_none() && (!seen.is_mostly_numbers() || seen.holds_codes());
-        let mut of_others = seen.date_evidence.candidates();
-        of_others.retain(|it| orders.contains(it));
-        let by_dialect = seen.marks.are_plain_points(files.delimiter()).then_some('.');
+            is_declared || kind.is_none() && (!stats.is_mostly_numbers() || stats.holds_codes());
+        let mut shared_orders = stats.date_evidence.candidates();
+        shared_orders.retain(|order| orders.contains(order));
+        let by_dialect = stats.marks.are_plain_points(files.delimiter()).then_some('.');
         let spelling = Spelling {
-            dotted_months: seen.holds_dotted_months()
-                && matches!(kind, None | Some(KindName::Date))
+            dotted_months: stats.holds_dotted_months()
+                && matches!(kind, None | Some(ColumnKind::Date))
                 && !is_declared,
-            decimal: seen
+            decimal: stats
                 .marks
                 .certain()
                 .or(by_dialect)
-                .filter(|it| !is_stated && *it != notation.decimal),
-            date_order: seen.date_evidence.order().or((of_others.len() == 1).then(|| of_others[0])),
-            time_unit: (kind == Some(KindName::Date) && seen.numbers > 0)
-                .then(|| TimeUnit::of_range(seen.low, seen.high)),
-            verbatim: is_categorical && seen.styles.would_merge(is_declared),
+                .filter(|mark| !is_configured && *mark != notation.decimal),
+            date_order: stats
+                .date_evidence
+                .order()
+                .or((shared_orders.len() == 1).then(|| shared_orders[0])),
+            time_unit: (kind == Some(ColumnKind::Date) && stats.numbers > 0)
+                .then(|| TimeUnit::infer_from_range(stats.min, stats.max)),
+            verbatim: is_categorical && stats.styles.would_merge(is_declared),
             numeric: !spec.dates.is_empty()
-                && seen.numbers > 0
-                && (seen.dates as f64) < NEARLY_ALL * seen.filled() as f64,
-            percent: seen.units.iter().any(|unit| unit == "%"),
+                && stats.numbers > 0
+                && (stats.dates as f64) < NEARLY_ALL * stats.non_missing() as f64,
+            percent: stats.units.iter().any(|unit| unit == "%"),
         };
-        base.for_column(seen.head.form, spelling)
+        base.for_column(stats.head.storage_type, spelling)
     };
     let parsers: Vec<Parser> = columns.iter().enumerate().map(parser).collect();
-    for (seen, parser) in columns
+    for (stats, parser) in columns
         .iter()
         .zip(&parsers)
-        .filter(|(seen, _)| seen.is_mostly_dates() && seen.date_evidence.unresolved == 0)
+        .filter(|(stats, _)| stats.is_mostly_dates() && stats.date_evidence.unresolved == 0)
     {
-        let format = seen.date_evidence.format(parser.spelling.date_order);
-        let is_iso =
-            |it: &String| it.replace('T', " ").starts_with("%Y-%m-%d ") || it == "%Y-%m-%d";
-        let new = format.filter(|it| !is_iso(it) && !notation.dates.contains(it));
+        let format = stats.date_evidence.format(parser.spelling.date_order);
+        let is_iso = |format: &String| {
+            format.replace('T', " ").starts_with("%Y-%m-%d ") || format == "%Y-%m-%d"
+        };
+        let new = format.filter(|format| !is_iso(format) && !notation.dates.contains(format));
         notation.dates.extend(new);
     }
     (notation, parsers)
 }
 
 /// Warns of inferences about a used column that could be wrong.
-pub(crate) fn doubts(
+pub(crate) fn ambiguity_warnings(
     spec: &DataSpec,
     files: &Files,
-    file: Marks,
-    seen: &Seen,
+    file: DecimalMarks,
+    stats: &ColumnStats,
     parser: &Parser,
 ) -> Vec<String> {
-    let name = &seen.head.name;
+    let name = &stats.head.name;
     let decimal = parser.decimal();
-    let dates = &seen.date_evidence;
-    let mut doubts = Vec::new();
-    if let Some(example) = seen
+    let dates = &stats.date_evidence;
+    let mut warnings = Vec::new();
+    if let Some(example) = stats
         .first_ambiguous
         .as_ref()
-        .filter(|_| seen.is_mostly_numbers() && !parser.spelling.verbatim)
+        .filter(|_| stats.is_mostly_numbers() && !parser.spelling.verbatim)
     {
-        let is_guess = seen.marks.certain().or(file.for_file(files, spec.decimal)).is_none()
+        let is_guess = stats.marks.certain().or(file.for_file(files, spec.decimal)).is_none()
             && (files.delimiter() == Some(';') || example.cell.contains(','));
         let is_contradicted =
-            seen.marks.is_mixed() || seen.marks.certain().is_some_and(|it| it != decimal);
+            stats.marks.is_mixed() || stats.marks.certain().is_some_and(|mark| mark != decimal);
         // Outside semicolon files, `1,2` in another column may as well be a list.
         let is_borrowed = spec.decimal.is_none()
-            && seen.marks.certain().is_none()
+            && stats.marks.certain().is_none()
             && file.certain() == Some(',')
             && files.delimiter() != Some(';')
             && !files.has_typed_numbers();
@@ -132,49 +142,49 @@ pub(crate) fn doubts(
                 (_, true) => "another column has decimal commas",
                 _ => "other cells use another decimal mark",
             };
-            doubts.push(format!("column {name}: {why}, and {example} is read as {value}; if that is wrong, set data.decimal = \"{other}\""));
+            warnings.push(format!("column {name}: {why}, and {example} is read as {value}; if that is wrong, set data.decimal = \"{other}\""));
         }
     }
-    if let ([one, other, ..], true) = (&seen.units[..], seen.is_mostly_numbers()) {
-        doubts.push(format!(
+    if let ([one, other, ..], true) = (&stats.units[..], stats.is_mostly_numbers()) {
+        warnings.push(format!(
             "column {name} mixes the units {one} and {other}, which are dropped, not converted"
         ));
     }
-    if parser.spelling.time_unit == Some(TimeUnit::Seconds) && seen.high.abs() < 1e8 {
-        doubts.push(format!(
+    if parser.spelling.time_unit == Some(TimeUnit::Seconds) && stats.max.abs() < 1e8 {
+        warnings.push(format!(
             "column {name} is read as Unix seconds, around 1970; for digits such as 210131, set data.dates = \"%y%m%d\""
         ));
     }
-    if dates.stated.as_ref().is_some_and(|it| it.contains("%Z")) {
-        doubts.push(format!("column {name}: an unknown or ambiguous zone such as IST is read as UTC; a numeric offset is exact"));
+    if dates.configured_format.as_ref().is_some_and(|format| format.contains("%Z")) {
+        warnings.push(format!("column {name}: an unknown or ambiguous zone such as IST is read as UTC; a numeric offset is exact"));
     }
-    let may_be_serials = seen.is_mostly_numbers()
+    let may_be_serials = stats.is_mostly_numbers()
         && !spec.kinds.contains_key(name)
-        && SERIALS.contains(&seen.low)
-        && SERIALS.contains(&seen.high)
-        && DATE_NAMES.iter().any(|it| name.to_lowercase().contains(it));
+        && SERIALS.contains(&stats.min)
+        && SERIALS.contains(&stats.max)
+        && DATE_NAMES.iter().any(|hint| name.to_lowercase().contains(hint));
     if may_be_serials && spec.target != Some(ColumnRef::Name(name.clone())) {
-        doubts.push(format!(
+        warnings.push(format!(
             "column {name} is read as numbers; if they are spreadsheet dates, set data.kinds.{} = \"date\"",
-            key(name)
+            toml_key(name)
         ));
     }
-    let has_short_years =
-        dates.has_short_years || dates.stated.as_ref().is_some_and(|it| it.contains("%y"));
+    let has_short_years = dates.has_short_years
+        || dates.configured_format.as_ref().is_some_and(|format| format.contains("%y"));
     if let Some(format) =
-        dates.format(parser.spelling.date_order).filter(|_| seen.is_mostly_dates())
+        dates.format(parser.spelling.date_order).filter(|_| stats.is_mostly_dates())
     {
-        let others = dates.candidates().into_iter().filter_map(|it| dates.format(Some(it)));
-        let others =
-            others.filter(|it| *it != format && (has_short_years || !format.starts_with("%d.")));
-        let mut notes: Vec<String> =
-            others.map(|it| format!("data.dates = {it:?} would fit too")).collect();
-        notes.extend(has_short_years.then(|| {
+        let others = dates.candidates().into_iter().filter_map(|order| dates.format(Some(order)));
+        let others = others
+            .filter(|other| *other != format && (has_short_years || !format.starts_with("%d.")));
+        let mut hints: Vec<String> =
+            others.map(|other| format!("data.dates = {other:?} would fit too")).collect();
+        hints.extend(has_short_years.then(|| {
             "two-digit years are taken as 1970 to 2069, so write four digits for others".to_owned()
         }));
-        if !notes.is_empty() {
-            doubts.push(format!("column {name} is read as {format:?}: {}", notes.join("; ")));
+        if !hints.is_empty() {
+            warnings.push(format!("column {name} is read as {format:?}: {}", hints.join("; ")));
         }
     }
-    doubts
+    warnings
 }

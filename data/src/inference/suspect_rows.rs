@@ -42,7 +42,7 @@ pub(crate) struct SuspectRows {
 impl SuspectRows {
     pub(crate) fn add(&mut self, chunk: &Chunk, files: &Files) {
         let width = chunk.columns.len();
-        self.rows += chunk.places.len() as u64;
+        self.rows += chunk.locations.len() as u64;
         for (column, cells) in
             chunk.columns.iter().enumerate().take_while(|_| files.header().is_some())
         {
@@ -53,15 +53,15 @@ impl SuspectRows {
                 for (row, text) in texts.iter().enumerate() {
                     if let Some(rows) = swallowed_rows(text, delimiter, column, width) {
                         self.swallowed
-                            .add(|| format!("{} ({} lines)", chunk.places.name(row), rows + 1));
+                            .add(|| format!("{} ({} lines)", chunk.locations.name(row), rows + 1));
                     }
                 }
             }
             for (row, text) in texts.iter().enumerate().take_while(|_| column < 2) {
                 if matches!(text.as_bytes(), [.., b' ', b'T', b'o', b't', b'a', b'l'])
-                    || summary_label(text).is_some_and(|it| TOTALS.contains(&it))
+                    || summary_label(text).is_some_and(|label| TOTALS.contains(&label))
                 {
-                    self.totals.add(|| format!("{} ({text:?})", chunk.places.name(row)));
+                    self.totals.add(|| format!("{} ({text:?})", chunk.locations.name(row)));
                 }
             }
         }
@@ -69,7 +69,7 @@ impl SuspectRows {
 
     /// Warns of quoted cells that span rows. `fix` is how the user turns quoting off.
     pub(crate) fn swallowed(&self, fix: &str) -> Option<String> {
-        let cells = self.swallowed.clone().any()?;
+        let cells = self.swallowed.clone().non_empty()?;
         Some(format!(
             "a quoted cell spans lines that look like rows: {cells}; if quotes are part of the values, {fix}"
         ))
@@ -77,8 +77,11 @@ impl SuspectRows {
 
     pub(crate) fn warnings(&self, fix: &str) -> impl Iterator<Item = String> {
         // A frequent label is a category.
-        let totals =
-            self.totals.clone().any().filter(|it| it.count == 1 || 5 * it.count < self.rows);
+        let totals = self
+            .totals
+            .clone()
+            .non_empty()
+            .filter(|totals| totals.count == 1 || 5 * totals.count < self.rows);
         let totals = totals.map(|rows| {
             format!(
                 "rows that look like totals are read as examples: {rows}; delete them if they are"
@@ -92,7 +95,8 @@ impl SuspectRows {
 fn swallowed_rows(text: &str, delimiter: char, column: usize, width: usize) -> Option<usize> {
     let counts: Vec<usize> = text.split('\n').map(|line| line.matches(delimiter).count()).collect();
     let [first, middle @ .., last] = &counts[..] else { return None };
-    let fits =
-        *first == width - 1 - column && *last == column && middle.iter().all(|it| *it == width - 1);
+    let fits = *first == width - 1 - column
+        && *last == column
+        && middle.iter().all(|count| *count == width - 1);
     fits.then_some(counts.len() - 1)
 }

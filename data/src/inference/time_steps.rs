@@ -2,8 +2,8 @@
 //! time, so irregular steps are reported.
 
 use crate::cell::as_iso;
-use crate::inference::look::Notes;
-use crate::mistake::{counted, grouped};
+use crate::diagnostic::{counted, with_thousands_separators};
+use crate::inference::scan::RowMetadata;
 
 /// A step this many times the median is a gap. Months differ by less.
 const GAP: f64 = 1.5;
@@ -25,14 +25,14 @@ fn length([from, to]: &[f64; 2]) -> f64 {
 
 impl TimeSteps {
     /// `None` without a time column.
-    pub(crate) fn of(notes: &Notes) -> Option<Self> {
-        let series = (!notes.times.is_empty()).then(|| notes.series())?;
+    pub(crate) fn from_rows(row_metadata: &RowMetadata) -> Option<Self> {
+        let series = (!row_metadata.times.is_empty()).then(|| row_metadata.series())?;
         let pairs = series.iter().flat_map(|rows| rows.windows(2));
         let mut steps: Vec<_> =
-            pairs.map(|rows| [0, 1].map(|at| notes.times[rows[at] as usize])).collect();
+            pairs.map(|rows| [0, 1].map(|at| row_metadata.times[rows[at] as usize])).collect();
         let repeated = steps.extract_if(.., |step| length(step) == 0.0).count();
         steps.sort_unstable_by(|a, b| length(a).total_cmp(&length(b)));
-        Some(Self { steps, repeated, rows: notes.rows })
+        Some(Self { steps, repeated, rows: row_metadata.rows })
     }
 
     pub(crate) fn median(&self) -> Option<f64> {
@@ -50,8 +50,8 @@ impl TimeSteps {
             format!(
                 "in {} of {} rows column {name} repeats the previous row's value; if the file \
                  holds several series, set data.group to the column that identifies them",
-                grouped(self.repeated as u64),
-                grouped(self.rows as u64)
+                with_thousands_separators(self.repeated as u64),
+                with_thousands_separators(self.rows as u64)
             )
         });
         let other_step = self.median().zip(trained).filter(|(a, b)| a.max(*b) > GAP * a.min(*b));

@@ -1,8 +1,8 @@
 //! Cross-validation: assigns rows to folds, and joins the folds into one partition.
 
 use crate::error::DataError;
-use crate::inference::look::Notes;
-use crate::partition::cut::{PartFile, Parts, described, refused};
+use crate::inference::scan::RowMetadata;
+use crate::partition::write::{PartitionFile, PartitionFiles, hash_file, write_error};
 use crate::partition::{Partition, Target};
 use crate::problem::Problem;
 use crate::spec::DataSpec;
@@ -50,25 +50,25 @@ impl Folds {
 pub(super) fn assign(
     spec: &DataSpec,
     folds: u32,
-    notes: &Notes,
+    row_metadata: &RowMetadata,
     classes: Option<&[u32]>,
     rows: &[usize],
 ) -> Result<Vec<u32>, DataError> {
     let by_time = spec.time.is_some();
     let blocks = folds as usize + usize::from(by_time);
-    let is_grouped = !notes.groups.is_empty() && !spec.is_series();
+    let is_grouped = !row_metadata.groups.is_empty() && !spec.is_series();
     // Each unit lists rows that must stay together, as indices into `rows`.
     let mut units = Vec::<Vec<usize>>::new();
-    let mut of_group = HashMap::new();
+    let mut unit_by_key = HashMap::new();
     for (at, row) in rows.iter().enumerate() {
         let key = if is_grouped {
-            notes.groups[*row]
+            row_metadata.groups[*row]
         } else if by_time {
-            notes.times[*row].to_bits()
+            row_metadata.times[*row].to_bits()
         } else {
             *row as u64
         };
-        let unit = *of_group.entry(key).or_insert(units.len());
+        let unit = *unit_by_key.entry(key).or_insert(units.len());
         units.resize(units.len().max(unit + 1), Vec::new());
         units[unit].push(at);
     }
@@ -113,27 +113,27 @@ pub(super) fn assign(
 
 /// Joins the blocks, of which the last was written as the validation rows. The result is both the
 /// only partition and the validation set.
-pub(crate) fn join(parts: Parts, problem: &Problem) -> Result<Parts, DataError> {
+pub(crate) fn join(parts: PartitionFiles, problem: &Problem) -> Result<PartitionFiles, DataError> {
     let path = parts.validation.path.clone();
     let joined = || {
-        let mut blocks = parts.partitions.iter().chain([&parts.validation]).map(take);
+        let mut blocks = parts.partitions.iter().chain([&parts.validation]).map(read_and_remove);
         let first = blocks.next().expect("there is a validation file")?;
-        let all = blocks.try_fold(first, |all, block| block.map(|block| all.followed_by(block)))?;
+        let all = blocks.try_fold(first, |all, block| block.map(|block| all.concat(block)))?;
         fs::write(&path, all.to_bytes(problem.inputs.image.map(|image| image.size)))?;
-        described(File::open(&path)?, &path, all.rows())
+        hash_file(File::open(&path)?, &path, all.rows())
     };
-    let all = joined().map_err(|error| refused(&path, error))?;
-    Ok(Parts { partitions: vec![all.clone()], validation: all, test: parts.test })
+    let all = joined().map_err(|error| write_error(&path, error))?;
+    Ok(PartitionFiles { partitions: vec![all.clone()], validation: all, test: parts.test })
 }
 
-fn take(file: &PartFile) -> io::Result<Partition> {
+fn read_and_remove(file: &PartitionFile) -> io::Result<Partition> {
     let partition = Partition::from_bytes(&fs::read(&file.path)?).map_err(io::Error::other)?;
     fs::remove_file(&file.path).map(|()| partition)
 }
 
 impl Partition {
-    fn followed_by(mut self, next: Self) -> Self {
-        let steps = self.length().unwrap_or(0) as i32;
+    fn concat(mut self, next: Self) -> Self {
+        let steps = self.total_steps().unwrap_or(0) as i32;
         self.starts.extend(next.starts.iter().map(|start| start + steps));
         self.numbers.extend(next.numbers);
         self.categories.extend(next.categories);

@@ -32,19 +32,20 @@ pub trait PartitionRows: Debug + Send + Sync {
     ///
     /// # Errors
     /// The rows can no longer be read.
-    fn numbers(&self, examples: &[usize], take: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost>;
+    fn numbers(&self, examples: &[usize], visit: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost>;
 
     /// As [`PartitionRows::numbers`], for the category indices.
     ///
     /// # Errors
     /// The rows can no longer be read.
-    fn categories(&self, examples: &[usize], take: &mut dyn FnMut(&[i32])) -> Result<(), RowsLost>;
+    fn categories(&self, examples: &[usize], visit: &mut dyn FnMut(&[i32]))
+    -> Result<(), RowsLost>;
 
     /// As [`PartitionRows::numbers`], for the images.
     ///
     /// # Errors
     /// The rows can no longer be read.
-    fn pixels(&self, examples: &[usize], take: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost>;
+    fn pixels(&self, examples: &[usize], visit: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost>;
 
     /// Number of examples.
     fn rows(&self) -> usize {
@@ -73,27 +74,37 @@ impl PartitionRows for Partition {
         Partition::memory_bytes(self)
     }
 
-    fn numbers(&self, examples: &[usize], take: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost> {
-        self.show(&self.numbers, self.width.numbers, examples, take);
+    fn numbers(&self, examples: &[usize], visit: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost> {
+        self.visit_examples(&self.numbers, self.width.numbers, examples, visit);
         Ok(())
     }
 
-    fn categories(&self, examples: &[usize], take: &mut dyn FnMut(&[i32])) -> Result<(), RowsLost> {
-        self.show(&self.categories, self.width.categories, examples, take);
+    fn categories(
+        &self,
+        examples: &[usize],
+        visit: &mut dyn FnMut(&[i32]),
+    ) -> Result<(), RowsLost> {
+        self.visit_examples(&self.categories, self.width.categories, examples, visit);
         Ok(())
     }
 
-    fn pixels(&self, examples: &[usize], take: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost> {
-        self.show(&self.pixels, self.width.pixels, examples, take);
+    fn pixels(&self, examples: &[usize], visit: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost> {
+        self.visit_examples(&self.pixels, self.width.pixels, examples, visit);
         Ok(())
     }
 }
 
 impl Partition {
     /// The steps of an example are contiguous, so each example is one slice.
-    fn show<T>(&self, all: &[T], width: usize, examples: &[usize], take: &mut dyn FnMut(&[T])) {
+    fn visit_examples<T>(
+        &self,
+        all: &[T],
+        width: usize,
+        examples: &[usize],
+        visit: &mut dyn FnMut(&[T]),
+    ) {
         for example in examples {
-            take(&all[self.start(*example) * width..][..self.steps * width]);
+            visit(&all[self.start(*example) * width..][..self.steps * width]);
         }
     }
 }

@@ -4,41 +4,43 @@
 //! The steps must be sorted by time, so the whole series is held in memory.
 
 use crate::error::DataError;
-use crate::partition::cut::{Cut, PartFile, Parts, TargetOf, described, name_of, refused};
 use crate::partition::split::{TEST, VALIDATION};
+use crate::partition::write::{
+    EncodedTarget, PartitionFile, PartitionFiles, Partitioner, file_name, hash_file, write_error,
+};
 use crate::partition::{Partition, Target, Width};
 use crate::problem::Task;
-use crate::transform::encoder::Encoded;
+use crate::transform::encoder::EncodedRows;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
 /// All encoded steps, in file order.
 struct Steps {
-    encoded: Encoded,
-    targets: Vec<TargetOf>,
+    encoded: EncodedRows,
+    targets: Vec<EncodedTarget>,
 }
 
-impl Cut<'_> {
-    /// As [`Cut::write`], for a series.
-    pub(crate) fn write_series(&self, folder: &Path) -> Result<Parts, DataError> {
-        let steps = self.steps()?;
-        let groups = self.look.notes.series();
+impl Partitioner<'_> {
+    /// As [`Partitioner::write`], for a series.
+    pub(crate) fn write_series(&self, folder: &Path) -> Result<PartitionFiles, DataError> {
+        let steps = self.encode_steps()?;
+        let groups = self.scan.row_metadata.series();
         let write = |part: u32| self.write_part(part, &steps, &groups, folder);
-        let partitions: Vec<PartFile> =
+        let partitions: Vec<PartitionFile> =
             (0..self.split.sizes.len() as u32).map(write).collect::<Result<_, _>>()?;
         let test = (self.split.test > 0).then(|| write(TEST)).transpose()?;
-        let parts = Parts { partitions, validation: write(VALIDATION)?, test };
+        let parts = PartitionFiles { partitions, validation: write(VALIDATION)?, test };
         Ok(parts)
     }
 
-    fn steps(&self) -> Result<Steps, DataError> {
-        let mut steps = Steps { encoded: Encoded::default(), targets: Vec::new() };
+    fn encode_steps(&self) -> Result<Steps, DataError> {
+        let mut steps = Steps { encoded: EncodedRows::default(), targets: Vec::new() };
         let encoder = self.encoder();
         let pixels = self.problem.inputs.width().pixels > 0;
-        self.look.rows.go_through(pixels, |first, _, chunk| {
+        self.scan.rows.for_each_chunk(pixels, |first, _, chunk| {
             steps.encoded.extend(encoder.encode(chunk));
-            let rows = 0..chunk.places.len();
+            let rows = 0..chunk.locations.len();
             steps.targets.extend(rows.map(|row| self.target(first + row, chunk, row)));
             Ok(())
         })?;
@@ -51,18 +53,18 @@ impl Cut<'_> {
         steps: &Steps,
         groups: &[Vec<u32>],
         folder: &Path,
-    ) -> Result<PartFile, DataError> {
+    ) -> Result<PartitionFile, DataError> {
         let partition = self.partition(part, steps, groups);
-        let path = folder.join(name_of(part));
+        let path = folder.join(file_name(part));
         let image = self.problem.inputs.image.map(|image| image.size);
         let write = || {
             let options = &mut File::options();
             let options = options.create(true).truncate(true).read(true).write(true);
             let mut file = options.open(&path)?;
             file.write_all(&partition.to_bytes(image))?;
-            described(file, &path, partition.rows())
+            hash_file(file, &path, partition.rows())
         };
-        write().map_err(|error| refused(&path, error))
+        write().map_err(|error| write_error(&path, error))
     }
 
     /// The examples whose targets belong to `part`.
@@ -86,7 +88,7 @@ impl Cut<'_> {
         let mut length = 0;
         for rows in groups {
             // The partition already has the group's steps up to this index.
-            let mut known = 0;
+            let mut added_until = 0;
             for first in 0..rows.len().saturating_sub(ahead) {
                 let target = rows[first + ahead] as usize;
                 let is_pushed = self.split.parts[target] == part
@@ -95,12 +97,16 @@ impl Cut<'_> {
                     continue;
                 }
                 // Windows overlap: only what is new is added, unless there is a gap.
-                let new = if known > first { known..first + window } else { first..first + window };
+                let new = if added_until > first {
+                    added_until..first + window
+                } else {
+                    first..first + window
+                };
                 length += new.len();
                 for row in &rows[new] {
                     partition.push_step(&steps.encoded, *row as usize, width);
                 }
-                known = first + window;
+                added_until = first + window;
                 partition.starts.push((length - window) as i32);
             }
         }
@@ -111,7 +117,7 @@ impl Cut<'_> {
 impl Partition {
     /// Adds all steps, and a window ending at each row that has enough preceding rows in its
     /// series. Windows are in file order. Returns the last row of each.
-    pub(crate) fn push_windows(&mut self, steps: &Encoded, series: &[Vec<u32>]) -> Vec<u32> {
+    pub(crate) fn push_windows(&mut self, steps: &EncodedRows, series: &[Vec<u32>]) -> Vec<u32> {
         let mut windows = Vec::new();
         let mut length = 0;
         for row in series.iter().flat_map(|rows| rows.iter().enumerate()) {
@@ -128,16 +134,16 @@ impl Partition {
     }
 
     /// Returns false, and adds nothing, if the target is missing.
-    fn push_target(&mut self, target: TargetOf) -> bool {
+    fn push_target(&mut self, target: EncodedTarget) -> bool {
         match (&mut self.target, target) {
-            (Target::Classes(all), TargetOf::Class(class)) => all.push(class),
-            (Target::Values(all), TargetOf::Value(value)) => all.push(value),
+            (Target::Classes(all), EncodedTarget::Class(class)) => all.push(class),
+            (Target::Values(all), EncodedTarget::Value(value)) => all.push(value),
             _ => return false,
         }
         true
     }
 
-    fn push_step(&mut self, encoded: &Encoded, row: usize, width: Width) {
+    fn push_step(&mut self, encoded: &EncodedRows, row: usize, width: Width) {
         let Width { numbers, categories, pixels } = width;
         self.numbers.extend_from_slice(&encoded.numbers[row * numbers..][..numbers]);
         self.categories.extend_from_slice(&encoded.categories[row * categories..][..categories]);

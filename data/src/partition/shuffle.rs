@@ -6,20 +6,20 @@ use rand_core::{Rng, SeedableRng};
 
 /// A permutation of `0..length` that depends only on `seed`.
 pub(crate) fn permutation(length: usize, seed: [u8; 32]) -> Vec<u32> {
-    let mut random = ChaCha8Rng::from_seed(seed);
+    let mut rng = ChaCha8Rng::from_seed(seed);
     let mut order: Vec<u32> = (0..length as u32).collect();
     for last in (1..length).rev() {
-        order.swap(last, below(&mut random, last as u64 + 1) as usize);
+        order.swap(last, uniform_below(&mut rng, last as u64 + 1) as usize);
     }
     order
 }
 
 /// A uniform integer below `bound`. Rejection sampling avoids modulo bias.
-fn below(random: &mut ChaCha8Rng, bound: u64) -> u64 {
-    let fair = u64::MAX - u64::MAX % bound;
+fn uniform_below(rng: &mut ChaCha8Rng, bound: u64) -> u64 {
+    let limit = u64::MAX - u64::MAX % bound;
     loop {
-        let draw = random.next_u64();
-        if draw < fair {
+        let draw = rng.next_u64();
+        if draw < limit {
             return draw % bound;
         }
     }
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn every_place_is_equally_likely() {
+    fn permutation_is_uniform() {
         let mut firsts = [0u32; 4];
         for seed in 0..4000u32 {
             let mut bytes = [0; 32];

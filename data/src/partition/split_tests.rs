@@ -7,22 +7,22 @@ use crate::source::Source;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-fn notes(labels: &[&str]) -> Notes {
-    let mut notes = Notes { rows: labels.len(), ..Notes::default() };
+fn metadata_with_labels(labels: &[&str]) -> RowMetadata {
+    let mut metadata = RowMetadata { rows: labels.len(), ..RowMetadata::default() };
     let parser = crate::cell::Parser::new(&Notation::default(), false);
     for label in labels.iter() {
-        notes.labels.push(parser.parse(label).0, label, &parser);
+        metadata.labels.push(parser.parse(label).0, label, &parser);
     }
-    notes
+    metadata
 }
 
-fn split(notes: &Notes, change: impl Fn(&mut DataSpec)) -> Result<Split, DataError> {
+fn split(metadata: &RowMetadata, change: impl Fn(&mut DataSpec)) -> Result<Split, DataError> {
     let mut spec =
         DataSpec { partitions: Some(2), seed: [7; 32], ..DataSpec::of(Source::default()) };
-    spec.validation = HeldBack::Share(0.25);
+    spec.validation = Holdout::Share(0.25);
     change(&mut spec);
-    let (_, classes) = notes.labels.clone().take_classes();
-    Split::new(&spec, notes, Some(&classes).filter(|classes| !classes.is_empty()).map(|c| &**c))
+    let (_, classes) = metadata.labels.clone().take_classes();
+    Split::new(&spec, metadata, Some(&classes).filter(|classes| !classes.is_empty()).map(|c| &**c))
 }
 
 /// The rows assigned to `part`.
@@ -36,22 +36,22 @@ fn the_default_number_of_partitions_follows_rows_and_bytes() {
     for (rows, row_bytes, expected) in
         [(330, 100, 1), (6_000, 100, 3), (60_000, 100, 8), (30, 200_000, 5), (3_000, 1 << 19, 12)]
     {
-        let notes = Notes { row_bytes, ..notes(&vec!["a"; rows / 3 * 4]) };
-        let split = split(&notes, |spec| spec.partitions = None).unwrap();
+        let metadata = RowMetadata { row_bytes, ..metadata_with_labels(&vec!["a"; rows / 3 * 4]) };
+        let split = split(&metadata, |spec| spec.partitions = None).unwrap();
         assert_eq!(split.sizes.len(), expected, "{rows} rows");
     }
 }
 
 proptest! {
     #[test]
-    fn every_row_has_one_place_and_partitions_are_even(
+    fn every_row_is_assigned_once_and_partitions_are_even(
         labels in prop::collection::vec(prop::sample::select(vec!["a", "b", "c"]), 12..80),
         share in 0.05f64..0.6,
         partitions in 1u32..4,
         seed in any::<[u8; 32]>(),
     ) {
-        let split = split(&notes(&labels), |spec| {
-            spec.validation = HeldBack::Share(share);
+        let split = split(&metadata_with_labels(&labels), |spec| {
+            spec.validation = Holdout::Share(share);
             (spec.partitions, spec.seed) = (Some(partitions), seed);
         });
         let split = split.unwrap();
@@ -64,9 +64,9 @@ proptest! {
 }
 
 #[test]
-fn validation_holds_each_class_in_proportion() {
+fn validation_holdout_is_stratified() {
     let labels: Vec<&str> = [vec!["a"; 80], vec!["b"; 20], vec!["rare"; 2], vec!["once"]].concat();
-    let split = split(&notes(&labels), |_| ()).unwrap();
+    let split = split(&metadata_with_labels(&labels), |_| ()).unwrap();
     let mut counts = BTreeMap::new();
     for row in rows_of(&split, VALIDATION) {
         *counts.entry(labels[row]).or_insert(0) += 1;
@@ -76,12 +76,12 @@ fn validation_holds_each_class_in_proportion() {
 }
 
 #[test]
-fn the_latest_rows_are_held_back_and_partitions_are_stretches_of_time() {
-    let mut notes = notes(&[]);
-    (notes.rows, notes.times) = (40, (0..40).map(|row| f64::from(39 - row)).collect());
-    let split = split(&notes, |spec| {
+fn latest_rows_are_held_out_and_partitions_are_contiguous_in_time() {
+    let mut metadata = metadata_with_labels(&[]);
+    (metadata.rows, metadata.times) = (40, (0..40).map(|row| f64::from(39 - row)).collect());
+    let split = split(&metadata, |spec| {
         spec.time = Some(crate::ColumnRef::Number(0));
-        (spec.validation, spec.test) = (HeldBack::Share(0.1), HeldBack::Share(0.1));
+        (spec.validation, spec.test) = (Holdout::Share(0.1), Holdout::Share(0.1));
     });
     let split = split.unwrap();
     assert_eq!(rows_of(&split, TEST), [0, 1, 2, 3]);
@@ -91,46 +91,47 @@ fn the_latest_rows_are_held_back_and_partitions_are_stretches_of_time() {
 }
 
 #[test]
-fn groups_are_never_parted() {
-    let mut notes = notes(&["a", "b"].repeat(50));
-    notes.groups = (0..100).map(|row| row / 7).collect();
-    let split = split(&notes, |spec| spec.group = Some(crate::ColumnRef::Number(0))).unwrap();
-    let held_back = rows_of(&split, VALIDATION);
-    assert!((7..=25).contains(&held_back.len()), "{}", held_back.len());
+fn groups_are_never_split() {
+    let mut metadata = metadata_with_labels(&["a", "b"].repeat(50));
+    metadata.groups = (0..100).map(|row| row / 7).collect();
+    let split = split(&metadata, |spec| spec.group = Some(crate::ColumnRef::Number(0))).unwrap();
+    let holdout = rows_of(&split, VALIDATION);
+    assert!((7..=25).contains(&holdout.len()), "{}", holdout.len());
     let groups = |part: &[usize]| part.iter().map(|row| row / 7).collect::<Vec<_>>();
     let training = [rows_of(&split, 0), rows_of(&split, 1)].concat();
-    assert!(groups(&held_back).iter().all(|group| !groups(&training).contains(group)));
+    assert!(groups(&holdout).iter().all(|group| !groups(&training).contains(group)));
 }
 
 #[test]
-fn a_column_says_what_rows_are_for() {
-    let mut notes = notes(&["a", "b", "a", "b"]);
-    let sides = [Side::Test, Side::Training, Side::Validation, Side::Training];
-    notes.sides = sides.map(Some).to_vec();
-    let split = split(&notes, |spec| spec.partitions = Some(1)).unwrap();
+fn split_column_assigns_the_subsets() {
+    let mut metadata = metadata_with_labels(&["a", "b", "a", "b"]);
+    let subsets = [Subset::Test, Subset::Training, Subset::Validation, Subset::Training];
+    metadata.subsets = subsets.map(Some).to_vec();
+    let split = split(&metadata, |spec| spec.partitions = Some(1)).unwrap();
     assert_eq!(split.parts, [TEST, 0, VALIDATION, 0]);
 }
 
 #[test]
-fn what_leaves_a_part_empty_is_refused_with_its_key() {
-    let told = |notes: &Notes, change: fn(&mut DataSpec)| match split(notes, change) {
-        Err(DataError::Key { key, problem }) => (key, problem),
-        other => panic!("{other:?}"),
-    };
-    let few = notes(&["a", "b", "a", "b"]);
-    let (key, problem) = told(&few, |spec| spec.partitions = Some(9));
+fn empty_subset_is_rejected_with_its_key() {
+    let key_error =
+        |metadata: &RowMetadata, change: fn(&mut DataSpec)| match split(metadata, change) {
+            Err(DataError::Key { key, problem }) => (key, problem),
+            other => panic!("{other:?}"),
+        };
+    let few = metadata_with_labels(&["a", "b", "a", "b"]);
+    let (key, problem) = key_error(&few, |spec| spec.partitions = Some(9));
     assert_eq!(
         (key, &*problem),
         ("partitions", "9: expected from 1 to 2, the number of training rows")
     );
-    assert_eq!(told(&notes(&["a"]), |_| ()).0, "validation");
+    assert_eq!(key_error(&metadata_with_labels(&["a"]), |_| ()).0, "validation");
 }
 
 #[test]
 fn folds_are_stratified_and_leave_the_test_rows_out() {
     let labels: Vec<&str> = (0..100).map(|row| if row < 20 { "rare" } else { "usual" }).collect();
-    let change = |spec: &mut DataSpec| (spec.folds, spec.test) = (Some(5), HeldBack::Share(0.25));
-    let split = split(&notes(&labels), change).unwrap();
+    let change = |spec: &mut DataSpec| (spec.folds, spec.test) = (Some(5), Holdout::Share(0.25));
+    let split = split(&metadata_with_labels(&labels), change).unwrap();
     assert_eq!((&split.sizes[..], split.validation, split.test), (&[15; 5][..], 0, 25));
     for fold in 0..5 {
         assert_eq!(rows_of(&split, fold).iter().filter(|row| **row < 20).count(), 3);
@@ -138,26 +139,29 @@ fn folds_are_stratified_and_leave_the_test_rows_out() {
 }
 
 #[test]
-fn a_group_is_in_one_fold_and_too_few_groups_are_refused() {
-    let notes = Notes { groups: (0..60).map(|row| row * row % 7).collect(), ..notes(&["a"; 60]) };
-    let folds = split(&notes, |spec| spec.folds = Some(4)).unwrap();
-    let pairs: std::collections::BTreeSet<_> = notes.groups.iter().zip(&folds.parts).collect();
+fn group_stays_in_one_fold_and_too_few_groups_are_rejected() {
+    let metadata = RowMetadata {
+        groups: (0..60).map(|row| row * row % 7).collect(),
+        ..metadata_with_labels(&["a"; 60])
+    };
+    let folds = split(&metadata, |spec| spec.folds = Some(4)).unwrap();
+    let pairs: std::collections::BTreeSet<_> = metadata.groups.iter().zip(&folds.parts).collect();
     assert_eq!((pairs.len(), folds.sizes.len()), (4, 4));
-    let refusal = split(&notes, |spec| spec.folds = Some(5)).unwrap_err().to_string();
-    assert!(refusal.contains("5 folds need 5 groups, and there are 4"), "{refusal}");
+    let error = split(&metadata, |spec| spec.folds = Some(5)).unwrap_err().to_string();
+    assert!(error.contains("5 folds need 5 groups, and there are 4"), "{error}");
 }
 
 #[test]
-fn folds_by_time_are_periods_that_never_part_one_moment() {
+fn time_folds_never_split_rows_with_equal_times() {
     // The file has the latest rows first, and half of the rows share the earliest time.
     let times = (0..24).map(|row| f64::from((12 - row).max(0) / 2)).collect();
-    let notes = Notes { times, ..notes(&["a"; 24]) };
+    let metadata = RowMetadata { times, ..metadata_with_labels(&["a"; 24]) };
     let change = |spec: &mut DataSpec| (spec.folds, spec.time) = (Some(3), Some("t".into()));
-    let split = split(&notes, change).unwrap();
+    let split = split(&metadata, change).unwrap();
     assert_eq!(split.sizes.len(), 4);
     assert!(split.sizes.iter().all(|rows| *rows > 0), "{split:?}");
     for (later, earlier) in (0..23).zip(1..) {
-        let is_same = notes.times[later] == notes.times[earlier];
+        let is_same = metadata.times[later] == metadata.times[earlier];
         let [later, earlier] = [split.parts[later], split.parts[earlier]];
         assert!(if is_same { later == earlier } else { later >= earlier }, "{split:?}");
     }

@@ -2,8 +2,8 @@
 //! the whole file is hashed on opening, and every later read is verified against block hashes taken
 //! then.
 
-use crate::partition::partition_file::PartitionError;
-use crate::partition::partition_reading::{Places, read};
+use crate::partition::file_format::PartitionError;
+use crate::partition::file_reader::{TensorOffsets, read};
 use crate::partition::partition_rows::{PartitionRows, RowsLost};
 use crate::partition::{Partition, Target, Width};
 use std::fs::File;
@@ -13,7 +13,7 @@ use thiserror::Error;
 
 /// Rows are read and verified in blocks of this size: small enough for reading a single row, large
 /// enough for hashing to be fast.
-const PIECE_BYTES: usize = 1 << 14;
+const BLOCK_BYTES: usize = 1 << 14;
 
 /// Why a partition cannot be opened.
 #[derive(Debug, Error)]
@@ -32,48 +32,56 @@ pub enum OpenError {
     Partition(#[from] PartitionError),
 }
 
-/// Opens the partition in `file`, whose BLAKE3 must be `digest`. Unless `hold` is set, rows are
+/// Opens the partition in `file`, whose BLAKE3 must be `digest`. Unless `in_memory` is set, rows are
 /// read from the file on demand.
 ///
 /// # Errors
 /// See [`OpenError`].
-pub fn open(file: File, digest: [u8; 32], hold: bool) -> Result<Box<dyn PartitionRows>, OpenError> {
+pub fn open(
+    file: File,
+    digest: [u8; 32],
+    in_memory: bool,
+) -> Result<Box<dyn PartitionRows>, OpenError> {
     let length = file.metadata()?.len();
-    let mut bytes = Verified { file: &file, whole: blake3::Hasher::new(), pieces: None };
-    if !hold {
-        bytes.pieces = Some(Pieces::default());
+    let mut bytes = HashingReader { file: &file, file_hasher: blake3::Hasher::new(), blocks: None };
+    if !in_memory {
+        bytes.blocks = Some(BlockHashes::default());
     }
-    let read = read(&mut bytes, length, hold);
+    let read = read(&mut bytes, length, in_memory);
     // Hash the rest even after a parse error: only the digest distinguishes corruption from another
     // kind of file.
     io::copy(&mut bytes, &mut io::sink())?;
-    let found = bytes.whole.finalize();
-    if found != digest {
-        return Err(OpenError::Damaged { found: found.to_string() });
+    let actual = bytes.file_hasher.finalize();
+    if actual != digest {
+        return Err(OpenError::Damaged { found: actual.to_string() });
     }
-    let pieces = bytes.pieces.map(Pieces::finish);
-    let (partition, places) = read?;
-    Ok(match pieces {
+    let blocks = bytes.blocks.map(BlockHashes::finish);
+    let (partition, offsets) = read?;
+    Ok(match blocks {
         None => Box::new(partition),
-        Some(pieces) => {
-            Box::new(StoredPartition { file, length, pieces, places, without_rows: partition })
-        }
+        Some(blocks) => Box::new(FileBackedPartition {
+            file,
+            length,
+            block_hashes: blocks,
+            offsets,
+            without_rows: partition,
+        }),
     })
 }
 
 /// Hashes everything that is read through it.
-struct Verified<'a> {
+struct HashingReader<'a> {
     file: &'a File,
-    whole: blake3::Hasher,
-    pieces: Option<Pieces>,
+    file_hasher: blake3::Hasher,
+    blocks: Option<BlockHashes>,
 }
 
-impl Read for Verified<'_> {
+impl Read for HashingReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read(buffer)?;
-        self.whole.update(&buffer[..read]);
-        if let Some(pieces) = &mut self.pieces {
-            pieces.add(&buffer[..read]);
+        self.file_hasher.update(&buffer[..read]);
+        if let Some(blocks) = &mut self.blocks {
+            blocks.add(&buffer[..read]);
         }
         Ok(read)
     }
@@ -81,87 +89,87 @@ impl Read for Verified<'_> {
 
 /// The hash of each block of a file, as far as it was read.
 #[derive(Default)]
-struct Pieces {
+struct BlockHashes {
     hashes: Vec<u64>,
     hasher: blake3::Hasher,
     /// The bytes hashed so far in the current block.
     hashed: usize,
 }
 
-impl Pieces {
+impl BlockHashes {
     fn add(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
-            let (piece, rest) = bytes.split_at(bytes.len().min(PIECE_BYTES - self.hashed));
-            self.hasher.update(piece);
-            self.hashed += piece.len();
+            let (block, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - self.hashed));
+            self.hasher.update(block);
+            self.hashed += block.len();
             bytes = rest;
-            if self.hashed == PIECE_BYTES {
-                self.end_piece();
+            if self.hashed == BLOCK_BYTES {
+                self.finish_block();
             }
         }
     }
 
-    fn end_piece(&mut self) {
-        self.hashes.push(short(&self.hasher.finalize()));
+    fn finish_block(&mut self) {
+        self.hashes.push(truncated_hash(&self.hasher.finalize()));
         self.hasher.reset();
         self.hashed = 0;
     }
 
     fn finish(mut self) -> Vec<u64> {
         if self.hashed > 0 {
-            self.end_piece();
+            self.finish_block();
         }
         self.hashes
     }
 }
 
 /// The first 64 bits of a hash, which suffice to detect corruption.
-fn short(hash: &blake3::Hash) -> u64 {
+fn truncated_hash(hash: &blake3::Hash) -> u64 {
     let (first, _) = hash.as_bytes().split_at(8);
     u64::from_le_bytes(first.try_into().expect("eight bytes"))
 }
 
 /// A partition whose input tensors stay in its file.
 #[derive(Debug)]
-struct StoredPartition {
+struct FileBackedPartition {
     file: File,
     length: u64,
-    pieces: Vec<u64>,
-    places: Places,
+    block_hashes: Vec<u64>,
+    offsets: TensorOffsets,
     /// The shapes, windows and targets, with empty input tensors.
     without_rows: Partition,
 }
 
-impl StoredPartition {
-    /// Calls `take` with the steps of each example, decoded at `SIZE` bytes per value.
-    fn show<T, const SIZE: usize>(
+impl FileBackedPartition {
+    /// Calls `visit` with the steps of each example, decoded at `SIZE` bytes per value.
+    fn visit_examples<T, const SIZE: usize>(
         &self,
-        (begin, width): (u64, usize),
+        (offset, width): (u64, usize),
         convert: impl Fn([u8; SIZE]) -> T,
         examples: &[usize],
-        take: &mut dyn FnMut(&[T]),
+        visit: &mut dyn FnMut(&[T]),
     ) -> Result<(), RowsLost> {
         let step = width * SIZE;
-        let mut stretch = Stretch::default();
+        let mut cache = BlockCache::default();
         let mut values = Vec::new();
         for example in examples {
-            let from = begin + (self.without_rows.start(*example) * step) as u64;
-            let bytes = stretch.of(self, from, self.without_rows.steps * step)?;
+            let from = offset + (self.without_rows.start(*example) * step) as u64;
+            let bytes = cache.get(self, from, self.without_rows.steps * step)?;
             values.clear();
             values.extend(bytes.as_chunks::<SIZE>().0.iter().map(|bytes| convert(*bytes)));
-            take(&values);
+            visit(&values);
         }
         Ok(())
     }
 
     /// Reads and verifies `count` blocks, starting at `first`.
-    fn read(&self, first: usize, count: usize, into: &mut Vec<u8>) -> Result<(), RowsLost> {
-        let from = (first * PIECE_BYTES) as u64;
-        let bytes = self.length.saturating_sub(from).min((count * PIECE_BYTES) as u64);
+    fn read_blocks(&self, first: usize, count: usize, into: &mut Vec<u8>) -> Result<(), RowsLost> {
+        let from = (first * BLOCK_BYTES) as u64;
+        let bytes = self.length.saturating_sub(from).min((count * BLOCK_BYTES) as u64);
         into.resize(bytes as usize, 0);
         self.file.read_exact_at(into, from).map_err(|error| RowsLost(error.to_string()))?;
-        for (piece, expected) in into.chunks(PIECE_BYTES).zip(&self.pieces[first..]) {
-            if short(&blake3::hash(piece)) != *expected {
+        for (block, expected) in into.chunks(BLOCK_BYTES).zip(&self.block_hashes[first..]) {
+            if truncated_hash(&blake3::hash(block)) != *expected {
                 return Err(RowsLost("its file has changed since it was opened".to_owned()));
             }
         }
@@ -171,29 +179,34 @@ impl StoredPartition {
 
 /// The blocks that were read last. Neighbouring examples often share them.
 #[derive(Default)]
-struct Stretch {
+struct BlockCache {
     first: usize,
     count: usize,
     bytes: Vec<u8>,
 }
 
-impl Stretch {
+impl BlockCache {
     /// `length` bytes of the file, starting at offset `from`.
-    fn of(&mut self, file: &StoredPartition, from: u64, length: usize) -> Result<&[u8], RowsLost> {
+    fn get(
+        &mut self,
+        file: &FileBackedPartition,
+        from: u64,
+        length: usize,
+    ) -> Result<&[u8], RowsLost> {
         let from = from as usize;
-        let first = from / PIECE_BYTES;
-        let end = (from + length).div_ceil(PIECE_BYTES);
+        let first = from / BLOCK_BYTES;
+        let end = (from + length).div_ceil(BLOCK_BYTES);
         if first < self.first || end > self.first + self.count {
             // Invalidate first, in case the read fails.
             self.count = 0;
-            file.read(first, end - first, &mut self.bytes)?;
+            file.read_blocks(first, end - first, &mut self.bytes)?;
             (self.first, self.count) = (first, end - first);
         }
-        Ok(&self.bytes[from - self.first * PIECE_BYTES..][..length])
+        Ok(&self.bytes[from - self.first * BLOCK_BYTES..][..length])
     }
 }
 
-impl PartitionRows for StoredPartition {
+impl PartitionRows for FileBackedPartition {
     fn width(&self) -> Width {
         self.without_rows.width
     }
@@ -212,22 +225,26 @@ impl PartitionRows for StoredPartition {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.without_rows.memory_bytes() + 8 * self.pieces.len()
+        self.without_rows.memory_bytes() + 8 * self.block_hashes.len()
     }
 
-    fn numbers(&self, examples: &[usize], take: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost> {
-        let place = (self.places.numbers, self.width().numbers);
-        self.show(place, f32::from_le_bytes, examples, take)
+    fn numbers(&self, examples: &[usize], visit: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost> {
+        let tensor = (self.offsets.numbers, self.width().numbers);
+        self.visit_examples(tensor, f32::from_le_bytes, examples, visit)
     }
 
-    fn categories(&self, examples: &[usize], take: &mut dyn FnMut(&[i32])) -> Result<(), RowsLost> {
-        let place = (self.places.categories, self.width().categories);
-        self.show(place, i32::from_le_bytes, examples, take)
+    fn categories(
+        &self,
+        examples: &[usize],
+        visit: &mut dyn FnMut(&[i32]),
+    ) -> Result<(), RowsLost> {
+        let tensor = (self.offsets.categories, self.width().categories);
+        self.visit_examples(tensor, i32::from_le_bytes, examples, visit)
     }
 
-    fn pixels(&self, examples: &[usize], take: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost> {
-        let place = (self.places.pixels, self.width().pixels);
-        self.show(place, |[byte]: [u8; 1]| byte, examples, take)
+    fn pixels(&self, examples: &[usize], visit: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost> {
+        let tensor = (self.offsets.pixels, self.width().pixels);
+        self.visit_examples(tensor, |[byte]: [u8; 1]| byte, examples, visit)
     }
 }
 
@@ -259,7 +276,10 @@ mod tests {
         file
     }
 
-    fn shown(rows: &dyn PartitionRows, examples: &[usize]) -> (Vec<f32>, Vec<i32>, Vec<u8>) {
+    fn collect_inputs(
+        rows: &dyn PartitionRows,
+        examples: &[usize],
+    ) -> (Vec<f32>, Vec<i32>, Vec<u8>) {
         let mut numbers = Vec::new();
         let mut categories = Vec::new();
         let mut pixels = Vec::new();
@@ -270,10 +290,10 @@ mod tests {
     }
 
     #[test]
-    fn rows_in_a_file_are_those_in_memory() {
+    fn file_backed_rows_equal_in_memory_rows() {
         let partition = partition();
         let bytes = partition.to_bytes(None);
-        assert!(bytes.len() > 3 * PIECE_BYTES);
+        assert!(bytes.len() > 3 * BLOCK_BYTES);
         let digest = *blake3::hash(&bytes).as_bytes();
         let held = open(file_of(&bytes), digest, true).unwrap();
         let stored = open(file_of(&bytes), digest, false).unwrap();
@@ -281,21 +301,21 @@ mod tests {
         assert_eq!((stored.target(), stored.steps()), (&partition.target, 3));
         let far = [899, 0, 450, 450, 1, 898];
         for examples in [&far[..], &(0..900).collect::<Vec<_>>()] {
-            let expected = shown(&partition, examples);
-            assert_eq!(shown(&*held, examples), expected);
-            assert_eq!(shown(&*stored, examples), expected);
+            let expected = collect_inputs(&partition, examples);
+            assert_eq!(collect_inputs(&*held, examples), expected);
+            assert_eq!(collect_inputs(&*stored, examples), expected);
         }
     }
 
     #[test]
-    fn damage_is_noticed_before_and_after_the_opening() {
+    fn corruption_is_detected_on_opening_and_afterwards() {
         let bytes = partition().to_bytes(None);
         let digest = *blake3::hash(&bytes).as_bytes();
         for at in [0, 9, bytes.len() / 2, bytes.len() - 1] {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 1;
-            for hold in [true, false] {
-                let error = open(file_of(&damaged), digest, hold).unwrap_err();
+            let mut corrupt = bytes.clone();
+            corrupt[at] ^= 1;
+            for in_memory in [true, false] {
+                let error = open(file_of(&corrupt), digest, in_memory).unwrap_err();
                 assert!(matches!(error, OpenError::Damaged { .. }), "{at}: {error}");
             }
         }

@@ -1,8 +1,8 @@
 //! Infers the type of a raw column. An untyped column is text unless all its cells parse as one
 //! other type.
 
-use super::Kind;
-use super::records::{Cell, FLOAT, float};
+use super::ColumnType;
+use super::records::{FLOAT, RawCell, float};
 use serde_json::Value;
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use std::borrow::Cow;
 const MISSING: [&str; 7] = ["", "NA", "N/A", "NaN", "nan", "null", "NULL"];
 
 /// Parses an untyped cell; `None` if it is text. `007` and `+1` are text, as in JSON.
-fn parsed(text: &str) -> Option<Value> {
+fn parse_untyped(text: &str) -> Option<Value> {
     match text.trim() {
         text if MISSING.contains(&text) => Some(Value::Null),
         "True" | "TRUE" => Some(true.into()),
@@ -19,7 +19,9 @@ fn parsed(text: &str) -> Option<Value> {
         text => match serde_json::from_str(text) {
             Ok(Value::String(_) | Value::Object(_)) => None,
             // An identifier of 20 digits or more would be rounded.
-            Ok(Value::Number(it)) if !it.is_i64() && !text.contains(['.', 'e', 'E']) => None,
+            Ok(Value::Number(number)) if !number.is_i64() && !text.contains(['.', 'e', 'E']) => {
+                None
+            }
             Ok(value) => Some(value),
             // `.5` and `5.`
             Err(_)
@@ -39,77 +41,89 @@ pub(super) fn number(value: &Value) -> Option<f64> {
 
 /// Whether a float holds it exactly.
 fn fits_float(value: &Value) -> bool {
-    let is_large = value.as_i64().map_or(value.is_u64(), |it| it.unsigned_abs() > 1 << 53);
+    let is_large =
+        value.as_i64().map_or(value.is_u64(), |integer| integer.unsigned_abs() > 1 << 53);
     number(value).is_some() && !is_large
 }
 
 /// Converts a cell to a column type; `None` if it does not fit.
-pub(super) fn typed(cell: &Cell, kind: Kind) -> Option<Cow<'_, Value>> {
+pub(super) fn coerce(cell: &RawCell, kind: ColumnType) -> Option<Cow<'_, Value>> {
     let value = match cell {
-        Cell::Untyped(text) if kind == Kind::Text => return Some(Cow::Owned(text.as_str().into())),
-        Cell::Untyped(text) if kind == Kind::Object => {
-            Cow::Owned(parsed(text).unwrap_or_else(|| text.as_str().into()))
+        RawCell::Untyped(text) if kind == ColumnType::Text => {
+            return Some(Cow::Owned(text.as_str().into()));
         }
-        Cell::Untyped(text) => Cow::Owned(parsed(text)?),
-        Cell::Typed(value) => Cow::Borrowed(value),
+        RawCell::Untyped(text) if kind == ColumnType::Object => {
+            Cow::Owned(parse_untyped(text).unwrap_or_else(|| text.as_str().into()))
+        }
+        RawCell::Untyped(text) => Cow::Owned(parse_untyped(text)?),
+        RawCell::Typed(value) => Cow::Borrowed(value),
     };
     let items = |fits: fn(&Value) -> bool| value.as_array().is_some_and(|all| all.iter().all(fits));
     let fits = match kind {
-        Kind::Integer => value.is_i64(),
-        Kind::Float => value.is_null() || fits_float(&value),
-        Kind::Boolean => value.is_boolean(),
-        Kind::Text if !value.is_null() && !value.is_string() => {
+        ColumnType::Integer => value.is_i64(),
+        ColumnType::Float => value.is_null() || fits_float(&value),
+        ColumnType::Boolean => value.is_boolean(),
+        ColumnType::Text if !value.is_null() && !value.is_string() => {
             return Some(Cow::Owned(cell.text().into()));
         }
-        Kind::Integers => items(Value::is_i64),
-        Kind::Floats => items(fits_float),
-        Kind::Text | Kind::Object => true,
+        ColumnType::Integers => items(Value::is_i64),
+        ColumnType::Floats => items(fits_float),
+        ColumnType::Text | ColumnType::Object => true,
     };
     fits.then_some(value)
 }
 
 /// The types that all cells of a column so far allow.
 #[derive(Debug, Clone)]
-pub(super) struct Candidates {
+pub(super) struct TypeCandidates {
     /// The narrowest first.
-    kinds: Vec<Kind>,
+    kinds: Vec<ColumnType>,
     length: Option<usize>,
     has_strings: bool,
     has_typed_others: bool,
     pub(super) missing: u64,
 }
 
-impl Default for Candidates {
+impl Default for TypeCandidates {
     fn default() -> Self {
-        let kinds = vec![Kind::Integer, Kind::Float, Kind::Boolean, Kind::Integers, Kind::Floats];
+        let kinds = vec![
+            ColumnType::Integer,
+            ColumnType::Float,
+            ColumnType::Boolean,
+            ColumnType::Integers,
+            ColumnType::Floats,
+        ];
         Self { kinds, length: None, has_strings: false, has_typed_others: false, missing: 0 }
     }
 }
 
-impl Candidates {
-    pub(super) fn add(&mut self, cell: &Cell) {
+impl TypeCandidates {
+    pub(super) fn add(&mut self, cell: &RawCell) {
         let value = match cell {
-            Cell::Untyped(text) if self.has_strings => {
+            RawCell::Untyped(text) if self.has_strings => {
                 self.missing += u64::from(text.is_empty());
                 return;
             }
-            Cell::Untyped(text) => {
-                Cow::Owned(Cell::Typed(parsed(text).unwrap_or_else(|| "".into())))
+            RawCell::Untyped(text) => {
+                Cow::Owned(RawCell::Typed(parse_untyped(text).unwrap_or_else(|| "".into())))
             }
             typed => Cow::Borrowed(typed),
         };
-        let Cell::Typed(inner) = &*value else { return };
+        let RawCell::Typed(inner) = &*value else { return };
         self.missing += u64::from(inner.is_null());
         self.has_strings |= inner.is_string();
-        self.has_typed_others |=
-            matches!(cell, Cell::Typed(it) if !it.is_string() && !it.is_null());
+        self.has_typed_others |= matches!(cell, RawCell::Typed(typed_value) if !typed_value.is_string() && !typed_value.is_null());
         let length = inner.as_array().map(Vec::len);
         let is_ragged = length.is_some_and(|length| *self.length.get_or_insert(length) != length);
-        self.kinds.retain(|kind| !is_ragged && typed(&value, *kind).is_some());
+        self.kinds.retain(|kind| !is_ragged && coerce(&value, *kind).is_some());
     }
 
-    pub(super) fn kind(&self) -> Kind {
+    pub(super) fn kind(&self) -> ColumnType {
         let is_text = self.has_strings && !self.has_typed_others;
-        self.kinds.first().copied().unwrap_or(if is_text { Kind::Text } else { Kind::Object })
+        self.kinds.first().copied().unwrap_or(if is_text {
+            ColumnType::Text
+        } else {
+            ColumnType::Object
+        })
     }
 }

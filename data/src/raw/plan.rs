@@ -1,21 +1,21 @@
 //! The columns, the task and the split of a raw table.
 
-use super::columns::{Candidates, number, typed};
-use super::records::{Cell, Place, Table};
+use super::columns::{TypeCandidates, coerce, number};
+use super::records::{RawCell, RowLocation, Table};
 use super::writer::{self, Writer};
-use super::{Column, Kind, RawSpec, Schema};
+use super::{Column, ColumnType, RawSpec, Schema};
 use crate::cell::{Notation, Parser};
 use crate::column_ref::ColumnRef;
+use crate::diagnostic::counted;
 use crate::error::DataError;
 use crate::inference::labels::{LABELS_MAX, NO_LABEL};
-use crate::inference::look::{Notes, side_named};
-use crate::inference::pass::{Side, Tell};
-use crate::mistake::counted;
-use crate::partition::cut::Parts;
+use crate::inference::pass::{ProgressCallback, Subset};
+use crate::inference::scan::{RowMetadata, parse_subset};
 use crate::partition::split::{NO_EXAMPLE, Split, TEST, VALIDATION};
+use crate::partition::write::PartitionFiles;
 use crate::plan::ColumnSummary;
 use crate::problem::{Problem, Task};
-use crate::spec::{DataSpec, HeldBack, KindName, TaskKind};
+use crate::spec::{ColumnKind, DataSpec, Holdout, TaskKind};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::path::Path;
@@ -27,7 +27,7 @@ const INFERRED_INTEGERS_MAX: usize = 100;
 
 /// An analysed raw table, ready to be partitioned.
 pub struct RawPlan {
-    rows: AllRows,
+    rows: RawTables,
     split: Split,
     /// The class of each row.
     classes: Option<Vec<u32>>,
@@ -39,25 +39,30 @@ pub struct RawPlan {
     pub remarks: Vec<String>,
 }
 
-struct AllRows {
-    tables: Vec<(Option<Side>, Table)>,
+struct RawTables {
+    tables: Vec<(Option<Subset>, Table)>,
     /// The columns of the schema, then those that only the split needs.
     names: Vec<String>,
-    tell: Tell,
+    on_progress: ProgressCallback,
 }
 
-impl AllRows {
-    fn each(
+impl RawTables {
+    fn for_each_row(
         &self,
-        mut each: impl FnMut(usize, Option<Side>, Place<'_>, &[Cell]) -> Result<(), DataError>,
+        mut visit: impl FnMut(
+            usize,
+            Option<Subset>,
+            RowLocation<'_>,
+            &[RawCell],
+        ) -> Result<(), DataError>,
     ) -> Result<usize, DataError> {
         let mut row = 0;
-        for (side, table) in &self.tables {
+        for (subset, table) in &self.tables {
             table.read(&self.names, |place, cells| {
-                each(row, *side, place, cells)?;
+                visit(row, *subset, place, cells)?;
                 row += 1;
                 if row % 4096 == 0 {
-                    (self.tell)(row);
+                    (self.on_progress)(row);
                 }
                 Ok(())
             })?;
@@ -65,19 +70,23 @@ impl AllRows {
         Ok(row)
     }
 
-    fn place(&self, name: &str) -> usize {
+    fn column_index(&self, name: &str) -> usize {
         self.names.iter().position(|other| other == name).expect("all named columns are read")
     }
 }
 
-fn wrong(key: &'static str, problem: String) -> DataError {
+fn key_error(key: &'static str, problem: String) -> DataError {
     DataError::Key { key, problem }
 }
 
 impl RawPlan {
-    pub(super) fn new(raw: &RawSpec, spec: &DataSpec, tell: Tell) -> Result<Self, DataError> {
-        spec.check_shares()?;
-        let hints = raw.targets.iter().filter_map(|it| match it {
+    pub(super) fn new(
+        raw: &RawSpec,
+        spec: &DataSpec,
+        on_progress: ProgressCallback,
+    ) -> Result<Self, DataError> {
+        spec.check_holdout_fractions()?;
+        let hints = raw.targets.iter().filter_map(|target| match target {
             ColumnRef::Name(name) => Some(name.as_str()),
             ColumnRef::Number(_) => None,
         });
@@ -85,25 +94,28 @@ impl RawPlan {
         let all = table.columns()?;
         let names: Vec<&str> = all.iter().map(String::as_str).collect();
         let find = |key, column: &ColumnRef| {
-            let place = column.place(table.name(), &names).map_err(|it| wrong(key, it.to_string()));
-            place.map(|at| all[at].clone())
+            let index = column
+                .resolve(table.name(), &names)
+                .map_err(|error| key_error(key, error.to_string()));
+            index.map(|at| all[at].clone())
         };
         let find_all = |key, all: &[ColumnRef]| {
-            all.iter().map(|it| find(key, it)).collect::<Result<Vec<_>, _>>()
+            all.iter().map(|column| find(key, column)).collect::<Result<Vec<_>, _>>()
         };
-        let find_one =
-            |key, column: &Option<ColumnRef>| column.as_ref().map(|it| find(key, it)).transpose();
+        let find_one = |key, column: &Option<ColumnRef>| {
+            column.as_ref().map(|column| find(key, column)).transpose()
+        };
         let targets = find_all("target", &raw.targets)?;
-        let left_out = find_all("leave_out", &spec.leave_out)?;
+        let excluded = find_all("leave_out", &spec.leave_out)?;
         let weight = find_one("weight", &raw.weight)?;
         let split = find_one("split", &spec.split)?;
         let time = find_one("time", &spec.time)?;
         let group = find_one("group", &spec.group)?;
         for (name, kind) in &spec.kinds {
             if find("kinds", &ColumnRef::Name(name.clone()))? != *name
-                || *kind != KindName::Category
+                || *kind != ColumnKind::Category
             {
-                return Err(wrong(
+                return Err(key_error(
                     "kinds",
                     format!(
                         "{name}: with data.raw, expected a column's exact name and \"category\", which keeps it as text"
@@ -113,46 +125,52 @@ impl RawPlan {
         }
         let is_output = |name: &String| targets.contains(name) || weight.as_ref() == Some(name);
         let is_kept = |name: &&String| {
-            is_output(name) || !left_out.contains(name) && split.as_ref() != Some(name)
+            is_output(name) || !excluded.contains(name) && split.as_ref() != Some(name)
         };
         let kept: Vec<String> = all.iter().filter(is_kept).cloned().collect();
-        let others = [&split, &time, &group].into_iter().flatten().filter(|it| !kept.contains(it));
+        let others =
+            [&split, &time, &group].into_iter().flatten().filter(|name| !kept.contains(name));
         let names = kept.iter().chain(others).cloned().collect();
-        let mut rows = AllRows { tables: vec![(None, table)], names, tell };
-        for (key, part, side) in
-            [("validation", &spec.validation, Side::Validation), ("test", &spec.test, Side::Test)]
-        {
-            if let HeldBack::File(source) = part {
+        let mut rows = RawTables { tables: vec![(None, table)], names, on_progress };
+        for (key, part, subset) in [
+            ("validation", &spec.validation, Subset::Validation),
+            ("test", &spec.test, Subset::Test),
+        ] {
+            if let Holdout::File(source) = part {
                 let table = Table::open(source, hints.clone().collect());
-                rows.tables.push((Some(side), table.map_err(|it| wrong(key, it.to_string()))?));
+                rows.tables.push((
+                    Some(subset),
+                    table.map_err(|error| key_error(key, error.to_string()))?,
+                ));
             }
         }
 
-        let mut seen = vec![Candidates::default(); kept.len()];
+        let mut candidates = vec![TypeCandidates::default(); kept.len()];
         let mut bytes = 0;
-        let count = rows.each(|_, _, _, cells| {
-            for (seen, cell) in seen.iter_mut().zip(cells) {
-                seen.add(cell);
+        let count = rows.for_each_row(|_, _, _, cells| {
+            for (candidates, cell) in candidates.iter_mut().zip(cells) {
+                candidates.add(cell);
             }
             bytes += cells.iter().map(|cell| cell.text().len() + 1).sum::<usize>();
             Ok(())
         })?;
-        let column = |(name, seen): (&String, &Candidates)| Column {
-            kind: if spec.kinds.contains_key(name) { Kind::Text } else { seen.kind() },
+        let column = |(name, candidates): (&String, &TypeCandidates)| Column {
+            kind: if spec.kinds.contains_key(name) { ColumnType::Text } else { candidates.kind() },
             is_input: !is_output(name),
             name: name.clone(),
         };
-        let columns = kept.iter().zip(&seen).map(column).collect();
+        let columns = kept.iter().zip(&candidates).map(column).collect();
         let schema = Schema { columns, targets, weight };
 
-        let mut notes = Notes { rows: count, row_bytes: bytes / count.max(1), ..Notes::default() };
-        let mut labels = Labels::new(&schema);
+        let mut row_metadata =
+            RowMetadata { rows: count, row_bytes: bytes / count.max(1), ..RowMetadata::default() };
+        let mut labels = TargetValues::new(&schema);
         let parser = Parser::new(&Notation::default(), false);
         let [weight, split, time, group] = [&schema.weight, &split, &time, &group]
-            .map(|name| name.as_ref().map(|it| rows.place(it)));
-        rows.each(|row, side, place, cells| {
-            let refused = |key, at: usize, expected: &str| {
-                wrong(
+            .map(|name| name.as_ref().map(|name| rows.column_index(name)));
+        rows.for_each_row(|row, subset, place, cells| {
+            let invalid_cell = |key, at: usize, expected: &str| {
+                key_error(
                     key,
                     format!(
                         "{place}: {} = {:?}, expected {expected}",
@@ -161,36 +179,37 @@ impl RawPlan {
                     ),
                 )
             };
-            if let Some(side) =
-                side.filter(|side| notes.files.last().is_none_or(|it| it.1 != *side))
-            {
-                notes.files.push((row, side));
+            if let Some(subset) = subset.filter(|subset| {
+                row_metadata.holdout_starts.last().is_none_or(|last| last.1 != *subset)
+            }) {
+                row_metadata.holdout_starts.push((row, subset));
             }
             if !labels.add(cells) {
-                notes.lacking.push(row as u32);
+                row_metadata.rows_without_target.push(row as u32);
             }
             if let Some(at) = weight {
-                let value = typed(&cells[at], Kind::Float).and_then(|it| number(&it));
+                let value = coerce(&cells[at], ColumnType::Float).and_then(|cell| number(&cell));
                 value
-                    .filter(|it| it.is_finite() && *it >= 0.0)
-                    .ok_or_else(|| refused("weight", at, "a number of at least 0"))?;
+                    .filter(|weight| weight.is_finite() && *weight >= 0.0)
+                    .ok_or_else(|| invalid_cell("weight", at, "a number of at least 0"))?;
             }
             if let Some(at) = split {
-                let side = side_named(cells[at].text().trim());
-                notes.sides.push(Some(
-                    side.ok_or_else(|| refused("split", at, "train, validation or test"))?,
+                let subset = parse_subset(cells[at].text().trim());
+                row_metadata.subsets.push(Some(
+                    subset.ok_or_else(|| invalid_cell("split", at, "train, validation or test"))?,
                 ));
             }
             if let Some(at) = time {
                 let text = cells[at].text();
                 let value = parser.value((parser.parse(text.trim()).0, text.trim()));
-                notes.times.push(
-                    value.ok_or_else(|| refused("time", at, "a number or an ISO 8601 date"))?,
+                row_metadata.times.push(
+                    value
+                        .ok_or_else(|| invalid_cell("time", at, "a number or an ISO 8601 date"))?,
                 );
             }
             if let Some(at) = group {
                 let hash = blake3::hash(cells[at].text().as_bytes());
-                notes.groups.push(u64::from_le_bytes(
+                row_metadata.groups.push(u64::from_le_bytes(
                     *hash.as_bytes().first_chunk().expect("a hash has 32 bytes"),
                 ));
             }
@@ -199,44 +218,42 @@ impl RawPlan {
         let (mut task, mut classes) = labels.task(spec.task)?;
         if let Some(positive) = &spec.positive {
             let (Task::Classification { labels }, Some(classes)) = (&mut task, &mut classes) else {
-                return Err(wrong(
+                return Err(key_error(
                     "positive",
                     "expected it only for binary classification".to_owned(),
                 ));
             };
-            crate::plan::put_last(positive, labels, classes)?;
+            crate::plan::move_positive_class_last(positive, labels, classes)?;
         }
-        let mut remarks: Vec<String> = Vec::new();
+        let mut warnings: Vec<String> = Vec::new();
         for files in rows.tables.iter().map(|(_, table)| table.files()) {
             let skipped = files.skipped().into_iter().chain(files.left_out().iter().cloned());
-            remarks.extend(files.warnings().chain(skipped.map(|what| format!("skipped {what}"))));
-            remarks.extend(
-                files.others.iter().filter(|_| rows.tables.len() == 1).map(|it| {
-                    format!("{it} is not used; data.validation or data.test can name it")
-                }),
-            );
-        }
-        if task == Task::Own {
-            notes.lacking.clear();
-            let gaps = kept
-                .iter()
-                .zip(&seen)
-                .filter(|(name, it)| it.missing > 0 && schema.targets.contains(name));
-            remarks.extend(gaps.map(|(name, it)| {
-                let rows = counted(it.missing, "row", "rows");
-                format!("the target {name} is missing in {rows}; among numbers that is NaN, which the loss must mask")
-            }));
-        } else if !notes.lacking.is_empty() {
-            remarks.push(format!(
-                "{} no target and are dropped",
-                counted(notes.lacking.len() as u64, "row has", "rows have")
+            warnings.extend(files.warnings().chain(skipped.map(|what| format!("skipped {what}"))));
+            warnings.extend(files.sibling_holdouts.iter().filter(|_| rows.tables.len() == 1).map(
+                |path| format!("{path} is not used; data.validation or data.test can name it"),
             ));
         }
-        let split = Split::new(spec, &notes, classes.as_deref())?;
+        if task == Task::Own {
+            row_metadata.rows_without_target.clear();
+            let incomplete_targets = kept
+                .iter()
+                .zip(&candidates)
+                .filter(|(name, column)| column.missing > 0 && schema.targets.contains(name));
+            warnings.extend(incomplete_targets.map(|(name, column)| {
+                let rows = counted(column.missing, "row", "rows");
+                format!("the target {name} is missing in {rows}; among numbers that is NaN, which the loss must mask")
+            }));
+        } else if !row_metadata.rows_without_target.is_empty() {
+            warnings.push(format!(
+                "{} no target and are dropped",
+                counted(row_metadata.rows_without_target.len() as u64, "row has", "rows have")
+            ));
+        }
+        let split = Split::new(spec, &row_metadata, classes.as_deref())?;
         let target = (!schema.targets.is_empty()).then(|| schema.targets.join(", "));
         let problem = Problem { target, ..Problem::new(Vec::new(), task) };
-        let missing = seen.iter().map(|seen| seen.missing).collect();
-        Ok(Self { rows, split, classes, missing, schema, problem, remarks })
+        let missing = candidates.iter().map(|candidates| candidates.missing).collect();
+        Ok(Self { rows, split, classes, missing, schema, problem, remarks: warnings })
     }
 
     /// A description of the files and their format.
@@ -259,13 +276,13 @@ impl RawPlan {
     pub fn columns(&self) -> Vec<ColumnSummary> {
         let summary = |(column, missing): (&Column, &u64)| {
             let holds = match column.kind {
-                Kind::Integer => "integers",
-                Kind::Float => "numbers",
-                Kind::Boolean => "booleans",
-                Kind::Text => "strings",
-                Kind::Integers => "lists of integers, of one length",
-                Kind::Floats => "lists of numbers, of one length",
-                Kind::Object => "lists, objects or mixed values",
+                ColumnType::Integer => "integers",
+                ColumnType::Float => "numbers",
+                ColumnType::Boolean => "booleans",
+                ColumnType::Text => "strings",
+                ColumnType::Integers => "lists of integers, of one length",
+                ColumnType::Floats => "lists of numbers, of one length",
+                ColumnType::Object => "lists, objects or mixed values",
             };
             let becomes = match column.is_input {
                 true => "unchanged",
@@ -283,23 +300,23 @@ impl RawPlan {
     ///
     /// # Errors
     /// The data has changed, or the folder cannot be written.
-    pub fn cut(&self, folder: &Path) -> Result<Parts, DataError> {
+    pub fn write_partitions(&self, folder: &Path) -> Result<PartitionFiles, DataError> {
         let count = self.partitions();
         let names = (0..count).map(|at| format!("partition-{at}")).chain(["validation".to_owned()]);
         let names = names.chain((self.split.test > 0).then(|| "test".to_owned()));
         let mut writer = Writer::new(names.map(|name| folder.join(name + ".jsonl")), &self.schema);
         let changed = || DataError::Changed { path: self.rows.tables[0].1.name().to_owned() };
         let value = (self.problem.task == Task::Regression)
-            .then(|| self.rows.place(&self.schema.targets[0]));
+            .then(|| self.rows.column_index(&self.schema.targets[0]));
         let mut line = Vec::new();
-        let rows = self.rows.each(|row, _, place, cells| {
+        let rows = self.rows.for_each_row(|row, _, place, cells| {
             let part = match *self.split.parts.get(row).ok_or_else(changed)? {
                 NO_EXAMPLE => return Ok(()),
                 VALIDATION => count,
                 TEST => count + 1,
                 part => part as usize,
             };
-            let value = value.and_then(|at| number(&*typed(&cells[at], Kind::Object)?));
+            let value = value.and_then(|at| number(&*coerce(&cells[at], ColumnType::Object)?));
             let target =
                 self.classes.as_ref().map_or(Value::from(value), |classes| classes[row].into());
             line.clear();
@@ -311,7 +328,7 @@ impl RawPlan {
         }
         let mut partitions = writer.finish()?;
         let mut held_out = partitions.split_off(count).into_iter();
-        Ok(Parts {
+        Ok(PartitionFiles {
             partitions,
             validation: held_out.next().expect("it was written"),
             test: held_out.next(),
@@ -320,51 +337,55 @@ impl RawPlan {
 }
 
 /// The distinct values of a single scalar target, from which the task follows.
-struct Labels {
-    column: Option<(usize, Kind)>,
+struct TargetValues {
+    column: Option<(usize, ColumnType)>,
     codes: HashMap<String, u32>,
     rows: Vec<u32>,
 }
 
-impl Labels {
+impl TargetValues {
     fn new(schema: &Schema) -> Self {
-        let is_target = |(_, it): &(usize, &Column)| schema.targets == [it.name.clone()];
+        let is_target = |(_, column): &(usize, &Column)| schema.targets == [column.name.clone()];
         let column =
-            schema.columns.iter().enumerate().find(is_target).map(|(at, it)| (at, it.kind));
-        let is_scalar = |(_, kind): &(usize, Kind)| {
-            matches!(kind, Kind::Integer | Kind::Float | Kind::Boolean | Kind::Text)
+            schema.columns.iter().enumerate().find(is_target).map(|(at, column)| (at, column.kind));
+        let is_scalar = |(_, kind): &(usize, ColumnType)| {
+            matches!(
+                kind,
+                ColumnType::Integer | ColumnType::Float | ColumnType::Boolean | ColumnType::Text
+            )
         };
         Self { column: column.filter(is_scalar), codes: HashMap::new(), rows: Vec::new() }
     }
 
     /// Adds a row, and returns whether it has a target.
-    fn add(&mut self, cells: &[Cell]) -> bool {
+    fn add(&mut self, cells: &[RawCell]) -> bool {
         let Some((at, kind)) = self.column else { return true };
-        let label = match typed(&cells[at], kind).as_deref() {
-            Some(Value::String(text)) => Some(text.clone()).filter(|it| !it.is_empty()),
-            Some(value) if kind == Kind::Float => {
-                number(value).filter(|it| it.is_finite()).map(|it| it.to_string())
+        let label = match coerce(&cells[at], kind).as_deref() {
+            Some(Value::String(text)) => Some(text.clone()).filter(|text| !text.is_empty()),
+            Some(value) if kind == ColumnType::Float => {
+                number(value).filter(|number| number.is_finite()).map(|number| number.to_string())
             }
-            value => value.filter(|it| !it.is_null()).map(Value::to_string),
+            value => value.filter(|value| !value.is_null()).map(Value::to_string),
         };
         let has_target = label.is_some();
         let next = self.codes.len();
         let label = label.filter(|_| next <= LABELS_MAX);
-        self.rows.push(label.map_or(NO_LABEL, |it| *self.codes.entry(it).or_insert(next as u32)));
+        self.rows
+            .push(label.map_or(NO_LABEL, |label| *self.codes.entry(label).or_insert(next as u32)));
         has_target
     }
 
     /// The task, and for classification the class of each row.
-    fn task(self, stated: Option<TaskKind>) -> Result<(Task, Option<Vec<u32>>), DataError> {
+    fn task(self, configured: Option<TaskKind>) -> Result<(Task, Option<Vec<u32>>), DataError> {
         let Some((_, kind)) = self.column else {
             let problem = "expected it only with one target column of labels or numbers".to_owned();
-            return if stated.is_some() {
-                Err(wrong("task", problem))
+            return if configured.is_some() {
+                Err(key_error("task", problem))
             } else {
                 Ok((Task::Own, None))
             };
         };
-        let is_numeric = matches!(kind, Kind::Integer | Kind::Float);
+        let is_numeric = matches!(kind, ColumnType::Integer | ColumnType::Float);
         let mut labels: Vec<(f64, String, u32)> = self
             .codes
             .into_iter()
@@ -372,20 +393,21 @@ impl Labels {
             .collect();
         labels.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
         let count = labels.len();
-        let has_classes = match (stated, labels.first()) {
-            (_, None) => return Err(wrong("target", "every value is missing".to_owned())),
+        let has_classes = match (configured, labels.first()) {
+            (_, None) => return Err(key_error("target", "every value is missing".to_owned())),
             (Some(task), _) => task == TaskKind::Classification,
             (None, Some((low, ..))) if is_numeric => {
-                let is_range = labels.iter().zip(0..).all(|(it, at)| it.0 == low + f64::from(at));
-                let is_whole = labels.iter().all(|it| it.0.fract() == 0.0);
-                is_whole
+                let is_range =
+                    labels.iter().zip(0..).all(|(label, at)| label.0 == low + f64::from(at));
+                let all_integers = labels.iter().all(|label| label.0.fract() == 0.0);
+                all_integers
                     && (count == 2
                         || is_range && count <= INFERRED_INTEGERS_MAX && (0.0..=1.0).contains(low))
             }
             (None, _) => count <= INFERRED_LABELS_MAX && 2 * count <= self.rows.len().max(4),
         };
         match has_classes {
-            true if !(2..=LABELS_MAX).contains(&count) => Err(wrong(
+            true if !(2..=LABELS_MAX).contains(&count) => Err(key_error(
                 "target",
                 format!(
                     "has {} distinct values, expected 2 to {LABELS_MAX} classes",
@@ -394,20 +416,22 @@ impl Labels {
             )),
             true => {
                 let mut classes = vec![0; count];
-                for (class, it) in (0..).zip(&labels) {
-                    classes[it.2 as usize] = class;
+                for (class, label) in (0..).zip(&labels) {
+                    classes[label.2 as usize] = class;
                 }
                 let rows = self
                     .rows
                     .iter()
                     .map(|code| classes.get(*code as usize).copied().unwrap_or(NO_LABEL));
                 Ok((
-                    Task::Classification { labels: labels.into_iter().map(|it| it.1).collect() },
+                    Task::Classification {
+                        labels: labels.into_iter().map(|label| label.1).collect(),
+                    },
                     Some(rows.collect()),
                 ))
             }
             false if is_numeric => Ok((Task::Regression, None)),
-            false if stated.is_some() => Err(wrong(
+            false if configured.is_some() => Err(key_error(
                 "task",
                 "regression: expected a target whose values are all numbers".to_owned(),
             )),

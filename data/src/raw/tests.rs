@@ -1,5 +1,5 @@
 use super::*;
-use crate::HeldBack;
+use crate::Holdout;
 use std::fs;
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ fn read(name: &str, text: &str, raw: &RawSpec) -> Result<(RawPlan, Vec<String>),
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join(name), text).unwrap();
     let source = Source { folder: folder.path().to_owned(), ..Source::at(name) };
-    let spec = DataSpec { validation: HeldBack::File(source.clone()), ..DataSpec::of(source) };
+    let spec = DataSpec { validation: Holdout::File(source.clone()), ..DataSpec::of(source) };
     let plan = raw.plan(&spec, Arc::new(|_| ()))?;
-    let text = fs::read_to_string(plan.cut(folder.path())?.validation.path).unwrap();
+    let text = fs::read_to_string(plan.write_partitions(folder.path())?.validation.path).unwrap();
     Ok((plan, text.lines().skip(1).map(str::to_owned).collect()))
 }
 
@@ -32,10 +32,17 @@ fn cells_arrive_as_they_were_written() {
         r#"[1," Total","10002",101,[],1000.0,"pos"]"#,
     ];
     assert_eq!(rows, expected);
-    let kinds: Vec<Kind> = plan.schema.columns.iter().map(|it| it.kind).collect();
+    let kinds: Vec<ColumnType> = plan.schema.columns.iter().map(|column| column.kind).collect();
     assert_eq!(
         kinds,
-        [Kind::Text, Kind::Text, Kind::Integer, Kind::Object, Kind::Float, Kind::Text]
+        [
+            ColumnType::Text,
+            ColumnType::Text,
+            ColumnType::Integer,
+            ColumnType::Object,
+            ColumnType::Float,
+            ColumnType::Text
+        ]
     );
 }
 
@@ -44,12 +51,12 @@ fn json_keeps_lists_large_integers_and_several_targets() {
     let text = "{\"v\": [1, 2], \"id\": 9007199254740993, \"b\": 1.5, \"a\": 2}\n{\"a\": 3, \"b\": 2, \"id\": 1, \"v\": [3, 4], \"late\": \"x\"}\n";
     let (plan, rows) = read("a.jsonl", text, &targets_of(&["a", "b"])).unwrap();
     assert_eq!(plan.problem.task, Task::Own);
-    assert_eq!(plan.schema.columns[0].kind, Kind::Integers);
+    assert_eq!(plan.schema.columns[0].kind, ColumnType::Integers);
     assert_eq!(rows, ["[null,[1,2],9007199254740993,1.5,2,null]", "[null,[3,4],1,2,3,\"x\"]"]);
 }
 
 #[test]
-fn a_regression_target_is_not_scaled_and_a_bad_weight_is_named() {
+fn regression_target_is_unscaled_and_invalid_weight_is_reported() {
     let raw = RawSpec { weight: Some("w".into()), ..targets_of(&["y"]) };
     let (plan, rows) = read("a.csv", "w,y\n1,10.5\n2,\n0,30\n", &raw).unwrap();
     assert_eq!(rows, ["[10.5,1,10.5]", "[30.0,0,30]"]);

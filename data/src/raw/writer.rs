@@ -1,11 +1,11 @@
 //! Writes the partitions of a raw table.
 
 use super::Schema;
-use super::columns::typed;
-use super::records::{Cell, Place};
-use crate::cell::shortened;
+use super::columns::coerce;
+use super::records::{RawCell, RowLocation};
+use crate::cell::truncated;
 use crate::error::DataError;
-use crate::partition::cut::PartFile;
+use crate::partition::write::PartitionFile;
 use serde_json::Value;
 use std::fs::File;
 use std::io::Write;
@@ -23,15 +23,15 @@ pub(super) fn header(schema: &Schema) -> Vec<u8> {
 pub(super) fn row(
     out: &mut Vec<u8>,
     target: &Value,
-    cells: &[Cell],
+    cells: &[RawCell],
     schema: &Schema,
-    place: Place<'_>,
+    place: RowLocation<'_>,
 ) -> Result<(), DataError> {
     let mut values = vec![std::borrow::Cow::Borrowed(target)];
     for (cell, column) in cells.iter().zip(&schema.columns) {
-        values.push(typed(cell, column.kind).ok_or_else(|| {
+        values.push(coerce(cell, column.kind).ok_or_else(|| {
             let name = &column.name;
-            let found = shortened(&cell.text()).to_string();
+            let found = truncated(&cell.text()).to_string();
             let kind = format!("{:?}", column.kind).to_lowercase();
             DataError::Key {
                 key: "path",
@@ -46,21 +46,21 @@ pub(super) fn row(
     Ok(())
 }
 
-struct Part {
-    file: PartFile,
+struct BufferedFile {
+    file: PartitionFile,
     buffer: Vec<u8>,
     hasher: blake3::Hasher,
 }
 
 pub(super) struct Writer {
-    parts: Vec<Part>,
+    parts: Vec<BufferedFile>,
     buffered: usize,
 }
 
 impl Writer {
     pub(super) fn new(paths: impl Iterator<Item = PathBuf>, schema: &Schema) -> Self {
-        let part = |path| Part {
-            file: PartFile { path, digest: [0; 32], rows: 0, bytes: 0 },
+        let part = |path| BufferedFile {
+            file: PartitionFile { path, digest: [0; 32], rows: 0, bytes: 0 },
             buffer: header(schema),
             hasher: blake3::Hasher::new(),
         };
@@ -75,7 +75,7 @@ impl Writer {
     }
 
     fn flush(&mut self) -> Result<(), DataError> {
-        for Part { file, buffer, hasher } in &mut self.parts {
+        for BufferedFile { file, buffer, hasher } in &mut self.parts {
             let buffer = std::mem::take(buffer);
             let opened = File::options().create(true).append(true).open(&file.path);
             opened.and_then(|mut opened| opened.write_all(&buffer)).map_err(|source| {
@@ -87,10 +87,12 @@ impl Writer {
         Ok(())
     }
 
-    pub(super) fn finish(mut self) -> Result<Vec<PartFile>, DataError> {
+    pub(super) fn finish(mut self) -> Result<Vec<PartitionFile>, DataError> {
         self.flush()?;
-        let done =
-            |part: Part| PartFile { digest: *part.hasher.finalize().as_bytes(), ..part.file };
+        let done = |part: BufferedFile| PartitionFile {
+            digest: *part.hasher.finalize().as_bytes(),
+            ..part.file
+        };
         Ok(self.parts.into_iter().map(done).collect())
     }
 }

@@ -1,6 +1,6 @@
 //! How many rows are read at a time, so that memory stays bounded whatever the columns hold.
 
-use crate::rows::{CHUNK_CELLS, ColumnHead, Form};
+use crate::rows::{CHUNK_CELLS, ColumnHeader, StorageType};
 
 /// The target size of a chunk's images: enough to keep every core busy.
 const IMAGE_BYTES: usize = 4 << 20;
@@ -14,9 +14,9 @@ const WIDE_ROWS: usize = 16;
 const WIDE_CELLS: usize = 1 << 21;
 
 /// The number of rows per chunk; at least one.
-pub(crate) fn chunk_rows(heads: &[ColumnHead]) -> usize {
-    let images = heads.iter().map(|head| match head.form {
-        Form::Image(size) => (IMAGE_BYTES / size.bytes().max(1)).max(IMAGES_MIN),
+pub(crate) fn chunk_rows(heads: &[ColumnHeader]) -> usize {
+    let images = heads.iter().map(|head| match head.storage_type {
+        StorageType::Image(size) => (IMAGE_BYTES / size.bytes().max(1)).max(IMAGES_MIN),
         _ => usize::MAX,
     });
     let width = heads.len().max(1);

@@ -3,7 +3,7 @@
 
 use crate::error::DataError;
 use crate::partition::shuffle::permutation;
-use crate::spec::{DataSpec, HeldBack};
+use crate::spec::{DataSpec, Holdout};
 
 /// Shards, divided into training partitions and holdout sets.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,17 +29,17 @@ impl<T> Arranged<T> {
         mut test: Vec<T>,
     ) -> Result<Self, DataError> {
         let all = shards.len();
-        let count = |part: &HeldBack| match part {
-            HeldBack::Share(share) if *share > 0.0 => {
-                ((all as f64 * share).round() as usize).max(1)
+        let count = |part: &Holdout| match part {
+            Holdout::Share(fraction) if *fraction > 0.0 => {
+                ((all as f64 * fraction).round() as usize).max(1)
             }
             _ => 0,
         };
-        let tested = count(&spec.test);
-        let held = count(&spec.test) + count(&spec.validation);
-        if held >= all {
+        let test_count = count(&spec.test);
+        let holdout_count = count(&spec.test) + count(&spec.validation);
+        if holdout_count >= all {
             let problem = format!(
-                "holding out {held} of {all} shards leaves none to train on; set data.validation to \
+                "holding out {holdout_count} of {all} shards leaves none to train on; set data.validation to \
                  files of its own"
             );
             return Err(DataError::Key { key: "validation", problem });
@@ -47,8 +47,8 @@ impl<T> Arranged<T> {
         let mut training = Vec::new();
         for (shard, rank) in shards.into_iter().zip(permutation(all, spec.seed)) {
             match rank as usize {
-                rank if rank < tested => test.push(shard),
-                rank if rank < held => validation.push(shard),
+                rank if rank < test_count => test.push(shard),
+                rank if rank < holdout_count => validation.push(shard),
                 _ => training.push(shard),
             }
         }
@@ -59,8 +59,8 @@ impl<T> Arranged<T> {
             return Err(DataError::Key { key: "partitions", problem });
         }
         let mut partitions: Vec<Vec<T>> = (0..count).map(|_| Vec::new()).collect();
-        for (at, it) in training.into_iter().enumerate() {
-            partitions[at * count / all].push(it);
+        for (at, shard) in training.into_iter().enumerate() {
+            partitions[at * count / all].push(shard);
         }
         Ok(Self { partitions, validation, test })
     }

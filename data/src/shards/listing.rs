@@ -2,7 +2,7 @@
 
 use super::pattern::{SHARDS_MAX, alternatives, has_wildcard, split, too_many};
 use super::{Location, Shard, is_s3};
-use crate::source::web_file::S3;
+use crate::source::download::S3;
 use glob::{MatchOptions, Pattern};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -52,9 +52,9 @@ pub fn list(pattern: &str, roots: Option<&[String]>) -> Result<Listing, String> 
     if let Some(path) = pattern.strip_prefix(S3) {
         return list_objects(path, None);
     }
-    let roots = roots.map(|all| all.iter().filter_map(|it| Path::new(it).canonicalize().ok()));
+    let roots = roots.map(|all| all.iter().filter_map(|root| Path::new(root).canonicalize().ok()));
     let mut walk =
-        Walk { roots: roots.map(Iterator::collect), alternative: 0, found: Listing::default() };
+        Walk { roots: roots.map(Iterator::collect), alternative: 0, listing: Listing::default() };
     let whole = Path::new(pattern);
     if whole.is_dir() {
         walk.visit(whole, "", &["**", "*"])?;
@@ -63,13 +63,14 @@ pub fn list(pattern: &str, roots: Option<&[String]>) -> Result<Listing, String> 
     } else {
         let (folder, rest) = split(pattern);
         for alternative in alternatives(rest)? {
-            let mut parts: Vec<&str> = alternative.split('/').filter(|it| !it.is_empty()).collect();
+            let mut parts: Vec<&str> =
+                alternative.split('/').filter(|part| !part.is_empty()).collect();
             parts.extend((parts.last() == Some(&"**")).then_some("*"));
             walk.visit(Path::new(folder), "", &parts)?;
             walk.alternative += 1;
         }
     }
-    Ok(walk.found)
+    Ok(walk.listing)
 }
 
 /// Hidden files, and the markers that Spark and Dask leave beside their output.
@@ -85,19 +86,19 @@ fn compiled(pattern: &str) -> Result<Pattern, String> {
 struct Walk {
     roots: Option<Vec<PathBuf>>,
     alternative: u32,
-    found: Listing,
+    listing: Listing,
 }
 
 impl Walk {
     /// Follows `parts` of the pattern from `path`, which is `name` below the fixed prefix.
     fn visit(&mut self, path: &Path, name: &str, parts: &[&str]) -> Result<(), String> {
-        let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
+        let failed = |reason: &dyn std::fmt::Display| format!("{}: {reason}", path.display());
         let real = path.canonicalize();
-        let parent = path.parent().and_then(|it| it.canonicalize().ok());
+        let parent = path.parent().and_then(|parent| parent.canonicalize().ok());
         if let Some(roots) = &self.roots {
             let is_inside = |path: &PathBuf| roots.iter().any(|root| path.starts_with(root));
             let leads_in =
-                |path: &PathBuf| is_inside(path) || roots.iter().any(|it| it.starts_with(path));
+                |path: &PathBuf| is_inside(path) || roots.iter().any(|root| root.starts_with(path));
             match (real.as_ref().map(leads_in), parent.as_ref().is_some_and(is_inside)) {
                 (Ok(false), true) => return Err(failed(&"leads out of node.data_roots")),
                 (Ok(false) | Err(_), false) => return Ok(()),
@@ -107,7 +108,9 @@ impl Walk {
         let real = match real {
             Ok(real) => real,
             Err(_) if path.is_symlink() => return Err(failed(&"the link's target is missing")),
-            Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+            {
                 return Ok(());
             }
             Err(error) => return Err(failed(&error)),
@@ -123,7 +126,7 @@ impl Walk {
             let name = name.to_owned();
             let bytes = metadata.len();
             return self
-                .found
+                .listing
                 .add(self.alternative, Shard { name, bytes, location: Location::File(real) });
         };
         if *part == ".." || name.matches('/').count() > DEPTH_MAX {
@@ -136,8 +139,8 @@ impl Walk {
             return Ok(());
         }
         let is_deep = *part == "**";
-        let wanted = if is_deep { rest.first().copied().unwrap_or("*") } else { part };
-        let wanted = compiled(wanted)?;
+        let glob = if is_deep { rest.first().copied().unwrap_or("*") } else { part };
+        let glob = compiled(glob)?;
         let rest = if is_deep { rest.get(1..).unwrap_or_default() } else { rest };
         for entry in real.read_dir().map_err(|error| failed(&error))? {
             let child = entry.map_err(|error| failed(&error))?.file_name();
@@ -150,7 +153,7 @@ impl Walk {
             if is_deep && is_folder {
                 self.visit(&inner, &below(child), parts)?;
             }
-            if wanted.matches(child) && !(is_deep && is_folder && rest.is_empty()) {
+            if glob.matches(child) && !(is_deep && is_folder && rest.is_empty()) {
                 self.visit(&inner, &below(child), rest)?;
             }
         }
@@ -190,7 +193,7 @@ fn list_objects(path: &str, prefix: Option<&str>) -> Result<Listing, String> {
     }
     let options = MatchOptions { require_literal_separator: true, ..MatchOptions::default() };
     let as_folder = if rest.is_empty() { key.to_owned() } else { format!("{key}/") };
-    let mut found = Listing::default();
+    let mut listing = Listing::default();
     let listed = wallaby_http::s3::list(bucket, prefix.unwrap_or(&key[..fixed]), |object| {
         let name = object.key.strip_prefix(folder).unwrap_or_default();
         let inside = object.key.strip_prefix(&as_folder).filter(|_| fixed == key.len());
@@ -201,11 +204,11 @@ fn list_objects(path: &str, prefix: Option<&str>) -> Result<Listing, String> {
             let address = format!("{S3}{bucket}/{}", object.key);
             let location = Location::Object { address, version: object.e_tag.clone() };
             let name = inside.unwrap_or(name).to_owned();
-            found
+            listing
                 .add(at, Shard { name, bytes: object.size, location })
                 .map_err(io::Error::other)?;
         }
         Ok(())
     });
-    listed.map(|()| found).map_err(|error| error.to_string())
+    listed.map(|()| listing).map_err(|error| error.to_string())
 }

@@ -56,7 +56,9 @@ pub(super) fn alternatives(pattern: &str) -> Result<Vec<String>, String> {
 pub fn unmatched(pattern: &str, matched: &BTreeSet<u32>) -> Vec<String> {
     let (folder, rest) = split(pattern);
     let all = (0..).zip(alternatives(rest).unwrap_or_default());
-    all.filter(|(at, _)| !matched.contains(at)).map(|(_, it)| format!("{folder}{it}")).collect()
+    all.filter(|(at, _)| !matched.contains(at))
+        .map(|(_, alternative)| format!("{folder}{alternative}"))
+        .collect()
 }
 
 /// Orders `part-2` before `part-10`.

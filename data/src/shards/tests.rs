@@ -1,5 +1,5 @@
 use super::*;
-use crate::{DataSpec, HeldBack, Source};
+use crate::{DataSpec, Holdout, Source};
 use std::fs;
 use std::os::unix::fs::symlink;
 
@@ -63,9 +63,9 @@ fn a_change_that_keeps_size_and_modification_time_changes_the_hash() {
 }
 
 #[test]
-fn every_shard_has_one_use() {
+fn every_shard_is_assigned_once() {
     let spec = DataSpec {
-        test: HeldBack::Share(0.1),
+        test: Holdout::Share(0.1),
         partitions: Some(3),
         ..DataSpec::of(Source::default())
     };

@@ -12,7 +12,7 @@ pub(crate) struct DataFile {
     pub(crate) name: Arc<str>,
     pub(crate) path: PathBuf,
     /// Files with other columns of the same rows, such as the labels of images.
-    pub(crate) beside: Vec<DataFile>,
+    pub(crate) companions: Vec<DataFile>,
     /// The selected arrays of the file: `test` in `mnist.npz#test`.
     pub(crate) part: Option<Arc<str>>,
     /// A converted copy that is read instead: its text in UTF-8, or its sheet as CSV.
@@ -36,7 +36,7 @@ impl DataFile {
         Self {
             name: name.into(),
             path,
-            beside: Vec::new(),
+            companions: Vec::new(),
             part: None,
             content: None,
             warnings: Vec::new(),
@@ -59,7 +59,7 @@ impl DataFile {
         self.content.as_ref().map_or(&self.path, |path| path)
     }
 
-    pub(crate) fn skip(&self, what: String) {
+    pub(crate) fn record_skipped(&self, what: String) {
         self.skipped.lock().unwrap_or_else(PoisonError::into_inner).insert(what);
     }
 
@@ -75,7 +75,7 @@ impl DataFile {
 
     /// Its size on disk, including its companion files; 0 if unknown.
     pub(crate) fn bytes(&self) -> u64 {
-        let own = self.path.metadata().map_or(0, |metadata| metadata.len());
-        own + self.beside.iter().map(DataFile::bytes).sum::<u64>()
+        let size = self.path.metadata().map_or(0, |metadata| metadata.len());
+        size + self.companions.iter().map(DataFile::bytes).sum::<u64>()
     }
 }

@@ -1,7 +1,7 @@
 //! Transcodes a text file to UTF-8. A byte order mark decides, then valid UTF-8, then the
 //! configured encoding; only then is a code page guessed, with a warning. No byte is ever replaced.
 
-use crate::cell::shortened;
+use crate::cell::truncated;
 use crate::error::DataError;
 use crate::source::data_file::DataFile;
 use crate::source::input::{Input, read_error};
@@ -10,7 +10,7 @@ use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use std::io::{self, BufRead, Read, Write};
 use tempfile::NamedTempFile;
 
-const PIECE_BYTES: usize = 1 << 16;
+const BUFFER_BYTES: usize = 1 << 16;
 
 /// How much non-ASCII text a guess is based on.
 const SAMPLE_BYTES: usize = 1 << 17;
@@ -23,10 +23,10 @@ const CODE_PAGES: [&str; 14] = [
 
 /// Whether `name` is an encoding, by its WHATWG label or its name in Python.
 pub fn is_encoding(name: &str) -> bool {
-    named(name).is_some()
+    encoding_named(name).is_some()
 }
 
-fn named(name: &str) -> Option<&'static Encoding> {
+fn encoding_named(name: &str) -> Option<&'static Encoding> {
     let name = name.to_ascii_lowercase().replace('_', "-");
     let label = match &*name.replace('-', "") {
         "utf8sig" => "utf-8",
@@ -47,22 +47,25 @@ fn named(name: &str) -> Option<&'static Encoding> {
 /// `file`, to be read as UTF-8. `expected` is text that it probably holds, which guides a guess.
 pub(crate) fn to_utf8(
     mut file: DataFile,
-    stated: Option<&str>,
+    configured: Option<&str>,
     expected: &[&str],
 ) -> Result<DataFile, DataError> {
-    let Input { packing, mut bytes } = Input::open(&file)?;
+    let Input { compression, mut bytes } = Input::open(&file)?;
     let name = file.name.clone();
-    let failed = |error| read_error(&name, packing, error);
-    let unknown = |it| DataError::Key {
+    let failed = |error| read_error(&name, compression, error);
+    let unknown = |label| DataError::Key {
         key: "encoding",
-        problem: format!("{it:?}: expected an encoding such as \"windows-1252\""),
+        problem: format!("{label:?}: expected an encoding such as \"windows-1252\""),
     };
-    let stated = stated.map(|it| named(it).ok_or_else(|| unknown(it))).transpose()?;
+    let configured =
+        configured.map(|label| encoding_named(label).ok_or_else(|| unknown(label))).transpose()?;
     let start = bytes.fill_buf().map_err(failed)?;
     // UTF-16 has a zero byte in every line break.
     let marked = by_first_bytes(start);
-    let stated = stated.filter(|it| ![UTF_16LE, UTF_16BE].contains(it) || start.contains(&0));
-    let mut encoding = marked.or(stated.filter(|it| !it.is_ascii_compatible())).unwrap_or(UTF_8);
+    let configured = configured
+        .filter(|encoding| ![UTF_16LE, UTF_16BE].contains(encoding) || start.contains(&0));
+    let mut encoding =
+        marked.or(configured.filter(|encoding| !encoding.is_ascii_compatible())).unwrap_or(UTF_8);
     let invalid = |line, encoding: &'static Encoding| DataError::Encoding {
         path: name.to_string(),
         line,
@@ -72,16 +75,18 @@ pub(crate) fn to_utf8(
         let Some(line) = transcode(bytes, UTF_8, &mut io::sink()).map_err(failed)? else {
             return Ok(file);
         };
-        encoding = match stated {
+        encoding = match configured {
             _ if marked.is_some() => return Err(invalid(line, UTF_8)),
-            Some(stated) => {
-                if stated != UTF_8 && sample(Input::open(&file)?.bytes).map_err(failed)?.is_none() {
+            Some(configured) => {
+                if configured != UTF_8
+                    && sample(Input::open(&file)?.bytes).map_err(failed)?.is_none()
+                {
                     file.warnings.push(format!(
                         "{name} has lines in UTF-8, which {} garbles; correct line {line} and the others that are not UTF-8",
-                        stated.name()
+                        configured.name()
                     ));
                 }
-                stated
+                configured
             }
             None => {
                 let sample = sample(Input::open(&file)?.bytes)
@@ -91,11 +96,11 @@ pub(crate) fn to_utf8(
                 let text = guess.decode_without_bom_handling(&sample).0;
                 let example = text
                     .split([',', ';', '\t', '"', '\r', '\n'])
-                    .find(|it| !it.is_ascii())
+                    .find(|cell| !cell.is_ascii())
                     .unwrap_or_default();
                 file.warnings.push(format!(
                     "{name} is not UTF-8 and is read as {}, which gives {:?}; if that is garbled, set data.encoding (predict: --encoding)",
-                    guess.name(), shortened(example)
+                    guess.name(), truncated(example)
                 ));
                 guess
             }
@@ -124,16 +129,16 @@ fn transcode(
     out: &mut impl Write,
 ) -> io::Result<Option<u64>> {
     let mut decoder = encoding.new_decoder_with_bom_removal();
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut buffer = vec![0; BUFFER_BYTES];
     let mut line = 1;
     loop {
         let input = bytes.fill_buf()?;
         let is_last = input.is_empty();
         let (result, read, written) =
-            decoder.decode_to_utf8_without_replacement(input, &mut piece, is_last);
+            decoder.decode_to_utf8_without_replacement(input, &mut buffer, is_last);
         bytes.consume(read);
-        line += memchr::memchr_iter(b'\n', &piece[..written]).count() as u64;
-        out.write_all(&piece[..written])?;
+        line += memchr::memchr_iter(b'\n', &buffer[..written]).count() as u64;
+        out.write_all(&buffer[..written])?;
         match result {
             DecoderResult::Malformed(..) => return Ok(Some(line)),
             DecoderResult::InputEmpty if is_last => return Ok(None),
@@ -165,10 +170,10 @@ fn sample(mut bytes: impl BufRead) -> io::Result<Option<Vec<u8>>> {
 
 fn guess(sample: &[u8], expected: &[&str]) -> &'static Encoding {
     let expected: Vec<&str> =
-        expected.iter().copied().filter(|it| !it.is_ascii()).take(1000).collect();
+        expected.iter().copied().filter(|text| !text.is_ascii()).take(1000).collect();
     let matches = |encoding: &&'static Encoding| {
         let text = encoding.decode_without_bom_handling(sample).0;
-        expected.iter().filter(|it| text.contains(**it)).count()
+        expected.iter().filter(|fragment| text.contains(**fragment)).count()
     };
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(sample, false);
@@ -177,7 +182,7 @@ fn guess(sample: &[u8], expected: &[&str]) -> &'static Encoding {
     CODE_PAGES
         .into_iter()
         .rev()
-        .filter_map(named)
+        .filter_map(encoding_named)
         .chain([detected])
         .max_by_key(matches)
         .unwrap_or(detected)

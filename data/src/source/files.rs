@@ -1,24 +1,24 @@
 //! The files of one table, which can be read any number of times. Opens the right reader for them,
 //! but does not interpret cells.
 
+use crate::diagnostic::counted;
 use crate::error::DataError;
-use crate::mistake::counted;
 use crate::readers::arrays::{idx, numpy};
 use crate::readers::delimited::csv_rows::CsvRows;
 use crate::readers::delimited::dialect::Dialect;
-use crate::readers::images::album::Album;
+use crate::readers::images::codec::ImageSpec;
 use crate::readers::images::image_column::{self, ImageColumns};
+use crate::readers::images::image_folder::ImageFolder;
 use crate::readers::images::image_rows::ImageRows;
-use crate::readers::images::picture::ImageSpec;
-use crate::readers::images::survey::Survey;
-use crate::readers::json::json_row::Keys;
+use crate::readers::images::image_stats::ImageStats;
+use crate::readers::json::json_row::JsonKeys;
 use crate::readers::json::json_rows::{self, JsonRows};
 use crate::readers::parquet::parquet_images;
 use crate::readers::parquet::parquet_rows::ParquetRows;
-use crate::rows::{ColumnHead, Form, ImageSize, Rows};
+use crate::rows::{ColumnHeader, ImageSize, RowReader, StorageType};
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
-use crate::source::joined::{self, Joined};
+use crate::source::joined::{self, ConcatReader};
 use crate::source::{Source, path_columns};
 use std::fmt;
 use std::fs::File;
@@ -29,65 +29,65 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub struct Files {
     files: Arc<[DataFile]>,
-    pub(crate) reading: Reading,
+    pub(crate) reader_config: ReaderConfig,
     legacy: bool,
     confined_to: Option<Arc<Path>>,
     /// Columns of image paths, which are replaced with the images.
-    images: Arc<[(String, Survey)]>,
+    image_path_columns: Arc<[(String, ImageStats)]>,
     /// Columns of a Parquet file that hold images.
-    encoded: Arc<[(String, Survey)]>,
-    heads: Arc<[ColumnHead]>,
-    left_out: Arc<[String]>,
+    embedded_image_columns: Arc<[(String, ImageStats)]>,
+    headers: Arc<[ColumnHeader]>,
+    excluded: Arc<[String]>,
     /// The paths of holdout files found beside the data, as the user would write them.
-    pub(crate) others: Arc<[String]>,
+    pub(crate) sibling_holdouts: Arc<[String]>,
 }
 
 /// The format of the files, with what its reader needs.
 #[derive(Debug, Clone)]
-pub(crate) enum Reading {
+pub(crate) enum ReaderConfig {
     /// The dialect of each file.
     Csv(Arc<[Dialect]>),
     /// The dialect of each sheet, after conversion to CSV.
     Xlsx(Arc<[Dialect]>),
     Parquet,
     /// The keys of all objects.
-    JsonLines(Arc<Keys>),
+    JsonLines(Arc<JsonKeys>),
     Numpy,
     Idx,
-    Images(Arc<Album>),
+    Images(Arc<ImageFolder>),
 }
 
 impl Files {
     /// Rejects files whose columns differ from the first's.
     pub(crate) fn new(
         files: Vec<DataFile>,
-        reading: Reading,
+        reader_config: ReaderConfig,
         source: &Source,
     ) -> Result<Self, DataError> {
         let first = files.first().expect("a source has a file").clone();
         let mut files = Self {
             files: files.into(),
-            reading,
+            reader_config,
             legacy: source.legacy,
             confined_to: source.confined_to.as_deref().map(Arc::from),
-            images: [].into(),
-            encoded: [].into(),
-            heads: [].into(),
-            left_out: [].into(),
-            others: [].into(),
+            image_path_columns: [].into(),
+            embedded_image_columns: [].into(),
+            headers: [].into(),
+            excluded: [].into(),
+            sibling_holdouts: [].into(),
         };
         if source.raw {
             return Ok(files);
         }
         if files.format() == Format::Parquet {
-            files.encoded = parquet_images::notice(&first, source.size)?.into();
+            files.embedded_image_columns = parquet_images::detect(&first, source.size)?.into();
         }
         if matches!(
             files.format(),
             Format::Csv | Format::Xlsx | Format::Parquet | Format::JsonLines
         ) {
             let mut rows = files.open_one(0, false)?;
-            files.images = image_column::notice(
+            files.image_path_columns = image_column::detect(
                 &mut *rows,
                 folder(&first),
                 source.confined_to.as_deref(),
@@ -95,23 +95,25 @@ impl Files {
             )?
             .into();
         }
-        files.heads = files.open_one(0, false)?.heads().into();
-        files.left_out = match &files.reading {
-            Reading::Parquet => {
-                ParquetRows::open(&first, &files.encoded, false, files.legacy)?.left_out().into()
+        files.headers = files.open_one(0, false)?.headers().into();
+        files.excluded = match &files.reader_config {
+            ReaderConfig::Parquet => {
+                ParquetRows::open(&first, &files.embedded_image_columns, false, files.legacy)?
+                    .excluded_columns()
+                    .into()
             }
-            Reading::JsonLines(keys) => json_rows::left_out(keys).into(),
-            Reading::Numpy => numpy::left_out(&first)?.into(),
-            Reading::Images(album) if album.skipped.count > 0 => {
-                let files = counted(album.skipped.count, "file", "files");
-                [format!("{files} (neither PNG nor JPEG): {}", album.skipped)].into()
+            ReaderConfig::JsonLines(keys) => json_rows::excluded_keys(keys).into(),
+            ReaderConfig::Numpy => numpy::excluded_arrays(&first)?.into(),
+            ReaderConfig::Images(image_folder) if image_folder.skipped.count > 0 => {
+                let files = counted(image_folder.skipped.count, "file", "files");
+                [format!("{files} (neither PNG nor JPEG): {}", image_folder.skipped)].into()
             }
             _ => [].into(),
         };
-        if !matches!(files.reading, Reading::Images(_)) {
+        if !matches!(files.reader_config, ReaderConfig::Images(_)) {
             for (at, other) in files.files.iter().enumerate().skip(1) {
-                let found = files.open_one(at, false)?;
-                joined::order(&files.heads, found.heads(), &first.name, &other.name)?;
+                let rows = files.open_one(at, false)?;
+                joined::column_order(&files.headers, rows.headers(), &first.name, &other.name)?;
             }
         }
         Ok(files)
@@ -119,8 +121,12 @@ impl Files {
 
     /// The same files, keeping empty rows and totals.
     pub(crate) fn with_all_rows(mut self) -> Self {
-        if let Reading::Csv(dialects) | Reading::Xlsx(dialects) = &mut self.reading {
-            *dialects = dialects.iter().map(|it| Dialect { keeps_all_rows: true, ..*it }).collect();
+        if let ReaderConfig::Csv(dialects) | ReaderConfig::Xlsx(dialects) = &mut self.reader_config
+        {
+            *dialects = dialects
+                .iter()
+                .map(|dialect| Dialect { keeps_all_rows: true, ..*dialect })
+                .collect();
         }
         // Reading the first rows may have skipped some of these.
         for file in self.files.iter() {
@@ -129,8 +135,8 @@ impl Files {
         self
     }
 
-    pub(crate) fn heads(&self) -> &[ColumnHead] {
-        &self.heads
+    pub(crate) fn headers(&self) -> &[ColumnHeader] {
+        &self.headers
     }
 
     /// The rows that were skipped; complete after a pass.
@@ -140,66 +146,73 @@ impl Files {
 
     /// Warnings about what was guessed in order to read the files.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        let of_images = self.survey().into_iter().flat_map(|it| &it.warnings);
-        let row_names = self.dialect().filter(|it| it.row_names).map(|_| {
+        let image_warnings = self.image_stats().into_iter().flat_map(|stats| &stats.warnings);
+        let row_names = self.dialect().filter(|dialect| dialect.row_names).map(|_| {
             format!(
                 "the header of {} is one cell short, so the first cell of each row is read as its name, as R \
                  writes it; if it is the last column that lacks a name, add one",
                 self.name()
             )
         });
-        let of_files = self.files.iter().flat_map(|file| &file.warnings);
-        at_most_ten(of_files.chain(of_images).cloned().chain(row_names)).into_iter()
+        let file_warnings = self.files.iter().flat_map(|file| &file.warnings);
+        at_most_ten(file_warnings.chain(image_warnings).cloned().chain(row_names)).into_iter()
     }
 
-    pub(crate) fn leave_out(&mut self, what: String) {
-        self.left_out = self.left_out.iter().cloned().chain([what]).collect();
+    pub(crate) fn exclude(&mut self, what: String) {
+        self.excluded = self.excluded.iter().cloned().chain([what]).collect();
     }
 
     /// Whether the format has typed numbers, which our reader writes with a decimal point.
     pub(crate) fn has_typed_numbers(&self) -> bool {
-        matches!(self.reading, Reading::JsonLines(_) | Reading::Xlsx(_))
+        matches!(self.reader_config, ReaderConfig::JsonLines(_) | ReaderConfig::Xlsx(_))
     }
 
     /// Records the holdout files found beside these.
-    pub(crate) fn beside(self, others: Arc<[String]>) -> Self {
-        Self { others, ..self }
+    pub(crate) fn with_sibling_holdouts(self, others: Arc<[String]>) -> Self {
+        Self { sibling_holdouts: others, ..self }
     }
 
     /// Opens the rows of all files, one after the other; called once for each pass over the data.
     /// Without `pixels`, images are not decoded: [`crate::rows::Cells::Pixels`] stays empty.
-    pub(crate) fn open(&self, pixels: bool) -> Result<Box<dyn Rows>, DataError> {
-        Ok(Box::new(Joined::open(self.clone(), pixels)?))
+    pub(crate) fn open(&self, pixels: bool) -> Result<Box<dyn RowReader>, DataError> {
+        Ok(Box::new(ConcatReader::open(self.clone(), pixels)?))
     }
 
     /// The rows of one of the files; images are all in the first.
-    pub(crate) fn open_one(&self, at: usize, pixels: bool) -> Result<Box<dyn Rows>, DataError> {
+    pub(crate) fn open_one(
+        &self,
+        at: usize,
+        pixels: bool,
+    ) -> Result<Box<dyn RowReader>, DataError> {
         let file = &self.files[at];
-        let rows: Box<dyn Rows> = match &self.reading {
-            Reading::Csv(dialects) | Reading::Xlsx(dialects) => {
+        let rows: Box<dyn RowReader> = match &self.reader_config {
+            ReaderConfig::Csv(dialects) | ReaderConfig::Xlsx(dialects) => {
                 Box::new(CsvRows::open(file, dialects[at])?)
             }
-            Reading::Parquet => {
-                Box::new(ParquetRows::open(file, &self.encoded, pixels, self.legacy)?)
-            }
-            Reading::JsonLines(keys) => Box::new(JsonRows::open(file, keys)?),
-            Reading::Numpy => Box::new(numpy::open(file, pixels)?),
-            Reading::Idx => Box::new(idx::open(file, pixels)?),
-            Reading::Images(album) => {
-                Box::new(ImageRows::open(file.name.clone(), album.clone(), pixels))
+            ReaderConfig::Parquet => Box::new(ParquetRows::open(
+                file,
+                &self.embedded_image_columns,
+                pixels,
+                self.legacy,
+            )?),
+            ReaderConfig::JsonLines(keys) => Box::new(JsonRows::open(file, keys)?),
+            ReaderConfig::Numpy => Box::new(numpy::open(file, pixels)?),
+            ReaderConfig::Idx => Box::new(idx::open(file, pixels)?),
+            ReaderConfig::Images(image_folder) => {
+                Box::new(ImageRows::open(file.name.clone(), image_folder.clone(), pixels))
             }
         };
-        let rows = match &self.reading {
-            Reading::Csv(_) | Reading::Parquet | Reading::JsonLines(_) => {
-                path_columns::with_those_of(&file.path, rows, self.legacy)
+        let rows = match &self.reader_config {
+            ReaderConfig::Csv(_) | ReaderConfig::Parquet | ReaderConfig::JsonLines(_) => {
+                path_columns::add_to(&file.path, rows, self.legacy)
             }
             _ => rows,
         };
-        match self.images.is_empty() {
+        match self.image_path_columns.is_empty() {
             true => Ok(rows),
             false => Ok(Box::new(ImageColumns::new(
                 rows,
-                &self.images,
+                &self.image_path_columns,
                 folder(file),
                 self.confined_to.as_deref(),
                 pixels,
@@ -209,22 +222,22 @@ impl Files {
 
     /// All files in the order of their rows.
     pub(crate) fn all(&self) -> &[DataFile] {
-        match self.reading {
-            Reading::Images(_) => &self.files[..1],
+        match self.reader_config {
+            ReaderConfig::Images(_) => &self.files[..1],
             _ => &self.files,
         }
     }
 
     /// The file format.
     pub fn format(&self) -> Format {
-        match self.reading {
-            Reading::Csv(_) => Format::Csv,
-            Reading::Xlsx(_) => Format::Xlsx,
-            Reading::Parquet => Format::Parquet,
-            Reading::JsonLines(_) => Format::JsonLines,
-            Reading::Numpy => Format::Numpy,
-            Reading::Idx => Format::Idx,
-            Reading::Images(_) => Format::Images,
+        match self.reader_config {
+            ReaderConfig::Csv(_) => Format::Csv,
+            ReaderConfig::Xlsx(_) => Format::Xlsx,
+            ReaderConfig::Parquet => Format::Parquet,
+            ReaderConfig::JsonLines(_) => Format::JsonLines,
+            ReaderConfig::Numpy => Format::Numpy,
+            ReaderConfig::Idx => Format::Idx,
+            ReaderConfig::Images(_) => Format::Images,
         }
     }
 
@@ -241,8 +254,8 @@ impl Files {
     }
 
     fn dialect(&self) -> Option<Dialect> {
-        match &self.reading {
-            Reading::Csv(dialects) | Reading::Xlsx(dialects) => Some(dialects[0]),
+        match &self.reader_config {
+            ReaderConfig::Csv(dialects) | ReaderConfig::Xlsx(dialects) => Some(dialects[0]),
             _ => None,
         }
     }
@@ -265,21 +278,21 @@ impl Files {
         let is_same_part = self.files[0].part == others.files[0].part;
         is_same_part
             && self.bytes() == others.bytes()
-            && digest(self).is_some_and(|it| Some(it) == digest(others))
+            && digest(self).is_some_and(|hash| Some(hash) == digest(others))
     }
 
     /// The number of files.
     pub fn count(&self) -> usize {
-        match &self.reading {
-            Reading::Images(album) => album.images.len(),
+        match &self.reader_config {
+            ReaderConfig::Images(image_folder) => image_folder.images.len(),
             _ => self.files.len(),
         }
     }
 
     /// The total size on disk.
     pub fn bytes(&self) -> u64 {
-        match &self.reading {
-            Reading::Images(album) => album.bytes(),
+        match &self.reader_config {
+            ReaderConfig::Images(image_folder) => image_folder.bytes(),
             _ => self.files.iter().map(DataFile::bytes).sum(),
         }
     }
@@ -287,22 +300,26 @@ impl Files {
     /// The default target of images and arrays: a column with a name such as `label` or `y`.
     pub fn natural_target(&self) -> Option<&str> {
         let is_natural = self.format() == Format::Numpy || self.image_size().is_some();
-        let target = self.heads.iter().find(|head| numpy::is_target(&head.name));
+        let target = self.headers.iter().find(|head| numpy::is_target(&head.name));
         target.filter(|_| is_natural).map(|head| head.name.as_str())
     }
 
     /// The size that images are resized to; `None` if there are none.
     pub fn image_size(&self) -> Option<ImageSize> {
-        self.heads.iter().find_map(|head| match head.form {
-            Form::Image(size) => Some(size),
+        self.headers.iter().find_map(|head| match head.storage_type {
+            StorageType::Image(size) => Some(size),
             _ => None,
         })
     }
 
-    fn survey(&self) -> Option<&Survey> {
-        match &self.reading {
-            Reading::Images(album) => Some(&album.survey),
-            _ => self.encoded.first().or(self.images.first()).map(|(_, survey)| survey),
+    fn image_stats(&self) -> Option<&ImageStats> {
+        match &self.reader_config {
+            ReaderConfig::Images(image_folder) => Some(&image_folder.image_stats),
+            _ => self
+                .embedded_image_columns
+                .first()
+                .or(self.image_path_columns.first())
+                .map(|(_, image_stats)| image_stats),
         }
     }
 
@@ -310,7 +327,7 @@ impl Files {
     pub(crate) fn image(&self) -> Option<ImageSpec> {
         let of_array =
             || Some(ImageSpec { size: self.image_size()?, tone: Some(Default::default()) });
-        self.survey().map(|it| it.spec).or_else(of_array)
+        self.image_stats().map(|stats| stats.spec).or_else(of_array)
     }
 
     /// The same files with images read as in training.
@@ -318,7 +335,7 @@ impl Files {
     /// # Errors
     /// Arrays of images cannot be resized.
     pub(crate) fn with_images_of(mut self, spec: Option<ImageSpec>) -> Result<Self, DataError> {
-        let (Some(spec), Some(own)) = (spec, self.image_size()) else { return Ok(self) };
+        let (Some(spec), Some(current)) = (spec, self.image_size()) else { return Ok(self) };
         let range = |spec: ImageSpec| spec.tone?.range;
         let unscaled = self.image().and_then(range).filter(|_| range(spec).is_none());
         let warnings = unscaled.into_iter().map(|[low, high]| {
@@ -328,31 +345,42 @@ impl Files {
             )
         });
         let size = spec.size;
-        let survey = Survey { spec, warnings: warnings.collect() };
-        if own != size && matches!(self.reading, Reading::Numpy | Reading::Idx) {
+        let image_stats = ImageStats { spec, warnings: warnings.collect() };
+        if current != size && matches!(self.reader_config, ReaderConfig::Numpy | ReaderConfig::Idx)
+        {
             let path = self.name().to_owned();
-            let difference = format!("has images of {own}, not of {size} as in");
+            let difference = format!("has images of {current}, not of {size} as in");
             let other = "the training data".to_owned();
             return Err(DataError::Different { path, difference, other });
         }
-        if let Reading::Images(album) = &mut self.reading {
-            *album = Arc::new(Album { survey: survey.clone(), ..(**album).clone() });
+        if let ReaderConfig::Images(image_folder) = &mut self.reader_config {
+            *image_folder = Arc::new(ImageFolder {
+                image_stats: image_stats.clone(),
+                ..(**image_folder).clone()
+            });
         }
-        let sized = |images: &[(String, Survey)]| {
-            images.iter().map(|(name, _)| (name.clone(), survey.clone())).collect::<Vec<_>>().into()
+        let sized = |images: &[(String, ImageStats)]| {
+            images
+                .iter()
+                .map(|(name, _)| (name.clone(), image_stats.clone()))
+                .collect::<Vec<_>>()
+                .into()
         };
-        (self.images, self.encoded) = (sized(&self.images), sized(&self.encoded));
-        let head = |head: &ColumnHead| match head.form {
-            Form::Image(_) => ColumnHead { form: Form::Image(size), ..head.clone() },
+        (self.image_path_columns, self.embedded_image_columns) =
+            (sized(&self.image_path_columns), sized(&self.embedded_image_columns));
+        let head = |head: &ColumnHeader| match head.storage_type {
+            StorageType::Image(_) => {
+                ColumnHeader { storage_type: StorageType::Image(size), ..head.clone() }
+            }
             _ => head.clone(),
         };
-        self.heads = self.heads.iter().map(head).collect();
+        self.headers = self.headers.iter().map(head).collect();
         Ok(self)
     }
 
     /// The excluded columns, each with the reason: `tags (a list)`.
     pub fn left_out(&self) -> &[String] {
-        &self.left_out
+        &self.excluded
     }
 }
 

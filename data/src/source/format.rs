@@ -1,7 +1,7 @@
 //! The formats of data files, and their detection by magic bytes.
 
 use crate::error::DataError;
-use crate::readers::images::picture::is_picture;
+use crate::readers::images::codec::has_image_extension;
 use crate::source::data_file::DataFile;
 use crate::source::input::{Input, read_error};
 use serde::{Deserialize, Serialize};
@@ -45,13 +45,13 @@ impl Format {
     ///
     /// # Errors
     /// The format is recognised but unsupported.
-    pub(crate) fn notice(file: &DataFile) -> Result<Self, DataError> {
-        if is_picture(&file.name) {
+    pub(crate) fn detect(file: &DataFile) -> Result<Self, DataError> {
+        if has_image_extension(&file.name) {
             return Ok(Format::Images);
         }
-        let Input { packing, mut bytes } = Input::open(file)?;
-        let start = bytes.fill_buf().map_err(|error| read_error(&file.name, packing, error))?;
-        if let Some((_, format)) = MARKS.iter().find(|(mark, _)| start.starts_with(mark)) {
+        let Input { compression, mut bytes } = Input::open(file)?;
+        let start = bytes.fill_buf().map_err(|error| read_error(&file.name, compression, error))?;
+        if let Some((_, format)) = MAGIC_BYTES.iter().find(|(mark, _)| start.starts_with(mark)) {
             let is_workbook = start.starts_with(b"PK") && crate::source::unzip::is_workbook(file);
             return Ok(if is_workbook { Format::Xlsx } else { *format });
         }
@@ -61,7 +61,8 @@ impl Format {
         if matches!(after_tag, Some([b',' | b';' | b'\t', b'<', ..])) {
             return Ok(Format::Csv);
         }
-        if let Some((_, kind, expected)) = FOREIGN.iter().find(|(mark, ..)| start.starts_with(mark))
+        if let Some((_, kind, expected)) =
+            UNSUPPORTED.iter().find(|(mark, ..)| start.starts_with(mark))
         {
             return Err(DataError::Foreign { path: file.name.to_string(), kind, expected });
         }
@@ -75,11 +76,11 @@ impl Format {
     }
 
     /// Whether a name has the extension of a data file, compressed or not.
-    pub(crate) fn is_data(name: &str) -> bool {
+    pub(crate) fn has_data_extension(name: &str) -> bool {
         let name = name.to_ascii_lowercase();
-        let packed = [".gz", ".zst", ".zstd"].iter().find_map(|end| name.strip_suffix(end));
-        let name = packed.unwrap_or(&name);
-        name.ends_with("-ubyte") || ENDS.iter().any(|end| name.ends_with(end))
+        let compressed = [".gz", ".zst", ".zstd"].iter().find_map(|end| name.strip_suffix(end));
+        let name = compressed.unwrap_or(&name);
+        name.ends_with("-ubyte") || EXTENSIONS.iter().any(|end| name.ends_with(end))
     }
 }
 
@@ -97,11 +98,11 @@ impl fmt::Display for Format {
     }
 }
 
-const ENDS: [&str; 10] =
+const EXTENSIONS: [&str; 10] =
     [".csv", ".tsv", ".tab", ".txt", ".parquet", ".jsonl", ".ndjson", ".json", ".npy", ".npz"];
 
 /// The magic bytes of the supported formats.
-const MARKS: [(&[u8], Format); 5] = [
+const MAGIC_BYTES: [(&[u8], Format); 5] = [
     (b"PAR1", Format::Parquet),
     (b"\x93NUMPY", Format::Numpy),
     (b"PK\x03\x04", Format::Numpy),
@@ -111,7 +112,7 @@ const MARKS: [(&[u8], Format); 5] = [
 
 /// The magic bytes of common unsupported formats, each with its description and what to use
 /// instead.
-const FOREIGN: [(&[u8], &str, &str); 15] = [
+const UNSUPPORTED: [(&[u8], &str, &str); 15] = [
     (
         b"\xd0\xcf\x11\xe0",
         "an xls or encrypted Excel workbook",

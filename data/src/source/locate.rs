@@ -2,11 +2,11 @@
 
 use crate::error::DataError;
 use crate::examples::Examples;
-use crate::readers::images::picture::is_picture;
+use crate::readers::images::codec::has_image_extension;
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
-use crate::source::input::refused;
-use crate::source::path_columns::is_value;
+use crate::source::input::open_error;
+use crate::source::path_columns::is_partition_folder;
 use glob::MatchOptions;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,12 +19,14 @@ pub(crate) fn files(path: &Path) -> Result<Vec<DataFile>, DataError> {
         Ok(metadata) if metadata.is_dir() => in_folder(path, &name),
         Ok(_) => Ok(vec![DataFile::new(path.to_owned())]),
         Err(_) if name.contains(['*', '?', '[']) => matching(&name),
-        Err(error) => part(path, &name).unwrap_or_else(|| Err(refused(&name, error))),
+        Err(error) => {
+            files_with_fragment(path, &name).unwrap_or_else(|| Err(open_error(&name, error)))
+        }
     }
 }
 
 /// The files of a path such as `mnist.npz#test`; `None` if `path` is not of that form.
-fn part(path: &Path, name: &str) -> Option<Result<Vec<DataFile>, DataError>> {
+fn files_with_fragment(path: &Path, name: &str) -> Option<Result<Vec<DataFile>, DataError>> {
     let (whole, part) = path.to_str()?.rsplit_once('#')?;
     let whole = Path::new(whole);
     let with_part = |file| DataFile { name: name.into(), part: Some(part.into()), ..file };
@@ -41,9 +43,9 @@ pub(crate) fn has_tables(folder: &Path) -> Result<bool, DataError> {
 fn data_files(folder: &Path, name: &str) -> Result<impl Iterator<Item = PathBuf>, DataError> {
     let is_data = |path: &PathBuf| {
         let stem = path.file_stem().unwrap_or_default().to_string_lossy().to_lowercase();
-        let is_prose = path.extension().is_some_and(|it| it == "txt")
+        let is_prose = path.extension().is_some_and(|extension| extension == "txt")
             && ["readme", "license", "licence"].contains(&&*stem);
-        Format::is_data(&path.to_string_lossy()) && !is_prose && path.is_file()
+        Format::has_data_extension(&path.to_string_lossy()) && !is_prose && path.is_file()
     };
     Ok(entries(folder, name)?.into_iter().filter(is_data))
 }
@@ -51,13 +53,15 @@ fn data_files(folder: &Path, name: &str) -> Result<impl Iterator<Item = PathBuf>
 fn in_folder(folder: &Path, name: &str) -> Result<Vec<DataFile>, DataError> {
     let mut files: Vec<PathBuf> = data_files(folder, name)?.collect();
     if files.is_empty() {
-        values(folder, &mut files)?;
+        collect_hive_files(folder, &mut files)?;
     }
     if files.is_empty() {
         files = entries(folder, name)?;
-        files.retain(|path| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("xlsx")));
+        files.retain(|path| {
+            path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("xlsx"))
+        });
     }
-    some(
+    require_non_empty(
         files,
         name,
         "a folder without data files",
@@ -67,21 +71,21 @@ fn in_folder(folder: &Path, name: &str) -> Result<Vec<DataFile>, DataError> {
 
 /// Rejects a folder or pattern within a Delta, Hudi or Iceberg table. A single file may be read by
 /// name.
-pub(crate) fn refuse_versioned_tables(path: &Path, files: &[DataFile]) -> Result<(), DataError> {
+pub(crate) fn reject_versioned_tables(path: &Path, files: &[DataFile]) -> Result<(), DataError> {
     if path.is_file() {
         return Ok(());
     }
     let folders: BTreeSet<&Path> = files.iter().filter_map(|file| file.path.parent()).collect();
     for folder in folders {
-        refuse_versioned(folder)?;
+        reject_versioned(folder)?;
     }
     Ok(())
 }
 
 /// Rejects a table whose log says which of its files count, and any partition of one.
-fn refuse_versioned(folder: &Path) -> Result<(), DataError> {
-    let root = folder.ancestors().find(|it| !is_value(it)).unwrap_or(folder);
-    let is_iceberg_file = |it: &PathBuf| it.to_string_lossy().ends_with(".metadata.json");
+fn reject_versioned(folder: &Path) -> Result<(), DataError> {
+    let root = folder.ancestors().find(|ancestor| !is_partition_folder(ancestor)).unwrap_or(folder);
+    let is_iceberg_file = |path: &PathBuf| path.to_string_lossy().ends_with(".metadata.json");
     let is_iceberg = |metadata: &str| {
         entries(&root.join(metadata), "").unwrap_or_default().iter().any(is_iceberg_file)
     };
@@ -108,12 +112,12 @@ fn refuse_versioned(folder: &Path) -> Result<(), DataError> {
 pub(crate) fn unread(folder: &Path, files: &[DataFile]) -> Examples {
     let used: BTreeSet<&Path> = files.iter().flat_map(|file| file.path.ancestors()).collect();
     let folders =
-        used.iter().filter(|it| it.starts_with(folder)).filter_map(|it| it.read_dir().ok());
+        used.iter().filter(|path| path.starts_with(folder)).filter_map(|path| path.read_dir().ok());
     let all: BTreeSet<PathBuf> = folders.flatten().flatten().map(|entry| entry.path()).collect();
     let mut unread = Examples::default();
     for path in all.iter().filter(|path| !used.contains(path.as_path())) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if !is_hidden(path) || name.starts_with('_') && Format::is_data(&name) {
+        if !is_hidden(path) || name.starts_with('_') && Format::has_data_extension(&name) {
             unread.add(|| path.display().to_string());
         }
     }
@@ -122,17 +126,17 @@ pub(crate) fn unread(folder: &Path, files: &[DataFile]) -> Examples {
 
 /// Removes files such as `test.csv` from a folder's tables if there is a `train.csv`, and returns
 /// their names.
-pub(crate) fn take_held_out(files: &mut Vec<DataFile>) -> Vec<String> {
+pub(crate) fn take_holdout_files(files: &mut Vec<DataFile>) -> Vec<String> {
     let name =
         |file: &DataFile| file.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let has = |file: &DataFile, words: &[&str]| {
         let name = name(file).to_lowercase();
-        let is_it = |word: &str| {
+        let is_match = |word: &str| {
             words.contains(
                 &word.trim_end_matches("data").trim_end_matches("set").trim_start_matches("data"),
             )
         };
-        name.split(|it: char| !it.is_alphabetic()).any(is_it)
+        name.split(|character: char| !character.is_alphabetic()).any(is_match)
     };
     let is_training = |file: &DataFile| has(file, &["train", "training"]);
     // The readers of arrays pair their files themselves.
@@ -161,38 +165,38 @@ pub(crate) fn take_held_out(files: &mut Vec<DataFile>) -> Vec<String> {
 }
 
 /// Collects the files in Hive-style partition folders such as `year=2020`.
-fn values(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), DataError> {
+fn collect_hive_files(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), DataError> {
     let name = folder.display().to_string();
-    for inner in entries(folder, &name)?.into_iter().filter(|path| is_value(path)) {
+    for inner in entries(folder, &name)?.into_iter().filter(|path| is_partition_folder(path)) {
         files.extend(data_files(&inner, &name)?);
-        values(&inner, files)?;
+        collect_hive_files(&inner, files)?;
     }
     Ok(())
 }
 
 fn matching(pattern: &str) -> Result<Vec<DataFile>, DataError> {
     let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::default() };
-    let found = glob::glob_with(pattern, options).map_err(|error| DataError::NoFiles {
+    let paths = glob::glob_with(pattern, options).map_err(|error| DataError::NoFiles {
         path: pattern.to_owned(),
         found: format!("invalid pattern ({error})"),
         expected: "a path, or a pattern such as data/*.csv",
     })?;
     let visible = |path: &PathBuf| !is_hidden(path) && path.is_file();
-    let mut files: Vec<PathBuf> = found.filter_map(Result::ok).filter(visible).collect();
+    let mut files: Vec<PathBuf> = paths.filter_map(Result::ok).filter(visible).collect();
     files.sort();
-    some(files, pattern, "matches no file", "a pattern such as data/*.csv")
+    require_non_empty(files, pattern, "matches no file", "a pattern such as data/*.csv")
 }
 
-fn some(
+fn require_non_empty(
     files: Vec<PathBuf>,
     path: &str,
-    found: &str,
+    bound: &str,
     expected: &'static str,
 ) -> Result<Vec<DataFile>, DataError> {
     if files.is_empty() {
         return Err(DataError::NoFiles {
             path: path.to_owned(),
-            found: found.to_owned(),
+            found: bound.to_owned(),
             expected,
         });
     }
@@ -201,10 +205,10 @@ fn some(
 
 /// The entries of a folder, sorted by name, without hidden and bookkeeping files.
 pub(crate) fn entries(folder: &Path, name: &str) -> Result<Vec<PathBuf>, DataError> {
-    let found = folder.read_dir().map_err(|error| refused(name, error))?;
+    let listing = folder.read_dir().map_err(|error| open_error(name, error))?;
     let mut entries = Vec::new();
-    for entry in found {
-        let path = entry.map_err(|error| refused(name, error))?.path();
+    for entry in listing {
+        let path = entry.map_err(|error| open_error(name, error))?.path();
         if !is_hidden(&path) {
             entries.push(path);
         }
@@ -224,6 +228,6 @@ fn is_hidden(path: &Path) -> bool {
     name.is_none_or(|name| {
         name.starts_with('.')
             || name.starts_with("~$")
-            || name.starts_with('_') && !is_picture(&name) && !may_be_class(&name)
+            || name.starts_with('_') && !has_image_extension(&name) && !may_be_class(&name)
     })
 }

@@ -2,7 +2,7 @@
 //! `year=2020/colour=blue/part-0.parquet`.
 
 use crate::error::DataError;
-use crate::rows::{Cells, Chunk, ColumnHead, Form, Rows, Texts};
+use crate::rows::{Cells, Chunk, ColumnHeader, RowReader, StorageType, Texts};
 use std::path::Path;
 
 /// What stands for a missing value in a path.
@@ -10,13 +10,13 @@ const MISSING: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// Rows with the columns of their path.
 pub(crate) struct PathColumns {
-    rows: Box<dyn Rows>,
-    heads: Vec<ColumnHead>,
+    rows: Box<dyn RowReader>,
+    heads: Vec<ColumnHeader>,
     values: Vec<String>,
 }
 
 /// The columns that the folders of `path` name, with their values.
-pub(crate) fn of(path: &Path, legacy: bool) -> Vec<(String, String)> {
+pub(crate) fn parse(path: &Path, legacy: bool) -> Vec<(String, String)> {
     let folders = path.parent().into_iter().flat_map(Path::components);
     let pairs = folders.filter_map(|folder| folder.as_os_str().to_str()?.split_once('='));
     let column = |(name, value): (&str, &str)| {
@@ -31,12 +31,12 @@ pub(crate) fn of(path: &Path, legacy: bool) -> Vec<(String, String)> {
 }
 
 /// Adds to `rows` the columns that only the folders of `path` define.
-pub(crate) fn with_those_of(path: &Path, rows: Box<dyn Rows>, legacy: bool) -> Box<dyn Rows> {
-    let mut heads = rows.heads().to_vec();
+pub(crate) fn add_to(path: &Path, rows: Box<dyn RowReader>, legacy: bool) -> Box<dyn RowReader> {
+    let mut heads = rows.headers().to_vec();
     let mut values = Vec::new();
-    for (name, value) in of(path, legacy) {
+    for (name, value) in parse(path, legacy) {
         if heads.iter().all(|head| head.name != name) {
-            heads.push(ColumnHead { name, form: Form::Text });
+            heads.push(ColumnHeader { name, storage_type: StorageType::Text });
             values.push(value);
         }
     }
@@ -47,12 +47,12 @@ pub(crate) fn with_those_of(path: &Path, rows: Box<dyn Rows>, legacy: bool) -> B
 }
 
 /// Whether a folder is named `column=value`.
-pub(crate) fn is_value(folder: &Path) -> bool {
+pub(crate) fn is_partition_folder(folder: &Path) -> bool {
     folder.is_dir() && folder.file_name().is_some_and(|name| name.to_string_lossy().contains('='))
 }
 
-impl Rows for PathColumns {
-    fn heads(&self) -> &[ColumnHead] {
+impl RowReader for PathColumns {
+    fn headers(&self) -> &[ColumnHeader] {
         &self.heads
     }
 
@@ -60,7 +60,7 @@ impl Rows for PathColumns {
         let Some(mut chunk) = self.rows.next()? else { return Ok(None) };
         for value in &self.values {
             let mut texts = Texts::default();
-            for _ in 0..chunk.places.len() {
+            for _ in 0..chunk.locations.len() {
                 texts.push(value);
             }
             chunk.columns.push(Cells::Texts(texts));

@@ -2,7 +2,7 @@
 //! and xlsx workbooks are left as they are.
 
 use crate::error::DataError;
-use crate::readers::arrays::array_reader::Data;
+use crate::readers::arrays::array_reader::ArraySource;
 use crate::source::archive;
 use crate::source::data_file::DataFile;
 use crate::source::input;
@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use tempfile::NamedTempFile;
 
-const MARK: &[u8] = b"PK\x03\x04";
+const MAGIC: &[u8] = b"PK\x03\x04";
 
 const WORKBOOK: &str = "xl/workbook.xml";
 
@@ -26,18 +26,18 @@ pub(crate) fn is_workbook(file: &DataFile) -> bool {
 /// Several files in one archive.
 pub(crate) fn unzip(file: DataFile) -> Result<DataFile, DataError> {
     let mut start = Vec::new();
-    let read = input::open(&file)?.take(MARK.len() as u64).read_to_end(&mut start);
+    let read = input::open(&file)?.take(MAGIC.len() as u64).read_to_end(&mut start);
     let failed = |source| DataError::Read { path: file.name.to_string(), source };
     read.map_err(failed)?;
-    if start != MARK {
+    if start != MAGIC {
         return Ok(file);
     }
-    let packed = |source| {
+    let corrupt = |source| {
         let path = file.name.to_string();
         DataError::Packed { path, packing: "ZIP archive", source }
     };
-    archive::verify(input::open(&file)?).map_err(packed)?;
-    let mut members = archive::members(input::open(&file)?).map_err(packed)?;
+    archive::verify(input::open(&file)?).map_err(corrupt)?;
+    let mut members = archive::members(input::open(&file)?).map_err(corrupt)?;
     if members.iter().any(|(name, _)| name.ends_with(".npy") || name == WORKBOOK) {
         return Ok(file);
     }
@@ -52,15 +52,15 @@ pub(crate) fn unzip(file: DataFile) -> Result<DataFile, DataError> {
         return foreign("a ZIP archive of several files", "one data file, or the folder unpacked");
     };
     Ok(DataFile { name: format!("{}/{name}", file.name).into(), ..file.clone() }
-        .with_content(copy(data).map_err(packed)?))
+        .with_content(copy(data).map_err(corrupt)?))
 }
 
-fn copy(data: Data) -> io::Result<NamedTempFile> {
+fn copy(data: ArraySource) -> io::Result<NamedTempFile> {
     let mut copy = NamedTempFile::new()?;
     let file: &mut File = copy.as_file_mut();
     match data {
-        Data::Stream(mut stream) => io::copy(&mut stream, file)?,
-        Data::File(bytes, range) => io::copy(&mut RangeReader::new(bytes, range), file)?,
+        ArraySource::Stream(mut stream) => io::copy(&mut stream, file)?,
+        ArraySource::File(bytes, range) => io::copy(&mut RangeReader::new(bytes, range), file)?,
     };
     Ok(copy)
 }
@@ -72,22 +72,25 @@ mod tests {
     #[test]
     fn a_file_alone_in_an_archive_is_read() {
         let table = b"a,b\n1,2\n".to_vec();
-        for packed in [false, true] {
-            let folder = Folder::with(&[("t.zip", &zip(&[("d/t.csv", table.clone())], packed))]);
+        for compressed in [false, true] {
+            let folder =
+                Folder::with(&[("t.zip", &zip(&[("d/t.csv", table.clone())], compressed))]);
             assert_eq!(folder.read("t.zip").unwrap().rows, [["1", "2"]]);
         }
     }
 
     #[test]
-    fn other_archives_are_told_apart() {
-        let told = |names: &[&str]| {
+    fn other_archives_get_specific_errors() {
+        let message = |names: &[&str]| {
             let files: Vec<_> = names.iter().map(|name| (*name, b"a\n1\n".to_vec())).collect();
-            Folder::with(&[("t.zip", &zip(&files, true))]).mistake("t.zip")
+            Folder::with(&[("t.zip", &zip(&files, true))]).read_error("t.zip")
         };
         assert!(
-            told(&["[Content_Types].xml", "xl/workbook.xml"]).starts_with("t.zip: corrupt xlsx")
+            message(&["[Content_Types].xml", "xl/workbook.xml"]).starts_with("t.zip: corrupt xlsx")
         );
-        assert!(told(&["1.csv", "2.csv"]).starts_with("t.zip: is a ZIP archive of several files"));
-        assert!(told(&[]).starts_with("t.zip: "));
+        assert!(
+            message(&["1.csv", "2.csv"]).starts_with("t.zip: is a ZIP archive of several files")
+        );
+        assert!(message(&[]).starts_with("t.zip: "));
     }
 }

@@ -1,27 +1,27 @@
 //! The second pass: fits each column's encoding on the training rows, and detects target leakage.
 
-use crate::cell::{Cell, Parser};
+use crate::cell::{CellValue, Parser};
 use crate::error::DataError;
-use crate::inference::giveaway::Giveaway;
-use crate::inference::kind::Kind;
+use crate::inference::kind::InferredKind;
 use crate::inference::labels::NO_LABEL;
-use crate::inference::look::Look;
+use crate::inference::leakage::LeakageDetector;
+use crate::inference::scan::Scan;
 use crate::partition::split::{NO_EXAMPLE, Split, TEST, VALIDATION};
 use crate::rows::{Cells, Chunk, ImageSize};
 use crate::spec::{DataSpec, ScalingKind};
 use crate::transform::scaling::{Moments, ScaleFit};
 use crate::transform::target_scaling::TargetScaling;
-use crate::transform::{Becomes, Column, Cycle, Transform, VERSION};
+use crate::transform::{Column, ColumnEncoding, Cycle, Transform, VERSION};
 use foldhash::HashMap;
 
 /// The largest vocabulary of a categorical column.
-const WORDS_MAX: usize = 10_000;
+const VOCABULARY_MAX: usize = 10_000;
 
 /// The most distinct values counted at once. When the table is full, the rare ones are dropped.
-const COUNTED_MAX: usize = 20 * WORDS_MAX;
+const COUNTED_MAX: usize = 20 * VOCABULARY_MAX;
 
 /// In a large table, a category that occurs less often is unknown, unless the study sets `rare`.
-const RARE: usize = 10;
+const RARE_THRESHOLD: usize = 10;
 
 /// The pixel mean and standard deviation are estimated from this many images.
 const IMAGES_MAX: usize = 10_000;
@@ -31,100 +31,106 @@ pub(crate) struct Fitted {
     pub(crate) transform: Transform,
     pub(crate) target_scaling: Option<TargetScaling>,
     /// The columns excluded for target leakage.
-    pub(crate) giveaways: Vec<String>,
+    pub(crate) leaking_columns: Vec<String>,
 }
 
 /// Fits the transform on the training rows. For a classification, `classes` has the class of each
 /// row.
 pub(crate) fn fit(
     spec: &DataSpec,
-    look: &Look,
-    kinds: &[Kind],
+    scan: &Scan,
+    kinds: &[InferredKind],
     split: &Split,
     classes: Option<&[u32]>,
 ) -> Result<Fitted, DataError> {
-    let mut columns: Vec<Fitting> =
-        (0..kinds.len()).map(|at| Fitting::new(spec, look, at, &kinds[at])).collect();
-    let target = &look.columns[look.roles.target];
-    let largest = target.low.abs().max(target.high.abs());
+    let mut columns: Vec<ColumnFitter> =
+        (0..kinds.len()).map(|at| ColumnFitter::new(spec, scan, at, &kinds[at])).collect();
+    let target = &scan.columns[scan.roles.target];
+    let largest = target.min.abs().max(target.max.abs());
     let mut targets = Moments::new(largest);
-    let pixels = kinds.iter().any(|kind| matches!(kind, Kind::Image(_)));
-    look.rows.go_through(pixels, |first, _, chunk| {
-        let mut rows = Vec::with_capacity(chunk.places.len());
-        for row in 0..chunk.places.len() {
+    let pixels = kinds.iter().any(|kind| matches!(kind, InferredKind::Image(_)));
+    scan.rows.for_each_chunk(pixels, |first, _, chunk| {
+        let mut rows = Vec::with_capacity(chunk.locations.len());
+        for row in 0..chunk.locations.len() {
             // The first steps of a series are inputs, although they are not targets.
             let part = split.parts[first + row];
             if matches!(part, VALIDATION | TEST) || part == NO_EXAMPLE && !spec.is_series() {
                 continue;
             }
-            let answer = match classes {
-                Some(classes) if classes[first + row] == NO_LABEL => Answer::None,
-                Some(classes) => Answer::Class(classes[first + row]),
+            let target_value = match classes {
+                Some(classes) if classes[first + row] == NO_LABEL => TargetValue::None,
+                Some(classes) => TargetValue::Class(classes[first + row]),
                 None => {
-                    let cells = &chunk.columns[look.roles.target];
-                    let parser = &look.parsers[look.roles.target];
-                    parser.value(parser.cell(cells, row)).map_or(Answer::None, Answer::Value)
+                    let cells = &chunk.columns[scan.roles.target];
+                    let parser = &scan.parsers[scan.roles.target];
+                    parser
+                        .value(parser.cell(cells, row))
+                        .map_or(TargetValue::None, TargetValue::Value)
                 }
             };
-            if let Answer::Value(value) = answer {
+            if let TargetValue::Value(value) = target_value {
                 targets.add(value);
             }
-            rows.push((row, answer));
+            rows.push((row, target_value));
         }
-        for (column, parser) in columns.iter_mut().zip(&look.parsers) {
+        for (column, parser) in columns.iter_mut().zip(&scan.parsers) {
             check_numeric_dates(chunk, column, parser)?;
-            column.add(&chunk.columns[column.at], &rows, parser);
+            column.add(&chunk.columns[column.index], &rows, parser);
         }
         Ok(())
     })?;
     // If every column leaks, keep them rather than have no features.
-    if !columns.iter().any(Fitting::is_useful) {
+    if !columns.iter().any(ColumnFitter::is_useful) {
         for column in columns.iter_mut() {
-            column.giveaway = None;
+            column.leakage = None;
         }
     }
     let training: usize = split.sizes.iter().sum();
-    let rare = spec.rare.unwrap_or((training / 100).clamp(2, RARE) as u32);
-    let mut giveaways = Vec::new();
+    let rare = spec.rare.unwrap_or((training / 100).clamp(2, RARE_THRESHOLD) as u32);
+    let mut leaking_columns = Vec::new();
     // In a forecast, the target's history is an input.
-    let is_input = |column: &Fitting| column.at != look.roles.target || spec.horizon > 0;
-    let mut finish = |column: Fitting| Column {
+    let is_input = |column: &ColumnFitter| column.index != scan.roles.target || spec.horizon > 0;
+    let mut finish = |column: ColumnFitter| Column {
         name: column.name.clone(),
-        place: column.at,
-        spelling: look.parsers[column.at].spelling,
-        becomes: column.finish(rare, &mut giveaways),
+        place: column.index,
+        spelling: scan.parsers[column.index].spelling,
+        becomes: column.finish(rare, &mut leaking_columns),
     };
     let finished = columns.into_iter().filter(is_input).map(&mut finish).collect();
-    let name = |at: usize| look.columns[at].head.name.clone();
+    let name = |at: usize| scan.columns[at].head.name.clone();
     let transform = Transform {
         version: VERSION,
-        notation: look.notation.clone(),
+        notation: scan.notation.clone(),
         columns: finished,
         steps: spec.window.max(1),
         horizon: spec.horizon,
-        tone: look
+        tone: scan
             .rows
             .data()
             .image()
-            .and_then(|it| it.tone)
-            .filter(|it| *it != Default::default()),
-        time: look.roles.time.filter(|_| spec.is_series()).map(name),
+            .and_then(|image| image.tone)
+            .filter(|tone| *tone != Default::default()),
+        time: scan.roles.time.filter(|_| spec.is_series()).map(name),
         step: None,
-        group: look.roles.group.filter(|_| spec.is_series()).map(name),
+        group: scan.roles.group.filter(|_| spec.is_series()).map(name),
     };
     let scales = classes.is_none() && spec.scaling != ScalingKind::None;
-    let target_scaling = scales.then(|| TargetScaling::of(&targets));
-    Ok(Fitted { transform, target_scaling, giveaways })
+    let target_scaling = scales.then(|| TargetScaling::from_moments(&targets));
+    Ok(Fitted { transform, target_scaling, leaking_columns })
 }
 
 /// Rejects a number such as 20241341 among dates written as digits.
-fn check_numeric_dates(chunk: &Chunk, column: &Fitting, parser: &Parser) -> Result<(), DataError> {
+fn check_numeric_dates(
+    chunk: &Chunk,
+    column: &ColumnFitter,
+    parser: &Parser,
+) -> Result<(), DataError> {
     let Some(unit) = parser.spelling.time_unit else { return Ok(()) };
-    for row in 0..chunk.places.len() {
-        if let (Cell::Number(number), _) = parser.cell(&chunk.columns[column.at], row)
-            && unit.time(number).is_none()
+    for row in 0..chunk.locations.len() {
+        if let (CellValue::Number(number), _) = parser.cell(&chunk.columns[column.index], row)
+            && unit.to_unix_seconds(number).is_none()
         {
-            let place = chunk.places.name(row);
+            let place = chunk.locations.name(row);
             let name = &column.name;
             let unit = unit.name();
             let problem = format!(
@@ -138,69 +144,74 @@ fn check_numeric_dates(chunk: &Chunk, column: &Fitting, parser: &Parser) -> Resu
 
 /// The target of a row.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Answer {
+pub(crate) enum TargetValue {
     Class(u32),
     Value(f64),
     None,
 }
 
 /// Fits the encoding of one column.
-struct Fitting {
-    at: usize,
+struct ColumnFitter {
+    index: usize,
     name: String,
-    learning: Learning,
-    missing: bool,
+    accumulator: Accumulator,
+    has_missing: bool,
     /// `None` once leakage is ruled out, or if it is not checked.
-    giveaway: Option<Giveaway>,
+    leakage: Option<LeakageDetector>,
 }
 
-enum Learning {
+enum Accumulator {
     Number(ScaleFit),
-    Date(ScaleFit, Cycles),
-    Category(Words),
+    Date(ScaleFit, CycleCoverage),
+    Category(CategoryCounts),
     Image { size: ImageSize, images: usize, bytes: u64, sum: u64, squares: u64 },
-    Nothing(String),
+    Unused(String),
 }
 
-impl Fitting {
-    fn new(spec: &DataSpec, look: &Look, at: usize, kind: &Kind) -> Self {
-        let seen = &look.columns[at];
-        let name = seen.head.name.clone();
-        let [low, high] = if seen.dates > 0 { seen.times } else { [seen.low, seen.high] };
+impl ColumnFitter {
+    fn new(spec: &DataSpec, scan: &Scan, at: usize, kind: &InferredKind) -> Self {
+        let stats = &scan.columns[at];
+        let name = stats.head.name.clone();
+        let [low, high] = if stats.dates > 0 { stats.time_range } else { [stats.min, stats.max] };
         let largest = low.abs().max(high.abs());
         let scaling = spec.scalings.get(&name).copied().unwrap_or(spec.scaling);
         let fit = |kind| ScaleFit::new(kind, largest, spec.seed);
-        let is_past = at == look.roles.target && spec.horizon > 0;
-        let learning = match kind {
-            Kind::Unused(_) if is_past && look.columns[at].numbers > 0 => {
-                Learning::Number(fit(scaling))
+        let is_target_history = at == scan.roles.target && spec.horizon > 0;
+        let accumulator = match kind {
+            InferredKind::Unused(_) if is_target_history && scan.columns[at].numbers > 0 => {
+                Accumulator::Number(fit(scaling))
             }
-            Kind::Unused(_) if is_past => Learning::Category(Words::default()),
-            Kind::Number => Learning::Number(fit(scaling)),
+            InferredKind::Unused(_) if is_target_history => {
+                Accumulator::Category(CategoryCounts::default())
+            }
+            InferredKind::Number => Accumulator::Number(fit(scaling)),
             // Future rows lie beyond the training range. Quantiles clamp them instead of
             // extrapolating.
-            Kind::Date if Some(at) == look.roles.time => {
-                Learning::Date(fit(ScalingKind::Quantiles), Cycles::default())
+            InferredKind::Date if Some(at) == scan.roles.time => {
+                Accumulator::Date(fit(ScalingKind::Quantiles), CycleCoverage::default())
             }
-            Kind::Date => Learning::Date(fit(ScalingKind::Deviation), Cycles::default()),
-            Kind::Category => Learning::Category(Words::default()),
-            Kind::Image(size) => {
-                Learning::Image { size: *size, images: 0, bytes: 0, sum: 0, squares: 0 }
+            InferredKind::Date => {
+                Accumulator::Date(fit(ScalingKind::Deviation), CycleCoverage::default())
             }
-            Kind::Unused(why) => Learning::Nothing(why.to_string()),
+            InferredKind::Category => Accumulator::Category(CategoryCounts::default()),
+            InferredKind::Image(size) => {
+                Accumulator::Image { size: *size, images: 0, bytes: 0, sum: 0, squares: 0 }
+            }
+            InferredKind::Unused(reason) => Accumulator::Unused(reason.to_string()),
         };
         // A column with a declared kind is meant to be used, so it is not checked for leakage.
-        let suspect = !is_past && !spec.kinds.contains_key(&name) && spec.horizon == 0;
-        let giveaway =
-            (suspect && !matches!(kind, Kind::Unused(_) | Kind::Image(_))).then(Giveaway::default);
-        Self { at, name, learning, missing: false, giveaway }
+        let may_leak = !is_target_history && !spec.kinds.contains_key(&name) && spec.horizon == 0;
+        let leakage = (may_leak
+            && !matches!(kind, InferredKind::Unused(_) | InferredKind::Image(_)))
+        .then(LeakageDetector::default);
+        Self { index: at, name, accumulator, has_missing: false, leakage }
     }
 
-    fn add(&mut self, cells: &Cells, rows: &[(usize, Answer)], parser: &Parser) {
-        let Self { learning, missing, giveaway, .. } = self;
-        let mut reader = parser.reader();
-        let mut add_numbers = |fit: &mut ScaleFit, mut cycles: Option<&mut Cycles>| {
-            for (row, answer) in rows {
+    fn add(&mut self, cells: &Cells, rows: &[(usize, TargetValue)], parser: &Parser) {
+        let Self { accumulator, has_missing: missing, leakage, .. } = self;
+        let mut reader = parser.cached();
+        let mut add_numbers = |fit: &mut ScaleFit, mut cycles: Option<&mut CycleCoverage>| {
+            for (row, target) in rows {
                 let Some(number) = parser.value(reader.cell(cells, *row)) else {
                     *missing = true;
                     continue;
@@ -209,23 +220,23 @@ impl Fitting {
                 for cycles in cycles.iter_mut() {
                     cycles.add(number);
                 }
-                suspect(giveaway, |giveaway| giveaway.add_number(number, *answer));
+                check_leakage(leakage, |leakage| leakage.add_number(number, *target));
             }
         };
-        match (learning, cells) {
-            (Learning::Number(fit), _) => add_numbers(fit, None),
-            (Learning::Date(fit, cycles), _) => add_numbers(fit, Some(cycles)),
-            (Learning::Category(words), _) => {
-                for (row, answer) in rows {
-                    let Some(word) = parser.category(reader.cell(cells, *row)) else {
+        match (accumulator, cells) {
+            (Accumulator::Number(fit), _) => add_numbers(fit, None),
+            (Accumulator::Date(fit, cycles), _) => add_numbers(fit, Some(cycles)),
+            (Accumulator::Category(counts), _) => {
+                for (row, target) in rows {
+                    let Some(category) = parser.category(reader.cell(cells, *row)) else {
                         *missing = true;
                         continue;
                     };
-                    words.add(&word);
-                    suspect(giveaway, |giveaway| giveaway.add_word(&word, *answer));
+                    counts.add(&category);
+                    check_leakage(leakage, |leakage| leakage.add_category(&category, *target));
                 }
             }
-            (Learning::Image { size, images, bytes, sum, squares }, Cells::Pixels(pixels)) => {
+            (Accumulator::Image { size, images, bytes, sum, squares }, Cells::Pixels(pixels)) => {
                 for (row, _) in rows.iter().take(IMAGES_MAX - *images) {
                     *images += 1;
                     let image = &pixels[row * size.bytes()..][..size.bytes()];
@@ -240,58 +251,65 @@ impl Fitting {
 
     /// Whether the column will be a feature.
     fn is_useful(&self) -> bool {
-        let reason = self.giveaway.as_ref().and_then(Giveaway::reason);
-        reason.is_none() && !matches!(self.learning, Learning::Nothing(_))
+        let reason = self.leakage.as_ref().and_then(LeakageDetector::reason);
+        reason.is_none() && !matches!(self.accumulator, Accumulator::Unused(_))
     }
 
-    fn finish(self, rare: u32, giveaways: &mut Vec<String>) -> Becomes {
-        if let Some(why) = self.giveaway.and_then(|giveaway| giveaway.reason()) {
-            giveaways.push(self.name);
-            return Becomes::Unused { why };
+    fn finish(self, rare: u32, leaking_columns: &mut Vec<String>) -> ColumnEncoding {
+        if let Some(reason) = self.leakage.and_then(|leakage| leakage.reason()) {
+            leaking_columns.push(self.name);
+            return ColumnEncoding::Unused { why: reason };
         }
-        let gaps = self.missing;
-        match self.learning {
-            Learning::Number(fit) => Becomes::Number { scale: fit.finish(), gaps },
-            Learning::Date(fit, cycles) => {
-                Becomes::Date { scale: fit.finish(), gaps, cycles: cycles.that_matter() }
+        let has_missing = self.has_missing;
+        match self.accumulator {
+            Accumulator::Number(fit) => {
+                ColumnEncoding::Number { scale: fit.finish(), gaps: has_missing }
             }
-            Learning::Category(words) => words.finish(rare, gaps),
-            Learning::Image { size, bytes, sum, squares, .. } => {
+            Accumulator::Date(fit, cycles) => ColumnEncoding::Date {
+                scale: fit.finish(),
+                gaps: has_missing,
+                cycles: cycles.covered_cycles(),
+            },
+            Accumulator::Category(counts) => counts.finish(rare, has_missing),
+            Accumulator::Image { size, bytes, sum, squares, .. } => {
                 let count = bytes.max(1) as f64;
                 let mean = sum as f64 / count;
-                let deviation = (squares as f64 / count - mean * mean).max(0.0).sqrt();
-                let deviation = if deviation > 0.0 { deviation as f32 } else { 1.0 };
-                Becomes::Image { size, mean: mean as f32, deviation }
+                let std_dev = (squares as f64 / count - mean * mean).max(0.0).sqrt();
+                let std_dev = if std_dev > 0.0 { std_dev as f32 } else { 1.0 };
+                ColumnEncoding::Image { size, mean: mean as f32, deviation: std_dev }
             }
-            Learning::Nothing(why) => Becomes::Unused { why },
+            Accumulator::Unused(reason) => ColumnEncoding::Unused { why: reason },
         }
     }
 }
 
 /// Feeds the leakage detector, and drops it once leakage is ruled out.
-fn suspect(giveaway: &mut Option<Giveaway>, add: impl FnOnce(&mut Giveaway) -> bool) {
-    if let Some(suspicion) = giveaway
-        && !add(suspicion)
+fn check_leakage(
+    leakage: &mut Option<LeakageDetector>,
+    add: impl FnOnce(&mut LeakageDetector) -> bool,
+) {
+    if let Some(detector) = leakage
+        && !add(detector)
     {
-        *giveaway = None;
+        *leakage = None;
     }
 }
 
 /// The range of phases that a column's dates cover in each cycle.
 #[derive(Default)]
-struct Cycles([Option<(f64, f64)>; 3]);
+struct CycleCoverage([Option<(f64, f64)>; 3]);
 
-impl Cycles {
-    fn add(&mut self, moment: f64) {
+impl CycleCoverage {
+    fn add(&mut self, timestamp: f64) {
         for (range, cycle) in self.0.iter_mut().zip(Cycle::ALL) {
-            let share = cycle.share(moment);
-            let (low, high) = range.get_or_insert((share, share));
-            (*low, *high) = (low.min(share), high.max(share));
+            let phase = cycle.phase(timestamp);
+            let (low, high) = range.get_or_insert((phase, phase));
+            (*low, *high) = (low.min(phase), high.max(phase));
         }
     }
 
     /// The cycles of which the dates cover more than 30%.
-    fn that_matter(&self) -> Vec<Cycle> {
+    fn covered_cycles(&self) -> Vec<Cycle> {
         let covered =
             |range: &Option<(f64, f64)>| range.is_some_and(|(low, high)| high - low > 0.3);
         let pairs = self.0.iter().zip(Cycle::ALL).filter(|(range, _)| covered(range));
@@ -301,11 +319,11 @@ impl Cycles {
 
 /// How often each category occurs.
 #[derive(Default)]
-struct Words(HashMap<Box<str>, u32>);
+struct CategoryCounts(HashMap<Box<str>, u32>);
 
-impl Words {
-    fn add(&mut self, word: &str) {
-        if let Some(count) = self.0.get_mut(word) {
+impl CategoryCounts {
+    fn add(&mut self, category: &str) {
+        if let Some(count) = self.0.get_mut(category) {
             *count += 1;
             return;
         }
@@ -317,27 +335,27 @@ impl Words {
                 least *= 2;
             }
         }
-        self.0.insert(word.into(), 1);
+        self.0.insert(category.into(), 1);
     }
 
-    fn finish(self, rare: u32, gaps: bool) -> Becomes {
-        let different = self.0.len();
+    fn finish(self, rare: u32, has_missing: bool) -> ColumnEncoding {
+        let distinct = self.0.len();
         let frequent = self.0.into_iter().filter(|(_, count)| *count >= rare.max(1));
         let mut words: Vec<(Box<str>, u32)> = frequent.collect();
         words.sort_by(|(a, m), (b, n)| n.cmp(m).then(a.cmp(b)));
-        words.truncate(WORDS_MAX);
+        words.truncate(VOCABULARY_MAX);
         match words.len() {
-            0 => Becomes::Unused {
+            0 => ColumnEncoding::Unused {
                 why: format!(
                     "no value occurs {rare} times in the training rows, and free text needs a class with data.raw = true"
                 ),
             },
-            1 if different == 1 && !gaps => {
-                Becomes::Unused { why: "constant in the training rows".to_owned() }
+            1 if distinct == 1 && !has_missing => {
+                ColumnEncoding::Unused { why: "constant in the training rows".to_owned() }
             }
             _ => {
                 let words = words.into_iter().map(|(word, _)| word.into_string()).collect();
-                Becomes::Category { words }
+                ColumnEncoding::Category { words }
             }
         }
     }

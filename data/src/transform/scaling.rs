@@ -81,33 +81,33 @@ impl Scale {
                 standardized(number / 2.0, low / 2.0, high / 2.0 - low / 2.0)
             }
             Scale::Logarithm { mean, deviation } => {
-                standardized(logarithm(number), *mean, *deviation)
+                standardized(signed_log1p(number), *mean, *deviation)
             }
-            Scale::Quantiles { knots } => rank(number, knots),
+            Scale::Quantiles { knots } => quantile_transform(number, knots),
             Scale::None => standardized(number, 0.0, 1.0),
         }
     }
 }
 
 /// The z-score of `value`, clamped to the range of an `f32`.
-pub(crate) fn standardized(value: f64, mean: f64, deviation: f64) -> f32 {
+pub(crate) fn standardized(value: f64, mean: f64, std_dev: f64) -> f32 {
     let limit = f64::from(f32::MAX);
     // The distance of two finite numbers may be infinite; the quotient is cut off either way.
-    ((value - mean) / deviation).clamp(-limit, limit) as f32
+    ((value - mean) / std_dev).clamp(-limit, limit) as f32
 }
 
 /// `sign(x) × ln(1 + |x|)`.
-fn logarithm(number: f64) -> f64 {
+fn signed_log1p(number: f64) -> f64 {
     number.signum() * libm::log1p(number.abs())
 }
 
 /// The quantile transform. A uniform distribution from `-√3` to `√3` has mean 0 and variance 1.
-fn rank(number: f64, knots: &[f64]) -> f32 {
+fn quantile_transform(number: f64, knots: &[f64]) -> f32 {
     let last = knots.len() - 1;
     // Ties get the middle rank.
     let low = knots.partition_point(|knot| *knot < number);
     let high = knots.partition_point(|knot| *knot <= number);
-    let place = match (low, high) {
+    let rank = match (low, high) {
         (low, high) if low < high => (low + high - 1) as f64 / 2.0,
         (0, _) => 0.0,
         (low, _) if low > last => last as f64,
@@ -118,7 +118,7 @@ fn rank(number: f64, knots: &[f64]) -> f32 {
             (low - 1) as f64 + (number / 2.0 - below / 2.0) / (above / 2.0 - below / 2.0)
         }
     };
-    ((2.0 * place / last as f64 - 1.0) * 3f64.sqrt()) as f32
+    ((2.0 * rank / last as f64 - 1.0) * 3f64.sqrt()) as f32
 }
 
 /// The running mean and standard deviation.
@@ -130,21 +130,21 @@ pub(crate) struct Moments {
     unit: f64,
     count: f64,
     mean: f64,
-    squares: f64,
+    squared_deviations: f64,
 }
 
 impl Moments {
     /// `largest` is the largest magnitude that may be added.
     pub(crate) fn new(largest: f64) -> Self {
-        Self { unit: unit(largest), count: 0.0, mean: 0.0, squares: 0.0 }
+        Self { unit: unit(largest), count: 0.0, mean: 0.0, squared_deviations: 0.0 }
     }
 
     pub(crate) fn add(&mut self, number: f64) {
         self.count += 1.0;
         let number = number / self.unit;
-        let off = number - self.mean;
-        self.mean += off / self.count;
-        self.squares += off * (number - self.mean);
+        let delta = number - self.mean;
+        self.mean += delta / self.count;
+        self.squared_deviations += delta * (number - self.mean);
     }
 
     pub(crate) fn mean(&self) -> f64 {
@@ -153,8 +153,8 @@ impl Moments {
     }
 
     /// The population standard deviation, or 1 if that is 0.
-    pub(crate) fn deviation(&self) -> f64 {
-        let deviation = (self.squares / self.count.max(1.0)).sqrt() * self.unit;
+    pub(crate) fn std_dev(&self) -> f64 {
+        let deviation = (self.squared_deviations / self.count.max(1.0)).sqrt() * self.unit;
         if deviation > 0.0 { deviation.min(f64::MAX) } else { 1.0 }
     }
 }
@@ -178,22 +178,22 @@ pub(crate) struct ScaleFit {
     low: f64,
     high: f64,
     sample: Vec<f64>,
-    seen: u64,
-    chance: ChaCha8Rng,
+    count: u64,
+    rng: ChaCha8Rng,
 }
 
 impl ScaleFit {
     /// `largest` is the largest magnitude that may be added.
     pub(crate) fn new(kind: ScalingKind, largest: f64, seed: [u8; 32]) -> Self {
-        let largest = if kind == ScalingKind::Logarithm { logarithm(largest) } else { largest };
+        let largest = if kind == ScalingKind::Logarithm { signed_log1p(largest) } else { largest };
         Self {
             kind,
             moments: Moments::new(largest),
             low: f64::INFINITY,
             high: f64::NEG_INFINITY,
             sample: Vec::new(),
-            seen: 0,
-            chance: ChaCha8Rng::from_seed(seed),
+            count: 0,
+            rng: ChaCha8Rng::from_seed(seed),
         }
     }
 
@@ -202,8 +202,8 @@ impl ScaleFit {
         self.low = self.low.min(number);
         self.high = self.high.max(number);
         match self.kind {
-            ScalingKind::Logarithm => self.moments.add(logarithm(number)),
-            ScalingKind::Quantiles => self.keep(number),
+            ScalingKind::Logarithm => self.moments.add(signed_log1p(number)),
+            ScalingKind::Quantiles => self.add_to_reservoir(number),
             _ => self.moments.add(number),
         }
     }
@@ -211,13 +211,13 @@ impl ScaleFit {
     /// Reservoir sampling.
     ///
     /// Source: Vitter, "Random sampling with a reservoir", ACM TOMS 11 (1985), algorithm R.
-    fn keep(&mut self, number: f64) {
-        self.seen += 1;
+    fn add_to_reservoir(&mut self, number: f64) {
+        self.count += 1;
         if self.sample.len() < SAMPLE_MAX {
             return self.sample.push(number);
         }
-        let place = (u128::from(self.chance.next_u64()) * u128::from(self.seen)) >> 64;
-        if let Some(kept) = self.sample.get_mut(place as usize) {
+        let index = (u128::from(self.rng.next_u64()) * u128::from(self.count)) >> 64;
+        if let Some(kept) = self.sample.get_mut(index as usize) {
             *kept = number;
         }
     }
@@ -225,7 +225,7 @@ impl ScaleFit {
     /// The fitted scale.
     pub(crate) fn finish(mut self) -> Scale {
         let mean = self.moments.mean();
-        let deviation = self.moments.deviation();
+        let deviation = self.moments.std_dev();
         match self.kind {
             ScalingKind::None => Scale::None,
             // There are no rows, or the column is constant.
@@ -265,7 +265,7 @@ mod tests {
         values.iter().map(|value| scale.scale(*value)).collect()
     }
 
-    fn mean_and_deviation(values: &[f32]) -> (f64, f64) {
+    fn mean_and_std_dev(values: &[f32]) -> (f64, f64) {
         let count = values.len() as f64;
         let mean = values.iter().copied().map(f64::from).sum::<f64>() / count;
         let square = values.iter().map(|value| (f64::from(*value) - mean).powi(2)).sum::<f64>();
@@ -273,14 +273,14 @@ mod tests {
     }
 
     #[test]
-    fn training_rows_come_out_with_mean_zero_and_deviation_one() {
+    fn training_rows_are_standardised() {
         for values in [[1.0, 2.0, 6.0], [1e30, -1e30, 0.0], [1e300, -1.7e308, 1.7e308]] {
             for kind in [ScalingKind::Deviation, ScalingKind::Logarithm] {
-                let (mean, deviation) = mean_and_deviation(&scaled(kind, &values));
+                let (mean, deviation) = mean_and_std_dev(&scaled(kind, &values));
                 assert!(mean.abs() < 1e-6 && (deviation - 1.0).abs() < 1e-6, "{kind:?} {values:?}");
             }
         }
-        let tiny = mean_and_deviation(&scaled(ScalingKind::Deviation, &[1e-300, 2e-300, 6e-300]));
+        let tiny = mean_and_std_dev(&scaled(ScalingKind::Deviation, &[1e-300, 2e-300, 6e-300]));
         assert!((tiny.1 - 1.0).abs() < 1e-6, "{tiny:?}");
     }
 
@@ -293,10 +293,10 @@ mod tests {
     }
 
     #[test]
-    fn ranks_are_even_whatever_the_numbers_are() {
+    fn quantile_scaling_is_uniform_for_any_distribution() {
         let values: Vec<f64> = (0..1000).map(|at| f64::from(at).exp2().min(1e300)).collect();
         let scaled = scaled(ScalingKind::Quantiles, &values[..900]);
-        let (mean, deviation) = mean_and_deviation(&scaled);
+        let (mean, deviation) = mean_and_std_dev(&scaled);
         assert!(mean.abs() < 0.01 && (deviation - 1.0).abs() < 0.02, "{mean} {deviation}");
         assert!(scaled.windows(2).all(|pair| pair[0] <= pair[1]));
         let scale = fitted(ScalingKind::Quantiles, &values[..900]);

@@ -15,8 +15,8 @@ pub struct TargetScaling {
 
 impl TargetScaling {
     /// The statistics of the targets of the training rows.
-    pub(crate) fn of(targets: &Moments) -> Self {
-        Self { mean: targets.mean(), deviation: targets.deviation() }
+    pub(crate) fn from_moments(targets: &Moments) -> Self {
+        Self { mean: targets.mean(), deviation: targets.std_dev() }
     }
 
     /// Standardises a target.
@@ -25,8 +25,8 @@ impl TargetScaling {
     }
 
     /// Converts a prediction to the original units.
-    pub fn restore(&self, answer: f32) -> f64 {
-        f64::from(answer) * self.deviation + self.mean
+    pub fn restore(&self, prediction: f32) -> f64 {
+        f64::from(prediction) * self.deviation + self.mean
     }
 
     /// Converts `loss` (the mean squared error), `mae` and `rmse` to the original units. `r2` has
@@ -53,11 +53,11 @@ mod tests {
         for target in targets.iter() {
             moments.add(*target);
         }
-        TargetScaling::of(&moments)
+        TargetScaling::from_moments(&moments)
     }
 
     #[test]
-    fn an_answer_comes_back_in_the_units_of_the_file() {
+    fn prediction_is_restored_to_the_original_units() {
         let targets = [1.7e9, 1.7e9 + 3.0, 1.7e9 + 6.0];
         let scaling = scaling(&targets);
         for target in targets {
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_come_back_in_the_units_of_the_file() {
+    fn error_metrics_are_restored_to_the_original_units() {
         let names = ["loss", "mae", "r2", "rmse", "rows"];
         let mut metrics: BTreeMap<String, f64> = names.map(|name| (name.to_owned(), 0.5)).into();
         TargetScaling { mean: 7.0, deviation: 4.0 }.restore_metrics(&mut metrics);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn one_target_in_all_training_rows_is_learnt_as_zero() {
+    fn constant_target_is_scaled_to_zero() {
         let scaling = scaling(&[5.0, 5.0]);
         assert_eq!((scaling.scale(5.0), scaling.scale(7.0)), (0.0, 2.0));
     }

@@ -1,7 +1,7 @@
 //! Maps a cell to its index in the vocabulary of a categorical column.
 
 use crate::cell::number::zero_padded;
-use crate::cell::{Cell, EXACT, Parser, as_iso, canonical};
+use crate::cell::{CellValue, EXACT_INTEGER_LIMIT, Parser, as_iso, canonical};
 use foldhash::HashMap;
 
 #[derive(Default)]
@@ -16,9 +16,11 @@ impl<'a> Vocabulary<'a> {
         let mut by_value = HashMap::default();
         for (text, id) in categories.iter().zip(1..).filter(|_| !parser.is_legacy()) {
             let value = match parser.parse(text).0 {
-                Cell::Date(time) => Some(as_iso(time)),
-                Cell::Number(number) => Some(canonical(number, text).into()),
-                _ => zero_padded(text).filter(|it| it.abs() < EXACT).map(|it| it.to_string()),
+                CellValue::Date(time) => Some(as_iso(time)),
+                CellValue::Number(number) => Some(canonical(number, text).into()),
+                _ => zero_padded(text)
+                    .filter(|number| number.abs() < EXACT_INTEGER_LIMIT)
+                    .map(|number| number.to_string()),
             };
             if let Some(value) = value {
                 by_value.entry(value).and_modify(|id| *id = 0).or_insert(id);
@@ -28,10 +30,10 @@ impl<'a> Vocabulary<'a> {
     }
 
     /// The position from 1, or 0 for a missing or unknown value.
-    pub(crate) fn id(&self, cell: (Cell, &str), parser: &Parser) -> i32 {
+    pub(crate) fn id(&self, cell: (CellValue, &str), parser: &Parser) -> i32 {
         let Some(category) = parser.category(cell) else { return 0 };
         let by_value = || match cell.0 {
-            Cell::Date(time) => self.by_value.get(&as_iso(time)),
+            CellValue::Date(time) => self.by_value.get(&as_iso(time)),
             _ => self.by_value.get(category.strip_suffix(".0").unwrap_or(&category)),
         };
         self.ids.get(&*category).or_else(by_value).copied().unwrap_or(0)

@@ -4,44 +4,44 @@
 //! same mark from its own row and the training schema, or the file is rejected. So other rows can
 //! cause an error, but never another prediction.
 
-use super::Stated;
+use super::ParseOverrides;
 use crate::cell::Detail;
-use crate::cell::number::Mark;
+use crate::cell::number::MarkEvidence;
+use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::error::DataError;
-use crate::inference::marks::Marks;
-use crate::inference::seen::{Example, Seen};
-use crate::mistake::{Mistake, Mistakes};
+use crate::inference::column_stats::{ColumnStats, Example};
+use crate::inference::decimal_marks::DecimalMarks;
 use crate::rows::{Cells, Chunk};
 use crate::source::files::Files;
-use crate::transform::encoder::Found;
-use crate::transform::{Becomes, Column, Transform};
+use crate::transform::encoder::BoundColumn;
+use crate::transform::{Column, ColumnEncoding, Transform};
 
-pub(super) struct Decimals<'a> {
-    stated: &'a Stated,
+pub(super) struct DecimalResolver<'a> {
+    overrides: &'a ParseOverrides,
     transform: &'a Transform,
     files: &'a Files,
-    columns: &'a [Seen],
-    of_file: Marks,
+    columns: &'a [ColumnStats],
+    file_marks: DecimalMarks,
     /// Whether the file has the delimiter of a training file whose columns differed in their marks.
     keeps_mixed_marks: bool,
 }
 
-impl<'a> Decimals<'a> {
+impl<'a> DecimalResolver<'a> {
     pub(super) fn new(
-        stated: &'a Stated,
+        overrides: &'a ParseOverrides,
         transform: &'a Transform,
         files: &'a Files,
-        columns: &'a [Seen],
+        columns: &'a [ColumnStats],
         numeric: impl Iterator<Item = usize>,
     ) -> Self {
-        let was_mixed = transform.columns.iter().any(|it| it.spelling.decimal.is_some());
+        let was_mixed = transform.columns.iter().any(|column| column.spelling.decimal.is_some());
         let keeps_mixed_marks = was_mixed && files.delimiter() == transform.notation.delimiter;
         Self {
-            stated,
+            overrides,
             transform,
             files,
             columns,
-            of_file: Marks::of_file(numeric.map(|at| &columns[at])),
+            file_marks: DecimalMarks::from_columns(numeric.map(|at| &columns[at])),
             keeps_mixed_marks,
         }
     }
@@ -53,7 +53,7 @@ impl<'a> Decimals<'a> {
     /// Version 1 could take points for grouping in any file, and did not record the delimiter.
     fn may_be_legacy_grouping(&self, column: &Column) -> bool {
         let reached_thousands =
-            matches!(&column.becomes, Becomes::Number { scale, .. } if scale.reaches(1e3));
+            matches!(&column.becomes, ColumnEncoding::Number { scale, .. } if scale.reaches(1e3));
         self.transform.is_legacy()
             && self.trained(column) == ','
             && reached_thousands
@@ -66,11 +66,11 @@ impl<'a> Decimals<'a> {
         is_trained
             .then(|| self.trained(column))
             .or(self.files.has_typed_numbers().then_some('.'))
-            .or(self.stated.trained_decimal)
+            .or(self.overrides.trained_decimal)
     }
 
     /// The conventional mark, for when no cell reveals it; `None` if there is no convention.
-    fn conventional(&self, column: &Column, marks: Marks) -> Option<char> {
+    fn conventional(&self, column: &Column, marks: DecimalMarks) -> Option<char> {
         let delimiter = self.files.delimiter().filter(|_| self.columns.len() > 1);
         if delimiter.is_none() || delimiter == self.transform.notation.delimiter {
             return Some(self.trained(column));
@@ -78,63 +78,71 @@ impl<'a> Decimals<'a> {
         marks.by_delimiter(delimiter).or((delimiter != Some(';')).then(|| self.trained(column)))
     }
 
-    pub(super) fn of_column(&self, column: &Column, at: usize) -> char {
-        if !matches!(column.becomes, Becomes::Number { .. }) {
+    pub(super) fn column_mark(&self, column: &Column, at: usize) -> char {
+        if !matches!(column.becomes, ColumnEncoding::Number { .. }) {
             let by_delimiter =
-                self.conventional(column, Marks::default()).unwrap_or(self.trained(column));
-            return self.stated.decimal.or(self.fixed(column)).unwrap_or(by_delimiter);
+                self.conventional(column, DecimalMarks::default()).unwrap_or(self.trained(column));
+            return self.overrides.decimal.or(self.fixed(column)).unwrap_or(by_delimiter);
         }
-        let own = self.columns[at].marks;
-        self.stated
+        let column_marks = self.columns[at].marks;
+        self.overrides
             .decimal
-            .or(own.certain())
-            .unwrap_or_else(|| self.beside(column, own, self.of_file))
+            .or(column_marks.certain())
+            .unwrap_or_else(|| self.resolve(column, column_marks, self.file_marks))
     }
 
     /// The mark of ambiguous numbers with the marks `own`, given the marks of the `others`.
-    fn beside(&self, column: &Column, own: Marks, others: Marks) -> char {
+    fn resolve(&self, column: &Column, own: DecimalMarks, others: DecimalMarks) -> char {
         let by_others = others
             .certain()
-            .filter(|it| *it == '.' || !own.are_plain_points(self.files.delimiter()));
+            .filter(|mark| *mark == '.' || !own.are_plain_points(self.files.delimiter()));
         self.fixed(column).or(by_others).or(self.conventional(column, own)).unwrap_or('.')
     }
 
     /// Rejects a cell that would be parsed differently if its row stood alone.
-    pub(super) fn check(&self, chunk: &Chunk, columns: &[Found<'_>]) -> Result<(), DataError> {
-        let numeric =
-            || columns.iter().filter(|it| matches!(it.column.becomes, Becomes::Number { .. }));
-        if self.stated.decimal.is_some()
-            || !numeric().any(|it| self.columns[it.at].marks.is_ambiguous())
+    pub(super) fn check(
+        &self,
+        chunk: &Chunk,
+        columns: &[BoundColumn<'_>],
+    ) -> Result<(), DataError> {
+        let numeric = || {
+            columns
+                .iter()
+                .filter(|bound| matches!(bound.column.becomes, ColumnEncoding::Number { .. }))
+        };
+        if self.overrides.decimal.is_some()
+            || !numeric().any(|bound| self.columns[bound.index].marks.is_ambiguous())
         {
             return Ok(());
         }
         let mut ambiguous = Vec::new();
-        for row in 0..chunk.places.len() {
-            let mut of_row = Marks::default();
-            for found in numeric() {
-                if let Cells::Texts(texts) = &chunk.columns[found.at]
-                    && let (_, Detail::Number { mark, .. }) = found.parser.parse(texts.get(row))
+        for row in 0..chunk.locations.len() {
+            let mut row_marks = DecimalMarks::default();
+            for bound in numeric() {
+                if let Cells::Texts(texts) = &chunk.columns[bound.index]
+                    && let (_, Detail::Number { mark, .. }) = bound.parser.parse(texts.get(row))
                 {
-                    of_row.add(mark);
-                    ambiguous.extend(matches!(mark, Mark::Ambiguous(_)).then_some((
-                        found,
+                    row_marks.add(mark);
+                    ambiguous.extend(matches!(mark, MarkEvidence::Ambiguous(_)).then_some((
+                        bound,
                         mark,
                         texts.get(row),
                     )));
                 }
             }
-            for (Found { column, parser, .. }, mark, cell) in ambiguous.drain(..) {
-                let mut own = Marks::default();
+            for (BoundColumn { column, parser, .. }, mark, cell) in ambiguous.drain(..) {
+                let mut own = DecimalMarks::default();
                 own.add(mark);
-                let alone = self.beside(column, own, of_row);
+                let alone = self.resolve(column, own, row_marks);
                 let mark = parser.decimal();
                 if alone != mark && !self.may_be_legacy_grouping(column) {
                     let problem = format!(
                         "column {}: a number is ambiguous; its row and the study suggest the decimal mark {alone:?}, but other cells have {mark:?}",
                         column.name
                     );
-                    let example = Example { place: chunk.places.name(row), cell: cell.to_owned() };
-                    return Err(Mistakes(vec![Mistake::new(
+                    let example =
+                        Example { place: chunk.locations.name(row), cell: cell.to_owned() };
+                    return Err(Diagnostics(vec![Diagnostic::new(
                         problem,
                         &[example],
                         format!("state the file's mark: --decimal {mark}"),
@@ -147,20 +155,24 @@ impl<'a> Decimals<'a> {
     }
 
     /// Warns of a mark that the file itself does not confirm.
-    pub(super) fn warning(&self, Found { at, column, parser, .. }: &Found<'_>) -> Option<String> {
-        let seen = &self.columns[*at];
+    pub(super) fn warning(
+        &self,
+        BoundColumn { index: at, column, parser, .. }: &BoundColumn<'_>,
+    ) -> Option<String> {
+        let stats = &self.columns[*at];
         let mark = parser.decimal();
-        let example = seen.first_ambiguous.as_ref().filter(|_| {
-            self.stated.decimal.is_none() && matches!(column.becomes, Becomes::Number { .. })
+        let example = stats.first_ambiguous.as_ref().filter(|_| {
+            self.overrides.decimal.is_none()
+                && matches!(column.becomes, ColumnEncoding::Number { .. })
         })?;
-        let of_file = self.of_file.certain().filter(|_| !self.keeps_mixed_marks);
-        let suggested = seen
+        let file_mark = self.file_marks.certain().filter(|_| !self.keeps_mixed_marks);
+        let suggested = stats
             .marks
             .certain()
-            .or(of_file)
-            .or(self.conventional(column, seen.marks))
+            .or(file_mark)
+            .or(self.conventional(column, stats.marks))
             .or(self.fixed(column));
-        (suggested != Some(mark) && !self.files.has_typed_numbers() || seen.marks.is_mixed()).then(|| {
+        (suggested != Some(mark) && !self.files.has_typed_numbers() || stats.marks.is_mixed()).then(|| {
             format!("column {}: {example} is ambiguous, and is read with {mark:?} as the decimal mark; --decimal sets it", column.name)
         })
     }

@@ -2,19 +2,19 @@
 //! file's first row.
 
 use super::text_of;
-use crate::cell::{Cell, Parser};
-use crate::column_ref::listed;
+use crate::cell::{CellValue, Parser};
+use crate::column_ref::join_names;
 use crate::error::DataError;
-use crate::inference::seen::Seen;
-use crate::readers::heads::{Index, unnamed};
-use crate::rows::Form;
+use crate::inference::column_stats::ColumnStats;
+use crate::readers::column_names::{NameIndex, default_name};
+use crate::rows::StorageType;
 use crate::source::files::Files;
 use crate::source::format::Format;
 use crate::source::{Hints, Source};
-use crate::transform::{Becomes, Column, Transform};
+use crate::transform::{Column, ColumnEncoding, Transform};
 use std::collections::{HashMap, HashSet};
 
-pub(super) struct Layout {
+pub(super) struct ColumnMapping {
     pub(super) files: Files,
     /// The position in the file, by position in training.
     pub(super) positions: HashMap<usize, usize>,
@@ -23,7 +23,7 @@ pub(super) struct Layout {
     has_spare_column: bool,
 }
 
-impl Layout {
+impl ColumnMapping {
     pub(super) fn find(
         source: &Source,
         transform: &Transform,
@@ -31,14 +31,15 @@ impl Layout {
     ) -> Result<Self, DataError> {
         let mut warnings = Vec::new();
         let files = find_files(source, transform, parser, &mut warnings)?;
-        let heads = files.heads();
+        let heads = files.headers();
         let columns = &transform.columns;
-        let index = Index::new(heads, columns.iter().map(|it| &*it.name));
+        let index = NameIndex::new(heads, columns.iter().map(|column| &*column.name));
         // A row with the other key would be read differently if it stood alone.
-        let twin = |it: &Column| Some((it.name.clone(), index.twin(&it.name)?));
+        let case_variant =
+            |column: &Column| Some((column.name.clone(), index.case_variant(&column.name)?));
         let mut used =
-            columns.iter().filter(|it| it.is_used() && files.format() == Format::JsonLines);
-        if let Some((name, at)) = used.find_map(twin) {
+            columns.iter().filter(|column| column.is_used() && files.format() == Format::JsonLines);
+        if let Some((name, at)) = used.find_map(case_variant) {
             let problem = format!(
                 "{}: has both {name:?} and {:?}, expected one spelling of a key",
                 files.name(),
@@ -46,7 +47,7 @@ impl Layout {
             );
             return Err(DataError::Key { key: "path", problem });
         }
-        let has_no_names = heads.iter().enumerate().all(|(at, head)| head.name == unnamed(at));
+        let has_no_names = heads.iter().enumerate().all(|(at, head)| head.name == default_name(at));
         let by_position = has_no_names || columns.iter().all(is_unnamed);
         let has_index = by_position
             && !has_no_names
@@ -58,10 +59,10 @@ impl Layout {
         let width = heads.len() - usize::from(has_index);
         // In a forecast, the target's history is among the columns.
         let with_target = columns.len() + usize::from(transform.horizon == 0);
-        let is_image = |at: usize| matches!(heads[at].form, Form::Image(_));
+        let is_image = |at: usize| matches!(heads[at].storage_type, StorageType::Image(_));
         if by_position
             && (width > with_target
-                || width < columns.len() && columns.iter().any(|it| !it.is_used()))
+                || width < columns.len() && columns.iter().any(|column| !column.is_used()))
         {
             let difference =
                 format!("has {width} columns, not {} and the target as in", columns.len());
@@ -78,7 +79,7 @@ impl Layout {
                 true => Some(column.place + offset).filter(|at| *at < heads.len()),
             };
             let at = match column.becomes {
-                Becomes::Image { .. } => {
+                ColumnEncoding::Image { .. } => {
                     at.into_iter().chain(0..heads.len()).find(|at| is_image(*at))
                 }
                 _ => at.filter(|at| !is_image(*at)),
@@ -87,33 +88,33 @@ impl Layout {
         };
         let positions: HashMap<usize, usize> =
             columns.iter().enumerate().filter_map(position).collect();
-        let is_needed = |it: &&Column| {
-            it.is_used()
+        let is_needed = |column: &&Column| {
+            column.is_used()
                 || [&transform.time, &transform.group]
                     .iter()
-                    .any(|name| name.as_ref() == Some(&it.name))
+                    .any(|name| name.as_ref() == Some(&column.name))
         };
         let missing: Vec<&Column> = columns
             .iter()
             .filter(is_needed)
-            .filter(|it| !positions.contains_key(&it.place))
+            .filter(|column| !positions.contains_key(&column.place))
             .collect();
         if let Some(first) = missing.first() {
             let hint = match files.format() {
-                _ if matches!(first.becomes, Becomes::Image { .. }) => {
+                _ if matches!(first.becomes, ColumnEncoding::Image { .. }) => {
                     "; paths of images must name PNG or JPEG files, relative to the table"
                 }
                 _ if files
                     .left_out()
                     .iter()
-                    .any(|it| it.starts_with(&format!("{} (", first.name))) =>
+                    .any(|excluded| excluded.starts_with(&format!("{} (", first.name))) =>
                 {
                     "; it holds lists or objects, expected a single value in every row"
                 }
                 Format::JsonLines => "; null denotes a missing value",
                 _ => "",
             };
-            let names = listed(&missing.iter().map(|it| &*it.name).collect::<Vec<_>>());
+            let names = join_names(&missing.iter().map(|column| &*column.name).collect::<Vec<_>>());
             return Err(DataError::MissingColumns { path: files.name().to_owned(), names, hint });
         }
         let has_spare_column = by_position && !has_index && width > columns.len();
@@ -121,13 +122,14 @@ impl Layout {
     }
 
     /// Without names, an index before the features looks like a target after them.
-    pub(super) fn refuse_unnamed_index(
+    pub(super) fn reject_unnamed_index(
         &self,
         transform: &Transform,
-        first: &Seen,
+        first: &ColumnStats,
     ) -> Result<(), DataError> {
-        let is_feature = transform.columns.first().is_some_and(|it| it.place == 0 && it.is_used());
-        let counts = first.counts_rows
+        let is_feature =
+            transform.columns.first().is_some_and(|column| column.place == 0 && column.is_used());
+        let counts = first.is_consecutive
             && first.numbers > 1
             && (first.first == 0.0 || first.first == 1.0 && first.numbers > 2);
         if !(self.has_spare_column && is_feature && counts) || transform.time.is_some() {
@@ -143,7 +145,7 @@ impl Layout {
 }
 
 fn is_unnamed(column: &Column) -> bool {
-    column.name == unnamed(column.place)
+    column.name == default_name(column.place)
 }
 
 fn find_files(
@@ -154,9 +156,10 @@ fn find_files(
 ) -> Result<Files, DataError> {
     let categories: Vec<&str> =
         transform.columns.iter().flat_map(Column::categories).map(String::as_str).collect();
-    let names: Vec<&str> = transform.columns.iter().map(|it| &*it.name).collect();
-    let known: HashSet<&str> = categories.iter().copied().collect();
-    let is_data = |text: &str| parser.parse(text).0 != Cell::Text || known.contains(text);
+    let names: Vec<&str> = transform.columns.iter().map(|column| &*column.name).collect();
+    let known_categories: HashSet<&str> = categories.iter().copied().collect();
+    let is_data =
+        |text: &str| parser.parse(text).0 != CellValue::Text || known_categories.contains(text);
     let hints =
         Hints { names: names.iter().copied().filter(|name| !is_data(name)).collect(), categories };
     let find = |header| {
@@ -172,9 +175,10 @@ fn find_files(
         Err(DataError::TwoColumns { .. }) if source.header.is_none() => find(Some(false)),
         other => other,
     }?;
-    let index = Index::new(files.heads(), names.iter().copied());
-    let has_name =
-        |it: &Column| !is_unnamed(it) && !is_data(&it.name) && index.find(&it.name).is_some();
+    let index = NameIndex::new(files.headers(), names.iter().copied());
+    let has_name = |column: &Column| {
+        !is_unnamed(column) && !is_data(&column.name) && index.find(&column.name).is_some()
+    };
     if source.header.is_some() || files.header().is_none() || transform.columns.iter().any(has_name)
     {
         return Ok(files);
@@ -182,22 +186,27 @@ fn find_files(
     let Ok(headless) = find(Some(false)) else { return Ok(files) };
     let Some(chunk) = headless.open(false)?.next()? else { return Ok(files) };
     let row: Vec<String> =
-        (0..chunk.columns.len()).map(|at| text_of(&chunk, at, 0, Form::Text)).collect();
+        (0..chunk.columns.len()).map(|at| text_of(&chunk, at, 0, StorageType::Text)).collect();
     let cells = row.strip_prefix(&[String::new()]).unwrap_or(&row);
-    let place = chunk.places.name(0);
+    let place = chunk.locations.name(0);
     let in_row: HashSet<&String> = cells.iter().collect();
-    if transform.columns.iter().filter(|it| it.is_used()).all(|it| in_row.contains(&it.name)) {
+    if transform
+        .columns
+        .iter()
+        .filter(|column| column.is_used())
+        .all(|column| in_row.contains(&column.name))
+    {
         return find(Some(true));
     }
     let counts_up =
         !cells.is_empty() && cells.iter().zip(0..).all(|(cell, at)| *cell == at.to_string());
     let are_positions =
-        cells.iter().cloned().eq(transform.columns.iter().map(|it| it.place.to_string()));
+        cells.iter().cloned().eq(transform.columns.iter().map(|column| column.place.to_string()));
     let are_names = !cells.is_empty()
         && !cells.iter().any(|cell| {
             is_data(cell)
                 || crate::readers::delimited::header::is_value(cell)
-                || crate::readers::images::picture::is_picture(cell)
+                || crate::readers::images::codec::has_image_extension(cell)
         });
     if are_names || (counts_up || are_positions) && row.len() > 2 && (counts_up || row.len() > 3) {
         warnings.push(format!(

@@ -14,7 +14,7 @@ use wallaby_core::value::{Config, Value};
 
 renumbered!(Sampler => spec::SamplerKind { Grid, Random, Sobol });
 renumbered!(Direction => spec::Direction { Maximize, Minimize });
-renumbered!(Order => spec::Order { Rotation, Free });
+renumbered!(Order => spec::PartitionOrder { Rotation, Free });
 
 /// Digest, rows and bytes.
 type Blob = (Digest, u64, u64);
@@ -137,16 +137,16 @@ fn facts(old: &Json, target: &Json) -> Result<String> {
     let position = |name: &str| name.strip_prefix("column_")?.parse().ok();
     let target = target.as_i64().or_else(|| position(target.as_str()?)).unwrap_or(-1);
     let target = target.rem_euclid(features.len() as i64 + 1) as usize;
-    let column = |(at, name): (usize, &Json)| {
-        let scale = match scaling["deviations"][at].as_f64() {
+    let column = |(index, name): (usize, &Json)| {
+        let scale = match scaling["deviations"][index].as_f64() {
             None => json!({"scaling": "none"}),
             Some(deviation) => {
                 // A feature that was constant in training was 0 for any value.
                 let deviation = if deviation > 0.0 { deviation } else { f64::MAX };
-                json!({"scaling": "deviation", "mean": scaling["means"][at], "deviation": deviation})
+                json!({"scaling": "deviation", "mean": scaling["means"][index], "deviation": deviation})
             }
         };
-        let place = at + usize::from(at >= target);
+        let place = index + usize::from(index >= target);
         json!({"name": name, "place": place, "becomes": "number", "scale": scale, "gaps": false})
     };
     let columns: Vec<Json> = features.iter().enumerate().map(column).collect();

@@ -2,10 +2,10 @@
 //! is deterministic, so voters that migrate independently still hold matching logs.
 
 use super::super::log::{PURGED, VOTE};
-use super::super::machine::{APPLIED, Extent, Progress, SNAPSHOT};
-use super::super::raft::{Entry, Group, LogId, SnapshotMeta, StoredMembership, Useless, Vote};
-use super::super::tables::{Change, INCOMING, LOG, RECORDS, VERSION, View, decode, encode};
-use super::super::{JournalError, OWNER, Place, opening};
+use super::super::raft::{Entry, Group, LogId, Obsolete, SnapshotMeta, StoredMembership, Vote};
+use super::super::state_machine::{APPLIED, AppliedState, RecordsExtent, SNAPSHOT};
+use super::super::tables::{INCOMING, LOG, RECORDS, ReadView, VERSION, WriteView, decode, encode};
+use super::super::{JournalError, JournalPart, OWNER, opening};
 use super::CLUSTER;
 use super::records::Converter;
 use openraft::EntryPayload;
@@ -23,7 +23,7 @@ const SEAL_BYTES: usize = 18;
 
 /// Whether a journal belongs to a run folder or to a cluster node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum JournalKind {
     /// Entries of one study.
     Run,
     /// Records of a cluster.
@@ -31,16 +31,16 @@ pub(super) enum Kind {
 }
 
 /// Converts the file in one transaction. Returns `false` if it does not have format 1.
-pub(super) fn convert(path: &Path, kind: Kind) -> Result<bool, JournalError> {
+pub(super) fn convert(path: &Path, kind: JournalKind) -> Result<bool, JournalError> {
     let failed = |error: redb::Error| JournalError::from_storage(path, error);
     let mut database = opening::open(path)?.database;
     let reading = database.begin_read().map_err(|error| failed(error.into()))?;
-    let old = View { path, transaction: &reading };
+    let old = ReadView { path, transaction: &reading };
     if !matches!(old.check_format(), Err(JournalError::Format1 { .. })) {
         return Ok(false);
     }
     let writing = database.begin_write().map_err(|error| failed(error.into()))?;
-    Conversion { old, new: Change { path, transaction: &writing }, kind }.run()?;
+    Conversion { old, new: WriteView { path, transaction: &writing }, kind }.run()?;
     drop(reading);
     writing.commit().map_err(|error| failed(error.into()))?;
     database.compact().map_err(|error| failed(error.into()))?;
@@ -49,9 +49,9 @@ pub(super) fn convert(path: &Path, kind: Kind) -> Result<bool, JournalError> {
 }
 
 struct Conversion<'a> {
-    old: View<'a>,
-    new: Change<'a>,
-    kind: Kind,
+    old: ReadView<'a>,
+    new: WriteView<'a>,
+    kind: JournalKind,
 }
 
 impl Conversion<'_> {
@@ -68,12 +68,13 @@ impl Conversion<'_> {
         let mut converter = Converter::default();
         let records = self.convert_records(&mut converter, voters)?;
         self.convert_log(&mut converter, voters, is_purged)?;
-        let extent = Extent { records, kept: records, ..Extent::default() };
-        self.new.set_field(APPLIED, &Progress { last, membership, extent })
+        let extent = RecordsExtent { records, kept: records, ..RecordsExtent::default() };
+        self.new.set_field(APPLIED, &AppliedState { last, membership, extent })
     }
 
     fn field<T: DeserializeOwned>(&self, name: &'static str) -> Result<Option<T>, JournalError> {
-        let read = |sealed: Vec<u8>| decode(self.old.path, Place::Field(name), unseal(&sealed));
+        let read =
+            |sealed: Vec<u8>| decode(self.old.path, JournalPart::Field(name), unseal(&sealed));
         self.old.field_bytes(name)?.map(read).transpose()
     }
 
@@ -90,8 +91,12 @@ impl Conversion<'_> {
     fn convert_records(&self, converter: &mut Converter, voters: u32) -> Result<u64, JournalError> {
         let mut converted = Vec::new();
         self.old.visit(&RECORDS, .., |number, sealed| {
-            converted.extend(self.founding(voters).filter(|_| number == 0));
-            converted.extend(self.record(converter, unseal(sealed), Place::Record(Seq(number)))?);
+            converted.extend(self.bootstrap_record(voters).filter(|_| number == 0));
+            converted.extend(self.record(
+                converter,
+                unseal(sealed),
+                JournalPart::Record(Seq(number)),
+            )?);
             Ok(())
         })?;
         let count = converted.len() as u64;
@@ -105,7 +110,7 @@ impl Conversion<'_> {
         mut has_records: bool,
     ) -> Result<(), JournalError> {
         self.old.visit(&LOG, .., |index, sealed| {
-            let place = || Place::LogEntry(index);
+            let place = || JournalPart::LogEntry(index);
             let entry = log_entry(unseal(sealed));
             let mut entry = entry.map_err(|error| self.corrupt(place(), &error))?;
             match &mut entry.payload {
@@ -113,9 +118,9 @@ impl Conversion<'_> {
                 EntryPayload::Membership(membership) => voters = voters_of(membership),
                 EntryPayload::Normal(group) => {
                     let old = std::mem::take(&mut group.entries);
-                    if !has_records && group.counts_at(&entry.log_id) {
+                    if !has_records && group.is_valid_at(&entry.log_id) {
                         has_records = true;
-                        group.entries.extend(self.founding(voters));
+                        group.entries.extend(self.bootstrap_record(voters));
                     }
                     for record in old {
                         group.entries.extend(self.record(converter, &record, place())?);
@@ -127,23 +132,23 @@ impl Conversion<'_> {
     }
 
     /// The bootstrap record that a cluster's journal starts with since format 2.
-    fn founding(&self, voters: u32) -> Option<Vec<u8>> {
-        let founded = ClusterRecord::Founded { cluster: CLUSTER, voters, after: None };
-        (self.kind == Kind::Node).then(|| founded.encode())
+    fn bootstrap_record(&self, voters: u32) -> Option<Vec<u8>> {
+        let record = ClusterRecord::Founded { cluster: CLUSTER, voters, after: None };
+        (self.kind == JournalKind::Node).then(|| record.encode())
     }
 
     fn record(
         &self,
         converter: &mut Converter,
         bytes: &[u8],
-        place: Place,
+        place: JournalPart,
     ) -> Result<Vec<Vec<u8>>, JournalError> {
         converter.convert(bytes, self.kind).map_err(|error| self.corrupt(place, &error))
     }
 
-    fn corrupt(&self, place: Place, why: &dyn std::fmt::Display) -> JournalError {
-        let found = format!("cannot be decoded as format 1: {why}");
-        JournalError::Damaged { path: self.old.path.to_owned(), place, found }
+    fn corrupt(&self, place: JournalPart, reason: &dyn std::fmt::Display) -> JournalError {
+        let found = format!("cannot be decoded as format 1: {reason}");
+        JournalError::Corrupt { path: self.old.path.to_owned(), place, found }
     }
 }
 
@@ -169,6 +174,6 @@ fn log_entry(bytes: &[u8]) -> postcard::Result<Entry> {
         (entries, rest) if entries.is_empty() => from_bytes(rest)?,
         (entries, _) => (Term(log_id.leader_id.term), entries),
     };
-    let payload = EntryPayload::Normal(Group { term, entries, useless: Useless::default() });
+    let payload = EntryPayload::Normal(Group { term, entries, useless: Obsolete::default() });
     Ok(Entry { log_id, payload })
 }

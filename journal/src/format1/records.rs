@@ -2,12 +2,14 @@
 //! values are shared with today's types.
 
 use super::creation::Creation;
-use super::file::Kind;
+use super::file::JournalKind;
 use crate::journal_of;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use wallaby_core::cluster::{self, StudyId};
-use wallaby_core::ids::{Digest, Epoch, Fence, Moment, NodeId, PartitionId, SlotId, Term, TrialId};
+use wallaby_core::ids::{
+    Digest, Epoch, Fence, NodeId, PartitionId, SlotId, Term, Timestamp, TrialId,
+};
 use wallaby_core::models::FAMILY;
 use wallaby_core::study::FORMAT_1_CLASS;
 use wallaby_core::trouble::Others;
@@ -28,11 +30,11 @@ pub(super) struct Converter {
 
 impl Converter {
     /// The encoded records that replace one of format 1.
-    pub(super) fn convert(&mut self, bytes: &[u8], kind: Kind) -> Result<Vec<Vec<u8>>> {
+    pub(super) fn convert(&mut self, bytes: &[u8], kind: JournalKind) -> Result<Vec<Vec<u8>>> {
         let body = bytes.get(2..).ok_or("too short")?;
         let mut old = match kind {
-            Kind::Run => ClusterRecord::Study(StudyId(0), postcard::from_bytes(body)?),
-            Kind::Node => postcard::from_bytes(body)?,
+            JournalKind::Run => ClusterRecord::Study(StudyId(0), postcard::from_bytes(body)?),
+            JournalKind::Node => postcard::from_bytes(body)?,
         };
         match &mut old {
             ClusterRecord::Study(study, Entry(_, Record::StudyCreated(creation))) => {
@@ -45,7 +47,7 @@ impl Converter {
             _ => {}
         }
         Ok(match (old.convert()?, kind) {
-            (cluster::ClusterRecord::Study { entry, .. }, Kind::Run) => {
+            (cluster::ClusterRecord::Study { entry, .. }, JournalKind::Run) => {
                 journal_of(&[entry], LOCAL_NODE)
             }
             (record, _) => vec![record.encode()],
@@ -68,10 +70,10 @@ macro_rules! renumbered {
 }
 pub(super) use renumbered;
 
-renumbered!(Wanted => cluster::Wanted { Running, Paused, Cancelled });
-renumbered!(Step => unit::Step { Train(partition: PartitionId), Validate });
+renumbered!(Wanted => cluster::DesiredState { Running, Paused, Cancelled });
+renumbered!(Step => unit::UnitStep { Train(partition: PartitionId), Validate });
 renumbered!(Decision => record::Decision { Continue, Stop });
-renumbered!(End => record::End { Completed, Stopped, OutOfBudget, Failed(why: Failure), Cancelled });
+renumbered!(End => record::TrialEnd { Completed, Stopped, OutOfBudget, Failed(why: Failure), Cancelled });
 renumbered!(Conclusion => record::Conclusion { TrialsSpent, WallClockSpent, Cancelled });
 renumbered!(Pause => record::Pause {
     Requested, StorageFull(why: String), DataLost(why: String), StorageBroken(why: String)
@@ -91,7 +93,7 @@ impl ClusterRecord {
     fn convert(self) -> Result<cluster::ClusterRecord> {
         use cluster::ClusterRecord as New;
         Ok(match self {
-            Self::NodeNamed(node, name) => New::NodeNamed { node, name, at: Moment(0) },
+            Self::NodeNamed(node, name) => New::NodeNamed { node, name, at: Timestamp(0) },
             Self::Study(study, entry) => New::Study { study, entry: entry.convert()? },
             Self::Placed(study, placement) => New::Placed { study, placement },
             Self::Prioritised(study, priority) => New::Prioritised { study, priority },
@@ -102,14 +104,14 @@ impl ClusterRecord {
 }
 
 #[derive(Deserialize)]
-struct Entry(Moment, Record);
+struct Entry(Timestamp, Record);
 
 #[derive(Deserialize)]
 enum Record {
     StudyCreated(Box<Creation>),
     TermBegan(Term, #[expect(dead_code, reason = "replaced by FORMAT_1_CLASS")] Digest),
     TrialProposed(TrialId, Config),
-    UnitCommitted(Unit, Fence, SlotId, Moment, (Digest, u64, unit::Metrics, u64)),
+    UnitCommitted(Unit, Fence, SlotId, Timestamp, (Digest, u64, unit::Metrics, u64)),
     EpochDecided(TrialId, Epoch, Decision),
     UnitFailed(Unit, Fence, SlotId, Failure),
     TrialRolledBack(TrialId, Epoch, u32),
@@ -120,7 +122,7 @@ enum Record {
 }
 
 impl Entry {
-    fn convert(self) -> Result<record::Entry> {
+    fn convert(self) -> Result<record::JournalEntry> {
         use record::Record as New;
         let record = match self.1 {
             Record::StudyCreated(creation) => New::StudyCreated(Box::new(creation.convert()?)),
@@ -129,8 +131,10 @@ impl Entry {
                 New::TrialProposed { trial, config, from: None }
             }
             Record::UnitCommitted(unit, fence, slot, started, (state, bytes, metrics, millis)) => {
-                let (unit, output) =
-                    (unit.into(), unit::Output { state, bytes, metrics, millis, program: None });
+                let (unit, output) = (
+                    unit.into(),
+                    unit::UnitOutput { state, bytes, metrics, millis, program: None },
+                );
                 New::UnitCommitted(record::Commit {
                     unit,
                     fence,
@@ -163,7 +167,7 @@ impl Entry {
             Record::StudyResumed => New::StudyResumed,
             Record::StudyEnded(cause) => New::StudyEnded { cause: cause.into() },
         };
-        Ok(record::Entry { at: self.0, record })
+        Ok(record::JournalEntry { at: self.0, record })
     }
 }
 
@@ -191,14 +195,14 @@ enum Failure {
 impl From<Failure> for unit::Failure {
     fn from(old: Failure) -> Self {
         match old {
-            Failure::Diverged(why) => Self::Diverged(why),
-            Failure::Refused(why) => Self::Refused(why),
-            Failure::Panicked(why) => Self::Panicked(why),
+            Failure::Diverged(reason) => Self::Diverged(reason),
+            Failure::Refused(reason) => Self::Refused(reason),
+            Failure::Panicked(reason) => Self::Panicked(reason),
             Failure::TrainerLost => Self::TrainerLost,
-            Failure::StorageFull(why) => Self::StorageFull(why),
+            Failure::StorageFull(reason) => Self::StorageFull(reason),
             Failure::StateUnusable(state, detail) => Self::StateUnusable { state, detail },
-            Failure::StorageBroken(why) => Self::StorageBroken(why),
-            Failure::DataUnusable(why) => Self::DataUnusable(why),
+            Failure::StorageBroken(reason) => Self::StorageBroken(reason),
+            Failure::DataUnusable(reason) => Self::DataUnusable(reason),
         }
     }
 }

@@ -24,11 +24,11 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 65_507;
 
 /// How long to wait for bytes to cross the loopback. The kernel delivers them during the send call,
 /// so this expires only if the buffer is full or they cannot be decoded.
-const CROSSING: Duration = Duration::from_millis(100);
+const LOOPBACK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The pair of loopback sockets.
 pub(crate) struct Codec {
-    inside: ChitchatSocket,
+    chitchat_socket: ChitchatSocket,
     pipe: UdpSocket,
     pipe_address: SocketAddr,
     buffer: Box<[u8]>,
@@ -37,12 +37,12 @@ pub(crate) struct Codec {
 /// The state of one decoding. The caller owns it so that [`Codec::decode`] is cancel-safe.
 pub(crate) struct Decoding {
     bytes: Vec<u8>,
-    crossing_until: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
 impl Decoding {
-    pub(crate) fn of(bytes: Vec<u8>) -> Decoding {
-        Decoding { bytes, crossing_until: None }
+    pub(crate) fn new(bytes: Vec<u8>) -> Decoding {
+        Decoding { bytes, deadline: None }
     }
 }
 
@@ -54,30 +54,37 @@ impl Codec {
         let pipe = UdpSocket::bind(loopback).await?;
         pipe.connect(inside.local_addr()?).await?;
         let pipe_address = pipe.local_addr()?;
-        Ok(Codec { inside, pipe, pipe_address, buffer: vec![0; MESSAGE_BYTES_MAX].into() })
+        Ok(Codec {
+            chitchat_socket: inside,
+            pipe,
+            pipe_address,
+            buffer: vec![0; MESSAGE_BYTES_MAX].into(),
+        })
     }
 
     /// Encodes `envelope`; `None` if the datagram was lost.
     pub(crate) async fn encode(&mut self, envelope: ChitchatEnvelope) -> Option<&[u8]> {
         // Discard leftovers of an earlier call that timed out.
         while self.pipe.try_recv(&mut self.buffer).is_ok() {}
-        let sent = self.inside.send(self.pipe_address, envelope).await.ok()?.num_bytes_sent;
-        let received = timeout(CROSSING, self.pipe.recv(&mut self.buffer)).await.ok()?.ok()?;
+        let sent =
+            self.chitchat_socket.send(self.pipe_address, envelope).await.ok()?.num_bytes_sent;
+        let received =
+            timeout(LOOPBACK_TIMEOUT, self.pipe.recv(&mut self.buffer)).await.ok()?.ok()?;
         (received == sent).then(|| &self.buffer[..received])
     }
 
     /// Decodes a message; `None` if the bytes are invalid. If cancelled, call it again with the
     /// same `decoding`.
     pub(crate) async fn decode(&mut self, decoding: &mut Decoding) -> Option<ChitchatEnvelope> {
-        let until = match decoding.crossing_until {
+        let until = match decoding.deadline {
             Some(until) => until,
             None => {
                 self.pipe.send(&decoding.bytes).await.ok()?;
-                *decoding.crossing_until.insert(Instant::now() + CROSSING)
+                *decoding.deadline.insert(Instant::now() + LOOPBACK_TIMEOUT)
             }
         };
         loop {
-            let outcome = timeout_at(until, self.inside.recv()).await.ok()?.ok()?;
+            let outcome = timeout_at(until, self.chitchat_socket.recv()).await.ok()?.ok()?;
             let ours = outcome.from_addr == self.pipe_address
                 && outcome.num_bytes_received == decoding.bytes.len();
             if ours {
@@ -98,25 +105,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_crosses_both_ways_although_strangers_send_to_the_socket() {
+    async fn message_round_trips_despite_foreign_datagrams() {
         let mut codec = Codec::open().await.expect("loopback");
         let bytes = codec.encode(envelope()).await.expect("encoded").to_vec();
-        let stranger = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("loopback");
-        let inside = codec.inside.local_addr().expect("bound");
+        let foreign = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("loopback");
+        let inside = codec.chitchat_socket.local_addr().expect("bound");
         for payload in [&bytes[..], b"junk"] {
-            stranger.send_to(payload, inside).await.expect("sent");
+            foreign.send_to(payload, inside).await.expect("sent");
         }
-        let mut decoding = Decoding::of(bytes);
+        let mut decoding = Decoding::new(bytes);
         assert_eq!(codec.decode(&mut decoding).await, Some(envelope()));
     }
 
     #[tokio::test]
-    async fn bytes_that_are_no_message_are_given_up_and_the_next_message_crosses() {
+    async fn invalid_bytes_time_out_and_the_next_message_decodes() {
         let mut codec = Codec::open().await.expect("loopback");
         for junk in [b"junk".to_vec(), Vec::new()] {
-            assert_eq!(codec.decode(&mut Decoding::of(junk)).await, None);
+            assert_eq!(codec.decode(&mut Decoding::new(junk)).await, None);
         }
         let bytes = codec.encode(envelope()).await.expect("encoded").to_vec();
-        assert_eq!(codec.decode(&mut Decoding::of(bytes)).await, Some(envelope()));
+        assert_eq!(codec.decode(&mut Decoding::new(bytes)).await, Some(envelope()));
     }
 }

@@ -12,7 +12,7 @@ use std::{
     time::Instant,
 };
 
-use super::seal::{Opened, Refusal, Session};
+use super::seal::{DatagramRejection, OpenedDatagram, Session};
 
 /// How far behind a sender's newest counter a datagram may be.
 pub(crate) const WINDOW: u64 = 4096;
@@ -24,37 +24,45 @@ const SESSIONS_MAX: usize = 1024;
 
 /// The counters seen from each sender.
 #[derive(Default)]
-pub(crate) struct Replays {
-    sessions: HashMap<Session, Heard>,
+pub(crate) struct ReplayFilter {
+    sessions: HashMap<Session, SenderState>,
 }
 
-struct Heard {
-    at: Instant,
+struct SenderState {
+    last_heard_at: Instant,
     window: Window,
 }
 
-impl Replays {
+impl ReplayFilter {
     /// Accepts `opened` unless it is a replay or too old.
-    pub(crate) fn admit(&mut self, now: Instant, opened: &Opened) -> Result<(), Refusal> {
+    pub(crate) fn admit(
+        &mut self,
+        now: Instant,
+        opened: &OpenedDatagram,
+    ) -> Result<(), DatagramRejection> {
         if self.sessions.len() >= SESSIONS_MAX && !self.sessions.contains_key(&opened.session) {
             self.forget_oldest();
         }
         let fresh = match self.sessions.entry(opened.session) {
             Entry::Occupied(heard) => {
                 let heard = heard.into_mut();
-                heard.at = now;
+                heard.last_heard_at = now;
                 heard.window.admit(opened.counter)
             }
             Entry::Vacant(vacant) => {
-                vacant.insert(Heard { at: now, window: Window::starting(opened.counter) });
+                vacant.insert(SenderState {
+                    last_heard_at: now,
+                    window: Window::starting(opened.counter),
+                });
                 true
             }
         };
-        if fresh { Ok(()) } else { Err(Refusal::Repeated) }
+        if fresh { Ok(()) } else { Err(DatagramRejection::Replayed) }
     }
 
     fn forget_oldest(&mut self) {
-        let oldest = self.sessions.iter().min_by_key(|(_, heard)| heard.at).map(|(id, _)| *id);
+        let oldest =
+            self.sessions.iter().min_by_key(|(_, heard)| heard.last_heard_at).map(|(id, _)| *id);
         if let Some(oldest) = oldest {
             self.sessions.remove(&oldest);
         }
@@ -90,7 +98,7 @@ impl Window {
             self.seen.fill(0);
         } else {
             for skipped in self.newest + 1..=counter {
-                let (word, bit) = place(skipped);
+                let (word, bit) = bit_position(skipped);
                 self.seen[word] &= !bit;
             }
         }
@@ -98,20 +106,20 @@ impl Window {
     }
 
     fn is_marked(&self, counter: u64) -> bool {
-        let (word, bit) = place(counter);
+        let (word, bit) = bit_position(counter);
         self.seen[word] & bit != 0
     }
 
     fn mark(&mut self, counter: u64) {
-        let (word, bit) = place(counter);
+        let (word, bit) = bit_position(counter);
         self.seen[word] |= bit;
     }
 }
 
 /// The word index and bit mask of `counter`.
-fn place(counter: u64) -> (usize, u64) {
-    let place = counter % WINDOW;
-    ((place / WORD_BITS) as usize, 1 << (place % WORD_BITS))
+fn bit_position(counter: u64) -> (usize, u64) {
+    let position = counter % WINDOW;
+    ((position / WORD_BITS) as usize, 1 << (position % WORD_BITS))
 }
 
 #[cfg(test)]
@@ -122,10 +130,10 @@ mod tests {
 
     use super::*;
 
-    fn opened(session: u32, counter: u64) -> Opened {
+    fn opened(session: u32, counter: u64) -> OpenedDatagram {
         let mut id = [0; 16];
         id[..4].copy_from_slice(&session.to_le_bytes());
-        Opened { session: Session(id), counter, message: Vec::new() }
+        OpenedDatagram { session: Session(id), counter, message: Vec::new() }
     }
 
     proptest! {
@@ -134,7 +142,7 @@ mod tests {
             start in prop_oneof![Just(0_u64), 0..20_000_u64, Just(u64::MAX - 5_000)],
             steps in vec(prop_oneof![0..40_u64, 4000..4200_u64, 0..9_000_u64], 1..300),
         ) {
-            let mut replays = Replays::default();
+            let mut replays = ReplayFilter::default();
             let now = Instant::now();
             let (mut newest, mut seen) = (None::<u64>, BTreeSet::new());
             for step in steps {
@@ -149,23 +157,23 @@ mod tests {
 
     #[test]
     fn senders_do_not_share_counters() {
-        let mut replays = Replays::default();
+        let mut filter = ReplayFilter::default();
         let now = Instant::now();
-        assert!(replays.admit(now, &opened(1, 5)).is_ok());
-        assert!(replays.admit(now, &opened(2, 5)).is_ok());
-        assert_eq!(replays.admit(now, &opened(1, 5)), Err(Refusal::Repeated));
+        assert!(filter.admit(now, &opened(1, 5)).is_ok());
+        assert!(filter.admit(now, &opened(2, 5)).is_ok());
+        assert_eq!(filter.admit(now, &opened(1, 5)), Err(DatagramRejection::Replayed));
     }
 
     #[test]
-    fn the_sender_not_heard_for_longest_gives_way() {
-        let mut replays = Replays::default();
+    fn least_recently_heard_sender_is_evicted() {
+        let mut filter = ReplayFilter::default();
         let start = Instant::now();
         for sender in 0..SESSIONS_MAX as u32 + 10 {
             let now = start + Duration::from_millis(u64::from(sender));
-            assert!(replays.admit(now, &opened(sender, 1)).is_ok());
+            assert!(filter.admit(now, &opened(sender, 1)).is_ok());
         }
-        assert_eq!(replays.sessions.len(), SESSIONS_MAX);
-        assert!(replays.sessions.contains_key(&opened(10, 1).session));
-        assert!(!replays.sessions.contains_key(&opened(9, 1).session));
+        assert_eq!(filter.sessions.len(), SESSIONS_MAX);
+        assert!(filter.sessions.contains_key(&opened(10, 1).session));
+        assert!(!filter.sessions.contains_key(&opened(9, 1).session));
     }
 }

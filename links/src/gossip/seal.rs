@@ -27,7 +27,7 @@ pub struct Session(pub [u8; SESSION_BYTES]);
 
 /// The contents of an authenticated datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Opened {
+pub struct OpenedDatagram {
     /// The sender's session.
     pub session: Session,
     /// The datagram's sequence number in that session, from 1.
@@ -37,7 +37,7 @@ pub struct Opened {
 
 /// Why a datagram is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub enum Refusal {
+pub enum DatagramRejection {
     /// It has the wrong header, or is too short.
     #[error("not gossip of this cluster's format")]
     Foreign,
@@ -46,7 +46,7 @@ pub enum Refusal {
     OtherSecret,
     /// It is a replay, or too old to check.
     #[error("replayed, or delayed by more than a minute")]
-    Repeated,
+    Replayed,
     /// It is authentic, but contains no valid gossip message.
     #[error("authenticated, but not a valid gossip message")]
     Undecodable,
@@ -67,7 +67,7 @@ impl Seal {
     ///
     /// Returns `None` only for a message of more than 256 GiB, the cipher's limit.
     #[must_use]
-    pub fn close(
+    pub fn seal(
         &self,
         nonce: [u8; NONCE_BYTES],
         session: Session,
@@ -90,22 +90,23 @@ impl Seal {
     /// Authenticates and decrypts `datagram`. Safe to call on any bytes.
     ///
     /// # Errors
-    /// [`Refusal::Foreign`] or [`Refusal::OtherSecret`].
-    pub fn open(&self, datagram: &[u8]) -> Result<Opened, Refusal> {
-        let rest = datagram.strip_prefix(&HEADER).ok_or(Refusal::Foreign)?;
-        let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>().ok_or(Refusal::Foreign)?;
+    /// [`DatagramRejection::Foreign`] or [`DatagramRejection::OtherSecret`].
+    pub fn open(&self, datagram: &[u8]) -> Result<OpenedDatagram, DatagramRejection> {
+        let rest = datagram.strip_prefix(&HEADER).ok_or(DatagramRejection::Foreign)?;
+        let (nonce, sealed) =
+            rest.split_first_chunk::<NONCE_BYTES>().ok_or(DatagramRejection::Foreign)?;
         if sealed.len() < SESSION_BYTES + COUNTER_BYTES + TAG_BYTES {
-            return Err(Refusal::Foreign);
+            return Err(DatagramRejection::Foreign);
         }
         let inner = self
             .0
             .decrypt(&XNonce::from(*nonce), Payload { msg: sealed, aad: &HEADER })
-            .map_err(|_| Refusal::OtherSecret)?;
+            .map_err(|_| DatagramRejection::OtherSecret)?;
         let (session, rest) =
-            inner.split_first_chunk::<SESSION_BYTES>().ok_or(Refusal::Undecodable)?;
+            inner.split_first_chunk::<SESSION_BYTES>().ok_or(DatagramRejection::Undecodable)?;
         let (counter, message) =
-            rest.split_first_chunk::<COUNTER_BYTES>().ok_or(Refusal::Undecodable)?;
-        Ok(Opened {
+            rest.split_first_chunk::<COUNTER_BYTES>().ok_or(DatagramRejection::Undecodable)?;
+        Ok(OpenedDatagram {
             session: Session(*session),
             counter: u64::from_le_bytes(*counter),
             message: message.to_vec(),
@@ -131,10 +132,10 @@ mod tests {
             nonce: [u8; 24], session: [u8; 16], counter: u64, message in vec(any::<u8>(), 0..2000),
         ) {
             let session = Session(session);
-            let datagram = seal(1).close(nonce, session, counter, &message).expect("short");
+            let datagram = seal(1).seal(nonce, session, counter, &message).expect("short");
             prop_assert_eq!(datagram.len(), message.len() + OVERHEAD_BYTES);
-            prop_assert_eq!(seal(2).open(&datagram), Err(Refusal::OtherSecret));
-            prop_assert_eq!(seal(1).open(&datagram), Ok(Opened { session, counter, message }));
+            prop_assert_eq!(seal(2).open(&datagram), Err(DatagramRejection::OtherSecret));
+            prop_assert_eq!(seal(1).open(&datagram), Ok(OpenedDatagram { session, counter, message }));
         }
 
         #[test]
@@ -144,7 +145,7 @@ mod tests {
             }
             prop_assert!(matches!(
                 seal(1).open(&bytes),
-                Err(Refusal::Foreign | Refusal::OtherSecret)
+                Err(DatagramRejection::Foreign | DatagramRejection::OtherSecret)
             ));
         }
 
@@ -152,7 +153,7 @@ mod tests {
         fn one_flipped_bit_or_a_missing_end_is_refused(
             message in vec(any::<u8>(), 0..100), place: prop::sample::Index, bit in 0..8_u32,
         ) {
-            let datagram = seal(1).close([5; 24], SESSION, 7, &message).expect("short");
+            let datagram = seal(1).seal([5; 24], SESSION, 7, &message).expect("short");
             let place = place.index(datagram.len());
             let mut flipped = datagram.clone();
             flipped[place] ^= 1 << bit;

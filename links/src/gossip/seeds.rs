@@ -12,49 +12,49 @@ use tokio::{net::lookup_host, sync::Notify, task::JoinSet, time::timeout};
 use tracing::{info, warn};
 use wallaby_util::backoff::Backoff;
 
-const LOOKUP: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a resolved address is cached.
 const REFRESH: Duration = Duration::from_secs(10);
 /// The initial backoff after a failed lookup. It doubles with each further failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 
-type Found = Arc<Mutex<BTreeMap<String, BTreeSet<SocketAddr>>>>;
+type ResolvedSeeds = Arc<Mutex<BTreeMap<String, BTreeSet<SocketAddr>>>>;
 
 /// The seeds and their latest addresses. Dropping it stops the lookups.
 pub(crate) struct Seeds {
-    found: Found,
-    news: Arc<Notify>,
+    resolved: ResolvedSeeds,
+    changed: Arc<Notify>,
     _lookups: JoinSet<()>,
 }
 
 impl Seeds {
     /// Starts resolving `seeds` on the caller's runtime.
     pub(crate) fn look_up(seeds: &[String]) -> Seeds {
-        let found = Found::default();
-        let news = Arc::<Notify>::default();
+        let resolved = ResolvedSeeds::default();
+        let changed = Arc::<Notify>::default();
         let mut lookups = JoinSet::new();
         for seed in seeds {
             match seed.parse() {
                 Ok(address) => {
-                    store(&found, seed, BTreeSet::from([address]));
+                    store(&resolved, seed, BTreeSet::from([address]));
                 }
                 Err(_) => {
-                    lookups.spawn(keep_looking_up(seed.clone(), found.clone(), news.clone()));
+                    lookups.spawn(keep_looking_up(seed.clone(), resolved.clone(), changed.clone()));
                 }
             }
         }
-        Seeds { found, news, _lookups: lookups }
+        Seeds { resolved, changed, _lookups: lookups }
     }
 
     /// Notified when a seed resolves to different addresses.
-    pub(crate) fn news(&self) -> Arc<Notify> {
-        Arc::clone(&self.news)
+    pub(crate) fn changed(&self) -> Arc<Notify> {
+        Arc::clone(&self.changed)
     }
 
     /// The currently known addresses of the seeds.
     pub(crate) fn addresses(&self) -> BTreeSet<SocketAddr> {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        found.values().flatten().copied().collect()
+        let resolved = self.resolved.lock().unwrap_or_else(PoisonError::into_inner);
+        resolved.values().flatten().copied().collect()
     }
 }
 
@@ -68,33 +68,33 @@ pub(crate) fn is_well_formed(seed: &str) -> bool {
 
 /// Resolves `host:port`, with a timeout.
 pub(crate) async fn resolve(host: &str) -> Result<BTreeSet<SocketAddr>, String> {
-    match timeout(LOOKUP, lookup_host(host)).await {
+    match timeout(LOOKUP_TIMEOUT, lookup_host(host)).await {
         Ok(Ok(addresses)) => {
             let addresses: BTreeSet<_> = addresses.collect();
             if addresses.is_empty() { Err("it has no address".to_owned()) } else { Ok(addresses) }
         }
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no response within {} s", LOOKUP.as_secs())),
+        Err(_) => Err(format!("no response within {} s", LOOKUP_TIMEOUT.as_secs())),
     }
 }
 
-async fn keep_looking_up(seed: String, found: Found, news: Arc<Notify>) {
+async fn keep_looking_up(seed: String, resolved: ResolvedSeeds, changed: Arc<Notify>) {
     let mut backoff = Backoff::exponential(RETRY_MIN, REFRESH);
-    let mut complained = false;
+    let mut has_warned = false;
     loop {
         match resolve(&seed).await {
             Ok(addresses) => {
-                if std::mem::take(&mut complained) {
+                if std::mem::take(&mut has_warned) {
                     info!(seed, "the seed resolves now");
                 }
-                if store(&found, &seed, addresses) {
-                    news.notify_one();
+                if store(&resolved, &seed, addresses) {
+                    changed.notify_one();
                 }
                 backoff.reset();
                 tokio::time::sleep(REFRESH).await;
             }
             Err(error) => {
-                if !std::mem::replace(&mut complained, true) {
+                if !std::mem::replace(&mut has_warned, true) {
                     warn!(seed, error, "the seed does not resolve; trying again");
                 }
                 tokio::time::sleep(backoff.next_delay()).await;
@@ -104,9 +104,9 @@ async fn keep_looking_up(seed: String, found: Found, news: Arc<Notify>) {
 }
 
 /// Stores a seed's addresses, and returns whether they changed.
-fn store(found: &Found, seed: &str, addresses: BTreeSet<SocketAddr>) -> bool {
-    let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
-    found.insert(seed.to_owned(), addresses.clone()) != Some(addresses)
+fn store(resolved: &ResolvedSeeds, seed: &str, addresses: BTreeSet<SocketAddr>) -> bool {
+    let mut resolved = resolved.lock().unwrap_or_else(PoisonError::into_inner);
+    resolved.insert(seed.to_owned(), addresses.clone()) != Some(addresses)
 }
 
 #[cfg(test)]

@@ -20,32 +20,32 @@ use chitchat::{
 use tokio::net::UdpSocket;
 use tracing::warn;
 
-use crate::complaints::Complaints;
+use crate::warning_limiter::WarningLimiter;
 
 use super::{
     codec::{Codec, Decoding, MESSAGE_BYTES_MAX},
-    replay::Replays,
-    seal::{OVERHEAD_BYTES, Opened, Refusal, Seal, Session},
+    replay::ReplayFilter,
+    seal::{DatagramRejection, OVERHEAD_BYTES, OpenedDatagram, Seal, Session},
 };
 
 /// How long to pause after a receive error.
-const REST: Duration = Duration::from_millis(50);
+const RECEIVE_ERROR_DELAY: Duration = Duration::from_millis(50);
 
 /// Hands an already bound socket to chitchat. It can be opened only once.
 pub(crate) struct SealedTransport {
     bound: Mutex<Option<net::UdpSocket>>,
     key: [u8; 32],
-    refused: Arc<AtomicU64>,
+    rejected: Arc<AtomicU64>,
 }
 
 impl SealedTransport {
-    /// A transport over `bound` that counts rejected datagrams in `refused`.
+    /// A transport over `bound` that counts rejected datagrams in `rejected`.
     pub(crate) fn new(
         bound: net::UdpSocket,
         key: [u8; 32],
-        refused: Arc<AtomicU64>,
+        rejected: Arc<AtomicU64>,
     ) -> SealedTransport {
-        SealedTransport { bound: Mutex::new(Some(bound)), key, refused }
+        SealedTransport { bound: Mutex::new(Some(bound)), key, rejected }
     }
 }
 
@@ -57,40 +57,40 @@ impl Transport for SealedTransport {
         let mut session = [0; 16];
         getrandom::fill(&mut session)
             .map_err(|error| anyhow::anyhow!("cannot get random bytes: {error}"))?;
-        Ok(Box::new(Sealed {
+        Ok(Box::new(SealedSocket {
             wire,
             codec: Codec::open().await.context("cannot use the loopback interface for gossip")?,
             seal: Seal::new(&self.key),
             session: Session(session),
             counter: 0,
-            replays: Replays::default(),
-            refused: Arc::clone(&self.refused),
-            refusals: Complaints::default(),
-            unsendable: Complaints::default(),
+            replays: ReplayFilter::default(),
+            rejected: Arc::clone(&self.rejected),
+            rejection_warnings: WarningLimiter::default(),
+            send_warnings: WarningLimiter::default(),
             buffer: vec![0; MESSAGE_BYTES_MAX].into(),
-            arriving: None,
+            pending: None,
         }))
     }
 }
 
-struct Sealed {
+struct SealedSocket {
     wire: UdpSocket,
     codec: Codec,
     seal: Seal,
     session: Session,
     counter: u64,
-    replays: Replays,
-    refused: Arc<AtomicU64>,
-    refusals: Complaints<SocketAddr>,
-    unsendable: Complaints<SocketAddr>,
+    replays: ReplayFilter,
+    rejected: Arc<AtomicU64>,
+    rejection_warnings: WarningLimiter<SocketAddr>,
+    send_warnings: WarningLimiter<SocketAddr>,
     buffer: Box<[u8]>,
     /// A datagram that was accepted but is not decoded yet. Kept here so that `recv` is
     /// cancel-safe.
-    arriving: Option<(SocketAddr, Decoding, usize)>,
+    pending: Option<(SocketAddr, Decoding, usize)>,
 }
 
 #[async_trait]
-impl Socket for Sealed {
+impl Socket for SealedSocket {
     fn local_addr(&self) -> anyhow::Result<SocketAddr> {
         Ok(self.wire.local_addr()?)
     }
@@ -103,8 +103,8 @@ impl Socket for Sealed {
         let sent = match self.send_sealed(to, envelope).await {
             Ok(num_bytes_sent) => num_bytes_sent,
             Err(error) => {
-                if let Some(due) = self.unsendable.note(Instant::now(), to) {
-                    let address = due.about.map(tracing::field::display);
+                if let Some(due) = self.send_warnings.record(Instant::now(), to) {
+                    let address = due.key.map(tracing::field::display);
                     warn!(address, times = due.times, %error, "cannot send gossip");
                 }
                 0
@@ -115,27 +115,27 @@ impl Socket for Sealed {
 
     async fn recv(&mut self) -> anyhow::Result<RecvOutcome> {
         loop {
-            if self.arriving.is_none() {
-                self.arriving = self.admit_next().await;
+            if self.pending.is_none() {
+                self.pending = self.admit_next().await;
             }
-            let Some((from_addr, decoding, num_bytes_received)) = &mut self.arriving else {
+            let Some((from_addr, decoding, num_bytes_received)) = &mut self.pending else {
                 continue;
             };
             let from_addr = *from_addr;
             let num_bytes_received = *num_bytes_received;
             let decoded = self.codec.decode(decoding).await;
-            self.arriving = None;
+            self.pending = None;
             match decoded {
                 Some(envelope) => {
                     return Ok(RecvOutcome { from_addr, envelope, num_bytes_received });
                 }
-                None => self.refuse(from_addr, Refusal::Undecodable),
+                None => self.reject(from_addr, DatagramRejection::Undecodable),
             }
         }
     }
 }
 
-impl Sealed {
+impl SealedSocket {
     /// Seals and sends `envelope`, and returns the number of bytes sent.
     async fn send_sealed(
         &mut self,
@@ -150,7 +150,7 @@ impl Sealed {
         let mut nonce = [0; 24];
         getrandom::fill(&mut nonce).map_err(io::Error::other)?;
         self.counter += 1;
-        let datagram = self.seal.close(nonce, self.session, self.counter, message);
+        let datagram = self.seal.seal(nonce, self.session, self.counter, message);
         let datagram =
             datagram.ok_or_else(|| io::Error::other("cannot authenticate the message"))?;
         self.wire.send_to(&datagram, to).await
@@ -167,34 +167,34 @@ impl Sealed {
                     io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionRefused
                 ) {
                     warn!(%error, "cannot receive gossip");
-                    tokio::time::sleep(REST).await;
+                    tokio::time::sleep(RECEIVE_ERROR_DELAY).await;
                 }
                 return None;
             }
         };
         match self.admit(length) {
             Ok(opened) if opened.session == self.session => None,
-            Ok(opened) => Some((from, Decoding::of(opened.message), length)),
-            Err(refusal) => {
-                self.refuse(from, refusal);
+            Ok(opened) => Some((from, Decoding::new(opened.message), length)),
+            Err(rejection) => {
+                self.reject(from, rejection);
                 None
             }
         }
     }
 
-    fn admit(&mut self, length: usize) -> Result<Opened, Refusal> {
+    fn admit(&mut self, length: usize) -> Result<OpenedDatagram, DatagramRejection> {
         let opened = self.seal.open(&self.buffer[..length])?;
         self.replays.admit(Instant::now(), &opened)?;
         Ok(opened)
     }
 
-    fn refuse(&mut self, from: SocketAddr, refusal: Refusal) {
-        self.refused.fetch_add(1, Ordering::Relaxed);
-        let Some(due) = self.refusals.note(Instant::now(), from) else { return };
+    fn reject(&mut self, from: SocketAddr, rejection: DatagramRejection) {
+        self.rejected.fetch_add(1, Ordering::Relaxed);
+        let Some(due) = self.rejection_warnings.record(Instant::now(), from) else { return };
         let times = due.times;
-        match due.about {
-            Some(from) => warn!(times, "rejected datagrams from {from}: {refusal}"),
-            None => warn!(times, "rejected datagrams from many other addresses: {refusal}"),
+        match due.key {
+            Some(from) => warn!(times, "rejected datagrams from {from}: {rejection}"),
+            None => warn!(times, "rejected datagrams from many other addresses: {rejection}"),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Turns the failure detector's observations into membership changes.
 //!
-//! A state machine without clock or socket: [`View::look`] takes the current observations and
+//! A state machine without clock or socket: [`MembershipView::update`] takes the current observations and
 //! returns the changes. It tracks one incarnation per name.
 
 use std::{
@@ -8,13 +8,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Change, Liveness, Member};
+use super::{Liveness, Member, MembershipChange};
 
 /// How long a member is suspected without a heartbeat before it counts as left.
 pub const LEFT_AFTER: Duration = Duration::from_millis(750);
 
 /// How long failure detection is suspended after this process has stalled.
-pub const DISTRUST: Duration = Duration::from_secs(2);
+pub const STALL_GRACE: Duration = Duration::from_secs(2);
 
 /// How long an incarnation must have been gone before one with an *older* number may take its name.
 /// It is longer than the failure detector needs to see that the older one is dead. Incarnation
@@ -43,7 +43,7 @@ pub const FOUNDED: &str = "yes";
 
 /// What chitchat currently knows about one incarnation of a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Sighting {
+pub(crate) struct Observation {
     pub(crate) name: String,
     pub(crate) boot: u64,
     /// Whether the failure detector considers it alive.
@@ -52,150 +52,171 @@ pub(crate) struct Sighting {
     pub(crate) heartbeat: u64,
     /// The version of its values.
     pub(crate) version: u64,
-    /// All its values; `None` if they are unchanged since [`View::version`].
+    /// All its values; `None` if they are unchanged since [`MembershipView::version`].
     pub(crate) values: Option<BTreeMap<String, String>>,
 }
 
 /// The members as this node sees them.
-pub(crate) struct View {
-    own: Life,
-    lives: BTreeMap<String, Life>,
-    trusting_from: Option<Instant>,
+pub(crate) struct MembershipView {
+    own: TrackedMember,
+    by_name: BTreeMap<String, TrackedMember>,
+    suspended_until: Option<Instant>,
     /// Other members with this node's name, by incarnation number: a different node, one running on
     /// a copy of this node's data, or an earlier incarnation that still looks alive. Only
     /// contacting them tells which.
-    pub(crate) namesakes: BTreeMap<u64, Member>,
+    pub(crate) name_conflicts: BTreeMap<u64, Member>,
 }
 
 #[derive(Debug)]
-struct Life {
+struct TrackedMember {
     member: Member,
     leaving: bool,
     version: u64,
     heartbeat: u64,
-    state: State,
+    state: MemberState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum MemberState {
     Alive,
     Suspected { since: Instant },
     Left { since: Instant },
 }
 
-impl View {
+impl MembershipView {
     /// A view that contains only `own`.
-    pub(crate) fn new(own: Member) -> View {
-        let own =
-            Life { member: own, leaving: false, version: 0, heartbeat: 0, state: State::Alive };
-        View { own, lives: BTreeMap::new(), trusting_from: None, namesakes: BTreeMap::new() }
+    pub(crate) fn new(own: Member) -> MembershipView {
+        let own = TrackedMember {
+            member: own,
+            leaving: false,
+            version: 0,
+            heartbeat: 0,
+            state: MemberState::Alive,
+        };
+        MembershipView {
+            own,
+            by_name: BTreeMap::new(),
+            suspended_until: None,
+            name_conflicts: BTreeMap::new(),
+        }
     }
 
     /// The version of this incarnation's known values, if it is the tracked one.
     pub(crate) fn version(&self, name: &str, boot: u64) -> Option<u64> {
-        let life = if self.is_own(name, boot) { &self.own } else { self.lives.get(name)? };
-        (life.member.boot == boot).then_some(life.version)
+        let incarnation =
+            if self.is_own(name, boot) { &self.own } else { self.by_name.get(name)? };
+        (incarnation.member.boot == boot).then_some(incarnation.version)
     }
 
-    /// Suspends failure detection for [`DISTRUST`] after this process has stalled, because the
+    /// Suspends failure detection for [`STALL_GRACE`] after this process has stalled, because the
     /// silence of others then means nothing. Explicit leaves and newer incarnations still count.
-    pub(crate) fn distrust(&mut self, now: Instant) {
-        self.trusting_from = Some(now + DISTRUST);
-        for life in self.lives.values_mut() {
-            if let State::Suspected { since } = &mut life.state {
-                *since = now + DISTRUST;
+    pub(crate) fn suspend_failure_detection(&mut self, now: Instant) {
+        self.suspended_until = Some(now + STALL_GRACE);
+        for incarnation in self.by_name.values_mut() {
+            if let MemberState::Suspected { since } = &mut incarnation.state {
+                *since = now + STALL_GRACE;
             }
         }
     }
 
     /// All members by name, including this node.
     pub(crate) fn members(&self) -> Vec<(Member, Liveness)> {
-        let mut members: Vec<_> = self.lives.values().chain([&self.own]).map(Life::shown).collect();
+        let mut members: Vec<_> =
+            self.by_name.values().chain([&self.own]).map(TrackedMember::snapshot).collect();
         members.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
         members
     }
 
     /// Whether any other member is alive.
-    pub(crate) fn has_company(&self) -> bool {
-        self.lives.values().any(|life| life.state == State::Alive)
+    pub(crate) fn has_live_peers(&self) -> bool {
+        self.by_name.values().any(|incarnation| incarnation.state == MemberState::Alive)
     }
 
     /// Applies a complete set of observations, and returns the changes.
-    pub(crate) fn look(&mut self, now: Instant, sightings: Vec<Sighting>) -> Vec<Change> {
-        let trusting = self.trusting_from.is_none_or(|from| now >= from);
+    pub(crate) fn update(
+        &mut self,
+        now: Instant,
+        observations: Vec<Observation>,
+    ) -> Vec<MembershipChange> {
+        let detects_failures = self.suspended_until.is_none_or(|from| now >= from);
         let mut changes = Vec::new();
-        let mut names: BTreeMap<String, Vec<Sighting>> = BTreeMap::new();
-        for sighting in sightings {
-            if self.is_stranger(&sighting) {
+        let mut names: BTreeMap<String, Vec<Observation>> = BTreeMap::new();
+        for observation in observations {
+            if self.is_of_other_cluster(&observation) {
                 continue;
             }
-            if self.is_own(&sighting.name, sighting.boot) {
-                if self.own.learn(sighting) {
-                    changes.push(Change::Updated(self.own.member.clone()));
+            if self.is_own(&observation.name, observation.boot) {
+                if self.own.absorb(observation) {
+                    changes.push(MembershipChange::Updated(self.own.member.clone()));
                 }
-            } else if sighting.name != self.own.member.name {
-                names.entry(sighting.name.clone()).or_default().push(sighting);
-            } else if !self.namesakes.contains_key(&sighting.boot)
-                && let Some(namesake) = Life::beginning(&sighting)
+            } else if observation.name != self.own.member.name {
+                names.entry(observation.name.clone()).or_default().push(observation);
+            } else if !self.name_conflicts.contains_key(&observation.boot)
+                && let Some(conflicting) = TrackedMember::from_observation(&observation)
             {
-                self.namesakes.insert(sighting.boot, namesake.member.clone());
-                changes.push(Change::Namesake(namesake.member));
+                self.name_conflicts.insert(observation.boot, conflicting.member.clone());
+                changes.push(MembershipChange::NameConflict(conflicting.member));
             }
         }
-        self.lives.retain(|name, life| {
+        self.by_name.retain(|name, incarnation| {
             let forgotten = !names.contains_key(name);
-            if forgotten && !matches!(life.state, State::Left { .. }) {
-                changes.push(life.left());
+            if forgotten && !matches!(incarnation.state, MemberState::Left { .. }) {
+                changes.push(incarnation.left());
             }
             !forgotten
         });
-        for (name, sightings) in names {
-            self.look_at(now, trusting, name, sightings, &mut changes);
+        for (name, observations) in names {
+            self.update_name(now, detects_failures, name, observations, &mut changes);
         }
         changes
     }
 
     /// Applies the observations of one name, which may cover several incarnations.
-    fn look_at(
+    fn update_name(
         &mut self,
         now: Instant,
-        trusting: bool,
+        detects_failures: bool,
         name: String,
-        mut sightings: Vec<Sighting>,
-        changes: &mut Vec<Change>,
+        mut observations: Vec<Observation>,
+        changes: &mut Vec<MembershipChange>,
     ) {
-        sightings.sort_by_key(|sighting| sighting.boot);
-        let mut entry = match self.lives.entry(name) {
+        observations.sort_by_key(|observation| observation.boot);
+        let mut entry = match self.by_name.entry(name) {
             Entry::Vacant(vacant) => {
-                let newest = sightings.iter().filter_map(Life::beginning).next_back();
-                if let Some(life) = newest {
-                    changes.push(Change::Joined(life.member.clone()));
-                    vacant.insert(life);
+                let newest =
+                    observations.iter().filter_map(TrackedMember::from_observation).next_back();
+                if let Some(incarnation) = newest {
+                    changes.push(MembershipChange::Joined(incarnation.member.clone()));
+                    vacant.insert(incarnation);
                 }
                 return;
             }
             Entry::Occupied(entry) => entry,
         };
-        let life = entry.get_mut();
-        let boot = life.member.boot;
-        match sightings.iter().position(|sighting| sighting.boot == boot) {
-            Some(place) => life.follow(now, trusting, sightings.remove(place), changes),
-            None => life.leave(now, changes),
+        let incarnation = entry.get_mut();
+        let boot = incarnation.member.boot;
+        match observations.iter().position(|observation| observation.boot == boot) {
+            Some(index) => {
+                incarnation.advance(now, detects_failures, observations.remove(index), changes)
+            }
+            None => incarnation.leave(now, changes),
         }
-        let successor = sightings.iter().filter(|other| life.gives_way_to(other, now));
-        if let Some(successor) = successor.filter_map(Life::beginning).next_back() {
-            life.leave(now, changes);
-            changes.push(Change::Joined(successor.member.clone()));
-            *life = successor;
+        let successor =
+            observations.iter().filter(|other| incarnation.is_superseded_by(other, now));
+        if let Some(successor) = successor.filter_map(TrackedMember::from_observation).next_back() {
+            incarnation.leave(now, changes);
+            changes.push(MembershipChange::Joined(successor.member.clone()));
+            *incarnation = successor;
         }
     }
 
     /// Whether it belongs to an unrelated cluster. A shared secret lets its gossip through, but its
     /// names are a separate namespace.
-    fn is_stranger(&self, sighting: &Sighting) -> bool {
-        let held = self.lives.get(&sighting.name);
-        let held = held.filter(|life| life.member.boot == sighting.boot);
-        let values = sighting.values.as_ref().or(held.map(|life| &life.member.values));
+    fn is_of_other_cluster(&self, observation: &Observation) -> bool {
+        let held = self.by_name.get(&observation.name);
+        let held = held.filter(|incarnation| incarnation.member.boot == observation.boot);
+        let values =
+            observation.values.as_ref().or(held.map(|incarnation| &incarnation.member.values));
         let (ours, Some(theirs)) = (&self.own.member.values, values) else { return false };
         let (Some(our_cluster), Some(their_cluster)) = (cluster_of(ours), cluster_of(theirs))
         else {
@@ -213,34 +234,39 @@ impl View {
 
 /// The cluster that a node belongs to, if it is established.
 fn cluster_of(values: &BTreeMap<String, String>) -> Option<&String> {
-    let exists = values.get(FOUNDED_KEY).is_some_and(|founded| founded == FOUNDED);
-    if exists { values.get(CLUSTER_KEY) } else { None }
+    let is_established = values.get(FOUNDED_KEY).is_some_and(|founded| founded == FOUNDED);
+    if is_established { values.get(CLUSTER_KEY) } else { None }
 }
 
-impl Life {
+impl TrackedMember {
     /// Starts tracking an incarnation, if it is alive, has an address and has not left.
-    fn beginning(sighting: &Sighting) -> Option<Life> {
-        let values = sighting.values.as_ref()?;
-        if !sighting.live || !values.contains_key(ADDRESS_KEY) {
+    fn from_observation(observation: &Observation) -> Option<TrackedMember> {
+        let values = observation.values.as_ref()?;
+        if !observation.live || !values.contains_key(ADDRESS_KEY) {
             return None;
         }
         let member = Member {
-            name: sighting.name.clone(),
-            boot: sighting.boot,
+            name: observation.name.clone(),
+            boot: observation.boot,
             address: String::new(),
             values: BTreeMap::new(),
         };
-        let mut life =
-            Life { member, leaving: false, version: 0, heartbeat: 0, state: State::Alive };
-        life.learn(sighting.clone());
-        (!life.leaving).then_some(life)
+        let mut incarnation = TrackedMember {
+            member,
+            leaving: false,
+            version: 0,
+            heartbeat: 0,
+            state: MemberState::Alive,
+        };
+        incarnation.absorb(observation.clone());
+        (!incarnation.leaving).then_some(incarnation)
     }
 
     /// Copies the values and version, and returns whether the values changed.
-    fn learn(&mut self, sighting: Sighting) -> bool {
-        self.version = sighting.version;
-        self.heartbeat = sighting.heartbeat;
-        let Some(mut values) = sighting.values else { return false };
+    fn absorb(&mut self, observation: Observation) -> bool {
+        self.version = observation.version;
+        self.heartbeat = observation.heartbeat;
+        let Some(mut values) = observation.values else { return false };
         self.leaving = values.get(STATE_KEY).is_some_and(|state| state == LEFT);
         let address = values.remove(ADDRESS_KEY).unwrap_or_else(|| self.member.address.clone());
         let same = values == self.member.values && address == self.member.address;
@@ -250,80 +276,82 @@ impl Life {
     }
 
     /// Advances the liveness state machine with a new observation.
-    fn follow(
+    fn advance(
         &mut self,
         now: Instant,
-        trusting: bool,
-        sighting: Sighting,
-        changes: &mut Vec<Change>,
+        detects_failures: bool,
+        observation: Observation,
+        changes: &mut Vec<MembershipChange>,
     ) {
-        let live = sighting.live;
-        let breathing = sighting.heartbeat > self.heartbeat;
-        let news = self.learn(sighting);
+        let live = observation.live;
+        let has_new_heartbeat = observation.heartbeat > self.heartbeat;
+        let values_changed = self.absorb(observation);
         if self.leaving {
             return self.leave(now, changes);
         }
         let name = self.member.name.clone();
         let boot = self.member.boot;
         match (self.state, live) {
-            (State::Left { .. }, true) => {
-                self.state = State::Alive;
-                changes.push(Change::Joined(self.member.clone()));
+            (MemberState::Left { .. }, true) => {
+                self.state = MemberState::Alive;
+                changes.push(MembershipChange::Joined(self.member.clone()));
                 return;
             }
-            (State::Left { .. }, false) => return,
-            (State::Suspected { .. }, true) => {
-                self.state = State::Alive;
-                changes.push(Change::Trusted { name, boot });
+            (MemberState::Left { .. }, false) => return,
+            (MemberState::Suspected { .. }, true) => {
+                self.state = MemberState::Alive;
+                changes.push(MembershipChange::Trusted { name, boot });
             }
-            (State::Alive, false) if trusting => {
-                self.state = State::Suspected { since: now };
-                changes.push(Change::Suspected { name, boot });
+            (MemberState::Alive, false) if detects_failures => {
+                self.state = MemberState::Suspected { since: now };
+                changes.push(MembershipChange::Suspected { name, boot });
             }
-            (State::Suspected { .. }, false) if breathing => {
-                self.state = State::Suspected { since: now };
+            (MemberState::Suspected { .. }, false) if has_new_heartbeat => {
+                self.state = MemberState::Suspected { since: now };
             }
-            (State::Suspected { since }, false) if trusting && now >= since + LEFT_AFTER => {
+            (MemberState::Suspected { since }, false)
+                if detects_failures && now >= since + LEFT_AFTER =>
+            {
                 return self.leave(now, changes);
             }
-            (State::Alive | State::Suspected { .. }, _) => {}
+            (MemberState::Alive | MemberState::Suspected { .. }, _) => {}
         }
-        if news {
-            changes.push(Change::Updated(self.member.clone()));
+        if values_changed {
+            changes.push(MembershipChange::Updated(self.member.clone()));
         }
     }
 
-    fn leave(&mut self, now: Instant, changes: &mut Vec<Change>) {
-        if !matches!(self.state, State::Left { .. }) {
-            self.state = State::Left { since: now };
+    fn leave(&mut self, now: Instant, changes: &mut Vec<MembershipChange>) {
+        if !matches!(self.state, MemberState::Left { .. }) {
+            self.state = MemberState::Left { since: now };
             changes.push(self.left());
         }
     }
 
-    fn left(&self) -> Change {
-        Change::Left { name: self.member.name.clone(), boot: self.member.boot }
+    fn left(&self) -> MembershipChange {
+        MembershipChange::Left { name: self.member.name.clone(), boot: self.member.boot }
     }
 
-    /// Whether `sighting` has the same node id.
-    fn is_of(&self, sighting: &Sighting) -> bool {
-        let other = sighting.values.as_ref().and_then(|values| values.get(NODE_KEY));
+    /// Whether `observation` has the same node id.
+    fn is_same_node(&self, observation: &Observation) -> bool {
+        let other = observation.values.as_ref().and_then(|values| values.get(NODE_KEY));
         self.member.values.get(NODE_KEY) == other
     }
 
     /// Whether a live `other` with the same name replaces this incarnation.
-    fn gives_way_to(&self, other: &Sighting, now: Instant) -> bool {
+    fn is_superseded_by(&self, other: &Observation, now: Instant) -> bool {
         let newer = other.boot > self.member.boot;
         match self.state {
-            State::Left { since } => newer || now >= since + OLDER_BOOT_AFTER,
-            State::Alive | State::Suspected { .. } => newer && self.is_of(other),
+            MemberState::Left { since } => newer || now >= since + OLDER_BOOT_AFTER,
+            MemberState::Alive | MemberState::Suspected { .. } => newer && self.is_same_node(other),
         }
     }
 
-    fn shown(&self) -> (Member, Liveness) {
+    fn snapshot(&self) -> (Member, Liveness) {
         let liveness = match self.state {
-            State::Alive => Liveness::Alive,
-            State::Suspected { .. } => Liveness::Suspected,
-            State::Left { .. } => Liveness::Left,
+            MemberState::Alive => Liveness::Alive,
+            MemberState::Suspected { .. } => Liveness::Suspected,
+            MemberState::Left { .. } => Liveness::Left,
         };
         (self.member.clone(), liveness)
     }

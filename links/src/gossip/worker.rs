@@ -22,10 +22,11 @@ use tokio::{
 use tracing::{error, warn};
 
 use super::{
-    Change, GossipArgs, GossipError, Liveness, Member, VALUES_MAX, acceptable,
+    GossipArgs, GossipError, Liveness, Member, MembershipChange, VALUES_MAX,
     seeds::Seeds,
     transport::SealedTransport,
-    view::{ADDRESS_KEY, LEFT, STATE_KEY, Sighting, View},
+    validate_entry,
+    view::{ADDRESS_KEY, LEFT, MembershipView, Observation, STATE_KEY},
 };
 
 /// How often a node gossips. Also the failure detector's initial estimate of the heartbeat
@@ -43,9 +44,9 @@ const GRACE: Duration = Duration::from_secs(600);
 /// How often this thread polls chitchat's state.
 const TICK: Duration = Duration::from_millis(50);
 /// A longer gap between two polls means that this process stalled, not the others.
-const STANDSTILL: Duration = Duration::from_millis(500);
+const STALL_THRESHOLD: Duration = Duration::from_millis(500);
 /// How often seeds that are not live members are contacted.
-const CONTACT: Duration = Duration::from_millis(500);
+const SEED_CONTACT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the node is alone before the first warning and, below, between later ones.
 const ALONE_FIRST: Duration = Duration::from_secs(10);
 const ALONE_AGAIN: Duration = Duration::from_secs(60);
@@ -54,11 +55,11 @@ const LEAVING_TIMES: usize = 3;
 const LEAVING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A command from the handle to the thread.
-pub(crate) enum Command {
+pub(crate) enum WorkerCommand {
     /// Gossip a key-value pair.
     Set(String, String),
     /// Send membership changes to this channel from now on.
-    Subscribe(mpsc::UnboundedSender<Change>),
+    Subscribe(mpsc::UnboundedSender<MembershipChange>),
     /// Announce that the node is leaving, and stop.
     Leave,
     /// Block, like a stopped process, until the sender is dropped.
@@ -70,9 +71,9 @@ pub(crate) enum Command {
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) members: Mutex<Vec<(Member, Liveness)>>,
-    pub(crate) refused: Arc<AtomicU64>,
+    pub(crate) rejected: Arc<AtomicU64>,
     /// How often this thread has stalled.
-    pub(crate) standstills: AtomicU64,
+    pub(crate) stalls: AtomicU64,
 }
 
 /// The inputs of the thread.
@@ -88,7 +89,7 @@ pub(crate) struct Setup {
 /// dropped last, after the socket is closed.
 pub(crate) fn run(
     setup: Setup,
-    commands: mpsc::UnboundedReceiver<Command>,
+    commands: mpsc::UnboundedReceiver<WorkerCommand>,
     ready: oneshot::Sender<Result<(), GossipError>>,
     _end: oneshot::Sender<()>,
 ) {
@@ -116,14 +117,14 @@ pub(crate) fn run(
 
 struct Worker {
     chitchat: ChitchatHandle,
-    view: View,
+    view: MembershipView,
     seeds: Seeds,
     seed_names: Vec<String>,
     advertised: SocketAddr,
     shared: Arc<Shared>,
-    changes: Option<mpsc::UnboundedSender<Change>>,
-    looked_at: Instant,
-    alone_from: Instant,
+    changes: Option<mpsc::UnboundedSender<MembershipChange>>,
+    polled_at: Instant,
+    warn_alone_at: Instant,
 }
 
 impl Worker {
@@ -136,13 +137,13 @@ impl Worker {
             values: args.values,
         };
         own.values.retain(|key, value| {
-            let problem = acceptable(key, value);
+            let problem = validate_entry(key, value);
             if let Err(problem) = &problem {
                 warn!(key, "cannot gossip a value: {problem}");
             }
             problem.is_ok()
         });
-        let transport = SealedTransport::new(socket, args.key, Arc::clone(&shared.refused));
+        let transport = SealedTransport::new(socket, args.key, Arc::clone(&shared.rejected));
         let id = ChitchatId::new(own.name.as_str(), own.boot, advertised);
         while own.values.len() >= VALUES_MAX
             && let Some((key, _)) = own.values.pop_last()
@@ -158,38 +159,38 @@ impl Worker {
         let now = Instant::now();
         let mut worker = Worker {
             chitchat,
-            view: View::new(own),
+            view: MembershipView::new(own),
             seeds: Seeds::look_up(&args.seeds),
             seed_names: args.seeds,
             advertised,
             shared,
             changes: None,
-            looked_at: now,
-            alone_from: now + ALONE_FIRST,
+            polled_at: now,
+            warn_alone_at: now + ALONE_FIRST,
         };
-        worker.look().await;
+        worker.poll().await;
         Ok(worker)
     }
 
-    async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
+    async fn run(mut self, mut commands: mpsc::UnboundedReceiver<WorkerCommand>) {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut contacts = interval(CONTACT);
+        let mut contacts = interval(SEED_CONTACT_INTERVAL);
         contacts.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let found = self.seeds.news();
+        let seeds_changed = self.seeds.changed();
         let ended = self.chitchat.termination_watcher();
         tokio::pin!(ended);
         loop {
             tokio::select! {
                 command = commands.recv() => match command {
-                    Some(Command::Leave) => break self.say_left().await,
-                    Some(command) => self.obey(command).await,
+                    Some(WorkerCommand::Leave) => break self.announce_leave().await,
+                    Some(command) => self.apply(command).await,
                     None => break,
                 },
                 _ = ticks.tick() => {}
                 _ = contacts.tick() => self.contact_seeds().await,
                 // Contact a seed as soon as its name resolves, without waiting for the next round.
-                () = found.notified() => self.contact_seeds().await,
+                () = seeds_changed.notified() => self.contact_seeds().await,
                 result = &mut ended => {
                     error!(
                         ?result,
@@ -198,33 +199,33 @@ impl Worker {
                     break;
                 }
             }
-            self.look().await;
+            self.poll().await;
         }
         let _ = self.chitchat.shutdown().await;
     }
 
-    async fn obey(&mut self, command: Command) {
+    async fn apply(&mut self, command: WorkerCommand) {
         match command {
-            Command::Set(key, value) => self.set(&key, value).await,
-            Command::Subscribe(changes) => {
+            WorkerCommand::Set(key, value) => self.set(&key, value).await,
+            WorkerCommand::Subscribe(changes) => {
                 for (member, liveness) in self.view.members() {
                     let name = member.name.clone();
                     let boot = member.boot;
                     if liveness != Liveness::Left {
-                        let _ = changes.send(Change::Joined(member));
+                        let _ = changes.send(MembershipChange::Joined(member));
                     }
                     if liveness == Liveness::Suspected {
-                        let _ = changes.send(Change::Suspected { name, boot });
+                        let _ = changes.send(MembershipChange::Suspected { name, boot });
                     }
                 }
-                for namesake in self.view.namesakes.values().cloned() {
-                    let _ = changes.send(Change::Namesake(namesake));
+                for conflict in self.view.name_conflicts.values().cloned() {
+                    let _ = changes.send(MembershipChange::NameConflict(conflict));
                 }
                 self.changes = Some(changes);
             }
-            Command::Leave => {}
+            WorkerCommand::Leave => {}
             #[cfg(test)]
-            Command::Freeze(thaw) => {
+            WorkerCommand::Freeze(thaw) => {
                 let _ = thaw.recv();
             }
         }
@@ -242,24 +243,24 @@ impl Worker {
     }
 
     /// Polls chitchat's state, and publishes the changes.
-    async fn look(&mut self) {
+    async fn poll(&mut self) {
         let now = Instant::now();
-        let gap = now - self.looked_at;
-        self.looked_at = now;
-        if gap > STANDSTILL {
+        let gap = now - self.polled_at;
+        self.polled_at = now;
+        if gap > STALL_THRESHOLD {
             warn!(
                 gap_ms = gap.as_millis(),
                 "this process was stalled: failure detection is suspended for now"
             );
-            self.shared.standstills.fetch_add(1, Ordering::Relaxed);
-            self.view.distrust(now);
+            self.shared.stalls.fetch_add(1, Ordering::Relaxed);
+            self.view.suspend_failure_detection(now);
         }
-        let sightings = {
+        let observations = {
             let chitchat = self.chitchat.chitchat();
             let chitchat = chitchat.lock().await;
-            sightings(&chitchat, &self.view)
+            observe_all(&chitchat, &self.view)
         };
-        let changes = self.view.look(now, sightings);
+        let changes = self.view.update(now, observations);
         let mut members = self.shared.members.lock().unwrap_or_else(PoisonError::into_inner);
         if !changes.is_empty() || members.is_empty() {
             *members = self.view.members();
@@ -285,17 +286,17 @@ impl Worker {
             let _ = self.chitchat.gossip(*address);
         }
         let now = Instant::now();
-        if self.view.has_company() || self.seed_names.is_empty() {
-            self.alone_from = now + ALONE_FIRST;
-        } else if now >= self.alone_from && !unknown.is_empty() {
-            self.alone_from = now + ALONE_AGAIN;
+        if self.view.has_live_peers() || self.seed_names.is_empty() {
+            self.warn_alone_at = now + ALONE_FIRST;
+        } else if now >= self.warn_alone_at && !unknown.is_empty() {
+            self.warn_alone_at = now + ALONE_AGAIN;
             warn!(seeds = ?self.seed_names, "no seed responds: are nodes running there, and do they \
                 hold the same cluster secret?");
         }
     }
 
     /// Announces the leave to every live member, several times because datagrams get lost.
-    async fn say_left(&mut self) {
+    async fn announce_leave(&mut self) {
         for _ in 0..LEAVING_TIMES {
             let others: Vec<SocketAddr> = {
                 let chitchat = self.chitchat.chitchat();
@@ -336,17 +337,17 @@ fn config(id: ChitchatId, cluster_id: String, listen: SocketAddr) -> ChitchatCon
 }
 
 /// An observation of every node that chitchat knows. Values are included only if `view` lacks them.
-fn sightings(chitchat: &Chitchat, view: &View) -> Vec<Sighting> {
+fn observe_all(chitchat: &Chitchat, view: &MembershipView) -> Vec<Observation> {
     let live: BTreeSet<&ChitchatId> = chitchat.live_nodes().collect();
     let nodes = chitchat.node_states().iter();
-    nodes.map(|(id, state)| sighting(id, state, live.contains(id), view)).collect()
+    nodes.map(|(id, state)| observe(id, state, live.contains(id), view)).collect()
 }
 
-fn sighting(id: &ChitchatId, state: &NodeState, live: bool, view: &View) -> Sighting {
+fn observe(id: &ChitchatId, state: &NodeState, live: bool, view: &MembershipView) -> Observation {
     let version = state.max_version();
     let known = view.version(&id.node_id, id.generation_id) == Some(version);
     let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
-    Sighting {
+    Observation {
         name: id.node_id.to_string(),
         boot: id.generation_id,
         live,

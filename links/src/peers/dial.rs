@@ -20,8 +20,8 @@ use crate::socket::tune;
 use crate::tls::Identity;
 
 /// The connect timeout for each address of a name.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a connection could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub(super) enum DialError {
     Connect(io::Error),
     /// The handshake timed out.
     #[error("no handshake within {0:?}")]
-    Slow(Duration),
+    HandshakeTimedOut(Duration),
     /// The handshake failed.
     #[error("{0}")]
     Handshake(io::Error),
@@ -42,17 +42,17 @@ pub(super) enum DialError {
 
 impl DialError {
     /// Copies the error, because an error inside another one can only be borrowed.
-    pub(super) fn same(&self) -> Self {
+    pub(super) fn duplicate(&self) -> Self {
         match self {
-            Self::Address(error) => Self::Address(same(error)),
-            Self::Connect(error) => Self::Connect(same(error)),
-            Self::Slow(after) => Self::Slow(*after),
-            Self::Handshake(error) => Self::Handshake(same(error)),
+            Self::Address(error) => Self::Address(duplicate_io_error(error)),
+            Self::Connect(error) => Self::Connect(duplicate_io_error(error)),
+            Self::HandshakeTimedOut(after) => Self::HandshakeTimedOut(*after),
+            Self::Handshake(error) => Self::Handshake(duplicate_io_error(error)),
         }
     }
 }
 
-fn same(error: &io::Error) -> io::Error {
+fn duplicate_io_error(error: &io::Error) -> io::Error {
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match tls {
         Some(tls) => io::Error::new(error.kind(), tls.clone()),
@@ -67,9 +67,9 @@ pub(super) async fn dial(
 ) -> Result<TlsStream<TcpStream>, DialError> {
     let stream = connect(address).await?;
     tune(&stream).map_err(DialError::Connect)?;
-    match timeout(HANDSHAKE_MAX, connector.connect(Identity::server_name(), stream)).await {
+    match timeout(HANDSHAKE_TIMEOUT, connector.connect(Identity::server_name(), stream)).await {
         Ok(connected) => connected.map_err(DialError::Handshake),
-        Err(_) => Err(DialError::Slow(HANDSHAKE_MAX)),
+        Err(_) => Err(DialError::HandshakeTimedOut(HANDSHAKE_TIMEOUT)),
     }
 }
 
@@ -77,7 +77,7 @@ async fn connect(address: &str) -> Result<TcpStream, DialError> {
     let addresses = tokio::net::lookup_host(address).await.map_err(DialError::Address)?;
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for address in addresses {
-        match timeout(CONNECT_MAX, TcpStream::connect(address)).await {
+        match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => last = error,
             Err(_) => last = io::Error::from(io::ErrorKind::TimedOut),

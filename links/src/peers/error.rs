@@ -21,8 +21,8 @@ pub enum LinkError {
     #[error("{address} has another cluster secret")]
     OtherSecret { address: String },
     /// The peer speaks another protocol version, or is not a Wallaby node.
-    #[error("{address} runs a different version: {words}")]
-    OtherProtocol { address: String, words: String },
+    #[error("{address} runs a different version: {message}")]
+    OtherProtocol { address: String, message: String },
     /// The peer did not respond in time. The request may still have been executed.
     #[error("{address} did not respond within {after:?}")]
     TimedOut {
@@ -31,8 +31,8 @@ pub enum LinkError {
         after: Duration,
     },
     /// The peer responded with an error status.
-    #[error("{address} rejects the request with {status}: {words}")]
-    Refused { address: String, status: StatusCode, words: String },
+    #[error("{address} rejects the request with {status}: {message}")]
+    Rejected { address: String, status: StatusCode, message: String },
     /// The connection broke. The request may still have been executed.
     #[error("the connection to {address} broke: {detail}")]
     Broken { address: String, detail: String },
@@ -47,7 +47,7 @@ impl LinkError {
             | Self::OtherSecret { address }
             | Self::OtherProtocol { address, .. }
             | Self::TimedOut { address, .. }
-            | Self::Refused { address, .. }
+            | Self::Rejected { address, .. }
             | Self::Broken { address, .. } => address,
         }
     }
@@ -56,7 +56,7 @@ impl LinkError {
     #[must_use]
     pub fn status(&self) -> Option<StatusCode> {
         match self {
-            Self::Refused { status, .. } => Some(*status),
+            Self::Rejected { status, .. } => Some(*status),
             _ => None,
         }
     }
@@ -66,8 +66,8 @@ impl LinkError {
     }
 
     pub(super) fn not_an_address(address: &str, error: &http::Error) -> Self {
-        let words = format!("expected host:port and a path: {error}");
-        let source = io::Error::new(io::ErrorKind::InvalidInput, words);
+        let message = format!("expected host:port and a path: {error}");
+        let source = io::Error::new(io::ErrorKind::InvalidInput, message);
         Self::Unreachable { address: address.to_owned(), source }
     }
 
@@ -84,14 +84,14 @@ impl LinkError {
             DialError::Address(error) | DialError::Connect(error) => {
                 Self::Unreachable { address, source: error }
             }
-            DialError::Slow(after) => Self::TimedOut { address, after },
+            DialError::HandshakeTimedOut(after) => Self::TimedOut { address, after },
             DialError::Handshake(error) => Self::broken(&address, &error),
         }
     }
 
     pub(super) fn from_client(address: &str, error: &ClientError) -> Self {
         match find::<DialError>(error) {
-            Some(dial) => Self::from_dial(address, dial.same()),
+            Some(dial) => Self::from_dial(address, dial.duplicate()),
             None => Self::broken(address, error),
         }
     }
@@ -103,8 +103,8 @@ impl LinkError {
                 Self::OtherSecret { address }
             }
             TlsError::AlertReceived(rustls::AlertDescription::NoApplicationProtocol) => {
-                let words = "it does not support the requested protocol".to_owned();
-                Self::OtherProtocol { address, words }
+                let message = "it does not support the requested protocol".to_owned();
+                Self::OtherProtocol { address, message }
             }
             TlsError::AlertReceived(alert) if is_about_certificates(*alert) => {
                 Self::OtherSecret { address }
@@ -146,14 +146,14 @@ fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a 
 
 /// An error and its sources on one line, without repetition.
 fn chain(error: &dyn Error) -> String {
-    let mut words = error.to_string();
+    let mut message = error.to_string();
     let mut current = error.source();
     while let Some(cause) = current {
         let text = cause.to_string();
-        if !words.contains(&text) {
-            words = format!("{words}: {text}");
+        if !message.contains(&text) {
+            message = format!("{message}: {text}");
         }
         current = cause.source();
     }
-    words
+    message
 }

@@ -10,58 +10,58 @@ use tokio::sync::oneshot;
 /// The handshakes of a port.
 #[derive(Debug)]
 pub(super) struct Handshakes {
-    most: usize,
-    under_way: Mutex<UnderWay>,
+    limit: usize,
+    pending: Mutex<PendingHandshakes>,
 }
 
 #[derive(Debug, Default)]
-struct UnderWay {
+struct PendingHandshakes {
     next: u64,
     /// Ordered by number, oldest first. Dropping a sender aborts its handshake.
-    kept: BTreeMap<u64, oneshot::Sender<()>>,
+    abort_handles: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
 /// One pending handshake.
 #[derive(Debug)]
 pub(super) struct Handshake {
     number: u64,
-    kept: oneshot::Receiver<()>,
+    aborted: oneshot::Receiver<()>,
 }
 
 impl Handshakes {
-    /// Allows at most `most` concurrent handshakes.
-    pub(super) fn new(most: usize) -> Self {
-        Self { most, under_way: Mutex::default() }
+    /// Allows at most `limit` concurrent handshakes.
+    pub(super) fn new(limit: usize) -> Self {
+        Self { limit, pending: Mutex::default() }
     }
 
     /// Registers a handshake, evicting the oldest if the limit is reached.
-    pub(super) fn begin(&self) -> Handshake {
-        let mut under_way = self.lock();
-        while under_way.kept.len() >= self.most.max(1) {
-            under_way.kept.pop_first();
+    pub(super) fn start(&self) -> Handshake {
+        let mut pending = self.lock();
+        while pending.abort_handles.len() >= self.limit.max(1) {
+            pending.abort_handles.pop_first();
         }
         let (keep, kept) = oneshot::channel();
-        let number = under_way.next;
-        under_way.next += 1;
-        under_way.kept.insert(number, keep);
-        Handshake { number, kept }
+        let number = pending.next;
+        pending.next += 1;
+        pending.abort_handles.insert(number, keep);
+        Handshake { number, aborted: kept }
     }
 
     /// Unregisters a finished handshake.
     pub(super) fn end(&self, handshake: &Handshake) {
-        self.lock().kept.remove(&handshake.number);
+        self.lock().abort_handles.remove(&handshake.number);
     }
 
-    fn lock(&self) -> MutexGuard<'_, UnderWay> {
-        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, PendingHandshakes> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Handshake {
     /// Resolves when it is evicted.
-    pub(super) async fn given_up(&mut self) {
+    pub(super) async fn evicted(&mut self) {
         // Nothing is ever sent.
-        let _ = (&mut self.kept).await;
+        let _ = (&mut self.aborted).await;
     }
 }
 
@@ -70,16 +70,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_oldest_that_is_not_over_gives_way() {
+    async fn oldest_pending_handshake_is_evicted() {
         let handshakes = Handshakes::new(2);
-        let first = handshakes.begin();
-        let mut second = handshakes.begin();
+        let first = handshakes.start();
+        let mut second = handshakes.start();
         handshakes.end(&first);
-        let _third = handshakes.begin();
-        let mut fourth = handshakes.begin();
-        second.given_up().await;
-        let still = tokio::time::timeout(std::time::Duration::ZERO, fourth.given_up());
+        let _third = handshakes.start();
+        let mut fourth = handshakes.start();
+        second.evicted().await;
+        let still = tokio::time::timeout(std::time::Duration::ZERO, fourth.evicted());
         assert!(still.await.is_err(), "the newest goes on");
-        assert_eq!(handshakes.lock().kept.len(), 2);
+        assert_eq!(handshakes.lock().abort_handles.len(), 2);
     }
 }

@@ -35,21 +35,21 @@ pub(super) fn with_protocol(router: Router) -> Router {
 const METRICS: &str = "/metrics";
 
 async fn check_protocol(request: Request, next: Next) -> Response {
-    let mut answer = match negotiate(request.headers()) {
-        Err(spoken) if request.uri().path() != METRICS => other_protocol(&spoken),
+    let mut response = match negotiate(request.headers()) {
+        Err(announced) if request.uri().path() != METRICS => other_protocol(&announced),
         _ => next.run(request).await,
     };
     for (name, version) in Protocols::own().headers() {
-        answer.headers_mut().insert(name, HeaderValue::from(version));
+        response.headers_mut().insert(name, HeaderValue::from(version));
     }
-    answer
+    response
 }
 
-fn other_protocol(spoken: &str) -> Response {
+fn other_protocol(announced: &str) -> Response {
     let own = Protocols::own();
-    let words =
-        format!("the request uses {spoken}, this node uses {own}: upgrade the older of the two");
-    let body = axum::Json(serde_json::json!({ "error": words }));
+    let message =
+        format!("the request uses {announced}, this node uses {own}: upgrade the older of the two");
+    let body = axum::Json(serde_json::json!({ "error": message }));
     (StatusCode::UPGRADE_REQUIRED, body).into_response()
 }
 
@@ -77,9 +77,9 @@ pub(super) async fn serve(
     );
     let ended = tokio::select! {
         ended = &mut connection => ended,
-        () = super::until(&mut closed) => {
+        () = super::until_closed(&mut closed) => {
             connection.as_mut().graceful_shutdown();
-            match tokio::time::timeout(limits.ending, connection).await {
+            match tokio::time::timeout(limits.shutdown_grace, connection).await {
                 Ok(ended) => ended,
                 Err(_) => return,
             }

@@ -8,7 +8,7 @@ use wallaby_core::ids::Digest;
 use wallaby_executor::Store;
 
 #[derive(Debug)]
-pub(super) struct Streamed {
+pub(super) struct CheckpointStream {
     store: Arc<dyn Store>,
     input: Option<Digest>,
     durable: bool,
@@ -17,7 +17,7 @@ pub(super) struct Streamed {
     warnings: Mutex<Vec<String>>,
 }
 
-impl Streamed {
+impl CheckpointStream {
     pub(super) fn new(store: &Arc<dyn Store>, input: Option<Digest>, durable: bool) -> Arc<Self> {
         Arc::new(Self {
             store: Arc::clone(store),
@@ -37,7 +37,7 @@ impl Streamed {
     }
 }
 
-impl Checkpoints for Streamed {
+impl Checkpoints for CheckpointStream {
     fn input(&self) -> Option<Digest> {
         self.input
     }

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
-use wallaby_core::unit::{Failure, Metrics, Output, Step};
+use wallaby_core::unit::{Failure, Metrics, UnitOutput, UnitStep};
 use wallaby_core::value::Value;
 use wallaby_core::workload::ProgramKind;
 use wallaby_executor::{Executor, Store, UnitContext};
@@ -38,7 +38,7 @@ impl TrialExecutor {
         Self { kind, seed, hosting, headers: Mutex::default() }
     }
 
-    fn train(&self, context: &UnitContext<'_>, hosting: &Hosting) -> Result<Output, Error> {
+    fn train(&self, context: &UnitContext<'_>, hosting: &Hosting) -> Result<UnitOutput, Error> {
         let start = context.start;
         // The orders of a format 2 leader lack the number of epochs.
         let epochs = match (start.epochs, start.config.get(SCHEDULE_EPOCHS)) {
@@ -63,15 +63,15 @@ impl TrialExecutor {
         let (state, bytes) = context.store_checkpoint(&checkpoint).map_err(Error::Storage)?;
         self.remember(state, Checkpoint::header(&checkpoint)?);
         let program = Some(Box::new(program));
-        Ok(Output { state, bytes, metrics: Metrics::new(), millis: 0, program })
+        Ok(UnitOutput { state, bytes, metrics: Metrics::new(), millis: 0, program })
     }
 
-    fn validate(&self, context: &UnitContext<'_>, hosting: &Hosting) -> Result<Output, Error> {
+    fn validate(&self, context: &UnitContext<'_>, hosting: &Hosting) -> Result<UnitOutput, Error> {
         let (state, bytes) = context.validated_checkpoint().map_err(Error::Storage)?;
         let metrics = self.header(&**context.checkpoints, state)?.metrics;
         let holding = ProgramOutput { holds_slot: true, ..ProgramOutput::default() };
         let program = hosting.holds_slot().then(|| Box::new(holding));
-        Ok(Output { state, bytes, metrics, millis: 0, program })
+        Ok(UnitOutput { state, bytes, metrics, millis: 0, program })
     }
 
     /// The header of a checkpoint. It is usually cached from the unit that wrote it. After a restart,
@@ -99,12 +99,12 @@ impl TrialExecutor {
 }
 
 impl Executor for TrialExecutor {
-    fn run(&self, context: &UnitContext<'_>) -> Result<Output, Failure> {
+    fn run(&self, context: &UnitContext<'_>) -> Result<UnitOutput, Failure> {
         let hosting = self.hosting.enter_slot(context);
         let attempt = &context.start.attempt;
         let output = match attempt.unit.step {
-            Step::Train(_) => self.train(context, &hosting),
-            Step::Validate => self.validate(context, &hosting),
+            UnitStep::Train(_) => self.train(context, &hosting),
+            UnitStep::Validate => self.validate(context, &hosting),
         };
         output.map_err(|error| error.into_failure(attempt.input))
     }

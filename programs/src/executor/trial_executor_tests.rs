@@ -9,13 +9,13 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use wallaby_core::engine::{Start, Try};
+use wallaby_core::engine::{Start, UnitAttempt};
 use wallaby_core::ids::{Epoch, Fence, NodeId, PartitionId, SlotId, Term, TrialId};
 use wallaby_core::unit::Unit;
 use wallaby_core::value::Config;
 use wallaby_executor::StoreError;
 
-const TRAIN: Step = Step::Train(PartitionId(0));
+const TRAIN: UnitStep = UnitStep::Train(PartitionId(0));
 
 /// Saves a megabyte and reports two epochs.
 const COMMAND: &str = r#"head -c 1000000 /dev/zero > "$WALLABY_FOLDER/weights"
@@ -100,10 +100,10 @@ fn new_executor() -> TrialExecutor {
 fn run(
     executor: &TrialExecutor,
     store: &Arc<CountingStore>,
-    (epoch, step): (u32, Step),
+    (epoch, step): (u32, UnitStep),
     input: Option<Digest>,
-) -> Result<Output, Failure> {
-    let attempt = Try {
+) -> Result<UnitOutput, Failure> {
+    let attempt = UnitAttempt {
         slot: SlotId { node: NodeId(1), index: 0 },
         unit: Unit { trial: TrialId(0), epoch: Epoch(epoch), step },
         fence: Fence { term: Term(1), attempt: 0 },
@@ -126,7 +126,7 @@ fn run(
 /// Trains both epochs, and returns the last checkpoint.
 fn train(executor: &TrialExecutor, store: &Arc<CountingStore>) -> Digest {
     let first = run(executor, store, (1, TRAIN), None).unwrap().state;
-    let validated = run(executor, store, (1, Step::Validate), Some(first)).unwrap();
+    let validated = run(executor, store, (1, UnitStep::Validate), Some(first)).unwrap();
     assert_eq!(validated.metrics["loss"], 0.75);
     let last = run(executor, store, (2, TRAIN), Some(first)).unwrap();
     assert!(last.bytes > 1_000_000 && last.metrics.is_empty());
@@ -138,7 +138,7 @@ fn a_running_trial_reads_none_of_its_checkpoints() {
     let store = Arc::default();
     let executor = new_executor();
     let state = train(&executor, &store);
-    let output = run(&executor, &store, (2, Step::Validate), Some(state)).unwrap();
+    let output = run(&executor, &store, (2, UnitStep::Validate), Some(state)).unwrap();
     assert_eq!((output.state, output.metrics["loss"]), (state, 0.25));
     assert_eq!(store.reads(), (0, 0));
 }
@@ -148,8 +148,8 @@ fn another_node_gives_the_same_output_without_loading_the_checkpoint() {
     let store = Arc::default();
     let executor = new_executor();
     let state = train(&executor, &store);
-    let here = run(&executor, &store, (2, Step::Validate), Some(state));
-    assert_eq!(run(&new_executor(), &store, (2, Step::Validate), Some(state)), here);
+    let here = run(&executor, &store, (2, UnitStep::Validate), Some(state));
+    assert_eq!(run(&new_executor(), &store, (2, UnitStep::Validate), Some(state)), here);
     assert_eq!(store.reads(), (0, 1));
 }
 
@@ -164,8 +164,8 @@ fn a_corrupt_header_never_gives_a_wrong_metric() {
         let at = bytes.windows(4).position(|window| window == b"0.25").unwrap();
         bytes[at + 2] = b'1';
     }
-    let cached = run(&executor, &store, (2, Step::Validate), Some(state)).unwrap();
+    let cached = run(&executor, &store, (2, UnitStep::Validate), Some(state)).unwrap();
     assert_eq!(cached.metrics["loss"], 0.25);
-    let restarted = run(&new_executor(), &store, (2, Step::Validate), Some(state));
+    let restarted = run(&new_executor(), &store, (2, UnitStep::Validate), Some(state));
     assert_eq!(restarted, Err(Failure::StateUnusable { state, detail: "corrupt".to_owned() }));
 }

@@ -1,13 +1,13 @@
 //! Runs the units of a class or worker, which trains on the study's partitions.
 
-use super::streamed::Streamed;
+use super::streamed::CheckpointStream;
 use super::with_job;
 use crate::worker::{Rows, WorkerUnit, Workers};
 use crate::{Error, Hosting, Job};
 use std::sync::Arc;
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::seed::Seed;
-use wallaby_core::unit::{Failure, Metrics, Output, Step};
+use wallaby_core::unit::{Failure, Metrics, UnitOutput, UnitStep};
 use wallaby_core::value::Config;
 use wallaby_core::workload::ProgramKind;
 use wallaby_executor::{Executor, Progress, Store, TrainedModel, UnitContext};
@@ -18,7 +18,7 @@ pub trait Dataset: Send + Sync {
     ///
     /// # Errors
     /// No intact copy was found.
-    fn open(&self, step: Step, progress: &Progress) -> Result<Box<dyn UnitData + '_>, Failure>;
+    fn open(&self, step: UnitStep, progress: &Progress) -> Result<Box<dyn UnitData + '_>, Failure>;
 }
 
 /// The verified data of one unit.
@@ -54,7 +54,7 @@ pub struct WorkerExecutor {
 struct Call<'a> {
     config: &'a Config,
     hosting: Hosting,
-    checkpoints: &'a Arc<Streamed>,
+    checkpoints: &'a Arc<CheckpointStream>,
     unit_seed: Seed,
     data: &'a dyn UnitData,
     progress: &'a Progress,
@@ -112,7 +112,7 @@ impl WorkerExecutor {
         let call = Call {
             config: model.config,
             hosting: Hosting { trial: model.trial.0, ..self.hosting.clone() },
-            checkpoints: &Streamed::new(store, Some(model.state), false),
+            checkpoints: &CheckpointStream::new(store, Some(model.state), false),
             unit_seed: model.unit_seed(self.seed),
             data,
             progress: &Progress::default(),
@@ -139,12 +139,12 @@ impl WorkerExecutor {
 }
 
 impl Executor for WorkerExecutor {
-    fn run(&self, context: &UnitContext<'_>) -> Result<Output, Failure> {
+    fn run(&self, context: &UnitContext<'_>) -> Result<UnitOutput, Failure> {
         let start = context.start;
         let step = start.attempt.unit.step;
         let hosting = self.hosting.enter_slot(context);
         let checkpoints =
-            Streamed::new(context.checkpoints, start.attempt.input, start.closes_epoch);
+            CheckpointStream::new(context.checkpoints, start.attempt.input, start.closes_epoch);
         let data = self.dataset.open(step, context.progress)?;
         let call = Call {
             config: &start.config,
@@ -155,18 +155,18 @@ impl Executor for WorkerExecutor {
             progress: context.progress,
         };
         let mut output = match step {
-            Step::Train(_) => {
+            UnitStep::Train(_) => {
                 let (metrics, _) = self.call(call, Workers::train)?;
                 let (state, bytes) = checkpoints.kept().expect("a trained checkpoint is streamed");
-                Output { state, bytes, metrics, millis: 0, program: None }
+                UnitOutput { state, bytes, metrics, millis: 0, program: None }
             }
-            Step::Validate => {
+            UnitStep::Validate => {
                 let (state, bytes) = context.validated_checkpoint()?;
                 let metrics = self.call(call, Workers::validate)?;
                 let warnings = checkpoints.take_warnings();
                 let program = (!warnings.is_empty())
                     .then(|| Box::new(ProgramOutput { warnings, ..ProgramOutput::default() }));
-                Output { state, bytes, metrics, millis: 0, program }
+                UnitOutput { state, bytes, metrics, millis: 0, program }
             }
         };
         data.restore_metrics(&mut output.metrics);

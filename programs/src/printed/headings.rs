@@ -1,6 +1,6 @@
 //! Context that earlier lines, such as headings, give to the following ones.
 
-use super::line::{Line, split_of, words};
+use super::line::{ParsedLine, split_of, words};
 
 #[derive(Debug, Default)]
 pub(super) struct Headings {
@@ -14,7 +14,7 @@ pub(super) struct Headings {
 
 impl Headings {
     /// Adds the context to a line. Returns whether the line repeats an earlier epoch.
-    pub(super) fn apply(&mut self, line: &mut Line<'_>) -> bool {
+    pub(super) fn apply(&mut self, line: &mut ParsedLine<'_>) -> bool {
         let text = line.text;
         if text.starts_with("Epoch ") && words(text).count() == 3 {
             self.keras = line.epoch.map(|epoch| (epoch, false));

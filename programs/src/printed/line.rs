@@ -48,7 +48,7 @@ pub(super) struct Pair<'a> {
 }
 
 #[derive(Debug)]
-pub(super) struct Line<'a> {
+pub(super) struct ParsedLine<'a> {
     pub(super) text: &'a str,
     pub(super) pairs: Vec<Pair<'a>>,
     pub(super) epoch: Option<f64>,
@@ -59,12 +59,12 @@ pub(super) struct Line<'a> {
     pub(super) is_bar: bool,
 }
 
-fn is_name_part(letter: char) -> bool {
-    letter.is_alphanumeric() || "_-./@".contains(letter)
+fn is_name_part(character: char) -> bool {
+    character.is_alphanumeric() || "_-./@".contains(character)
 }
 
 pub(super) fn words(text: &str) -> impl DoubleEndedIterator<Item = &str> {
-    text.split(|it: char| !it.is_alphanumeric()).filter(|word| !word.is_empty())
+    text.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty())
 }
 
 /// `train`, `val` or `test`, for any of their usual spellings.
@@ -77,7 +77,7 @@ pub(super) fn split_of(word: &str) -> Option<&'static str> {
     }
 }
 
-impl<'a> Line<'a> {
+impl<'a> ParsedLine<'a> {
     pub(super) fn parse(text: &'a str) -> Self {
         let is_bar = text.contains("%|")
             || text.contains("it/s") && text.contains(['━', '|']) && text.contains(":0")
@@ -90,8 +90,11 @@ impl<'a> Line<'a> {
         let mut stated_split = None;
         let mut has_step = false;
         while let Some(start) = rest.find(is_name_part) {
-            let (key, after) = rest[start..]
-                .split_at(rest[start..].find(|it| !is_name_part(it)).unwrap_or(rest.len() - start));
+            let (key, after) = rest[start..].split_at(
+                rest[start..]
+                    .find(|character| !is_name_part(character))
+                    .unwrap_or(rest.len() - start),
+            );
             rest = after;
             if key.len() > NAME_BYTES_MAX {
                 continue;
@@ -107,7 +110,7 @@ impl<'a> Line<'a> {
                 "step" | "iter" | "iteration" | "it" => has_step |= counter.is_some(),
                 "batches" => has_step = true,
                 "split" | "phase" | "stage" | "mode" => {
-                    stated_split = words(next).next().filter(|it| split_of(it).is_some())
+                    stated_split = words(next).next().filter(|word| split_of(word).is_some())
                 }
                 _ => {}
             }
@@ -133,7 +136,8 @@ impl<'a> Line<'a> {
             pair.split = pair.split.or(stated_split);
         }
         // `[2,  4000] loss: 1.2`
-        let counters = text.strip_prefix('[').and_then(|it| it.split_once(']')?.0.split_once(','));
+        let counters =
+            text.strip_prefix('[').and_then(|fragment| fragment.split_once(']')?.0.split_once(','));
         if let Some((epoch, _)) = counters.filter(|(_, batch)| batch.trim().parse::<u32>().is_ok())
         {
             (line.epoch, has_step) = (
@@ -144,7 +148,7 @@ impl<'a> Line<'a> {
         line.is_batch |= has_step && line.epoch.is_some();
         line.position = text.match_indices('[').find_map(|(at, _)| {
             let (done, total, rest) = fraction(&text[at + 1..])?;
-            let label = words(&text[..at]).rfind(|it| it.starts_with(char::is_alphabetic))?;
+            let label = words(&text[..at]).rfind(|word| word.starts_with(char::is_alphabetic))?;
             let trails = rest == "]" && line.pairs.iter().any(|pair| pair.key.ends_with(label));
             let is_batch = line.is_batch && line.epoch != Some(done)
                 || split_of(label).is_some()
@@ -172,8 +176,12 @@ fn fraction(text: &str) -> Option<(f64, f64, &str)> {
 /// The split in `0.7 (validation)` and `0.7 on the test set`, from the text after the number.
 fn split_after(text: &str) -> Option<&str> {
     let text = text.trim_start();
-    let enclosed = text.strip_prefix('(').and_then(|it| it.split_once(')')).map(|(it, _)| it);
-    let named = text.strip_prefix("on ").and_then(|it| words(it).find(|word| *word != "the"));
+    let enclosed = text
+        .strip_prefix('(')
+        .and_then(|fragment| fragment.split_once(')'))
+        .map(|(fragment, _)| fragment);
+    let named =
+        text.strip_prefix("on ").and_then(|fragment| words(fragment).find(|word| *word != "the"));
     enclosed.or(named).filter(|word| split_of(word).is_some())
 }
 
@@ -181,12 +189,12 @@ fn split_after(text: &str) -> Option<&str> {
 pub(super) fn split_after_bar(text: &str) -> Option<(&str, &str)> {
     let start = text.find("%|").or_else(|| text.find("it ["))?;
     let mut depth = 0;
-    let end = text[start..].find(|letter| {
-        depth += i32::from(letter == '[') - i32::from(letter == ']');
-        letter == ']' && depth == 0
+    let end = text[start..].find(|character| {
+        depth += i32::from(character == '[') - i32::from(character == ']');
+        character == ']' && depth == 0
     })?;
     let (bar, rest) = text.split_at(start + end + 1);
-    let has_rate = ["/s", "s/"].iter().any(|it| bar[start..].contains(it));
+    let has_rate = ["/s", "s/"].iter().any(|unit| bar[start..].contains(unit));
     (has_rate && !rest.trim().is_empty() && !rest.starts_with(',')).then_some((bar, rest))
 }
 
@@ -204,10 +212,12 @@ fn is_status(before: &str, after: &str) -> bool {
 
 /// What follows the epoch in `Epoch: 1 [640/60000]` and `Epoch: [1][ 10/500]`.
 fn is_batch_bracket(text: &str) -> bool {
-    let text = text.trim_start_matches(|it: char| it.is_ascii_digit() || "/] ".contains(it));
+    let text = text.trim_start_matches(|character: char| {
+        character.is_ascii_digit() || "/] ".contains(character)
+    });
     text.strip_prefix('[')
-        .and_then(|it| number::float(it.trim_start()))
-        .is_some_and(|(_, it)| it.starts_with('/'))
+        .and_then(|fragment| number::float(fragment.trim_start()))
+        .is_some_and(|(_, fragment)| fragment.starts_with('/'))
 }
 
 fn pair_at<'a>(text: &'a str, key: &'a str, after: &'a str) -> Option<(Pair<'a>, &'a str)> {
@@ -224,9 +234,11 @@ fn pair_at<'a>(text: &'a str, key: &'a str, after: &'a str) -> Option<(Pair<'a>,
     let start = separated.or(spaced)?.trim_start();
     // In `0.5 -> 0.4` the new value counts.
     let arrow = start[number::read(start)?.1..].trim_start();
-    let newer =
-        ["-->", "->", "→"].iter().find_map(|it| arrow.strip_prefix(it)).map(str::trim_start);
-    let start = newer.filter(|it| number::read(it).is_some()).unwrap_or(start);
+    let newer = ["-->", "->", "→"]
+        .iter()
+        .find_map(|symbol| arrow.strip_prefix(symbol))
+        .map(str::trim_start);
+    let start = newer.filter(|fragment| number::read(fragment).is_some()).unwrap_or(start);
     let (value, length) = number::read(start)?;
     // In `top 1: 0.5` the 1 is part of the name.
     let rest = if separated.is_none() && start[length..].starts_with(':') {
@@ -236,9 +248,11 @@ fn pair_at<'a>(text: &'a str, key: &'a str, after: &'a str) -> Option<(Pair<'a>,
     };
     let is_explicit = separated.is_some() || rest.is_empty() && text.starts_with(key);
     let before = &text[..text.len() - closed.len()];
-    let enclosed =
-        rest.trim_start().strip_prefix('(').and_then(|it| number::float(it.trim_start()));
-    let average = enclosed.filter(|(_, after)| after.starts_with(')')).map(|(it, _)| it);
+    let enclosed = rest
+        .trim_start()
+        .strip_prefix('(')
+        .and_then(|fragment| number::float(fragment.trim_start()));
+    let average = enclosed.filter(|(_, after)| after.starts_with(')')).map(|(average, _)| average);
     (is_explicit || value.is_ok())
         .then_some((Pair { before, key, value, average, is_explicit, split: None }, rest))
 }
@@ -251,7 +265,7 @@ impl Pair<'_> {
         let mut found = Vec::new();
         while let Some(rest) = front.strip_suffix(' ').filter(|_| found.len() < 4) {
             let rest = rest.trim_end();
-            front = rest.trim_end_matches(|it| is_name_part(it) || it == '\'');
+            front = rest.trim_end_matches(|character| is_name_part(character) || character == '\'');
             let word = rest[front.len()..].trim_matches('\'');
             // `top 5 accuracy` and `class 1 accuracy` are metrics of their own.
             let is_index = words(front).next_back().is_some_and(|noun| {
@@ -276,7 +290,7 @@ impl Pair<'_> {
             .iter()
             .flat_map(|part| words(part))
             .chain(words(self.key))
-            .any(|it| split_of(it).is_some());
+            .any(|word| split_of(word).is_some());
         parts.extend(self.split.filter(|_| !has_split).map(str::to_lowercase));
         parts.iter().rev().map(String::as_str).chain([self.key]).collect::<Vec<_>>().join(" ")
     }
@@ -301,14 +315,14 @@ impl Pair<'_> {
         };
         let mut label = self.qualifiers(tail.len());
         if !words(tail).any(|word| split_of(word).is_some()) {
-            label.extend(self.split.map(str::to_lowercase).filter(|it| !label.contains(it)));
+            label.extend(self.split.map(str::to_lowercase).filter(|word| !label.contains(word)));
         }
         for word in front
             .split_whitespace()
             .map(str::to_lowercase)
-            .filter(|it| !NEUTRAL.contains(&it.as_str()))
+            .filter(|word| !NEUTRAL.contains(&word.as_str()))
         {
-            label.remove(label.iter().position(|it| *it == word)?);
+            label.remove(label.iter().position(|qualifier| *qualifier == word)?);
         }
         let spelled = self.before.to_lowercase();
         front
@@ -320,7 +334,8 @@ impl Pair<'_> {
 
 /// The cells of a table row.
 pub(super) fn cells(text: &str) -> Vec<&str> {
-    let separator = ["│", "┃", "|", "\t", ",", "  "].into_iter().find(|it| text.contains(it));
+    let separator =
+        ["│", "┃", "|", "\t", ",", "  "].into_iter().find(|separator| text.contains(separator));
     text.split(separator.unwrap_or(" ")).map(str::trim).filter(|cell| !cell.is_empty()).collect()
 }
 
@@ -329,7 +344,8 @@ pub(crate) fn without_escapes(line: &str) -> String {
     let mut parts = line.split("\x1b[");
     let first = parts.next().unwrap_or_default();
     let rest = parts.map(|part| {
-        part.find(|it: char| it.is_ascii_alphabetic()).map_or("", |end| &part[end + 1..])
+        part.find(|character: char| character.is_ascii_alphabetic())
+            .map_or("", |end| &part[end + 1..])
     });
     std::iter::once(first).chain(rest).collect::<String>().replace('\x08', "")
 }

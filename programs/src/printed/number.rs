@@ -6,13 +6,13 @@ pub(super) fn read(text: &str) -> Option<(Result<f64, String>, usize)> {
     let token = unwrapped(text)?;
     let (mut value, mut rest) = float(token)?;
     let is_integer = |rest: &str| {
-        token[..token.len() - rest.len()].bytes().all(|it| it == b'-' || it.is_ascii_digit())
+        token[..token.len() - rest.len()].bytes().all(|byte| byte == b'-' || byte.is_ascii_digit())
     };
     if is_integer(rest) {
         if let Some(grouped) = with_thousands(token) {
             (value, rest) = grouped;
         } else if let Some((total, after)) =
-            rest.trim_start().strip_prefix('/').and_then(|it| float(it.trim_start()))
+            rest.trim_start().strip_prefix('/').and_then(|fragment| float(fragment.trim_start()))
             && total.fract() == 0.0
             && total > 0.0
             && value <= total
@@ -24,15 +24,17 @@ pub(super) fn read(text: &str) -> Option<(Result<f64, String>, usize)> {
     // A standard deviation, as in `0.75+0.01` or `75 ± 1%`.
     let deviation = ["+/-", "+-", "±"]
         .iter()
-        .find_map(|it| float(rest.trim_start().strip_prefix(it)?.trim_start()))
+        .find_map(|symbol| float(rest.trim_start().strip_prefix(symbol)?.trim_start()))
         .or_else(|| float(rest.strip_prefix('+')?));
     if let Some((_, after)) = deviation {
         end = after;
     }
-    let splits_digits =
-        end.strip_prefix([' ', '\u{a0}', '\u{202f}', '\'']).is_some_and(|it| digits(it) == 3);
+    let splits_digits = end
+        .strip_prefix([' ', '\u{a0}', '\u{202f}', '\''])
+        .is_some_and(|fragment| digits(fragment) == 3);
     // `train/val loss: 0.1 / 0.9`
-    let has_second = end.strip_prefix(" /").is_some_and(|it| float(it.trim_start()).is_some());
+    let has_second =
+        end.strip_prefix(" /").is_some_and(|fragment| float(fragment.trim_start()).is_some());
     let is_whole = if let Some(after) = end.strip_prefix('%').or(end.strip_prefix(" %")) {
         // Through text, so that 93.3% is exactly 0.933.
         (value, end) = (format!("{value}e-2").parse().unwrap_or(value), after);
@@ -54,10 +56,12 @@ pub(super) fn read(text: &str) -> Option<(Result<f64, String>, usize)> {
 /// Skips quotes, and wrappers such as `np.float64(` or `tensor([`. A list of several is no number.
 fn unwrapped(text: &str) -> Option<&str> {
     let mut text = text.trim_start_matches(['"', '\'']);
-    let name = text.find(|it: char| !it.is_ascii_alphanumeric() && it != '.').unwrap_or(0);
+    let name = text
+        .find(|character: char| !character.is_ascii_alphanumeric() && character != '.')
+        .unwrap_or(0);
     let is_wrapper = || {
         let name = text[..name].to_ascii_lowercase();
-        ["tensor", "array", "np.", "numpy.", "float"].iter().any(|it| name.contains(it))
+        ["tensor", "array", "np.", "numpy.", "float"].iter().any(|wrapper| name.contains(wrapper))
     };
     if text[name..].starts_with('(') && is_wrapper() {
         text = &text[name + 1..];
@@ -85,7 +89,7 @@ pub(super) fn float(text: &str) -> Option<(f64, &str)> {
     }
     if end == 0 {
         // `nan`, `inf` or `Infinity`.
-        end = text.bytes().take_while(|it| it.is_ascii_alphanumeric() || *it == b'_').count();
+        end = text.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || *byte == b'_').count();
     } else if let Some(exponent) = text[end..].strip_prefix(['e', 'E']) {
         let unsigned = exponent.strip_prefix(['-', '+']).unwrap_or(exponent);
         if digits(unsigned) > 0 {
@@ -100,10 +104,10 @@ fn with_thousands(text: &str) -> Option<(f64, &str)> {
     let mut rest = text.strip_prefix('-').unwrap_or(text);
     rest = rest.get(digits(rest)..).filter(|_| digits(rest) <= 3 && !rest.starts_with('0'))?;
     let mut separators = 0;
-    while let Some(group) = rest.strip_prefix(',').filter(|it| digits(it) == 3) {
+    while let Some(group) = rest.strip_prefix(',').filter(|fragment| digits(fragment) == 3) {
         (rest, separators) = (&group[3..], separators + 1);
     }
-    if let Some(decimals) = rest.strip_prefix('.').filter(|it| digits(it) > 0) {
+    if let Some(decimals) = rest.strip_prefix('.').filter(|fragment| digits(fragment) > 0) {
         (rest, separators) = (&decimals[digits(decimals)..], separators + 1);
     }
     let value = text[..text.len() - rest.len()].replace(',', "").parse().ok()?;
@@ -111,12 +115,14 @@ fn with_thousands(text: &str) -> Option<(f64, &str)> {
 }
 
 fn ends_cleanly(rest: &str) -> bool {
-    let mut letters = rest.chars();
-    match letters.next() {
+    let mut characters = rest.chars();
+    match characters.next() {
         None => true,
         // `Total params: 101 K`
         _ if ["k", "K", "M", "B"].contains(&rest.trim()) => false,
-        Some(',' | '.' | ':' | '-') => !letters.next().is_some_and(|it| it.is_ascii_digit()),
+        Some(',' | '.' | ':' | '-') => {
+            !characters.next().is_some_and(|character| character.is_ascii_digit())
+        }
         Some(next) => next.is_whitespace() || ";|│┃()[]}>\"'!*，".contains(next),
     }
 }

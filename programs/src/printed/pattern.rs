@@ -38,12 +38,12 @@ impl Pattern {
             .is_some_and(|(_, rest)| rest.len() < back.trim_start_matches('.').len())
             || group.end() == all.end()
                 && !text.contains('.')
-                && back.strip_prefix(',').is_some_and(|it| number::digits(it) > 0);
-        let is_signed = front
-            .strip_suffix(['-', '−'])
-            .is_some_and(|it| it.is_empty() || it.ends_with([' ', ':', '=', 'e', 'E']));
-        let starts_late =
-            is_signed || front.trim_end_matches('.').ends_with(|it: char| it.is_ascii_digit());
+                && back.strip_prefix(',').is_some_and(|fragment| number::digits(fragment) > 0);
+        let is_signed = front.strip_suffix(['-', '−']).is_some_and(|fragment| {
+            fragment.is_empty() || fragment.ends_with([' ', ':', '=', 'e', 'E'])
+        });
+        let starts_late = is_signed
+            || front.trim_end_matches('.').ends_with(|character: char| character.is_ascii_digit());
         let token = || {
             [front.rsplit(' ').next(), Some(text), back.split(' ').next()]
                 .into_iter()

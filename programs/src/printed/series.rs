@@ -6,7 +6,7 @@ use super::line::{split_of, words};
 /// How far a value can be trusted to be an epoch's result, in ascending order; only the best kind
 /// seen so far counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum SourceKind {
     /// `best loss: 0.2` repeats an earlier epoch.
     Best,
     Bar,
@@ -15,9 +15,9 @@ pub(super) enum Kind {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Reading {
+pub(super) struct PrintedValue {
     pub(super) value: f64,
-    pub(super) kind: Kind,
+    pub(super) kind: SourceKind,
     /// Words that qualify the name, such as `train`.
     pub(super) label: Vec<String>,
     pub(super) epoch: Option<f64>,
@@ -33,29 +33,30 @@ pub(super) struct Reading {
 
 pub(super) enum Verdict {
     /// This reading is a result; for bars and batches it is the last of the epoch before.
-    Counts(Reading),
+    Counts(PrintedValue),
     Deferred,
     Ignored(&'static str),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Series {
-    last: Option<Reading>,
+    last: Option<PrintedValue>,
     values: Vec<f64>,
     /// The newest reading that counts only if no better one follows in its epoch.
-    deferred: Option<Reading>,
+    deferred: Option<PrintedValue>,
     /// The error if per-batch lines are ever needed: they are of several splits.
     conflict: Option<String>,
 }
 
-impl Reading {
+impl PrintedValue {
     fn split(&self) -> Option<&'static str> {
-        self.label.iter().flat_map(|it| words(it)).find_map(split_of)
+        self.label.iter().flat_map(|qualifier| words(qualifier)).find_map(split_of)
     }
 
-    fn is_like(&self, other: &Self) -> bool {
-        let plain = |it: &Self| {
-            it.label
+    fn has_same_label(&self, other: &Self) -> bool {
+        let plain = |reading: &Self| {
+            reading
+                .label
                 .iter()
                 .map(|word| split_of(word).unwrap_or(word).to_owned())
                 .collect::<Vec<_>>()
@@ -72,16 +73,16 @@ impl Series {
     pub(super) fn add(
         &mut self,
         metric: &str,
-        new: Reading,
+        new: PrintedValue,
         options: &Options,
     ) -> Result<Verdict, String> {
         if self.last.iter().chain(&self.deferred).any(|old| old.kind > new.kind) {
             return Ok(Verdict::Ignored(match new.kind {
-                Kind::Best => "repeats the best value",
+                SourceKind::Best => "repeats the best value",
                 _ => "per-batch value or progress bar",
             }));
         }
-        if new.kind != Kind::Plain {
+        if new.kind != SourceKind::Plain {
             return self.defer(metric, new, options);
         }
         if let Some(last) = &self.last
@@ -93,22 +94,27 @@ impl Series {
         Ok(self.count(new))
     }
 
-    fn count(&mut self, reading: Reading) -> Verdict {
+    fn count(&mut self, reading: PrintedValue) -> Verdict {
         self.values.push(reading.value);
         Verdict::Counts(self.last.insert(reading).clone())
     }
 
-    fn defer(&mut self, metric: &str, new: Reading, options: &Options) -> Result<Verdict, String> {
+    fn defer(
+        &mut self,
+        metric: &str,
+        new: PrintedValue,
+        options: &Options,
+    ) -> Result<Verdict, String> {
         let Some(old) = self.deferred.replace(new.clone()).filter(|old| old.kind == new.kind)
         else {
             return Ok(Verdict::Deferred);
         };
-        if new.kind == Kind::Batch && old.split() != new.split() {
+        if new.kind == SourceKind::Batch && old.split() != new.split() {
             self.conflict.get_or_insert_with(|| ambiguous(metric, &old, &new));
         }
         let has_wrapped = new.batch.is_some() && new.batch <= old.batch;
         let is_later = if old.epoch.is_some() { new.epoch > old.epoch } else { has_wrapped };
-        let ends_epoch = is_later && new.kind != Kind::Best && self.conflict.is_none();
+        let ends_epoch = is_later && new.kind != SourceKind::Best && self.conflict.is_none();
         match ends_epoch && !options.single_epoch {
             true if options.resumes => Err(format!(
                 "{metric:?} appears only in progress bars or per-batch lines, such as {:?}, so checkpoints \
@@ -123,8 +129,8 @@ impl Series {
     fn reason_to_ignore(
         &self,
         metric: &str,
-        last: &Reading,
-        new: &Reading,
+        last: &PrintedValue,
+        new: &PrintedValue,
         options: &Options,
     ) -> Result<Option<&'static str>, String> {
         let is_echo = || self.values.iter().any(|old| is_rounding(*old, new.value));
@@ -132,11 +138,11 @@ impl Series {
         if !is_other_split
             && last.is_explicit
             && !new.is_explicit
-            && (is_echo() || !last.is_like(new))
+            && (is_echo() || !last.has_same_label(new))
         {
             return Ok(Some("mentioned in a sentence"));
         }
-        if !last.is_like(new) {
+        if !last.has_same_label(new) {
             return if !is_other_split && is_echo() {
                 Ok(Some("repeats an earlier value"))
             } else {
@@ -148,7 +154,7 @@ impl Series {
         }
         match (last.epoch, new.epoch) {
             (Some(_), None) => Ok(Some("has no epoch number, unlike the lines before")),
-            _ if last.kind != Kind::Plain => Err(ambiguous(metric, last, new)),
+            _ if last.kind != SourceKind::Plain => Err(ambiguous(metric, last, new)),
             (Some(old), Some(epoch)) if old == epoch && is_echo() => {
                 Ok(Some("repeats an earlier value"))
             }
@@ -163,7 +169,7 @@ impl Series {
     }
 
     /// At the exit, what is still deferred counts.
-    pub(super) fn finish(&self) -> Option<Result<Reading, String>> {
+    pub(super) fn finish(&self) -> Option<Result<PrintedValue, String>> {
         self.deferred.clone().map(|reading| self.conflict.clone().map_or(Ok(reading), Err))
     }
 }
@@ -176,9 +182,9 @@ fn is_rounding(a: f64, b: f64) -> bool {
     a == b || (a - b).abs() < 1e-3 && (rounds_to(a, b) || rounds_to(b, a))
 }
 
-pub(super) fn ambiguous(metric: &str, first: &Reading, second: &Reading) -> String {
+pub(super) fn ambiguous(metric: &str, first: &PrintedValue, second: &PrintedValue) -> String {
     let names = [first, second]
-        .map(|it| &it.name)
+        .map(|reading| &reading.name)
         .into_iter()
         .filter(|name| first.name != second.name && *name != metric);
     let choices: String = names.map(|name| format!("metric = {name:?}, or ")).collect();

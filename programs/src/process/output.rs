@@ -25,7 +25,7 @@ struct Stream {
 }
 
 #[derive(Debug)]
-pub(crate) struct Output {
+pub(crate) struct ProcessOutput {
     streams: [Stream; 2],
     log: Option<File>,
     tail: VecDeque<String>,
@@ -33,7 +33,7 @@ pub(crate) struct Output {
     pub(crate) lines: Vec<String>,
 }
 
-impl Output {
+impl ProcessOutput {
     pub(super) fn new() -> io::Result<(Self, [PipeWriter; 2])> {
         let (out, out_writer) = io::pipe()?;
         let (err, err_writer) = io::pipe()?;
@@ -145,11 +145,12 @@ impl Output {
             let (path, rest) = line.strip_prefix("File \"")?.split_once("\", line ")?;
             let is_library = ["-packages", "/lib/python", "/module/wallaby/", "<"]
                 .iter()
-                .any(|it| path.contains(it));
+                .any(|fragment| path.contains(fragment));
             // The folder of an unpacked project differs from node to node.
-            let unpacked =
-                path.split_once(crate::project::PREFIX).and_then(|(_, it)| it.split_once('/'));
-            let path = unpacked.map_or(path, |(_, it)| it);
+            let unpacked = path
+                .split_once(crate::project::PREFIX)
+                .and_then(|(_, fragment)| fragment.split_once('/'));
+            let path = unpacked.map_or(path, |(_, fragment)| fragment);
             let number = rest.split(',').next()?;
             (!is_library).then(|| format!(" ({path}, line {number})"))
         });

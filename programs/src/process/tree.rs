@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// Process ids cannot wrap around within this time.
-const YOUNG: Duration = Duration::from_millis(100);
+const PID_WRAP_TIME_MIN: Duration = Duration::from_millis(100);
 
 /// A process group, its descendants, and whatever has inherited its [`MARK`] or its output.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(super) struct Tree {
     mark: Vec<u8>,
     pipes: Vec<PathBuf>,
     /// The root's start time. Older processes cannot be members.
-    born: u64,
+    start_time: u64,
     created: Instant,
     /// Ids with start times, so that members are still found once they are orphans.
     known: BTreeSet<(u32, u64)>,
@@ -28,7 +28,7 @@ pub(super) struct Stat {
     id: u32,
     parent: u32,
     group: u32,
-    born: u64,
+    start_time: u64,
     pub(super) cpu_ticks: u64,
 }
 
@@ -45,7 +45,7 @@ fn stat(id: u32) -> Option<Stat> {
         id,
         parent,
         group,
-        born: number(19)?,
+        start_time: number(19)?,
         cpu_ticks: number(11)? + number(12)?,
     })
 }
@@ -57,36 +57,37 @@ fn pid(id: u32) -> Option<Pid> {
 impl Tree {
     pub(super) fn new(root: u32, folder: &Path, pipes: Vec<PathBuf>) -> Self {
         let mark = format!("{MARK}={}", folder.display()).into_bytes();
-        let born = stat(root).map_or(0, |it| it.born);
-        Self { root, mark, pipes, born, created: Instant::now(), known: BTreeSet::new() }
+        let start_time = stat(root).map_or(0, |process| process.start_time);
+        Self { root, mark, pipes, start_time, created: Instant::now(), known: BTreeSet::new() }
     }
 
     /// No member has a lower id. It spares a short trial from reading the status of every process.
     fn lowest_id(&self) -> u32 {
         let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-        let newest = load.split_whitespace().nth(4).and_then(|it| it.parse::<u32>().ok());
-        let has_not_wrapped = self.created.elapsed() < YOUNG && newest >= Some(self.root);
+        let newest = load.split_whitespace().nth(4).and_then(|field| field.parse::<u32>().ok());
+        let has_not_wrapped =
+            self.created.elapsed() < PID_WRAP_TIME_MIN && newest >= Some(self.root);
         if has_not_wrapped { self.root } else { 0 }
     }
 
     pub(super) fn members(&mut self) -> Vec<Stat> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let ids: Vec<u32> =
-            entries.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect();
+            entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
         let lowest = self.lowest_id();
         let all = ids.into_iter().filter(|id| *id >= lowest).filter_map(stat);
         let (mut members, mut others): (Vec<_>, Vec<_>) =
-            all.filter(|it| it.born >= self.born).partition(|it| {
-                it.group == self.root
-                    || self.known.contains(&(it.id, it.born))
-                    || self.is_marked(it.id)
+            all.filter(|process| process.start_time >= self.start_time).partition(|process| {
+                process.group == self.root
+                    || self.known.contains(&(process.id, process.start_time))
+                    || self.is_marked(process.id)
             });
         let mut next = 0;
-        while let Some(parent) = members.get(next).map(|it| it.id) {
-            members.extend(others.extract_if(.., |it| it.parent == parent));
+        while let Some(parent) = members.get(next).map(|process| process.id) {
+            members.extend(others.extract_if(.., |process| process.parent == parent));
             next += 1;
         }
-        self.known = members.iter().map(|it| (it.id, it.born)).collect();
+        self.known = members.iter().map(|process| (process.id, process.start_time)).collect();
         members
     }
 
@@ -95,19 +96,20 @@ impl Tree {
         variables.split(|byte| *byte == 0).any(|variable| variable == self.mark)
             || [1, 2]
                 .iter()
-                .flat_map(|it| fs::read_link(format!("/proc/{id}/fd/{it}")))
-                .any(|it| self.pipes.contains(&it))
+                .flat_map(|descriptor| fs::read_link(format!("/proc/{id}/fd/{descriptor}")))
+                .any(|target| self.pipes.contains(&target))
     }
 
     /// The files that members have open for writing.
     pub(super) fn written_files(&mut self) -> impl Iterator<Item = PathBuf> {
-        let tables =
-            self.members().into_iter().flat_map(|it| fs::read_dir(format!("/proc/{}/fd", it.id)));
+        let tables = self
+            .members()
+            .into_iter()
+            .flat_map(|process| fs::read_dir(format!("/proc/{}/fd", process.id)));
         // The link's own permissions show how the file was opened.
-        let links = tables
-            .flatten()
-            .flatten()
-            .filter(|it| it.metadata().is_ok_and(|it| !it.permissions().readonly()));
+        let links = tables.flatten().flatten().filter(|link| {
+            link.metadata().is_ok_and(|metadata| !metadata.permissions().readonly())
+        });
         links.flat_map(|link| fs::read_link(link.path()))
     }
 
@@ -120,7 +122,11 @@ impl Tree {
     pub(super) fn signal_all(&mut self, signal: Signal) -> bool {
         let members = self.members();
         self.signal_group(signal);
-        for stray in members.iter().filter(|it| it.group != self.root).filter_map(|it| pid(it.id)) {
+        for stray in members
+            .iter()
+            .filter(|process| process.group != self.root)
+            .filter_map(|process| pid(process.id))
+        {
             let _ = kill_process(stray, signal);
         }
         !members.is_empty()

@@ -1,8 +1,8 @@
 //! A project as one tar file. Equal files give equal bytes.
 
 use super::Rules;
-use super::rules::{extension, foreign, is_config, is_source, matches};
-use crate::{is_inside, place};
+use super::rules::{extension, is_config, is_source, matches, non_project_reason};
+use crate::{is_inside, workspace};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
 use std::io::{self, Read};
@@ -31,7 +31,7 @@ pub struct Selection {
     pub skipped: BTreeMap<String, &'static str>,
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> String {
+fn error_at(path: &Path) -> impl Fn(io::Error) -> String {
     move |error| format!("{}: {error}", path.display())
 }
 
@@ -41,13 +41,21 @@ impl Selection {
         let elsewhere: BTreeSet<_> =
             elsewhere.iter().filter_map(|path| path.canonicalize().ok()).collect();
         let mut selection = Self::default();
-        selection.walk(&folder.canonicalize().map_err(at(folder))?, "", rules, &elsewhere, None)?;
+        selection.walk(
+            &folder.canonicalize().map_err(error_at(folder))?,
+            "",
+            rules,
+            &elsewhere,
+            None,
+        )?;
         selection.skip_largest(rules);
-        let unused =
-            rules.include.iter().filter(|it| !selection.files.keys().any(|path| matches(it, path)));
-        selection
-            .skipped
-            .extend(unused.map(|it| (it.clone(), "in code.include, but matches no file")));
+        let unused = rules
+            .include
+            .iter()
+            .filter(|pattern| !selection.files.keys().any(|path| matches(pattern, path)));
+        selection.skipped.extend(
+            unused.map(|pattern| (pattern.clone(), "in code.include, but matches no file")),
+        );
         Ok(selection)
     }
 
@@ -59,8 +67,8 @@ impl Selection {
         elsewhere: &BTreeSet<PathBuf>,
         inherited: Option<&'static str>,
     ) -> Result<(), String> {
-        for entry in fs::read_dir(folder).map_err(at(folder))? {
-            let entry = entry.map_err(at(folder))?;
+        for entry in fs::read_dir(folder).map_err(error_at(folder))? {
+            let entry = entry.map_err(error_at(folder))?;
             let path = entry.path();
             let name = format!("{prefix}{}", entry.file_name().display());
             let by_default = inherited
@@ -80,7 +88,7 @@ impl Selection {
                 }
                 continue;
             } else if path.is_file() && path.to_str().is_some() && fs::File::open(&path).is_ok() {
-                self.files.insert(name, path.metadata().map_err(at(&path))?.len());
+                self.files.insert(name, path.metadata().map_err(error_at(&path))?.len());
                 continue;
             } else {
                 "not a readable file"
@@ -124,10 +132,10 @@ impl Selection {
     /// The archive; fails above [`BYTES_MAX`].
     pub fn pack(&self, folder: &Path) -> Result<Vec<u8>, String> {
         if let Some((name, size)) =
-            self.files.iter().max_by_key(|(_, it)| **it).filter(|_| self.bytes() > BYTES_MAX)
+            self.files.iter().max_by_key(|(_, size)| **size).filter(|_| self.bytes() > BYTES_MAX)
         {
             let [total, limit, size] =
-                [self.bytes(), BYTES_MAX, *size].map(|it| it.div_ceil(1_000_000));
+                [self.bytes(), BYTES_MAX, *size].map(|bytes| bytes.div_ceil(1_000_000));
             return Err(format!(
                 "the project has {total} MB, and the limit is {limit} MB; its largest file is {name} ({size} MB): \
                  narrow code.include, or add to code.exclude"
@@ -137,19 +145,21 @@ impl Selection {
         for name in self.files.keys() {
             let path = folder.join(name);
             let mut header = tar::Header::new_gnu();
-            let bytes = fs::read(&path).map_err(at(&path))?;
+            let bytes = fs::read(&path).map_err(error_at(&path))?;
             header.set_size(bytes.len() as u64);
-            header.set_mode(plain_mode(path.metadata().map_err(at(&path))?.permissions().mode()));
-            archive.append_data(&mut header, name, &*bytes).map_err(at(&path))?;
+            header.set_mode(plain_mode(
+                path.metadata().map_err(error_at(&path))?.permissions().mode(),
+            ));
+            archive.append_data(&mut header, name, &*bytes).map_err(error_at(&path))?;
         }
         for name in &self.empty_folders {
             let mut header = tar::Header::new_gnu();
             header.set_entry_type(tar::EntryType::Directory);
             header.set_size(0);
             header.set_mode(0o700);
-            archive.append_data(&mut header, name, io::empty()).map_err(at(folder))?;
+            archive.append_data(&mut header, name, io::empty()).map_err(error_at(folder))?;
         }
-        archive.into_inner().map_err(at(folder))
+        archive.into_inner().map_err(error_at(folder))
     }
 }
 
@@ -164,7 +174,7 @@ fn default_reason(path: &Path, elsewhere: &BTreeSet<PathBuf>) -> Option<&'static
         _ if name.starts_with('.') => Some("hidden"),
         _ if elsewhere.contains(path) => Some("sent separately"),
         _ if path.is_dir() && path.is_symlink() => Some("link to a folder"),
-        _ if path.is_dir() => foreign(path).or(is_log_folder.then_some("logs")),
+        _ if path.is_dir() => non_project_reason(path).or(is_log_folder.then_some("logs")),
         "log" | "err" => Some("logs"),
         "out" if name != "a.out" => Some("logs"),
         "ipynb" => Some("notebook"),
@@ -202,7 +212,7 @@ pub fn unpack(archive: &[u8], target: &Path) -> io::Result<()> {
             return Err(io::Error::other(format!("{name:?} is not a file inside the project")));
         }
         entry.read_to_end(&mut bytes)?;
-        place::write(&target.join(&name), &bytes)?;
+        workspace::write(&target.join(&name), &bytes)?;
         fs::set_permissions(
             target.join(name),
             Permissions::from_mode(plain_mode(entry.header().mode()?)),

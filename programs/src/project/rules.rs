@@ -40,7 +40,9 @@ impl Rules {
 
     /// Whether an include pattern names something below this folder.
     pub(super) fn reaches_into(&self, folder: &str) -> bool {
-        self.include.iter().any(|it| Path::new(it.trim_start_matches("./")).starts_with(folder))
+        self.include
+            .iter()
+            .any(|pattern| Path::new(pattern.trim_start_matches("./")).starts_with(folder))
     }
 }
 
@@ -51,12 +53,13 @@ pub(super) fn matches(pattern: &str, path: &str) -> bool {
         false => format!("**/{pattern}"),
     };
     let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
-    Pattern::new(&anchored)
-        .is_ok_and(|it| Path::new(path).ancestors().any(|part| it.matches_path_with(part, options)))
+    Pattern::new(&anchored).is_ok_and(|glob| {
+        Path::new(path).ancestors().any(|part| glob.matches_path_with(part, options))
+    })
 }
 
 pub(super) fn extension(path: &Path) -> &str {
-    path.extension().and_then(|it| it.to_str()).unwrap_or_default()
+    path.extension().and_then(|extension| extension.to_str()).unwrap_or_default()
 }
 
 pub(super) fn is_source(path: &Path) -> bool {
@@ -68,7 +71,7 @@ pub(super) fn is_config(path: &Path) -> bool {
 }
 
 /// The reason why a folder is never part of a project, if there is one.
-pub(super) fn foreign(folder: &Path) -> Option<&'static str> {
+pub(super) fn non_project_reason(folder: &Path) -> Option<&'static str> {
     let has = |names: &[&str]| names.iter().any(|name| folder.join(name).exists());
     let name = folder.file_name()?.to_string_lossy();
     if name.ends_with("-packages")

@@ -2,8 +2,8 @@
 //! and whatever these import or name in turn. Other files may change while a study runs.
 
 use super::Rules;
-use super::rules::{extension, foreign, is_config, is_source};
-use crate::{is_inside, place};
+use super::rules::{extension, is_config, is_source, non_project_reason};
+use crate::{is_inside, workspace};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
@@ -23,28 +23,28 @@ impl Sources {
     /// Starts from `texts`: the command or entry point, and hyperparameter values.
     pub fn find(folder: &Path, texts: &[&str], rules: &Rules) -> Self {
         let folder = normalised(folder);
-        let mut search = Search::default();
+        let mut search = DependencySearch::default();
         let python_path = env::var_os("PYTHONPATH").unwrap_or_default();
         search.roots.insert(folder.clone());
-        for it in env::split_paths(&python_path).chain(["src".into()]) {
-            search.add_root(&folder.join(it));
+        for fragment in env::split_paths(&python_path).chain(["src".into()]) {
+            search.add_root(&folder.join(fragment));
         }
         for text in texts.iter() {
             search.scan_shell(text);
         }
         if !rules.include.is_empty() {
             let all = super::archive::Selection::of(&folder, rules, &[])
-                .map(|it| it.files)
+                .map(|selection| selection.files)
                 .unwrap_or_default();
-            for it in all.keys().filter(|it| rules.includes(it)) {
-                search.add_file(&folder.join(it));
+            for name in all.keys().filter(|fragment| rules.includes(fragment)) {
+                search.add_file(&folder.join(name));
             }
         }
-        search.close();
+        search.run_to_fixpoint();
         let entry = |path: &PathBuf| {
             let name = path.strip_prefix(&folder).unwrap_or(path).to_str()?.to_owned();
             // `wallaby.run` writes this entry point again on each call.
-            let is_generated = path.parent().is_some_and(|it| extension(it) == "study");
+            let is_generated = path.parent().is_some_and(|parent| extension(parent) == "study");
             (!is_generated && !rules.excludes(&name)).then(|| Some((name, hash(path)?)))?
         };
         Self(search.files.iter().filter_map(entry).collect())
@@ -74,7 +74,7 @@ impl Sources {
     pub fn save(&self, folder: &Path, target: &Path) -> io::Result<()> {
         self.paths().try_for_each(|path| {
             let name = if is_inside(path) { path.to_owned() } else { format!("_outside{path}") };
-            place::write(&target.join(name), &fs::read(folder.join(path))?)
+            workspace::write(&target.join(name), &fs::read(folder.join(path))?)
         })
     }
 }
@@ -97,7 +97,7 @@ const RECIPES: [(&str, &str); 3] =
 /// A search for a program's dependencies. Every mention is looked up under every root; no data
 /// folder is ever listed.
 #[derive(Default)]
-struct Search {
+struct DependencySearch {
     roots: BTreeSet<PathBuf>,
     mentions: BTreeSet<Mention>,
     files: BTreeSet<PathBuf>,
@@ -114,25 +114,26 @@ enum Mention {
 }
 
 fn tokens(text: &str) -> impl Iterator<Item = &str> {
-    let parts = text.split(|it: char| !it.is_alphanumeric() && !"_-./".contains(it));
-    parts.filter(|it| (1..256).contains(&it.len()) && it.parse::<f64>().is_err())
+    let parts =
+        text.split(|character: char| !character.is_alphanumeric() && !"_-./".contains(character));
+    parts.filter(|fragment| (1..256).contains(&fragment.len()) && fragment.parse::<f64>().is_err())
 }
 
 fn strings(line: &str) -> impl Iterator<Item = &str> {
     ['"', '\''].into_iter().flat_map(|quote| line.split(quote).skip(1).step_by(2))
 }
 
-impl Search {
-    fn close(&mut self) {
+impl DependencySearch {
+    fn run_to_fixpoint(&mut self) {
         let mut old_roots = BTreeSet::new();
         let mut old_mentions = BTreeSet::new();
         while old_roots != self.roots || old_mentions != self.mentions {
             let roots = self.roots.clone();
             let mentions = self.mentions.clone();
             for root in &roots {
-                let new = mentions
-                    .iter()
-                    .filter(|it| !old_roots.contains(root) || !old_mentions.contains(*it));
+                let new = mentions.iter().filter(|mention| {
+                    !old_roots.contains(root) || !old_mentions.contains(*mention)
+                });
                 for mention in new {
                     self.resolve(root, mention);
                 }
@@ -151,11 +152,14 @@ impl Search {
                 let is_argument = matches!(mention, Mention::Argument(_));
                 let is_settings = ["conf", "cfg", "param", "setting"]
                     .iter()
-                    .any(|it| name.to_lowercase().contains(it));
+                    .any(|keyword| name.to_lowercase().contains(keyword));
                 let is_executable =
                     metadata.permissions().mode() & 0o100 != 0 && extension(&path).is_empty();
                 if metadata.is_dir() {
-                    if ["conf", "config", "configs", "cfg"].iter().any(|it| path.ends_with(it)) {
+                    if ["conf", "config", "configs", "cfg"]
+                        .iter()
+                        .any(|folder_name| path.ends_with(folder_name))
+                    {
                         self.add_all(&path, is_config);
                     }
                 } else if is_source(&path)
@@ -173,7 +177,7 @@ impl Search {
     fn add_root(&mut self, folder: &Path) {
         let folder = normalised(folder);
         // The bound ends cycles of links.
-        if self.roots.len() < 256 && folder.is_dir() && foreign(&folder).is_none() {
+        if self.roots.len() < 256 && folder.is_dir() && non_project_reason(&folder).is_none() {
             self.roots.insert(folder);
         }
     }
@@ -183,7 +187,7 @@ impl Search {
         for part in name
             .split('.')
             .filter(|part| !part.is_empty())
-            .take_while(|it| !it.contains('/') && *it != "wallaby")
+            .take_while(|part| !part.contains('/') && *part != "wallaby")
         {
             path.push(part);
             self.add_file(&path.with_extension("py"));
@@ -198,12 +202,12 @@ impl Search {
         }
     }
 
-    fn add_all(&mut self, folder: &Path, wanted: fn(&Path) -> bool) {
+    fn add_all(&mut self, folder: &Path, select: fn(&Path) -> bool) {
         for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
-            if wanted(&path) {
+            if select(&path) {
                 self.add_file(&path);
             } else if path.is_dir() && !path.is_symlink() {
-                self.add_all(&path, wanted);
+                self.add_all(&path, select);
             }
         }
     }
@@ -220,7 +224,7 @@ impl Search {
         let text = String::from_utf8_lossy(if bytes.contains(&0) { &[] } else { &bytes });
         self.add_root(folder);
         match extension(path) == "py"
-            || text.starts_with("#!") && text.lines().take(1).any(|it| it.contains("python"))
+            || text.starts_with("#!") && text.lines().take(1).any(|line| line.contains("python"))
         {
             true => self.scan_python(&text, folder),
             false => self.scan_shell(&text),
@@ -232,41 +236,52 @@ impl Search {
         self.mentions.extend(
             strings(text)
                 .chain(text.split(':').next())
-                .filter(|it| it.contains(' '))
-                .map(|it| Mention::Path(it.to_owned())),
+                .filter(|fragment| fragment.contains(' '))
+                .map(|fragment| Mention::Path(fragment.to_owned())),
         );
         for statement in text.split(['\n', ';', '&']) {
             // `cd "$(dirname "$0")/../tools"`
             let target = statement
                 .split_once("cd ")
-                .and_then(|(_, it)| it.rsplit_once(['$', ')'])?.1.split_once('/'));
+                .and_then(|(_, fragment)| fragment.rsplit_once(['$', ')'])?.1.split_once('/'));
             self.mentions.extend(
-                target.and_then(|(_, it)| tokens(it).next()).map(|it| Mention::Root(it.to_owned())),
+                target
+                    .and_then(|(_, fragment)| tokens(fragment).next())
+                    .map(|fragment| Mention::Root(fragment.to_owned())),
             );
-            let recipes =
-                RECIPES.iter().filter(|(runner, _)| tokens(statement).any(|it| it == *runner));
+            let recipes = RECIPES
+                .iter()
+                .filter(|(runner, _)| tokens(statement).any(|token| token == *runner));
             self.mentions.extend(recipes.map(|(_, file)| Mention::Path((*file).to_owned())));
         }
         let mut previous = "";
         for word in text
             .lines()
-            .filter(|it| !it.trim_start().starts_with('#'))
+            .filter(|line| !line.trim_start().starts_with('#'))
             .flat_map(str::split_whitespace)
         {
-            let is_output =
-                |it: &str| it.contains('>') || it.starts_with("--out") || it.starts_with("--save");
+            let is_output = |fragment: &str| {
+                fragment.contains('>')
+                    || fragment.starts_with("--out")
+                    || fragment.starts_with("--save")
+            };
             let is_written =
                 is_output(word) || is_output(previous) && !previous.contains(['=', '.', '&']);
             for token in tokens(word).filter(|_| !is_written) {
                 // `$HERE/train.py`
-                let relative =
-                    token.split_once('/').filter(|_| word.contains(['$', ')'])).map(|(_, it)| it);
+                let relative = token
+                    .split_once('/')
+                    .filter(|_| word.contains(['$', ')']))
+                    .map(|(_, fragment)| fragment);
                 self.mentions.extend(
-                    relative.into_iter().chain([token]).map(|it| Mention::Argument(it.to_owned())),
+                    relative
+                        .into_iter()
+                        .chain([token])
+                        .map(|fragment| Mention::Argument(fragment.to_owned())),
                 );
                 if ["-m", "import", "from", "_target_:", "class_path:"]
                     .iter()
-                    .any(|it| previous.ends_with(it))
+                    .any(|keyword| previous.ends_with(keyword))
                     || token.contains('.') && !has_file_extension(token)
                 {
                     self.mentions.insert(Mention::Module(format!("{token}.__main__")));
@@ -307,9 +322,9 @@ impl Search {
             let is_dynamic = has(&["import_module", "__import__"]);
             if is_dynamic && strings(&line).next().is_none() && !has(&["import "]) {
                 let siblings =
-                    fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path());
-                for it in siblings.filter(|it| extension(it) == "py") {
-                    self.add_file(&it);
+                    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+                for sibling in siblings.filter(|sibling| extension(sibling) == "py") {
+                    self.add_file(&sibling);
                 }
             }
             for token in strings(&line).flat_map(tokens).map(str::to_owned) {
@@ -328,13 +343,15 @@ impl Search {
     }
 
     fn scan_import(&mut self, statement: &str, folder: &Path) {
-        let from = statement.strip_prefix("from ").and_then(|it| it.split_once(" import"));
-        let Some((package, names)) = from.or(statement.strip_prefix("import ").map(|it| ("", it)))
+        let from =
+            statement.strip_prefix("from ").and_then(|fragment| fragment.split_once(" import"));
+        let Some((package, names)) =
+            from.or(statement.strip_prefix("import ").map(|fragment| ("", fragment)))
         else {
             return;
         };
-        let level = package.bytes().take_while(|it| *it == b'.').count();
-        for name in names.split(',').map(|it| tokens(it).next().unwrap_or("__init__")) {
+        let level = package.bytes().take_while(|byte| *byte == b'.').count();
+        for name in names.split(',').map(|fragment| tokens(fragment).next().unwrap_or("__init__")) {
             let module = format!("{}.{name}", package.trim());
             match level.checked_sub(1).and_then(|up| folder.ancestors().nth(up)) {
                 Some(base) => self.add_module(base, &module),

@@ -53,8 +53,11 @@ impl Epochs {
             }
             self.count += 1;
             let number = self.number.take().or(self.current.get("epoch").copied());
-            self.numbers
-                .push_back(number.filter(|it| it.fract() == 0.0 && *it >= 0.0).map(|it| it as u32));
+            self.numbers.push_back(
+                number
+                    .filter(|value| value.fract() == 0.0 && *value >= 0.0)
+                    .map(|value| value as u32),
+            );
             self.ready.push_back(std::mem::take(&mut self.current));
         }
     }

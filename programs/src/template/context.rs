@@ -16,21 +16,21 @@ pub(super) enum Quote {
 
 /// The shell's quoting state at the end of a text.
 #[derive(Debug, Default)]
-pub(super) struct Context {
+pub(super) struct QuotingContext {
     /// What is open, outermost first, and where its content starts.
     pub(super) open: Vec<(Quote, usize)>,
     pub(super) has_pipe: bool,
 }
 
-impl Context {
+impl QuotingContext {
     pub(super) fn at_end_of(text: &str) -> Self {
         let mut context = Self::default();
         let mut document = None;
-        let mut letters = text.char_indices();
-        while let Some((at, letter)) = letters.next() {
+        let mut characters = text.char_indices();
+        while let Some((at, character)) = characters.next() {
             let before = &text[..at];
-            let after = &text[at + letter.len_utf8()..];
-            let opened = match (context.innermost(), letter) {
+            let after = &text[at + character.len_utf8()..];
+            let opened = match (context.innermost(), character) {
                 (Some(Quote::Document { delimiter, .. }), '\n')
                     if before.lines().next_back().map(str::trim) == Some(delimiter) =>
                 {
@@ -43,7 +43,7 @@ impl Context {
                 | (Some(Quote::Comment), '\n') => None,
                 (Some(Quote::Single | Quote::Comment | Quote::Document { .. }), _) => continue,
                 (_, '\\') => {
-                    letters.next();
+                    characters.next();
                     continue;
                 }
                 (_, '`') => Some(Quote::Backticks),
@@ -62,7 +62,7 @@ impl Context {
                 }
                 _ => {
                     context.has_pipe |=
-                        letter == '|' && !before.ends_with('|') && !after.starts_with('|');
+                        character == '|' && !before.ends_with('|') && !after.starts_with('|');
                     continue;
                 }
             };
@@ -83,6 +83,7 @@ fn here_document(after: &str) -> Option<Quote> {
     let word = after.trim_start_matches('-').split_whitespace().next()?;
     let delimiter = word.trim_matches(['\'', '"', '\\']);
     // Otherwise it is a shift.
-    let is_word = delimiter.starts_with(|it: char| it.is_alphabetic() || it == '_');
+    let is_word =
+        delimiter.starts_with(|character: char| character.is_alphabetic() || character == '_');
     is_word.then(|| Quote::Document { delimiter: delimiter.to_owned(), expands: delimiter == word })
 }

@@ -15,7 +15,7 @@ const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
 
 /// A call of `suggest_float`, `suggest_int` or `suggest_categorical`.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Request {
+pub(crate) struct SuggestRequest {
     name: String,
     #[serde(flatten)]
     values: Values,
@@ -48,7 +48,7 @@ impl Values {
         let domain = match self {
             Values::Choices(all) => Domain::Choice(all.iter().map(value_of_json).collect()),
             Values::Int(Range { low, high, step, log }) => {
-                let scale = scale(step.map(|it| it as f64), *log);
+                let scale = scale(step.map(|stride| stride as f64), *log);
                 Domain::Int { low: *low, high: *high, scale, points: None }
             }
             Values::Float(Range { low, high, step, log }) => {
@@ -73,7 +73,7 @@ pub(super) struct Annotator {
 impl Annotator {
     /// Returns the response and a line for the log. The value is the sampler's if it has proposed
     /// one; otherwise it is derived from the trial's seed and the name.
-    pub(super) fn suggest(&mut self, job: &Job<'_>, request: Request) -> (Json, String) {
+    pub(super) fn suggest(&mut self, job: &Job<'_>, request: SuggestRequest) -> (Json, String) {
         let domain = match request.values.domain() {
             Ok(_) if self.suggestions >= SUGGESTIONS_MAX => {
                 Err(format!("is one too many, expected at most {SUGGESTIONS_MAX} hyperparameters"))
@@ -82,32 +82,39 @@ impl Annotator {
         };
         let domain = match domain {
             Ok(domain) => domain,
-            Err(why) => {
-                return (json!({"error": format!("{:?} {why}", request.name)}), String::new());
+            Err(reason) => {
+                return (json!({"error": format!("{:?} {reason}", request.name)}), String::new());
             }
         };
         let name = stored_name(&request.name);
         let drawn = || domain.at(job.seed.child("suggest").child(&name).unit_interval());
-        let value = job.config.get(&name).and_then(|it| domain.nearest(it)).unwrap_or_else(drawn);
-        let answer = match &domain {
-            Domain::Choice(all) => json!({"choice": all.iter().position(|it| *it == value)}),
+        let value = job
+            .config
+            .get(&name)
+            .and_then(|proposed| domain.nearest(proposed))
+            .unwrap_or_else(drawn);
+        let response = match &domain {
+            Domain::Choice(all) => {
+                json!({"choice": all.iter().position(|choice| *choice == value)})
+            }
             _ => json!({"value": json(&value)}),
         };
         let line = format!("suggest: {} = {value}", request.name);
         job.hosting.trace.inspect(|trace| trace(&line));
         self.suggestions += 1;
         self.new.suggested.insert(name, Suggestion { domain, value });
-        (answer, line + "\n")
+        (response, line + "\n")
     }
 
     /// Returns a warning for each attribute that does not fit.
     pub(super) fn store(&mut self, attributes: BTreeMap<String, Json>) -> Vec<String> {
         let mut warnings = Vec::new();
         for (name, value) in attributes {
-            let others = self.attribute_bytes.iter().filter(|it| *it.0 != name).map(|it| it.1);
+            let others =
+                self.attribute_bytes.iter().filter(|entry| *entry.0 != name).map(|entry| entry.1);
             let mut text = value.to_string();
-            let room = ATTRIBUTE_BYTES_MAX.saturating_sub(others.sum());
-            if name.len() + text.len() > room {
+            let available = ATTRIBUTE_BYTES_MAX.saturating_sub(others.sum());
+            if name.len() + text.len() > available {
                 warnings.push(format!(
                     "attribute {name:?} is not kept: a trial has 64 KiB for them; save larger values in \
                      wallaby.folder()"
@@ -125,6 +132,7 @@ impl Annotator {
     }
 
     pub(super) fn take(&mut self) -> Option<Annotations> {
-        Some(std::mem::take(&mut self.new)).filter(|it| *it != Annotations::default())
+        Some(std::mem::take(&mut self.new))
+            .filter(|annotations| *annotations != Annotations::default())
     }
 }

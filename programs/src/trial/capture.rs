@@ -17,7 +17,7 @@ const SAVE_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// The timing and saves of a process's earlier printed epochs, which predict the next.
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(super) struct SaveHistory {
     /// Running time since the last print.
     pub(super) running: Duration,
     shortest_epoch: Option<Duration>,
@@ -25,7 +25,7 @@ pub(super) struct History {
     may_save: Option<bool>,
 }
 
-impl History {
+impl SaveHistory {
     pub(super) fn new(saves: Saves) -> Self {
         Self { saves, ..Self::default() }
     }
@@ -50,7 +50,7 @@ impl TrialProcess {
         let metrics = self.reports.finite(metrics)?;
         let mut checkpoint = Checkpoint { reports: self.epoch, metrics, ..Checkpoint::default() };
         if self.reports.uses_channel() {
-            checkpoint.files = self.process.place.kept()?;
+            checkpoint.files = self.process.workspace.read_saved_files()?;
             return Ok(checkpoint);
         }
         checkpoint.is_inexact = !self.capture_printed(job, &mut checkpoint)?;
@@ -72,7 +72,7 @@ impl TrialProcess {
         checkpoint: &mut Checkpoint,
     ) -> Result<bool, Error> {
         let at_print = self.stop()?;
-        checkpoint.files = self.process.place.kept()?;
+        checkpoint.files = self.process.workspace.read_saved_files()?;
         let before = std::mem::replace(&mut self.history.saves, at_print.clone());
         let duration = std::mem::take(&mut self.history.running);
         if self.reports.has_next() || self.reports.lags() {
@@ -104,14 +104,15 @@ impl TrialProcess {
         if after == at_print || has_saved && !is_exact {
             return Ok(true);
         }
-        (checkpoint.files, self.history.saves) = (self.process.place.kept()?, after);
+        (checkpoint.files, self.history.saves) =
+            (self.process.workspace.read_saved_files()?, after);
         Ok(is_exact)
     }
 
     fn stop(&mut self) -> Result<Saves, Error> {
         self.process.signal(Signal::STOP);
         self.read_output(Duration::ZERO)?;
-        Ok(Saves::of(&self.process.place.files()))
+        Ok(Saves::of(&self.process.workspace.files()))
     }
 
     /// Lets it run until it has started no save for `delay`, or no further one for `gap`; or until
@@ -131,9 +132,10 @@ impl TrialProcess {
             && job.hosting.stall.is_none_or(|stall| changed.elapsed() < stall)
             && (changed.elapsed() < delay || self.process.is_writing(&saves))
         {
-            job.beat(true).and(job.hosting.machine().check_terminating(Duration::ZERO))?;
+            job.send_heartbeat(true)
+                .and(job.hosting.machine().check_terminating(Duration::ZERO))?;
             self.read_output((delay / 8).clamp(Duration::from_micros(200), POLL))?;
-            let now = Saves::of(&self.process.place.files());
+            let now = Saves::of(&self.process.workspace.files());
             if now != saves {
                 (saves, changed, delay) = (now, Instant::now(), delay.min(gap));
             }

@@ -24,8 +24,11 @@ impl TrialProcess {
         while self.epoch < before.reports
             && let Some(metrics) = &report
         {
-            differs =
-                job.hosting.metrics.iter().any(|it| metrics.get(it) != before.metrics.get(it));
+            differs = job
+                .hosting
+                .metrics
+                .iter()
+                .any(|metric| metrics.get(metric) != before.metrics.get(metric));
             (self.epoch, *repeated) = (self.epoch + 1, *repeated + 1);
             self.history.running = Default::default();
             report = self.next_report(job)?;

@@ -1,6 +1,6 @@
 //! Training, scoring and validation by worker processes, and the checks of what they return.
 
-use super::{Done, Order};
+use super::{WorkRequest, WorkResult};
 use crate::{Error, FOLDER, Job, locked};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ impl Workers {
 
     /// Trains on the rows. The checkpoint is empty if [`crate::Hosting::checkpoints`] has taken it.
     pub fn train(&self, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<(Metrics, Vec<u8>), Error> {
-        let Done { mut metrics, written, .. } = self.run("train", job, unit)?;
+        let WorkResult { mut metrics, written, .. } = self.run("train", job, unit)?;
         let Some(state) = written else {
             return Err(self.bad_result("saves no state, expected a file where `save` is told"));
         };
@@ -80,7 +80,7 @@ impl Workers {
         job: &Job<'_>,
         unit: &WorkerUnit<'_>,
     ) -> Result<(Metrics, Vec<f32>), Error> {
-        let Done { metrics, written, .. } = self.run("scores", job, unit)?;
+        let WorkResult { metrics, written, .. } = self.run("scores", job, unit)?;
         let Some(scores) = written else { return Ok((metrics, Vec::new())) };
         let Some(outputs) = unit.rows.outputs else {
             let reason = "returned scores without a single target, expected its own metrics";
@@ -111,7 +111,7 @@ impl Workers {
         Ok(metrics)
     }
 
-    fn run(&self, action: &str, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<Done, Error> {
+    fn run(&self, action: &str, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<WorkResult, Error> {
         let hosting = job.hosting;
         let kind = self.kind.setting();
         let code = (job.text(kind).to_owned(), job.text(FOLDER).to_owned());
@@ -119,7 +119,7 @@ impl Workers {
         let input = hosting.checkpoints.as_ref().and_then(|store| store.input());
         let is_new = unit.state.is_none() && input.is_none();
         let check = action == "train" && stays.is_none() && (is_new || hosting.dataset.is_some());
-        let order = Order {
+        let order = WorkRequest {
             kind,
             action,
             data: unit.rows.description.clone(),

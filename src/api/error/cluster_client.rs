@@ -25,7 +25,7 @@ pub enum ClusterError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// No node responded.
-    #[error("no node of the cluster responds:\n{}", list(tried))]
+    #[error("no node of the cluster responds:\n{}", list_attempts(tried))]
     NoAnswer {
         /// Each address, with its error.
         tried: Vec<(String, String)>,
@@ -159,7 +159,7 @@ impl ClusterError {
     }
 }
 
-fn list(tried: &[(String, String)]) -> String {
+fn list_attempts(tried: &[(String, String)]) -> String {
     let lines = tried.iter().map(|(address, why)| format!("  {address}: {why}"));
     lines.collect::<Vec<_>>().join("\n")
 }

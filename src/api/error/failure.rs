@@ -5,14 +5,14 @@ use serde::{Deserialize, Serialize};
 
 /// An error's class, exit code and message.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Failure {
-    pub(crate) kind: Kind,
+pub struct ErrorSummary {
+    pub(crate) kind: ErrorClass,
     pub(crate) code: Code,
     pub(crate) message: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Kind {
+pub(crate) enum ErrorClass {
     InvalidRequest,
     Forbidden,
     NotFound,
@@ -27,40 +27,40 @@ pub(crate) enum Kind {
     Internal,
 }
 
-impl Failure {
+impl ErrorSummary {
     pub(crate) fn with_suffix(self, suffix: &str) -> Self {
         Self { message: self.message + suffix, ..self }
     }
 }
 
 impl Error {
-    pub(crate) fn failure(&self) -> Failure {
-        Failure { kind: self.kind(), code: self.code(), message: self.to_string() }
+    pub(crate) fn summary(&self) -> ErrorSummary {
+        ErrorSummary { kind: self.class(), code: self.code(), message: self.to_string() }
     }
 
-    fn kind(&self) -> Kind {
+    fn class(&self) -> ErrorClass {
         use Code::*;
         match (self, self.code()) {
             (Error::Relayed(failure), _) => failure.kind,
             (
                 Error::Forbidden(_) | Error::Cluster(ClusterError::Refused { status: 403, .. }),
                 _,
-            ) => Kind::Forbidden,
+            ) => ErrorClass::Forbidden,
             (
                 Error::NotFound(_)
                 | Error::Cluster(
                     ClusterError::Refused { status: 404, .. } | ClusterError::NotConfigured,
                 ),
                 _,
-            ) => Kind::NotFound,
-            (_, Usage) => Kind::InvalidRequest,
-            (_, StudyFile | Data | Device) => Kind::InvalidStudy,
+            ) => ErrorClass::NotFound,
+            (_, Usage) => ErrorClass::InvalidRequest,
+            (_, StudyFile | Data | Device) => ErrorClass::InvalidStudy,
             (_, RunFolder | NoResult | Paused | Cancelled | CheckFailed | OtherNumerics) => {
-                Kind::Conflict
+                ErrorClass::Conflict
             }
-            (_, Unreachable | TimedOut | StorageFull | NotAdmitted) => Kind::Unavailable,
-            (_, OutcomeUnknown) => Kind::OutcomeUnknown,
-            (_, Done | Unexpected | Damaged | Interrupted) => Kind::Internal,
+            (_, Unreachable | TimedOut | StorageFull | NotAdmitted) => ErrorClass::Unavailable,
+            (_, OutcomeUnknown) => ErrorClass::OutcomeUnknown,
+            (_, Done | Unexpected | Damaged | Interrupted) => ErrorClass::Internal,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Why a run folder cannot be used.
 
-use super::refusal;
+use super::io_message;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use thiserror::Error;
@@ -90,7 +90,7 @@ pub enum FolderError {
         path: PathBuf,
     },
     /// An I/O error.
-    #[error("{path}: {words}", path = path.display(), words = refusal(source))]
+    #[error("{path}: {words}", path = path.display(), words = describe_with_advice(source))]
     File { path: PathBuf, source: io::Error },
 }
 
@@ -103,17 +103,19 @@ impl FolderError {
 }
 
 /// Describes an I/O error, with advice where there is any.
-fn refusal(source: &io::Error) -> String {
-    let words = refusal::words(source);
+fn describe_with_advice(source: &io::Error) -> String {
+    let description = io_message::describe(source);
     match source.kind() {
         ErrorKind::PermissionDenied
         | ErrorKind::ReadOnlyFilesystem
         | ErrorKind::NotADirectory
         | ErrorKind::AlreadyExists
         | ErrorKind::InvalidFilename => {
-            format!("{words}, expected a folder to read and write in; choose another with --run")
+            format!(
+                "{description}, expected a folder to read and write in; choose another with --run"
+            )
         }
-        _ => words,
+        _ => description,
     }
 }
 
@@ -125,7 +127,7 @@ pub(crate) fn resume_command(run: &Path) -> String {
 /// A command line with a run or study as its last argument, quoted for a shell.
 pub(crate) fn command_on(command: &str, run: &Path) -> String {
     let path = run.display().to_string();
-    let plain = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
+    let plain = |character: char| character.is_alphanumeric() || "/._-".contains(character);
     if !path.starts_with('-') && path.chars().all(plain) {
         return format!("wallaby {command} {path}");
     }
@@ -137,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_to_go_on_can_be_pasted_into_a_shell() {
+    fn resume_command_is_quoted_for_a_shell() {
         let command = |run: &str| resume_command(Path::new(run));
         assert_eq!(command("runs/digits-1"), "wallaby resume runs/digits-1");
         assert_eq!(command("/tmp/försök_2.b"), "wallaby resume /tmp/försök_2.b");

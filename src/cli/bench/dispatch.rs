@@ -2,11 +2,11 @@
 
 mod gaps;
 
-use super::Outcome;
+use super::CommandResult;
 use crate::cli::show;
 use crate::error::Code;
 use clap::Args;
-use gaps::{Measured, measure};
+use gaps::{DispatchLatency, measure};
 use serde_json::{Value as Json, json};
 
 const UNIT_MILLIS: [u64; 3] = [10, 100, 1000];
@@ -32,7 +32,7 @@ pub(super) struct DispatchArgs {
     json: bool,
 }
 
-pub(super) fn dispatch(args: &DispatchArgs) -> Outcome {
+pub(super) fn dispatch(args: &DispatchArgs) -> CommandResult {
     let units = if args.units.is_empty() { UNIT_MILLIS.to_vec() } else { args.units.clone() };
     let mut rows = Vec::new();
     for unit_millis in units {
@@ -50,12 +50,12 @@ pub(super) fn dispatch(args: &DispatchArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-fn as_json(row: &Measured) -> Json {
+fn as_json(row: &DispatchLatency) -> Json {
     json!({"unit_ms": row.unit_millis, "p50_ms": row.p50_millis, "p99_ms": row.p99_millis,
         "idle": row.idle, "units": row.units})
 }
 
-fn table(rows: &[Measured]) -> String {
+fn table(rows: &[DispatchLatency]) -> String {
     let mut text = "unit ms  units   p50 ms   p99 ms   slot idle\n".to_owned();
     for row in rows {
         text += &format!(

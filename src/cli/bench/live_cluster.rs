@@ -12,7 +12,7 @@ mod slots;
 mod study;
 mod watch;
 
-use crate::cli::{Outcome, report, show};
+use crate::cli::{CommandResult, report, show};
 use crate::error::Code;
 use clap::Args;
 use row::Row;
@@ -21,10 +21,10 @@ use std::time::Duration;
 use wallaby_train::Registry;
 
 /// The polling interval.
-const EVERY: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The timeout of any single wait.
-const DEADLINE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Measure failure detection, recovery, throughput and memory on three local nodes
 #[derive(Debug, Args)]
@@ -69,17 +69,17 @@ pub(super) struct ClusterBenchArgs {
     full: bool,
 }
 
-pub(super) fn cluster(args: &ClusterBenchArgs, registry: &Registry) -> Outcome {
-    let Some(measured) = measure(args.full, registry, &|what: &str| report(what))? else {
+pub(super) fn cluster(args: &ClusterBenchArgs, registry: &Registry) -> CommandResult {
+    let Some(measured) = measure(args.full, registry, &|message: &str| report(message))? else {
         // Interrupted by a signal. The nodes have exited and their folder has been removed.
         std::process::exit(130);
     };
     let rows = &measured.rows;
-    show(&if args.json { shown::json(rows) } else { shown::table(rows) });
-    measured.trouble.map_or(Ok(Code::Done), Err)
+    show(&if args.json { render::json(rows) } else { render::table(rows) });
+    measured.failure.map_or(Ok(Code::Done), Err)
 }
 
-mod shown {
+mod render {
     use super::Row;
     use crate::format::table::aligned;
     use serde_json::{Value as Json, json};
@@ -126,7 +126,7 @@ mod shown {
         }
 
         #[test]
-        fn a_value_that_is_missing_misses_its_goal_and_one_without_goal_meets_none() {
+        fn missing_value_misses_its_goal_and_no_goal_gives_no_verdict() {
             let rows = [
                 row(Some(1500.4), Some(1500.0)),
                 row(Some(0.754), Some(1.0)),
@@ -139,9 +139,9 @@ mod shown {
                             x     -      ms    ≤ 1     missed\n\
                             x     3      ms\n";
             assert_eq!(table(&rows), expected);
-            let told: Json = serde_json::from_str(&json(&rows)).unwrap();
-            assert_eq!(told[2]["value"], Json::Null);
-            assert_eq!(told[3]["met"], Json::Null);
+            let parsed: Json = serde_json::from_str(&json(&rows)).unwrap();
+            assert_eq!(parsed[2]["value"], Json::Null);
+            assert_eq!(parsed[3]["met"], Json::Null);
         }
     }
 }

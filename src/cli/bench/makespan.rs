@@ -3,14 +3,14 @@
 
 use serde::Serialize;
 use wallaby_core::hop::makespan::{Costs, Scheduler, ratio};
-use wallaby_core::spec::Order;
+use wallaby_core::spec::PartitionOrder;
 
 const SIZES: [(u32, u32); 5] = [(8, 8), (16, 8), (16, 16), (32, 8), (64, 16)];
 const COSTS: [(&str, Costs); 3] =
     [("equal", Costs::Equal), ("models", Costs::Models), ("nodes", Costs::Nodes)];
 const SCHEDULERS: [(&str, Scheduler); 3] = [
-    ("rotation", Scheduler::Planner(Order::Rotation)),
-    ("free", Scheduler::Planner(Order::Free)),
+    ("rotation", Scheduler::Planner(PartitionOrder::Rotation)),
+    ("free", Scheduler::Planner(PartitionOrder::Free)),
     ("cerebro", Scheduler::Cerebro),
 ];
 
@@ -32,7 +32,8 @@ pub(super) fn makespans(draws: u64, json: bool) -> String {
         for (costs, kind) in COSTS {
             rows.extend(SCHEDULERS.map(|(order, scheduler)| {
                 let ratios = (0..draws).map(|seed| ratio(scheduler, kind, (trials, nodes), seed));
-                let (sum, max) = ratios.fold((0.0, 1.0), |(sum, max), it| (sum + it, it.max(max)));
+                let (sum, max) =
+                    ratios.fold((0.0, 1.0), |(sum, max), sample| (sum + sample, sample.max(max)));
                 Row { trials, nodes, costs, order, mean: sum / draws as f64, max }
             }));
         }

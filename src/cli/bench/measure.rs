@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 use wallaby_core::models::Models;
 use wallaby_core::replay::{Case, Curves};
-use wallaby_core::search::{Ask, History, Measured, Outcome, Problem, sampler};
+use wallaby_core::search::{Ask, History, Measurement, Problem, TrialOutcome, sampler};
 use wallaby_core::space::{Domain, Scale, Space};
 use wallaby_core::spec::SamplerKind;
 
@@ -16,49 +16,49 @@ const PARAMETERS: usize = 6;
 /// The quartiles and mean of a sample.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Quartiles {
-    pub(super) low: f64,
+    pub(super) q1: f64,
     pub(super) median: f64,
-    pub(super) high: f64,
+    pub(super) q3: f64,
     pub(super) mean: f64,
 }
 
 impl Quartiles {
     pub(super) fn of(mut values: Vec<f64>) -> Self {
         values.sort_by(f64::total_cmp);
-        let at = |share: f64| {
-            let place = share * (values.len().max(1) - 1) as f64;
-            let near = |place: f64| values.get(place as usize).copied().unwrap_or(f64::NAN);
-            let below = near(place.floor());
-            let above = near(place.ceil());
-            if below == above { below } else { below + (above - below) * place.fract() }
+        let quantile = |q: f64| {
+            let rank = q * (values.len().max(1) - 1) as f64;
+            let value_at = |index: f64| values.get(index as usize).copied().unwrap_or(f64::NAN);
+            let below = value_at(rank.floor());
+            let above = value_at(rank.ceil());
+            if below == above { below } else { below + (above - below) * rank.fract() }
         };
         let mean = values.iter().sum::<f64>() / values.len() as f64;
-        Self { low: at(0.25), median: at(0.5), high: at(0.75), mean }
+        Self { q1: quantile(0.25), median: quantile(0.5), q3: quantile(0.75), mean }
     }
 }
 
 /// A benchmark of one sampler on a minimisation problem, repeated over seeds.
-pub(super) struct Search {
+pub(super) struct SamplerBenchmark {
     pub(super) sampler: SamplerKind,
     pub(super) trials: usize,
     /// The number of concurrent trials; `None` for the default lag rule.
-    pub(super) under_way: Option<usize>,
+    pub(super) concurrency: Option<usize>,
     pub(super) seeds: u64,
 }
 
-impl Search {
+impl SamplerBenchmark {
     /// Returns the quartiles of the final regret over all seeds, and the median milliseconds per
     /// proposal.
     pub(super) fn run(&self, problem: &Problem) -> (Quartiles, f64) {
         let seeds: Vec<u64> = (0..self.seeds).collect();
         let runs = in_parallel(&seeds, |seed| {
-            let began = Instant::now();
-            let regrets = match self.under_way {
-                Some(under_way) => problem.regrets(self.sampler, self.trials, under_way, *seed),
+            let started = Instant::now();
+            let regrets = match self.concurrency {
+                Some(concurrency) => problem.regrets(self.sampler, self.trials, concurrency, *seed),
                 None => problem.default_regrets(self.sampler, self.trials, *seed),
             };
             let regret = regrets.last().copied().unwrap_or(f64::NAN);
-            (regret, began.elapsed().as_secs_f64() * 1e3 / regrets.len().max(1) as f64)
+            (regret, started.elapsed().as_secs_f64() * 1e3 / regrets.len().max(1) as f64)
         });
         let (regrets, millis): (Vec<f64>, Vec<f64>) = runs.into_iter().unzip();
         (Quartiles::of(regrets), Quartiles::of(millis).median)
@@ -66,7 +66,7 @@ impl Search {
 }
 
 /// Summary statistics of studies replayed on learning curves.
-pub(super) struct Studies {
+pub(super) struct ReplaySummary {
     pub(super) regret: Quartiles,
     /// The median number of trials.
     pub(super) trials: f64,
@@ -74,7 +74,7 @@ pub(super) struct Studies {
     pub(super) idle: f64,
 }
 
-impl Studies {
+impl ReplaySummary {
     /// Replays one study for each task and seed.
     pub(super) fn run(case: Case, curves: &[(String, Curves)], seeds: u64) -> Self {
         let each = |seed| curves.iter().map(move |(_, curves)| (curves, Case { seed, ..case }));
@@ -84,7 +84,8 @@ impl Studies {
         Self {
             regret: Quartiles::of(runs.iter().map(|(regret, _)| *regret).collect()),
             trials: Quartiles::of(trials).median,
-            idle: runs.iter().map(|(_, it)| it.idle).sum::<f64>() / runs.len().max(1) as f64,
+            idle: runs.iter().map(|(_, replayed)| replayed.idle).sum::<f64>()
+                / runs.len().max(1) as f64,
         }
     }
 }
@@ -93,22 +94,22 @@ impl Studies {
 /// is its squared distance from the origin.
 pub(super) fn proposal_millis(kind: SamplerKind, trials: u32) -> f64 {
     let float = || Domain::Float { low: 0.0, high: 1.0, scale: Scale::Linear, points: None };
-    let space: Space = (0..PARAMETERS).map(|at| (format!("x{at}"), float())).collect();
+    let space: Space = (0..PARAMETERS).map(|index| (format!("x{index}"), float())).collect();
     let mut history = History::new();
     let models = Models::default();
     for trial in 0..trials {
-        let nothing = History::new();
+        let empty_history = History::new();
         let ask = Ask {
             space: &space,
             models: &models,
-            history: &nothing,
+            history: &empty_history,
             seed: 1,
             trial,
             planned: trials,
         };
         let config = sampler(SamplerKind::Random).propose(&ask).expect("random draws never end");
         let cost = space.point_of(&config).iter().map(|x| x * x).sum();
-        history.push(&space, &config, Outcome::Measured(Measured::of(cost)));
+        history.push(&space, &config, TrialOutcome::Measured(Measurement::of(cost)));
     }
     let time = |trial: u32| {
         let ask = Ask {
@@ -119,9 +120,9 @@ pub(super) fn proposal_millis(kind: SamplerKind, trials: u32) -> f64 {
             trial,
             planned: trials,
         };
-        let began = Instant::now();
+        let started = Instant::now();
         assert!(sampler(kind).propose(&ask).is_some(), "a space of real numbers has no end");
-        began.elapsed().as_secs_f64() * 1e3
+        started.elapsed().as_secs_f64() * 1e3
     };
     (trials..trials + PROPOSALS).map(time).fold(f64::INFINITY, f64::min)
 }
@@ -131,15 +132,16 @@ fn in_parallel<J: Sync, R: Send>(jobs: &[J], work: impl Fn(&J) -> R + Sync) -> V
     let next = AtomicUsize::new(0);
     let cores = std::thread::available_parallelism();
     let worker = || {
-        let take = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|at| *at < jobs.len());
-        std::iter::from_fn(take).map(|at| (at, work(&jobs[at]))).collect::<Vec<_>>()
+        let take =
+            || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < jobs.len());
+        std::iter::from_fn(take).map(|index| (index, work(&jobs[index]))).collect::<Vec<_>>()
     };
     let mut results: Vec<(usize, R)> = std::thread::scope(|scope| {
         let workers = (0..cores.map_or(1, usize::from)).map(|_| scope.spawn(worker));
         let workers: Vec<_> = workers.collect();
-        workers.into_iter().flat_map(|it| it.join().expect("no search panics")).collect()
+        workers.into_iter().flat_map(|handle| handle.join().expect("no search panics")).collect()
     });
-    results.sort_by_key(|(at, _)| *at);
+    results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
 
@@ -148,9 +150,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quartiles_lie_between_values() {
+    fn quartiles_are_interpolated() {
         let quartiles = Quartiles::of(vec![4.0, 1.0, 3.0, 2.0]);
-        assert_eq!((quartiles.low, quartiles.median, quartiles.high), (1.75, 2.5, 3.25));
+        assert_eq!((quartiles.q1, quartiles.median, quartiles.q3), (1.75, 2.5, 3.25));
         assert!(Quartiles::of(vec![]).median.is_nan());
     }
 
@@ -161,10 +163,10 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_learns_finds_more() {
+    fn tpe_has_lower_regret_than_random_search() {
         let problem = &Problem::all()[0];
         let regret = |sampler| {
-            let search = Search { sampler, trials: 60, under_way: Some(1), seeds: 6 };
+            let search = SamplerBenchmark { sampler, trials: 60, concurrency: Some(1), seeds: 6 };
             search.run(problem).0.median
         };
         assert!(regret(SamplerKind::Tpe) < regret(SamplerKind::Random));

@@ -1,6 +1,6 @@
 //! `wallaby bench python`: Wallaby's overhead when it trains a PyTorch model.
 
-use super::Outcome;
+use super::CommandResult;
 use crate::error::{Code, Error};
 use clap::Args;
 use std::process::Command;
@@ -27,7 +27,7 @@ pub(super) struct PythonArgs {
     json: bool,
 }
 
-pub(super) fn python(args: &PythonArgs) -> Outcome {
+pub(super) fn python(args: &PythonArgs) -> CommandResult {
     let python = std::env::var("WALLABY_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let program = std::env::current_exe().map_err(|error| Error::Unexpected(error.to_string()))?;
     let mut command = Command::new(&python);
@@ -36,8 +36,8 @@ pub(super) fn python(args: &PythonArgs) -> Outcome {
     command.args(args.json.then_some("--json"));
     let status = command.status().map_err(|error| Error::Usage(format!("{python}: {error}")))?;
     if !status.success() {
-        let why = "expected an interpreter with PyTorch, such as WALLABY_PYTHON=venv/bin/python";
-        return Err(Error::Usage(format!("{python} has not measured anything: {why}")));
+        let reason = "expected an interpreter with PyTorch, such as WALLABY_PYTHON=venv/bin/python";
+        return Err(Error::Usage(format!("{python} has not measured anything: {reason}")));
     }
     Ok(Code::Done)
 }

@@ -1,6 +1,6 @@
 //! `wallaby bench schedule`: the latency of the leader's scheduling decisions.
 
-use super::{Outcome, show};
+use super::{CommandResult, show};
 use crate::error::Code;
 use clap::Args;
 use serde_json::{Value as Json, json};
@@ -58,9 +58,9 @@ pub(super) struct ScheduleArgs {
 }
 
 /// The results of one simulated run.
-struct Measured {
+struct ScheduleResults {
     case: Case,
-    times: Times,
+    times: LatencyHistogram,
     units: u64,
     /// Total wall-clock time, including the simulation of the cluster.
     elapsed: Duration,
@@ -68,7 +68,7 @@ struct Measured {
     simulated: Duration,
 }
 
-pub(super) fn schedule(args: &ScheduleArgs) -> Outcome {
+pub(super) fn schedule(args: &ScheduleArgs) -> CommandResult {
     if let Some(draws) = args.draws {
         show(&super::makespan::makespans(draws, args.json));
         return Ok(Code::Done);
@@ -89,9 +89,9 @@ pub(super) fn schedule(args: &ScheduleArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-fn measure(case: Case, hop_millis: u64, units_max: u64) -> Measured {
-    let began = Instant::now();
-    let mut times = Times::default();
+fn measure(case: Case, hop_millis: u64, units_max: u64) -> ScheduleResults {
+    let started = Instant::now();
+    let mut times = LatencyHistogram::default();
     let mut world = World::new(&case).with_copy_millis(hop_millis);
     while world.units() < units_max
         && let Some(event) = world.next_event()
@@ -103,7 +103,14 @@ fn measure(case: Case, hop_millis: u64, units_max: u64) -> Measured {
     }
     let megabytes = resident_megabytes();
     let simulated = Duration::from_millis(world.now().0);
-    Measured { case, times, units: world.units(), elapsed: began.elapsed(), megabytes, simulated }
+    ScheduleResults {
+        case,
+        times,
+        units: world.units(),
+        elapsed: started.elapsed(),
+        megabytes,
+        simulated,
+    }
 }
 
 /// This process's resident memory in megabytes (10⁶ bytes), if the system has `/proc`.
@@ -114,38 +121,38 @@ fn resident_megabytes() -> Option<f64> {
     Some(kibibytes * 1024.0 / 1e6)
 }
 
-impl Measured {
+impl ScheduleResults {
     /// `count` per second of time spent on decisions.
-    fn a_second(&self, count: u64) -> f64 {
+    fn per_second(&self, count: u64) -> f64 {
         count as f64 / self.times.sum.as_secs_f64().max(1e-9)
     }
 
     fn as_json(&self) -> Json {
-        let micros = |part| self.times.quantile(part).as_secs_f64() * 1e6;
+        let micros = |q| self.times.quantile(q).as_secs_f64() * 1e6;
         json!({
             "nodes": self.case.nodes, "slots": self.case.slots, "trials": self.case.trials,
             "under_way": self.case.under_way, "partitions": self.case.partitions,
-            "decisions": self.times.count, "decisions_per_second": self.a_second(self.times.count),
+            "decisions": self.times.count, "decisions_per_second": self.per_second(self.times.count),
             "p50_us": micros(0.5), "p99_us": micros(0.99),
             "max_us": self.times.max.as_secs_f64() * 1e6,
-            "units": self.units, "units_per_second": self.a_second(self.units),
+            "units": self.units, "units_per_second": self.per_second(self.units),
             "seconds": self.elapsed.as_secs_f64(), "memory_mb": self.megabytes,
             "simulated_seconds": self.simulated.as_secs_f64(),
         })
     }
 }
 
-impl std::fmt::Display for Measured {
+impl std::fmt::Display for ScheduleResults {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let micros = |time: Duration| time.as_secs_f64() * 1e6;
         let count = self.times.count;
-        let quantile = |part| micros(self.times.quantile(part));
-        writeln!(f, "decisions    {:>12}  {:>10.0} a second", count, self.a_second(count))?;
+        let quantile = |q| micros(self.times.quantile(q));
+        writeln!(f, "decisions    {:>12}  {:>10.0} a second", count, self.per_second(count))?;
         writeln!(
             f,
             "units        {:>12}  {:>10.0} a second",
             self.units,
-            self.a_second(self.units)
+            self.per_second(self.units)
         )?;
         writeln!(f, "p50          {:>12.1} µs", quantile(0.5))?;
         writeln!(f, "p99          {:>12.1} µs", quantile(0.99))?;
@@ -158,42 +165,43 @@ impl std::fmt::Display for Measured {
 }
 
 /// The number of equal-width histogram buckets per power of two.
-const PARTS: u64 = 16;
+const SUB_BUCKETS: u64 = 16;
 
 /// A log-linear histogram of decision latencies, accurate to 1/16. Its size does not grow with the
 /// sample count.
 #[derive(Default)]
-struct Times {
+struct LatencyHistogram {
     counts: Vec<u64>,
     count: u64,
     sum: Duration,
     max: Duration,
 }
 
-impl Times {
+impl LatencyHistogram {
     fn add(&mut self, time: Duration) {
-        let nanos = (time.as_nanos() as u64).max(PARTS);
-        let doublings = u64::from(nanos.ilog2() - PARTS.ilog2());
-        let place = (doublings * PARTS + (nanos >> doublings) - PARTS) as usize;
-        if self.counts.len() <= place {
-            self.counts.resize(place + 1, 0);
+        let nanos = (time.as_nanos() as u64).max(SUB_BUCKETS);
+        let doublings = u64::from(nanos.ilog2() - SUB_BUCKETS.ilog2());
+        let bucket = (doublings * SUB_BUCKETS + (nanos >> doublings) - SUB_BUCKETS) as usize;
+        if self.counts.len() <= bucket {
+            self.counts.resize(bucket + 1, 0);
         }
-        self.counts[place] += 1;
+        self.counts[bucket] += 1;
         self.count += 1;
         self.sum += time;
         self.max = self.max.max(time);
     }
 
     /// The upper bound of the bucket that holds the given quantile, capped at the maximum.
-    fn quantile(&self, part: f64) -> Duration {
-        let wanted = (part * self.count as f64).ceil() as u64;
-        let mut seen = 0;
+    fn quantile(&self, q: f64) -> Duration {
+        let rank = (q * self.count as f64).ceil() as u64;
+        let mut cumulative = 0;
         let reaches = |count: &u64| {
-            seen += count;
-            seen >= wanted
+            cumulative += count;
+            cumulative >= rank
         };
-        let place = self.counts.iter().position(reaches).unwrap_or_default() as u64;
-        Duration::from_nanos((PARTS + place % PARTS + 1) << (place / PARTS)).min(self.max)
+        let bucket = self.counts.iter().position(reaches).unwrap_or_default() as u64;
+        Duration::from_nanos((SUB_BUCKETS + bucket % SUB_BUCKETS + 1) << (bucket / SUB_BUCKETS))
+            .min(self.max)
     }
 }
 
@@ -203,13 +211,13 @@ mod tests {
 
     #[test]
     fn quantiles_are_within_a_sixteenth() {
-        let mut times = Times::default();
+        let mut times = LatencyHistogram::default();
         for micros in 1..=10_000 {
             times.add(Duration::from_micros(micros));
         }
-        for (part, micros) in [(0.5, 5_000.0), (0.99, 9_900.0), (1.0, 10_000.0)] {
-            let found = times.quantile(part).as_secs_f64() * 1e6;
-            assert!((found / micros - 1.0).abs() <= 1.0 / 16.0, "{part}: {found}");
+        for (q, micros) in [(0.5, 5_000.0), (0.99, 9_900.0), (1.0, 10_000.0)] {
+            let actual = times.quantile(q).as_secs_f64() * 1e6;
+            assert!((actual / micros - 1.0).abs() <= 1.0 / 16.0, "{q}: {actual}");
         }
     }
 

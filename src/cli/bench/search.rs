@@ -1,8 +1,8 @@
 //! `wallaby bench search`: the regret of samplers and policies on problems with a known optimum.
 
-use super::measure::{Quartiles, Search, Studies, proposal_millis};
+use super::measure::{Quartiles, ReplaySummary, SamplerBenchmark, proposal_millis};
 use super::tables::Tables;
-use super::{Outcome, show};
+use super::{CommandResult, show};
 use crate::error::{Code, Error};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -13,9 +13,9 @@ use wallaby_core::search::Problem;
 use wallaby_core::spec::{Inputs, LAG, PolicyKind, SamplerKind};
 
 /// A value with its name in study files.
-type Named<T> = (&'static str, T);
+type NamedChoice<T> = (&'static str, T);
 
-const SAMPLERS: [Named<SamplerKind>; 6] = [
+const SAMPLERS: [NamedChoice<SamplerKind>; 6] = [
     ("random", SamplerKind::Random),
     ("sobol", SamplerKind::Sobol),
     ("tpe", SamplerKind::Tpe),
@@ -26,7 +26,7 @@ const SAMPLERS: [Named<SamplerKind>; 6] = [
 
 /// The policies with their default settings. Population-based training is excluded: no table covers
 /// hyperparameters that change during training.
-const POLICIES: [Named<PolicyKind>; 5] = [
+const POLICIES: [NamedChoice<PolicyKind>; 5] = [
     ("none", PolicyKind::None),
     ("median", PolicyKind::Median { grace_epochs: 1, min_trials: 5 }),
     ("asha", PolicyKind::Asha { min_epochs: 1, eta: 3 }),
@@ -35,7 +35,7 @@ const POLICIES: [Named<PolicyKind>; 5] = [
 ];
 
 /// The history lengths at which proposals are timed.
-const TIMED: [u32; 3] = [100, 1_000, 10_000];
+const HISTORY_LENGTHS: [u32; 3] = [100, 1_000, 10_000];
 
 /// Measure the regret of samplers and policies on problems with a known optimum
 #[derive(Debug, Args)]
@@ -57,7 +57,7 @@ Example:
 pub(super) struct SearchArgs {
     /// A sampler to measure; may be repeated [default: random, tpe, gp; on curves sobol]
     #[arg(long, value_name = "NAME", value_parser = one_of(&SAMPLERS))]
-    sampler: Vec<Named<SamplerKind>>,
+    sampler: Vec<NamedChoice<SamplerKind>>,
     /// Only problems whose name contains this; may be repeated
     #[arg(long, value_name = "NAME")]
     problem: Vec<String>,
@@ -78,7 +78,7 @@ pub(super) struct SearchArgs {
     default_lag: bool,
     /// A policy to measure, on learning curves only; may be repeated [default: all]
     #[arg(long, value_name = "NAME", value_parser = one_of(&POLICIES), requires = "tables")]
-    policy: Vec<Named<PolicyKind>>,
+    policy: Vec<NamedChoice<PolicyKind>>,
     /// On learning curves: number of slots
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     slots: u32,
@@ -101,11 +101,11 @@ pub(super) struct SearchArgs {
 
 /// A parser that accepts one of the names in `all` and returns its entry.
 fn one_of<T: Copy + Send + Sync>(
-    all: &'static [Named<T>],
-) -> impl TypedValueParser<Value = Named<T>> {
-    let words = PossibleValuesParser::new(all.iter().map(|(word, _)| *word));
-    words.map(move |word| {
-        *all.iter().find(|(name, _)| *name == word).expect("no other word is accepted")
+    all: &'static [NamedChoice<T>],
+) -> impl TypedValueParser<Value = NamedChoice<T>> {
+    let names = PossibleValuesParser::new(all.iter().map(|(choice, _)| *choice));
+    names.map(move |input| {
+        *all.iter().find(|(name, _)| *name == input).expect("no other word is accepted")
     })
 }
 
@@ -114,17 +114,18 @@ fn unevenness(text: &str) -> Result<f64, String> {
     number.ok_or_else(|| "expected a number from 1 to 100".to_owned())
 }
 
-pub(super) fn search(args: &SearchArgs) -> Outcome {
+pub(super) fn search(args: &SearchArgs) -> CommandResult {
     let mut report = Report { json: args.json, lines: Vec::new() };
     if args.time {
         args.time_proposals(&mut report);
     } else {
         let tables = match &args.tables {
-            Some(folder) => Tables::read(folder, |name| args.wants(name))?,
+            Some(folder) => Tables::read(folder, |name| args.selects(name))?,
             None => Tables::default(),
         };
         let problems = Problem::all().into_iter().chain(tables.problems);
-        let problems: Vec<Problem> = problems.filter(|it| args.wants(&it.name)).collect();
+        let problems: Vec<Problem> =
+            problems.filter(|problem| args.selects(&problem.name)).collect();
         if problems.is_empty() && tables.curves.is_empty() {
             return Err(Error::Usage(format!("no problem is named {}", args.problem.join(" or "))));
         }
@@ -133,44 +134,46 @@ pub(super) fn search(args: &SearchArgs) -> Outcome {
         }
         args.measure_policies(&tables.curves, &mut report);
         if args.tables.is_none() {
-            report.say("tables of real results and learning curves: --tables DIR, see --help");
+            report.print("tables of real results and learning curves: --tables DIR, see --help");
         }
     }
-    report.end();
+    report.finish();
     Ok(Code::Done)
 }
 
 impl SearchArgs {
     /// Whether `--problem` selects this problem. Ignores case, spaces, hyphens and underscores.
-    fn wants(&self, name: &str) -> bool {
-        let plain = |text: &str| text.to_lowercase().replace([' ', '-', '_'], "");
-        let is_in_it = |wanted: &String| plain(name).contains(&plain(wanted));
-        self.problem.is_empty() || self.problem.iter().any(is_in_it)
+    fn selects(&self, name: &str) -> bool {
+        let normalise = |text: &str| text.to_lowercase().replace([' ', '-', '_'], "");
+        let is_match = |pattern: &String| normalise(name).contains(&normalise(pattern));
+        self.problem.is_empty() || self.problem.iter().any(is_match)
     }
 
-    fn samplers(&self, usual: &[&str]) -> Vec<Named<SamplerKind>> {
-        let usual = SAMPLERS.into_iter().filter(|(name, _)| usual.contains(name));
-        if self.sampler.is_empty() { usual.collect() } else { self.sampler.clone() }
+    fn samplers(&self, defaults: &[&str]) -> Vec<NamedChoice<SamplerKind>> {
+        let defaults = SAMPLERS.into_iter().filter(|(name, _)| defaults.contains(name));
+        if self.sampler.is_empty() { defaults.collect() } else { self.sampler.clone() }
     }
 
     fn measure_samplers(&self, problems: &[Problem], report: &mut Report) {
         let trials = self.trials as usize;
         let seeds = u64::from(self.seeds);
-        report.say(&format!("regret after {trials} trials, {seeds} seeds"));
-        report.say(&format!(
+        report.print(&format!("regret after {trials} trials, {seeds} seeds"));
+        report.print(&format!(
             "{:28}  {:7}  {:>8}  {:>20}  a suggestion",
             "problem", "sampler", "median", "quartiles"
         ));
         for problem in problems {
             for (name, sampler) in self.samplers(&["random", "tpe", "gp"]) {
                 let under_way = (!self.default_lag).then_some(self.under_way as usize);
-                let (regret, millis) = Search { sampler, trials, under_way, seeds }.run(problem);
+                let (regret, millis) =
+                    SamplerBenchmark { sampler, trials, concurrency: under_way, seeds }
+                        .run(problem);
                 let line = format!("{:28}  {name:7}  {regret}  {millis:9.3} ms", problem.name);
-                let about = json!({
+                let object = json!({
                     "problem": problem.name, "sampler": name, "trials": trials, "seeds": seeds,
                     "under_way": under_way, "regret": as_json(&regret), "suggestion_ms": millis,
                 });
-                report.add(&line, about);
+                report.add(&line, object);
             }
         }
     }
@@ -181,64 +184,67 @@ impl SearchArgs {
         }
         let Self { slots, epochs, seeds, lag, .. } = self;
         let tasks = curves.len();
-        report.say(&format!(
+        report.print(&format!(
             "normalised regret after {epochs} epochs on {slots} slots, {tasks} tasks, {seeds} seeds"
         ));
-        report.say(&format!(
+        report.print(&format!(
             "{:9}  {:7}  {:>8}  {:>20}  trials  idle",
             "policy", "sampler", "median", "quartiles"
         ));
         let policies = if self.policy.is_empty() { POLICIES.to_vec() } else { self.policy.clone() };
         for (name, policy) in policies {
-            for (by, sampler) in self.samplers(&["sobol"]) {
-                let arrives = matches!(policy, PolicyKind::Asha { .. });
-                let inputs = if arrives { Inputs::Arrived } else { Inputs::Named { lag: *lag } };
+            for (sampler_name, sampler) in self.samplers(&["sobol"]) {
+                let is_asynchronous = matches!(policy, PolicyKind::Asha { .. });
+                let inputs =
+                    if is_asynchronous { Inputs::Arrived } else { Inputs::Named { lag: *lag } };
                 let slots = *slots;
                 let epochs = u64::from(*epochs);
                 let seed = 0;
                 let unevenness = self.unevenness;
                 let case = Case { sampler, policy, inputs, slots, epochs, unevenness, seed };
-                let came = Studies::run(case, curves, u64::from(*seeds));
-                let Studies { regret, trials, idle } = came;
+                let summary = ReplaySummary::run(case, curves, u64::from(*seeds));
+                let ReplaySummary { regret, trials, idle } = summary;
                 let line = format!(
-                    "{name:9}  {by:7}  {regret}  {trials:6.0}  {:.1} %",
+                    "{name:9}  {sampler_name:7}  {regret}  {trials:6.0}  {:.1} %",
                     100.0 * idle.max(0.0)
                 );
-                let about = json!({
-                    "policy": name, "sampler": by, "tasks": tasks, "epochs": epochs, "slots": slots,
+                let object = json!({
+                    "policy": name, "sampler": sampler_name, "tasks": tasks, "epochs": epochs, "slots": slots,
                     "seeds": seeds, "lag": lag, "regret": as_json(&regret), "trials": trials,
                     "idle": idle,
                 });
-                report.add(&line, about);
+                report.add(&line, object);
             }
         }
     }
 
     fn time_proposals(&self, report: &mut Report) {
-        report.say("time of a suggestion over six parameters after so many trials, in ms");
-        report.say(&format!("{:7}  {:>9}  {:>9}  {:>9}", "sampler", "100", "1,000", "10,000"));
+        report.print("time of a suggestion over six parameters after so many trials, in ms");
+        report.print(&format!("{:7}  {:>9}  {:>9}  {:>9}", "sampler", "100", "1,000", "10,000"));
         for (name, sampler) in self.samplers(&["random", "tpe", "gp", "cma-es", "nsga2"]) {
-            let millis = TIMED.map(|trials| proposal_millis(sampler, trials));
+            let millis = HISTORY_LENGTHS.map(|trials| proposal_millis(sampler, trials));
             let cells = millis.map(|millis| format!("  {millis:9.3}")).concat();
-            let about =
-                TIMED.iter().zip(millis).map(|(trials, millis)| (trials.to_string(), millis));
-            let about: serde_json::Map<String, Json> =
-                about.map(|(trials, millis)| (trials, millis.into())).collect();
+            let object = HISTORY_LENGTHS
+                .iter()
+                .zip(millis)
+                .map(|(trials, millis)| (trials.to_string(), millis));
+            let object: serde_json::Map<String, Json> =
+                object.map(|(trials, millis)| (trials, millis.into())).collect();
             report.add(
                 &format!("{name:7}{cells}"),
-                json!({ "sampler": name, "suggestion_ms": about }),
+                json!({ "sampler": name, "suggestion_ms": object }),
             );
         }
     }
 }
 
 fn as_json(regret: &Quartiles) -> Json {
-    json!({ "q1": regret.low, "median": regret.median, "q3": regret.high, "mean": regret.mean })
+    json!({ "q1": regret.q1, "median": regret.median, "q3": regret.q3, "mean": regret.mean })
 }
 
 impl std::fmt::Display for Quartiles {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:8.2e}  {:>8.2e} to {:>8.2e}", self.median, self.low, self.high)
+        write!(f, "{:8.2e}  {:>8.2e} to {:>8.2e}", self.median, self.q1, self.q3)
     }
 }
 
@@ -249,18 +255,18 @@ struct Report {
 }
 
 impl Report {
-    fn say(&self, line: &str) {
+    fn print(&self, line: &str) {
         if !self.json {
             show(&format!("{line}\n"));
         }
     }
 
-    fn add(&mut self, line: &str, about: Json) {
-        self.say(line);
-        self.lines.push(about);
+    fn add(&mut self, line: &str, object: Json) {
+        self.print(line);
+        self.lines.push(object);
     }
 
-    fn end(self) {
+    fn finish(self) {
         if self.json {
             show(&format!("{:#}\n", Json::Array(self.lines)));
         }

@@ -13,9 +13,9 @@ use wallaby_core::spec::Direction;
 use wallaby_core::value::Value;
 
 /// The layout of a tabular benchmark: one line per configuration, keyed by one digit per parameter.
-struct Kind {
+struct TableFormat {
     /// The prefix of its file names.
-    word: &'static str,
+    prefix: &'static str,
     /// How many values each parameter has.
     sizes: &'static [u8],
     /// The indices of the categorical parameters.
@@ -23,21 +23,21 @@ struct Kind {
     direction: Direction,
 }
 
-const KINDS: [Kind; 3] = [
-    Kind {
-        word: "hpolib",
+const FORMATS: [TableFormat; 3] = [
+    TableFormat {
+        prefix: "hpolib",
         sizes: &[2, 2, 4, 3, 3, 6, 2, 6, 6],
         unordered: &[0, 1, 6],
         direction: Direction::Minimize,
     },
-    Kind {
-        word: "hpobench",
+    TableFormat {
+        prefix: "hpobench",
         sizes: &[10, 10, 3, 10, 10],
         unordered: &[],
         direction: Direction::Maximize,
     },
-    Kind {
-        word: "nasbench201",
+    TableFormat {
+        prefix: "nasbench201",
         sizes: &[5; 6],
         unordered: &[0, 1, 2, 3, 4, 5],
         direction: Direction::Maximize,
@@ -53,19 +53,19 @@ pub(super) struct Tables {
 
 impl Tables {
     /// Reads the tables in `folder` whose names pass the filter, and ignores other files.
-    pub(super) fn read(folder: &Path, wants: impl Fn(&str) -> bool) -> Result<Self, Error> {
+    pub(super) fn read(folder: &Path, is_selected: impl Fn(&str) -> bool) -> Result<Self, Error> {
         let entries = std::fs::read_dir(folder).map_err(|error| Error::file(folder, error))?;
         let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
         paths.sort();
         let mut tables = Self::default();
         for path in paths {
             let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let name = file.strip_suffix(".txt.gz").filter(|name| wants(name));
-            let Some((word, _)) = name.and_then(|name| name.split_once('-')) else { continue };
+            let name = file.strip_suffix(".txt.gz").filter(|name| is_selected(name));
+            let Some((prefix, _)) = name.and_then(|name| name.split_once('-')) else { continue };
             let name = name.unwrap_or_default().to_owned();
-            if let Some(kind) = KINDS.iter().find(|kind| kind.word == word) {
+            if let Some(kind) = FORMATS.iter().find(|kind| kind.prefix == prefix) {
                 tables.problems.push(kind.problem(name, &path)?);
-            } else if word == "taskset" {
+            } else if prefix == "taskset" {
                 tables.curves.push((name, curves(&path)?));
             }
         }
@@ -73,29 +73,29 @@ impl Tables {
     }
 }
 
-impl Kind {
+impl TableFormat {
     fn problem(&self, name: String, path: &Path) -> Result<Problem, Error> {
-        let list = |(at, size): (usize, &u8)| {
+        let parameter = |(index, size): (usize, &u8)| {
             let values = (0..i64::from(*size)).map(Value::Int).collect();
-            let unordered = self.unordered.contains(&at);
+            let unordered = self.unordered.contains(&index);
             let domain = if unordered { Domain::Choice(values) } else { Domain::Ordered(values) };
-            (format!("x{at}"), domain)
+            (format!("x{index}"), domain)
         };
-        let space: Space = self.sizes.iter().enumerate().map(list).collect();
+        let space: Space = self.sizes.iter().enumerate().map(parameter).collect();
         let len = self.sizes.iter().map(|size| usize::from(*size)).product();
         let mut costs = vec![f64::INFINITY; len];
         for_each_line(path, |line| {
             let (key, results) = line.split_once(' ')?;
-            let place = costs.get_mut(self.place(key)?)?;
+            let cost = costs.get_mut(self.index_of(key)?)?;
             let results = numbers(results)?;
-            *place = self.direction.cost(results.iter().sum::<f64>() / results.len() as f64);
+            *cost = self.direction.cost(results.iter().sum::<f64>() / results.len() as f64);
             Some(())
         })?;
         Ok(Problem::of_table(name, space, costs))
     }
 
     /// The row-major index of the configuration with this key, or `None` if the key is invalid.
-    fn place(&self, key: &str) -> Option<usize> {
+    fn index_of(&self, key: &str) -> Option<usize> {
         if key.len() != self.sizes.len() {
             return None;
         }
@@ -124,7 +124,8 @@ fn curves(path: &Path) -> Result<Curves, Error> {
 }
 
 fn numbers(text: &str) -> Option<Vec<f64>> {
-    let numbers: Option<Vec<f64>> = text.split_whitespace().map(|word| word.parse().ok()).collect();
+    let numbers: Option<Vec<f64>> =
+        text.split_whitespace().map(|token| token.parse().ok()).collect();
     numbers.filter(|numbers| !numbers.is_empty())
 }
 
@@ -132,14 +133,14 @@ fn numbers(text: &str) -> Option<Vec<f64>> {
 fn for_each_line(path: &Path, mut read: impl FnMut(&str) -> Option<()>) -> Result<(), Error> {
     let mut text = String::new();
     let file = File::open(path);
-    let whole = file.and_then(|file| MultiGzDecoder::new(file).read_to_string(&mut text));
-    whole.map_err(|error| Error::file(path, error))?;
+    let result = file.and_then(|file| MultiGzDecoder::new(file).read_to_string(&mut text));
+    result.map_err(|error| Error::file(path, error))?;
     match text.lines().position(|line| read(line).is_none()) {
         None => Ok(()),
-        Some(at) => Err(Error::Usage(format!(
+        Some(index) => Err(Error::Usage(format!(
             "{}:{}: not a line of such a table, expected a configuration and its results",
             path.display(),
-            at + 1
+            index + 1
         ))),
     }
 }
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_and_curves_are_read_by_their_names() {
+    fn format_is_chosen_by_file_name() {
         let folder = tempfile::tempdir().unwrap();
         let line = |at: usize| {
             let digits = [at / 3125, at / 625 % 5, at / 125 % 5, at / 25 % 5, at / 5 % 5, at % 5];
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_of_another_kind_is_named() {
+    fn malformed_line_is_reported_with_its_number() {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path().join("hpobench-x.txt.gz"), "00000 0.5\n000a0 0.5\n");
         let error = Tables::read(folder.path(), |_| true).err().unwrap().to_string();

@@ -1,6 +1,6 @@
 //! `wallaby bench train`: training throughput for networks of typical sizes.
 
-use super::{Outcome, show};
+use super::{CommandResult, show};
 use crate::error::{Code, Error};
 use crate::format::table::aligned;
 use crate::study_file::run_section::DEVICES;
@@ -34,7 +34,7 @@ pub(super) struct TrainArgs {
     slots: Vec<u32>,
     /// The device: auto, cpu, wgpu or cuda
     #[arg(long, value_name = "DEVICE", default_value = "cpu", value_parser = device)]
-    device: Wanted,
+    device: RequestedDevice,
     /// Minimum training time of each, in seconds
     #[arg(long, value_name = "S", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
@@ -45,12 +45,14 @@ pub(super) struct TrainArgs {
 
 /// The requested device; `None` selects the best available one.
 #[derive(Debug, Clone, Copy)]
-struct Wanted(Option<DeviceKind>);
+struct RequestedDevice(Option<DeviceKind>);
 
-fn device(text: &str) -> Result<Wanted, String> {
+fn device(text: &str) -> Result<RequestedDevice, String> {
     let names = || DEVICES.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
     let found = DEVICES.iter().find(|(name, _)| *name == text);
-    found.map(|(_, kind)| Wanted(*kind)).ok_or_else(|| format!("expected one of {}", names()))
+    found
+        .map(|(_, kind)| RequestedDevice(*kind))
+        .ok_or_else(|| format!("expected one of {}", names()))
 }
 
 /// A network and its synthetic training data.
@@ -62,15 +64,15 @@ struct Case {
     rows: Partition,
 }
 
-struct Measured {
+struct Throughput {
     model: &'static str,
     slots: u32,
     samples: u64,
     wall: Duration,
-    processor: Duration,
+    cpu_time: Duration,
 }
 
-pub(super) fn train(args: &TrainArgs, registry: &Registry) -> Outcome {
+pub(super) fn train(args: &TrainArgs, registry: &Registry) -> CommandResult {
     let devices = Devices::open(args.device.0)?;
     let mut all = Vec::new();
     for case in cases().filter(|case| args.model.as_ref().is_none_or(|name| name == case.name)) {
@@ -109,9 +111,10 @@ fn clicks(rows: usize) -> (Problem, Partition) {
     const CLASSES: u32 = 1000;
     let (mut problem, mut table) = synthetic::regression(1, rows, 13);
     let drawn = synthetic::regression(2, rows, CATEGORIES).1.numbers;
-    table.categories = drawn.iter().map(|it| (it.to_bits() >> 3) as i32 % CLASSES as i32).collect();
+    table.categories =
+        drawn.iter().map(|value| (value.to_bits() >> 3) as i32 % CLASSES as i32).collect();
     table.width = Width { categories: CATEGORIES, ..table.width };
-    let column = |at| Category { name: format!("c{at}"), classes: CLASSES };
+    let column = |index| Category { name: format!("c{index}"), classes: CLASSES };
     problem.inputs.categories = (0..CATEGORIES).map(column).collect();
     (problem, table)
 }
@@ -123,7 +126,7 @@ impl Case {
         time: Duration,
         devices: &Devices,
         registry: &Registry,
-    ) -> Result<Measured, UnitError> {
+    ) -> Result<Throughput, UnitError> {
         let family = registry.get(self.family).expect("it is built in");
         let mut settings = self.settings.clone();
         settings.entry("batch_size".to_owned()).or_insert(128.into());
@@ -140,23 +143,23 @@ impl Case {
         // Warm-up: each slot's first pass selects kernels and moves the data to the device.
         let first = |slot| pass(slot, None);
         let states = each_slot(slots, first)?;
-        let began = Instant::now();
-        let processor = processor_time();
+        let started = Instant::now();
+        let processor = process_cpu_time();
         let passes = each_slot(slots, |slot| {
             let mut state = states[slot as usize].clone();
             let mut passes = 0u64;
-            while began.elapsed() < time {
+            while started.elapsed() < time {
                 state = pass(slot, Some(&state))?;
                 passes += 1;
             }
             Ok(passes)
         })?;
-        Ok(Measured {
+        Ok(Throughput {
             model: self.name,
             slots,
             samples: passes.into_iter().sum::<u64>() * self.rows.rows() as u64,
-            wall: began.elapsed(),
-            processor: processor_time().saturating_sub(processor),
+            wall: started.elapsed(),
+            cpu_time: process_cpu_time().saturating_sub(processor),
         })
     }
 }
@@ -169,39 +172,39 @@ fn each_slot<T: Send>(
     let work = &work;
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..slots).map(|slot| scope.spawn(move || work(slot))).collect();
-        threads.into_iter().map(|it| it.join().expect("no training panics")).collect()
+        threads.into_iter().map(|handle| handle.join().expect("no training panics")).collect()
     })
 }
 
 /// The CPU time used by all threads of this process.
-fn processor_time() -> Duration {
+fn process_cpu_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-impl Measured {
-    fn a_second(&self, time: Duration) -> f64 {
+impl Throughput {
+    fn per_second(&self, time: Duration) -> f64 {
         self.samples as f64 / time.as_secs_f64().max(1e-9)
     }
 }
 
-fn as_json(all: &[Measured]) -> String {
-    let object = |it: &Measured| {
+fn as_json(all: &[Throughput]) -> String {
+    let object = |result: &Throughput| {
         json!({
-            "model": it.model, "slots": it.slots,
-            "samples_per_cpu_second": it.a_second(it.processor),
-            "samples_per_second": it.a_second(it.wall),
+            "model": result.model, "slots": result.slots,
+            "samples_per_cpu_second": result.per_second(result.cpu_time),
+            "samples_per_second": result.per_second(result.wall),
         })
     };
     format!("{:#}\n", all.iter().map(object).collect::<serde_json::Value>())
 }
 
-fn table(all: &[Measured]) -> String {
+fn table(all: &[Throughput]) -> String {
     let head = ["model", "slots", "samples a CPU second", "samples a second"];
-    let row = |it: &Measured| {
+    let row = |result: &Throughput| {
         let [processor, wall] =
-            [it.processor, it.wall].map(|time| format!("{:.0}", it.a_second(time)));
-        vec![it.model.to_owned(), it.slots.to_string(), processor, wall]
+            [result.cpu_time, result.wall].map(|time| format!("{:.0}", result.per_second(time)));
+        vec![result.model.to_owned(), result.slots.to_string(), processor, wall]
     };
     let head = head.map(str::to_owned).to_vec();
     aligned(&std::iter::once(head).chain(all.iter().map(row)).collect::<Vec<_>>())

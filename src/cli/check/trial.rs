@@ -2,16 +2,16 @@
 
 use crate::cli::{report, show};
 use crate::error::Error;
-use crate::run::launch::{THIS_NODE, Understood, local_execution};
-use crate::run::recorded::facts_of;
-use crate::system::scratch::Scratch;
+use crate::run::launch::{InspectedStudy, THIS_NODE, local_execution};
+use crate::run::recorded::metadata_of;
+use crate::system::scratch::ScratchDir;
 use std::sync::Arc;
-use wallaby_actors::workbench::Workbench;
+use wallaby_actors::executor::Workbench;
 use wallaby_blobs::BlobStore;
-use wallaby_core::engine::{Start, Try, first_config};
-use wallaby_core::ids::{Fence, Moment, SlotId, Term, TrialId};
+use wallaby_core::engine::{Start, UnitAttempt, first_config};
+use wallaby_core::ids::{Fence, SlotId, Term, Timestamp, TrialId};
 use wallaby_core::program::Exit;
-use wallaby_core::record::{Commit, Decision, End, Entry, Record};
+use wallaby_core::record::{Commit, Decision, JournalEntry, Record, TrialEnd};
 use wallaby_core::study::Study;
 use wallaby_core::unit::{Failure, Unit};
 use wallaby_train::Registry;
@@ -21,14 +21,14 @@ const TRIAL: TrialId = TrialId(0);
 /// How many lines of the log are shown after a failure.
 const TAIL_LINES: usize = 30;
 
-pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Error> {
-    let scratch = Scratch::new(&std::env::temp_dir())?;
-    let prepared = understood.prepare(scratch.path())?;
+pub(super) fn run(analysis: InspectedStudy, registry: &Registry) -> Result<(), Error> {
+    let scratch = ScratchDir::new(&std::env::temp_dir())?;
+    let prepared = analysis.prepare(scratch.path())?;
     let creation = &prepared.creation;
     let blobs = Arc::new(BlobStore::open(&scratch.join("blobs"))?);
     prepared.store(&blobs)?;
     let mut execution =
-        local_execution(creation, &prepared.file, &facts_of(creation)?, blobs, registry)?;
+        local_execution(creation, &prepared.file, &metadata_of(creation)?, blobs, registry)?;
     execution.log_folder = Some(scratch.path().to_owned());
     execution.hosting.trace = Some(|line| show(&format!("    {line}\n")));
     let mut study = Study::new(creation.clone());
@@ -38,7 +38,7 @@ pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Err
         config.iter().filter(|(name, _)| creation.spec.search.space.domains.contains_key(*name));
     show(&format!("\n{TRIAL}: {}\n", assignments(searched)));
     record(&mut study, Record::TrialProposed { trial: TRIAL, config, from: None });
-    if let Err(failure) = train(&mut study, &execution.workbench()) {
+    if let Err(failure) = train(&mut study, &execution.executor()) {
         let log = std::fs::read(scratch.join("trial-0.txt")).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let tail = log.lines().skip(log.lines().count().saturating_sub(TAIL_LINES));
@@ -69,10 +69,12 @@ fn assignments<'a>(pairs: impl Iterator<Item = (&'a String, impl std::fmt::Displ
 }
 
 fn record(study: &mut Study, record: Record) {
-    study.apply(&Entry { at: Moment(0), record }).expect("one trial's records are in order");
+    study
+        .apply(&JournalEntry { at: Timestamp(0), record })
+        .expect("one trial's records are in order");
 }
 
-fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
+fn train(study: &mut Study, executor: &Workbench) -> Result<(), Failure> {
     let epochs = study.creation.spec.budget.epochs;
     let slot = SlotId { node: THIS_NODE, index: 0 };
     let fence = Fence { term: Term(0), attempt: 0 };
@@ -81,7 +83,7 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
         let step = study.open_steps(trial)[0];
         let unit = Unit { trial: TRIAL, epoch: trial.epoch, step };
         let input = trial.last_state;
-        let attempt = Try { slot, unit, fence, input };
+        let attempt = UnitAttempt { slot, unit, fence, input };
         let config = trial.config.clone();
         let history = study.history(trial);
         let start = Start {
@@ -92,7 +94,7 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
             epochs: Some(epochs),
             history,
         };
-        let output = bench.execute(&start, &Arc::default())?;
+        let output = executor.execute(&start, &Arc::default())?;
         if let Some(failure) = output.failure() {
             return Err(failure.clone());
         }
@@ -100,7 +102,7 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
         if let Some(previous) = input
             && previous != output.state
         {
-            let _ = bench.blobs.remove(&previous);
+            let _ = executor.blobs.remove(&previous);
         }
         record(
             study,
@@ -108,7 +110,7 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
                 unit,
                 fence,
                 slot,
-                started: Moment(0),
+                started: Timestamp(0),
                 output,
                 numerics: None,
             }),
@@ -119,10 +121,10 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
         {
             show(&format!("  {}: {}\n", unit.epoch, assignments(result.metrics.iter())));
         }
-        if trial.exit.as_ref().is_some_and(|it| it.early || trial.undecided)
+        if trial.exit.as_ref().is_some_and(|exit| exit.early || trial.undecided)
             || trial.last_epoch().0 >= epochs
         {
-            let end = trial.exit.as_ref().map_or(End::Completed, Exit::end);
+            let end = trial.exit.as_ref().map_or(TrialEnd::Completed, Exit::end);
             record(study, Record::TrialEnded { trial: TRIAL, end });
             return Ok(());
         } else if trial.undecided {

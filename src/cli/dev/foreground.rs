@@ -1,10 +1,12 @@
 //! `wallaby dev` on Unix: starts the nodes, reports those that exit or restart, and stops them.
 
 use super::DevArgs;
-use crate::cli::{Outcome, report, show};
+use crate::cli::{CommandResult, report, show};
 use crate::error::{Code, Error};
 use crate::format::table::aligned;
-use crate::node::dev::{DevFolder, NodeProcess, Plan, ending, ready, stop as stop_nodes};
+use crate::node::dev::{
+    DevClusterSpec, DevFolder, NodeProcess, describe_exit, stop as stop_nodes, wait_until_ready,
+};
 use crate::system::signals::Signals;
 use serde_json::{Value as Json, json};
 use std::path::Path;
@@ -14,12 +16,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use wallaby_actors::cluster::api_types::NodeInfo;
 
 /// How often the node processes are checked.
-const EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 type Children = Vec<(NodeProcess, Child)>;
 
-pub(super) async fn run(args: &DevArgs) -> Outcome {
-    let plan = Plan {
+pub(super) async fn run(args: &DevArgs) -> CommandResult {
+    let plan = DevClusterSpec {
         nodes: args.nodes.unwrap_or(3),
         voters: args.voters,
         slots: args.slots,
@@ -30,45 +32,45 @@ pub(super) async fn run(args: &DevArgs) -> Outcome {
     // Install the handlers before the first node starts, so that no node is orphaned.
     let mut signals = Signals::listen().map_err(|error| Error::Unexpected(error.to_string()))?;
     let mut children = Children::new();
-    let time = Duration::from_secs(args.timeout);
-    let begun = tokio::select! {
-        begun = begin(&folder, &nodes, &mut children, time) => begun.map(Some),
+    let timeout = Duration::from_secs(args.timeout);
+    let startup = tokio::select! {
+        begun = start_cluster(&folder, &nodes, &mut children, timeout) => begun.map(Some),
         () = signals.next() => Ok(None),
     };
-    let seen = match begun {
-        Ok(Some(seen)) => seen,
-        not_begun => {
+    let members = match startup {
+        Ok(Some(members)) => members,
+        not_started => {
             stop_started(&mut children).await?;
-            not_begun?;
+            not_started?;
             return Ok(Code::Done);
         }
     };
-    present(&folder, &nodes, &seen);
+    print_nodes(&folder, &nodes, &members);
     if args.detach {
         let dir = folder.path().display();
         show(&format!("\n`wallaby dev stop --dir {dir}` stops all of them\n"));
         return Ok(Code::Done);
     }
     show("\nCtrl-C stops all of them\n");
-    attend(&folder, &nodes, &mut children, &mut signals).await?;
+    monitor(&folder, &nodes, &mut children, &mut signals).await?;
     stop_nodes(&nodes).await?;
     reap(&mut children);
     Ok(Code::Done)
 }
 
 /// Starts the nodes that are not running, and waits until they form a cluster.
-async fn begin(
+async fn start_cluster(
     folder: &DevFolder,
     nodes: &[NodeProcess],
     children: &mut Children,
-    time: Duration,
+    timeout: Duration,
 ) -> Result<Vec<NodeInfo>, Error> {
     for node in nodes {
-        if node.running()?.is_none() {
+        if node.running_pid()?.is_none() {
             children.push((node.clone(), node.start()?));
         }
     }
-    ready(folder, nodes, children, time).await
+    wait_until_ready(folder, nodes, children, timeout).await
 }
 
 async fn stop_started(children: &mut Children) -> Result<(), Error> {
@@ -83,7 +85,7 @@ fn reap(children: &mut Children) -> Vec<(String, String)> {
     let mut ended = Vec::new();
     children.retain_mut(|(node, child)| match child.try_wait() {
         Ok(Some(status)) => {
-            ended.push((node.name().to_owned(), ending(status)));
+            ended.push((node.name().to_owned(), describe_exit(status)));
             false
         }
         _ => true,
@@ -91,11 +93,11 @@ fn reap(children: &mut Children) -> Vec<(String, String)> {
     ended
 }
 
-fn present(folder: &DevFolder, nodes: &[NodeProcess], seen: &[NodeInfo]) {
+fn print_nodes(folder: &DevFolder, nodes: &[NodeProcess], members: &[NodeInfo]) {
     let mut rows =
         vec![["node", "role", "slots", "address", "pid", "log"].map(str::to_owned).to_vec()];
     for node in nodes {
-        let Some(info) = seen.iter().find(|info| info.name == node.name()) else { continue };
+        let Some(info) = members.iter().find(|info| info.name == node.name()) else { continue };
         rows.push(vec![
             info.name.clone(),
             info.role.to_string(),
@@ -114,7 +116,7 @@ fn present(folder: &DevFolder, nodes: &[NodeProcess], seen: &[NodeInfo]) {
 }
 
 /// Reports every node that exits or restarts, until a signal arrives.
-async fn attend(
+async fn monitor(
     folder: &DevFolder,
     nodes: &[NodeProcess],
     children: &mut Children,
@@ -122,9 +124,9 @@ async fn attend(
 ) -> Result<(), Error> {
     let hang_up = signal(SignalKind::hangup());
     let mut hang_up = hang_up.map_err(|error| Error::Unexpected(error.to_string()))?;
-    let mut known: Vec<Option<u32>> =
-        nodes.iter().map(NodeProcess::running).collect::<Result<_, _>>()?;
-    let mut ticks = tokio::time::interval(EVERY);
+    let mut last_pids: Vec<Option<u32>> =
+        nodes.iter().map(NodeProcess::running_pid).collect::<Result<_, _>>()?;
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
     loop {
         tokio::select! {
             () = signals.next() => return Ok(()),
@@ -133,17 +135,17 @@ async fn attend(
             _ = ticks.tick() => {}
         }
         let ended = reap(children);
-        for (node, known) in nodes.iter().zip(&mut known) {
-            let now = node.running()?;
-            if *known != now {
-                tell(folder, node.name(), *known, now, &ended);
-                *known = now;
+        for (node, last_pid) in nodes.iter().zip(&mut last_pids) {
+            let pid = node.running_pid()?;
+            if *last_pid != pid {
+                report_change(folder, node.name(), *last_pid, pid, &ended);
+                *last_pid = pid;
             }
         }
     }
 }
 
-fn tell(
+fn report_change(
     folder: &DevFolder,
     name: &str,
     before: Option<u32>,
@@ -163,7 +165,7 @@ fn tell(
     }
 }
 
-pub(super) async fn start(name: &str, dir: &Path) -> Outcome {
+pub(super) async fn start(name: &str, dir: &Path) -> CommandResult {
     let folder = DevFolder::open(dir)?;
     let node = folder.node(name)?;
     let child = node.start()?;
@@ -171,11 +173,11 @@ pub(super) async fn start(name: &str, dir: &Path) -> Outcome {
     // The other nodes may be down, so a timeout is not an error; only this node's exit is.
     let mut children = vec![(node.clone(), child)];
     let nodes = std::slice::from_ref(&node);
-    match ready(&folder, nodes, &mut children, START).await {
+    match wait_until_ready(&folder, nodes, &mut children, JOIN_TIMEOUT).await {
         Ok(_) => show(&format!("{name} is back, as process {pid}\n")),
-        Err(Error::TimedOut(why)) => {
+        Err(Error::TimedOut(reason)) => {
             show(&format!("{name} runs as process {pid}\n"));
-            report(&format!("{name} is not in its cluster yet: {why}"));
+            report(&format!("{name} is not in its cluster yet: {reason}"));
         }
         Err(error) => return Err(error),
     }
@@ -183,9 +185,9 @@ pub(super) async fn start(name: &str, dir: &Path) -> Outcome {
 }
 
 /// How long to wait for a started node to appear in its cluster.
-const START: Duration = Duration::from_secs(15);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) async fn stop(name: Option<&str>, dir: &Path) -> Outcome {
+pub(super) async fn stop(name: Option<&str>, dir: &Path) -> CommandResult {
     let folder = DevFolder::open(dir)?;
     let nodes = match name {
         Some(name) => vec![folder.node(name)?],
@@ -201,12 +203,12 @@ pub(super) async fn stop(name: Option<&str>, dir: &Path) -> Outcome {
     Ok(Code::Done)
 }
 
-pub(super) fn status(dir: &Path, json: bool) -> Outcome {
+pub(super) fn status(dir: &Path, json: bool) -> CommandResult {
     let nodes = DevFolder::open(dir)?.nodes()?;
     let mut lines = Vec::new();
     let mut rows = vec![["node", "pid", "log"].map(str::to_owned).to_vec()];
     for node in &nodes {
-        let pid = node.running()?;
+        let pid = node.running_pid()?;
         let log = node.log().display().to_string();
         lines.push(json!({"name": node.name(), "pid": pid, "log": log}));
         let pid = pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string());

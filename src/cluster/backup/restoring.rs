@@ -1,17 +1,17 @@
 //! Restores a backup into the data folder of a new cluster's first node. Reads the file once,
 //! sequentially, and commits only if all of it is valid.
 
-use super::{ABOUT, About, BLOBS, END, End, FORMAT, RECORDS, Told};
+use super::{BLOBS, BackupHeader, BackupTrailer, CatalogReplay, FORMAT, HEADER, RECORDS, TRAILER};
 use crate::error::Error;
 use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 use tar::{Archive, Entry};
-use wallaby_actors::cluster::node::refounding::{Founder, Refounding};
+use wallaby_actors::cluster::node::forced_recovery::{ForcedRecovery, RecoveryTarget};
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::Members;
-use wallaby_core::ids::{Digest, Moment};
+use wallaby_core::ids::{Digest, Timestamp};
 
 /// The buffer size for streaming a blob.
 const READ_BYTES: usize = 1 << 18;
@@ -27,7 +27,7 @@ pub(crate) struct Restored {
     /// The number of blobs that the backup lacked.
     pub(crate) missing: u64,
     /// When the backup was started.
-    pub(crate) at: Moment,
+    pub(crate) at: Timestamp,
     /// Whether it includes the checkpoints of unfinished trials.
     pub(crate) checkpoints: bool,
 }
@@ -36,90 +36,93 @@ pub(crate) struct Restored {
 ///
 /// # Errors
 /// The file is not a backup or is truncated, or the folder is in use.
-pub(crate) async fn restore(path: &Path, founder: Founder<'_>) -> Result<Restored, Error> {
+pub(crate) async fn restore(
+    path: &Path,
+    bootstrap_node: RecoveryTarget<'_>,
+) -> Result<Restored, Error> {
     let file = File::open(path).map_err(|source| Error::file(path, source))?;
-    let begun = Refounding::in_empty_folder(founder).await?;
-    let restoring = Restoring {
+    let recovery = ForcedRecovery::in_empty_folder(bootstrap_node).await?;
+    let restoring = BackupReader {
         path,
-        blobs: begun.blobs()?,
-        about: None,
-        told: Told::default(),
+        blobs: recovery.blobs()?,
+        header: None,
+        replay: CatalogReplay::default(),
         digest: blake3::Hasher::new(),
-        came: 0,
+        blobs_read: 0,
     };
-    match restoring.read(file, &begun).await {
+    match restoring.read(file, &recovery).await {
         Ok((restored, members)) => {
-            begun.finish(&members).await?;
+            recovery.finish(&members).await?;
             Ok(restored)
         }
         Err(error) => {
-            begun.give_up().await?;
+            recovery.abort().await?;
             Err(error)
         }
     }
 }
 
-struct Restoring<'a> {
+struct BackupReader<'a> {
     path: &'a Path,
     blobs: Arc<BlobStore>,
-    about: Option<About>,
-    told: Told,
+    header: Option<BackupHeader>,
+    replay: CatalogReplay,
     digest: blake3::Hasher,
-    came: u64,
+    blobs_read: u64,
 }
 
-impl Restoring<'_> {
+impl BackupReader<'_> {
     async fn read(
         mut self,
         file: File,
-        journal: &Refounding,
+        journal: &ForcedRecovery,
     ) -> Result<(Restored, Members), Error> {
         let mut archive = Archive::new(BufReader::new(file));
-        let refuse = |source| Error::file(self.path, source);
-        for entry in archive.entries().map_err(refuse)? {
+        let file_error = |source| Error::file(self.path, source);
+        for entry in archive.entries().map_err(file_error)? {
             let path = self.path;
             let entry = entry.map_err(|source| Error::file(path, source))?;
             let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-            if self.about.is_none() {
-                self.about = Some(self.begin(&name, entry)?);
+            if self.header.is_none() {
+                self.header = Some(self.read_header(&name, entry)?);
             } else if name.starts_with(RECORDS) {
-                let piece = self.small(entry)?;
-                self.digest.update(&piece);
-                let records = self.told.take(&piece)?;
+                let chunk = self.read_small_entry(entry)?;
+                self.digest.update(&chunk);
+                let records = self.replay.feed(&chunk)?;
                 journal.append(records).await?;
             } else if let Some(digest) = name.strip_prefix(BLOBS) {
-                self.keep(digest, entry)?;
-            } else if name == END {
-                let text = self.small(entry)?;
-                return Ok((self.end(&text)?, self.told.catalog.members().clone()));
+                self.store_blob(digest, entry)?;
+            } else if name == TRAILER {
+                let text = self.read_small_entry(entry)?;
+                return Ok((self.verify_trailer(&text)?, self.replay.catalog.members().clone()));
             } else {
-                return Err(self.damaged(&format!("{name:?} does not belong there")));
+                return Err(self.corrupt(&format!("{name:?} does not belong there")));
             }
         }
-        Err(self.damaged("its end is missing"))
+        Err(self.corrupt("its end is missing"))
     }
 
-    fn begin(&self, name: &str, entry: Entry<'_, impl Read>) -> Result<About, Error> {
-        if name != ABOUT {
-            return Err(self.damaged("it is not a cluster backup"));
+    fn read_header(&self, name: &str, entry: Entry<'_, impl Read>) -> Result<BackupHeader, Error> {
+        if name != HEADER {
+            return Err(self.corrupt("it is not a cluster backup"));
         }
-        let damaged = |error| self.damaged(&format!("{ABOUT}: {error}"));
-        let about: serde_json::Value =
-            serde_json::from_slice(&self.small(entry)?).map_err(damaged)?;
+        let corrupt = |error| self.corrupt(&format!("{HEADER}: {error}"));
+        let header: serde_json::Value =
+            serde_json::from_slice(&self.read_small_entry(entry)?).map_err(corrupt)?;
         // Check the format first, since a newer one may have changed the other fields.
-        if let Some(found) = about["format"].as_u64().filter(|found| *found > u64::from(FORMAT)) {
+        if let Some(found) = header["format"].as_u64().filter(|found| *found > u64::from(FORMAT)) {
             return Err(Error::Usage(format!(
                 "{} has backup format {found}, expected at most {FORMAT}: it was written by a newer \
                  wallaby, use that version",
                 self.path.display()
             )));
         }
-        serde_json::from_value(about).map_err(damaged)
+        serde_json::from_value(header).map_err(corrupt)
     }
 
-    fn small(&self, mut entry: Entry<'_, impl Read>) -> Result<Vec<u8>, Error> {
+    fn read_small_entry(&self, mut entry: Entry<'_, impl Read>) -> Result<Vec<u8>, Error> {
         if entry.size() > SMALL_BYTES_MAX {
-            return Err(self.damaged("a piece of it is too large"));
+            return Err(self.corrupt("a piece of it is too large"));
         }
         let mut bytes = Vec::new();
         entry.read_to_end(&mut bytes).map_err(|source| Error::file(self.path, source))?;
@@ -127,9 +130,9 @@ impl Restoring<'_> {
     }
 
     /// Stores a blob, verifying its digest.
-    fn keep(&mut self, digest: &str, mut entry: Entry<'_, impl Read>) -> Result<(), Error> {
-        let digest = Digest::from_hex(digest).ok_or_else(|| self.damaged("a blob has no name"))?;
-        let mut blob = self.blobs.begin_aside(digest)?;
+    fn store_blob(&mut self, digest: &str, mut entry: Entry<'_, impl Read>) -> Result<(), Error> {
+        let digest = Digest::from_hex(digest).ok_or_else(|| self.corrupt("a blob has no name"))?;
+        let mut blob = self.blobs.temporary_writer(digest)?;
         let mut buffer = vec![0; READ_BYTES];
         loop {
             match entry.read(&mut buffer).map_err(|source| Error::file(self.path, source))? {
@@ -138,30 +141,31 @@ impl Restoring<'_> {
             }
         }
         blob.finish(true)?;
-        self.came += 1;
+        self.blobs_read += 1;
         Ok(())
     }
 
-    fn end(&self, text: &[u8]) -> Result<Restored, Error> {
-        let end: End = serde_json::from_slice(text)
-            .map_err(|error| self.damaged(&format!("{END}: {error}")))?;
+    fn verify_trailer(&self, text: &[u8]) -> Result<Restored, Error> {
+        let trailer: BackupTrailer = serde_json::from_slice(text)
+            .map_err(|error| self.corrupt(&format!("{TRAILER}: {error}")))?;
         let digest = self.digest.finalize().to_hex().to_string();
-        if (end.records, &end.digest, end.blobs) != (self.told.records, &digest, self.came)
-            || !self.told.is_whole()
+        if (trailer.records, &trailer.digest, trailer.blobs)
+            != (self.replay.records, &digest, self.blobs_read)
+            || !self.replay.is_complete()
         {
-            return Err(self.damaged("its contents do not match its manifest"));
+            return Err(self.corrupt("its contents do not match its manifest"));
         }
-        let about = self.about.as_ref().ok_or_else(|| self.damaged("it has no header"))?;
+        let header = self.header.as_ref().ok_or_else(|| self.corrupt("it has no header"))?;
         Ok(Restored {
-            studies: self.told.catalog.studies().count(),
-            blobs: end.blobs,
-            missing: end.missing,
-            at: Moment(about.at),
-            checkpoints: about.checkpoints,
+            studies: self.replay.catalog.studies().count(),
+            blobs: trailer.blobs,
+            missing: trailer.missing,
+            at: Timestamp(header.at),
+            checkpoints: header.checkpoints,
         })
     }
 
-    fn damaged(&self, why: &str) -> Error {
+    fn corrupt(&self, why: &str) -> Error {
         Error::DamagedBackup { path: self.path.to_owned(), why: why.to_owned() }
     }
 }

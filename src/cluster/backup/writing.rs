@@ -1,10 +1,10 @@
 //! Writes a backup of a running cluster. Holds only one chunk of records and the studies' state in
 //! memory; blobs are staged on disk.
 
-use super::{ABOUT, About, BLOBS, END, End, FORMAT, RECORDS, Told};
+use super::{BLOBS, BackupHeader, BackupTrailer, CatalogReplay, FORMAT, HEADER, RECORDS, TRAILER};
 use crate::cluster::Client;
 use crate::error::Error;
-use crate::system::scratch::Scratch;
+use crate::system::scratch::ScratchDir;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Read};
@@ -18,7 +18,7 @@ use wallaby_core::study::Study;
 use wallaby_util::atomic_file::{Access, AtomicFile, Durability, temporary_path};
 
 /// The target size of a record chunk.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// A summary of a written backup.
 #[derive(Debug, Clone, Copy)]
@@ -42,30 +42,31 @@ pub(crate) async fn back_up(
     checkpoints: bool,
 ) -> Result<Written, Error> {
     client.nodes().await?;
-    let mut file = Archive::create(path)?;
+    let mut file = BackupFile::create(path)?;
     let at = Clock::start().now().0;
     let wallaby = env!("CARGO_PKG_VERSION").to_owned();
-    file.add_json(ABOUT, &About { format: FORMAT, wallaby, at, checkpoints })?;
+    file.add_json(HEADER, &BackupHeader { format: FORMAT, wallaby, at, checkpoints })?;
 
-    let mut told = Told::default();
-    let mut pieces = Pieces::default();
-    let taken = client.all_records(|bytes| {
-        told.take(bytes)?;
-        pieces.add(bytes, &mut file)
+    let mut replay = CatalogReplay::default();
+    let mut chunks = RecordChunks::default();
+    let download = client.all_records(|bytes| {
+        replay.feed(bytes)?;
+        chunks.add(bytes, &mut file)
     });
-    taken.await?;
-    pieces.finish(&mut file)?;
-    if !told.is_whole() {
+    download.await?;
+    chunks.finish(&mut file)?;
+    if !replay.is_complete() {
         return Err(Error::CheckFailed("the last record came only in part".to_owned()));
     }
 
-    let scratch =
-        Scratch::new(path.parent().filter(|it| *it != Path::new("")).unwrap_or(".".as_ref()))?;
+    let scratch = ScratchDir::new(
+        path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(".".as_ref()),
+    )?;
     let store = Arc::new(BlobStore::open(&scratch.join("blobs"))?);
     let mut blobs = 0;
     let mut missing = 0;
-    for digest in wanted(&told, checkpoints) {
-        if client.bring(digest, &store).await? {
+    for digest in blobs_to_back_up(&replay, checkpoints) {
+        if client.download_to_store(digest, &store).await? {
             let (blob, length) = store.open_read(&digest)?;
             file.add(&format!("{BLOBS}{digest}"), length, blob)?;
             store.remove(&digest)?;
@@ -74,57 +75,57 @@ pub(crate) async fn back_up(
             missing += 1;
         }
     }
-    let digest = pieces.digest.finalize().to_hex().to_string();
-    file.add_json(END, &End { records: told.records, digest, blobs, missing })?;
+    let digest = chunks.digest.finalize().to_hex().to_string();
+    file.add_json(TRAILER, &BackupTrailer { records: replay.records, digest, blobs, missing })?;
     let bytes = file.finish()?;
-    Ok(Written { studies: told.catalog.studies().count(), blobs, missing, bytes })
+    Ok(Written { studies: replay.catalog.studies().count(), blobs, missing, bytes })
 }
 
-fn wanted(told: &Told, checkpoints: bool) -> BTreeSet<Digest> {
-    let of_study = |study: &Study| -> BTreeSet<Digest> {
+fn blobs_to_back_up(replay: &CatalogReplay, checkpoints: bool) -> BTreeSet<Digest> {
+    let study_blobs = |study: &Study| -> BTreeSet<Digest> {
         // Shards in place are their owner's to back up.
         let manifest = &study.creation.manifest;
         let data = manifest.data().filter(|_| !manifest.is_in_place()).chain(&manifest.code);
         let data = data.map(|blob| blob.digest);
         let best = study.best().map(|(_, best)| best.state);
         // Only the newest checkpoint is needed; older ones may already be deleted.
-        let under_way = study.trials.iter().filter(|trial| checkpoints && trial.end.is_none());
-        let newest = under_way.filter_map(|trial| Some(trial.newest()?.state));
+        let unfinished = study.trials.iter().filter(|trial| checkpoints && trial.end.is_none());
+        let newest = unfinished.filter_map(|trial| Some(trial.newest()?.state));
         data.chain(best).chain(study.top_states()).chain(newest).collect()
     };
-    told.catalog.studies().flat_map(|(_, listed)| of_study(&listed.study)).collect()
+    replay.catalog.studies().flat_map(|(_, listed)| study_blobs(&listed.study)).collect()
 }
 
 /// Buffers records, and writes them to the archive in chunks.
 #[derive(Default)]
-struct Pieces {
-    piece: Vec<u8>,
+struct RecordChunks {
+    buffer: Vec<u8>,
     written: u64,
     digest: blake3::Hasher,
 }
 
-impl Pieces {
-    fn add(&mut self, bytes: &[u8], file: &mut Archive) -> Result<(), Error> {
-        self.piece.extend_from_slice(bytes);
-        if self.piece.len() >= PIECE_BYTES { self.finish(file) } else { Ok(()) }
+impl RecordChunks {
+    fn add(&mut self, bytes: &[u8], file: &mut BackupFile) -> Result<(), Error> {
+        self.buffer.extend_from_slice(bytes);
+        if self.buffer.len() >= CHUNK_BYTES { self.finish(file) } else { Ok(()) }
     }
 
-    fn finish(&mut self, file: &mut Archive) -> Result<(), Error> {
-        let piece = std::mem::take(&mut self.piece);
-        self.digest.update(&piece);
+    fn finish(&mut self, file: &mut BackupFile) -> Result<(), Error> {
+        let chunk = std::mem::take(&mut self.buffer);
+        self.digest.update(&chunk);
         let name = format!("{RECORDS}{:08}", self.written);
         self.written += 1;
-        file.add(&name, piece.len() as u64, piece.as_slice())
+        file.add(&name, chunk.len() as u64, chunk.as_slice())
     }
 }
 
 /// The backup file. It has a temporary name until it is complete.
-struct Archive {
+struct BackupFile {
     path: PathBuf,
     tar: Builder<BufWriter<AtomicFile>>,
 }
 
-impl Archive {
+impl BackupFile {
     fn create(path: &Path) -> Result<Self, Error> {
         if path.exists() {
             let path = path.display();

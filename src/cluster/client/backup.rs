@@ -1,7 +1,7 @@
 //! The client's downloads for a backup: all records, and blobs of any size.
 
-use super::studies::IDLE;
-use super::{Client, ClusterError, refused, words};
+use super::studies::IDLE_TIMEOUT;
+use super::{Client, ClusterError, describe_link_error, rejection};
 use crate::error::Error;
 use axum::body::Body;
 use http::StatusCode;
@@ -14,14 +14,14 @@ use wallaby_core::ids::Digest;
 use wallaby_links::peers::LinkError;
 
 impl Client {
-    /// Streams a consistent snapshot of all cluster and study records to `take`, as length-prefixed
+    /// Streams a consistent snapshot of all cluster and study records to `on_chunk`, as length-prefixed
     /// bytes.
     ///
     /// # Errors
-    /// No node responds, the stream breaks off, or `take` fails.
+    /// No node responds, the stream breaks off, or `on_chunk` fails.
     pub(crate) async fn all_records(
         &self,
-        take: impl FnMut(&[u8]) -> Result<(), Error>,
+        on_chunk: impl FnMut(&[u8]) -> Result<(), Error>,
     ) -> Result<(), Error> {
         // Waits for a leader, and moves a responsive node to the front.
         self.studies().await?;
@@ -29,13 +29,13 @@ impl Client {
         let mut tried = Vec::new();
         for address in addresses {
             match self.read(&address, &operations::export_journal().path).await {
-                Ok(body) => return pour(&address, body, take).await,
-                Err(LinkError::Refused { status, words, .. })
+                Ok(body) => return stream_body(&address, body, on_chunk).await,
+                Err(LinkError::Rejected { status, message, .. })
                     if status == StatusCode::FORBIDDEN =>
                 {
-                    return Err(refused(status, words).into());
+                    return Err(rejection(status, message).into());
                 }
-                Err(trouble) => tried.push((address, words(&trouble))),
+                Err(link_error) => tried.push((address, describe_link_error(&link_error))),
             }
         }
         Err(ClusterError::NoAnswer { tried }.into())
@@ -45,7 +45,7 @@ impl Client {
     ///
     /// # Errors
     /// No node responds, or the disk is full.
-    pub(crate) async fn bring(
+    pub(crate) async fn download_to_store(
         &self,
         digest: Digest,
         store: &Arc<BlobStore>,
@@ -57,18 +57,18 @@ impl Client {
             let body = match self.read(&address, &path).await {
                 Ok(body) => body,
                 // 503 means that an unreachable node may have it.
-                Err(LinkError::Refused {
+                Err(LinkError::Rejected {
                     status: StatusCode::NOT_FOUND | StatusCode::SERVICE_UNAVAILABLE,
                     ..
                 }) => return Ok(false),
-                Err(trouble) => {
-                    tried.push((address, words(&trouble)));
+                Err(link_error) => {
+                    tried.push((address, describe_link_error(&link_error)));
                     continue;
                 }
             };
-            let mut blob = store.begin_aside(digest)?;
-            let poured = pour(&address, body, |bytes| Ok(blob.write(bytes)?)).await;
-            match poured.and_then(|()| Ok(blob.finish(false)?)) {
+            let mut blob = store.temporary_writer(digest)?;
+            let streamed = stream_body(&address, body, |bytes| Ok(blob.write(bytes)?)).await;
+            match streamed.and_then(|()| Ok(blob.finish(false)?)) {
                 Ok(_) => return Ok(true),
                 // Another node may have an intact copy.
                 Err(error @ (Error::Cluster(_) | Error::Blob(_))) => {
@@ -85,21 +85,21 @@ impl Client {
     }
 }
 
-/// Passes a body to `take` chunk by chunk, with an idle timeout.
-async fn pour(
+/// Passes a body to `on_chunk` chunk by chunk, with an idle timeout.
+async fn stream_body(
     address: &str,
     mut body: Body,
-    mut take: impl FnMut(&[u8]) -> Result<(), Error>,
+    mut on_chunk: impl FnMut(&[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let broken = |what: String| ClusterError::Garbled { address: address.to_owned(), what };
     loop {
-        let frame = timeout(IDLE, body.frame()).await;
+        let frame = timeout(IDLE_TIMEOUT, body.frame()).await;
         let Some(frame) = frame.map_err(|_| broken("nothing more came of it".to_owned()))? else {
             return Ok(());
         };
         let frame = frame.map_err(|error| broken(format!("it broke off: {error}")))?;
         if let Ok(data) = frame.into_data() {
-            take(&data)?;
+            on_chunk(&data)?;
         }
     }
 }

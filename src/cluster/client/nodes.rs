@@ -1,8 +1,8 @@
 //! What a client asks of nodes: who they are, which shards they read, and what has happened.
 
-use super::{Client, ClusterError, ORDER_WAIT};
+use super::{Client, ClusterError, WRITE_TIMEOUT};
 use std::time::Duration;
-use wallaby_actors::cluster::api_types::{EventInfo, NodeInfo, ShardsAnswer, ShardsRequest};
+use wallaby_actors::cluster::api_types::{EventInfo, NodeInfo, ShardsRequest, ShardsResponse};
 use wallaby_actors::cluster::operations;
 use wallaby_actors::cluster::upgrade::upgrade_required;
 
@@ -16,7 +16,7 @@ impl Client {
     /// No node responds.
     pub(crate) async fn nodes(&self) -> Result<Vec<NodeInfo>, ClusterError> {
         let nodes = self.call(operations::list_nodes()).await?;
-        self.learn(nodes.iter().map(|node| node.api.as_str()));
+        self.add_addresses(nodes.iter().map(|node| node.api.as_str()));
         Ok(nodes)
     }
 
@@ -53,12 +53,12 @@ impl Client {
         &self,
         node: &str,
         request: &ShardsRequest,
-    ) -> Result<ShardsAnswer, ClusterError> {
+    ) -> Result<ShardsResponse, ClusterError> {
         loop {
-            let (_, answer) =
-                self.exchange(operations::register_shards(node, request), ORDER_WAIT).await?;
-            if answer.done {
-                return Ok(answer);
+            let (_, response) =
+                self.exchange(operations::register_shards(node, request), WRITE_TIMEOUT).await?;
+            if response.done {
+                return Ok(response);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! What a client asks of studies: to take one, to tell of it, to send its blobs.
 
 use super::access::Access;
-use super::{Client, ClusterError, refused, words};
+use super::{Client, ClusterError, describe_link_error, rejection};
 use bytes::BytesMut;
 use http::StatusCode;
 use http_body_util::BodyExt;
@@ -10,21 +10,21 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::{
-    BLOB_FROM_HEADER, Created, Holder, LogPart, PlanAnswer, PlanRequest, RunningInfo, StudyInfo,
+    BLOB_FROM_HEADER, Created, Holder, LogPart, PlanRequest, PlanResponse, RunningInfo, StudyInfo,
 };
 use wallaby_actors::cluster::format_of;
 use wallaby_actors::cluster::operations;
 use wallaby_core::ids::Digest;
-use wallaby_core::record::{Creation, Entry};
+use wallaby_core::record::{Creation, JournalEntry};
 use wallaby_links::peers::LinkError;
 use wallaby_links::protocol::Protocols;
 
 /// How long a transfer may go without progress.
-pub(super) const IDLE: Duration = Duration::from_secs(20);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A local file to upload as a blob.
 #[derive(Debug, Clone)]
-pub(crate) struct Blob {
+pub(crate) struct BlobUpload {
     pub(crate) digest: Digest,
     pub(crate) path: PathBuf,
     pub(crate) bytes: u64,
@@ -35,7 +35,7 @@ impl Client {
     ///
     /// # Errors
     /// No node responds, or a different study has that name.
-    pub(crate) async fn plan(&self, request: &PlanRequest) -> Result<PlanAnswer, ClusterError> {
+    pub(crate) async fn plan(&self, request: &PlanRequest) -> Result<PlanResponse, ClusterError> {
         let (address, plan) =
             self.exchange(operations::plan_study(request), Duration::ZERO).await?;
         let blobs = request.blobs.len();
@@ -51,7 +51,11 @@ impl Client {
     ///
     /// # Errors
     /// No node accepts it. The error lists each node's reason.
-    pub(crate) async fn put(&self, blob: &Blob, holders: &[Holder]) -> Result<(), ClusterError> {
+    pub(crate) async fn put(
+        &self,
+        blob: &BlobUpload,
+        holders: &[Holder],
+    ) -> Result<(), ClusterError> {
         let path = operations::put_blob(blob.digest).path;
         let mut tried: Vec<(String, String)> = Vec::new();
         let known = self.addresses().clone();
@@ -67,10 +71,10 @@ impl Client {
             })?;
             match self.access.put(address, &path, file, blob.bytes).await {
                 Ok(()) => return Ok(()),
-                Err(LinkError::Refused { status, words, .. }) if status.is_client_error() => {
-                    return Err(refused(status, words));
+                Err(LinkError::Rejected { status, message, .. }) if status.is_client_error() => {
+                    return Err(rejection(status, message));
                 }
-                Err(trouble) => tried.push((address.clone(), words(&trouble))),
+                Err(link_error) => tried.push((address.clone(), describe_link_error(&link_error))),
             }
         }
         Err(ClusterError::NoAnswer { tried })
@@ -144,7 +148,7 @@ impl Client {
         name: &str,
         from: u64,
         wait: Duration,
-    ) -> Result<Vec<Entry>, ClusterError> {
+    ) -> Result<Vec<JournalEntry>, ClusterError> {
         let format = format_of(Protocols::own().newest) as u16;
         let request = operations::read_records(name)
             .query("from", from)
@@ -154,7 +158,7 @@ impl Client {
         let garbled = |what: String| ClusterError::Garbled { address: address.clone(), what };
         let records: Vec<Vec<u8>> =
             postcard::from_bytes(&body).map_err(|error| garbled(error.to_string()))?;
-        let entries = records.iter().map(|record| Entry::decode(record));
+        let entries = records.iter().map(|record| JournalEntry::decode(record));
         entries.collect::<Result<_, _>>().map_err(|error| garbled(error.to_string()))
     }
 
@@ -165,57 +169,61 @@ impl Client {
     /// corrupt.
     pub(crate) async fn blob(&self, digest: Digest) -> Result<Vec<u8>, ClusterError> {
         let addresses = self.addresses().clone();
-        let mut damaged = BTreeSet::new();
-        let mut away = None;
+        let mut corrupt = BTreeSet::new();
+        let mut unavailable = None;
         let mut tried = Vec::new();
         for address in addresses {
-            match self.blob_by(&address, digest, &mut damaged).await {
+            match self.blob_via(&address, digest, &mut corrupt).await {
                 Ok(Some(bytes)) => return Ok(bytes),
-                Ok(None) if damaged.is_empty() => {
+                Ok(None) if corrupt.is_empty() => {
                     return Err(ClusterError::NoBlob { digest: digest.to_string() });
                 }
                 Ok(None) => {
                     let digest = digest.to_string();
-                    let nodes = damaged.into_iter().collect();
+                    let nodes = corrupt.into_iter().collect();
                     return Err(ClusterError::BlobDamaged { digest, nodes });
                 }
-                Err(LinkError::Refused {
-                    status: StatusCode::SERVICE_UNAVAILABLE, words, ..
-                }) => away = Some(words),
-                Err(LinkError::Refused {
-                    status: status @ StatusCode::FORBIDDEN, words, ..
+                Err(LinkError::Rejected {
+                    status: StatusCode::SERVICE_UNAVAILABLE,
+                    message,
+                    ..
+                }) => unavailable = Some(message),
+                Err(LinkError::Rejected {
+                    status: status @ StatusCode::FORBIDDEN,
+                    message,
+                    ..
                 }) => {
-                    return Err(super::refused(status, words));
+                    return Err(super::rejection(status, message));
                 }
-                Err(trouble) => tried.push((address, words(&trouble))),
+                Err(link_error) => tried.push((address, describe_link_error(&link_error))),
             }
         }
-        Err(match away {
-            Some(words) => ClusterError::BlobAway { digest: digest.to_string(), words },
+        Err(match unavailable {
+            Some(message) => ClusterError::BlobAway { digest: digest.to_string(), words: message },
             None => ClusterError::NoAnswer { tried },
         })
     }
 
-    /// Downloads a blob through one node. `None` if the only replicas are the `damaged` ones.
-    async fn blob_by(
+    /// Downloads a blob through one node. `None` if the only replicas are the `corrupt` ones.
+    async fn blob_via(
         &self,
         address: &str,
         digest: Digest,
-        damaged: &mut BTreeSet<String>,
+        corrupt: &mut BTreeSet<String>,
     ) -> Result<Option<Vec<u8>>, LinkError> {
         loop {
             let mut request = operations::get_blob(digest).query("anywhere", 1);
-            for node in damaged.iter() {
+            for node in corrupt.iter() {
                 request = request.query("not", node);
             }
             let (bytes, from) = match self.download(address, &request.path).await {
-                Err(LinkError::Refused { status: StatusCode::NOT_FOUND, .. }) => return Ok(None),
-                answered => answered?,
+                Err(LinkError::Rejected { status: StatusCode::NOT_FOUND, .. }) => return Ok(None),
+                result => result?,
             };
             if Digest::of(&bytes) == digest {
                 return Ok(Some(bytes));
             }
-            if !damaged.insert(from) {
+            if !corrupt.insert(from) {
                 let detail = format!("it gave other bytes than those of {digest}");
                 return Err(LinkError::Broken { address: address.to_owned(), detail });
             }
@@ -228,14 +236,16 @@ impl Client {
         let (parts, mut body) = self.access.open(address, path).await?.into_parts();
         let from = parts.headers.get(BLOB_FROM_HEADER).and_then(|name| name.to_str().ok());
         let from = from.unwrap_or(address).to_owned();
-        let mut whole = BytesMut::new();
+        let mut buffer = BytesMut::new();
         loop {
-            let timed_out = |_| LinkError::TimedOut { address: address.to_owned(), after: IDLE };
-            let frame = tokio::time::timeout(IDLE, body.frame()).await.map_err(timed_out)?;
-            let Some(frame) = frame else { return Ok((whole.into(), from)) };
+            let timed_out =
+                |_| LinkError::TimedOut { address: address.to_owned(), after: IDLE_TIMEOUT };
+            let frame =
+                tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await.map_err(timed_out)?;
+            let Some(frame) = frame else { return Ok((buffer.into(), from)) };
             let broken = |detail: String| LinkError::Broken { address: address.to_owned(), detail };
             if let Ok(data) = frame.map_err(|error| broken(error.to_string()))?.into_data() {
-                whole.extend_from_slice(&data);
+                buffer.extend_from_slice(&data);
             }
         }
     }

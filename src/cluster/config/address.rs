@@ -2,8 +2,8 @@
 
 use super::SEEDS_MAX;
 use crate::study_file::field::Field;
-use crate::study_file::node::Content;
-use crate::study_file::report::Report;
+use crate::study_file::sink::DiagnosticSink;
+use crate::study_file::tree::NodeValue;
 use std::net::SocketAddr;
 
 /// Describes an address in error messages.
@@ -13,20 +13,20 @@ pub(super) const EXPECTED: &str = "an address, host:port, for example 127.0.0.1:
 pub(super) const SEEDS: &str = "a list of addresses of nodes, for example [\"127.0.0.1:7701\"]";
 
 /// An address to listen on.
-pub(super) fn of(field: &Field<'_>, report: &mut Report) -> Option<String> {
+pub(super) fn parse(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<String> {
     let text = field.text(EXPECTED, report)?;
     if !is_address(text) {
-        field.wrong(format!("expected {EXPECTED}"), report);
+        field.reject(format!("expected {EXPECTED}"), report);
         return None;
     }
     Some(text.to_owned())
 }
 
 /// An address to connect to, which must not be a wildcard.
-pub(super) fn dialled(field: &Field<'_>, report: &mut Report) -> Option<String> {
-    let address = of(field, report)?;
+pub(super) fn parse_dialable(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<String> {
+    let address = parse(field, report)?;
     if is_unspecified(&address) {
-        field.wrong("means every address, expected one that others can dial", report);
+        field.reject("means every address, expected one that others can dial", report);
         return None;
     }
     Some(address)
@@ -37,27 +37,27 @@ pub(super) fn dialled(field: &Field<'_>, report: &mut Report) -> Option<String> 
 pub(super) fn advertised(
     field: &Field<'_>,
     host: Option<&str>,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> Option<String> {
     let text = field.text(EXPECTED, report)?;
-    let whole = host.filter(|_| text.starts_with(':')).map(|host| format!("{host}{text}"));
-    match whole.filter(|whole| is_address(whole)) {
-        Some(whole) => Some(whole),
-        None => dialled(field, report),
+    let full = host.filter(|_| text.starts_with(':')).map(|host| format!("{host}{text}"));
+    match full.filter(|full| is_address(full)) {
+        Some(full) => Some(full),
+        None => parse_dialable(field, report),
     }
 }
 
-pub(super) fn seeds(field: &Field<'_>, report: &mut Report) -> Option<Vec<String>> {
+pub(super) fn seeds(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<Vec<String>> {
     match &field.node.content {
-        Content::List(items) if (1..=SEEDS_MAX).contains(&items.len()) => {
-            items.iter().map(|item| dialled(&field.item(item), report)).collect()
+        NodeValue::List(items) if (1..=SEEDS_MAX).contains(&items.len()) => {
+            items.iter().map(|item| parse_dialable(&field.item(item), report)).collect()
         }
-        Content::List(_) => {
-            field.wrong(format!("expected 1 to {SEEDS_MAX} addresses of nodes"), report);
+        NodeValue::List(_) => {
+            field.reject(format!("expected 1 to {SEEDS_MAX} addresses of nodes"), report);
             None
         }
         _ => {
-            field.wrong(format!("expected {SEEDS}"), report);
+            field.reject(format!("expected {SEEDS}"), report);
             None
         }
     }
@@ -75,7 +75,9 @@ fn is_address(text: &str) -> bool {
         text.parse::<SocketAddr>().is_ok()
     } else {
         !host.is_empty()
-            && host.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter))
+            && host
+                .chars()
+                .all(|character| character.is_ascii_alphanumeric() || "-._".contains(character))
     };
     usable && port.parse::<u16>().is_ok_and(|number| number > 0 && number.to_string() == port)
 }
@@ -85,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_a_host_and_a_port_that_can_be_dialled() {
+    fn address_needs_a_valid_host_and_port() {
         for good in ["127.0.0.1:7701", "node1:1", "a.b-c.example:65535", "[::1]:7701", "my_host:9"]
         {
             assert!(is_address(good), "{good}");

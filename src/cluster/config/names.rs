@@ -1,7 +1,7 @@
 //! Node names: validation, and the hostname as their default.
 
 use crate::study_file::field::Field;
-use crate::study_file::report::Report;
+use crate::study_file::sink::DiagnosticSink;
 
 const LENGTH_MAX: usize = 64;
 
@@ -12,18 +12,22 @@ pub(super) const EXPECTED: &str = "a name of at most 64 letters, digits, -, _ an
 pub(super) const NUMBER: &str = "{n}";
 
 /// Whether the name is valid. It appears in addresses, certificates and paths.
-pub(super) fn is_usable(name: &str) -> bool {
-    let usable = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
-    let begins = name.starts_with(|letter: char| letter.is_ascii_alphanumeric());
-    begins && name.len() <= LENGTH_MAX && name.chars().all(usable)
+pub(super) fn is_valid(name: &str) -> bool {
+    let usable = |character: char| character.is_ascii_alphanumeric() || "-_.".contains(character);
+    let starts_alphanumeric = name.starts_with(|character: char| character.is_ascii_alphanumeric());
+    starts_alphanumeric && name.len() <= LENGTH_MAX && name.chars().all(usable)
 }
 
 /// Parses a node's name. If `numbered`, it may contain `{n}`.
-pub(super) fn of(field: &Field<'_>, numbered: bool, report: &mut Report) -> Option<String> {
+pub(super) fn parse(
+    field: &Field<'_>,
+    numbered: bool,
+    report: &mut DiagnosticSink,
+) -> Option<String> {
     let name = field.text(EXPECTED, report)?;
     let example = if numbered { name.replace(NUMBER, "1") } else { name.to_owned() };
-    if !is_usable(&example) {
-        field.wrong(format!("expected {EXPECTED}, a letter or a digit first"), report);
+    if !is_valid(&example) {
+        field.reject(format!("expected {EXPECTED}, a letter or a digit first"), report);
         return None;
     }
     Some(name.to_owned())

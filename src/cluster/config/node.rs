@@ -1,24 +1,24 @@
 //! Parses and validates the configuration that a node starts from.
 
-use super::{ClusterConfig, Given, NO_FILE, SECTIONS, Settings, VOTERS};
-use super::{address, cluster, folder_of, names, path, read_text, tree};
+use super::{ClusterConfig, ConfigFlags, ConfigOverrides, DEFAULT_VOTERS, NO_FILE, SECTIONS};
+use super::{address, cluster, folder_of, merged_tree, names, path, read_text};
 use crate::error::Error;
-use crate::study_file::Mistakes;
+use crate::study_file::Diagnostics;
 use crate::study_file::budget_section::duration;
 use crate::study_file::field::Field;
-use crate::study_file::memory_size::bytes_of;
-use crate::study_file::node::{Content, Node};
-use crate::study_file::report::Report;
+use crate::study_file::memory_size::memory_bytes;
 use crate::study_file::run_section::DEVICES;
-use crate::study_file::section::{Section, refuse_other_sections};
+use crate::study_file::section::{Section, reject_unknown_sections};
+use crate::study_file::sink::DiagnosticSink;
+use crate::study_file::tree::{NodeValue, TreeNode};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use wallaby_core::cluster::is_voters;
+use wallaby_core::cluster::is_valid_voter_count;
 use wallaby_train::DeviceKind;
 
 const REPLICAS_MAX: u32 = 16;
 
-const REPLACE_AFTER_SECONDS: u64 = 600;
+const DEFAULT_REPLACE_AFTER_SECONDS: u64 = 600;
 const SLOTS_MAX: u32 = 1024;
 const USER_MAX: u32 = i32::MAX as u32;
 
@@ -51,7 +51,7 @@ pub(crate) struct NodeConfig {
     /// The dashboard's base URL for browsers. Its port may be a range.
     pub(crate) web_advertise: Option<String>,
     /// The dashboard's TLS certificate and private key files.
-    pub(crate) web_keys: Option<(PathBuf, PathBuf)>,
+    pub(crate) web_tls: Option<(PathBuf, PathBuf)>,
     /// The memory budget in bytes; `None` for the system's limit.
     pub(crate) memory: Option<u64>,
     /// The interpreter for user code; `None` if the node runs none.
@@ -76,55 +76,58 @@ impl NodeConfig {
     ///
     /// # Errors
     /// The file is missing, or the configuration is invalid.
-    pub(crate) fn of_command_line(file: Option<&Path>, flags: &Settings) -> Result<Self, Error> {
+    pub(crate) fn from_command_line(
+        file: Option<&Path>,
+        flags: &ConfigFlags,
+    ) -> Result<Self, Error> {
         let variable = std::env::var_os("WALLABY_CLUSTER").filter(|path| !path.is_empty());
         let path = file.map(Path::to_owned).or_else(|| variable.map(PathBuf::from));
-        Self::read(path.as_deref(), &Given::of_process(flags))
+        Self::read(path.as_deref(), &ConfigOverrides::from_environment(flags))
     }
 
     /// Reads a node's configuration from an optional file, with overrides.
     ///
     /// # Errors
     /// The file is missing, or the configuration is invalid.
-    pub(crate) fn read(path: Option<&Path>, given: &Given) -> Result<Self, Error> {
+    pub(crate) fn read(path: Option<&Path>, overrides: &ConfigOverrides) -> Result<Self, Error> {
         let (text, name) = match path {
             Some(path) => (read_text(path)?, path.to_string_lossy().into_owned()),
             None => (String::new(), NO_FILE.to_owned()),
         };
-        Self::parse(&text, &name, given, names::host()).map_err(Error::Configuration)
+        Self::parse(&text, &name, overrides, names::host()).map_err(Error::Configuration)
     }
 
     /// Parses `text`, the content of the file `name`, with overrides. `host` is the hostname.
     pub(crate) fn parse(
         text: &str,
         name: &str,
-        given: &Given,
+        overrides: &ConfigOverrides,
         host: Option<String>,
-    ) -> Result<Self, Mistakes> {
-        let mut report = Report::new(name, SECTIONS);
-        let Some(root) = tree(text, given, &mut report) else {
-            return Err(report.into_mistakes());
+    ) -> Result<Self, Diagnostics> {
+        let mut report = DiagnosticSink::new(name, SECTIONS);
+        let Some(root) = merged_tree(text, overrides, &mut report) else {
+            return Err(report.into_diagnostics());
         };
-        refuse_other_sections(&root, &mut report);
+        reject_unknown_sections(&root, &mut report);
         let folder = folder_of(name);
         let section = Section::of(&root, "cluster", &mut report);
-        section.refuse_unknown(&mut report);
+        section.reject_unknown_keys(&mut report);
         let cluster = cluster(&section, folder, &mut report);
         let voters = section.get("voters").and_then(|field| voters(&field, &mut report));
         let replace_after = section.get("replace_after");
         let replace_after = replace_after.and_then(|field| duration(&field, &mut report));
         let replicas = section.get("replicas");
-        let replicas = replicas.and_then(|field| field.whole(1..=REPLICAS_MAX, &mut report));
+        let replicas = replicas.and_then(|field| field.integer(1..=REPLICAS_MAX, &mut report));
         let section = Section::of(&root, "node", &mut report);
-        section.refuse_unknown(&mut report);
+        section.reject_unknown_keys(&mut report);
         let listen = section.require("listen", address::EXPECTED, &mut report);
-        let listen = listen.and_then(|field| address::of(&field, &mut report));
+        let listen = listen.and_then(|field| address::parse(&field, &mut report));
         let slots = section.get("slots");
         let device = section.get("device");
         let numbered = section.get("data").is_some_and(|data| is_numbered(&data));
         let metrics = section.get("metrics");
         let memory = section.get("memory");
-        let web = section.get("web").and_then(|field| address::of(&field, &mut report));
+        let web = section.get("web").and_then(|field| address::parse(&field, &mut report));
         let web_keys = ["web_certificate", "web_key"].map(|key| section.get(key).is_some());
         let web_keys = web_keys.contains(&true).then(|| {
             let certificate = "the file of the certificate for node.web";
@@ -136,14 +139,14 @@ impl NodeConfig {
         });
         let advertise = advertised(&section, listen.as_deref(), host.as_deref(), &mut report);
         let web_advertise = web.as_ref().map(|web| {
-            let given = section.get("web_advertise");
-            let given = given.and_then(|field| browsers_address(&field, &mut report));
-            let usual = || {
+            let explicit = section.get("web_advertise");
+            let explicit = explicit.and_then(|field| dashboard_address(&field, &mut report));
+            let default = || {
                 let host = advertise.rsplit_once(':').map_or("", |(host, _)| host);
                 format!("{host}:{}", web.rsplit_once(':').map_or("", |(_, port)| port))
             };
             let scheme = if web_keys.is_some() { "https" } else { "http" };
-            format!("{scheme}://{}", given.unwrap_or_else(usual))
+            format!("{scheme}://{}", explicit.unwrap_or_else(default))
         });
         // Port 0 is assigned by the system, so it cannot be advertised.
         let web_advertise = web_advertise.filter(|address| !address.ends_with(":0"));
@@ -151,35 +154,38 @@ impl NodeConfig {
         let user = section.get("user");
         let config = Self {
             cluster,
-            voters: voters.unwrap_or(VOTERS),
-            replace_after: Duration::from_secs(replace_after.unwrap_or(REPLACE_AFTER_SECONDS)),
+            voters: voters.unwrap_or(DEFAULT_VOTERS),
+            replace_after: Duration::from_secs(
+                replace_after.unwrap_or(DEFAULT_REPLACE_AFTER_SECONDS),
+            ),
             replicas: replicas.unwrap_or(2),
             name: node_name(&section, host.clone(), numbered, &mut report),
             data: path(&section, "data", "a folder for what the node stores", folder, &mut report),
             advertise,
             listen: listen.unwrap_or_default(),
-            slots: slots.and_then(|field| field.whole(0..=SLOTS_MAX, &mut report)),
+            slots: slots.and_then(|field| field.integer(0..=SLOTS_MAX, &mut report)),
             device: device
-                .and_then(|field| field.word(DEVICES, &mut report))
+                .and_then(|field| field.enum_value(DEVICES, &mut report))
                 .unwrap_or(Some(DeviceKind::Cpu)),
-            metrics: metrics.and_then(|field| address::of(&field, &mut report)),
+            metrics: metrics.and_then(|field| address::parse(&field, &mut report)),
             web,
             web_advertise,
-            web_keys,
-            memory: memory.and_then(|field| bytes_of(&field, &mut report)),
+            web_tls: web_keys,
+            memory: memory.and_then(|field| memory_bytes(&field, &mut report)),
             python: python.and_then(|field| {
                 let expected = "expected an interpreter, such as /usr/bin/python3";
                 field.text(expected, &mut report).map(PathBuf::from)
             }),
-            user: user.and_then(|field| field.whole(0..=USER_MAX, &mut report)),
+            user: user.and_then(|field| field.integer(0..=USER_MAX, &mut report)),
             env: section
                 .get("env")
                 .iter()
                 .flat_map(Field::items)
-                .filter_map(|it| variable_name(&it, &mut report))
+                .filter_map(|item| variable_name(&item, &mut report))
                 .collect(),
-            cpus: section.get("cpus").and_then(|field| field.whole(1..=SLOTS_MAX, &mut report)),
-            archive: section.get("archive").and_then(|field| field.flag(&mut report)) == Some(true),
+            cpus: section.get("cpus").and_then(|field| field.integer(1..=SLOTS_MAX, &mut report)),
+            archive: section.get("archive").and_then(|field| field.boolean(&mut report))
+                == Some(true),
             cache: section
                 .get("cache")
                 .map(|_| path(&section, "cache", "a folder", folder, &mut report)),
@@ -187,60 +193,61 @@ impl NodeConfig {
                 .get("data_roots")
                 .iter()
                 .flat_map(Field::items)
-                .filter_map(|it| data_root(&it, &mut report))
+                .filter_map(|item| data_root(&item, &mut report))
                 .collect(),
         };
         report.finish(config)
     }
 }
 
-fn data_root(field: &Field<'_>, report: &mut Report) -> Option<String> {
+fn data_root(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<String> {
     let expected = "an absolute path, or a prefix such as s3://bucket/sets";
     let root = field.text(expected, report)?;
     if !root.starts_with('/') && !wallaby_data::shards::is_s3(root) {
-        field.wrong(format!("expected {expected}"), report);
+        field.reject(format!("expected {expected}"), report);
     }
     Some(root.to_owned())
 }
 
-fn variable_name(field: &Field<'_>, report: &mut Report) -> Option<String> {
+fn variable_name(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<String> {
     let expected = "a list of variable names without values, such as [\"HF_TOKEN\", \"WANDB_*\"]";
     let name = field.text(expected, report)?;
-    if !name.trim_end_matches('*').chars().all(|it| it.is_alphanumeric() || it == '_') {
-        field.remark(format!("expected {expected}"), report);
+    if !name.trim_end_matches('*').chars().all(|c| c.is_alphanumeric() || c == '_') {
+        field.reject_key(format!("expected {expected}"), report);
     }
     Some(name.to_owned())
 }
 
 /// `host:port` or `host:from-to`.
-fn browsers_address(field: &Field<'_>, report: &mut Report) -> Option<String> {
+fn dashboard_address(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<String> {
     let expected = "host:port or host:from-to, such as 10.0.0.1:7780";
     let text = field.text(expected, report)?;
     let is_port = |port: &str| port.parse::<u16>().is_ok();
-    let is_fine = text.rsplit_once(':').is_some_and(|(host, ports)| {
+    let is_valid = text.rsplit_once(':').is_some_and(|(host, ports)| {
         let (from, to) = ports.split_once('-').unwrap_or((ports, ports));
         !host.is_empty()
             && !host.contains(['/', '@', '?', '#', ' '])
             && is_port(from)
             && is_port(to)
     });
-    if !is_fine {
-        field.wrong(format!("expected {expected}"), report);
+    if !is_valid {
+        field.reject(format!("expected {expected}"), report);
     }
-    is_fine.then(|| text.to_owned())
+    is_valid.then(|| text.to_owned())
 }
 
 /// Whether `node.data` contains `{n}`, so that several nodes can share the configuration.
 fn is_numbered(data: &Field<'_>) -> bool {
-    matches!(&data.node.content, Content::Text(text) if text.contains(names::NUMBER))
+    matches!(&data.node.content, NodeValue::Text(text) if text.contains(names::NUMBER))
 }
 
 /// How many nodes vote: a number, or the length of a list of names.
-fn voters(field: &Field<'_>, report: &mut Report) -> Option<u32> {
-    let is_name = |node: &Node| matches!(&node.content, Content::Text(it) if names::is_usable(it));
+fn voters(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<u32> {
+    let is_name =
+        |node: &TreeNode| matches!(&node.content, NodeValue::Text(name) if names::is_valid(name));
     let count = match &field.node.content {
-        Content::Int(number) => u32::try_from(*number).ok(),
-        Content::List(items) if items.iter().all(is_name) => {
+        NodeValue::Int(number) => u32::try_from(*number).ok(),
+        NodeValue::List(items) if items.iter().all(is_name) => {
             tracing::warn!(
                 voters = items.len(),
                 "cluster.voters lists names: only their number counts"
@@ -249,9 +256,9 @@ fn voters(field: &Field<'_>, report: &mut Report) -> Option<u32> {
         }
         _ => None,
     };
-    let count = count.filter(|count| is_voters(*count));
+    let count = count.filter(|count| is_valid_voter_count(*count));
     if count.is_none() {
-        field.wrong("expected 1, 3, 5 or 7", report);
+        field.reject("expected 1, 3, 5 or 7", report);
     }
     count
 }
@@ -260,19 +267,19 @@ fn node_name(
     section: &Section<'_>,
     host: Option<String>,
     numbered: bool,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> String {
-    let given = match section.get("name") {
-        Some(field) => names::of(&field, numbered, report),
+    let name = match section.get("name") {
+        Some(field) => names::parse(&field, numbered, report),
         None => {
-            let usable = host.filter(|name| names::is_usable(name));
+            let usable = host.filter(|name| names::is_valid(name));
             if usable.is_none() {
                 section.require("name", names::EXPECTED, report);
             }
             usable
         }
     };
-    given.unwrap_or_default()
+    name.unwrap_or_default()
 }
 
 /// The advertised address. Defaults to `listen`, unless that is a wildcard address.
@@ -280,7 +287,7 @@ fn advertised(
     section: &Section<'_>,
     listen: Option<&str>,
     host: Option<&str>,
-    report: &mut Report,
+    report: &mut DiagnosticSink,
 ) -> String {
     match (section.get("advertise"), listen) {
         (Some(field), _) => address::advertised(&field, host, report).unwrap_or_default(),

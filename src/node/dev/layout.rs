@@ -10,7 +10,7 @@
 //! ```
 
 use super::NodeProcess;
-use super::ports::free;
+use super::ports::free_addresses;
 use crate::cluster::config::FILE;
 use crate::error::Error;
 use crate::node::create::{SECRET, secret, write_new};
@@ -25,7 +25,7 @@ const NODE_FILE: &str = "node.toml";
 
 /// The size of a new development cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct DevClusterSpec {
     pub(crate) nodes: u32,
     /// 1, 3 or 5. Defaults to 1 for up to two nodes, otherwise 3.
     pub(crate) voters: Option<u32>,
@@ -35,7 +35,7 @@ pub(crate) struct Plan {
     pub(crate) replicas: u32,
 }
 
-impl Plan {
+impl DevClusterSpec {
     fn voters(&self) -> u32 {
         self.voters.unwrap_or(if self.nodes < 3 { 1 } else { 3 })
     }
@@ -60,18 +60,22 @@ impl DevFolder {
         Ok(Self(path.to_owned()))
     }
 
-    /// Opens the cluster in `path`, or creates one from `plan`. If `asked`, an existing cluster
+    /// Opens the cluster in `path`, or creates one from `plan`. If `is_size_explicit`, an existing cluster
     /// must have the requested number of nodes.
     ///
     /// # Errors
     /// The existing cluster has another size, or the folder is not writable.
-    pub(crate) fn open_or_create(path: &Path, plan: Plan, asked: bool) -> Result<Self, Error> {
+    pub(crate) fn open_or_create(
+        path: &Path,
+        plan: DevClusterSpec,
+        is_size_explicit: bool,
+    ) -> Result<Self, Error> {
         if !path.join(FILE).exists() {
             return Self::create(path, plan);
         }
         let folder = Self::open(path)?;
         let found = folder.nodes()?.len();
-        if asked && found != plan.nodes as usize {
+        if is_size_explicit && found != plan.nodes as usize {
             let path = path.display();
             let nodes = plan.nodes;
             return Err(Error::Usage(format!(
@@ -82,7 +86,7 @@ impl DevFolder {
         Ok(folder)
     }
 
-    fn create(path: &Path, plan: Plan) -> Result<Self, Error> {
+    fn create(path: &Path, plan: DevClusterSpec) -> Result<Self, Error> {
         if plan.voters() > plan.nodes {
             let voters = plan.voters();
             let nodes = plan.nodes;
@@ -90,12 +94,12 @@ impl DevFolder {
                 "--voters {voters}: expected at most the number of nodes, {nodes}"
             )));
         }
-        let trouble = |source| Error::file(path, source);
-        std::fs::create_dir_all(path).map_err(trouble)?;
-        let addresses = free(plan.nodes as usize).map_err(trouble)?;
+        let file_error = |source| Error::file(path, source);
+        std::fs::create_dir_all(path).map_err(file_error)?;
+        let addresses = free_addresses(plan.nodes as usize).map_err(file_error)?;
         secret(&path.join(SECRET))?;
         for (index, address) in addresses.iter().enumerate() {
-            let name = name(index);
+            let name = node_name(index);
             let folder = path.join(&name);
             std::fs::create_dir_all(&folder).map_err(|source| Error::file(&folder, source))?;
             let cluster = cluster_section(&format!("../{SECRET}"), &addresses, plan);
@@ -132,7 +136,7 @@ impl DevFolder {
     pub(crate) fn node(&self, name: &str) -> Result<NodeProcess, Error> {
         let mut nodes = self.nodes()?;
         match nodes.iter().position(|node| node.name() == name) {
-            Some(at) => Ok(nodes.swap_remove(at)),
+            Some(index) => Ok(nodes.swap_remove(index)),
             None => {
                 let known: Vec<&str> = nodes.iter().map(NodeProcess::name).collect();
                 let path = self.0.display();
@@ -143,11 +147,11 @@ impl DevFolder {
     }
 }
 
-fn name(index: usize) -> String {
+fn node_name(index: usize) -> String {
     format!("node{}", index + 1)
 }
 
-fn cluster_section(secret_file: &str, addresses: &[SocketAddr], plan: Plan) -> String {
+fn cluster_section(secret_file: &str, addresses: &[SocketAddr], plan: DevClusterSpec) -> String {
     let seeds: Vec<String> =
         addresses.iter().map(|address| format!("{:?}", address.to_string())).collect();
     format!(
@@ -159,60 +163,63 @@ fn cluster_section(secret_file: &str, addresses: &[SocketAddr], plan: Plan) -> S
 }
 
 /// All nodes share the memory of this machine.
-fn node_section(name: &str, address: SocketAddr, plan: Plan) -> String {
+fn node_section(name: &str, address: SocketAddr, plan: DevClusterSpec) -> String {
     let slots = plan.slots;
     let memory = (granted() / u64::from(plan.nodes)).max(MEMORY_MIN);
     format!(
         "[node]\nname = {name:?}\ndata = \"data\"\nlisten = \"{address}\"\nslots = {slots}\n\
          memory = {memory}\n{}",
-        python()
+        python_settings()
     )
 }
 
 /// Enables user code if Python is available. It runs as the user who starts the cluster.
-fn python() -> String {
-    let named = std::env::var("WALLABY_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let works = Command::new(&named).arg("--version").output().is_ok_and(|it| it.status.success());
+fn python_settings() -> String {
+    let interpreter = std::env::var("WALLABY_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let works = Command::new(&interpreter)
+        .arg("--version")
+        .output()
+        .is_ok_and(|output| output.status.success());
     let user = geteuid().as_raw();
-    if works { format!("python = {named:?}\nuser = {user}\n") } else { String::new() }
+    if works { format!("python = {interpreter:?}\nuser = {user}\n") } else { String::new() }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::config::{ClusterConfig, Given, NodeConfig};
+    use crate::cluster::config::{ClusterConfig, ConfigOverrides, NodeConfig};
 
-    const PLAN: Plan = Plan { nodes: 4, voters: None, slots: 2, replicas: 2 };
+    const PLAN: DevClusterSpec = DevClusterSpec { nodes: 4, voters: None, slots: 2, replicas: 2 };
 
     #[test]
-    fn a_new_cluster_has_configurations_without_mistakes_that_agree() {
+    fn new_cluster_has_valid_and_consistent_configurations() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("dev");
         let folder = DevFolder::open_or_create(&path, PLAN, true).unwrap();
-        let client = ClusterConfig::read(&path, &Given::nothing()).unwrap();
+        let client = ClusterConfig::read(&path, &ConfigOverrides::none()).unwrap();
         let names: Vec<String> =
             folder.nodes().unwrap().iter().map(|node| node.name().to_owned()).collect();
         assert_eq!(names, ["node1", "node2", "node3", "node4"]);
         for (name, seed) in names.iter().zip(&client.seeds) {
             let file = path.join(name).join(NODE_FILE);
-            let node = NodeConfig::read(Some(&file), &Given::nothing()).unwrap();
+            let node = NodeConfig::read(Some(&file), &ConfigOverrides::none()).unwrap();
             assert_eq!((&node.name, &node.listen, node.slots), (name, seed, Some(2)));
             assert_eq!(node.voters, 3);
             assert_eq!(node.data, path.join(name).join("data"));
             assert_eq!(node.cluster.seeds, client.seeds);
         }
         assert_eq!(DevFolder::open_or_create(&path, PLAN, true).unwrap(), folder);
-        let other = DevFolder::open_or_create(&path, Plan { nodes: 2, ..PLAN }, true);
+        let other = DevFolder::open_or_create(&path, DevClusterSpec { nodes: 2, ..PLAN }, true);
         assert!(other.unwrap_err().to_string().contains("holds a cluster of 4 nodes"));
         let error = folder.node("node9").unwrap_err().to_string();
         assert!(error.ends_with("expected one of node1, node2, node3, node4"), "{error}");
     }
 
     #[test]
-    fn a_folder_without_a_cluster_is_none_and_voters_are_nodes() {
+    fn missing_cluster_and_too_many_voters_are_rejected() {
         let root = tempfile::tempdir().unwrap();
         assert!(DevFolder::open(root.path()).is_err());
-        let plan = Plan { nodes: 2, voters: Some(3), ..PLAN };
+        let plan = DevClusterSpec { nodes: 2, voters: Some(3), ..PLAN };
         let error = DevFolder::open_or_create(root.path(), plan, true).unwrap_err().to_string();
         assert_eq!(error, "--voters 3: expected at most the number of nodes, 2");
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use wallaby_util::backoff::Backoff;
 
 /// Log lines to show for a node that failed to start.
-const LINES: usize = 5;
+const TAIL_LINES: usize = 5;
 
 /// How much of the end of a log is read.
 const TAIL_BYTES: u64 = 16 * 1024;
@@ -56,7 +56,7 @@ impl NodeProcess {
     /// As [`NodeProcess::start`], with additional environment variables.
     pub(crate) fn start_with(&self, variables: &[(&str, &str)]) -> Result<Child, Error> {
         let path = self.pid_file();
-        let trouble = |source| Error::file(&path, source);
+        let file_error = |source| Error::file(&path, source);
         let mut pid_file = self.lock()?;
         let log = OpenOptions::new().create(true).append(true).open(self.log());
         let log = log.map_err(|source| Error::file(&self.log(), source))?;
@@ -64,16 +64,18 @@ impl NodeProcess {
         let mut command = Command::new(&program);
         command.arg("node").arg("--config").arg(self.folder.join("node.toml"));
         // The shell's cluster and node settings must not override this node's configuration.
-        let theirs = |name: &str| {
+        let is_cluster_setting = |name: &str| {
             ["WALLABY_CLUSTER", "WALLABY_NODE"].iter().any(|p| name.starts_with(p))
                 && name != "WALLABY_NODE_ENV"
         };
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(theirs)) {
+        for (name, _) in
+            std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_cluster_setting))
+        {
             command.env_remove(name);
         }
         command.envs(variables.iter().copied());
-        command.stdin(Stdio::from(pid_file.try_clone().map_err(trouble)?));
-        command.stdout(Stdio::from(log.try_clone().map_err(trouble)?)).stderr(Stdio::from(log));
+        command.stdin(Stdio::from(pid_file.try_clone().map_err(file_error)?));
+        command.stdout(Stdio::from(log.try_clone().map_err(file_error)?)).stderr(Stdio::from(log));
         let child = command.process_group(0).spawn();
         let child = child.map_err(|source| Error::file(&program, source))?;
         let mut write = || -> std::io::Result<()> {
@@ -81,22 +83,22 @@ impl NodeProcess {
             pid_file.rewind()?;
             write!(pid_file, "{}", child.id())
         };
-        write().map_err(trouble)?;
+        write().map_err(file_error)?;
         Ok(child)
     }
 
     /// The pid file, locked.
     fn lock(&self) -> Result<File, Error> {
         let path = self.pid_file();
-        let trouble = |source| Error::file(&path, source);
+        let file_error = |source| Error::file(&path, source);
         let open =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
-        let file = open.map_err(trouble)?;
+        let file = open.map_err(file_error)?;
         let mut backoff = Backoff::constant(Duration::from_millis(5)).with_timeout(LOCK_WAIT);
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(file),
-                Err(TryLockError::Error(source)) => return Err(trouble(source)),
+                Err(TryLockError::Error(source)) => return Err(file_error(source)),
                 Err(TryLockError::WouldBlock) if let Some(delay) = backoff.try_next_delay() => {
                     std::thread::sleep(delay)
                 }
@@ -114,7 +116,7 @@ impl NodeProcess {
     ///
     /// # Errors
     /// The pid file cannot be opened or its lock cannot be tested.
-    pub(crate) fn running(&self) -> Result<Option<u32>, Error> {
+    pub(crate) fn running_pid(&self) -> Result<Option<u32>, Error> {
         let path = self.pid_file();
         let file = match File::open(&path) {
             Ok(file) => file,
@@ -132,7 +134,7 @@ impl NodeProcess {
     ///
     /// # Errors
     /// The signal cannot be sent.
-    pub(crate) fn ask_to_end(&self) -> Result<bool, Error> {
+    pub(crate) fn terminate(&self) -> Result<bool, Error> {
         self.signal(Signal::TERM)
     }
 
@@ -149,7 +151,8 @@ impl NodeProcess {
     /// # Errors
     /// The signal cannot be sent.
     pub(crate) fn signal(&self, signal: Signal) -> Result<bool, Error> {
-        let pid = self.running()?.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
+        let pid =
+            self.running_pid()?.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         let Some(pid) = pid else { return Ok(false) };
         match kill_process(pid, signal) {
             Ok(()) => Ok(true),
@@ -159,9 +162,9 @@ impl NodeProcess {
     }
 
     /// The error for a node that exited during startup, with the tail of its log.
-    pub(super) fn did_not_start(&self, status: ExitStatus) -> Error {
+    pub(super) fn startup_error(&self, status: ExitStatus) -> Error {
         let name = &self.name;
-        let how = ending(status);
+        let how = describe_exit(status);
         let log = self.log();
         let tail = tail(&log);
         Error::Unexpected(format!(
@@ -171,7 +174,7 @@ impl NodeProcess {
     }
 }
 
-pub(crate) fn ending(status: ExitStatus) -> String {
+pub(crate) fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("it ended with exit code {code}"),
         (None, Some(signal)) => format!("it was ended by signal {signal}"),
@@ -196,6 +199,6 @@ fn tail(path: &Path) -> String {
     let bytes = read().unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes).into_owned();
     let lines: Vec<&str> = text.lines().collect();
-    let last = &lines[lines.len().saturating_sub(LINES)..];
+    let last = &lines[lines.len().saturating_sub(TAIL_LINES)..];
     last.iter().map(|line| format!("  {line}")).collect::<Vec<_>>().join("\n")
 }

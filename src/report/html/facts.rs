@@ -1,8 +1,8 @@
 //! The report's summary of a study: its setup, progress and best trial.
 
-use super::numbers::short;
-use crate::format::text::{duration, end_word, folds_words, pause_words};
-use crate::run::recorded::Facts;
+use super::numbers::round_significant;
+use crate::format::text::{duration, end_name, folds_text, pause_reason};
+use crate::run::recorded::StudyMetadata;
 use crate::run::results::best_result;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -35,8 +35,11 @@ impl Best {
         Some(Self {
             trial: trial.id.0,
             epoch: trial.best?.epoch.0,
-            value: short(value),
-            metrics: metrics.into_iter().map(|(name, value)| (name, short(value))).collect(),
+            value: round_significant(value),
+            metrics: metrics
+                .into_iter()
+                .map(|(name, value)| (name, round_significant(value)))
+                .collect(),
             config: trial.config.iter().map(|(name, v)| (name.clone(), v.to_string())).collect(),
         })
     }
@@ -49,21 +52,21 @@ pub(super) fn best(study: &Study) -> Option<Best> {
 }
 
 /// The summary lines of a study, most important first.
-pub(super) fn facts(study: &Study, data: &Facts, slots: usize) -> Vec<Fact> {
+pub(super) fn facts(study: &Study, data: &StudyMetadata, slots: usize) -> Vec<Fact> {
     let mut facts = progress(study, slots);
-    facts.extend(set_up(study, data));
+    facts.extend(setup(study, data));
     facts.push(("fingerprint", study.creation.fingerprint.to_string().chars().take(16).collect()));
     facts
 }
 
 fn progress(study: &Study, slots: usize) -> Vec<Fact> {
     let seconds = study.active_millis as f64 / 1000.0;
-    let took = if seconds < 60.0 { format!("{seconds:.1}s") } else { duration(seconds) };
+    let running_time = if seconds < 60.0 { format!("{seconds:.1}s") } else { duration(seconds) };
     vec![
         ("state", state(&study.phase)),
         ("trials", trials(&study.trials)),
         ("units", study.commits.to_string()),
-        ("running time", took),
+        ("running time", running_time),
         ("slots", slots.to_string()),
     ]
 }
@@ -71,7 +74,7 @@ fn progress(study: &Study, slots: usize) -> Vec<Fact> {
 fn state(phase: &Phase) -> String {
     match phase {
         Phase::Running => "running".to_owned(),
-        Phase::Paused(cause) => format!("paused ({})", pause_words(cause)),
+        Phase::Paused(cause) => format!("paused ({})", pause_reason(cause)),
         Phase::Ended(Conclusion::TrialsSpent) => "finished".to_owned(),
         Phase::Ended(Conclusion::WallClockSpent) => "ended by the wall-clock budget".to_owned(),
         Phase::Ended(Conclusion::ComputeSpent) => "ended by the compute budget".to_owned(),
@@ -85,26 +88,26 @@ fn state(phase: &Phase) -> String {
 fn trials(trials: &[Trial]) -> String {
     let mut ends: BTreeMap<&str, usize> = BTreeMap::new();
     for trial in trials {
-        *ends.entry(end_word(trial.end.as_ref())).or_default() += 1;
+        *ends.entry(end_name(trial.end.as_ref())).or_default() += 1;
     }
     let ends = ends.iter().map(|(end, count)| format!("{count} {}", end.replace('_', " ")));
     let ends: Vec<String> = ends.collect();
     if ends.is_empty() { "0".to_owned() } else { format!("{}: {}", trials.len(), ends.join(", ")) }
 }
 
-fn set_up(study: &Study, data: &Facts) -> Vec<Fact> {
+fn setup(study: &Study, data: &StudyMetadata) -> Vec<Fact> {
     let Spec { seed, models, search, .. } = &study.creation.spec;
     let manifest = &study.creation.manifest;
     let rows: u64 = manifest.partitions.iter().map(|blob| blob.rows).sum();
     vec![
         (
             "epochs of a trial",
-            study.creation.spec.epochs().map_or("any".to_owned(), |it| it.to_string()),
+            study.creation.spec.epochs().map_or("any".to_owned(), |epochs| epochs.to_string()),
         ),
         ("partitions", manifest.partitions.len().to_string()),
         match (crate::run::shards::summary(manifest), &data.problem.folds) {
             (Some(shards), _) => ("data", shards),
-            (None, Some(folds)) => ("rows", folds_words(folds)),
+            (None, Some(folds)) => ("rows", folds_text(folds)),
             (None, None) => {
                 ("rows", format!("{rows} training, {} validation", manifest.validation.rows))
             }
@@ -112,14 +115,14 @@ fn set_up(study: &Study, data: &Facts) -> Vec<Fact> {
         ("task", task(data)),
         ("model", models.families().collect::<Vec<_>>().join(", ")),
         ("searched", format!("{} parameters", search.space.len())),
-        ("sampler", written(study, "/search/sampler")),
+        ("sampler", study_file_value(study, "/search/sampler")),
         ("policy", policy(study)),
-        ("order", written(study, "/run/order")),
+        ("order", study_file_value(study, "/run/order")),
         ("seed", seed.to_string()),
     ]
 }
 
-fn task(data: &Facts) -> String {
+fn task(data: &StudyMetadata) -> String {
     let features = data.features();
     match &data.problem.task {
         Task::Classification { labels } => {
@@ -131,19 +134,19 @@ fn task(data: &Facts) -> String {
 }
 
 /// The study file's value at a JSON pointer, as the user wrote it.
-fn written(study: &Study, place: &str) -> String {
-    document(study).pointer(place).map_or_else(|| "-".to_owned(), plain)
+fn study_file_value(study: &Study, pointer: &str) -> String {
+    document(study).pointer(pointer).map_or_else(|| "-".to_owned(), unquoted)
 }
 
 fn policy(study: &Study) -> String {
     let document = document(study);
     let Some(policy) = document.pointer("/search/policy").and_then(Json::as_object) else {
-        return written(study, "/search/policy");
+        return study_file_value(study, "/search/policy");
     };
     let settings = policy.iter().filter(|(name, _)| *name != "name");
-    let settings = settings.map(|(name, value)| format!("{name} {}", plain(value)));
+    let settings = settings.map(|(name, value)| format!("{name} {}", unquoted(value)));
     let settings = settings.collect::<Vec<_>>().join(", ");
-    let name = policy.get("name").map(plain).unwrap_or_default();
+    let name = policy.get("name").map(unquoted).unwrap_or_default();
     if settings.is_empty() { name } else { format!("{name} ({settings})") }
 }
 
@@ -151,6 +154,6 @@ fn document(study: &Study) -> Json {
     serde_json::from_str(&study.creation.document).unwrap_or(Json::Null)
 }
 
-fn plain(value: &Json) -> String {
+fn unquoted(value: &Json) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

@@ -2,7 +2,7 @@
 //! A trial counts with the values of its best epoch, as it does in the Pareto front.
 
 use super::facts::Best;
-use super::numbers::short;
+use super::numbers::round_significant;
 use schemars::JsonSchema;
 use serde::Serialize;
 use wallaby_core::search::importance::importance;
@@ -45,7 +45,7 @@ impl ObjectiveResults {
         Self {
             ranking: ranking.iter().map(|trial| trial.id.0).collect(),
             best: ranking.first().and_then(|trial| Best::of(trial, value(trial)?)),
-            importance: shares.map(|shares| shares.into_iter().map(short).collect()),
+            importance: shares.map(|shares| shares.into_iter().map(round_significant).collect()),
         }
     }
 }

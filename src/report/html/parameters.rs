@@ -1,6 +1,6 @@
 //! The searched parameters as axes: their range and the value of each trial on it.
 
-use super::numbers::short;
+use super::numbers::round_significant;
 use schemars::JsonSchema;
 use serde::Serialize;
 use wallaby_core::space::{Domain, Scale};
@@ -42,7 +42,7 @@ pub(super) fn axes(study: &Study) -> Vec<Axis> {
 
 fn axis(study: &Study, name: &str, domain: &Domain) -> Axis {
     let values = study.trials.iter().map(|trial| trial.config.get(name));
-    let at = values.map(|value| place(domain, value?)).collect();
+    let at = values.map(|value| axis_position(domain, value?)).collect();
     Axis { name: name.to_owned(), range: range(domain), at }
 }
 
@@ -61,13 +61,13 @@ fn range(domain: &Domain) -> Range {
     }
 }
 
-fn place(domain: &Domain, value: &Value) -> Option<f64> {
+fn axis_position(domain: &Domain, value: &Value) -> Option<f64> {
     match domain {
         Domain::Choice(values) | Domain::Ordered(values) => {
-            values.iter().position(|choice| choice == value).map(|at| at as f64)
+            values.iter().position(|choice| choice == value).map(|index| index as f64)
         }
         Domain::Int { .. } => value.as_f64(),
-        Domain::Float { .. } => value.as_f64().and_then(short),
+        Domain::Float { .. } => value.as_f64().and_then(round_significant),
     }
 }
 
@@ -78,16 +78,16 @@ mod tests {
     #[test]
     fn a_choice_is_placed_by_its_order_in_the_study_file() {
         let optimizers = Domain::Choice(vec!["sgd".into(), "adam".into()]);
-        assert_eq!(place(&optimizers, &"adam".into()), Some(1.0));
-        assert_eq!(place(&optimizers, &"lion".into()), None);
+        assert_eq!(axis_position(&optimizers, &"adam".into()), Some(1.0));
+        assert_eq!(axis_position(&optimizers, &"lion".into()), None);
         let values = vec!["sgd".to_owned(), "adam".to_owned()];
         assert_eq!(range(&optimizers), Range::Choice { values });
     }
 
     #[test]
-    fn whole_numbers_keep_all_their_digits() {
+    fn integers_are_not_rounded() {
         let width = Domain::Int { low: 1, high: 10_000_000, scale: Scale::Log, points: None };
-        assert_eq!(place(&width, &Value::Int(1_234_567)), Some(1_234_567.0));
+        assert_eq!(axis_position(&width, &Value::Int(1_234_567)), Some(1_234_567.0));
         assert_eq!(range(&width), Range::Numbers { low: 1.0, high: 1e7, log: true });
     }
 }

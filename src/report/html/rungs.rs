@@ -12,11 +12,11 @@ pub(super) fn rungs(study: &Study) -> BTreeMap<u32, Vec<u32>> {
     let Some(halving) = halving(study.creation.spec.search.policy) else { return rungs };
     let epochs = study.creation.spec.budget.epochs;
     for trial in &study.trials {
-        let came_to = trial.last_epoch().0;
+        let reached = trial.last_epoch().0;
         let first = halving.cohort_of(trial.id).1.min_epochs;
         let next = |rung: &u32| rung.checked_mul(halving.eta());
         let compared = std::iter::successors(Some(first), next).take_while(|rung| *rung < epochs);
-        for rung in compared.chain([epochs]).take_while(|rung| *rung <= came_to) {
+        for rung in compared.chain([epochs]).take_while(|rung| *rung <= reached) {
             rungs.entry(rung).or_default().push(trial.id.0);
         }
     }

@@ -1,33 +1,34 @@
 //! The running time of a study: the leader's clock minus the time in which nothing ran. Like
 //! `Study::active_millis`, but for any timestamp.
 
-use wallaby_core::ids::Moment;
-use wallaby_core::record::{Entry, Record};
+use wallaby_core::ids::Timestamp;
+use wallaby_core::record::{JournalEntry, Record};
 
 /// A period of uninterrupted running.
-struct Stretch {
-    from: Moment,
-    to: Moment,
+struct ActiveInterval {
+    from: Timestamp,
+    to: Timestamp,
     /// Running time at `from`, in milliseconds.
-    before: u64,
+    elapsed_before: u64,
 }
 
 /// Maps timestamps to running time.
 #[derive(Default)]
 pub(super) struct RunningTime {
-    stretches: Vec<Stretch>,
+    intervals: Vec<ActiveInterval>,
     paused: bool,
 }
 
 impl RunningTime {
     /// Applies the next journal entry.
-    pub(super) fn add(&mut self, Entry { at, record }: &Entry) {
-        let fresh = matches!(record, Record::TermBegan { .. } | Record::StudyResumed);
-        match self.stretches.last_mut() {
-            Some(stretch) if !fresh && !self.paused => stretch.to = stretch.to.max(*at),
+    pub(super) fn add(&mut self, JournalEntry { at, record }: &JournalEntry) {
+        let is_restart = matches!(record, Record::TermBegan { .. } | Record::StudyResumed);
+        match self.intervals.last_mut() {
+            Some(interval) if !is_restart && !self.paused => interval.to = interval.to.max(*at),
             last => {
-                let before = last.map_or(0, |last| last.before + last.to.millis_since(last.from));
-                self.stretches.push(Stretch { from: *at, to: *at, before });
+                let before =
+                    last.map_or(0, |last| last.elapsed_before + last.to.millis_since(last.from));
+                self.intervals.push(ActiveInterval { from: *at, to: *at, elapsed_before: before });
             }
         }
         self.paused = match record {
@@ -37,21 +38,26 @@ impl RunningTime {
         };
     }
 
-    /// Running time at `moment`, in milliseconds. It stands still during an interruption.
-    pub(super) fn at(&self, moment: Moment) -> u64 {
-        let after = self.stretches.partition_point(|stretch| stretch.from <= moment);
-        let Some(stretch) = after.checked_sub(1).and_then(|at| self.stretches.get(at)) else {
+    /// Running time at `timestamp`, in milliseconds. It stands still during an interruption.
+    pub(super) fn at(&self, timestamp: Timestamp) -> u64 {
+        let after = self.intervals.partition_point(|interval| interval.from <= timestamp);
+        let Some(interval) = after.checked_sub(1).and_then(|index| self.intervals.get(index))
+        else {
             return 0;
         };
-        stretch.before + moment.min(stretch.to).millis_since(stretch.from)
+        interval.elapsed_before + timestamp.min(interval.to).millis_since(interval.from)
     }
 
     /// Running time at which the study was interrupted, in milliseconds.
     pub(super) fn interruptions(&self) -> Vec<u64> {
-        let mut places: Vec<u64> =
-            self.stretches.iter().map(|it| it.before).filter(|before| *before > 0).collect();
-        places.dedup();
-        places
+        let mut times: Vec<u64> = self
+            .intervals
+            .iter()
+            .map(|interval| interval.elapsed_before)
+            .filter(|before| *before > 0)
+            .collect();
+        times.dedup();
+        times
     }
 }
 
@@ -64,7 +70,7 @@ mod tests {
     fn time_of<const N: usize>(records: [(u64, Record); N]) -> RunningTime {
         let mut time = RunningTime::default();
         for (at, record) in records {
-            time.add(&Entry { at: Moment(at), record });
+            time.add(&JournalEntry { at: Timestamp(at), record });
         }
         time
     }
@@ -85,7 +91,10 @@ mod tests {
             (9000, term(2)),
             (9010, ended()),
         ]);
-        assert_eq!([1000, 1040, 5000, 9000, 9010].map(|at| time.at(Moment(at))), [0, 0, 0, 0, 10]);
+        assert_eq!(
+            [1000, 1040, 5000, 9000, 9010].map(|at| time.at(Timestamp(at))),
+            [0, 0, 0, 0, 10]
+        );
     }
 
     #[test]
@@ -98,15 +107,15 @@ mod tests {
             (7030, ended()),
         ]);
         assert_eq!(
-            [1020, 1050, 6000, 7000, 7030].map(|at| time.at(Moment(at))),
+            [1020, 1050, 6000, 7000, 7030].map(|at| time.at(Timestamp(at))),
             [20, 50, 50, 50, 80]
         );
         assert_eq!(time.interruptions(), [50]);
     }
 
     #[test]
-    fn a_moment_before_the_journal_is_its_beginning() {
-        assert_eq!(time_of([(1000, term(1))]).at(Moment(3)), 0);
-        assert_eq!(time_of([]).at(Moment(3)), 0);
+    fn running_time_is_zero_before_the_first_entry() {
+        assert_eq!(time_of([(1000, term(1))]).at(Timestamp(3)), 0);
+        assert_eq!(time_of([]).at(Timestamp(3)), 0);
     }
 }

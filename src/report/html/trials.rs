@@ -1,14 +1,14 @@
 //! The trials as columns: rank, end, and their metrics by epoch.
 
-use super::numbers::{differences, short};
-use super::past::Past;
-use super::view::View;
-use crate::format::text::end_word;
+use super::numbers::{delta_encode, round_significant};
+use super::timeline::Timeline;
+use super::viewport::Viewport;
+use crate::format::text::end_name;
 use crate::run::results::best_result;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use wallaby_core::record::End;
+use wallaby_core::record::TrialEnd;
 use wallaby_core::spec::Direction;
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
@@ -39,44 +39,51 @@ pub(super) struct Trials {
 }
 
 impl Trials {
-    pub(super) fn of(study: &Study, past: &Past, view: &View) -> Self {
+    pub(super) fn of(study: &Study, timeline: &Timeline, view: &Viewport) -> Self {
         let trials = &study.trials;
         let best = |trial: &Trial| trial.best;
         let from =
             |trial: &Trial| trial.from.map(|(donor, epoch)| (trial.id.0, (donor.0, epoch.0)));
         let ranking: Vec<u32> = study.ranking().iter().map(|trial| trial.id.0).collect();
-        let told = view.curves(&ranking);
-        let told: Vec<&Trial> = trials.iter().filter(|trial| told.contains(&trial.id.0)).collect();
+        let curve_ids = view.trials_with_curves(&ranking);
+        let with_curves: Vec<&Trial> =
+            trials.iter().filter(|trial| curve_ids.contains(&trial.id.0)).collect();
         let results = trials.iter().flat_map(|trial| &trial.results);
         // `extend` inserts one by one, which is cheaper than `collect` for few names with many
         // repeats.
         let mut names: BTreeSet<&String> = BTreeSet::new();
         names.extend(results.flat_map(|result| result.metrics.keys()));
         let at_best = |name: &String| {
-            let value = |trial| short(*best_result(trial)?.metrics.get(name)?);
+            let value = |trial| round_significant(*best_result(trial)?.metrics.get(name)?);
             trials.iter().map(|trial| trial.best.and_then(|_| value(trial))).collect()
         };
         let objective = &study.creation.spec.objective.metric;
         let others = names.iter().filter(|name| **name != objective);
         Self {
             ranking,
-            ends: trials.iter().map(|trial| end_word(trial.end.as_ref())).collect(),
+            ends: trials.iter().map(|trial| end_name(trial.end.as_ref())).collect(),
             from: trials.iter().filter_map(from).collect(),
             failures: trials.iter().filter_map(failure).collect(),
-            objective: trials.iter().map(|trial| short(best(trial)?.value)).collect(),
+            objective: trials.iter().map(|trial| round_significant(best(trial)?.value)).collect(),
             best_epoch: trials.iter().map(|trial| Some(best(trial)?.epoch.0)).collect(),
             epochs: trials.iter().map(|trial| trial.results.len()).collect(),
             at_best: others.map(|name| ((*name).clone(), at_best(name))).collect(),
-            curves: names.iter().map(|name| ((*name).clone(), curves(&told, name))).collect(),
-            validated: told.iter().map(|trial| (trial.id.0, validated(trial, past))).collect(),
-            best_so_far: best_so_far(study, past),
+            curves: names
+                .iter()
+                .map(|name| ((*name).clone(), curves(&with_curves, name)))
+                .collect(),
+            validated: with_curves
+                .iter()
+                .map(|trial| (trial.id.0, validated(trial, timeline)))
+                .collect(),
+            best_so_far: best_so_far(study, timeline),
         }
     }
 }
 
 fn failure(trial: &Trial) -> Option<(u32, String)> {
     match &trial.end {
-        Some(End::Failed(failure)) => Some((trial.id.0, failure.to_string())),
+        Some(TrialEnd::Failed(failure)) => Some((trial.id.0, failure.to_string())),
         _ => None,
     }
 }
@@ -84,22 +91,25 @@ fn failure(trial: &Trial) -> Option<(u32, String)> {
 fn curves(trials: &[&Trial], name: &str) -> BTreeMap<u32, Vec<Option<f64>>> {
     let curve = |trial: &&Trial| {
         let values = trial.results.iter().map(|result| result.metrics.get(name));
-        (trial.id.0, values.map(|value| value.copied().and_then(short)).collect())
+        (trial.id.0, values.map(|value| value.copied().and_then(round_significant)).collect())
     };
     trials.iter().map(curve).collect()
 }
 
-fn validated(trial: &Trial, past: &Past) -> Vec<i64> {
-    let when = |epoch| past.validated.get(&(trial.id, epoch)).map_or(0, |at| past.time.at(*at));
-    differences(trial.results.iter().map(|result| when(result.epoch)))
+fn validated(trial: &Trial, timeline: &Timeline) -> Vec<i64> {
+    let when =
+        |epoch| timeline.validated.get(&(trial.id, epoch)).map_or(0, |at| timeline.time.at(*at));
+    delta_encode(trial.results.iter().map(|result| when(result.epoch)))
 }
 
-fn best_so_far(study: &Study, past: &Past) -> Vec<(u64, Option<f64>)> {
+fn best_so_far(study: &Study, timeline: &Timeline) -> Vec<(u64, Option<f64>)> {
     let objective = &study.creation.spec.objective;
-    let results =
-        study.trials.iter().flat_map(|trial| trial.results.iter().map(move |it| (trial, it)));
-    let told = results.filter_map(|(trial, result)| {
-        let at = past.validated.get(&(trial.id, result.epoch))?;
+    let results = study
+        .trials
+        .iter()
+        .flat_map(|trial| trial.results.iter().map(move |result| (trial, result)));
+    let points = results.filter_map(|(trial, result)| {
+        let at = timeline.validated.get(&(trial.id, result.epoch))?;
         let value = match study.creation.spec.ranking {
             None => *result.metrics.get(&objective.metric)?,
             Some(_) => {
@@ -108,10 +118,10 @@ fn best_so_far(study: &Study, past: &Past) -> Vec<(u64, Option<f64>)> {
         };
         Some((*at, value))
     });
-    let mut told: Vec<_> = told.filter(|(_, value)| value.is_finite()).collect();
-    told.sort_by_key(|(at, _)| *at);
+    let mut points: Vec<_> = points.filter(|(_, value)| value.is_finite()).collect();
+    points.sort_by_key(|(at, _)| *at);
     let mut best: Option<f64> = None;
-    told.retain(|(_, value)| {
+    points.retain(|(_, value)| {
         let is_better = best.is_none_or(|best| match objective.direction {
             Direction::Maximize => *value > best,
             Direction::Minimize => *value < best,
@@ -121,5 +131,5 @@ fn best_so_far(study: &Study, past: &Past) -> Vec<(u64, Option<f64>)> {
         }
         is_better
     });
-    told.into_iter().map(|(at, value)| (past.time.at(at), short(value))).collect()
+    points.into_iter().map(|(at, value)| (timeline.time.at(at), round_significant(value))).collect()
 }

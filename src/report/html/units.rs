@@ -1,13 +1,13 @@
 //! Committed units and failed attempts in columnar form, downsampled if a figure cannot show all.
 
-use super::numbers::{differences, short};
-use super::past::{Done, Failed, Past};
-use super::view::View;
+use super::numbers::{delta_encode, round_significant};
+use super::timeline::{CommittedUnit, FailedAttempt, Timeline};
+use super::viewport::Viewport;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use wallaby_core::ids::SlotId;
-use wallaby_core::unit::{Step, Unit};
+use wallaby_core::unit::{Unit, UnitStep};
 
 /// The committed units in order of their start, and the failed attempts in the journal's order.
 #[derive(Debug, Default, Serialize, JsonSchema)]
@@ -51,36 +51,36 @@ struct FailedTry {
 
 impl Units {
     /// The units of a study that `view` shows.
-    pub(super) fn of(past: &Past, view: &View) -> Self {
-        let slots: Vec<SlotId> = past.slots.iter().copied().collect();
-        let place = |slot: &SlotId| slots.binary_search(slot).unwrap_or(0);
-        let mut done: Vec<&Done> = past.done.iter().collect();
-        let cells = view.thin(&mut done, &slots, past);
+    pub(super) fn of(timeline: &Timeline, view: &Viewport) -> Self {
+        let slots: Vec<SlotId> = timeline.slots.iter().copied().collect();
+        let slot_index = |slot: &SlotId| slots.binary_search(slot).unwrap_or(0);
+        let mut done: Vec<&CommittedUnit> = timeline.committed.iter().collect();
+        let cells = view.downsample_units(&mut done, &slots, timeline);
         done.sort_by_key(|done| done.started);
-        let failed = |Failed { unit, slot, at, why }: &Failed| FailedTry {
-            slot: place(slot),
+        let failed = |FailedAttempt { unit, slot, at, reason: why }: &FailedAttempt| FailedTry {
+            slot: slot_index(slot),
             trial: unit.trial.0,
             epoch: unit.epoch.0,
             partition: partition(unit),
-            at: past.time.at(*at),
+            at: timeline.time.at(*at),
             why: why.clone(),
         };
-        let retried = done.iter().enumerate().filter(|(_, done)| done.tries > 1);
+        let retried = done.iter().enumerate().filter(|(_, done)| done.attempts > 1);
         Self {
-            slots: names(&slots),
-            count: past.done.len(),
+            slots: slot_names(&slots),
+            count: timeline.committed.len(),
             cells,
-            slot: done.iter().map(|done| place(&done.slot)).collect(),
+            slot: done.iter().map(|done| slot_index(&done.slot)).collect(),
             trial: done.iter().map(|done| done.unit.trial.0).collect(),
             epoch: done.iter().map(|done| done.unit.epoch.0).collect(),
             partition: done.iter().map(|done| partition(&done.unit)).collect(),
-            start: differences(done.iter().map(|done| past.time.at(done.started))),
+            start: delta_encode(done.iter().map(|done| timeline.time.at(done.started))),
             millis: done.iter().map(|done| done.millis).collect(),
-            loss: done.iter().map(|done| done.loss.and_then(short)).collect(),
-            term: differences(done.iter().map(|done| done.fence.term.0)),
-            attempt: differences(done.iter().map(|done| done.fence.attempt)),
-            retried: retried.map(|(at, done)| (at, done.tries)).collect(),
-            failed: past.failed.iter().map(failed).collect(),
+            loss: done.iter().map(|done| done.loss.and_then(round_significant)).collect(),
+            term: delta_encode(done.iter().map(|done| done.fence.term.0)),
+            attempt: delta_encode(done.iter().map(|done| done.fence.attempt)),
+            retried: retried.map(|(index, done)| (index, done.attempts)).collect(),
+            failed: timeline.failed.iter().map(failed).collect(),
         }
     }
 
@@ -90,7 +90,7 @@ impl Units {
 }
 
 /// Slot names. On a single node they match the live view's.
-fn names(slots: &[SlotId]) -> Vec<String> {
+fn slot_names(slots: &[SlotId]) -> Vec<String> {
     let one_node = slots.windows(2).all(|pair| pair[0].node == pair[1].node);
     let name = |slot: &SlotId| match one_node {
         true => slot.index.to_string(),
@@ -101,7 +101,7 @@ fn names(slots: &[SlotId]) -> Vec<String> {
 
 fn partition(unit: &Unit) -> i64 {
     match unit.step {
-        Step::Train(partition) => i64::from(partition.0),
-        Step::Validate => -1,
+        UnitStep::Train(partition) => i64::from(partition.0),
+        UnitStep::Validate => -1,
     }
 }

@@ -1,34 +1,34 @@
 //! JSON Lines progress on standard output, for scripts. Every object has `event` and `at`
 //! (milliseconds since the Unix epoch). Fields may be added, but are never renamed.
 
-use super::Progress;
+use super::ProgressReporter;
 use crate::format::json;
-use crate::format::text::{end_word, pause_words};
+use crate::format::text::{end_name, pause_reason};
 use serde_json::{Value as Json, json};
 use std::io::Write;
 use wallaby_actors::clock::Clock;
-use wallaby_core::ids::Moment;
-use wallaby_core::record::{Conclusion, Decision, End, Entry, Record};
+use wallaby_core::ids::Timestamp;
+use wallaby_core::record::{Conclusion, Decision, JournalEntry, Record, TrialEnd};
 use wallaby_core::study::Study;
-use wallaby_core::unit::Step;
+use wallaby_core::unit::UnitStep;
 
 /// Writes one JSON event per record.
-pub(crate) struct Events<W>(pub(crate) W);
+pub(crate) struct JsonReporter<W>(pub(crate) W);
 
-impl<W: Write + Send> Progress for Events<W> {
-    fn entry(&mut self, study: &Study, entry: &Entry) {
+impl<W: Write + Send> ProgressReporter for JsonReporter<W> {
+    fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
         let Some(event) = event(study, &entry.record) else { return };
         // A closed pipe must not stop the study.
-        let _ = writeln!(self.0, "{}", stamped(event, entry.at));
+        let _ = writeln!(self.0, "{}", with_timestamp(event, entry.at));
     }
 }
 
 /// The line for an event that has no journal record, with the current time.
 pub(crate) fn event_now(event: Json) -> String {
-    format!("{}\n", stamped(event, Clock::start().now()))
+    format!("{}\n", with_timestamp(event, Clock::start().now()))
 }
 
-fn stamped(mut event: Json, at: Moment) -> Json {
+fn with_timestamp(mut event: Json, at: Timestamp) -> Json {
     if let Some(fields) = event.as_object_mut() {
         fields.insert("at".to_owned(), json!(at.0));
     }
@@ -53,8 +53,8 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
         Record::UnitCommitted(commit) => {
             let trial = study.trial(commit.unit.trial)?;
             match commit.unit.step {
-                Step::Validate => epoch_finished(study, trial),
-                Step::Train(partition) => json!({
+                UnitStep::Validate => epoch_finished(study, trial),
+                UnitStep::Train(partition) => json!({
                     "event": "unit_committed", "trial": trial.id.0, "epoch": commit.unit.epoch.0,
                     "partition": partition.0, "slot": commit.slot.index,
                     "attempt": commit.fence.attempt, "millis": commit.output.millis,
@@ -75,10 +75,10 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
             "event": "trial_rolled_back", "trial": trial.0, "epoch": epoch.0, "visited": visited,
         }),
         Record::TrialEnded { trial, end } => {
-            json!({"event": "trial_ended", "trial": trial.0, "end": end_word(Some(end)), "detail": detail(end)})
+            json!({"event": "trial_ended", "trial": trial.0, "end": end_name(Some(end)), "detail": detail(end)})
         }
         Record::StudyPaused { cause } => {
-            json!({"event": "study_paused", "cause": pause_words(cause)})
+            json!({"event": "study_paused", "cause": pause_reason(cause)})
         }
         Record::TrialRetried { trial } => json!({"event": "trial_retried", "trial": trial.0}),
         Record::StudyResumed => json!({"event": "study_resumed"}),
@@ -99,18 +99,18 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
 
 fn epoch_finished(study: &Study, trial: &wallaby_core::trial::Trial) -> Json {
     let result = trial.results.last();
-    let (done, all) = study.extent();
+    let (done, total) = study.progress_units();
     let best = study.best().map(|(id, best)| json!({"trial": id.0, "objective": best.value}));
     json!({
         "event": "epoch_finished", "trial": trial.id.0, "epoch": result.map(|r| r.epoch.0),
         "metrics": result.map(|r| json::metrics(&r.metrics)), "best": best,
-        "done": done / all.max(1.0),
+        "done": done / total.max(1.0),
     })
 }
 
-fn detail(end: &End) -> Option<String> {
+fn detail(end: &TrialEnd) -> Option<String> {
     match end {
-        End::Failed(failure) => Some(failure.to_string()),
+        TrialEnd::Failed(failure) => Some(failure.to_string()),
         _ => None,
     }
 }

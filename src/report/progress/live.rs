@@ -4,18 +4,17 @@
 //! A separate thread draws a few times per second, and only after a change, so that a slow or
 //! stopped terminal never delays the study.
 
-mod board;
 mod layout;
 mod line;
 mod resizing;
 mod screen;
 mod slot_table;
+mod view_state;
 
-use super::{Progress, Running};
-use board::Board;
+use super::{ProgressReporter, RunningUnit};
 use console::Term;
-use layout::Size;
-use resizing::Resizing;
+use layout::TerminalSize;
+use resizing::ResizeDebouncer;
 use screen::Screen;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -23,49 +22,50 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
+use view_state::ViewState;
 use wallaby_actors::clock::Clock;
-use wallaby_core::record::Entry;
+use wallaby_core::record::JournalEntry;
 use wallaby_core::study::Study;
 
 /// The minimum time between frames.
-const FRAME: Duration = Duration::from_millis(100);
+const FRAME_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long SIGCONT may take to be delivered after the process resumes.
-const SIGNAL: Duration = Duration::from_millis(10);
+const SIGCONT_DELAY: Duration = Duration::from_millis(10);
 
 /// The terminal, shared between the live view and other code that prints.
 #[derive(Clone)]
-pub(crate) struct Stage(Arc<Mutex<Screen>>);
+pub(crate) struct SharedTerminal(Arc<Mutex<Screen>>);
 
-impl Stage {
+impl SharedTerminal {
     /// The terminal on standard output. `None` if stdout is not a terminal, or is a dumb one.
-    pub(crate) fn of_stdout() -> Option<Self> {
+    pub(crate) fn from_stdout() -> Option<Self> {
         let term = Term::buffered_stdout();
-        let able = term.is_term() && !console::is_dumb();
+        let is_capable = term.is_term() && !console::is_dumb();
         let screen = Screen::new(term, console::colors_enabled());
-        able.then(|| Self(Arc::new(Mutex::new(screen))))
+        is_capable.then(|| Self(Arc::new(Mutex::new(screen))))
     }
 
-    /// Erases the view while `say` prints. The next frame redraws it.
-    pub(crate) fn aside<T>(&self, say: impl FnOnce() -> T) -> T {
+    /// Erases the view while `print` prints. The next frame redraws it.
+    pub(crate) fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
         let mut screen = self.lock();
         let size = screen.size();
         screen.erase(size);
-        say()
+        print()
     }
 
     /// Installs a panic hook that erases the view first, so that the message is not overdrawn.
-    pub(crate) fn make_way_for_panics(&self) {
-        let stage = self.clone();
-        let before = std::panic::take_hook();
+    pub(crate) fn install_panic_hook(&self) {
+        let terminal = self.clone();
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             // A thread that panics while drawing already holds the lock.
-            let screen = stage.0.try_lock().map(|mut screen| {
+            let screen = terminal.0.try_lock().map(|mut screen| {
                 let size = screen.size();
                 screen.erase(size);
                 screen
             });
-            before(panic);
+            previous_hook(panic);
             drop(screen);
         }));
     }
@@ -78,64 +78,64 @@ impl Stage {
 
 /// The live state of a running study that is not in the journal.
 #[derive(Clone)]
-pub(crate) struct Surroundings {
+pub(crate) struct SlotActivity {
     /// The units in flight, identified by slot index.
-    pub(crate) running: watch::Receiver<Vec<Running>>,
+    pub(crate) running: watch::Receiver<Vec<RunningUnit>>,
     /// Whether a pause has been requested.
     pub(crate) pausing: watch::Receiver<bool>,
     /// Slot names by index. Empty if the index suffices.
-    pub(crate) places: watch::Receiver<Vec<String>>,
+    pub(crate) slot_names: watch::Receiver<Vec<String>>,
 }
 
-impl Surroundings {
+impl SlotActivity {
     /// For a study on a single node.
-    pub(crate) fn of_node(
-        running: watch::Receiver<Vec<Running>>,
+    pub(crate) fn single_node(
+        running: watch::Receiver<Vec<RunningUnit>>,
         pausing: watch::Receiver<bool>,
     ) -> Self {
-        Self { running, pausing, places: watch::channel(Vec::new()).1 }
+        Self { running, pausing, slot_names: watch::channel(Vec::new()).1 }
     }
 }
 
 /// The live view of a running study. Dropping it erases the view.
-pub(crate) struct Live {
-    board: Arc<Mutex<Board>>,
+pub(crate) struct LiveReporter {
+    board: Arc<Mutex<ViewState>>,
     stop: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Live {
+impl LiveReporter {
     /// Starts the render thread for `study`, which runs on `slots` slots.
     pub(crate) fn start(
-        stage: Stage,
+        terminal: SharedTerminal,
         study: &Study,
         slots: u32,
-        surroundings: Surroundings,
+        activity: SlotActivity,
     ) -> Self {
-        let board = Arc::new(Mutex::new(Board::new(study, slots)));
+        let state = Arc::new(Mutex::new(ViewState::new(study, slots)));
         let (stop, stopped) = channel();
-        let artist = Artist {
-            stage,
-            board: Arc::clone(&board),
-            surroundings,
-            continued: continued(),
-            resizing: Resizing::default(),
-            last: None,
+        let renderer = Renderer {
+            stage: terminal,
+            board: Arc::clone(&state),
+            surroundings: activity,
+            continued: sigcont_flag(),
+            resizing: ResizeDebouncer::default(),
+            last_frame: None,
         };
         let thread = std::thread::Builder::new().name("wallaby-view".to_owned());
         // If the thread cannot start, the study runs without a view.
-        let thread = thread.spawn(move || artist.work(&stopped)).ok();
-        Self { board, stop: Some(stop), thread }
+        let thread = thread.spawn(move || renderer.run(&stopped)).ok();
+        Self { board: state, stop: Some(stop), thread }
     }
 }
 
-impl Progress for Live {
-    fn entry(&mut self, study: &Study, entry: &Entry) {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner).entry(study, entry);
+impl ProgressReporter for LiveReporter {
+    fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
+        self.board.lock().unwrap_or_else(PoisonError::into_inner).on_entry(study, entry);
     }
 }
 
-impl Drop for Live {
+impl Drop for LiveReporter {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
@@ -146,7 +146,7 @@ impl Drop for Live {
 }
 
 /// A flag that is set whenever the process receives SIGCONT.
-fn continued() -> Arc<AtomicBool> {
+fn sigcont_flag() -> Arc<AtomicBool> {
     let continued = Arc::new(AtomicBool::new(false));
     #[cfg(unix)]
     // On failure the view may overdraw the shell's output, which must not stop the study.
@@ -155,62 +155,62 @@ fn continued() -> Arc<AtomicBool> {
 }
 
 /// The state of the render thread.
-struct Artist {
-    stage: Stage,
-    board: Arc<Mutex<Board>>,
-    surroundings: Surroundings,
+struct Renderer {
+    stage: SharedTerminal,
+    board: Arc<Mutex<ViewState>>,
+    surroundings: SlotActivity,
     continued: Arc<AtomicBool>,
-    resizing: Resizing,
-    last: Option<(Vec<line::Line>, Size)>,
+    resizing: ResizeDebouncer,
+    last_frame: Option<(Vec<line::StyledLine>, TerminalSize)>,
 }
 
-impl Artist {
-    fn work(mut self, stopped: &Receiver<()>) {
+impl Renderer {
+    fn run(mut self, stopped: &Receiver<()>) {
         let mut clock = Clock::start();
         loop {
             let waited = Instant::now();
-            let end = stopped.recv_timeout(FRAME) != Err(RecvTimeoutError::Timeout);
-            if waited.elapsed() > FRAME * 2 {
-                std::thread::sleep(SIGNAL);
+            let is_last = stopped.recv_timeout(FRAME_INTERVAL) != Err(RecvTimeoutError::Timeout);
+            if waited.elapsed() > FRAME_INTERVAL * 2 {
+                std::thread::sleep(SIGCONT_DELAY);
             }
             if self.continued.swap(false, Ordering::Relaxed) {
                 // The shell has written below the view.
                 self.stage.lock().abandon();
             }
-            self.frame(&mut clock, end);
-            if end {
+            self.draw_frame(&mut clock, is_last);
+            if is_last {
                 return;
             }
         }
     }
 
     /// Redraws if anything changed. The last frame erases the view and leaves only the notices.
-    fn frame(&mut self, clock: &mut Clock, last: bool) {
+    fn draw_frame(&mut self, clock: &mut Clock, is_last: bool) {
         let mut screen = self.stage.lock();
         let size = screen.size();
-        if self.resizing.goes_on(size, Instant::now()) && !last {
+        if self.resizing.is_resizing(size, Instant::now()) && !is_last {
             return;
         }
-        let (news, lines) = {
-            let mut board = self.board.lock().unwrap_or_else(PoisonError::into_inner);
-            let Surroundings { running, pausing, places } = &self.surroundings;
-            board.running.clone_from(&running.borrow());
-            board.pausing = *pausing.borrow();
-            board.places.clone_from(&places.borrow());
-            if !board.places.is_empty() {
-                board.slots = u32::try_from(board.places.len()).unwrap_or(u32::MAX);
+        let (notices, lines) = {
+            let mut state = self.board.lock().unwrap_or_else(PoisonError::into_inner);
+            let SlotActivity { running, pausing, slot_names: places } = &self.surroundings;
+            state.running.clone_from(&running.borrow());
+            state.pausing = *pausing.borrow();
+            state.slot_names.clone_from(&places.borrow());
+            if !state.slot_names.is_empty() {
+                state.slots = u32::try_from(state.slot_names.len()).unwrap_or(u32::MAX);
             }
-            let lines = layout::lines(&board, clock.now(), size);
-            (board.take_news(), if last { Vec::new() } else { lines })
+            let lines = layout::lines(&state, clock.now(), size);
+            (state.take_notices(), if is_last { Vec::new() } else { lines })
         };
         let next = Some((lines, size));
-        if news.is_empty() && !screen.is_blank() && next == self.last {
+        if notices.is_empty() && !screen.is_blank() && next == self.last_frame {
             return;
         }
         if let Some((lines, size)) = &next {
-            screen.draw(&news, lines, *size);
+            screen.draw(&notices, lines, *size);
         }
-        self.last = next;
+        self.last_frame = next;
     }
 }
 
@@ -218,19 +218,19 @@ impl Artist {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use line::{Line, Tone};
+    use line::{LineStyle, StyledLine};
     use std::fs::File;
     use std::io::Write;
     use std::num::NonZero;
 
     #[test]
-    fn a_panic_of_any_thread_takes_the_view_away_before_its_message() {
+    fn panic_in_any_thread_erases_the_view_before_its_message() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let term = Term::read_write_pair(File::open(file.path()).unwrap(), file.reopen().unwrap());
-        let stage = Stage(Arc::new(Mutex::new(Screen::new(term, false))));
-        let size = Size { columns: 20, rows: 6 };
-        let lines = ["one", "two"].map(|text| Line::new(text, Tone::Plain, 19));
-        stage.lock().draw(&["news".to_owned()], &lines, size);
+        let terminal = SharedTerminal(Arc::new(Mutex::new(Screen::new(term, false))));
+        let size = TerminalSize { columns: 20, rows: 6 };
+        let lines = ["one", "two"].map(|text| StyledLine::new(text, LineStyle::Plain, 19));
+        terminal.lock().draw(&["news".to_owned()], &lines, size);
 
         let message = Mutex::new(File::options().append(true).open(file.path()).unwrap());
         let ours = |panic: &std::panic::PanicHookInfo| panic.payload_as_str() == Some("of a test");
@@ -239,7 +239,7 @@ mod tests {
                 message.lock().unwrap().write_all(b"message\n").unwrap();
             }
         }));
-        stage.make_way_for_panics();
+        terminal.install_panic_hook();
         let panicked = std::thread::spawn(|| panic!("of a test")).join();
         drop(std::panic::take_hook());
         assert!(panicked.is_err());

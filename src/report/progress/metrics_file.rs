@@ -1,15 +1,15 @@
 //! `metrics.csv` in the run folder: one line per validated epoch, appended as the study runs.
 
-use super::Progress;
+use super::ProgressReporter;
 use crate::error::Error;
-use crate::format::sheet::Sheet;
+use crate::format::data_frame::DataFrame;
 use crate::run::folder::RunFolder;
 use std::fs::File;
 use std::io::Write;
-use wallaby_core::record::{Entry, Record};
+use wallaby_core::record::{JournalEntry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::{EpochResult, Trial};
-use wallaby_core::unit::Step;
+use wallaby_core::unit::UnitStep;
 
 /// Appends to `metrics.csv`.
 pub(crate) struct MetricsFile {
@@ -28,10 +28,11 @@ impl MetricsFile {
     }
 }
 
-impl Progress for MetricsFile {
-    fn entry(&mut self, study: &Study, entry: &Entry) {
+impl ProgressReporter for MetricsFile {
+    fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
         let Record::UnitCommitted(commit) = &entry.record else { return };
-        let trial = study.trial(commit.unit.trial).filter(|_| commit.unit.step == Step::Validate);
+        let trial =
+            study.trial(commit.unit.trial).filter(|_| commit.unit.step == UnitStep::Validate);
         if let Some((trial, result)) = trial.and_then(|trial| Some((trial, trial.results.last()?)))
         {
             // Errors are ignored: the file is rewritten from the journal at the end.
@@ -45,7 +46,7 @@ pub(crate) fn metrics_csv(study: &Study, metrics: &[&str]) -> String {
     let names = columns(metrics);
     let columns = ["trial", "epoch"].map(str::to_owned).into_iter().chain(names.clone()).collect();
     let mut text =
-        String::from_utf8_lossy(&Sheet { columns, rows: Vec::new() }.to_csv()).into_owned();
+        String::from_utf8_lossy(&DataFrame { columns, rows: Vec::new() }.to_csv()).into_owned();
     for trial in &study.trials {
         text.extend(trial.results.iter().map(|result| line(trial, result, &names)));
     }

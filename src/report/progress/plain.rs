@@ -1,25 +1,25 @@
 //! Plain-text progress on standard output: one line per finished epoch, and one per notice.
 
-use super::Progress;
-use super::news::news;
-use super::pace::Pace;
-use crate::format::text::{duration, number, of_epochs};
-use crate::report::ranking::is_about;
+use super::ProgressReporter;
+use super::estimate::ProgressEstimator;
+use super::notice::notice;
+use crate::format::text::{duration, epoch_limit_suffix, number};
+use crate::report::ranking::is_key_metric;
 use std::io::Write;
-use wallaby_core::record::{Entry, Record};
+use wallaby_core::record::{JournalEntry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
-use wallaby_core::unit::Step;
+use wallaby_core::unit::UnitStep;
 
 /// Reports progress line by line.
-pub(crate) struct Plain<W> {
+pub(crate) struct PlainReporter<W> {
     out: W,
-    pace: Pace,
+    estimator: ProgressEstimator,
 }
 
-impl<W: Write + Send> Plain<W> {
+impl<W: Write + Send> PlainReporter<W> {
     pub(crate) fn new(out: W) -> Self {
-        Self { out, pace: Pace::default() }
+        Self { out, estimator: ProgressEstimator::default() }
     }
 
     fn line(&mut self, line: &str) {
@@ -29,15 +29,15 @@ impl<W: Write + Send> Plain<W> {
 
     fn epoch(&mut self, study: &Study, trial: &Trial) {
         let Some(result) = trial.results.last() else { return };
-        let mark = self.pace.look(study);
-        let percent = (100.0 * mark.done).floor();
-        let left = mark.seconds_left.map_or("?".to_owned(), duration);
+        let estimate = self.estimator.update(study);
+        let percent = (100.0 * estimate.done).floor();
+        let left = estimate.seconds_left.map_or("?".to_owned(), duration);
         let spec = &study.creation.spec;
-        let epochs = of_epochs(spec.budget.epochs);
+        let epochs = epoch_limit_suffix(spec.budget.epochs);
         let metrics: Vec<String> = result
             .metrics
             .iter()
-            .filter(|(name, _)| is_about(spec, name))
+            .filter(|(name, _)| is_key_metric(spec, name))
             .map(|(name, value)| format!("{name} {}", number(*value)))
             .collect();
         let best = study.best().map(|(id, best)| format!("best {} ({id})", number(best.value)));
@@ -51,20 +51,20 @@ impl<W: Write + Send> Plain<W> {
     }
 }
 
-impl<W: Write + Send> Progress for Plain<W> {
-    fn entry(&mut self, study: &Study, entry: &Entry) {
+impl<W: Write + Send> ProgressReporter for PlainReporter<W> {
+    fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
         match &entry.record {
             Record::TermBegan { .. } => {
-                self.pace.look(study);
+                self.estimator.update(study);
             }
-            Record::UnitCommitted(commit) if commit.unit.step == Step::Validate => {
+            Record::UnitCommitted(commit) if commit.unit.step == UnitStep::Validate => {
                 if let Some(trial) = study.trial(commit.unit.trial) {
                     self.epoch(study, trial);
                 }
             }
             _ => {
-                if let Some(news) = news(study, entry) {
-                    self.line(&format!("      {news}"));
+                if let Some(text) = notice(study, entry) {
+                    self.line(&format!("      {text}"));
                 }
             }
         }

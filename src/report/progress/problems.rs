@@ -1,12 +1,12 @@
 //! Summarises a study's failures and warnings, for the closing lines, `status` and `show`.
 
-use crate::format::text::listed;
+use crate::format::text::truncated_list;
 use crate::run::code::python_host::{HostKind, PythonHost};
 use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::unit::RejectionKind;
-use wallaby_data::mistake::counted;
+use wallaby_data::diagnostic::counted;
 use wallaby_programs::template::quoted;
 
 const GROUPS_MAX: usize = 10;
@@ -32,8 +32,8 @@ fn failure_lines_for(
     };
     let head = (failed > 0).then(|| format!("{count} failed; {retry} runs failed trials again"));
     let lines = groups.iter().take(GROUPS_MAX).map(|FailureGroup { error, trials }| {
-        let word = if trials.len() == 1 { "trial" } else { "trials" };
-        format!("  {} × {error} [{word} {}]", trials.len(), listed(trials))
+        let noun = if trials.len() == 1 { "trial" } else { "trials" };
+        format!("  {} × {error} [{noun} {}]", trials.len(), truncated_list(trials))
     });
     let more = (groups.len() > GROUPS_MAX)
         .then(|| format!("  and {} other errors", groups.len() - GROUPS_MAX));

@@ -6,33 +6,35 @@ use wallaby_core::value::Value;
 use wallaby_programs::FOLDER;
 
 /// An error message for the first missing file, function or class.
-pub(crate) fn missing(models: &Models) -> Option<String> {
+pub(crate) fn missing_entry_point(models: &Models) -> Option<String> {
     models.0.iter().find_map(|model| {
         let text = |name: &str| model.get(name).and_then(Value::as_text);
         let folder = text(FOLDER)?;
-        let of_python = [("function", "def"), ("class", "class")].into_iter();
-        let found =
-            of_python.filter_map(|(key, word)| missing_in_python(key, word, text(key)?, folder));
+        let python_keys = [("function", "def"), ("class", "class")].into_iter();
+        let python_errors = python_keys
+            .filter_map(|(key, keyword)| missing_in_python(key, keyword, text(key)?, folder));
         let commands = ["command", "worker"].into_iter();
         let scripts = commands.filter_map(|key| missing_script(key, text(key)?, folder));
-        found.chain(scripts).next()
+        python_errors.chain(scripts).next()
     })
 }
 
 /// Checks a `FILE:NAME` entry point.
-fn missing_in_python(key: &str, word: &str, place: &str, folder: &str) -> Option<String> {
-    let Some((file, name)) = place.rsplit_once(':') else {
+fn missing_in_python(key: &str, keyword: &str, entry_point: &str, folder: &str) -> Option<String> {
+    let Some((file, name)) = entry_point.rsplit_once(':') else {
         let problem = "expected a file and a name in it, such as \"train.py:Digits\"";
-        return Some(format!("model.{key} = {place:?}: {problem}"));
+        return Some(format!("model.{key} = {entry_point:?}: {problem}"));
     };
     let path = Path::new(folder).join(file);
     let Ok(text) = std::fs::read_to_string(&path) else {
-        return Some(format!("model.{key} = {place:?}: {} cannot be read", path.display()));
+        return Some(format!("model.{key} = {entry_point:?}: {} cannot be read", path.display()));
     };
     // The name may be imported, so any mention counts.
     (!text.contains(name)).then(|| {
         let path = path.display();
-        format!("model.{key} = {place:?}: {path} has no {name}, expected `{word} {name}` in it")
+        format!(
+            "model.{key} = {entry_point:?}: {path} has no {name}, expected `{keyword} {name}` in it"
+        )
     })
 }
 

@@ -6,9 +6,9 @@
 
 use crate::error::Error;
 use crate::run::folder::{FolderError, RunFolder, resume_command};
-use crate::run::recorded::{Recorded, facts_of};
+use crate::run::recorded::{RecordedStudy, metadata_of};
 use crate::study_file::StudyFile;
-use crate::system::scratch::Scratch;
+use crate::system::scratch::ScratchDir;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 use wallaby_blobs::BlobStore;
@@ -54,43 +54,43 @@ pub(crate) enum Purpose {
 
 impl PythonHost {
     /// For code that runs in place. `None` if any process can load it.
-    fn of_models(models: &Models) -> Option<Self> {
+    fn for_models(models: &Models) -> Option<Self> {
         let entry = GeneratedEntry::of(models)?;
         match fs::read_to_string(entry.folder.join(&entry.script)) {
-            Ok(script) => Self::of_script(&script),
+            Ok(script) => Self::from_script(&script),
             Err(error) if error.kind() == io::ErrorKind::NotFound => entry.host_if_deleted(),
             Err(_) => None,
         }
     }
 
     /// For a stored study, which may run from a snapshot among the blobs in the folder `blobs`.
-    pub(crate) fn of_study(creation: &Creation, blobs: &Path) -> Option<Self> {
+    pub(crate) fn for_study(creation: &Creation, blobs: &Path) -> Option<Self> {
         let Some(snapshot) = creation.manifest.code else {
             // Format 2 kept the code of a cluster study in its first record.
-            let has_inline_code = facts_of(creation).is_ok_and(|facts| !facts.code.is_empty());
-            return if has_inline_code { None } else { Self::of_models(&creation.spec.models) };
+            let has_inline_code = metadata_of(creation).is_ok_and(|facts| !facts.code.is_empty());
+            return if has_inline_code { None } else { Self::for_models(&creation.spec.models) };
         };
         let entry = GeneratedEntry::of(&creation.spec.models)?;
-        let bytes = BlobStore::look(blobs).get(&snapshot.digest).ok()?;
-        let scratch = Scratch::new(&env::temp_dir()).ok()?;
+        let bytes = BlobStore::open_read_only(blobs).get(&snapshot.digest).ok()?;
+        let scratch = ScratchDir::new(&env::temp_dir()).ok()?;
         archive::unpack(&bytes, scratch.path()).ok()?;
-        Self::of_script(&fs::read_to_string(scratch.path().join(&entry.script)).ok()?)
+        Self::from_script(&fs::read_to_string(scratch.path().join(&entry.script)).ok()?)
     }
 
-    pub(crate) fn of_recorded(recorded: &Recorded) -> Option<Self> {
-        Self::of_study(&recorded.study.creation, &recorded.folder.blobs())
+    pub(crate) fn for_recorded(recorded: &RecordedStudy) -> Option<Self> {
+        Self::for_study(&recorded.study.creation, &recorded.folder.blobs())
     }
 
     /// Reads the journal only if the run was started from Python.
-    pub(crate) fn of_run(folder: &RunFolder) -> Option<Self> {
+    pub(crate) fn for_run(folder: &RunFolder) -> Option<Self> {
         let document = fs::read_to_string(folder.join("study.json")).ok()?;
         if !document.contains(SCRIPT) {
             return None;
         }
-        Self::of_recorded(&Recorded::look(folder.clone()).ok()?)
+        Self::for_recorded(&RecordedStudy::read_snapshot(folder.clone()).ok()?)
     }
 
-    fn of_script(script: &str) -> Option<Self> {
+    fn from_script(script: &str) -> Option<Self> {
         let kind = if script.starts_with(CALL_HEADER) {
             HostKind::Call
         } else if script == LOOP_SCRIPT {
@@ -161,7 +161,7 @@ impl PythonHost {
 
 /// Fails if the study file's code needs a host that is not attached.
 pub(crate) fn require_for_file(file: &StudyFile) -> Result<(), Error> {
-    match PythonHost::of_models(&file.models) {
+    match PythonHost::for_models(&file.models) {
         Some(host) => host.require(&file.name, Purpose::RunTrials),
         None => Ok(()),
     }
@@ -187,8 +187,8 @@ struct GeneratedEntry {
 impl GeneratedEntry {
     fn of(models: &Models) -> Option<Self> {
         let model = models.0.first()?;
-        let place = model.get("function").or(model.get("class"))?.as_text()?;
-        let (script, name) = place.rsplit_once(':')?;
+        let entry_point = model.get("function").or(model.get("class"))?.as_text()?;
+        let (script, name) = entry_point.rsplit_once(':')?;
         if !Path::new(script).ends_with(SCRIPT) {
             return None;
         }

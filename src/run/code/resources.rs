@@ -17,7 +17,7 @@ pub(crate) fn local_machine(file: &StudyFile) -> Option<Arc<Machine>> {
 
 /// The slots of a local run: one per core or per GPU share, and never more than fit.
 pub(crate) fn local_slots(file: &StudyFile, machine: &Machine) -> Result<u32, Error> {
-    let request = file.program.as_ref().map(|it| it.spec.resources).unwrap_or_default();
+    let request = file.program.as_ref().map(|program| program.spec.resources).unwrap_or_default();
     let capacity = machine.capacity();
     require(&request, &[("this machine", capacity)])?;
     let default = if capacity.milligpus(&request) > 0 { u32::MAX } else { capacity.cpus };
@@ -33,9 +33,11 @@ pub(crate) fn default_share(file: &StudyFile, machine: &Machine) -> Option<Strin
     let capacity = machine.capacity();
     let is_default = file.program.as_ref()?.spec.resources.milligpus.is_none() && capacity.gpus > 0;
     let share = gpus(capacity.default_milligpus);
-    let all = capacity.gpus;
+    let total = capacity.gpus;
     is_default.then(|| {
-        format!("GPUs per trial: {share} of {all}; resources.gpus changes that, 0 runs on the CPUs")
+        format!(
+            "GPUs per trial: {share} of {total}; resources.gpus changes that, 0 runs on the CPUs"
+        )
     })
 }
 
@@ -46,17 +48,17 @@ pub(crate) fn require(request: &Request, nodes: &[(&str, Capacity)]) -> Result<(
     }
     let figures = |node: Option<&Capacity>| {
         let parts = [
-            request
-                .milligpus
-                .map(|it| format!("gpus = {}", node.map_or(gpus(it), |node| node.gpus.into()))),
-            request.cpus.map(|it| format!("cpus = {}", node.map_or(it, |node| node.cpus))),
-            request
-                .memory
-                .map(|it| format!("memory = {}", bytes_text(node.map_or(it, |node| node.memory)))),
+            request.milligpus.map(|milligpus| {
+                format!("gpus = {}", node.map_or(gpus(milligpus), |node| node.gpus.into()))
+            }),
+            request.cpus.map(|cpus| format!("cpus = {}", node.map_or(cpus, |node| node.cpus))),
+            request.memory.map(|bytes| {
+                format!("memory = {}", bytes_text(node.map_or(bytes, |node| node.memory)))
+            }),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     };
-    let have = crate::format::text::listed(
+    let available = crate::format::text::truncated_list(
         nodes.iter().map(|(name, node)| format!("{name} has {}", figures(Some(node)))),
     );
     let hints = [
@@ -67,7 +69,7 @@ pub(crate) fn require(request: &Request, nodes: &[(&str, Capacity)]) -> Result<(
     ];
     let hints: String = hints.into_iter().flatten().collect();
     Err(Error::Unfit(format!(
-        "resources: a trial needs {}, but {have}: request less{hints}",
+        "resources: a trial needs {}, but {available}: request less{hints}",
         figures(None)
     )))
 }

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use wallaby_actors::executor::Workbench;
 use wallaby_actors::fault::Faults;
-use wallaby_actors::workbench::Workbench;
 use wallaby_blobs::BlobStore;
 use wallaby_core::workload::{ProgramKind, Workload};
 use wallaby_executor::Executor;
@@ -28,7 +28,7 @@ pub(crate) struct Execution {
 
 impl Execution {
     /// The study's executor, with what a trainer needs besides.
-    pub(crate) fn workbench(&self) -> Workbench {
+    pub(crate) fn executor(&self) -> Workbench {
         let hosting = self.hosting.clone();
         let executor: Box<dyn Executor> = match self.workload.program_kind() {
             None => Box::new(self.family_executor(hosting)),

@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::study_file::StudyFile;
-use wallaby_core::ids::Moment;
+use wallaby_core::ids::Timestamp;
 use wallaby_core::spec::Inputs;
 use wallaby_core::value::Value;
-use wallaby_data::HeldBack;
+use wallaby_data::Holdout;
 use wallaby_train::Registry;
 
 /// Stands in for a release with other defaults.
@@ -16,7 +16,7 @@ fn change_defaults(file: &mut StudyFile) {
     file.search.space.conditions.remove("batch_size");
     file.budget.trials = Some(30);
     file.data.spec.partitions = Some(3);
-    file.data.spec.validation = HeldBack::Share(0.1);
+    file.data.spec.validation = Holdout::Share(0.1);
     file.models.0[0].insert("batch_size".to_owned(), Value::Int(64));
     file.models.0[0].insert("optimizer".to_owned(), "adamw".into());
     file.models.0[0].insert("added".to_owned(), Value::Bool(true));
@@ -43,13 +43,13 @@ fn is_same(then: &[&str], now: &[&str], release: fn(&mut StudyFile)) -> [bool; 2
     [Creation { stated: None, ..stored.clone() }, stored].map(|stored| {
         let mut prepared = prepare(now, release);
         let record = Record::StudyCreated(Box::new(stored.clone()));
-        adopt(&mut prepared, &[Entry { at: Moment(0), record }], None)
+        adopt(&mut prepared, &[JournalEntry { at: Timestamp(0), record }], None)
             && prepared.creation == stored
     })
 }
 
 #[test]
-fn the_same_settings_are_the_same_study_under_other_defaults() {
+fn changed_defaults_keep_the_study_the_same() {
     for settings in [
         &[][..],
         &["search.policy=halving", "model.dropout=0.2"],

@@ -2,8 +2,8 @@
 
 use super::*;
 use wallaby_core::space::{Domain, Scale};
-use wallaby_core::spec::{Direction, Order, PolicyKind, SamplerKind};
-use wallaby_data::{ColumnRef, DataSpec, HeldBack, Problem, ScalingKind, Source, Task, TaskKind};
+use wallaby_core::spec::{Direction, PartitionOrder, PolicyKind, SamplerKind};
+use wallaby_data::{ColumnRef, DataSpec, Holdout, Problem, ScalingKind, Source, Task, TaskKind};
 use wallaby_train::DeviceKind;
 
 const FULL: &str = "\
@@ -47,17 +47,17 @@ order = \"free\"
 memory = \"2GB\"
 ";
 
-fn labels() -> Problem {
+fn classification() -> Problem {
     let task = Task::Classification { labels: vec!["a".into(), "b".into()] };
     Problem::new(vec!["x".into()], task)
 }
 
-fn numbers() -> Problem {
+fn regression() -> Problem {
     Problem::new(vec!["x".into()], Task::Regression)
 }
 
 #[test]
-fn what_is_not_said_has_its_default() {
+fn unset_keys_have_their_defaults() {
     let study = parse(STUDY, "studies/s.toml", &[]).unwrap();
     assert_eq!((study.seed, study.models.families().collect()), (0, vec!["mlp"]));
     let path = "digits.csv".to_owned();
@@ -71,11 +71,11 @@ fn what_is_not_said_has_its_default() {
     assert_eq!((study.search.policy, study.search.concurrency), (PolicyKind::None, None));
     assert_eq!((study.budget.trials, study.budget.wall_clock_seconds), (Some(4), None));
     assert_eq!((study.run.slots, study.run.device), (None, Some(DeviceKind::Cpu)));
-    assert_eq!(study.run.order, Order::Rotation);
+    assert_eq!(study.run.order, PartitionOrder::Rotation);
 }
 
 #[test]
-fn what_is_said_is_taken() {
+fn explicit_keys_are_applied() {
     let study = parse(FULL, "s.toml", &[]).unwrap();
     assert_eq!((study.name.as_str(), study.seed), ("all-keys_1", u64::MAX));
     let data = &study.data.spec;
@@ -83,7 +83,7 @@ fn what_is_said_is_taken() {
     assert_eq!((data.task, data.partitions), (Some(TaskKind::Classification), Some(3)));
     assert_eq!((data.scaling, data.scalings["x"]), (ScalingKind::None, ScalingKind::Range));
     assert_eq!(data.missing, Some(vec!["9".to_owned()]));
-    assert!(matches!(&data.test, HeldBack::File(file) if file.path == "last.csv"));
+    assert!(matches!(&data.test, Holdout::File(file) if file.path == "last.csv"));
     assert_eq!(study.search.policy, PolicyKind::Asha { min_epochs: 2, eta: 4 });
     assert_eq!(study.budget.wall_clock_seconds, Some(5400));
     assert_eq!((study.run.slots, study.run.device), (Some(2), Some(DeviceKind::Cuda)));
@@ -100,32 +100,38 @@ fn what_is_said_is_taken() {
 }
 
 #[test]
-fn the_objective_is_settled_by_the_task() {
+fn default_objective_depends_on_the_task() {
     let objective = |line: &str, problem: &Problem| {
         let text = study_with("[budget]", &format!("[objective]\n{line}\n[budget]"));
         let spec = parse(&text, "s.toml", &[]).unwrap().spec(problem)?;
-        Ok::<_, Mistakes>((spec.objective.metric, spec.objective.direction))
+        Ok::<_, Diagnostics>((spec.objective.metric, spec.objective.direction))
     };
     let is = |metric: &str, direction| Ok((metric.to_owned(), direction));
-    assert_eq!(objective("", &labels()), is("accuracy", Direction::Maximize));
-    assert_eq!(objective("", &numbers()), is("loss", Direction::Minimize));
-    assert_eq!(objective("metric = 'r2'", &numbers()), is("r2", Direction::Maximize));
-    assert_eq!(objective("metric = 'loss'", &labels()), is("loss", Direction::Minimize));
-    assert_eq!(objective("metric = 'log_loss'", &labels()), is("loss", Direction::Minimize));
-    assert_eq!(objective("metric = 'mse'", &numbers()), is("loss", Direction::Minimize));
-    for (alias, other_task) in [("mse", labels()), ("log_loss", numbers())] {
+    assert_eq!(objective("", &classification()), is("accuracy", Direction::Maximize));
+    assert_eq!(objective("", &regression()), is("loss", Direction::Minimize));
+    assert_eq!(objective("metric = 'r2'", &regression()), is("r2", Direction::Maximize));
+    assert_eq!(objective("metric = 'loss'", &classification()), is("loss", Direction::Minimize));
+    assert_eq!(
+        objective("metric = 'log_loss'", &classification()),
+        is("loss", Direction::Minimize)
+    );
+    assert_eq!(objective("metric = 'mse'", &regression()), is("loss", Direction::Minimize));
+    for (alias, other_task) in [("mse", classification()), ("log_loss", regression())] {
         let error = objective(&format!("metric = '{alias}'"), &other_task).unwrap_err().to_string();
         assert!(error.contains(&format!("objective.metric = {alias:?}: expected one")), "{error}");
     }
-    assert_eq!(objective("direction = 'minimize'", &labels()), is("accuracy", Direction::Minimize));
     assert_eq!(
-        objective("metric = 'rmse'", &labels()).unwrap_err().to_string(),
+        objective("direction = 'minimize'", &classification()),
+        is("accuracy", Direction::Minimize)
+    );
+    assert_eq!(
+        objective("metric = 'rmse'", &classification()).unwrap_err().to_string(),
         "s.toml:10: objective.metric = \"rmse\": expected one of accuracy, auc, average_precision, balanced_accuracy, f1, loss, precision, recall for classification"
     );
 }
 
 #[test]
-fn a_stated_task_lets_a_wrong_metric_be_seen_before_the_data_is_read() {
+fn stated_task_reveals_an_invalid_metric_before_data_is_read() {
     let overrides = ["data.task=regression", "objective.metric=accuracy"];
     assert_eq!(
         parse(STUDY, "s.toml", &overrides).unwrap_err().to_string(),
@@ -176,11 +182,11 @@ fn an_override_turns_a_searched_parameter_into_a_fixed_one_and_back() {
 fn the_canonical_text_gives_the_same_study_wherever_it_is_read() {
     for text in [STUDY, FULL] {
         let study = parse(text, "studies/s.toml", &[]).unwrap();
-        let again = parse(&study.canonical(), "elsewhere/study.json", &[]).unwrap();
-        assert_eq!(again.canonical(), study.canonical());
-        assert_eq!(again.fingerprint(), study.fingerprint());
-        assert_eq!(again.run, study.run);
-        assert_eq!(again.spec(&labels()), study.spec(&labels()));
+        let reparsed = parse(&study.canonical(), "elsewhere/study.json", &[]).unwrap();
+        assert_eq!(reparsed.canonical(), study.canonical());
+        assert_eq!(reparsed.fingerprint(), study.fingerprint());
+        assert_eq!(reparsed.run, study.run);
+        assert_eq!(reparsed.spec(&classification()), study.spec(&classification()));
     }
 }
 
@@ -193,7 +199,7 @@ fn the_canonical_text_does_not_depend_on_how_the_study_is_written() {
 }
 
 #[test]
-fn the_fingerprint_names_what_determines_the_result() {
+fn fingerprint_covers_only_what_determines_the_result() {
     let fingerprint = |overrides: &[&str]| parse(FULL, "s.toml", overrides).unwrap().fingerprint();
     let same = [
         "run.slots=9",
@@ -239,7 +245,7 @@ fn a_family_must_be_named_where_there_is_no_default() {
 }
 
 #[test]
-fn what_is_searched_in_every_way_survives_its_canonical_form() {
+fn all_search_features_round_trip_through_the_canonical_form() {
     let text = study_with(
         "[search.space]",
         "policy = 'hyperband'
@@ -256,9 +262,9 @@ width = { low = 8, high = 128, step = 8, when = { optimizer = 'sgd' } }",
         "[objective]\nmetric = ['accuracy', 'loss']\nlimits = ['loss < 1.5']\n[budget]",
     );
     let study = parse(&text, "s.toml", &[]).unwrap();
-    let again = parse(&study.canonical(), "study.json", &[]).unwrap();
-    assert_eq!((&again.search, &again.models), (&study.search, &study.models));
-    assert_eq!((&again.known, again.canonical()), (&study.known, study.canonical()));
+    let reparsed = parse(&study.canonical(), "study.json", &[]).unwrap();
+    assert_eq!((&reparsed.search, &reparsed.models), (&study.search, &study.models));
+    assert_eq!((&reparsed.known, reparsed.canonical()), (&study.known, study.canonical()));
     assert!(!study.models.0[0].contains_key("width"), "trials bring it themselves");
 }
 
@@ -281,7 +287,7 @@ fn several_families_are_compared_each_with_its_own_parameters() {
         assert_eq!(linear.keys().collect::<Vec<_>>(), ["family"]);
         assert_eq!(mlp["normalize"], true.into());
         assert!(study.search.shaping.contains("family"), "a checkpoint belongs to one family");
-        let again = parse(&study.canonical(), "study.json", &[]).unwrap();
-        assert_eq!((&again.search, &again.models), (&study.search, &study.models));
+        let reparsed = parse(&study.canonical(), "study.json", &[]).unwrap();
+        assert_eq!((&reparsed.search, &reparsed.models), (&study.search, &study.models));
     }
 }

@@ -39,7 +39,7 @@ fn any_tree() -> impl Strategy<Value = Json> {
 }
 
 /// A valid study in which some keys have arbitrary values.
-fn any_spoilt_study() -> impl Strategy<Value = Json> {
+fn any_mutated_study() -> impl Strategy<Value = Json> {
     let places = SECTIONS
         .iter()
         .flat_map(|(section, keys)| keys.iter().map(move |(key, _)| (*section, *key)));
@@ -66,28 +66,28 @@ fn any_spoilt_study() -> impl Strategy<Value = Json> {
 fn check(text: &str, name: &str, overrides: &[&str]) {
     match parse(text, name, overrides) {
         Ok(study) => {
-            let again = parse(&study.canonical(), "study.json", &[]).unwrap();
-            assert_eq!(again.canonical(), study.canonical());
+            let reparsed = parse(&study.canonical(), "study.json", &[]).unwrap();
+            assert_eq!(reparsed.canonical(), study.canonical());
         }
-        Err(mistakes) => assert!(mistakes.iter().count() > 0),
+        Err(diagnostics) => assert!(diagnostics.iter().count() > 0),
     }
 }
 
 proptest! {
     #[test]
-    fn random_text_gets_an_answer(text in "\\PC{0,200}", json in any::<bool>()) {
+    fn random_text_never_panics(text in "\\PC{0,200}", json in any::<bool>()) {
         check(&text, if json { "s.json" } else { "s.toml" }, &[]);
     }
 
     #[test]
-    fn random_bytes_get_an_answer(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let text = String::from_utf8_lossy(&bytes);
         check(&text, "s.toml", &[]);
         check(&text, "s.json", &[]);
     }
 
     #[test]
-    fn random_trees_get_an_answer(tree in any_tree()) {
+    fn random_trees_never_panic(tree in any_tree()) {
         check(&tree.to_string(), "s.json", &[]);
         if let Ok(text) = toml::to_string(&tree) {
             check(&text, "s.toml", &[]);
@@ -95,7 +95,7 @@ proptest! {
     }
 
     #[test]
-    fn spoilt_studies_get_an_answer(study in any_spoilt_study()) {
+    fn mutated_studies_never_panic(study in any_mutated_study()) {
         check(&study.to_string(), "s.json", &[]);
         if let Ok(text) = toml::to_string(&study) {
             check(&text, "s.toml", &[]);
@@ -103,13 +103,13 @@ proptest! {
     }
 
     #[test]
-    fn random_overrides_get_an_answer(key in "[a-z.]{0,20}", value in "\\PC{0,20}") {
+    fn random_overrides_never_panic(key in "[a-z.]{0,20}", value in "\\PC{0,20}") {
         check(STUDY, "s.toml", &[&format!("{key}={value}"), &value]);
         check(STUDY, "s.toml", &[&format!("search.space.{key}={value}")]);
     }
 
     #[test]
-    fn a_cut_or_changed_study_gets_an_answer(at in 0usize..200, byte in any::<char>()) {
+    fn truncated_or_edited_study_never_panics(at in 0usize..200, byte in any::<char>()) {
         let at = at.min(STUDY.len());
         check(&STUDY[..at], "s.toml", &[]);
         check(&format!("{}{byte}{}", &STUDY[..at], &STUDY[at..]), "s.toml", &[]);
@@ -117,7 +117,7 @@ proptest! {
 }
 
 #[test]
-fn deep_nesting_is_an_error_of_syntax() {
+fn deep_nesting_is_a_syntax_error() {
     for (name, open) in [("s.toml", "a = ["), ("s.json", "{\"a\":")] {
         let text = format!("{open}{}", "[".repeat(100_000));
         assert!(parse(&text, name, &[]).is_err());

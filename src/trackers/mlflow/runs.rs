@@ -1,15 +1,15 @@
 //! The runs of one study on an MLflow server. Logging an event again changes nothing.
 
-use super::Event;
-use super::keys::Keys;
-use super::server::{Failure, Server};
+use super::MlflowEvent;
+use super::keys::KeyMap;
+use super::server::{MlflowError, Server};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::path::Path;
 use wallaby_core::value::Config;
 
 /// How many parameters or metrics one request may carry.
-const BATCH: usize = 100;
+const BATCH_SIZE: usize = 100;
 
 /// The longest parameter value that every server version accepts.
 const VALUE_MAX: usize = 500;
@@ -20,14 +20,14 @@ const TRIAL_TAG: &str = "wallaby.trial";
 
 /// The server's state of one run.
 #[derive(Default)]
-struct Run {
+struct MlflowRun {
     id: String,
     artifact_uri: String,
     parameters: usize,
     last_epoch: u32,
 }
 
-impl Run {
+impl MlflowRun {
     fn of(run: &Json) -> Self {
         let info = |key: &str| run["info"][key].as_str().unwrap_or_default().to_owned();
         let list = |key: &str| run["data"][key].as_array().into_iter().flatten();
@@ -35,8 +35,10 @@ impl Run {
             id: info("run_id"),
             artifact_uri: info("artifact_uri"),
             parameters: list("params").count(),
-            last_epoch: list("metrics").filter_map(|it| it["step"].as_u64()).max().unwrap_or(0)
-                as u32,
+            last_epoch: list("metrics")
+                .filter_map(|metric| metric["step"].as_u64())
+                .max()
+                .unwrap_or(0) as u32,
         }
     }
 }
@@ -45,8 +47,8 @@ pub(super) struct Runs<'a> {
     server: &'a Server,
     experiment: String,
     identity: String,
-    parent: Run,
-    trials: BTreeMap<u32, Run>,
+    parent: MlflowRun,
+    trials: BTreeMap<u32, MlflowRun>,
 }
 
 impl<'a> Runs<'a> {
@@ -57,18 +59,23 @@ impl<'a> Runs<'a> {
         name: &str,
         identity: String,
         started: u64,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, MlflowError> {
         let experiment = server.experiment(experiment)?;
-        let mut runs =
-            Self { server, experiment, identity, parent: Run::default(), trials: BTreeMap::new() };
+        let mut runs = Self {
+            server,
+            experiment,
+            identity,
+            parent: MlflowRun::default(),
+            trials: BTreeMap::new(),
+        };
         for run in runs.search()? {
             let tags = run["data"]["tags"].as_array().into_iter().flatten();
             let trial = tags
                 .filter(|tag| tag["key"] == TRIAL_TAG)
                 .find_map(|tag| tag["value"].as_str()?.parse().ok());
             match trial {
-                Some(trial) => drop(runs.trials.insert(trial, Run::of(&run))),
-                None => runs.parent = Run::of(&run),
+                Some(trial) => drop(runs.trials.insert(trial, MlflowRun::of(&run))),
+                None => runs.parent = MlflowRun::of(&run),
             }
         }
         if runs.parent.id.is_empty() {
@@ -79,7 +86,7 @@ impl<'a> Runs<'a> {
         Ok(runs)
     }
 
-    fn search(&self) -> Result<Vec<Json>, Failure> {
+    fn search(&self) -> Result<Vec<Json>, MlflowError> {
         let filter = format!("tags.`{STUDY_TAG}` = '{}'", self.identity);
         let mut runs = Vec::new();
         let mut page = String::new();
@@ -99,7 +106,12 @@ impl<'a> Runs<'a> {
         }
     }
 
-    fn create(&self, name: &str, at: u64, tags: &[(&str, String)]) -> Result<Run, Failure> {
+    fn create(
+        &self,
+        name: &str,
+        at: u64,
+        tags: &[(&str, String)],
+    ) -> Result<MlflowRun, MlflowError> {
         let study = (STUDY_TAG, self.identity.clone());
         let tags = tags.iter().chain([&study]);
         let tags: Vec<Json> =
@@ -107,33 +119,33 @@ impl<'a> Runs<'a> {
         let run = json!({
             "experiment_id": self.experiment, "run_name": name, "start_time": at, "tags": tags,
         });
-        Ok(Run::of(&self.server.post("runs/create", &run)?["run"]))
+        Ok(MlflowRun::of(&self.server.post("runs/create", &run)?["run"]))
     }
 
     /// Logs one event. Returns a warning if the server's configuration does not support it.
     pub(super) fn log(
         &mut self,
-        event: &Event,
-        keys: &mut Keys,
-    ) -> Result<Option<String>, Failure> {
+        event: &MlflowEvent,
+        keys: &mut KeyMap,
+    ) -> Result<Option<String>, MlflowError> {
         match event {
-            Event::Started { trial, config, at } => self.start(*trial, config, *at, keys)?,
-            Event::Validated { trial, epoch, metrics, at } => {
+            MlflowEvent::Started { trial, config, at } => self.start(*trial, config, *at, keys)?,
+            MlflowEvent::Validated { trial, epoch, metrics, at } => {
                 // Keys depend on the names seen before, so map them even if this epoch is already
                 // logged.
                 let metrics = as_json(metrics, *epoch, *at, keys);
                 if let Some(run) = self.trials.get(trial).filter(|run| run.last_epoch < *epoch) {
-                    self.batch(run, "metrics", &metrics)?;
+                    self.log_batch(run, "metrics", &metrics)?;
                 }
             }
-            Event::Ended { trial, status, at } => {
+            MlflowEvent::Ended { trial, status, at } => {
                 self.trials.get(trial).map_or(Ok(()), |run| self.end(run, status, *at))?;
             }
-            Event::Result { best, at } => {
-                self.batch(&self.parent, "metrics", &as_json(best, 0, *at, keys))?;
+            MlflowEvent::Result { best, at } => {
+                self.log_batch(&self.parent, "metrics", &as_json(best, 0, *at, keys))?;
             }
-            Event::Model { folder, .. } => return self.upload(folder),
-            Event::Finished { at } => self.end(&self.parent, "FINISHED", *at)?,
+            MlflowEvent::Model { folder, .. } => return self.upload(folder),
+            MlflowEvent::Finished { at } => self.end(&self.parent, "FINISHED", *at)?,
         }
         Ok(None)
     }
@@ -143,11 +155,11 @@ impl<'a> Runs<'a> {
         trial: u32,
         config: &Config,
         at: u64,
-        keys: &mut Keys,
-    ) -> Result<(), Failure> {
+        keys: &mut KeyMap,
+    ) -> Result<(), MlflowError> {
         let parameter = |(name, value): (&String, &wallaby_core::value::Value)| {
             let value: String = value.to_string().chars().take(VALUE_MAX).collect();
-            json!({"key": keys.of(name), "value": value})
+            json!({"key": keys.key_for(name), "value": value})
         };
         let parameters: Vec<Json> = config.iter().map(parameter).collect();
         if !self.trials.contains_key(&trial) {
@@ -157,25 +169,25 @@ impl<'a> Runs<'a> {
             self.trials.insert(trial, run);
         }
         match &self.trials[&trial] {
-            run if run.parameters < parameters.len() => self.batch(run, "params", &parameters),
+            run if run.parameters < parameters.len() => self.log_batch(run, "params", &parameters),
             _ => Ok(()),
         }
     }
 
-    fn batch(&self, run: &Run, kind: &str, items: &[Json]) -> Result<(), Failure> {
-        for chunk in items.chunks(BATCH) {
+    fn log_batch(&self, run: &MlflowRun, kind: &str, items: &[Json]) -> Result<(), MlflowError> {
+        for chunk in items.chunks(BATCH_SIZE) {
             self.server.post("runs/log-batch", &json!({"run_id": run.id, kind: chunk}))?;
         }
         Ok(())
     }
 
-    fn end(&self, run: &Run, status: &str, at: u64) -> Result<(), Failure> {
+    fn end(&self, run: &MlflowRun, status: &str, at: u64) -> Result<(), MlflowError> {
         let update = json!({"run_id": run.id, "status": status, "end_time": at});
         self.server.post("runs/update", &update).map(drop)
     }
 
-    fn upload(&self, folder: &Path) -> Result<Option<String>, Failure> {
-        let Run { id, artifact_uri, .. } = &self.parent;
+    fn upload(&self, folder: &Path) -> Result<Option<String>, MlflowError> {
+        let MlflowRun { id, artifact_uri, .. } = &self.parent;
         match self.server.artifacts_url(artifact_uri) {
             _ if !folder.is_dir() => Ok(None),
             Some(url) => self.server.upload(folder, &format!("{url}/best")).map(|()| None),
@@ -188,9 +200,9 @@ impl<'a> Runs<'a> {
     }
 }
 
-fn as_json(metrics: &[(String, f64)], step: u32, at: u64, keys: &mut Keys) -> Vec<Json> {
+fn as_json(metrics: &[(String, f64)], step: u32, at: u64, keys: &mut KeyMap) -> Vec<Json> {
     let finite = metrics.iter().filter(|(_, value)| value.is_finite());
     finite
-        .map(|(name, value)| json!({"key": keys.of(name), "value": value, "timestamp": at, "step": step}))
+        .map(|(name, value)| json!({"key": keys.key_for(name), "value": value, "timestamp": at, "step": step}))
         .collect()
 }

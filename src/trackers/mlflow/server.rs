@@ -1,6 +1,6 @@
 //! Requests to an MLflow tracking server, configured by the variables of MLflow's own client.
 
-use super::keys::Keys;
+use super::keys::KeyMap;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -10,14 +10,14 @@ use wallaby_http::{Payload, Request, encoded, redacted};
 
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(super) struct Failure {
+pub(super) struct MlflowError {
     pub(super) message: String,
     pub(super) is_transient: bool,
     /// MLflow's `error_code`.
     code: Option<String>,
 }
 
-impl Failure {
+impl MlflowError {
     pub(super) fn permanent(message: String) -> Self {
         Self { message, is_transient: false, code: None }
     }
@@ -29,7 +29,8 @@ impl Failure {
             }
             _ => Json::Null,
         };
-        let reason = body["message"].as_str().map(|it| format!(": {it}")).unwrap_or_default();
+        let reason =
+            body["message"].as_str().map(|message| format!(": {message}")).unwrap_or_default();
         Self {
             message: format!("{}: {error}{reason}", redacted(url)),
             is_transient: error.is_transient(),
@@ -37,7 +38,7 @@ impl Failure {
         }
     }
 
-    fn is(&self, code: &str) -> bool {
+    fn has_code(&self, code: &str) -> bool {
         self.code.as_deref() == Some(code)
     }
 }
@@ -64,26 +65,26 @@ impl Server {
         Self { url: url.trim_end_matches('/').to_owned(), headers }
     }
 
-    fn send(&self, method: &str, url: &str, payload: Payload<'_>) -> Result<Vec<u8>, Failure> {
+    fn send(&self, method: &str, url: &str, payload: Payload<'_>) -> Result<Vec<u8>, MlflowError> {
         let request = Request { method, url, headers: &self.headers, payload };
-        request.bytes().map_err(|error| Failure::of(url, &error))
+        request.bytes().map_err(|error| MlflowError::of(url, &error))
     }
 
-    fn call(&self, method: &str, path: &str, payload: Payload<'_>) -> Result<Json, Failure> {
+    fn call(&self, method: &str, path: &str, payload: Payload<'_>) -> Result<Json, MlflowError> {
         let body = self.send(method, &format!("{}/api/2.0/mlflow/{path}", self.url), payload)?;
         serde_json::from_slice(&body).map_err(|_| self.not_mlflow())
     }
 
-    pub(super) fn post(&self, path: &str, body: &Json) -> Result<Json, Failure> {
+    pub(super) fn post(&self, path: &str, body: &Json) -> Result<Json, MlflowError> {
         self.call("POST", path, Payload::Bytes(body.to_string().as_bytes()))
     }
 
-    fn not_mlflow(&self) -> Failure {
-        Failure::permanent(format!("{}: the response is not MLflow's", redacted(&self.url)))
+    fn not_mlflow(&self) -> MlflowError {
+        MlflowError::permanent(format!("{}: the response is not MLflow's", redacted(&self.url)))
     }
 
     /// The id of the experiment that the environment names, or else of `name`, which is created.
-    pub(super) fn experiment(&self, name: &str) -> Result<String, Failure> {
+    pub(super) fn experiment(&self, name: &str) -> Result<String, MlflowError> {
         let (name, id) = match variable("EXPERIMENT_NAME") {
             Some(name) => (name, None),
             None => (name.to_owned(), variable("EXPERIMENT_ID")),
@@ -94,10 +95,10 @@ impl Server {
         };
         let find = || self.call("GET", &query, Payload::Empty);
         let found = match find() {
-            Err(failure) if failure.is("RESOURCE_DOES_NOT_EXIST") && id.is_none() => {
+            Err(failure) if failure.has_code("RESOURCE_DOES_NOT_EXIST") && id.is_none() => {
                 match self.post("experiments/create", &json!({"name": name})) {
                     // Another study may have created it concurrently.
-                    Err(failure) if !failure.is("RESOURCE_ALREADY_EXISTS") => Err(failure),
+                    Err(failure) if !failure.has_code("RESOURCE_ALREADY_EXISTS") => Err(failure),
                     _ => find(),
                 }
             }
@@ -106,7 +107,7 @@ impl Server {
         let experiment = &found["experiment"];
         let id = experiment["experiment_id"].as_str().ok_or_else(|| self.not_mlflow())?;
         if experiment["lifecycle_stage"] == "deleted" {
-            return Err(Failure::permanent(format!(
+            return Err(MlflowError::permanent(format!(
                 "the MLflow experiment {} is deleted; restore it (`mlflow experiments restore -x {id}`), \
                  or name another in MLFLOW_EXPERIMENT_NAME",
                 experiment["name"]
@@ -129,18 +130,19 @@ impl Server {
     }
 
     /// Uploads a file, or a folder recursively, to `url`.
-    pub(super) fn upload(&self, path: &Path, url: &str) -> Result<(), Failure> {
+    pub(super) fn upload(&self, path: &Path, url: &str) -> Result<(), MlflowError> {
         if !path.is_dir() {
             return self.send("PUT", url, Payload::File(path)).map(drop);
         }
-        let names =
-            path.read_dir().and_then(|all| all.map(|entry| Ok(entry?.file_name())).collect());
-        let names: BTreeSet<OsString> =
-            names.map_err(|error| Failure::permanent(format!("{}: {error}", path.display())))?;
-        let mut keys = Keys::default();
+        let names = path
+            .read_dir()
+            .and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
+        let names: BTreeSet<OsString> = names
+            .map_err(|error| MlflowError::permanent(format!("{}: {error}", path.display())))?;
+        let mut keys = KeyMap::default();
         let mut rejected = Ok(());
         for name in names {
-            let url = format!("{url}/{}", encoded(&keys.of_file(&name.to_string_lossy())));
+            let url = format!("{url}/{}", encoded(&keys.key_for_file(&name.to_string_lossy())));
             match self.upload(&path.join(name), &url) {
                 Err(failure) if failure.is_transient => return Err(failure),
                 result => rejected = rejected.and(result),

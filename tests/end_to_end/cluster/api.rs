@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
-use wallaby::wallaby_core::record::Entry;
+use wallaby::wallaby_core::record::JournalEntry;
 use wallaby_actors::cluster::api_types::{Hello, NodeInfo, RunningInfo, StudyInfo};
 use wallaby_core::record::FORMAT;
 use wallaby_links::peers::Peers;
@@ -16,10 +16,10 @@ use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
 /// The timeout of a query; generous, for loaded machines.
-const ANSWER: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeout of a command; longer than the leader's own wait for other nodes.
-const ORDER: Duration = Duration::from_secs(20);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A client with the cluster's secret.
 pub(crate) struct Api {
@@ -30,38 +30,38 @@ pub(crate) struct Api {
 impl Api {
     pub(crate) fn new(secret_file: &Path) -> Self {
         let runtime = Runtime::new().unwrap();
-        let _inside = runtime.enter();
+        let runtime_guard = runtime.enter();
         let identity = Identity::new(&Secret::read(secret_file).unwrap()).unwrap();
         let peers = Peers::new(Arc::new(identity));
-        drop(_inside);
+        drop(runtime_guard);
         Self { runtime, peers }
     }
 
-    fn ask(&self, node: SocketAddr, method: Method, path: &str) -> Result<Bytes, String> {
-        self.ask_within(node, method, path, ANSWER)
+    fn request(&self, node: SocketAddr, method: Method, path: &str) -> Result<Bytes, String> {
+        self.request_with_timeout(node, method, path, QUERY_TIMEOUT)
     }
 
-    fn ask_within(
+    fn request_with_timeout(
         &self,
         node: SocketAddr,
         method: Method,
         path: &str,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, String> {
         let address = node.to_string();
-        let asked = self.peers.request(&address, method, path, Bytes::new(), within);
-        let answer = self.runtime.block_on(asked);
-        answer.map(|answer| answer.body).map_err(|error| error.to_string())
+        let pending = self.peers.request(&address, method, path, Bytes::new(), timeout);
+        let result = self.runtime.block_on(pending);
+        result.map(|response| response.body).map_err(|error| error.to_string())
     }
 
     fn json<T: DeserializeOwned>(&self, node: SocketAddr, path: &str) -> Result<T, String> {
-        let body = self.ask(node, Method::GET, path)?;
+        let body = self.request(node, Method::GET, path)?;
         serde_json::from_slice(&body).map_err(|error| format!("{path}: {error}"))
     }
 
     /// The value of a metric without labels.
     pub(crate) fn metric(&self, node: SocketAddr, name: &str) -> Result<f64, String> {
-        let page = self.ask(node, Method::GET, "/metrics")?;
+        let page = self.request(node, Method::GET, "/metrics")?;
         let page = String::from_utf8(page.to_vec()).map_err(|error| error.to_string())?;
         let value = page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
         value.ok_or_else(|| format!("no {name} in {page}"))
@@ -86,7 +86,7 @@ impl Api {
     /// Pauses a study through this node. Returns `Ok` once the pause is durable.
     pub(crate) fn pause(&self, node: SocketAddr, study: &str) -> Result<(), String> {
         let path = format!("/v1/studies/{study}/pause");
-        self.ask_within(node, Method::POST, &path, ORDER).map(drop)
+        self.request_with_timeout(node, Method::POST, &path, COMMAND_TIMEOUT).map(drop)
     }
 
     pub(crate) fn running(
@@ -98,19 +98,23 @@ impl Api {
     }
 
     /// All records of a study that the cluster has now.
-    pub(crate) fn records(&self, node: SocketAddr, study: &str) -> Result<Vec<Entry>, String> {
+    pub(crate) fn records(
+        &self,
+        node: SocketAddr,
+        study: &str,
+    ) -> Result<Vec<JournalEntry>, String> {
         let mut entries = Vec::new();
         loop {
             let path =
                 format!("/v1/studies/{study}/records?from={}&format={FORMAT}", entries.len());
-            let body = self.ask(node, Method::GET, &path)?;
+            let body = self.request(node, Method::GET, &path)?;
             let records: Vec<Vec<u8>> =
                 postcard::from_bytes(&body).map_err(|error| error.to_string())?;
             if records.is_empty() {
                 return Ok(entries);
             }
             for record in records {
-                entries.push(Entry::decode(&record).map_err(|error| error.to_string())?);
+                entries.push(JournalEntry::decode(&record).map_err(|error| error.to_string())?);
             }
         }
     }

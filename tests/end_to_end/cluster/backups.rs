@@ -1,7 +1,7 @@
 //! Disaster recovery: restoring a backup, and forced recovery from the last surviving voter.
 
-use super::harness::{Cluster, Layout};
-use super::reference::Plot;
+use super::harness::{Cluster, ClusterLayout};
+use super::reference::TestStudy;
 use super::waiting::DEADLINE;
 use std::fs;
 use wallaby::wallaby_core::record::Record;
@@ -17,96 +17,101 @@ fn configuration(name: &str) -> String {
 impl Cluster {
     /// Submits a study unless it exists, and asserts that it ends like a single-process run.
     #[track_caller]
-    pub(crate) fn conclude_study(&mut self, plot: &Plot) {
-        self.submit(plot, &[]);
-        self.conclude(plot);
+    pub(crate) fn submit_and_check(&mut self, test_study: &TestStudy) {
+        self.submit(test_study, &[]);
+        self.finish_and_check(test_study);
     }
 }
 
 #[test]
-fn a_backup_of_a_busy_cluster_becomes_another_cluster_that_ends_the_same() {
-    for more in [&[][..], &["--checkpoints"]] {
-        let kept = tempfile::tempdir().unwrap();
-        let plot = Plot::default();
-        let file = kept.path().join("cluster.tar");
+fn backup_of_busy_cluster_restores_to_the_same_result() {
+    for flags in [&[][..], &["--checkpoints"]] {
+        let folder = tempfile::tempdir().unwrap();
+        let test_study = TestStudy::default();
+        let file = folder.path().join("cluster.tar");
         let file = file.to_str().unwrap();
-        let cluster = Layout::voters(3, "delay:100").start();
-        cluster.submit(&plot, &[]);
-        cluster.await_units(plot.name, 15);
-        cluster.said(&[&["backup", file], more].concat());
+        let cluster = ClusterLayout::voters(3, "delay:100").start();
+        cluster.submit(&test_study, &[]);
+        cluster.await_units(test_study.name, 15);
+        cluster.run_ok(&[&["backup", file], flags].concat());
         let again = cluster.wallaby(&["backup", file]).finish().expect(2);
-        again.complains("already exists");
+        again.expect_stderr("already exists");
         drop(cluster);
 
-        let mut cluster = Layout { nodes: 2, ..Layout::voters(1, "delay:100") }.set_up();
+        let mut cluster =
+            ClusterLayout { nodes: 2, ..ClusterLayout::voters(1, "delay:100") }.set_up();
         cluster.sandbox.write("cluster.id", "00000000000000ab\n");
         let config = configuration("node1");
         let restore = ["restore", file, "--config", &config];
         let restored = cluster.sandbox.wallaby(&restore).finish().expect(0);
         assert!(restored.out.contains("1 studies"), "{restored:?}");
-        let restored = restored.complains("is not in the backup");
-        assert_eq!(restored.err.contains("had not ended restart"), more.is_empty(), "{restored:?}");
+        let restored = restored.expect_stderr("is not in the backup");
+        assert_eq!(
+            restored.err.contains("had not ended restart"),
+            flags.is_empty(),
+            "{restored:?}"
+        );
         let again = cluster.sandbox.wallaby(&restore).finish().expect(FOLDER_UNUSABLE);
-        again.complains("expected an empty or new folder");
+        again.expect_stderr("expected an empty or new folder");
         cluster.start_all();
-        cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
-        let entries = cluster.ask(|api, node| api.records(node, plot.name)).unwrap();
+        cluster.await_phase(test_study.name, StudyPhase::Ended, DEADLINE);
+        let entries = cluster.query(|api, node| api.records(node, test_study.name)).unwrap();
         assert!(!entries.iter().any(|entry| matches!(entry.record, Record::StudyPaused { .. })));
-        cluster.conclude(&plot);
+        cluster.finish_and_check(&test_study);
     }
 }
 
 #[test]
-fn a_damaged_backup_is_refused_and_leaves_no_node_behind() {
-    let mut cluster = Layout::voters(1, "").start();
-    let plot = Plot { trials: 1, epochs: 1, ..Plot::default() };
-    cluster.submit(&plot, &[]);
-    cluster.said(&["backup", "whole.tar"]);
+fn corrupt_backup_is_rejected_and_leaves_no_node_state() {
+    let mut cluster = ClusterLayout::voters(1, "").start();
+    let test_study = TestStudy { trials: 1, epochs: 1, ..TestStudy::default() };
+    cluster.submit(&test_study, &[]);
+    cluster.run_ok(&["backup", "whole.tar"]);
     cluster.stop_all();
     cluster.wipe("node1");
-    let whole = fs::read(cluster.sandbox.path("whole.tar")).unwrap();
-    let mut flipped = whole.clone();
+    let intact = fs::read(cluster.sandbox.path("whole.tar")).unwrap();
+    let mut flipped = intact.clone();
     let middle = flipped.len() / 2;
     flipped[middle] ^= 1;
     let config = configuration("node1");
-    for bytes in [&flipped[..], &whole[..whole.len() / 2], &whole[..0], b"no backup"] {
+    for bytes in [&flipped[..], &intact[..intact.len() / 2], &intact[..0], b"no backup"] {
         cluster.sandbox.write("damaged.tar", bytes);
         let restore = ["restore", "damaged.tar", "--config", &config];
-        let refused = cluster.sandbox.wallaby(&restore).finish();
-        assert!(refused.code().is_some_and(|code| code > 0), "{refused:?}");
+        let rejected = cluster.sandbox.wallaby(&restore).finish();
+        assert!(rejected.code().is_some_and(|code| code > 0), "{rejected:?}");
         assert!(!cluster.node("node1").data().join("node.json").exists());
     }
     cluster.sandbox.wallaby(&["restore", "whole.tar", "--config", &config]).finish().expect(0);
     cluster.start_all();
-    cluster.conclude(&plot);
+    cluster.finish_and_check(&test_study);
 }
 
 #[test]
-fn a_cluster_that_has_a_leader_is_not_split_by_a_recovery() {
-    let mut cluster = Layout::voters(3, "").start();
+fn forced_recovery_is_rejected_while_there_is_a_leader() {
+    let mut cluster = ClusterLayout::voters(3, "").start();
     cluster.await_voters(&["node1", "node2", "node3"]);
-    let away = cluster.followers().remove(0);
-    cluster.kill(&away);
-    let config = configuration(&away);
+    let victim = cluster.followers().remove(0);
+    cluster.kill(&victim);
+    let config = configuration(&victim);
     let recover = ["recover", "--config", &config, "--lose-newest-records"];
-    let refused = cluster.sandbox.wallaby(&recover).finish().expect(FOLDER_UNUSABLE);
-    refused.complains("no recovery is needed");
-    cluster.start(&away);
+    let rejected = cluster.sandbox.wallaby(&recover).finish().expect(FOLDER_UNUSABLE);
+    rejected.expect_stderr("no recovery is needed");
+    cluster.start(&victim);
     cluster.await_ready();
     assert_eq!(cluster.await_voters(&["node1", "node2", "node3"]).len(), 3);
 }
 
 #[test]
-fn the_last_voter_that_is_left_goes_on_alone_and_new_ones_join_it() {
-    let mut cluster = Layout::voters(3, "delay:100").start();
-    let plot = Plot::default();
-    cluster.submit(&plot, &[]);
-    cluster.await_units(plot.name, 15);
+fn last_surviving_voter_recovers_alone_and_new_nodes_join() {
+    let mut cluster = ClusterLayout::voters(3, "delay:100").start();
+    let test_study = TestStudy::default();
+    cluster.submit(&test_study, &[]);
+    cluster.await_units(test_study.name, 15);
     let config = configuration("node2");
     let recover = ["recover", "--config", &config];
     let accepted = [&recover[..], &["--lose-newest-records"]].concat();
     let early = cluster.sandbox.wallaby(&accepted).finish().expect(FOLDER_UNUSABLE);
-    early.complains("in use by another process");
+    early.expect_stderr("in use by another process");
     for name in ["node1", "node2", "node3"].iter() {
         cluster.kill(name);
     }
@@ -115,12 +120,12 @@ fn the_last_voter_that_is_left_goes_on_alone_and_new_ones_join_it() {
     }
 
     let shown = cluster.sandbox.wallaby(&recover).finish().expect(0);
-    shown.complains("nothing is changed yet");
+    shown.expect_stderr("nothing is changed yet");
     let done = cluster.sandbox.wallaby(&accepted).finish().expect(0);
     assert!(done.out.contains("node2 is the only voter now"), "{done:?}");
     // After a second recovery the other nodes could not find the new cluster.
     let again = cluster.sandbox.wallaby(&accepted).finish().expect(FOLDER_UNUSABLE);
-    again.complains("is already the only voter: start it");
+    again.expect_stderr("is already the only voter: start it");
     cluster.start("node2");
     cluster.await_ready();
     for name in ["node1", "node3"].iter() {
@@ -128,5 +133,5 @@ fn the_last_voter_that_is_left_goes_on_alone_and_new_ones_join_it() {
     }
     cluster.await_ready();
     // Resubmitting uploads the partitions that only the other two nodes held.
-    cluster.conclude_study(&plot);
+    cluster.submit_and_check(&test_study);
 }

@@ -10,14 +10,14 @@ mod terms;
 
 use std::collections::{BTreeMap, BTreeSet};
 use wallaby::wallaby_core::ids::Digest;
-use wallaby::wallaby_core::record::Entry;
+use wallaby::wallaby_core::record::JournalEntry;
 use wallaby::wallaby_core::study::Study;
 use wallaby_journal::Record;
 
 /// The final state of a cluster.
 pub(crate) struct Evidence {
     /// The records of each study, as served by a node.
-    pub(crate) studies: BTreeMap<String, Vec<Entry>>,
+    pub(crate) studies: BTreeMap<String, Vec<JournalEntry>>,
     /// The journal of each node that has one, read after the node exited.
     pub(crate) journals: BTreeMap<String, Vec<Record>>,
     /// Each claim of leadership, as node name and term.
@@ -30,7 +30,7 @@ pub(crate) struct Evidence {
 pub(crate) struct Expected<'a> {
     /// The final state of each study in a fault-free single-process run, by its name in the
     /// cluster.
-    pub(crate) undisturbed: BTreeMap<String, &'a Study>,
+    pub(crate) baselines: BTreeMap<String, &'a Study>,
     /// Trials that are allowed to fail, in any study. Their results are not checked.
     pub(crate) failing: BTreeSet<u32>,
     /// The minimum number of replicas of each partition at the end.
@@ -41,7 +41,7 @@ pub(crate) struct Expected<'a> {
 
 /// Statistics of a cluster that passed the checks.
 #[derive(Debug, Default)]
-pub(crate) struct Checked {
+pub(crate) struct CheckSummary {
     /// Results that were committed and rolled back: work that was done twice.
     pub(crate) repeated: usize,
     /// Attempts that failed or were lost.
@@ -56,38 +56,41 @@ pub(crate) struct Checked {
 ///
 /// # Errors
 /// One message for each violation.
-pub(crate) fn check(evidence: &Evidence, expected: &Expected<'_>) -> Result<Checked, Vec<String>> {
-    let mut wrong = Vec::new();
-    let mut checked = Checked::default();
-    for (name, undisturbed) in &expected.undisturbed {
+pub(crate) fn check(
+    evidence: &Evidence,
+    expected: &Expected<'_>,
+) -> Result<CheckSummary, Vec<String>> {
+    let mut violations = Vec::new();
+    let mut checked = CheckSummary::default();
+    for (name, baseline) in &expected.baselines {
         let Some(entries) = evidence.studies.get(name) else {
-            wrong.push(format!("{name}: no node knows the study"));
+            violations.push(format!("{name}: no node knows the study"));
             continue;
         };
         let study = match Study::replay(entries) {
             Ok(study) => study,
             Err((at, contradiction)) => {
-                wrong.push(format!("{name}: record {at} cannot follow: {contradiction}"));
+                violations.push(format!("{name}: record {at} cannot follow: {contradiction}"));
                 continue;
             }
         };
-        let mut found = Vec::new();
-        let told = history::check(entries, &study, &expected.failing, &mut found);
-        checked.repeated += told.repeated;
-        checked.failures += told.failures;
-        terms::check_fences(entries, &mut found);
-        results::check(&study, undisturbed, &expected.failing, &mut found);
-        wrong.extend(found.into_iter().map(|words| format!("{name}: {words}")));
+        let mut study_violations = Vec::new();
+        let counts = history::check(entries, &study, &expected.failing, &mut study_violations);
+        checked.repeated += counts.repeated;
+        checked.failures += counts.failures;
+        terms::check_fences(entries, &mut study_violations);
+        results::check(&study, baseline, &expected.failing, &mut study_violations);
+        violations.extend(study_violations.into_iter().map(|message| format!("{name}: {message}")));
     }
-    checked.terms = terms::check_terms(&evidence.terms, &mut wrong);
-    journals::check(evidence, &mut wrong);
-    checked.garbage = blobs::check(evidence, expected, &mut wrong);
-    if wrong.is_empty() { Ok(checked) } else { Err(wrong) }
+    checked.terms = terms::check_terms(&evidence.terms, &mut violations);
+    journals::check(evidence, &mut violations);
+    checked.garbage = blobs::check(evidence, expected, &mut violations);
+    if violations.is_empty() { Ok(checked) } else { Err(violations) }
 }
 
 /// Checks only the blob invariants, which hold eventually and so can be polled.
 pub(crate) fn check_blobs(evidence: &Evidence, expected: &Expected<'_>) -> Result<(), Vec<String>> {
-    let mut wrong = Vec::new();
-    blobs::check(evidence, expected, &mut wrong);
-    if wrong.is_empty() { Ok(()) } else { Err(wrong) }
+    let mut violations = Vec::new();
+    blobs::check(evidence, expected, &mut violations);
+    if violations.is_empty() { Ok(()) } else { Err(violations) }
 }

@@ -1,12 +1,12 @@
 //! Wall clocks that jump by hours, injected with `libfaketime`.
 
-use super::harness::{Cluster, Layout};
-use super::reference::Plot;
-use super::waiting::{DEADLINE, await_some, holds};
+use super::harness::{Cluster, ClusterLayout};
+use super::reference::TestStudy;
+use super::waiting::{DEADLINE, ensure, poll_until};
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
-use wallaby::wallaby_core::record::Entry;
+use wallaby::wallaby_core::record::JournalEntry;
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, StudyPhase};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -22,16 +22,16 @@ const LIBRARIES: [&str; 3] = [
 fn library() -> Option<&'static str> {
     let found = LIBRARIES.into_iter().find(|path| Path::new(path).exists());
     if found.is_none() {
-        let words = b"SKIPPED: clocks that jump, as libfaketime is not installed (faketime)\n";
-        std::io::stderr().write_all(words).unwrap();
+        let message = b"SKIPPED: clocks that jump, as libfaketime is not installed (faketime)\n";
+        std::io::stderr().write_all(message).unwrap();
     }
     found
 }
 
 #[test]
-fn clocks_that_jump_by_hours_on_the_leader_and_on_a_trainer_change_nothing() {
+fn clock_jumps_on_leader_and_follower_do_not_affect_results() {
     let Some(library) = library() else { return };
-    let mut cluster = Layout::voters(3, "delay:150").set_up();
+    let mut cluster = ClusterLayout::voters(3, "delay:150").set_up();
     let names: Vec<String> = cluster.nodes().iter().map(|node| node.name.clone()).collect();
     for name in &names {
         let clock = cluster.sandbox.path(format!("{name}/clock"));
@@ -45,14 +45,14 @@ fn clocks_that_jump_by_hours_on_the_leader_and_on_a_trainer_change_nothing() {
         set("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     }
     cluster.start_all();
-    let plot = Plot { epochs: 4, ..Plot::default() };
-    cluster.submit(&plot, &[]);
-    let before = cluster.await_units(plot.name, 10).units_done;
+    let test_study = TestStudy { epochs: 4, ..TestStudy::default() };
+    cluster.submit(&test_study, &[]);
+    let before = cluster.await_units(test_study.name, 10).units_done;
     let leader = cluster.leader();
     let follower = cluster.followers().remove(0);
     cluster.sandbox.write(&format!("{leader}/clock"), "+5h");
     cluster.sandbox.write(&format!("{follower}/clock"), "-7h");
-    cluster.await_units(plot.name, before + 20);
+    cluster.await_units(test_study.name, before + 20);
     assert_eq!(cluster.leader(), leader, "nobody was taken for dead");
     // Restart a node, so that its new incarnation starts in the past.
     let before = cluster.state_seen_by(&leader, &follower).unwrap();
@@ -65,26 +65,26 @@ fn clocks_that_jump_by_hours_on_the_leader_and_on_a_trainer_change_nothing() {
         cluster.sandbox.write(&format!("{name}/clock"), "-7h");
     }
     cluster.kill(&leader);
-    let next = cluster.await_leader_but(&[&leader]);
-    let before = cluster.study(plot.name).unwrap().units_done;
-    cluster.await_units(plot.name, before + 5);
+    let next = cluster.await_leader_except(&[&leader]);
+    let before = cluster.study(test_study.name).unwrap().units_done;
+    cluster.await_units(test_study.name, before + 5);
     cluster.start(&leader);
     await_alive(&cluster, &next, &leader);
 
-    cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
-    let entries = cluster.ask(|api, node| api.records(node, plot.name)).unwrap();
-    let back = |pair: &[Entry]| pair[0].at.millis_since(pair[1].at);
+    cluster.await_phase(test_study.name, StudyPhase::Ended, DEADLINE);
+    let entries = cluster.query(|api, node| api.records(node, test_study.name)).unwrap();
+    let back = |pair: &[JournalEntry]| pair[0].at.millis_since(pair[1].at);
     let jump = entries.windows(2).map(back).max().unwrap();
     assert!(jump >= 6 * HOUR.as_millis() as u64, "no record is older than the one before");
-    cluster.conclude(&plot);
+    cluster.finish_and_check(&test_study);
 }
 
 /// Waits until the observer sees the node's current incarnation as alive.
 #[track_caller]
-fn await_alive(cluster: &Cluster, witness: &str, name: &str) -> NodeInfo {
-    await_some(&format!("{name} is there again"), DEADLINE, || {
-        let back = cluster.state_seen_by(witness, name)?;
-        let here = Some(back.pid) == cluster.node(name).process();
-        holds(here && back.state == NodeState::Alive, || format!("{back:?}")).map(|()| back)
+fn await_alive(cluster: &Cluster, observer: &str, name: &str) -> NodeInfo {
+    poll_until(&format!("{name} is there again"), DEADLINE, || {
+        let back = cluster.state_seen_by(observer, name)?;
+        let is_current = Some(back.pid) == cluster.node(name).pid();
+        ensure(is_current && back.state == NodeState::Alive, || format!("{back:?}")).map(|()| back)
     })
 }

@@ -1,36 +1,38 @@
 //! Clusters that mix CPU and GPU nodes. A software adapter stands in for the GPU.
 
-use super::harness::Layout;
-use super::reference::Plot;
+use super::harness::ClusterLayout;
+use super::reference::TestStudy;
 use super::waiting::DEADLINE;
 use wallaby::wallaby_core::ids::NodeId;
 use wallaby::wallaby_core::record::Record;
 use wallaby_actors::cluster::api_types::StudyPhase;
 
 #[test]
-fn a_node_with_a_card_does_no_unit_of_a_study_that_a_processor_began() {
-    let mut cluster = Layout { nodes: 2, replicas: 1, ..Layout::voters(1, "") }.set_up();
+fn gpu_node_runs_no_unit_of_a_study_started_on_cpu() {
+    let mut cluster =
+        ClusterLayout { nodes: 2, replicas: 1, ..ClusterLayout::voters(1, "") }.set_up();
     cluster.set_variable_of("node2", "WALLABY_SOFTWARE_CARDS", "1");
     cluster.start("node1");
     cluster.await_ready();
     cluster.start_with("node2", &["--device", "wgpu"]);
     cluster.await_ready();
-    let [here, there] =
+    let [cpu_node, gpu_node] =
         ["node1", "node2"].map(|name| cluster.state_seen_by("node1", name).unwrap());
-    assert_ne!(here.numerics, there.numerics);
+    assert_ne!(cpu_node.numerics, gpu_node.numerics);
 
-    let plot = Plot { trials: 3, ..Plot::default() };
-    plot.write(&cluster.sandbox);
-    let arguments = ["submit".to_owned()].into_iter().chain(plot.arguments()).collect::<Vec<_>>();
+    let test_study = TestStudy { trials: 3, ..TestStudy::default() };
+    test_study.write(&cluster.sandbox);
+    let arguments =
+        ["submit".to_owned()].into_iter().chain(test_study.arguments()).collect::<Vec<_>>();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let told = cluster.wallaby(&arguments).finish().expect(0).err;
-    assert!(told.contains("node2 will not run this study"), "{told}");
-    cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
-    let entries = cluster.ask(|api, node| api.records(node, plot.name)).unwrap();
+    let stderr = cluster.wallaby(&arguments).finish().expect(0).err;
+    assert!(stderr.contains("node2 will not run this study"), "{stderr}");
+    cluster.await_phase(test_study.name, StudyPhase::Ended, DEADLINE);
+    let entries = cluster.ask(|api, node| api.records(node, test_study.name)).unwrap();
     let nodes = entries.iter().filter_map(|entry| match &entry.record {
         Record::UnitCommitted(commit) => Some(commit.slot.node),
         _ => None,
     });
-    assert!(nodes.into_iter().all(|node| node == NodeId(here.id)));
-    cluster.conclude(&plot);
+    assert!(nodes.into_iter().all(|node| node == NodeId(cpu_node.id)));
+    cluster.conclude(&test_study);
 }

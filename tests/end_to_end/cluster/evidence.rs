@@ -1,11 +1,11 @@
 //! Runs a cluster of local processes to completion and passes its final state to the checker.
 
 use super::api::Api;
-use super::checker::{Checked, Evidence, Expected, check, check_blobs};
+use super::checker::{CheckSummary, Evidence, Expected, check, check_blobs};
 use super::harness::Cluster;
 use super::node::Node;
-use super::reference::Plot;
-use super::waiting::{DEADLINE, await_some};
+use super::reference::TestStudy;
+use super::waiting::{DEADLINE, poll_until};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
@@ -16,58 +16,64 @@ use wallaby_actors::cluster::api_types::StudyPhase;
 use wallaby_journal::{Record, read_journal};
 
 /// The timeout for a study to end.
-const END: Duration = Duration::from_secs(120);
+const END_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The garbage that a kill may leave. Outputs of units in flight on a killed node, and replicas
 /// that arrive after their checkpoint was released, are retained for a minute in case they are
 /// needed.
-const GARBAGE_OF_A_KILL: usize = 24;
+const GARBAGE_AFTER_KILL: usize = 24;
 
 /// The timeout for immediate replication and garbage collection; shorter than that minute.
-const TIDYING: Duration = Duration::from_secs(45);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The permitted deviations from a fault-free run.
 #[derive(Debug, Clone)]
-pub(crate) struct Allowed {
+pub(crate) struct Tolerances {
     /// Trials that may have failed.
     pub(crate) failing: BTreeSet<u32>,
     /// The maximum number of unreferenced blobs.
     pub(crate) garbage_max: usize,
     /// How long replication and garbage collection may take.
-    pub(crate) tidying: Duration,
+    pub(crate) cleanup_timeout: Duration,
     /// Overrides the number of replicas of the data required at the end. The data of an ended study
     /// is not re-replicated when its holders die.
     pub(crate) copies: Option<usize>,
 }
 
-impl Default for Allowed {
+impl Default for Tolerances {
     /// The tolerances after a kill.
     fn default() -> Self {
         let failing = BTreeSet::new();
-        let garbage_max = GARBAGE_OF_A_KILL;
-        Self { failing, garbage_max, tidying: TIDYING, copies: None }
+        let garbage_max = GARBAGE_AFTER_KILL;
+        Self { failing, garbage_max, cleanup_timeout: CLEANUP_TIMEOUT, copies: None }
     }
 }
 
 impl Cluster {
     /// Waits for a study to end, stops the cluster, and checks all invariants.
     #[track_caller]
-    pub(crate) fn conclude(&mut self, plot: &Plot) -> Checked {
-        self.conclude_allowing(&[plot], &Allowed::default())
+    pub(crate) fn finish_and_check(&mut self, test_study: &TestStudy) -> CheckSummary {
+        self.finish_and_check_with(&[test_study], &Tolerances::default())
     }
 
-    /// Like [`Cluster::conclude`], for several studies. They must be all of the cluster's studies.
+    /// Like [`Cluster::finish_and_check`], for several studies. They must be all of the cluster's studies.
     #[track_caller]
-    pub(crate) fn conclude_allowing(&mut self, plots: &[&Plot], allowed: &Allowed) -> Checked {
-        let undisturbed: BTreeMap<String, Study> =
-            plots.iter().map(|plot| (plot.name.to_owned(), plot.undisturbed())).collect();
+    pub(crate) fn finish_and_check_with(
+        &mut self,
+        test_studies: &[&TestStudy],
+        tolerances: &Tolerances,
+    ) -> CheckSummary {
+        let baselines: BTreeMap<String, Study> = test_studies
+            .iter()
+            .map(|test_study| (test_study.name.to_owned(), test_study.baseline()))
+            .collect();
         // Only the data of an unfinished study gets new replicas, and a study may end before that.
-        let gone = self.nodes().iter().filter(|node| !node.is_there()).count() + self.wiped;
+        let gone = self.nodes().iter().filter(|node| !node.has_process()).count() + self.wiped;
         let expected = Expected {
-            undisturbed: undisturbed.iter().map(|(name, s)| (name.clone(), s)).collect(),
-            failing: allowed.failing.clone(),
-            copies: allowed.copies.unwrap_or(self.replicas.saturating_sub(gone).max(1)),
-            garbage_max: allowed.garbage_max,
+            baselines: baselines.iter().map(|(name, s)| (name.clone(), s)).collect(),
+            failing: tolerances.failing.clone(),
+            copies: tolerances.copies.unwrap_or(self.replicas.saturating_sub(gone).max(1)),
+            garbage_max: tolerances.garbage_max,
         };
         let mut evidence = Evidence {
             studies: BTreeMap::new(),
@@ -75,15 +81,16 @@ impl Cluster {
             terms: Vec::new(),
             blobs: BTreeMap::new(),
         };
-        for plot in plots {
-            self.await_phase(plot.name, StudyPhase::Ended, END);
-            let entries = self.told_by_all(plot.name);
-            evidence.studies.insert(plot.name.to_owned(), entries);
+        for test_study in test_studies {
+            self.await_phase(test_study.name, StudyPhase::Ended, END_TIMEOUT);
+            let entries = self.await_agreed_records(test_study.name);
+            evidence.studies.insert(test_study.name.to_owned(), entries);
         }
-        await_some("the blobs come right", allowed.tidying, || {
-            let there = self.nodes().iter().filter(|node| node.is_there());
-            evidence.blobs = there.map(|node| (node.name.clone(), blobs_of(node))).collect();
-            check_blobs(&evidence, &expected).map_err(|wrong| wrong.join("\n"))
+        poll_until("the blobs come right", tolerances.cleanup_timeout, || {
+            let running_nodes = self.nodes().iter().filter(|node| node.has_process());
+            evidence.blobs =
+                running_nodes.map(|node| (node.name.clone(), blobs_of(node))).collect();
+            check_blobs(&evidence, &expected).map_err(|violations| violations.join("\n"))
         });
         self.stop_all();
         for node in self.nodes() {
@@ -92,27 +99,30 @@ impl Cluster {
         }
         match check(&evidence, &expected) {
             Ok(checked) => checked,
-            Err(wrong) => panic!("the cluster broke its promises:\n{}", wrong.join("\n")),
+            Err(violations) => panic!("the cluster broke its promises:\n{}", violations.join("\n")),
         }
     }
 
     /// Waits until all running nodes serve the same records of an ended study, and returns them.
     #[track_caller]
-    fn told_by_all(&self, study: &str) -> Vec<wallaby::wallaby_core::record::Entry> {
-        await_some(&format!("all nodes tell the same of {study}"), DEADLINE, || {
-            let mut told: Option<(String, Vec<_>)> = None;
-            for node in self.nodes().iter().filter(|node| node.is_there()) {
+    fn await_agreed_records(
+        &self,
+        study: &str,
+    ) -> Vec<wallaby::wallaby_core::record::JournalEntry> {
+        poll_until(&format!("all nodes tell the same of {study}"), DEADLINE, || {
+            let mut agreed: Option<(String, Vec<_>)> = None;
+            for node in self.nodes().iter().filter(|node| node.has_process()) {
                 let entries = Api::records(&self.api, node.address, study)
                     .map_err(|error| format!("{}: {error}", node.name))?;
-                if let Some((first, known)) = &told
-                    && *known != entries
+                if let Some((first, previous)) = &agreed
+                    && *previous != entries
                 {
-                    let (first, second) = (known.len(), (first, &node.name, entries.len()));
+                    let (first, second) = (previous.len(), (first, &node.name, entries.len()));
                     return Err(format!("{first} records, and others: {second:?}"));
                 }
-                told = Some((node.name.clone(), entries));
+                agreed = Some((node.name.clone(), entries));
             }
-            told.map(|(_, entries)| entries).ok_or_else(|| "no node is there".to_owned())
+            agreed.map(|(_, entries)| entries).ok_or_else(|| "no node is there".to_owned())
         })
     }
 }

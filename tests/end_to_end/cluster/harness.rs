@@ -6,9 +6,9 @@
 
 use super::api::Api;
 use super::launch::{Launch, Loopback};
-use super::node::{Node, ending};
-use super::reference::Plot;
-use super::waiting::{DEADLINE, await_some, holds};
+use super::node::{Node, describe_exit};
+use super::reference::TestStudy;
+use super::waiting::{DEADLINE, ensure, poll_until};
 use crate::node_logs;
 use crate::process::Invocation;
 use crate::sandbox::Sandbox;
@@ -28,7 +28,7 @@ pub(crate) const SECRET: &str = "cluster.secret";
 /// The shape of a test cluster. Nodes are named `node1`, `node2`, …; the first ones bootstrap it
 /// and vote.
 #[derive(Debug, Clone)]
-pub(crate) struct Layout {
+pub(crate) struct ClusterLayout {
     pub(crate) nodes: usize,
     pub(crate) voters: usize,
     /// Slots per node.
@@ -39,7 +39,7 @@ pub(crate) struct Layout {
     pub(crate) faults: &'static str,
 }
 
-impl Layout {
+impl ClusterLayout {
     /// A layout of `nodes` voters, each with these injected `faults`.
     pub(crate) fn voters(nodes: usize, faults: &'static str) -> Self {
         Self { nodes, voters: nodes, slots: 1, replicas: 2, faults }
@@ -47,10 +47,10 @@ impl Layout {
 
     /// Writes the configuration, with all nodes on the loopback interface. Starts nothing.
     pub(crate) fn set_up(&self) -> Cluster {
-        self.set_up_with(Box::new(Loopback::of(self.nodes)))
+        self.set_up_with(Box::new(Loopback::new(self.nodes)))
     }
 
-    /// Like [`Layout::set_up`], with another launcher.
+    /// Like [`ClusterLayout::set_up`], with another launcher.
     pub(crate) fn set_up_with(&self, launch: Box<dyn Launch>) -> Cluster {
         let sandbox = Sandbox::new();
         Secret::generate().write_new(&sandbox.path(SECRET)).unwrap();
@@ -60,10 +60,10 @@ impl Layout {
             let name = format!("node{number}");
             let slots = self.slots;
             let cluster = self.cluster_section(&format!("../{SECRET}"), &addresses);
-            let own = format!(
+            let node_section = format!(
                 "[node]\nname = {name:?}\ndata = \"data\"\nlisten = \"{address}\"\nslots = {slots}\n"
             );
-            sandbox.write(&format!("{name}/node.toml"), cluster + &own);
+            sandbox.write(&format!("{name}/node.toml"), cluster + &node_section);
             let mut node = Node::new(name.clone(), *address, sandbox.path(&name));
             node.variables.insert("WALLABY_FAULTS".to_owned(), self.faults.to_owned());
             node.variables.insert("WALLABY_LOG".to_owned(), node_logs::FILTER.to_owned());
@@ -127,9 +127,9 @@ impl Cluster {
     }
 
     /// The names of the running nodes.
-    pub(crate) fn there(&self) -> Vec<String> {
-        let there = self.nodes.iter().filter(|node| node.runs());
-        there.map(|node| node.name.clone()).collect()
+    pub(crate) fn running_nodes(&self) -> Vec<String> {
+        let running_nodes = self.nodes.iter().filter(|node| node.is_running());
+        running_nodes.map(|node| node.name.clone()).collect()
     }
 
     // Node control and fault injection.
@@ -182,17 +182,17 @@ impl Cluster {
         self.node_mut(name).thaw();
     }
 
-    /// Sets whether [`Cluster::ask`] may query this node. A partitioned node sees only part of the
+    /// Sets whether [`Cluster::query`] may query this node. A partitioned node sees only part of the
     /// cluster.
     #[track_caller]
-    pub(crate) fn believe(&mut self, name: &str, believed: bool) {
-        self.node_mut(name).believed = believed;
+    pub(crate) fn set_trusted(&mut self, name: &str, trusted: bool) {
+        self.node_mut(name).trusted = trusted;
     }
 
     /// Deletes a stopped node's data folder.
     #[track_caller]
     pub(crate) fn wipe(&mut self, name: &str) {
-        assert!(!self.node(name).is_there(), "{name} runs");
+        assert!(!self.node(name).has_process(), "{name} runs");
         fs::remove_dir_all(self.node(name).data()).unwrap();
         self.wiped += 1;
     }
@@ -209,10 +209,10 @@ impl Cluster {
 
     /// Waits until a node exits on its own, and returns its exit code.
     #[track_caller]
-    pub(crate) fn await_end(&mut self, name: &str) -> Option<i32> {
+    pub(crate) fn await_exit(&mut self, name: &str) -> Option<i32> {
         let what = format!("{name} ends by itself");
-        let ended = await_some(&what, DEADLINE, || {
-            self.node_mut(name).ended().ok_or_else(|| "it runs".to_owned())
+        let ended = poll_until(&what, DEADLINE, || {
+            self.node_mut(name).try_wait().ok_or_else(|| "it runs".to_owned())
         });
         ended.code()
     }
@@ -220,16 +220,16 @@ impl Cluster {
     /// Sends SIGTERM to all nodes, and asserts that each exits with code 0.
     #[track_caller]
     pub(crate) fn stop_all(&mut self) {
-        let there = self.there();
-        for name in there.iter() {
+        let running_nodes = self.running_nodes();
+        for name in running_nodes.iter() {
             self.node(name).signal(Signal::TERM);
         }
-        for name in there {
+        for name in running_nodes {
             let what = format!("{name} ends when it is asked to");
-            let status = await_some(&what, DEADLINE, || {
-                self.node_mut(&name).ended().ok_or_else(|| "it runs".to_owned())
+            let status = poll_until(&what, DEADLINE, || {
+                self.node_mut(&name).try_wait().ok_or_else(|| "it runs".to_owned())
             });
-            assert_eq!(status.code(), Some(0), "{name} ended with {}", ending(status));
+            assert_eq!(status.code(), Some(0), "{name} ended with {}", describe_exit(status));
         }
     }
 
@@ -250,47 +250,48 @@ impl Cluster {
     // Observation.
 
     /// Returns the first successful response from a running, trusted node.
-    pub(crate) fn ask<T>(
+    pub(crate) fn query<T>(
         &self,
-        question: impl Fn(&Api, SocketAddr) -> Result<T, String>,
+        request: impl Fn(&Api, SocketAddr) -> Result<T, String>,
     ) -> Result<T, String> {
-        let mut last = "no node is there".to_owned();
-        for node in self.nodes.iter().filter(|node| node.runs() && node.believed) {
-            match question(&self.api, node.address) {
-                Ok(answer) => return Ok(answer),
-                Err(error) => last = format!("{}: {error}", node.name),
+        let mut last_error = "no node is there".to_owned();
+        for node in self.nodes.iter().filter(|node| node.is_running() && node.trusted) {
+            match request(&self.api, node.address) {
+                Ok(response) => return Ok(response),
+                Err(error) => last_error = format!("{}: {error}", node.name),
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    /// The nodes as `witness` sees them.
-    pub(crate) fn seen_by(&self, witness: &str) -> Result<Vec<NodeInfo>, String> {
-        self.api.nodes(self.node(witness).address)
+    /// The nodes as `observer` sees them.
+    pub(crate) fn seen_by(&self, observer: &str) -> Result<Vec<NodeInfo>, String> {
+        self.api.nodes(self.node(observer).address)
     }
 
-    /// How `witness` sees a node.
-    pub(crate) fn state_seen_by(&self, witness: &str, name: &str) -> Result<NodeInfo, String> {
-        let mut nodes = self.seen_by(witness)?.into_iter();
-        nodes.find(|node| node.name == name).ok_or_else(|| format!("{witness} knows no {name}"))
+    /// How `observer` sees a node.
+    pub(crate) fn state_seen_by(&self, observer: &str, name: &str) -> Result<NodeInfo, String> {
+        let mut nodes = self.seen_by(observer)?.into_iter();
+        nodes.find(|node| node.name == name).ok_or_else(|| format!("{observer} knows no {name}"))
     }
 
-    /// Waits until `witness` sees a node in one of `states`.
+    /// Waits until `observer` sees a node in one of `states`.
     #[track_caller]
-    pub(crate) fn await_state(&self, witness: &str, name: &str, states: &[NodeState]) -> NodeInfo {
-        await_some(&format!("{witness} sees {name} {states:?}"), DEADLINE, || {
-            let node = self.state_seen_by(witness, name)?;
-            holds(states.contains(&node.state), || format!("{:?}", node.state)).map(|()| node)
+    pub(crate) fn await_state(&self, observer: &str, name: &str, states: &[NodeState]) -> NodeInfo {
+        poll_until(&format!("{observer} sees {name} {states:?}"), DEADLINE, || {
+            let node = self.state_seen_by(observer, name)?;
+            ensure(states.contains(&node.state), || format!("{:?}", node.state)).map(|()| node)
         })
     }
 
-    /// Waits until a node reports a leader that is not in `not`, and returns its name.
+    /// Waits until a node reports a leader that is not in `excluded`, and returns its name.
     #[track_caller]
-    pub(crate) fn await_leader_but(&self, not: &[&str]) -> String {
-        await_some(&format!("a leader other than {not:?}"), DEADLINE, || {
-            let nodes = self.ask(Api::nodes)?;
-            let leads = |n: &&NodeInfo| n.role == Role::Leader && !not.contains(&n.name.as_str());
-            let leader = nodes.iter().find(leads).ok_or_else(|| format!("{nodes:#?}"))?;
+    pub(crate) fn await_leader_except(&self, excluded: &[&str]) -> String {
+        poll_until(&format!("a leader other than {excluded:?}"), DEADLINE, || {
+            let nodes = self.query(Api::nodes)?;
+            let is_new_leader =
+                |n: &&NodeInfo| n.role == Role::Leader && !excluded.contains(&n.name.as_str());
+            let leader = nodes.iter().find(is_new_leader).ok_or_else(|| format!("{nodes:#?}"))?;
             Ok(leader.name.clone())
         })
     }
@@ -298,35 +299,35 @@ impl Cluster {
     /// Waits for a leader and returns its name.
     #[track_caller]
     pub(crate) fn leader(&self) -> String {
-        self.await_leader_but(&[])
+        self.await_leader_except(&[])
     }
 
     /// The names of the running nodes other than the leader.
     #[track_caller]
     pub(crate) fn followers(&self) -> Vec<String> {
         let leader = self.leader();
-        self.there().into_iter().filter(|name| *name != leader).collect()
+        self.running_nodes().into_iter().filter(|name| *name != leader).collect()
     }
 
     /// Waits until every running node sees a leader, and sees all the others as alive.
     #[track_caller]
     pub(crate) fn await_ready(&mut self) {
-        let there = self.there();
-        await_some("the nodes see each other alive, and a leader", DEADLINE, || {
-            for name in &there {
-                if let Some(status) = self.node_mut(name).ended() {
-                    panic!("{name} did not start: {}", ending(status));
+        let running_nodes = self.running_nodes();
+        poll_until("the nodes see each other alive, and a leader", DEADLINE, || {
+            for name in &running_nodes {
+                if let Some(status) = self.node_mut(name).try_wait() {
+                    panic!("{name} did not start: {}", describe_exit(status));
                 }
                 let nodes = self.seen_by(name)?;
                 let alive = |name: &&String| {
                     let alive = |n: &NodeInfo| n.name == **name && n.state == NodeState::Alive;
                     nodes.iter().any(alive)
                 };
-                let led = nodes.iter().any(|node| node.role == Role::Leader);
-                if let Some(absent) = there.iter().find(|name| !alive(name)) {
+                let has_leader = nodes.iter().any(|node| node.role == Role::Leader);
+                if let Some(absent) = running_nodes.iter().find(|name| !alive(name)) {
                     return Err(format!("{name} sees no {absent} alive"));
                 }
-                holds(led, || format!("{name} sees no leader"))?;
+                ensure(has_leader, || format!("{name} sees no leader"))?;
             }
             Ok(())
         });
@@ -338,47 +339,47 @@ impl Cluster {
     pub(crate) fn wallaby(&self, arguments: &[&str]) -> Invocation {
         let config = self.sandbox.path("cluster.toml");
         let invocation = self.sandbox.wallaby(arguments);
-        invocation.variable("WALLABY_CLUSTER", config.to_str().unwrap())
+        invocation.env("WALLABY_CLUSTER", config.to_str().unwrap())
     }
 
     /// Runs a client command, asserts that it succeeds, and returns its standard output.
     #[track_caller]
-    pub(crate) fn said(&self, arguments: &[&str]) -> String {
+    pub(crate) fn run_ok(&self, arguments: &[&str]) -> String {
         self.wallaby(arguments).finish().expect(0).out
     }
 
     /// Submits a study, with extra arguments.
     #[track_caller]
-    pub(crate) fn submit(&self, plot: &Plot, more: &[&str]) {
-        plot.write(&self.sandbox);
-        let arguments = plot.arguments();
+    pub(crate) fn submit(&self, test_study: &TestStudy, extra: &[&str]) {
+        test_study.write(&self.sandbox);
+        let arguments = test_study.arguments();
         let mut all = vec!["submit"];
         all.extend(arguments.iter().map(String::as_str));
-        all.extend(more);
-        self.said(&all);
+        all.extend(extra);
+        self.run_ok(&all);
     }
 
     /// The status of a study, from any node.
     pub(crate) fn study(&self, study: &str) -> Result<StudyInfo, String> {
-        self.ask(|api, node| api.study(node, study))
+        self.query(|api, node| api.study(node, study))
     }
 
     /// The status of all studies in one snapshot, from any node.
     pub(crate) fn studies(&self) -> Result<Vec<StudyInfo>, String> {
-        self.ask(|api, node| api.studies(node))
+        self.query(|api, node| api.studies(node))
     }
 
     /// The running units of a study.
     pub(crate) fn running(&self, study: &str) -> Result<Vec<RunningInfo>, String> {
-        self.ask(|api, node| api.running(node, study))
+        self.query(|api, node| api.running(node, study))
     }
 
     /// Waits until at least `units` units of a study are committed.
     #[track_caller]
     pub(crate) fn await_units(&self, study: &str, units: u64) -> StudyInfo {
-        await_some(&format!("{units} units of {study}"), DEADLINE, || {
-            let seen = self.study(study)?;
-            holds(seen.units_done >= units, || format!("{seen:?}")).map(|()| seen)
+        poll_until(&format!("{units} units of {study}"), DEADLINE, || {
+            let info = self.study(study)?;
+            ensure(info.units_done >= units, || format!("{info:?}")).map(|()| info)
         })
     }
 
@@ -388,25 +389,25 @@ impl Cluster {
         &self,
         study: &str,
         phase: StudyPhase,
-        within: Duration,
+        timeout: Duration,
     ) -> StudyInfo {
-        await_some(&format!("{study} is {phase:?}"), within, || {
-            let seen = self.study(study)?;
-            holds(seen.phase == phase, || format!("{seen:?}")).map(|()| seen)
+        poll_until(&format!("{study} is {phase:?}"), timeout, || {
+            let info = self.study(study)?;
+            ensure(info.phase == phase, || format!("{info:?}")).map(|()| info)
         })
     }
 
     /// Waits until a node runs a unit of a study. Fails if the study ends first.
     #[track_caller]
     pub(crate) fn await_unit_on(&self, study: &str, node: &str) -> RunningInfo {
-        await_some(&format!("{node} runs a unit of {study}"), DEADLINE, || {
+        poll_until(&format!("{node} runs a unit of {study}"), DEADLINE, || {
             let running = self.running(study)?;
             if let Some(here) = running.iter().find(|unit| unit.node == node) {
                 return Ok(here.clone());
             }
-            let seen = self.study(study)?;
-            assert!(seen.phase != StudyPhase::Ended, "{study} ended without {node}: {seen:?}");
-            Err(format!("{running:?}, {seen:?}"))
+            let info = self.study(study)?;
+            assert!(info.phase != StudyPhase::Ended, "{study} ended without {node}: {info:?}");
+            Err(format!("{running:?}, {info:?}"))
         })
     }
 }

@@ -1,30 +1,30 @@
 //! `search.lag` on a cluster: idle slots are reported, with advice that fills them.
 
-use super::harness::{Cluster, Layout};
-use super::reference::Plot;
-use super::waiting::{DEADLINE, await_some, holds};
+use super::harness::{Cluster, ClusterLayout};
+use super::reference::TestStudy;
+use super::waiting::{DEADLINE, ensure, poll_until};
 use std::collections::BTreeSet;
 
-const PLOT: Plot = Plot { name: "digits", trials: 40, epochs: 1, partitions: 1 };
+const STUDY: TestStudy = TestStudy { name: "digits", trials: 40, epochs: 1, partitions: 1 };
 
 /// Twelve slots, whose units outlast the test.
 fn cluster() -> Cluster {
-    Layout { slots: 4, ..Layout::voters(3, "delay:600000") }.start()
+    ClusterLayout { slots: 4, ..ClusterLayout::voters(3, "delay:600000") }.start()
 }
 
 fn submit(cluster: &Cluster, more: &[&str]) -> String {
-    PLOT.write(&cluster.sandbox);
-    let arguments = PLOT.arguments();
+    STUDY.write(&cluster.sandbox);
+    let arguments = STUDY.arguments();
     let arguments = arguments.iter().map(String::as_str).chain(more.iter().copied());
     let all: Vec<&str> = std::iter::once("submit").chain(arguments).collect();
     cluster.wallaby(&all).finish().expect(0).err
 }
 
 fn await_running(cluster: &Cluster, units: usize) {
-    await_some(&format!("{units} units run on all nodes"), DEADLINE, || {
-        let running = cluster.running(PLOT.name)?;
+    poll_until(&format!("{units} units run on all nodes"), DEADLINE, || {
+        let running = cluster.running(STUDY.name)?;
         let nodes: BTreeSet<&str> = running.iter().map(|unit| unit.node.as_str()).collect();
-        holds(running.len() >= units && nodes.len() == 3, || format!("{running:?}"))
+        ensure(running.len() >= units && nodes.len() == 3, || format!("{running:?}"))
     });
 }
 
@@ -32,24 +32,27 @@ fn await_running(cluster: &Cluster, units: usize) {
 fn idle_slots_are_explained_and_the_advice_uses_them() {
     let cluster = cluster();
     let advice = "search.lag lets 4 trials run at once on 12 slots";
-    let said = submit(&cluster, &["--set", "search.sampler=gp"]);
-    assert!(said.contains(advice) && said.contains("wallaby extend --lag 16 digits"), "{said}");
-    assert!(cluster.said(&["status"]).contains(advice));
-    let refused = cluster.wallaby(&["extend", "digits", "--lag", "4000000000"]).finish().expect(2);
-    refused.complains("expected an integer from 0 to 1000000");
-    cluster.said(&["extend", "digits", "--lag", "16"]);
+    let output = submit(&cluster, &["--set", "search.sampler=gp"]);
+    assert!(
+        output.contains(advice) && output.contains("wallaby extend --lag 16 digits"),
+        "{output}"
+    );
+    assert!(cluster.run_ok(&["status"]).contains(advice));
+    let rejected = cluster.wallaby(&["extend", "digits", "--lag", "4000000000"]).finish().expect(2);
+    rejected.expect_stderr("expected an integer from 0 to 1000000");
+    cluster.run_ok(&["extend", "digits", "--lag", "16"]);
     // More than the initial design. Some new trials queue at the nodes that are busy with it.
     await_running(&cluster, 9);
-    assert!(!cluster.said(&["status", "digits"]).contains("search.lag"));
+    assert!(!cluster.run_ok(&["status", "digits"]).contains("search.lag"));
 }
 
 #[test]
-fn a_lag_that_is_left_to_the_slots_fills_them() {
+fn lag_set_to_slots_fills_all_slots() {
     let cluster = cluster();
     let settings = ["--set", "search.sampler=gp", "--set", "search.lag=slots"];
-    let said = submit(&cluster, &settings);
-    assert!(!said.contains("search.lag"), "{said}");
+    let output = submit(&cluster, &settings);
+    assert!(!output.contains("search.lag"), "{output}");
     await_running(&cluster, 12);
-    assert_eq!(cluster.study(PLOT.name).unwrap().lag_limit, Some(17));
+    assert_eq!(cluster.study(STUDY.name).unwrap().lag_limit, Some(17));
     submit(&cluster, &settings);
 }

@@ -18,7 +18,7 @@ pub(crate) trait Launch {
 pub(crate) struct Loopback(Vec<SocketAddr>);
 
 impl Loopback {
-    pub(crate) fn of(nodes: usize) -> Self {
+    pub(crate) fn new(nodes: usize) -> Self {
         Self((0..nodes).map(|_| free_address()).collect())
     }
 }

@@ -1,6 +1,6 @@
 //! Nodes with less memory than their studies need.
 
-use super::harness::{Cluster, Layout};
+use super::harness::{Cluster, ClusterLayout};
 use super::waiting::DEADLINE;
 use std::fs;
 use wallaby_actors::cluster::api_types::StudyPhase;
@@ -30,7 +30,8 @@ epochs = 1
 
 /// One node limited to 64 MiB, of which 24 MiB are for its two units.
 fn small_node() -> Cluster {
-    let mut cluster = Layout { slots: 2, replicas: 1, ..Layout::voters(1, "") }.set_up();
+    let mut cluster =
+        ClusterLayout { slots: 2, replicas: 1, ..ClusterLayout::voters(1, "") }.set_up();
     let variables = &mut cluster.node_mut("node1").variables;
     variables.insert("WALLABY_NODE_MEMORY".to_owned(), "64MiB".to_owned());
     cluster.start_all();
@@ -60,52 +61,52 @@ fn table(rows: usize, columns: usize) -> Vec<u8> {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_study_larger_than_the_memory_of_its_node_runs_from_disk_to_the_same_result() {
+fn study_larger_than_memory_streams_from_disk_to_the_same_result() {
     let mut cluster = small_node();
     cluster.sandbox.write("wide.npy", table(ROWS, COLUMNS));
     cluster.sandbox.write("wide.toml", STUDY);
-    cluster.said(&["submit", "wide.toml"]);
+    cluster.run_ok(&["submit", "wide.toml"]);
     cluster.await_phase("wide", StudyPhase::Ended, DEADLINE);
     let node = cluster.node_mut("node1");
-    assert!(node.ended().is_none(), "it lives on");
-    let status = fs::read_to_string(format!("/proc/{}/status", node.process().unwrap())).unwrap();
+    assert!(node.try_wait().is_none(), "it lives on");
+    let status = fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap().trim();
     let kibibytes: usize = peak.strip_suffix(" kB").unwrap().parse().unwrap();
     let partition = ROWS * COLUMNS * 4 / 5 * 4 / 1024;
     assert!(kibibytes < partition, "the node took {kibibytes} KiB, its data has {partition}");
     cluster.sandbox.wallaby(&["run", "wide.toml", "--run", "alone"]).finish().expect(0);
-    assert_eq!(cluster.said(&["hashes", "wide"]), cluster.sandbox.hashes("alone"));
+    assert_eq!(cluster.run_ok(&["hashes", "wide"]), cluster.sandbox.hashes("alone"));
 }
 
 #[test]
-fn a_study_with_a_model_that_no_node_can_hold_is_refused_with_both_sizes() {
+fn model_too_large_for_any_node_is_rejected_with_both_sizes() {
     let cluster = small_node();
     cluster.sandbox.write("study.toml", STUDY.replace("wide.npy", "classes.csv"));
     let large = ["submit", "study.toml", "--set", "model.hidden=[4096, 4096]"];
-    let refused = cluster.wallaby(&large).finish().expect(3);
-    let refused =
-        refused.complains("node1: trial 0 (learning_rate = 0.001) is too large: it needs");
-    refused.complains("expected at most 26 MB, the limit for units on a node with 68 MB");
-    assert_eq!(cluster.said(&["status", "--json"]).trim(), "[]");
+    let rejected = cluster.wallaby(&large).finish().expect(3);
+    let rejected =
+        rejected.expect_stderr("node1: trial 0 (learning_rate = 0.001) is too large: it needs");
+    rejected.expect_stderr("expected at most 26 MB, the limit for units on a node with 68 MB");
+    assert_eq!(cluster.run_ok(&["status", "--json"]).trim(), "[]");
 }
 
 #[test]
-fn a_node_that_was_killed_says_at_its_next_start_what_it_took() {
+fn killed_node_reports_the_unclean_shutdown_at_its_next_start() {
     let mut cluster = small_node();
     let note = cluster.node("node1").data().join("process.json");
-    super::waiting::await_some("a note of what it takes", DEADLINE, || {
+    super::waiting::poll_until("a note of what it takes", DEADLINE, || {
         let bytes = fs::read(&note).map_err(|error| error.to_string())?;
-        super::waiting::holds(!bytes.is_empty(), || "it is empty".to_owned())
+        super::waiting::ensure(!bytes.is_empty(), || "it is empty".to_owned())
     });
     cluster.kill("node1");
     cluster.start("node1");
     cluster.await_ready();
-    let log = cluster.node("node1").log_of_this_life();
+    let log = cluster.node("node1").current_log();
     assert!(log.contains("the previous process on this node did not shut down cleanly"), "{log}");
     cluster.stop_all();
     assert!(!note.exists());
     cluster.start("node1");
     cluster.await_ready();
-    let log = cluster.node("node1").log_of_this_life();
+    let log = cluster.node("node1").current_log();
     assert!(!log.contains("did not shut down cleanly"), "{log}");
 }

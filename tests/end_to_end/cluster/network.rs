@@ -5,9 +5,9 @@
 mod leftovers;
 mod tools;
 
-use super::harness::{Cluster, Layout};
+use super::harness::{Cluster, ClusterLayout};
 use super::launch::Launch;
-use leftovers::Number;
+use leftovers::NetworkId;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -28,7 +28,7 @@ pub(crate) struct Network(Arc<Namespaces>);
 struct Namespaces {
     /// The process that relays the frames of slow links.
     relay: Option<Child>,
-    number: Number,
+    number: NetworkId,
     nodes: usize,
 }
 
@@ -64,23 +64,24 @@ impl Link {
     }
 }
 
-impl Layout {
-    /// Like [`Layout::start`], with each node in its own network namespace. Returns `None` and
+impl ClusterLayout {
+    /// Like [`ClusterLayout::start`], with each node in its own network namespace. Returns `None` and
     /// prints a skip notice if namespaces are unavailable.
     #[track_caller]
-    pub(crate) fn start_apart(&self) -> Option<(Cluster, Network)> {
-        self.start_behind(None)
+    pub(crate) fn start_in_namespaces(&self) -> Option<(Cluster, Network)> {
+        self.start_with_link(None)
     }
 
-    /// Like [`Layout::start_apart`], optionally with slow links between the nodes.
+    /// Like [`ClusterLayout::start_in_namespaces`], optionally with slow links between the nodes.
     #[track_caller]
-    pub(crate) fn start_behind(&self, link: Option<Link>) -> Option<(Cluster, Network)> {
-        if let Err(why) = can_be_made() {
+    pub(crate) fn start_with_link(&self, link: Option<Link>) -> Option<(Cluster, Network)> {
+        if let Err(reason) = check_available() {
             let required = std::env::var_os(REQUIRED).is_some();
-            assert!(!required, "{REQUIRED} is set, and no network can be made: {why}");
+            assert!(!required, "{REQUIRED} is set, and no network can be made: {reason}");
             // Bypass the test's output capture, so that the skip is visible.
-            let words = format!("SKIPPED: networks that are cut, as none can be made: {why}\n");
-            std::io::stderr().write_all(words.as_bytes()).unwrap();
+            let message =
+                format!("SKIPPED: networks that are cut, as none can be made: {reason}\n");
+            std::io::stderr().write_all(message.as_bytes()).unwrap();
             return None;
         }
         let network = Network::new(self.nodes, link);
@@ -91,29 +92,29 @@ impl Layout {
 }
 
 /// Checks whether network namespaces can be created here. The result is cached.
-fn can_be_made() -> Result<(), String> {
+fn check_available() -> Result<(), String> {
     static TRIED: OnceLock<Result<(), String>> = OnceLock::new();
-    let try_out = || {
-        tools::are_there()?;
-        let number = Number::claim();
-        let space = format!("{}-try", number.name());
-        run("ip", &format!("netns add {space}"))?;
-        run("ip", &format!("netns exec {space} iptables -w 10 -n -L INPUT")).map(drop)
+    let probe = || {
+        tools::check_usable()?;
+        let number = NetworkId::claim();
+        let namespace = format!("{}-try", number.name());
+        run("ip", &format!("netns add {namespace}"))?;
+        run("ip", &format!("netns exec {namespace} iptables -w 10 -n -L INPUT")).map(drop)
     };
-    TRIED.get_or_init(try_out).clone()
+    TRIED.get_or_init(probe).clone()
 }
 
 impl Network {
     fn new(nodes: usize, link: Option<Link>) -> Self {
-        let mut namespaces = Namespaces { relay: None, number: Number::claim(), nodes };
-        namespaces.make(link);
+        let mut namespaces = Namespaces { relay: None, number: NetworkId::claim(), nodes };
+        namespaces.create(link);
         Self(Arc::new(namespaces))
     }
 
     /// Drops all packets from `from` to `to`. They are dropped on arrival, so the sender gets no
     /// error.
     #[track_caller]
-    pub(crate) fn mute(&self, from: &str, to: &str) {
+    pub(crate) fn cut_one_way(&self, from: &str, to: &str) {
         let from = self.0.address(number_of(from)).ip();
         self.0.filter(to, &format!("-A INPUT -s {from} -j DROP"));
     }
@@ -121,8 +122,8 @@ impl Network {
     /// Drops all packets between two nodes, in both directions.
     #[track_caller]
     pub(crate) fn cut(&self, one: &str, other: &str) {
-        self.mute(one, other);
-        self.mute(other, one);
+        self.cut_one_way(one, other);
+        self.cut_one_way(other, one);
     }
 
     /// Cuts a node off from all other nodes. The test process can still reach it.
@@ -135,10 +136,10 @@ impl Network {
 
     /// Drops this fraction of the packets between a node and the others, in both directions.
     #[track_caller]
-    pub(crate) fn lose(&self, node: &str, share: f64) {
+    pub(crate) fn drop_packets(&self, node: &str, fraction: f64) {
         let lost = |from: &str, to: &str| {
             let from = self.0.address(number_of(from)).ip();
-            let at_random = format!("-m statistic --mode random --probability {share}");
+            let at_random = format!("-m statistic --mode random --probability {fraction}");
             self.0.filter(to, &format!("-A INPUT -s {from} {at_random} -j DROP"));
         };
         for other in self.0.others(node) {
@@ -168,7 +169,7 @@ impl Launch for Network {
 
     fn command(&self, node: usize, program: &Path) -> Command {
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.0.space(&name_of(node))]).arg(program);
+        command.args(["netns", "exec", &self.0.namespace(&name_of(node))]).arg(program);
         command
     }
 }
@@ -177,9 +178,9 @@ impl Namespaces {
     /// Creates the network. The bridge has its own namespace too, so that the host's bridge
     /// filters, such as Docker's, do not apply to it.
     #[track_caller]
-    fn make(&mut self, link: Option<Link>) {
+    fn create(&mut self, link: Option<Link>) {
         let outside = self.number.name();
-        let bridge = self.space("bridge");
+        let bridge = self.namespace("bridge");
         ip(&format!("netns add {bridge}"));
         ip_inside(&bridge, "link add bridge type bridge");
         ip_inside(&bridge, "link set bridge up");
@@ -189,20 +190,20 @@ impl Namespaces {
         ip(&format!("link set {outside} up"));
         self.relay = link.map(|link| link.relay(&bridge, &self.names()));
         for (number, node) in self.names().iter().enumerate() {
-            let space = self.space(node);
+            let namespace = self.namespace(node);
             let address = self.address(number).ip();
-            ip(&format!("netns add {space}"));
+            ip(&format!("netns add {namespace}"));
             ip_inside(
                 &bridge,
                 &match link {
-                    Some(_) => format!("link set {node}-far netns {space} name eth0"),
-                    None => format!("link add {node} type veth peer name eth0 netns {space}"),
+                    Some(_) => format!("link set {node}-far netns {namespace} name eth0"),
+                    None => format!("link add {node} type veth peer name eth0 netns {namespace}"),
                 },
             );
             ip_inside(&bridge, &format!("link set {node} master bridge up"));
-            ip_inside(&space, "link set lo up");
-            ip_inside(&space, &format!("addr add {address}/24 dev eth0"));
-            ip_inside(&space, "link set eth0 up");
+            ip_inside(&namespace, "link set lo up");
+            ip_inside(&namespace, &format!("addr add {address}/24 dev eth0"));
+            ip_inside(&namespace, "link set eth0 up");
         }
     }
 
@@ -215,7 +216,7 @@ impl Namespaces {
     }
 
     /// The namespace of a node.
-    fn space(&self, node: &str) -> String {
+    fn namespace(&self, node: &str) -> String {
         format!("{}-{node}", self.number.name())
     }
 
@@ -230,7 +231,7 @@ impl Namespaces {
 
     #[track_caller]
     fn filter(&self, node: &str, arguments: &str) -> String {
-        iptables(&self.space(node), arguments)
+        iptables(&self.namespace(node), arguments)
     }
 }
 

@@ -22,9 +22,9 @@ pub(crate) struct Node {
     child: Option<Child>,
     frozen: bool,
     /// Whether the harness queries it for the state of the cluster.
-    pub(crate) believed: bool,
+    pub(crate) trusted: bool,
     /// The length of the log when the current incarnation started.
-    began_at: usize,
+    log_offset: usize,
 }
 
 impl Node {
@@ -33,9 +33,9 @@ impl Node {
         let data = folder.join("data");
         let child = None;
         let frozen = false;
-        let believed = true;
-        let began_at = 0;
-        Self { name, address, folder, variables, data, child, frozen, believed, began_at }
+        let trusted = true;
+        let log_offset = 0;
+        Self { name, address, folder, variables, data, child, frozen, trusted, log_offset }
     }
 
     /// The data folder.
@@ -53,7 +53,7 @@ impl Node {
     #[track_caller]
     pub(crate) fn start(&mut self, mut command: Command, arguments: &[&str]) {
         assert!(self.child.is_none(), "{} runs already", self.name);
-        self.began_at = self.full_log().len();
+        self.log_offset = self.full_log().len();
         let log = OpenOptions::new().create(true).append(true).open(self.folder.join("log"));
         let log: File = log.unwrap();
         let inherited = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -67,16 +67,16 @@ impl Node {
     }
 
     /// Whether there is a process, running or frozen.
-    pub(crate) fn is_there(&self) -> bool {
+    pub(crate) fn has_process(&self) -> bool {
         self.child.is_some()
     }
 
     /// Whether it has a process that is not frozen.
-    pub(crate) fn runs(&self) -> bool {
-        self.is_there() && !self.frozen
+    pub(crate) fn is_running(&self) -> bool {
+        self.has_process() && !self.frozen
     }
 
-    pub(crate) fn process(&self) -> Option<u32> {
+    pub(crate) fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
@@ -96,13 +96,13 @@ impl Node {
 
     #[track_caller]
     pub(crate) fn signal(&self, signal: Signal) {
-        let id = self.process().unwrap_or_else(|| panic!("{} does not run", self.name));
+        let id = self.pid().unwrap_or_else(|| panic!("{} does not run", self.name));
         let id = Pid::from_raw(i32::try_from(id).unwrap()).unwrap();
         kill_process(id, signal).unwrap_or_else(|error| panic!("{}: {error}", self.name));
     }
 
     /// The exit status, if the process has exited. Reaps it.
-    pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn try_wait(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().unwrap()?;
         (self.child, self.frozen) = (None, false);
         Some(status)
@@ -130,8 +130,8 @@ impl Node {
     }
 
     /// The log of the current or latest incarnation.
-    pub(crate) fn log_of_this_life(&self) -> String {
-        node_logs::without_debug(self.full_log().get(self.began_at..).unwrap_or_default())
+    pub(crate) fn current_log(&self) -> String {
+        node_logs::without_debug(self.full_log().get(self.log_offset..).unwrap_or_default())
     }
 
     /// The last lines of the log, with a heading.
@@ -147,7 +147,7 @@ impl Drop for Node {
 }
 
 /// Describes an exit status.
-pub(crate) fn ending(status: ExitStatus) -> String {
+pub(crate) fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),
         (None, signal) => format!("signal {signal:?}"),

@@ -8,20 +8,20 @@ use wallaby::wallaby_core::study::Study;
 /// The digits example with a small budget: `trials` × `epochs` × (`partitions` + 1 validation)
 /// units of a few milliseconds each. Tests slow them down with the `delay` fault.
 #[derive(Debug, Clone)]
-pub(crate) struct Plot {
+pub(crate) struct TestStudy {
     pub(crate) name: &'static str,
     pub(crate) trials: u32,
     pub(crate) epochs: u32,
     pub(crate) partitions: u32,
 }
 
-impl Default for Plot {
+impl Default for TestStudy {
     fn default() -> Self {
         Self { name: "digits", trials: 6, epochs: 2, partitions: 6 }
     }
 }
 
-impl Plot {
+impl TestStudy {
     /// Writes the study file as `NAME.toml` into the sandbox, with its data.
     pub(crate) fn write(&self, sandbox: &Sandbox) {
         let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples");
@@ -46,7 +46,7 @@ impl Plot {
     }
 
     /// Runs the study in a single process without faults, and returns its final state.
-    pub(crate) fn undisturbed(&self) -> Study {
+    pub(crate) fn baseline(&self) -> Study {
         let sandbox = Sandbox::new();
         self.write(&sandbox);
         let arguments = self.arguments();

@@ -1,11 +1,11 @@
 //! Studies make progress on slow links and slow disks. On an idle machine these also cause no
 //! elections and no false failure detections.
 
-use super::harness::{Cluster, Layout};
-use super::measure::tell;
+use super::harness::{Cluster, ClusterLayout};
+use super::measure::print_duration;
 use super::network::Link;
-use super::reference::Plot;
-use super::waiting::{DEADLINE, await_some, holds};
+use super::reference::TestStudy;
+use super::waiting::{DEADLINE, ensure, poll_until};
 use crate::file_faults::{SLOW_FSYNC, preloaded};
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::StudyPhase;
@@ -24,38 +24,38 @@ const ENDLESS: [&str; 6] = [
 
 impl Cluster {
     fn count_events(&self, kind: &str) -> usize {
-        self.said(&["events", "--json"]).matches(&format!("\"{kind}\"")).count()
+        self.run_ok(&["events", "--json"]).matches(&format!("\"{kind}\"")).count()
     }
 }
 
 /// Submits an endless study, and waits until it has committed `units` units.
-fn progresses(cluster: &Cluster, units: u64) -> u64 {
-    let plot = Plot::default();
-    cluster.submit(&plot, &ENDLESS);
-    cluster.await_units(plot.name, units).units_done
+fn submit_and_await_units(cluster: &Cluster, units: u64) -> u64 {
+    let test_study = TestStudy::default();
+    cluster.submit(&test_study, &ENDLESS);
+    cluster.await_units(test_study.name, units).units_done
 }
 
 fn stays_stable_for_ten_minutes(cluster: &Cluster) {
-    let name = Plot::default().name;
-    let began = Instant::now();
-    let units = progresses(cluster, 6);
-    std::thread::sleep(Duration::from_secs(600).saturating_sub(began.elapsed()));
+    let name = TestStudy::default().name;
+    let started = Instant::now();
+    let units = submit_and_await_units(cluster, 6);
+    std::thread::sleep(Duration::from_secs(600).saturating_sub(started.elapsed()));
     cluster.await_units(name, units + 1);
-    let events = cluster.said(&["events"]);
+    let events = cluster.run_ok(&["events"]);
     let found = ["leader-elected", "node-left"].map(|kind| cluster.count_events(kind));
     assert_eq!(found, [1, 0], "{events}");
-    tell(&cluster.said(&["status", name]), began.elapsed());
+    print_duration(&cluster.run_ok(&["status", name]), started.elapsed());
 }
 
 fn start_on_slow_disks() -> Cluster {
-    let mut cluster = Layout::voters(3, "").set_up();
+    let mut cluster = ClusterLayout::voters(3, "").set_up();
     cluster.set_variable("LD_PRELOAD", &preloaded(&cluster.sandbox, SLOW_FSYNC));
     // Nodes that have waited long for the last voter must still wait for their first log entries.
     cluster.start("node1");
     cluster.start("node2");
-    await_some("node2 has waited for node3", DEADLINE, || {
+    poll_until("node2 has waited for node3", DEADLINE, || {
         let log = cluster.node("node2").log();
-        holds(log.contains("waiting for other nodes"), || log.clone())
+        ensure(log.contains("waiting for other nodes"), || log.clone())
     });
     cluster.start("node3");
     cluster.await_ready();
@@ -66,26 +66,30 @@ fn start_on_slow_disks() -> Cluster {
 }
 
 #[test]
-fn a_study_progresses_on_a_poor_link_that_checkpoints_fill() {
-    let Some((cluster, _network)) = Layout::voters(3, "").start_behind(Some(POOR)) else { return };
-    progresses(&cluster, 12);
+fn study_progresses_on_a_poor_link_saturated_by_checkpoints() {
+    let Some((cluster, _network)) = ClusterLayout::voters(3, "").start_with_link(Some(POOR)) else {
+        return;
+    };
+    submit_and_await_units(&cluster, 12);
 }
 
 #[test]
 fn a_cluster_bootstraps_and_a_study_progresses_on_slow_disks() {
-    progresses(&start_on_slow_disks(), 7);
+    submit_and_await_units(&start_on_slow_disks(), 7);
 }
 
 #[test]
 #[ignore = "ten minutes, on an idle machine"]
-fn a_poor_link_costs_no_leader_in_ten_minutes() {
-    let Some((cluster, _network)) = Layout::voters(3, "").start_behind(Some(POOR)) else { return };
+fn poor_link_causes_no_election_in_ten_minutes() {
+    let Some((cluster, _network)) = ClusterLayout::voters(3, "").start_with_link(Some(POOR)) else {
+        return;
+    };
     stays_stable_for_ten_minutes(&cluster);
 }
 
 #[test]
 #[ignore = "ten minutes, on an idle machine"]
-fn slow_disks_cost_no_leader_in_ten_minutes() {
+fn slow_disks_cause_no_election_in_ten_minutes() {
     stays_stable_for_ten_minutes(&start_on_slow_disks());
 }
 
@@ -94,15 +98,20 @@ fn slow_disks_cost_no_leader_in_ten_minutes() {
 fn a_study_ends_the_same_at_any_round_trip() {
     for round_trip_millis in [0, 60, 110, 200] {
         let link = Link { round_trip_millis, mbit: 100, loss: 0.0 };
-        let Some((mut cluster, _network)) = Layout::voters(3, "delay:200").start_behind(Some(link))
+        let Some((mut cluster, _network)) =
+            ClusterLayout::voters(3, "delay:200").start_with_link(Some(link))
         else {
             return;
         };
-        let plot = Plot::default();
-        cluster.submit(&plot, &[]);
-        let study = cluster.await_phase(plot.name, StudyPhase::Ended, Duration::from_secs(180));
-        tell(&format!("a study at {round_trip_millis} ms"), Duration::from_secs_f64(study.seconds));
+        let test_study = TestStudy::default();
+        cluster.submit(&test_study, &[]);
+        let study =
+            cluster.await_phase(test_study.name, StudyPhase::Ended, Duration::from_secs(180));
+        print_duration(
+            &format!("a study at {round_trip_millis} ms"),
+            Duration::from_secs_f64(study.seconds),
+        );
         assert_eq!(cluster.count_events("leader-elected"), 1);
-        cluster.conclude(&plot);
+        cluster.finish_and_check(&test_study);
     }
 }

@@ -1,7 +1,7 @@
 //! Nodes of two protocol versions in one cluster, as during a rolling upgrade.
 
-use super::harness::Layout;
-use super::reference::Plot;
+use super::harness::ClusterLayout;
+use super::reference::TestStudy;
 use super::waiting::DEADLINE;
 use wallaby_actors::cluster::api_types::StudyPhase;
 use wallaby_journal::read_journal;
@@ -10,17 +10,17 @@ const PROTOCOLS: &str = "WALLABY_PROTOCOLS";
 
 #[test]
 fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
-    let mut cluster = Layout::voters(3, "delay:100").set_up();
+    let mut cluster = ClusterLayout::voters(3, "delay:100").set_up();
     let names = ["node1", "node2", "node3"];
     for name in names.iter() {
         cluster.set_variable_of(name, PROTOCOLS, "1-1");
     }
     cluster.start_all();
     cluster.await_ready();
-    let plot = Plot::default();
-    cluster.submit(&plot, &[]);
+    let test_study = TestStudy::default();
+    cluster.submit(&test_study, &[]);
     for (name, units) in names.into_iter().zip([10, 30, 50]) {
-        cluster.await_units(plot.name, units);
+        cluster.await_units(test_study.name, units);
         cluster.kill(name);
         let (records, _) = read_journal(&cluster.node(name).data().join("journal.redb")).unwrap();
         assert!(records.iter().all(|(_, bytes)| bytes[0] == 2), "{name} got a record of format 3");
@@ -29,29 +29,30 @@ fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
         cluster.await_ready();
     }
     let client =
-        |range| cluster.wallaby(&["trials", plot.name]).variable(PROTOCOLS, range).finish();
+        |range| cluster.wallaby(&["trials", test_study.name]).env(PROTOCOLS, range).finish();
     client("1-1").expect(0);
     client("2-3").expect(0);
-    client("4-5").expect(14).complains("protocol 1 to 3");
-    cluster.said(&["label", plot.name, "--note", "upgraded"]);
+    client("4-5").expect(14).expect_stderr("protocol 1 to 3");
+    cluster.run_ok(&["label", test_study.name, "--note", "upgraded"]);
     let journal = cluster.node(&cluster.leader()).data().join("journal.redb");
-    cluster.conclude(&plot);
+    cluster.finish_and_check(&test_study);
     assert_eq!(read_journal(&journal).unwrap().0.last().unwrap().1[0], 3);
 }
 
 #[test]
 fn a_feature_that_needs_an_upgrade_names_the_outdated_nodes() {
-    let mut cluster = Layout::voters(3, "").set_up();
+    let mut cluster = ClusterLayout::voters(3, "").set_up();
     cluster.set_variable_of("node2", PROTOCOLS, "1-1");
     cluster.set_variable_of("node3", PROTOCOLS, "1-2");
     cluster.start_all();
-    let plot = Plot { trials: 2, epochs: 1, ..Plot::default() };
-    cluster.submit(&plot, &[]);
-    cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
+    let test_study = TestStudy { trials: 2, epochs: 1, ..TestStudy::default() };
+    cluster.submit(&test_study, &[]);
+    cluster.await_phase(test_study.name, StudyPhase::Ended, DEADLINE);
     let rejects = |line: &str, nodes: &str| {
         let finished = cluster.wallaby(&line.split(' ').collect::<Vec<_>>()).finish();
         assert_ne!(finished.code(), Some(0), "{line}");
-        finished.complains(&format!("needs Wallaby 0.3 or later on every node: upgrade {nodes}\n"));
+        finished
+            .expect_stderr(&format!("needs Wallaby 0.3 or later on every node: upgrade {nodes}\n"));
     };
     rejects("extend digits --trials +1 --lag 4", "node2, node3");
     let with_folds = cluster.sandbox.read("study.toml").replace("partitions = 4", "folds = 3");
@@ -66,12 +67,12 @@ fn a_feature_that_needs_an_upgrade_names_the_outdated_nodes() {
 
 #[test]
 fn nodes_show_the_version_and_commit_of_their_binary() {
-    let cluster = Layout::voters(1, "").start();
-    let printed = cluster.said(&["--version"]);
+    let cluster = ClusterLayout::voters(1, "").start();
+    let printed = cluster.run_ok(&["--version"]);
     let version = env!("CARGO_PKG_VERSION");
     let commit = env!("WALLABY_BUILD_COMMIT");
     assert_eq!(printed, format!("wallaby {version} ({commit})\n"));
-    assert!(cluster.said(&["nodes"]).contains(&format!(" {version} ({commit}) ")));
+    assert!(cluster.run_ok(&["nodes"]).contains(&format!(" {version} ({commit}) ")));
     let node = cluster.state_seen_by("node1", "node1").unwrap();
     assert_eq!((node.version.as_str(), node.commit.as_deref()), (version, Some(commit)));
 }

@@ -2,31 +2,31 @@
 
 use std::time::{Duration, Instant};
 
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The default timeout for cluster conditions; generous even for a loaded machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Polls `look` until it returns `Ok`. On timeout, panics with its last error.
+/// Polls `poll` until it returns `Ok`. On timeout, panics with its last error.
 #[track_caller]
-pub(crate) fn await_some<T>(
-    what: &str,
-    within: Duration,
-    mut look: impl FnMut() -> Result<T, String>,
+pub(crate) fn poll_until<T>(
+    description: &str,
+    timeout: Duration,
+    mut poll: impl FnMut() -> Result<T, String>,
 ) -> T {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        match look() {
-            Ok(found) => return found,
-            Err(seen) if began.elapsed() > within => {
-                panic!("{what}: not within {within:?}; last seen: {seen}")
+        match poll() {
+            Ok(value) => return value,
+            Err(observed) if started.elapsed() > timeout => {
+                panic!("{description}: not within {timeout:?}; last seen: {observed}")
             }
-            Err(_) => std::thread::park_timeout(PAUSE),
+            Err(_) => std::thread::park_timeout(POLL_INTERVAL),
         }
     }
 }
 
 /// `Ok` if the condition holds; otherwise a description of the observed state.
-pub(crate) fn holds(condition: bool, seen: impl FnOnce() -> String) -> Result<(), String> {
-    if condition { Ok(()) } else { Err(seen()) }
+pub(crate) fn ensure(condition: bool, describe: impl FnOnce() -> String) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(describe()) }
 }

@@ -4,22 +4,21 @@ use super::resources::{EXCLUSIVE, NINE};
 use super::*;
 use std::os::unix::fs::PermissionsExt;
 
-fn submit_and_wait(dev: &Dev<'_>, name: &str, more: &[&str]) -> Finished {
-    dev.said(&[&["submit", "study.toml", "--name", name], more].concat());
+fn submit_and_wait(dev: &DevCluster<'_>, name: &str, extra: &[&str]) -> Finished {
+    dev.run_ok(&[&["submit", "study.toml", "--name", name], extra].concat());
     dev.wallaby(&["wait", name]).finish().expect(0)
 }
 
 #[test]
 fn studies_share_the_gpus_of_three_nodes_repeat_nothing_and_leave_no_process() {
     let sandbox = project("model.command = 'python3 train.py {x} marker-314159'", &NINE, EXCLUSIVE);
-    let dev = Dev::start_with(&sandbox, "3", |dev| {
-        let dev = dev.argument("--slots=3").variable("CUDA_VISIBLE_DEVICES", "0,1");
-        dev.variable("WALLABY_NODE_ENV", "SHAR*")
-            .variable("SHARED", sandbox.path("").to_str().unwrap())
+    let dev = DevCluster::start_with(&sandbox, "3", |dev| {
+        let dev = dev.argument("--slots=3").env("CUDA_VISIBLE_DEVICES", "0,1");
+        dev.env("WALLABY_NODE_ENV", "SHAR*").env("SHARED", sandbox.path("").to_str().unwrap())
     });
     let too_large = dev.wallaby(&["submit", "study.toml", "--set", "resources.gpus=3"]).finish();
-    too_large.expect(3).complains("needs gpus = 3").complains("has gpus = 2");
-    dev.said(&["submit", "study.toml", "--name", "one", "--set", "resources.gpus=1"]);
+    too_large.expect(3).expect_stderr("needs gpus = 3").expect_stderr("has gpus = 2");
+    dev.run_ok(&["submit", "study.toml", "--name", "one", "--set", "resources.gpus=1"]);
     assert_eq!(submit_and_wait(&dev, "two", &["--set", "resources.gpus=2"]).err, "");
     assert_eq!(dev.wallaby(&["wait", "one"]).finish().expect(0).err, "");
     assert_eq!(sandbox.read("trained").lines().count(), 2 * 81);
@@ -30,7 +29,7 @@ fn studies_share_the_gpus_of_three_nodes_repeat_nothing_and_leave_no_process() {
     );
     assert_eq!(dev.json(&["status", "parks", "--json"])["trials_failed"], 0);
     eventually(|| running("marker-314159") == 0);
-    dev.end();
+    dev.stop();
 }
 
 #[test]
@@ -47,18 +46,18 @@ fn files_and_execute_bits_travel_and_the_home_directory_outlives_a_study() {
     sandbox.write("data/weights.bin", vec![0xff; 20_000_000]);
     sandbox.write("old.tmp", "");
     sandbox.write("out/.gitkeep", "");
-    let dev = Dev::start_with(&sandbox, "1", |dev| dev.variable("PRIVATE", "yes"));
+    let dev = DevCluster::start_with(&sandbox, "1", |dev| dev.env("PRIVATE", "yes"));
     dev.wallaby(&["submit", "study.toml"])
         .finish()
         .expect(0)
-        .complains("excluded (code.exclude): old.tmp");
-    submit_and_wait(&dev, "study", &[]).complains("1 trial failed");
-    assert!(dev.said(&["status", "study"]).contains("1 × exit status: 1"));
-    dev.said(&["retry", "study"]);
+        .expect_stderr("excluded (code.exclude): old.tmp");
+    submit_and_wait(&dev, "study", &[]).expect_stderr("1 trial failed");
+    assert!(dev.run_ok(&["status", "study"]).contains("1 × exit status: 1"));
+    dev.run_ok(&["retry", "study"]);
     assert_eq!(dev.wallaby(&["wait", "study"]).finish().expect(0).err, "");
     assert_eq!(submit_and_wait(&dev, "next", &["--seed", "1"]).err, "");
     assert_eq!(dev.json(&["best", "next", "--json"])["objective"], 2e7);
-    dev.end();
+    dev.stop();
 }
 
 #[test]
@@ -69,27 +68,27 @@ fn small_requests_do_not_starve_a_large_one() {
         "budget.trials = 2",
     ];
     let sandbox = project("model.command = 'sleep {x}; echo loss: 1'", &keys, "");
-    let dev = Dev::start_with(&sandbox, "1", |dev| {
-        dev.argument("--slots=2").variable("CUDA_VISIBLE_DEVICES", "0,1")
+    let dev = DevCluster::start_with(&sandbox, "1", |dev| {
+        dev.argument("--slots=2").env("CUDA_VISIBLE_DEVICES", "0,1")
     });
-    dev.said(&["submit", "study.toml", "--set", "budget.trials=10000"]);
+    dev.run_ok(&["submit", "study.toml", "--set", "budget.trials=10000"]);
     submit_and_wait(&dev, "large", &["--set", "resources.gpus=2"]);
     assert_eq!(dev.json(&["status", "study", "--json"])["phase"], "running");
-    dev.said(&["cancel", "study"]);
-    dev.said(&["delete", "study", "--yes"]);
-    dev.end();
+    dev.run_ok(&["cancel", "study"]);
+    dev.run_ok(&["delete", "study", "--yes"]);
+    dev.stop();
 }
 
 #[test]
 fn a_draining_node_finishes_a_program_that_cannot_resume() {
     let script = "for n in range(12): time.sleep(0.5); print('loss:', n)";
     let sandbox = project(COMMAND, &["search.space.x = [1, 2]", "budget.epochs = 12"], script);
-    let dev = Dev::start(&sandbox, "2", "");
-    dev.said(&["submit", "study.toml"]);
+    let dev = DevCluster::start(&sandbox, "2", "");
+    dev.run_ok(&["submit", "study.toml"]);
     eventually(|| dev.json(&["status", "study", "--json"])["units_done"].as_u64() > Some(4));
     let nodes = dev.json(&["nodes", "--json"]);
     let follower = nodes.as_array().unwrap().iter().find(|node| node["role"] != "leader").unwrap();
-    dev.said(&["drain", follower["name"].as_str().unwrap()]);
+    dev.run_ok(&["drain", follower["name"].as_str().unwrap()]);
     assert_eq!(dev.wallaby(&["wait", "study"]).finish().expect(0).err, "");
-    dev.end();
+    dev.stop();
 }

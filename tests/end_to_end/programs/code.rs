@@ -7,14 +7,14 @@ fn an_edited_module_pauses_the_study_unless_it_runs_from_a_snapshot() {
     let script = "import net\nif sys.argv[1] == '2' and 'EDIT' in os.environ: open(os.environ['EDIT'], 'w').write('SCALE = 1')\n\
                   print('loss:', net.SCALE * int(sys.argv[1]))";
     let sandbox = project(COMMAND, &["search.space.x = [1, 2, 3]", "run.slots = 1"], script);
-    let edited = |more: &[&str]| {
-        let run = sandbox.wallaby(&[&["run", "study.toml", "--run"], more].concat());
-        run.variable("EDIT", sandbox.path("net.py").to_str().unwrap()).finish()
+    let edited = |extra: &[&str]| {
+        let run = sandbox.wallaby(&[&["run", "study.toml", "--run"], extra].concat());
+        run.env("EDIT", sandbox.path("net.py").to_str().unwrap()).finish()
     };
     sandbox.write("net.py", "SCALE = 100");
-    edited(&["run"]).expect(12).complains("started: net.py");
-    run(&sandbox, "run", &[]).complains("started: net.py");
-    sandbox.wallaby(&["resume", "run"]).finish().expect(12).complains("started: net.py");
+    edited(&["run"]).expect(12).expect_stderr("started: net.py");
+    run(&sandbox, "run", &[]).expect_stderr("started: net.py");
+    sandbox.wallaby(&["resume", "run"]).finish().expect(12).expect_stderr("started: net.py");
     sandbox.write("net.py", sandbox.read("run/code/net.py"));
     run(&sandbox, "run", &[]).expect(0);
     edited(&["snapshot", "--set", "code.snapshot=true"]).expect(0);
@@ -49,5 +49,5 @@ fn a_class_predicts_with_the_code_that_it_was_trained_with() {
     sandbox.write("net.py", "SCALE = 1");
     assert_eq!(predict().expect(0).out, before);
     std::fs::remove_dir_all(sandbox.path("run/code")).unwrap();
-    assert_eq!(predict().complains("started: net.py").out, "");
+    assert_eq!(predict().expect_stderr("started: net.py").out, "");
 }

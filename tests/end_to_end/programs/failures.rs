@@ -10,10 +10,14 @@ fn a_kill_is_retried_by_itself_and_errors_are_grouped_and_retried_on_request() {
     let sandbox = project(COMMAND, &["search.space.x = [1, 2, 3]"], script);
     run(&sandbox, "run", &[])
         .expect(0)
-        .complains("2 trials failed")
-        .complains("2 × OSError: server 1 is down");
-    sandbox.wallaby(&["retry", "run", "2"]).finish().expect(2).complains("a failed trial: 0, 1");
-    sandbox.wallaby(&["retry", "run", "1"]).finish().expect(0).complains("1 trial failed");
+        .expect_stderr("2 trials failed")
+        .expect_stderr("2 × OSError: server 1 is down");
+    sandbox
+        .wallaby(&["retry", "run", "2"])
+        .finish()
+        .expect(2)
+        .expect_stderr("a failed trial: 0, 1");
+    sandbox.wallaby(&["retry", "run", "1"]).finish().expect(0).expect_stderr("1 trial failed");
     sandbox.wallaby(&["retry", "run"]).finish().expect(0);
     sandbox.wallaby(&["enqueue", "run", "x=1"]).finish().expect(0);
     sandbox.wallaby(&["extend", "run", "--trials", "+1"]).finish().expect(0);
@@ -30,7 +34,7 @@ fn a_retried_program_resumes_from_its_checkpoint() {
         &["search.space.x = [1]", "budget.epochs = 4", "model.resumes = true"],
         script,
     );
-    run(&sandbox, "run", &[]).complains("AssertionError");
+    run(&sandbox, "run", &[]).expect_stderr("AssertionError");
     sandbox.wallaby(&["retry", "run"]).finish().expect(0);
     assert_eq!(sandbox.read("run/best/files/done"), "0123");
 }
@@ -40,7 +44,7 @@ fn a_trial_that_keeps_printing_times_out_and_can_get_more_time() {
     let script = "while not os.path.exists('go'):\n    print('working')\n    time.sleep(0.1)\nprint('loss: 1')";
     let sandbox =
         project(COMMAND, &["search.space.x = [1]", "budget.trial_timeout = '1s'"], script);
-    run(&sandbox, "run", &[]).expect(9).complains("exceeded budget.trial_timeout of 1s");
+    run(&sandbox, "run", &[]).expect(9).expect_stderr("exceeded budget.trial_timeout of 1s");
     sandbox.write("go", "");
     sandbox.wallaby(&["extend", "run", "--trial-timeout", "none"]).finish();
     sandbox.wallaby(&["retry", "run"]).finish().expect(0);
@@ -57,6 +61,6 @@ fn a_program_that_exits_cleanly_on_sigterm_has_not_completed() {
     first.signal("TERM");
     first.finish().expect(12);
     assert!(sandbox.path("saved").exists());
-    run(&sandbox, "run", &[]).expect(0).complains("1 epoch repeated");
+    run(&sandbox, "run", &[]).expect(0).expect_stderr("1 epoch repeated");
     assert_eq!(best(&sandbox, "run")["objective"], 1.0);
 }

@@ -32,7 +32,7 @@ fn discovered_gpus_are_divided_as_requested() {
     let path = format!("{}:{}", sandbox.path("bin").display(), std::env::var("PATH").unwrap());
     let run = |key: &str| {
         let run = sandbox.wallaby(&["run", "study.toml", "--run", key, "--set", key, "--json"]);
-        run.without("CUDA_VISIBLE_DEVICES").variable("PATH", &path).finish()
+        run.env_remove("CUDA_VISIBLE_DEVICES").env("PATH", &path).finish()
     };
     for (key, slots) in
         [("study.seed=1", 2), ("resources.gpus=0.5", 4), ("resources={gpus=2,cpus=1}", 1)]
@@ -40,10 +40,12 @@ fn discovered_gpus_are_divided_as_requested() {
         assert_eq!(run(key).expect(0).events_named("run_started")[0]["slots"], slots);
     }
     assert!(sandbox.read("resources={gpus=2,cpus=1}/logs/trial-7.txt").starts_with("0,1/1/7\n"));
-    run("resources.gpus=4").expect(3).complains("needs gpus = 4, but this machine has gpus = 2");
+    run("resources.gpus=4")
+        .expect(3)
+        .expect_stderr("needs gpus = 4, but this machine has gpus = 2");
     run("resources.memory=900TB")
         .expect(3)
-        .complains("needs memory = 900.0 TB, but this machine has");
+        .expect_stderr("needs memory = 900.0 TB, but this machine has");
 }
 
 #[test]
@@ -58,12 +60,8 @@ fn no_trial_shares_a_gpu_and_only_parking_repeats_epochs() {
             "--set",
             &format!("search.policy={policy}"),
         ]);
-        let warned = run
-            .variable("CUDA_VISIBLE_DEVICES", "3,5")
-            .finish()
-            .expect(0)
-            .err
-            .contains("cannot resume");
+        let warned =
+            run.env("CUDA_VISIBLE_DEVICES", "3,5").finish().expect(0).err.contains("cannot resume");
         let study = shown(&sandbox, "run");
         let trained = sandbox.read("trained");
         let repeated =

@@ -15,8 +15,8 @@ fn an_ambiguous_metric_stops_the_study_and_the_suggested_name_works() {
     let sandbox = project(COMMAND, &["search.space.x = [1, 2]", "budget.epochs = 2"], script);
     run(&sandbox, "wrong", &[])
         .expect(9)
-        .complains("epoch 1 train loss")
-        .complains("metric = \"val loss\"");
+        .expect_stderr("epoch 1 train loss")
+        .expect_stderr("metric = \"val loss\"");
     assert_eq!(shown(&sandbox, "wrong")["best"], Json::Null);
     for (name, fix) in
         [("named", "objective.metric=val loss"), ("matched", r"objective.pattern=val loss: (\S+)")]
@@ -66,7 +66,7 @@ fn no_epoch_or_metric_is_made_up() {
         .wallaby(&["extend", "run", "--epochs", "4"])
         .finish()
         .expect(0)
-        .complains("already exited");
+        .expect_stderr("already exited");
     assert_eq!(sandbox.read("run/metrics.csv"), "trial,epoch,loss,train_loss\n0,1,2,\n0,2,1,\n");
 }
 
@@ -98,7 +98,7 @@ fn the_files_of_the_best_epoch_of_the_end_and_of_the_top_trials_are_kept() {
     sandbox.wallaby(&["clean", "run", "--yes"]).finish().expect(0);
     sandbox.wallaby(&["weights", "run", "1", "--stored", "--files", "second"]).finish().expect(0);
     let kept = ["run/best/files", "run/best/final", "second"]
-        .map(|it| sandbox.read(&format!("{it}/model")));
+        .map(|folder| sandbox.read(&format!("{folder}/model")));
     assert_eq!(kept, ["1 1", "final", "2 1"]);
 }
 
@@ -107,5 +107,5 @@ fn check_warns_of_a_boolean_that_argparse_always_reads_as_true() {
     let command = "model.command = 'python3 train.py --bn {x}'";
     let sandbox =
         project(command, &["search.space.x = [true, false]"], "p.add_argument('--bn', type=bool)");
-    sandbox.wallaby(&["check", "study.toml"]).finish().expect(0).complains("{x:--bn}");
+    sandbox.wallaby(&["check", "study.toml"]).finish().expect(0).expect_stderr("{x:--bn}");
 }

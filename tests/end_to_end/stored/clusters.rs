@@ -1,8 +1,8 @@
 //! The folders of a three-node cluster, with a finished, a paused and a deleted study, and its backup.
 
-use super::{assert_continued, assert_whole, fixtures, json, succeed, unpack_fixture};
+use super::{assert_continued, assert_matches_fixture, fixtures, json, succeed, unpack_fixture};
 use crate::cluster::launch::free_address;
-use crate::cluster::waiting::{DEADLINE, await_some};
+use crate::cluster::waiting::{DEADLINE, poll_until};
 use crate::process::Process;
 use crate::sandbox::Sandbox;
 
@@ -22,14 +22,14 @@ fn cluster(fixture: &str) -> Sandbox {
     sandbox
 }
 
-fn start(sandbox: &Sandbox, node: u32, more: &[&str]) -> Process {
+fn start(sandbox: &Sandbox, node: u32, extra: &[&str]) -> Process {
     let config = format!("cluster/node{node}/node.toml");
-    sandbox.wallaby(&[&["node", "--config", &config], more].concat()).start()
+    sandbox.wallaby(&[&["node", "--config", &config], extra].concat()).start()
 }
 
 /// Waits until `count` nodes are alive and there is a leader.
 fn await_nodes(sandbox: &Sandbox, count: usize) {
-    await_some("a leader and all nodes", DEADLINE, || {
+    poll_until("a leader and all nodes", DEADLINE, || {
         let nodes = sandbox.wallaby(&["nodes", "--cluster", "cluster"]).finish();
         let is_ready =
             nodes.out.contains(" leader ") && nodes.out.matches(" alive ").count() == count;
@@ -37,33 +37,37 @@ fn await_nodes(sandbox: &Sandbox, count: usize) {
     });
 }
 
-fn assert_all_is_there(sandbox: &Sandbox, format: u16) {
-    let ask = |line: &str| succeed(sandbox, &format!("{line} --cluster cluster")).out;
-    assert_whole(sandbox, "finished", "finished --cluster cluster");
-    assert_whole(sandbox, "paused", "paused --cluster cluster");
+fn assert_cluster_is_intact(sandbox: &Sandbox, format: u16) {
+    let run_ok = |line: &str| succeed(sandbox, &format!("{line} --cluster cluster")).out;
+    assert_matches_fixture(sandbox, "finished", "finished --cluster cluster");
+    assert_matches_fixture(sandbox, "paused", "paused --cluster cluster");
     // Fixtures from release 0.3 on also have these.
     if sandbox.path("expected/auto").exists() {
         for name in ["auto", "dynamic", "lag"] {
-            assert_whole(sandbox, name, &format!("{name} --cluster cluster"));
+            assert_matches_fixture(sandbox, name, &format!("{name} --cluster cluster"));
         }
     }
-    assert!(!ask("list").contains("deleted"));
-    assert_eq!(json(&ask("status paused --json"))["priority"], 20);
+    assert!(!run_ok("list").contains("deleted"));
+    assert_eq!(json(&run_ok("status paused --json"))["priority"], 20);
     if format > 1 {
-        let label = &json(&ask("status finished --json"))["label"];
+        let label = &json(&run_ok("status finished --json"))["label"];
         assert_eq!(
             (&label["note"], &label["trials"]["1"]),
             (&"the baseline".into(), &"slow".into())
         );
         assert_eq!(label["tags"].as_array().unwrap().len(), 2);
-        assert!(ask("user list").lines().any(|it| it.contains("reader") && it.contains("viewer")));
-        ask("submit network.json --name finished");
+        assert!(
+            run_ok("user list")
+                .lines()
+                .any(|line| line.contains("reader") && line.contains("viewer"))
+        );
+        run_ok("submit network.json --name finished");
     }
-    ask("resume paused");
-    ask("extend finished --trials +1");
+    run_ok("resume paused");
+    run_ok("extend finished --trials +1");
     for (name, trials) in [("paused", 6), ("finished", 7)] {
         // After a restore a study pauses until its former holders have timed out.
-        await_some("the end of the study", DEADLINE, || {
+        poll_until("the end of the study", DEADLINE, || {
             let waited = sandbox.wallaby(&["wait", name, "--cluster", "cluster"]).finish();
             (waited.code() == Some(0)).then_some(()).ok_or(waited.err)
         });
@@ -77,7 +81,7 @@ fn a_cluster_of_every_format_starts_from_its_folders() {
         let sandbox = cluster(&fixture);
         let _nodes = [1, 2, 3].map(|node| start(&sandbox, node, &["--rejoin"]));
         await_nodes(&sandbox, 3);
-        assert_all_is_there(&sandbox, format);
+        assert_cluster_is_intact(&sandbox, format);
         assert_eq!(sandbox.path("cluster/node1/data/format-1/journal.redb").exists(), format == 1);
     }
 }
@@ -90,7 +94,7 @@ fn a_backup_of_every_format_is_restored() {
         std::fs::remove_file(sandbox.path("cluster/cluster.id")).unwrap();
         let _node = start(&sandbox, 1, &["--data", "restored"]);
         await_nodes(&sandbox, 1);
-        assert_all_is_there(&sandbox, format);
+        assert_cluster_is_intact(&sandbox, format);
     }
 }
 
@@ -98,12 +102,12 @@ fn a_backup_of_every_format_is_restored() {
 fn a_newer_node_folder_or_backup_is_reported_as_newer_whatever_its_fields() {
     let sandbox = cluster("format-2");
     sandbox.write("cluster/node1/data/node.json", r#"{"format": 99}"#);
-    start(&sandbox, 1, &[]).finish().complains("format 99").complains("newer");
+    start(&sandbox, 1, &[]).finish().expect_stderr("format 99").expect_stderr("newer");
     let mut backup = tar::Builder::new(Vec::new());
     backup
         .append_path_with_name(sandbox.path("cluster/node1/data/node.json"), "backup.json")
         .unwrap();
     sandbox.write("newer.tar", backup.into_inner().unwrap());
     let restore = ["restore", "newer.tar", "--config", "cluster/node1/node.toml", "--data", "new"];
-    sandbox.wallaby(&restore).finish().complains("format 99").complains("newer");
+    sandbox.wallaby(&restore).finish().expect_stderr("format 99").expect_stderr("newer");
 }

@@ -1,6 +1,9 @@
 //! Migration loses nothing, whenever it is killed, and is not needed for reading.
 
-use super::{FORMATS, assert_close, assert_whole, assert_whole_by, json, succeed, unpack};
+use super::{
+    FORMATS, assert_close, assert_matches_fixture, assert_matches_fixture_with, json, succeed,
+    unpack,
+};
 use crate::process::Invocation;
 use crate::sandbox::Sandbox;
 use std::path::Path;
@@ -20,7 +23,7 @@ fn assert_original_is_kept(sandbox: &Sandbox, original: &str) {
 fn the_original_is_kept_byte_for_byte_until_the_run_is_deleted() {
     let sandbox = unpack(1);
     sandbox.copy("runs/network-2", "run");
-    succeed(&sandbox, "resume run").complains("the original is kept in run/format-1");
+    succeed(&sandbox, "resume run").expect_stderr("the original is kept in run/format-1");
     assert_original_is_kept(&sandbox, "runs/network-2");
     assert!(!succeed(&sandbox, "resume run").err.contains("migrated"));
     succeed(&sandbox, "clean run --all --yes");
@@ -35,14 +38,14 @@ fn a_migration_that_is_killed_is_completed_by_the_next_command() {
         let sandbox = unpack(1);
         sandbox.copy("runs/network-1", "run");
         let process = sandbox.wallaby(&["resume", "run"]).start();
-        let began = Instant::now();
+        let started = Instant::now();
         let has = |name| sandbox.path("run").join(name).exists();
         while !has(stage) && !has("report.html") {
-            assert!(began.elapsed() < Duration::from_secs(60), "{stage} never appeared");
+            assert!(started.elapsed() < Duration::from_secs(60), "{stage} never appeared");
             std::thread::yield_now();
         }
         process.kill();
-        assert_whole(&sandbox, "network-1", "run");
+        assert_matches_fixture(&sandbox, "network-1", "run");
         assert_original_is_kept(&sandbox, "runs/network-1");
     }
 }
@@ -64,7 +67,7 @@ fn read_only_folders_of_every_format_are_read_and_left_unchanged() {
             Invocation::new(Path::new("setpriv"), &sandbox.path(""), &all).finish().expect(0)
         };
         for name in ["network-1", "network-2"] {
-            assert_whole_by(wallaby, &sandbox, name, &format!("runs/{name}"));
+            assert_matches_fixture_with(wallaby, &sandbox, name, &format!("runs/{name}"));
             wallaby(&format!("show runs/{name}"));
             wallaby(&format!("report runs/{name} --out report.html"));
         }
@@ -79,8 +82,8 @@ fn a_migrated_search_proposes_the_remaining_points_of_its_grid() {
     succeed(&sandbox, "resume runs/grid-2");
     let points = |run| {
         let trials = json(&succeed(&sandbox, &format!("trials {run} --sort trial --json")).out);
-        let point = |it: &serde_json::Value| {
-            format!("{} {}", it["config.activation"], it["config.batch_size"])
+        let point = |trial: &serde_json::Value| {
+            format!("{} {}", trial["config.activation"], trial["config.batch_size"])
         };
         trials.as_array().unwrap().iter().map(point).collect::<Vec<_>>()
     };
@@ -98,17 +101,17 @@ fn a_migrated_model_parses_numbers_as_format_1_did() {
     assert_close(&predict("09,-01\n00.5,1\n"), &predict("9,-1\n0.5,1\n"));
     sandbox.write("rows.csv", "1,2\n1,\n");
     let missing = sandbox.wallaby(&["predict", "runs/grid-1", "--data", "rows.csv"]).finish();
-    missing.expect(4).complains("no number");
+    missing.expect(4).expect_stderr("no number");
 }
 
 #[test]
-fn clean_keeps_migrated_partitions_and_extend_refuses_without_them() {
+fn clean_keeps_migrated_partitions_and_extend_fails_without_them() {
     let sandbox = unpack(1);
     succeed(&sandbox, "clean --yes");
     succeed(&sandbox, "extend runs/unscaled-1 --trials +1");
     tool(&sandbox, "rm", &["-r", "runs/network-1/blobs"]);
     let before = sandbox.hashes("runs/network-1");
-    let refused = sandbox.wallaby(&["extend", "runs/network-1", "--epochs", "4"]).finish();
-    refused.expect(2).complains("lacks its partitions");
+    let rejected = sandbox.wallaby(&["extend", "runs/network-1", "--epochs", "4"]).finish();
+    rejected.expect(2).expect_stderr("lacks its partitions");
     assert_eq!(sandbox.hashes("runs/network-1"), before);
 }

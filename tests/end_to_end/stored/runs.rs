@@ -1,6 +1,8 @@
 //! Run folders of every format: `NAME-1` finished, `NAME-2` was killed halfway.
 
-use super::{FORMATS, assert_continued, assert_whole, json, succeed, unpack, unpack_fixture};
+use super::{
+    FORMATS, assert_continued, assert_matches_fixture, json, succeed, unpack, unpack_fixture,
+};
 use crate::raw_data::python;
 use crate::sandbox::Sandbox;
 use std::collections::BTreeSet;
@@ -15,8 +17,8 @@ fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
     let killed = format!("{study}-2");
     let path = |name: &str| format!("runs/{name}");
     sandbox.copy(&path(&killed), "copy");
-    assert_whole(sandbox, &killed, "copy");
-    assert_whole(sandbox, &finished, &path(&finished));
+    assert_matches_fixture(sandbox, &killed, "copy");
+    assert_matches_fixture(sandbox, &finished, &path(&finished));
 
     let resume = match format {
         1 => format!("resume runs/{killed}"),
@@ -88,15 +90,15 @@ fn functions_and_classes_are_read_resumed_and_extended() {
 fn finished_trials_get_more_epochs() {
     for format in FORMATS {
         let sandbox = unpack(format);
-        let said = succeed(&sandbox, "extend runs/network-1 --epochs 4").err;
-        assert_eq!(said.contains("restart from epoch 1"), format == 1, "{said}");
+        let stderr = succeed(&sandbox, "extend runs/network-1 --epochs 4").err;
+        assert_eq!(stderr.contains("restart from epoch 1"), format == 1, "{stderr}");
         let trials = json(&succeed(&sandbox, "trials runs/network-1 --json").out);
         assert!(trials.as_array().unwrap().iter().all(|trial| trial["epochs"] == 4), "{trials}");
     }
 }
 
 #[test]
-fn stored_labels_and_pending_orders_count() {
+fn stored_labels_and_pending_commands_are_applied() {
     for format in FORMATS.skip(1) {
         let sandbox = unpack(format);
         assert!(succeed(&sandbox, "show runs/network-1").out.contains("the baseline"));
@@ -106,14 +108,14 @@ fn stored_labels_and_pending_orders_count() {
 }
 
 #[test]
-fn an_unreadable_order_is_reported_and_kept() {
+fn unreadable_command_file_is_reported_and_kept() {
     let sandbox = unpack(2);
-    for (bytes, words) in
+    for (bytes, message) in
         [(&b"\xd9\xd9\xf7\x63\x00"[..], "format 99 is newer"), (b"\x7f", "cannot read")]
     {
         sandbox.write("enqueued/orders/1.order", bytes);
-        let refused = sandbox.wallaby(&["resume", "enqueued"]).finish();
-        assert_ne!(refused.complains("1.order").complains(words).code(), Some(0));
+        let rejected = sandbox.wallaby(&["resume", "enqueued"]).finish();
+        assert_ne!(rejected.expect_stderr("1.order").expect_stderr(message).code(), Some(0));
         assert_eq!(sandbox.list("enqueued/orders").len(), 2);
     }
 }

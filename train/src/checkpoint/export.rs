@@ -3,7 +3,7 @@
 use crate::CheckpointError;
 use crate::checkpoint::weights_only;
 use crate::families::trees::for_xgboost;
-use crate::folded::Models;
+use crate::folded::FoldModels;
 use std::collections::BTreeMap;
 use wallaby_programs::checkpoint::Checkpoint;
 
@@ -25,20 +25,20 @@ pub fn kept_files(state: &[u8]) -> BTreeMap<String, Vec<u8>> {
 ///
 /// # Errors
 /// The checkpoint is corrupt.
-pub fn exported(state: &[u8]) -> Result<Exported, CheckpointError> {
-    if let Some(folds) = Models::of(state) {
+pub fn exported(checkpoint: &[u8]) -> Result<Exported, CheckpointError> {
+    if let Some(folds) = FoldModels::parse(checkpoint) {
         return match folds?.exported() {
             [only] => exported(only),
             all => archived(all),
         };
     }
-    if let Some(trees) = for_xgboost(state) {
+    if let Some(trees) = for_xgboost(checkpoint) {
         return Ok(Exported { ending: "json", bytes: trees? });
     }
-    match weights_only(state) {
+    match weights_only(checkpoint) {
         Ok(bytes) => Ok(Exported { ending: "safetensors", bytes }),
         Err(CheckpointError::Unreadable(_) | CheckpointError::Header(_)) => {
-            Ok(Exported { ending: "state", bytes: state.to_vec() })
+            Ok(Exported { ending: "state", bytes: checkpoint.to_vec() })
         }
         Err(error) => Err(error),
     }
@@ -47,8 +47,8 @@ pub fn exported(state: &[u8]) -> Result<Exported, CheckpointError> {
 fn archived(folds: &[&[u8]]) -> Result<Exported, CheckpointError> {
     let unwritable = |error: std::io::Error| CheckpointError::Unwritable(error.to_string());
     let mut archive = tar::Builder::new(Vec::new());
-    for (fold, state) in folds.iter().enumerate() {
-        let Exported { ending, bytes } = exported(state)?;
+    for (fold, checkpoint) in folds.iter().enumerate() {
+        let Exported { ending, bytes } = exported(checkpoint)?;
         let mut header = tar::Header::new_ustar();
         header.set_size(bytes.len() as u64);
         header.set_mode(0o644);

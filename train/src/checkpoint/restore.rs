@@ -2,7 +2,7 @@
 //! the start of a trial, initialised from the trial's seed.
 
 use crate::checkpoint::{Checkpoint, Section};
-use crate::networks::weights::{self, Shapes, Slot, Tensors};
+use crate::networks::weights::{self, ParamInfo, Shapes, Tensors};
 use crate::settings::Settings;
 use crate::{Architecture, Network, Unit, UnitError};
 use burn::tensor::Device;
@@ -27,10 +27,10 @@ pub(crate) fn network<A: Architecture>(
 ) -> Result<A::Network, UnitError> {
     Settings(unit.config).check(&architecture.parameters())?;
     let network = architecture.build(unit.config, unit.problem, device)?;
-    let slots = weights::slots(&network);
+    let slots = weights::param_infos(&network);
     let values = match checkpoint {
         Some(checkpoint) => checkpoint.section(Section::Weights, &shapes(slots))?,
-        None => drawn(&network, slots, unit.trial_seed),
+        None => initial_weights(&network, slots, unit.trial_seed),
     };
     Ok(weights::load(network, values))
 }
@@ -41,17 +41,21 @@ pub(crate) fn averaged<N: Network>(
     checkpoint: Option<&Checkpoint<'_>>,
 ) -> Result<N, UnitError> {
     let Some(checkpoint) = checkpoint else { return Ok(network) };
-    let mut averaged = shapes(weights::slots(&network));
+    let mut averaged = shapes(weights::param_infos(&network));
     averaged.retain(|path, _| checkpoint.has(Section::Averages, path));
     Ok(weights::load(network, checkpoint.section(Section::Averages, &averaged)?))
 }
 
-fn shapes(slots: BTreeMap<String, Slot>) -> Shapes {
+fn shapes(slots: BTreeMap<String, ParamInfo>) -> Shapes {
     slots.into_iter().map(|(path, slot)| (path, slot.shape)).collect()
 }
 
-fn drawn(network: &impl Network, slots: BTreeMap<String, Slot>, trial_seed: Seed) -> Tensors {
-    let draw = |(path, slot): (String, Slot)| {
+fn initial_weights(
+    network: &impl Network,
+    slots: BTreeMap<String, ParamInfo>,
+    trial_seed: Seed,
+) -> Tensors {
+    let draw = |(path, slot): (String, ParamInfo)| {
         let initial = network.initial(&path, &slot.shape, slot.built);
         let data = initial.draw(trial_seed, &path, &slot.shape)?;
         Some((path, data))

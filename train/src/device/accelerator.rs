@@ -9,7 +9,7 @@ use std::panic::catch_unwind;
 const SOFTWARE: &str = "WALLABY_SOFTWARE_CARDS";
 
 /// All GPUs that `device_type` lists, each opened or with its error.
-pub(super) fn cards(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate> {
+pub(super) fn gpus(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate> {
     let list = || {
         let mut found = burn::tensor::Device::enumerate(device_type).into_vec();
         let all = found.len();
@@ -24,7 +24,7 @@ pub(super) fn cards(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate>
         let software = identity.is_some_and(|identity| identity.physical.is_none());
         let device = if software && std::env::var_os(SOFTWARE).is_none() {
             Err(DeviceError::Software { name: name.clone() })
-        } else if !catch_unwind(|| computes(&inner)).unwrap_or_default() {
+        } else if !catch_unwind(|| passes_smoke_test(&inner)).unwrap_or_default() {
             Err(DeviceError::Unusable { name: name.clone() })
         } else if *model.get_or_insert_with(|| name.clone()) != name {
             Err(DeviceError::Odd { name: name.clone() })
@@ -42,7 +42,7 @@ pub(super) fn cards(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate>
 fn silently<T>(work: impl FnOnce() -> T) -> T {
     let kept = rustix::io::dup(std::io::stderr());
     let nowhere = std::fs::File::create("/dev/null");
-    let silent = kept.is_ok() && nowhere.is_ok_and(|it| rustix::stdio::dup2_stderr(it).is_ok());
+    let silent = kept.is_ok() && nowhere.is_ok_and(|null| rustix::stdio::dup2_stderr(null).is_ok());
     let result = work();
     if let Ok(kept) = kept
         && silent
@@ -71,7 +71,7 @@ fn is_discrete(_: &burn::tensor::Device, _: usize) -> bool {
 }
 
 /// Runs a test computation. Without a driver, a GPU's service thread only dies at its first tensor.
-fn computes(device: &burn::tensor::Device) -> bool {
+fn passes_smoke_test(device: &burn::tensor::Device) -> bool {
     let sum = Tensor::<1>::ones([4], device).sum().try_into_data();
     sum.is_ok_and(|data| data.as_slice::<f32>().is_ok_and(|values| values == [4.0]))
 }

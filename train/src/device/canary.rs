@@ -43,8 +43,8 @@ impl Network for Probe {
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
         let rows = self.inputs.forward(batch, mode);
         let values = self.norm.forward(self.wide.forward(rows));
-        let shares = activation::softmax(values.clone(), 1) + activation::gelu(values);
-        self.narrow.forward(mode.dropout(shares, 0.1))
+        let activations = activation::softmax(values.clone(), 1) + activation::gelu(values);
+        self.narrow.forward(mode.dropout(activations, 0.1))
     }
 }
 
@@ -83,7 +83,7 @@ pub fn canary(device: &Device) -> Result<Digest, UnitError> {
     let (problem, partition) = synthetic::regression(0, 75, INPUTS);
     let family = Neural(ProbeArchitecture);
     // Explicit, so that a changed default does not change the class.
-    let given = [
+    let overrides = [
         ("batch_size", Value::Int(16)),
         ("optimizer", "adam".into()),
         ("schedule", "constant".into()),
@@ -92,10 +92,11 @@ pub fn canary(device: &Device) -> Result<Digest, UnitError> {
         ("beta2", Value::Float(0.999)),
         ("epsilon", Value::Float(1e-8)),
     ];
-    let off =
-        ["warmup", "weight_decay", "clip", "average", "huber"].map(|it| (it, Value::Float(0.0)));
-    let given: Config = given.into_iter().chain(off).map(|(name, it)| (name.into(), it)).collect();
-    let config = complete(&family.parameters(), &given);
+    let off = ["warmup", "weight_decay", "clip", "average", "huber"]
+        .map(|name| (name, Value::Float(0.0)));
+    let overrides: Config =
+        overrides.into_iter().chain(off).map(|(name, value)| (name.into(), value)).collect();
+    let config = complete(&family.parameters(), &overrides);
     let seed = Seed::of_study(0).child("canary");
     let progress = Progress::default();
     let unit = Unit::first(&config, &problem, seed, device, &progress);
@@ -119,10 +120,10 @@ fn class_of(tensors: BTreeMap<String, TensorView<'_>>) -> Digest {
 mod tests {
     use super::*;
     use crate::conformance;
-    use crate::units::session::Session;
+    use crate::units::session::TrainingSession;
 
     #[test]
-    fn a_machine_agrees_with_itself() {
+    fn canary_is_deterministic() {
         let digest = canary(&Device::cpu()).unwrap();
         let others: Vec<_> = std::thread::scope(|scope| {
             let threads: Vec<_> =
@@ -153,9 +154,9 @@ mod tests {
         let train = |unit: Unit<'_>| Neural(ProbeArchitecture).train(&unit, &partition).unwrap();
         let first = train(start).state;
         let hopping = train(Unit { state: Some(&first), ..start }).state;
-        let session = Session::open(&ProbeArchitecture, &start).unwrap();
-        let (session, _) = session.pass(&partition, &start).unwrap();
-        let (session, _) = session.pass(&partition, &start).unwrap();
+        let session = TrainingSession::open(&ProbeArchitecture, &start).unwrap();
+        let (session, _) = session.train_pass(&partition, &start).unwrap();
+        let (session, _) = session.train_pass(&partition, &start).unwrap();
         assert!(session.save().unwrap() == hopping);
     }
 

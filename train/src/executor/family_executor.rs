@@ -1,6 +1,6 @@
 //! Runs the units of model families in this process: the built-in ones, and users' own in Rust.
 
-use super::memory::{NoRoom, Room};
+use super::memory::{Reservation, ReserveError};
 use super::predictor::{PredictError, Predictor};
 use super::study_data::{Input, StudyData};
 use crate::{Devices, Family, Folded, Hosting, Progress, Registry, UnitError};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::seed::Seed;
-use wallaby_core::unit::{Failure, Metrics, Output, Step, Unit};
+use wallaby_core::unit::{Failure, Metrics, Unit, UnitOutput, UnitStep};
 use wallaby_core::value::Config;
 use wallaby_data::PartitionRows;
 use wallaby_executor::{Executor, Store, TrainedModel, UnitContext, rejected};
@@ -49,7 +49,7 @@ impl FamilyExecutor {
         input: Input<'_>,
         progress: &Progress,
         action: Action<T>,
-    ) -> Result<(Result<T, UnitError>, Room), Failure> {
+    ) -> Result<(Result<T, UnitError>, Reservation), Failure> {
         let Model { config, state, checkpoints, mut hosting, part, unit_seed } = model;
         let StudyData { problem, memory, .. } = &*self.data;
         let (family, config) = self.families.of(config).map_err(|error| failure(error, None))?;
@@ -59,9 +59,9 @@ impl FamilyExecutor {
         // Reserve before loading anything.
         let needed = family.memory(&config, problem, self.devices.kind(), input.rows());
         let needed = needed.map_err(|error| failure(error, None))?;
-        let room = memory.room(needed, progress).map_err(|error| match error {
-            NoRoom::Never(error) => rejected(error),
-            NoRoom::Stopped(error) => failure(error, None),
+        let room = memory.reserve(needed, progress).map_err(|error| match error {
+            ReserveError::Never(error) => rejected(error),
+            ReserveError::Stopped(error) => failure(error, None),
         })?;
 
         let load = |state| checkpoints.get(state).map_err(|error| error.for_checkpoint(state));
@@ -122,15 +122,15 @@ impl FamilyExecutor {
         let epochs = f64::from(unit.epoch.0.saturating_sub(1));
         let partitions = self.data.manifest.partitions.len().max(1) as u32;
         let visited = match unit.step {
-            Step::Train(id) => (id.0 + partitions - unit.trial.0 % partitions) % partitions,
-            Step::Validate => partitions - 1,
+            UnitStep::Train(id) => (id.0 + partitions - unit.trial.0 % partitions) % partitions,
+            UnitStep::Validate => partitions - 1,
         };
         [visited, visited + 1].map(|visited| epochs + f64::from(visited) / f64::from(partitions))
     }
 }
 
 impl Executor for FamilyExecutor {
-    fn run(&self, context: &UnitContext<'_>) -> Result<Output, Failure> {
+    fn run(&self, context: &UnitContext<'_>) -> Result<UnitOutput, Failure> {
         let attempt = &context.start.attempt;
         let model = Model {
             config: &context.start.config,
@@ -143,22 +143,22 @@ impl Executor for FamilyExecutor {
         let input = self.data.input_of(attempt.unit.step)?;
         let progress = Progress::sharing(context.progress);
         let mut output = match attempt.unit.step {
-            Step::Train(_) => {
+            UnitStep::Train(_) => {
                 let train: Action<_> = |family, unit, rows| family.train_with_output(unit, rows);
                 let (result, _room) = self.call(model, input, &progress, train)?;
                 let (trained, program) = result.map_err(|error| failure(error, attempt.input))?;
                 let (state, bytes) = context.store_checkpoint(&trained.state)?;
                 let program = program.map(Box::new);
-                Output { state, bytes, metrics: trained.metrics, millis: 0, program }
+                UnitOutput { state, bytes, metrics: trained.metrics, millis: 0, program }
             }
-            Step::Validate => {
+            UnitStep::Validate => {
                 let (state, bytes) = context.validated_checkpoint()?;
                 let holding = ProgramOutput { holds_slot: true, ..ProgramOutput::default() };
                 let program = model.hosting.holds_slot().then(|| Box::new(holding));
                 let validate: Action<_> = |family, unit, rows| family.validate(unit, rows);
                 let (result, _) = self.call(model, input, &progress, validate)?;
                 let metrics = result.map_err(|error| failure(error, attempt.input))?;
-                Output { state, bytes, metrics, millis: 0, program }
+                UnitOutput { state, bytes, metrics, millis: 0, program }
             }
         };
         self.data.problem.restore_metrics(&mut output.metrics);

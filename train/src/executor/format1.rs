@@ -28,5 +28,5 @@ pub(super) fn partition(blobs: &dyn Store, digest: Digest) -> Option<Partition> 
         _ => Target::Values(floats(targets)),
     };
     (features.len() == rows.checked_mul(width)?)
-        .then(|| Partition::of_numbers(width, floats(features), target))
+        .then(|| Partition::from_numbers(width, floats(features), target))
 }

@@ -14,19 +14,19 @@ use wallaby_data::PartitionRows;
 
 /// How often a unit that waits for memory signals that it is not hung, and checks whether it should
 /// stop.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A fixed memory budget.
 #[derive(Debug)]
 pub struct Memory {
     shares: Shares,
-    held: Mutex<Held>,
+    held: Mutex<MemoryState>,
     /// Notified when a unit releases memory, and when a partition has been loaded.
     changed: Condvar,
 }
 
 #[derive(Debug)]
-struct Held {
+struct MemoryState {
     units: Units,
     rows: BTreeMap<Digest, Arc<dyn PartitionRows>>,
     being_read: BTreeSet<Digest>,
@@ -36,7 +36,7 @@ struct Held {
 
 /// Why a unit cannot reserve memory for its model.
 #[derive(Debug, Clone, PartialEq)]
-pub enum NoRoom {
+pub enum ReserveError {
     /// The model exceeds the whole budget.
     Never(TooLarge),
     /// The unit was stopped while it waited.
@@ -49,7 +49,7 @@ impl Memory {
         let shares = Shares::of(bytes);
         let units = Units::new(shares, slots as usize);
         let (rows, being_read, cached) = Default::default();
-        let held = Held { units, rows, being_read, cached };
+        let held = MemoryState { units, rows, being_read, cached };
         Arc::new(Self { shares, held: Mutex::new(held), changed: Condvar::new() })
     }
 
@@ -61,25 +61,29 @@ impl Memory {
     /// Reserves `bytes` for a model, waiting in FIFO order until they are available.
     ///
     /// # Errors
-    /// See [`NoRoom`].
-    pub fn room(self: &Arc<Self>, bytes: u64, progress: &Progress) -> Result<Room, NoRoom> {
+    /// See [`ReserveError`].
+    pub fn reserve(
+        self: &Arc<Self>,
+        bytes: u64,
+        progress: &Progress,
+    ) -> Result<Reservation, ReserveError> {
         let mut held = self.held();
-        let ticket = held.units.get_in_line(bytes).map_err(NoRoom::Never)?;
+        let ticket = held.units.enqueue(bytes).map_err(ReserveError::Never)?;
         // From here on, dropping the reservation leaves the queue, however this function returns.
-        let room = Room { memory: Arc::clone(self), ticket };
+        let reservation = Reservation { memory: Arc::clone(self), ticket };
         loop {
-            if let Some(gone) = held.units.admit(ticket) {
-                held.drop_rows(&gone);
+            if let Some(evicted) = held.units.admit(ticket) {
+                held.drop_rows(&evicted);
                 drop(held);
                 // The next in the queue may fit as well.
                 self.changed.notify_all();
-                return Ok(room);
+                return Ok(reservation);
             }
-            let waited = self.changed.wait_timeout(held, LOOK);
+            let waited = self.changed.wait_timeout(held, POLL_INTERVAL);
             held = waited.unwrap_or_else(PoisonError::into_inner).0;
-            if let Err(stopped) = progress.waits() {
+            if let Err(stopped) = progress.heartbeat() {
                 drop(held);
-                return Err(NoRoom::Stopped(stopped));
+                return Err(ReserveError::Stopped(stopped));
             }
         }
     }
@@ -97,31 +101,31 @@ impl Memory {
     ) -> Result<Rows, E> {
         let digest = blob.digest;
         let mut held = self.held();
-        let hold = loop {
+        let in_memory = loop {
             if let Some(rows) = held.rows.get(&digest).cloned()
                 && held.units.reuse(&digest)
             {
-                return Ok(Rows { rows, _use: Some(Use { memory: Arc::clone(self), digest }) });
+                return Ok(Rows { rows, _use: Some(RowsPin { memory: Arc::clone(self), digest }) });
             }
             if held.being_read.insert(digest) {
-                let gone = held.units.bring(digest, blob.bytes);
-                held.drop_rows(gone.as_deref().unwrap_or_default());
-                break gone.is_some();
+                let evicted = held.units.load_rows(digest, blob.bytes);
+                held.drop_rows(evicted.as_deref().unwrap_or_default());
+                break evicted.is_some();
             }
             held = self.changed.wait(held).unwrap_or_else(PoisonError::into_inner);
         };
         drop(held);
         let reading = Reading { memory: self, digest };
-        let rows: Arc<dyn PartitionRows> = read(hold)?.into();
-        let used = hold.then(|| {
+        let rows: Arc<dyn PartitionRows> = read(in_memory)?.into();
+        let used = in_memory.then(|| {
             self.held().rows.insert(digest, Arc::clone(&rows));
-            Use { memory: Arc::clone(self), digest }
+            RowsPin { memory: Arc::clone(self), digest }
         });
         drop(reading);
         Ok(Rows { rows, _use: used })
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn held(&self) -> MutexGuard<'_, MemoryState> {
         // No update can panic halfway and leave the state inconsistent.
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -139,17 +143,17 @@ impl Cache for Memory {
         let mut held = self.held();
         held.units.forget(&key);
         held.cached.remove(&key);
-        if let Some(gone) = held.units.bring(key, bytes) {
-            held.drop_rows(&gone);
+        if let Some(evicted) = held.units.load_rows(key, bytes) {
+            held.drop_rows(&evicted);
             held.units.release(&key);
             held.cached.insert(key, value);
         }
     }
 }
 
-impl Held {
-    fn drop_rows(&mut self, gone: &[Digest]) {
-        for digest in gone {
+impl MemoryState {
+    fn drop_rows(&mut self, evicted: &[Digest]) {
+        for digest in evicted {
             self.rows.remove(digest);
             self.cached.remove(digest);
         }
@@ -176,12 +180,12 @@ impl Drop for Reading<'_> {
 
 /// Memory reserved for a model, released on drop.
 #[derive(Debug)]
-pub struct Room {
+pub struct Reservation {
     memory: Arc<Memory>,
     ticket: Ticket,
 }
 
-impl Drop for Room {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.memory.held().units.leave(self.ticket);
         self.memory.changed.notify_all();
@@ -192,7 +196,7 @@ impl Drop for Room {
 #[derive(Debug)]
 pub struct Rows {
     rows: Arc<dyn PartitionRows>,
-    _use: Option<Use>,
+    _use: Option<RowsPin>,
 }
 
 impl Deref for Rows {
@@ -204,12 +208,12 @@ impl Deref for Rows {
 }
 
 #[derive(Debug)]
-struct Use {
+struct RowsPin {
     memory: Arc<Memory>,
     digest: Digest,
 }
 
-impl Drop for Use {
+impl Drop for RowsPin {
     fn drop(&mut self) {
         self.memory.held().units.release(&self.digest);
         self.memory.changed.notify_all();

@@ -8,7 +8,7 @@ use wallaby_data::{Partition, Target};
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn partition(rows: usize) -> Box<dyn PartitionRows> {
-    Box::new(Partition::of_numbers(1, vec![0.5; rows], Target::Values(vec![1.0; rows])))
+    Box::new(Partition::from_numbers(1, vec![0.5; rows], Target::Values(vec![1.0; rows])))
 }
 
 fn blob(number: u8, bytes: u64) -> Blob {
@@ -44,23 +44,23 @@ fn a_partition_is_in_memory_once_and_read_from_its_file_if_it_does_not_fit() {
 #[test]
 fn cached_values_count_against_the_budget_and_yield_to_models() {
     let (memory, all) = memory();
-    let [first, second] = [1, 2].map(|it| Digest([it; 32]));
-    let found = |key| memory.get(key).map(|it| *it.downcast::<i32>().unwrap());
+    let [first, second] = [1, 2].map(|byte| Digest([byte; 32]));
+    let found = |key| memory.get(key).map(|value| *value.downcast::<i32>().unwrap());
     memory.put(first, Arc::new(1), all / 2);
     memory.put(first, Arc::new(2), all / 2);
     memory.put(second, Arc::new(3), all / 2);
     assert_eq!((found(second), found(first)), (Some(3), Some(2)));
-    let _room = memory.room(all / 2, &Progress::default()).unwrap();
+    let _reservation = memory.reserve(all / 2, &Progress::default()).unwrap();
     assert_eq!((found(second), found(first)), (None, Some(2)), "the least recently used goes");
     memory.put(first, Arc::new(4), all);
     assert_eq!((found(first), memory.held().units.bytes()), (None, all / 2));
 }
 
 #[test]
-fn a_partition_that_is_being_read_keeps_only_those_waiting_who_want_it() {
+fn loading_a_partition_blocks_only_callers_that_need_it() {
     let (memory, _) = memory();
     let reads = &AtomicU32::new(0);
-    let (go_on, wait) = mpsc::channel::<()>();
+    let (resume, wait) = mpsc::channel::<()>();
     let (started, start) = mpsc::channel();
     std::thread::scope(|scope| {
         let waited = move |_| {
@@ -77,13 +77,13 @@ fn a_partition_that_is_being_read_keeps_only_those_waiting_who_want_it() {
         });
         memory.rows(blob(2, 9), |_| Ok::<_, ()>(partition(1))).unwrap();
         assert_eq!(reads.load(Ordering::Relaxed), 0);
-        go_on.send(()).unwrap();
+        resume.send(()).unwrap();
         assert!(Arc::ptr_eq(&slow.join().unwrap().rows, &same.join().unwrap().rows));
     });
 }
 
 #[test]
-fn a_reading_that_fails_or_panics_leaves_its_room_to_the_next_one() {
+fn failed_or_panicking_read_releases_its_memory() {
     let (memory, all) = memory();
     let fails = |_| Err::<Box<dyn PartitionRows>, _>("no such file");
     assert_eq!(memory.rows(blob(1, all), fails).map(drop), Err("no such file"));
@@ -97,23 +97,23 @@ fn a_reading_that_fails_or_panics_leaves_its_room_to_the_next_one() {
 }
 
 #[test]
-fn a_model_waits_for_another_shows_that_it_does_not_hang_and_can_be_stopped() {
+fn waiting_model_signals_liveness_and_can_be_stopped() {
     let (memory, all) = memory();
-    let first = memory.room(all, &Progress::default()).unwrap();
+    let first = memory.reserve(all, &Progress::default()).unwrap();
     let progress = Progress::default();
     std::thread::scope(|scope| {
-        let second = scope.spawn(|| memory.room(1, &progress).map(drop));
-        let began = std::time::Instant::now();
+        let second = scope.spawn(|| memory.reserve(1, &progress).map(drop));
+        let since = std::time::Instant::now();
         while progress.pulse() == 0 {
-            assert!(began.elapsed() < LIMIT);
+            assert!(since.elapsed() < LIMIT);
             std::thread::yield_now();
         }
         progress.stop();
-        assert_eq!(second.join().unwrap(), Err(NoRoom::Stopped(UnitError::Stopped)));
-        let third = scope.spawn(|| memory.room(all, &Progress::default()).map(drop));
+        assert_eq!(second.join().unwrap(), Err(ReserveError::Stopped(UnitError::Stopped)));
+        let third = scope.spawn(|| memory.reserve(all, &Progress::default()).map(drop));
         drop(first);
         assert_eq!(third.join().unwrap(), Ok(()));
     });
-    let never = memory.room(all + 1, &Progress::default()).unwrap_err();
-    assert!(matches!(never, NoRoom::Never(_)));
+    let never = memory.reserve(all + 1, &Progress::default()).unwrap_err();
+    assert!(matches!(never, ReserveError::Never(_)));
 }

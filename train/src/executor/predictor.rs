@@ -54,7 +54,7 @@ impl Predictor for WorkerPredictor {
             let family = self.executor.kind().family();
             return Err(PredictError::Unsupported(UnitError::NoPrediction { family }));
         }
-        loss::to_answers(&mut scores, &self.data.problem.task);
+        loss::to_predictions(&mut scores, &self.data.problem.task);
         Ok(scores)
     }
 

@@ -12,11 +12,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Blob, Manifest, Shard};
-use wallaby_core::unit::{Failure, Metrics, Step};
+use wallaby_core::unit::{Failure, Metrics, UnitStep};
 use wallaby_data::{
     OpenError, Partition, PartitionRows, Problem, Target, open_partition, raw, shards,
 };
-use wallaby_executor::{Progress, Source, Store, StoreError};
+use wallaby_executor::{Progress, RestoreBlob, Store, StoreError};
 use wallaby_programs::executor::{Dataset, UnitData};
 use wallaby_programs::{Hosting, worker};
 
@@ -31,7 +31,7 @@ pub struct StudyData {
     /// Partitions and checkpoints.
     pub store: Arc<dyn Store>,
     /// Restores a corrupt or missing partition.
-    pub source: Arc<Source>,
+    pub source: Arc<RestoreBlob>,
     /// The memory budget, shared by all studies.
     pub memory: Arc<Memory>,
 }
@@ -120,14 +120,14 @@ impl UnitData for OpenInput<'_> {
 }
 
 impl Dataset for StudyData {
-    fn open(&self, step: Step, progress: &Progress) -> Result<Box<dyn UnitData + '_>, Failure> {
+    fn open(&self, step: UnitStep, progress: &Progress) -> Result<Box<dyn UnitData + '_>, Failure> {
         Ok(Box::new(self.open_input(self.input_of(step)?, progress)?))
     }
 }
 
 impl StudyData {
     /// The input data of a step.
-    pub(super) fn input_of(&self, step: Step) -> Result<Input<'_>, Failure> {
+    pub(super) fn input_of(&self, step: UnitStep) -> Result<Input<'_>, Failure> {
         let first = self.manifest.blobs_of(step).next().copied();
         let first = first.ok_or_else(|| Failure::DataUnusable(format!("there is no {step}")))?;
         Ok(match &self.manifest.shards {
@@ -218,7 +218,7 @@ impl StudyData {
                 .map_err(|error| Failure::DataUnusable(format!("{name}: {error}")))?,
             _ => Target::Values(Vec::new()),
         };
-        Ok(Partition::of_numbers(0, Vec::new(), target))
+        Ok(Partition::from_numbers(0, Vec::new(), target))
     }
 
     /// The rows of a partition. A corrupt or missing one is restored from its source.
@@ -229,41 +229,45 @@ impl StudyData {
         self.memory.rows(blob, |hold| {
             let damage = match self.open_stored(blob.digest, hold) {
                 Ok(rows) => return Ok(rows),
-                Err(Unopened::Store(error)) => return Err(error.into()),
-                Err(Unopened::Damaged(damage)) => damage,
+                Err(PartitionError::Store(error)) => return Err(error.into()),
+                Err(PartitionError::Unusable(damage)) => damage,
             };
             let digest = blob.digest;
             tracing::warn!(%digest, damage, "rebuilding a partition from its source");
             let unusable = |why: &str| Failure::DataUnusable(format!("{damage}; {why}"));
             (self.source)(digest).map_err(|why| unusable(&why))?;
             self.open_stored(digest, hold).map_err(|error| match error {
-                Unopened::Store(error) => error.into(),
-                Unopened::Damaged(again) => unusable(&again),
+                PartitionError::Store(error) => error.into(),
+                PartitionError::Unusable(again) => unusable(&again),
             })
         })
     }
 
-    fn open_stored(&self, digest: Digest, hold: bool) -> Result<Box<dyn PartitionRows>, Unopened> {
+    fn open_stored(
+        &self,
+        digest: Digest,
+        hold: bool,
+    ) -> Result<Box<dyn PartitionRows>, PartitionError> {
         let file = self.store.open(digest).map_err(|error| match error {
-            StoreError::Unusable(damage) => Unopened::Damaged(damage),
-            error => Unopened::Store(error),
+            StoreError::Unusable(damage) => PartitionError::Unusable(damage),
+            error => PartitionError::Store(error),
         })?;
         open_partition(file, digest.0, hold).or_else(|error| {
             match (format1::partition(&*self.store, digest), error) {
                 (Some(rows), _) => Ok(Box::new(rows) as Box<dyn PartitionRows>),
                 (None, OpenError::Unreadable(source)) => {
                     let detail = format!("blob store cannot read or write {digest}: {source}");
-                    Err(Unopened::Store(StoreError::Broken(detail)))
+                    Err(PartitionError::Store(StoreError::Broken(detail)))
                 }
-                (None, error) => Err(Unopened::Damaged(format!("blob {digest}: {error}"))),
+                (None, error) => Err(PartitionError::Unusable(format!("blob {digest}: {error}"))),
             }
         })
     }
 }
 
 /// Why a stored partition cannot be opened.
-enum Unopened {
+enum PartitionError {
     /// It is missing or corrupt, as described; another replica may be intact.
-    Damaged(String),
+    Unusable(String),
     Store(StoreError),
 }

@@ -78,11 +78,12 @@ impl Architecture for Cnn {
 
     fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
         let settings = Settings(config);
-        let (_, mut height, mut width) = image_of(&problem.inputs, self.name()).ok()?;
+        let (_, mut height, mut width) = image_shape(&problem.inputs, self.name()).ok()?;
         // When pooling is fused into the convolution, the unpooled output is never stored.
-        let is_one = !settings.flag("batch_norm").ok()? && settings.word("pooling").ok()? == "max";
+        let is_fused =
+            !settings.flag("batch_norm").ok()? && settings.string("pooling").ok()? == "max";
         let values = settings.counts("channels").ok()?.into_iter().map(|channels| {
-            let before = if is_one { 0 } else { height * width };
+            let before = if is_fused { 0 } else { height * width };
             (height, width) = (halved(height), halved(width));
             channels * (before + height * width)
         });
@@ -96,11 +97,12 @@ impl Architecture for Cnn {
         device: &Device,
     ) -> Result<Convolutional, UnitError> {
         let settings = Settings(config);
-        let (mut channels, mut height, mut width) = image_of(&problem.inputs, self.name())?;
+        let (mut channels, mut height, mut width) = image_shape(&problem.inputs, self.name())?;
         let kernel = [settings.count("kernel")?; 2];
         let has_norm = settings.flag("batch_norm")?;
         let activation = settings.activation()?;
-        let pooling = if settings.word("pooling")? == "max" { Pooling::Max } else { Pooling::Mean };
+        let pooling =
+            if settings.string("pooling")? == "max" { Pooling::Max } else { Pooling::Mean };
         let mut block = |out: usize| {
             let convolution =
                 Conv2dConfig::new([channels, out], kernel).with_padding(PaddingConfig2d::Same);
@@ -115,14 +117,14 @@ impl Architecture for Cnn {
         let blocks = settings.counts("channels")?.into_iter().map(&mut block).collect();
         let features = channels * height * width;
         let others = Inputs { image: None, ..problem.inputs.clone() };
-        let head = Perceptron::read(config, &others, features, problem.outputs(), device)?;
-        Ok(Convolutional { blocks, head, augmentation: Augmentation::read(settings)? })
+        let head = Perceptron::from_config(config, &others, features, problem.outputs(), device)?;
+        Ok(Convolutional { blocks, head, augmentation: Augmentation::from_settings(settings)? })
     }
 }
 
 /// The channels, height and width of a problem's images. The steps of an example are stacked as
 /// channels.
-pub(crate) fn image_of(
+pub(crate) fn image_shape(
     inputs: &Inputs,
     family: &'static str,
 ) -> Result<(usize, usize, usize), UnitError> {
@@ -157,11 +159,11 @@ impl Network for Convolutional {
     fn forward(&self, mut batch: Batch, mode: &mut Mode) -> Tensor<2> {
         let images = self.augmentation.take_from(&mut batch, mode);
         let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
-        self.head.join(flatten(images), batch, mode)
+        self.head.forward_head(flatten(images), batch, mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
-        self.head.initial_below(path, shape, built)
+        self.head.initial_with_head(path, shape, built)
     }
 }
 
@@ -172,18 +174,18 @@ mod tests {
     use crate::{Neural, synthetic};
 
     #[test]
-    fn it_finds_a_pattern_wherever_it_lies() {
-        let (problem, whole) = bars(1, 400);
-        let given = [("channels", widths(&[8])), ("hidden", widths(&[16]))];
-        let metrics = trained(&Neural(Cnn), &given, &problem, &whole, 15);
+    fn learns_a_pattern_at_any_position() {
+        let (problem, all_rows) = bars(1, 400);
+        let overrides = [("channels", widths(&[8])), ("hidden", widths(&[16]))];
+        let metrics = trained(&Neural(Cnn), &overrides, &problem, &all_rows, 15);
         assert!(metrics["accuracy"] > 0.98, "{metrics:?}");
     }
 
     #[test]
-    fn a_table_without_images_is_refused() {
+    fn table_without_images_is_rejected() {
         let (problem, _) = synthetic::classification(1, 4, 3, 2);
         let config = wallaby_core::parameter::complete(&Cnn.parameters(), &Config::new());
-        let refused = Cnn.build(&config, &problem, &Device::flex()).unwrap_err().to_string();
-        assert_eq!(refused, "family cnn needs images, and this data has none");
+        let error = Cnn.build(&config, &problem, &Device::flex()).unwrap_err().to_string();
+        assert_eq!(error, "family cnn needs images, and this data has none");
     }
 }

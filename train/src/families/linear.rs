@@ -28,7 +28,8 @@ impl Architecture for Linear {
     fn parameters(&self) -> Vec<Parameter> {
         // The problem is convex, so large learning rates are safe.
         let rates = Domain::Float { low: 1e-3, high: 0.1, scale: Scale::Log, points: Some(5) };
-        let rate = Recipe::parameters().into_iter().find(|it| it.name == "learning_rate");
+        let rate =
+            Recipe::parameters().into_iter().find(|parameter| parameter.name == "learning_rate");
         rate.map(|rate| rate.searched(rates)).into_iter().collect()
     }
 
@@ -53,9 +54,9 @@ mod tests {
     use crate::{Neural, synthetic};
 
     #[test]
-    fn it_learns_what_a_category_alone_decides() {
-        let (problem, whole) = synthetic::categories(1, 300, 1);
-        let metrics = trained(&Neural(Linear), &[], &problem, &whole, 60);
+    fn learns_a_target_determined_by_one_category() {
+        let (problem, all_rows) = synthetic::categories(1, 300, 1);
+        let metrics = trained(&Neural(Linear), &[], &problem, &all_rows, 60);
         assert_eq!(metrics["accuracy"], 1.0, "{metrics:?}");
     }
 }

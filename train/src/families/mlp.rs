@@ -47,7 +47,8 @@ impl Architecture for Mlp {
 
     fn parameters(&self) -> Vec<Parameter> {
         let shapes = Domain::Choice(SHAPES.iter().copied().map(widths).collect());
-        let shares = Domain::Float { low: 0.0, high: 0.5, scale: Scale::Linear, points: Some(3) };
+        let dropout_rates =
+            Domain::Float { low: 0.0, high: 0.5, scale: Scale::Linear, points: Some(3) };
         let hidden = Accepts::Ints { low: 1, high: 65_536, length: 16 };
         let activation = Accepts::Words(Activation::NAMES.to_vec());
         let dropout = Accepts::Float { low: 0.0, high: 0.95, open: false };
@@ -55,7 +56,7 @@ impl Architecture for Mlp {
         vec![
             Parameter::new("hidden", hidden, widths(&[128]), HIDDEN).searched(shapes).shaping(),
             Parameter::new("activation", activation, "relu", "Activation of the hidden layers."),
-            Parameter::new("dropout", dropout, 0.0, DROPOUT).searched(shares),
+            Parameter::new("dropout", dropout, 0.0, DROPOUT).searched(dropout_rates),
             Parameter::new("embedding", embedding, 8, "Categorical embedding dimension.").shaping(),
         ]
     }
@@ -66,13 +67,13 @@ impl Architecture for Mlp {
         problem: &Problem,
         device: &Device,
     ) -> Result<Perceptron, UnitError> {
-        Perceptron::read(config, &problem.inputs, 0, problem.outputs(), device)
+        Perceptron::from_config(config, &problem.inputs, 0, problem.outputs(), device)
     }
 }
 
 impl Perceptron {
     /// An MLP configured by `config`, over `inputs` plus `features` values from earlier layers.
-    pub(crate) fn read(
+    pub(crate) fn from_config(
         config: &Config,
         inputs: &Inputs,
         features: usize,
@@ -98,16 +99,21 @@ impl Perceptron {
 
     /// The forward pass as a head: over the `features` of earlier layers, concatenated with the
     /// batch's other inputs.
-    pub(crate) fn join(&self, features: Tensor<2>, batch: Batch, mode: &mut Mode) -> Tensor<2> {
+    pub(crate) fn forward_head(
+        &self,
+        features: Tensor<2>,
+        batch: Batch,
+        mode: &mut Mode,
+    ) -> Tensor<2> {
         let values = match self.inputs.width() {
             0 => features,
             _ => Tensor::cat(vec![features, self.inputs.forward(batch, mode)], 1),
         };
-        self.answer(values, mode)
+        self.forward_layers(values, mode)
     }
 
     /// The initialiser of a parameter in a network whose field `head` is this MLP.
-    pub(crate) fn initial_below(&self, path: &str, shape: &[usize], built: bool) -> Initial {
+    pub(crate) fn initial_with_head(&self, path: &str, shape: &[usize], built: bool) -> Initial {
         match path.strip_prefix("head.") {
             Some(path) => self.initial(path, shape, built),
             None => Initial::built_in(path, shape, built),
@@ -115,7 +121,7 @@ impl Perceptron {
     }
 
     /// The forward pass from the input of the first linear layer.
-    pub(crate) fn answer(&self, mut values: Tensor<2>, mode: &mut Mode) -> Tensor<2> {
+    pub(crate) fn forward_layers(&self, mut values: Tensor<2>, mode: &mut Mode) -> Tensor<2> {
         let Some((last, hidden)) = self.layers.split_last() else { return values };
         for layer in hidden {
             values = dense(layer, values, Some(self.activation));
@@ -131,7 +137,7 @@ pub(crate) fn widths(widths: &[i64]) -> Value {
 
 impl Network for Perceptron {
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
-        self.answer(self.inputs.forward(batch, mode), mode)
+        self.forward_layers(self.inputs.forward(batch, mode), mode)
     }
 
     fn as_perceptron(&self) -> Option<&Perceptron> {

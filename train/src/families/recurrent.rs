@@ -2,8 +2,8 @@
 //! hidden state after the last step.
 
 use crate::families::mlp::Perceptron;
-use crate::families::sequence::{self, steps_of};
-use crate::kernels::recurrence::Cell;
+use crate::families::sequence::{self, sequence_length};
+use crate::kernels::recurrence::RecurrentCell;
 use crate::settings::Settings;
 use crate::{Architecture, Batch, Initial, InputLayer, Mode, Network, UnitError};
 use burn::module::Module;
@@ -21,9 +21,9 @@ pub struct Recurrent;
 
 /// A recurrent network.
 #[derive(Debug, Module)]
-pub struct Reader {
+pub struct RecurrentNetwork {
     inputs: InputLayer,
-    layers: Vec<Memory>,
+    layers: Vec<RecurrentLayer>,
     head: Perceptron,
     #[module(skip)]
     steps: usize,
@@ -33,17 +33,17 @@ pub struct Reader {
 
 /// One GRU or LSTM layer with a hidden state of `units` values.
 #[derive(Debug, Module)]
-pub(crate) struct Memory {
+pub(crate) struct RecurrentLayer {
     /// Projects the input to all gates, concatenated.
     input: Linear,
     /// Projects the hidden state to all gates, concatenated.
     recurrent: Linear,
     #[module(skip)]
-    cell: Cell,
+    cell: RecurrentCell,
 }
 
 impl Architecture for Recurrent {
-    type Network = Reader;
+    type Network = RecurrentNetwork;
 
     fn name(&self) -> &'static str {
         "recurrent"
@@ -61,7 +61,7 @@ impl Architecture for Recurrent {
     }
 
     fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
-        Some(sequence::values(config, problem, 2 * Cell::Lstm.gates(), 0))
+        Some(sequence::activation_count(config, problem, 2 * RecurrentCell::Lstm.gates(), 0))
     }
 
     fn build(
@@ -69,22 +69,32 @@ impl Architecture for Recurrent {
         config: &Config,
         problem: &Problem,
         device: &Device,
-    ) -> Result<Reader, UnitError> {
+    ) -> Result<RecurrentNetwork, UnitError> {
         let settings = Settings(config);
-        let steps = steps_of(&problem.inputs, self.name())?;
+        let steps = sequence_length(&problem.inputs, self.name())?;
         let units = settings.count("units")?;
         let dropout = settings.number("dropout")?;
-        let cell = if settings.word("cell")? == "lstm" { Cell::Lstm } else { Cell::Gru };
+        let cell = if settings.string("cell")? == "lstm" {
+            RecurrentCell::Lstm
+        } else {
+            RecurrentCell::Gru
+        };
         let step = Inputs { steps: 1, ..problem.inputs.clone() };
         let inputs = InputLayer::new(&step, settings.count("embedding")?, device);
         let linear = |width| LinearConfig::new(width, cell.gates() * units).init(device);
         let layer = |at| {
             let width = if at == 0 { inputs.width() } else { units };
-            Memory { input: linear(width), recurrent: linear(units), cell }
+            RecurrentLayer { input: linear(width), recurrent: linear(units), cell }
         };
-        Ok(Reader {
+        Ok(RecurrentNetwork {
             layers: (0..settings.count("layers")?).map(layer).collect(),
-            head: Perceptron::read(config, &Inputs::default(), units, problem.outputs(), device)?,
+            head: Perceptron::from_config(
+                config,
+                &Inputs::default(),
+                units,
+                problem.outputs(),
+                device,
+            )?,
             inputs: inputs.with_dropout(dropout),
             steps,
             dropout,
@@ -92,19 +102,20 @@ impl Architecture for Recurrent {
     }
 }
 
-impl Network for Reader {
+impl Network for RecurrentNetwork {
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
-        let each = self.inputs.forward(batch.unfolded(self.steps), mode);
-        let [all, width] = each.dims();
-        let mut sequence = each.reshape([all / self.steps, self.steps, width]).swap_dims(0, 1);
-        for (at, Memory { input, recurrent, cell }) in self.layers.iter().enumerate() {
+        let step_inputs = self.inputs.forward(batch.unfolded(self.steps), mode);
+        let [all, width] = step_inputs.dims();
+        let mut sequence =
+            step_inputs.reshape([all / self.steps, self.steps, width]).swap_dims(0, 1);
+        for (at, RecurrentLayer { input, recurrent, cell }) in self.layers.iter().enumerate() {
             if at > 0 {
                 sequence = mode.dropout(sequence, self.dropout);
             }
             sequence = cell.run([input, recurrent], sequence);
         }
         let last = sequence.narrow(0, self.steps - 1, 1).flatten(0, 1);
-        self.head.answer(mode.dropout(last, self.dropout), mode)
+        self.head.forward_layers(mode.dropout(last, self.dropout), mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
@@ -113,7 +124,7 @@ impl Network for Reader {
             [inputs, gates] if path.starts_with("layers.") => {
                 Initial::glorot(*inputs, gates / self.layers[0].cell.gates())
             }
-            _ => self.head.initial_below(path, shape, built),
+            _ => self.head.initial_with_head(path, shape, built),
         }
     }
 }
@@ -127,14 +138,14 @@ mod tests {
     #[test]
     fn it_remembers_the_first_step() {
         for cell in ["gru", "lstm"] {
-            let (problem, whole) = recall(1, 300, 6);
-            let given = [
+            let (problem, all_rows) = recall(1, 300, 6);
+            let overrides = [
                 ("cell", cell.into()),
                 ("layers", 1.into()),
                 ("units", 16.into()),
                 ("learning_rate", 0.01.into()),
             ];
-            let metrics = trained(&Neural(Recurrent), &given, &problem, &whole, 20);
+            let metrics = trained(&Neural(Recurrent), &overrides, &problem, &all_rows, 20);
             assert!(metrics["accuracy"] > 0.98, "{cell}: {metrics:?}");
         }
     }

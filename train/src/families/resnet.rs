@@ -3,7 +3,7 @@
 //!
 //! Source: He et al., Deep Residual Learning for Image Recognition (2015), section 4.2.
 
-use crate::families::cnn::image_of;
+use crate::families::cnn::image_shape;
 use crate::families::mlp::Perceptron;
 use crate::kernels::images::{batch_norm, convolve};
 use crate::settings::Settings;
@@ -79,7 +79,7 @@ impl Architecture for Resnet {
 
     fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
         let settings = Settings(config);
-        let (_, height, width) = image_of(&problem.inputs, self.name()).ok()?;
+        let (_, height, width) = image_shape(&problem.inputs, self.name()).ok()?;
         let depth = settings.count("depth").ok()?;
         let channels = settings.count("width").ok()?;
         // Each stage has twice the channels of the one before, and a quarter of its pixels.
@@ -95,7 +95,7 @@ impl Architecture for Resnet {
         device: &Device,
     ) -> Result<Residual, UnitError> {
         let settings = Settings(config);
-        let (channels, _, _) = image_of(&problem.inputs, self.name())?;
+        let (channels, _, _) = image_shape(&problem.inputs, self.name())?;
         let depth = settings.count("depth")?;
         let width = settings.count("width")?;
         let entry = Convolution::new([channels, width], 3, 1, device);
@@ -108,18 +108,18 @@ impl Architecture for Resnet {
         });
         let blocks = blocks.collect();
         let others = Inputs { image: None, ..problem.inputs.clone() };
-        let head = Perceptron::read(config, &others, before, problem.outputs(), device)?;
-        Ok(Residual { entry, blocks, head, augmentation: Augmentation::read(settings)? })
+        let head = Perceptron::from_config(config, &others, before, problem.outputs(), device)?;
+        Ok(Residual { entry, blocks, head, augmentation: Augmentation::from_settings(settings)? })
     }
 }
 
 impl Convolution {
     fn new(channels: [usize; 2], kernel: usize, stride: usize, device: &Device) -> Self {
         // This padding preserves the image size at a stride of 1.
-        let edge = kernel / 2;
+        let padding = kernel / 2;
         let convolution = Conv2dConfig::new(channels, [kernel; 2])
             .with_stride([stride; 2])
-            .with_padding(PaddingConfig2d::Explicit(edge, edge, edge, edge))
+            .with_padding(PaddingConfig2d::Explicit(padding, padding, padding, padding))
             .with_bias(false);
         let norm = BatchNormConfig::new(channels[1]);
         Self { convolution: convolution.init(device), norm: norm.init(device) }
@@ -144,11 +144,11 @@ impl Block {
 
     fn forward(&self, image: Tensor<4>) -> Tensor<4> {
         let hidden = self.first.forward(image.clone(), None, true);
-        let kept = match &self.shortcut {
+        let residual = match &self.shortcut {
             Some(shortcut) => shortcut.forward(image, None, false),
             None => image,
         };
-        self.second.forward(hidden, Some(kept), true)
+        self.second.forward(hidden, Some(residual), true)
     }
 }
 
@@ -157,7 +157,7 @@ impl Network for Residual {
         let images = self.augmentation.take_from(&mut batch, mode);
         let images = self.entry.forward(images, None, true);
         let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
-        self.head.join(images.flatten::<3>(1, 2).mean_dim(1).flatten(1, 2), batch, mode)
+        self.head.forward_head(images.flatten::<3>(1, 2).mean_dim(1).flatten(1, 2), batch, mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
@@ -171,7 +171,7 @@ impl Network for Residual {
             {
                 Initial::he(*inputs)
             }
-            _ => self.head.initial_below(path, shape, built),
+            _ => self.head.initial_with_head(path, shape, built),
         }
     }
 }
@@ -183,9 +183,9 @@ mod tests {
     use crate::testing::{bars, trained};
 
     #[test]
-    fn it_finds_a_pattern_wherever_it_lies() {
-        let (problem, whole) = bars(1, 300);
-        let metrics = trained(&Neural(Resnet), &[("width", 4.into())], &problem, &whole, 12);
+    fn learns_a_pattern_at_any_position() {
+        let (problem, all_rows) = bars(1, 300);
+        let metrics = trained(&Neural(Resnet), &[("width", 4.into())], &problem, &all_rows, 12);
         assert!(metrics["accuracy"] > 0.98, "{metrics:?}");
     }
 }

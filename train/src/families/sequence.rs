@@ -24,7 +24,7 @@ pub(crate) fn parameters() -> Vec<Parameter> {
 }
 
 /// The sequence length of a problem, which must be above 1.
-pub(crate) fn steps_of(inputs: &Inputs, family: &'static str) -> Result<usize, UnitError> {
+pub(crate) fn sequence_length(inputs: &Inputs, family: &'static str) -> Result<usize, UnitError> {
     if inputs.steps > 1 {
         return Ok(inputs.steps as usize);
     }
@@ -34,7 +34,12 @@ pub(crate) fn steps_of(inputs: &Inputs, family: &'static str) -> Result<usize, U
 
 /// The number of activations per example: in each layer, `times` × units per step, plus one
 /// attention weight per head and pair of steps.
-pub(crate) fn values(config: &Config, problem: &Problem, times: usize, heads: usize) -> usize {
+pub(crate) fn activation_count(
+    config: &Config,
+    problem: &Problem,
+    times: usize,
+    heads: usize,
+) -> usize {
     let count = |name| Settings(config).count(name).unwrap_or_default();
     let steps = problem.inputs.steps.max(1) as usize;
     let step = times.saturating_mul(count("units")).saturating_add(heads.saturating_mul(steps));

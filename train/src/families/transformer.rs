@@ -6,7 +6,7 @@
 //! Architecture (2020), section 3.
 
 use crate::families::mlp::Perceptron;
-use crate::families::sequence::{self, steps_of};
+use crate::families::sequence::{self, sequence_length};
 use crate::kernels::attention::self_attention;
 use crate::kernels::dense::dense;
 use crate::kernels::layer_norm::layer_norm;
@@ -23,7 +23,7 @@ use wallaby_data::{Inputs, Problem};
 const HEADS: &str = "Number of attention heads; must divide `units`.";
 
 /// The width of the feed-forward layer, as a multiple of the model width.
-const WIDENING: usize = 4;
+const FEED_FORWARD_RATIO: usize = 4;
 
 /// The architecture of the family `transformer`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -77,7 +77,7 @@ impl Architecture for Transformer {
 
     fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
         let heads = Settings(config).count("heads").unwrap_or_default();
-        Some(sequence::values(config, problem, 8 + 2 * WIDENING, heads))
+        Some(sequence::activation_count(config, problem, 8 + 2 * FEED_FORWARD_RATIO, heads))
     }
 
     fn build(
@@ -87,7 +87,7 @@ impl Architecture for Transformer {
         device: &Device,
     ) -> Result<Encoder, UnitError> {
         let settings = Settings(config);
-        let steps = steps_of(&problem.inputs, self.name())?;
+        let steps = sequence_length(&problem.inputs, self.name())?;
         let units = settings.count("units")?;
         let heads = settings.count("heads")?;
         if units % heads != 0 {
@@ -108,8 +108,8 @@ impl Architecture for Transformer {
             // burn's own dropout would draw from an RNG that all trainers share.
             look: MultiHeadAttentionConfig::new(units, heads).with_dropout(0.0).init(device),
             before_thought: norm(),
-            wide: linear(units, WIDENING * units),
-            narrow: linear(WIDENING * units, units),
+            wide: linear(units, FEED_FORWARD_RATIO * units),
+            narrow: linear(FEED_FORWARD_RATIO * units, units),
             activation,
         };
         Ok(Encoder {
@@ -117,7 +117,13 @@ impl Architecture for Transformer {
             places: EmbeddingConfig::new(steps, units).init(device),
             blocks: (0..settings.count("layers")?).map(block).collect(),
             norm: norm(),
-            head: Perceptron::read(config, &Inputs::default(), units, problem.outputs(), device)?,
+            head: Perceptron::from_config(
+                config,
+                &Inputs::default(),
+                units,
+                problem.outputs(),
+                device,
+            )?,
             inputs: inputs.with_dropout(dropout),
             dropout,
         })
@@ -126,26 +132,27 @@ impl Architecture for Transformer {
 
 impl Block {
     fn forward(&self, steps: Tensor<3>, dropout: f64, mode: &mut Mode) -> Tensor<3> {
-        let seen = self_attention(&self.look, layer_norm(&self.before_look, steps.clone()));
-        let steps = steps + mode.dropout(seen, dropout);
-        let thought = layer_norm(&self.before_thought, steps.clone());
-        let thought = dense(&self.narrow, dense(&self.wide, thought, Some(self.activation)), None);
-        steps + mode.dropout(thought, dropout)
+        let attended = self_attention(&self.look, layer_norm(&self.before_look, steps.clone()));
+        let steps = steps + mode.dropout(attended, dropout);
+        let normalised = layer_norm(&self.before_thought, steps.clone());
+        let feed_forward =
+            dense(&self.narrow, dense(&self.wide, normalised, Some(self.activation)), None);
+        steps + mode.dropout(feed_forward, dropout)
     }
 }
 
 impl Network for Encoder {
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
-        let places = self.places.weight.val();
-        let [steps, units] = places.dims();
-        let each = dense(&self.entry, self.inputs.forward(batch.unfolded(steps), mode), None);
-        let rows = each.dims()[0] / steps;
-        let mut values = each.reshape([rows, steps, units]) + places.unsqueeze();
+        let positions = self.places.weight.val();
+        let [steps, units] = positions.dims();
+        let projected = dense(&self.entry, self.inputs.forward(batch.unfolded(steps), mode), None);
+        let rows = projected.dims()[0] / steps;
+        let mut values = projected.reshape([rows, steps, units]) + positions.unsqueeze();
         for block in &self.blocks {
             values = block.forward(values, self.dropout, mode);
         }
         let mean = layer_norm(&self.norm, values).mean_dim(1).reshape([rows, units]);
-        self.head.answer(mean, mode)
+        self.head.forward_layers(mean, mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
@@ -153,7 +160,7 @@ impl Network for Encoder {
             // As large as the inputs, or mean pooling would lose the order of the steps.
             [_, _] if path == "places.weight" => Initial::Normal { deviation: 1.0 },
             [inputs, outputs] if path.contains(".look.") => Initial::glorot(*inputs, *outputs),
-            _ => self.head.initial_below(path, shape, built),
+            _ => self.head.initial_with_head(path, shape, built),
         }
     }
 }
@@ -165,20 +172,20 @@ mod tests {
     use crate::testing::{recall, trained};
 
     #[test]
-    fn it_looks_at_the_first_step() {
-        let (problem, whole) = recall(1, 300, 6);
-        let given = [("layers", 1.into()), ("units", 16.into())];
-        let metrics = trained(&Neural(Transformer), &given, &problem, &whole, 25);
+    fn attends_to_the_first_step() {
+        let (problem, all_rows) = recall(1, 300, 6);
+        let overrides = [("layers", 1.into()), ("units", 16.into())];
+        let metrics = trained(&Neural(Transformer), &overrides, &problem, &all_rows, 25);
         assert!(metrics["accuracy"] > 0.98, "{metrics:?}");
     }
 
     #[test]
-    fn heads_that_do_not_divide_a_step_are_refused() {
+    fn heads_that_do_not_divide_the_units_are_rejected() {
         let (problem, _) = recall(1, 4, 3);
-        let given = Config::from([("heads".to_owned(), 5.into())]);
-        let config = wallaby_core::parameter::complete(&Transformer.parameters(), &given);
-        let refused = Transformer.build(&config, &problem, &Device::flex()).unwrap_err();
+        let overrides = Config::from([("heads".to_owned(), 5.into())]);
+        let config = wallaby_core::parameter::complete(&Transformer.parameters(), &overrides);
+        let error = Transformer.build(&config, &problem, &Device::flex()).unwrap_err();
         let expected = "parameter heads is 5, expected a number that divides units = 64";
-        assert_eq!(refused.to_string(), expected);
+        assert_eq!(error.to_string(), expected);
     }
 }

@@ -22,8 +22,8 @@ use hessboost::model::ModelFormat;
 use hessboost::objective::{Multiclass, Objective, RegLoss};
 use hessboost::training::Trainer;
 use rayon::{ThreadPool, ThreadPoolBuilder};
-use recording::Recording;
-use rows::{FEATURE_BYTES, Rows};
+use recording::RecordingLoss;
+use rows::{BinnedRows, FEATURE_BYTES};
 use std::cell::OnceCell;
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
@@ -60,7 +60,7 @@ impl Family for Trees {
     }
 
     fn parameters(&self) -> Vec<Parameter> {
-        let share = || Accepts::Float { low: 0.0, high: 1.0, open: true };
+        let fraction = || Accepts::Float { low: 0.0, high: 1.0, open: true };
         let large = || Accepts::Float { low: 0.0, high: 1e9, open: false };
         let float = |low, high, scale| Domain::Float { low, high, scale, points: Some(3) };
         let depths = Domain::Int { low: 3, high: 10, scale: Scale::Linear, points: Some(3) };
@@ -68,17 +68,17 @@ impl Family for Trees {
             Parameter::new("rounds", Accepts::Int { low: 1, high: 10_000 }, 20, ROUNDS),
             Parameter::new("tree_depth", Accepts::Int { low: 1, high: 30 }, 6, TREE_DEPTH)
                 .searched(depths),
-            Parameter::new("shrinkage", share(), 0.1, SHRINKAGE).searched(float(
+            Parameter::new("shrinkage", fraction(), 0.1, SHRINKAGE).searched(float(
                 0.02,
                 0.3,
                 Scale::Log,
             )),
-            Parameter::new("row_share", share(), 1.0, ROW_SHARE).searched(float(
+            Parameter::new("row_share", fraction(), 1.0, ROW_SHARE).searched(float(
                 0.5,
                 1.0,
                 Scale::Linear,
             )),
-            Parameter::new("column_share", share(), 1.0, COLUMN_SHARE).searched(float(
+            Parameter::new("column_share", fraction(), 1.0, COLUMN_SHARE).searched(float(
                 0.5,
                 1.0,
                 Scale::Linear,
@@ -117,8 +117,8 @@ impl Family for Trees {
         partition: &dyn PartitionRows,
     ) -> Result<Metrics, UnitError> {
         check(unit.problem, partition)?;
-        let scores = answer(unit, partition)?;
-        Ok(metrics::of_outputs(&scores, unit.problem, partition.target()))
+        let scores = raw_scores(unit, partition)?;
+        Ok(metrics::compute_metrics(&scores, unit.problem, partition.target()))
     }
 
     fn predict(
@@ -127,9 +127,9 @@ impl Family for Trees {
         partition: &dyn PartitionRows,
     ) -> Result<Vec<f32>, UnitError> {
         check_inputs(&unit.problem.inputs, partition)?;
-        let mut answers = answer(unit, partition)?;
-        loss::to_answers(&mut answers, &unit.problem.task);
-        Ok(answers)
+        let mut predictions = raw_scores(unit, partition)?;
+        loss::to_predictions(&mut predictions, &unit.problem.task);
+        Ok(predictions)
     }
 }
 
@@ -155,31 +155,31 @@ fn segments<'a>(unit: &Unit<'a>) -> Result<Vec<Segment<'a>>, CheckpointError> {
 
 fn boost(unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, UnitError> {
     let mut segments = segments(unit)?;
-    let rows = Rows::of(unit, partition)?;
+    let rows = BinnedRows::load(unit, partition)?;
     let before = rows.margins(&segments)?;
     let labels: Vec<f32> = match partition.target() {
         Target::Classes(classes) => classes.iter().map(|class| *class as f32).collect(),
         Target::Values(values) => values.clone(),
     };
-    let before = before.as_ref().map(|it| it.values.as_slice());
-    let labelled = rows.with(before)?.with_labels(&labels).map_err(broken)?;
+    let before = before.as_ref().map(|margins| margins.values.as_slice());
+    let labelled = rows.with_base_margin(before)?.with_labels(&labels).map_err(hessboost_error)?;
     let rounds = Settings(unit.config).count("rounds")?;
     let mut params = params(unit, segments.len())?;
-    let loss = params.loss(1).map_err(broken)?;
-    let recording = Arc::new(Recording { loss, round: rounds - 1, margins: OnceLock::new() });
+    let loss = params.loss(1).map_err(hessboost_error)?;
+    let recording = Arc::new(RecordingLoss { loss, round: rounds - 1, margins: OnceLock::new() });
     // The first segment has the objective and the intercept of the whole ensemble.
     if before.is_some() {
         params.objective = Objective::Custom(Arc::clone(&recording) as _);
     }
-    let mut told = Ok(());
+    let mut progress_result = Ok(());
     let trainer = Trainer::new(&params, &labelled, rounds).on_round(|_| {
-        told = unit.progress.batch_done(rounds);
-        if told.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        progress_result = unit.progress.batch_done(rounds);
+        if progress_result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    let model = trainer.train().map_err(broken)?.model;
-    told?;
+    let model = trainer.train().map_err(hessboost_error)?.model;
+    progress_result?;
     drop(labelled);
-    let encoded = model.encode(ModelFormat::Binary).map_err(broken)?;
+    let encoded = model.encode(ModelFormat::Binary).map_err(hessboost_error)?;
     let segment = Segment::after(&segments, &encoded);
     segments.push(segment);
     let margins = match recording.margins.get() {
@@ -197,9 +197,9 @@ fn boost(unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, Unit
 }
 
 /// The logits or values of each row; zeros for an untrained model.
-fn answer(unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Vec<f32>, UnitError> {
+fn raw_scores(unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Vec<f32>, UnitError> {
     let segments = segments(unit)?;
-    let margins = on_one_thread(|| Rows::of(unit, partition)?.margins(&segments))?;
+    let margins = on_one_thread(|| BinnedRows::load(unit, partition)?.margins(&segments))?;
     unit.progress.batch_done(1)?;
     Ok(match margins {
         Some(margins) => scores(&margins.values, unit.problem),
@@ -216,7 +216,7 @@ fn params(unit: &Unit<'_>, segment: usize) -> Result<TrainingParams, UnitError> 
             Objective::BinaryLogistic(RegLoss::default())
         }
         Task::Classification { labels } => {
-            Objective::Softprob(Multiclass::new(labels.len()).map_err(broken)?)
+            Objective::Softprob(Multiclass::new(labels.len()).map_err(hessboost_error)?)
         }
     };
     let params = TrainingParams::builder()
@@ -228,7 +228,7 @@ fn params(unit: &Unit<'_>, segment: usize) -> Result<TrainingParams, UnitError> 
         .min_child_weight(settings.number("leaf_weight")?)
         .lambda(settings.number("leaf_penalty")?)
         .seed(unit.trial_seed.child("trees").child(&segment.to_string()).to_u64());
-    params.build().map_err(broken)
+    params.build().map_err(hessboost_error)
 }
 
 /// A score for each class, or a value, of each row.
@@ -246,12 +246,12 @@ pub(crate) fn for_xgboost(state: &[u8]) -> Option<Result<Vec<u8>, CheckpointErro
     let unwritable = |error: HessboostError| CheckpointError::Unwritable(error.to_string());
     let export = || {
         let model = ensemble::merged(&ensemble::read(state)?)?;
-        xgboost::in_order(model.encode(ModelFormat::XgboostJson).map_err(unwritable)?)
+        xgboost::make_compatible(model.encode(ModelFormat::XgboostJson).map_err(unwritable)?)
     };
     ensemble::is_ensemble(state).then(export)
 }
 
-fn broken(error: HessboostError) -> UnitError {
+fn hessboost_error(error: HessboostError) -> UnitError {
     UnitError::BadNetwork { family: "trees", reason: error.to_string() }
 }
 

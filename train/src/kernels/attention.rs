@@ -5,7 +5,7 @@
 
 use super::dense::dense;
 use super::exponential::exp;
-use super::operation::{Pass, apply, is_on_cpu};
+use super::operation::{BackwardPass, apply, is_on_cpu};
 use super::product::{Matrix, multiply};
 use super::vector::{add, vectorized};
 use burn::nn::attention::{MhaInput, MultiHeadAttention};
@@ -19,10 +19,10 @@ pub(crate) fn self_attention(layer: &MultiHeadAttention, input: Tensor<3>) -> Te
     let shape @ [examples, steps, units] = input.dims();
     let heads = Heads { examples, steps, units, width: layer.d_k };
     let projections = [&layer.query, &layer.key, &layer.value];
-    let operands = projections.map(|it| dense(it, input.clone(), None).into());
+    let operands = projections.map(|projection| dense(projection, input.clone(), None).into());
     let context = apply(operands, shape, |inputs| {
         let (context, weights) = heads.forward(inputs);
-        (context, move |pass: Pass<'_, 3>| heads.backward(pass, &weights))
+        (context, move |pass: BackwardPass<'_, 3>| heads.backward(pass, &weights))
     });
     dense(&layer.output, context, None)
 }
@@ -39,16 +39,16 @@ struct Heads {
 impl Heads {
     /// Where each head of each example starts.
     fn starts(self) -> impl Iterator<Item = usize> {
-        let of_example = move |example| {
+        let example_starts = move |example| {
             (0..self.units)
                 .step_by(self.width)
-                .map(move |it| example * self.steps * self.units + it)
+                .map(move |offset| example * self.steps * self.units + offset)
         };
-        (0..self.examples).flat_map(of_example)
+        (0..self.examples).flat_map(example_starts)
     }
 
     fn head(self, values: &[f32], start: usize) -> Matrix<'_> {
-        Matrix::part(&values[start..], self.steps, self.width, self.units)
+        Matrix::strided(&values[start..], self.steps, self.width, self.units)
     }
 
     fn scale(self) -> f32 {
@@ -63,33 +63,40 @@ impl Heads {
         let mut weights = vec![0.0; steps * steps];
         let mut scratch = vec![0.0; 2 * steps];
         for start in self.starts() {
-            let [queries, keys, values] = [queries, keys, values].map(|it| self.head(it, start));
-            multiply(keys, queries.turned(), &mut weights, steps, false);
+            let [queries, keys, values] =
+                [queries, keys, values].map(|tensor| self.head(tensor, start));
+            multiply(keys, queries.transposed(), &mut weights, steps, false);
             softmax_columns(&mut weights, self.scale(), &mut scratch);
-            let by_query = Matrix::new(&weights, steps).turned();
+            let by_query = Matrix::new(&weights, steps).transposed();
             multiply(by_query, values, &mut context[start..], units, false);
             all.extend_from_slice(&weights);
         }
         (context, all)
     }
 
-    fn backward(self, pass: Pass<'_, 3>, weights: &[f32]) -> [Vec<f32>; 3] {
+    fn backward(self, pass: BackwardPass<'_, 3>, weights: &[f32]) -> [Vec<f32>; 3] {
         let Self { steps, units, .. } = self;
-        let [mut of_queries, mut of_keys, mut of_values] =
-            pass.inputs.map(|it| vec![0.0; it.len()]);
-        let mut of_scores = vec![0.0; steps * steps];
+        let [mut grad_queries, mut grad_keys, mut grad_values] =
+            pass.inputs.map(|input| vec![0.0; input.len()]);
+        let mut grad_scores = vec![0.0; steps * steps];
         let mut scratch = vec![0.0; steps];
         for (start, weights) in self.starts().zip(weights.chunks_exact(steps * steps)) {
-            let [queries, keys, values] = pass.inputs.map(|it| self.head(it, start));
+            let [queries, keys, values] = pass.inputs.map(|input| self.head(input, start));
             let gradient = self.head(&pass.gradient, start);
-            multiply(Matrix::new(weights, steps), gradient, &mut of_values[start..], units, false);
-            multiply(values, gradient.turned(), &mut of_scores, steps, false);
-            softmax_gradient(&mut of_scores, weights, self.scale(), &mut scratch);
-            let of_scores = Matrix::new(&of_scores, steps);
-            multiply(of_scores, queries, &mut of_keys[start..], units, false);
-            multiply(of_scores.turned(), keys, &mut of_queries[start..], units, false);
+            multiply(
+                Matrix::new(weights, steps),
+                gradient,
+                &mut grad_values[start..],
+                units,
+                false,
+            );
+            multiply(values, gradient.transposed(), &mut grad_scores, steps, false);
+            softmax_gradient(&mut grad_scores, weights, self.scale(), &mut scratch);
+            let grad_scores = Matrix::new(&grad_scores, steps);
+            multiply(grad_scores, queries, &mut grad_keys[start..], units, false);
+            multiply(grad_scores.transposed(), keys, &mut grad_queries[start..], units, false);
         }
-        [of_queries, of_keys, of_values]
+        [grad_queries, grad_keys, grad_values]
     }
 }
 
@@ -108,13 +115,13 @@ fn softmax_columns(scores: &mut [f32], scale: f32, scratch: &mut [f32]) {
                 }
             }
             for row in scores.chunks_exact_mut(columns) {
-                for (it, largest) in row.iter_mut().zip(&*largest) {
-                    *it = (*it - largest) * scale;
+                for (score, largest) in row.iter_mut().zip(&*largest) {
+                    *score = (*score - largest) * scale;
                 }
             }
             // Weights below e⁻³⁰ change no sum, and their products would be slow subnormals.
-            for it in scores.iter_mut() {
-                *it = if *it < -30.0 { 0.0 } else { exp(*it) };
+            for score in scores.iter_mut() {
+                *score = if *score < -30.0 { 0.0 } else { exp(*score) };
             }
             for row in scores.chunks_exact(columns) {
                 add(sums, row);
@@ -123,8 +130,8 @@ fn softmax_columns(scores: &mut [f32], scale: f32, scratch: &mut [f32]) {
                 *sum = 1.0 / *sum;
             }
             for row in scores.chunks_exact_mut(columns) {
-                for (weight, share) in row.iter_mut().zip(&*sums) {
-                    *weight *= share;
+                for (weight, inverse_sum) in row.iter_mut().zip(&*sums) {
+                    *weight *= inverse_sum;
                 }
             }
         },

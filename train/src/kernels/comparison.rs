@@ -6,7 +6,7 @@ use burn::nn::Linear;
 use burn::tensor::{Device, Gradients, Tensor, TensorData};
 
 /// A tensor of random values that requires a gradient.
-pub(super) fn drawn<const D: usize>(seed: u64, shape: [usize; D]) -> Tensor<D> {
+pub(super) fn random_tensor<const D: usize>(seed: u64, shape: [usize; D]) -> Tensor<D> {
     scaled(seed, shape, 1.0)
 }
 
@@ -19,7 +19,7 @@ pub(super) fn scaled<const D: usize>(seed: u64, shape: [usize; D], scale: f32) -
 /// A layer with random weights and a random bias.
 pub(super) fn linear(seed: u64, inputs: usize, outputs: usize) -> Linear {
     let weight = scaled(seed, [inputs, outputs], (inputs as f32).sqrt().recip());
-    let bias = drawn(seed + 100, [outputs]);
+    let bias = random_tensor(seed + 100, [outputs]);
     Linear { weight: Param::from_tensor(weight), bias: Some(Param::from_tensor(bias)) }
 }
 
@@ -30,7 +30,7 @@ pub(super) fn values<const D: usize>(tensor: Tensor<D>) -> Vec<f32> {
 #[track_caller]
 pub(super) fn assert_near(found: &[f32], expected: &[f32]) {
     assert_eq!(found.len(), expected.len());
-    let largest = expected.iter().fold(1.0, |largest: f32, it| largest.max(it.abs()));
+    let largest = expected.iter().fold(1.0, |largest: f32, value| largest.max(value.abs()));
     for (at, (found, expected)) in found.iter().zip(expected).enumerate() {
         assert!((found - expected).abs() < 1e-4 * largest, "at {at}: {found} against {expected}");
     }
@@ -45,7 +45,7 @@ pub(super) fn assert_same<const D: usize, const E: usize>(
     module: &impl Module,
 ) {
     let results = |output: Tensor<D>| {
-        let gradients = (output.clone() * drawn(99, output.dims())).sum().backward();
+        let gradients = (output.clone() * random_tensor(99, output.dims())).sum().backward();
         let first = vec![values(output.clone().inner()), values(input.grad(&gradients).unwrap())];
         let mut all = Collected(&gradients, first);
         module.visit(&mut all);

@@ -1,6 +1,6 @@
 //! A linear layer, with its bias and ReLU in the same operation.
 
-use super::operation::{Pass, apply, is_on_cpu};
+use super::operation::{BackwardPass, apply, is_on_cpu};
 use super::product::{Matrix, multiply};
 use super::vector::{add_rows, mask_inactive, rectify};
 use crate::Activation;
@@ -41,31 +41,31 @@ fn affine<const D: usize>(
     let mut shape = input.dims();
     shape[D - 1] = outputs;
     let rows = (BLOCK / outputs).max(MIN_ROWS);
-    let backward = move |pass: Pass<'_, 3>| {
-        let Pass { inputs: [input, weight, _], output, mut gradient, needed } = pass;
-        let mut of_input = vec![0.0; if needed[0] { input.len() } else { 0 }];
-        let mut of_weight = vec![0.0; weight.len()];
-        let mut of_bias = vec![0.0; outputs];
+    let backward = move |pass: BackwardPass<'_, 3>| {
+        let BackwardPass { inputs: [input, weight, _], output, mut gradient, needed } = pass;
+        let mut grad_input = vec![0.0; if needed[0] { input.len() } else { 0 }];
+        let mut grad_weight = vec![0.0; weight.len()];
+        let mut grad_bias = vec![0.0; outputs];
         let blocks = gradient.chunks_mut(rows * outputs).zip(input.chunks(rows * inputs));
         for (at, (gradient, input)) in blocks.enumerate() {
             if rectifies {
                 mask_inactive(gradient, &output[at * rows * outputs..]);
             }
-            add_rows(&mut of_bias, gradient);
+            add_rows(&mut grad_bias, gradient);
             let gradient = Matrix::new(gradient, outputs);
             multiply(
-                Matrix::new(input, inputs).turned(),
+                Matrix::new(input, inputs).transposed(),
                 gradient,
-                &mut of_weight,
+                &mut grad_weight,
                 outputs,
                 at > 0,
             );
             if needed[0] {
-                let to = &mut of_input[at * rows * inputs..];
-                multiply(gradient, Matrix::new(weight, outputs).turned(), to, inputs, false);
+                let to = &mut grad_input[at * rows * inputs..];
+                multiply(gradient, Matrix::new(weight, outputs).transposed(), to, inputs, false);
             }
         }
-        [of_input, of_weight, of_bias]
+        [grad_input, grad_weight, grad_bias]
     };
     apply([input.into(), weight.into(), bias.into()], shape, |[input, weight, bias]| {
         let mut output = Vec::with_capacity(input.len() / inputs * outputs);
@@ -93,18 +93,18 @@ fn affine<const D: usize>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernels::comparison::{assert_same, drawn, linear};
+    use crate::kernels::comparison::{assert_same, linear, random_tensor};
 
     #[test]
     fn outputs_and_gradients_are_those_of_burn() {
         // The last shape takes two blocks.
         for [rows, inputs, outputs] in [[1, 1, 1], [5, 7, 3], [130, 3, 300]] {
             for activation in [None, Some(Activation::Relu), Some(Activation::Tanh)] {
-                let input = drawn(1, [2, rows, inputs]);
+                let input = random_tensor(1, [2, rows, inputs]);
                 let layer = linear(2, inputs, outputs);
                 let expected = || {
                     let output = layer.forward(input.clone());
-                    activation.map_or(output.clone(), |it| it.forward(output))
+                    activation.map_or(output.clone(), |activation| activation.forward(output))
                 };
                 assert_same(|| dense(&layer, input.clone(), activation), expected, &input, &layer);
             }

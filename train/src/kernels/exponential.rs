@@ -4,7 +4,7 @@
 use std::f32::consts::LOG2_E;
 
 /// 1.5 × 2²³. Adding it rounds to an integer, since a float of this size has no fraction bits.
-const WHOLE: f32 = 12_582_912.0;
+const ROUNDING_MAGIC: f32 = 12_582_912.0;
 
 /// ln 2, split into a part with few bits and the remainder (Cody-Waite reduction).
 const LN_2: [f32; 2] = [0.693_359_4, -2.121_944_4e-4];
@@ -15,16 +15,16 @@ const SERIES: [f32; 6] = [1.0 / 5040.0, 1.0 / 720.0, 1.0 / 120.0, 1.0 / 24.0, 1.
 /// eˣ, with a relative error below 1e-6. It is 0 where that is below 1e-38, and never above 1e38.
 #[inline(always)]
 pub(crate) fn exp(x: f32) -> f32 {
-    let least = if x < -87.0 { 0.0 } else { 1.0 };
+    let underflow_mask = if x < -87.0 { 0.0 } else { 1.0 };
     let x = x.clamp(-87.0, 87.0);
     // eˣ = 2ⁿ eʳ, with a small r.
-    let moved = x * LOG2_E + WHOLE;
-    let n = moved - WHOLE;
+    let shifted = x * LOG2_E + ROUNDING_MAGIC;
+    let n = shifted - ROUNDING_MAGIC;
     let r = x - n * LN_2[0] - n * LN_2[1];
     let series = SERIES.iter().fold(0.0, |sum, factor| sum * r + factor);
     // The low bits of the shifted value are n, and the exponent's bias is 127.
-    let power = f32::from_bits(moved.to_bits().wrapping_add(127) << 23);
-    (series * r * r + r + 1.0) * power * least
+    let power = f32::from_bits(shifted.to_bits().wrapping_add(127) << 23);
+    (series * r * r + r + 1.0) * power * underflow_mask
 }
 
 /// The logistic function. It saturates at e⁻⁴⁰, so that products of gates do not become subnormal.
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gates_are_accurate_and_keep_a_nan() {
+    fn gates_are_accurate_and_propagate_nan() {
         for x in (-10_000..=10_000).map(|at| at as f32 * 0.01).chain([f32::MAX, f32::MIN]) {
             assert!((f64::from(tanh(x)) - libm::tanh(x.into())).abs() < 3e-7, "{x}");
             let expected = 1.0 / (1.0 + libm::exp(-f64::from(x)));
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_the_exponential_function() {
+    fn exp_matches_libm() {
         for at in -86_999..=86_999 {
             let x = at as f32 * 1e-3;
             let expected = libm::exp(f64::from(x));

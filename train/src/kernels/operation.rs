@@ -35,7 +35,7 @@ impl<const D: usize> From<Tensor<D>> for Operand {
 }
 
 /// The inputs of a backward pass. All slices are row-major.
-pub(crate) struct Pass<'a, const N: usize> {
+pub(crate) struct BackwardPass<'a, const N: usize> {
     pub(crate) inputs: [&'a [f32]; N],
     pub(crate) output: &'a [f32],
     /// The gradient of the output, free to be overwritten.
@@ -52,12 +52,12 @@ pub(crate) fn apply<const D: usize, const N: usize, B>(
     forward: impl FnOnce([&[f32]; N]) -> (Vec<f32>, B),
 ) -> Tensor<D>
 where
-    B: Fn(Pass<'_, N>) -> [Vec<f32>; N] + Send + Sync + 'static,
+    B: Fn(BackwardPass<'_, N>) -> [Vec<f32>; N] + Send + Sync + 'static,
 {
-    let inputs = operands.each_ref().map(|it| it.tensor.primitive().to_contiguous());
+    let inputs = operands.each_ref().map(|operand| operand.tensor.primitive().to_contiguous());
     let (output, backward) = forward(inputs.each_ref().map(values));
     let output = Raw::from_data(TensorData::new(output, shape));
-    if operands.iter().all(|it| !it.is_autodiff) {
+    if operands.iter().all(|operand| !operand.is_autodiff) {
         return Tensor::from_primitive::<Flex>(output);
     }
     let saved = Saved { inputs, output, backward: Arc::new(backward) };
@@ -65,7 +65,7 @@ where
 }
 
 fn record<const N: usize>(operands: &[Operand; N], saved: Saved<N>) -> FloatTensor<Autodiff<Flex>> {
-    let nodes = operands.each_ref().map(|it| it.tensor.node());
+    let nodes = operands.each_ref().map(|operand| operand.tensor.node());
     let output = saved.output.clone();
     match Kernel.prepare::<NoCheckpointing>(nodes).compute_bound().stateful() {
         OpsKind::Tracked(prepared) => prepared.finish(saved, output),
@@ -77,7 +77,7 @@ fn values(tensor: &Raw) -> &[f32] {
     tensor.as_slice().expect("a contiguous tensor of f32")
 }
 
-type Backpropagate<const N: usize> = dyn Fn(Pass<'_, N>) -> [Vec<f32>; N] + Send + Sync;
+type Backpropagate<const N: usize> = dyn Fn(BackwardPass<'_, N>) -> [Vec<f32>; N] + Send + Sync;
 
 #[derive(Clone)]
 struct Saved<const N: usize> {
@@ -101,7 +101,7 @@ impl<const N: usize> Backward<Flex, N> for Kernel {
     fn backward(self, ops: Ops<Saved<N>, N>, grads: &mut Gradients, _: &mut Checkpointer) {
         let Saved { inputs, output, backward } = ops.state;
         let gradient = grads.consume::<Flex>(&ops.node).into_data().try_into_vec();
-        let gradients = backward(Pass {
+        let gradients = backward(BackwardPass {
             inputs: inputs.each_ref().map(values),
             output: values(&output),
             gradient: gradient.expect("a gradient of f32"),

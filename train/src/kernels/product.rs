@@ -7,31 +7,31 @@ pub(crate) struct Matrix<'a> {
     rows: usize,
     columns: usize,
     /// The row stride and the column stride.
-    steps: [usize; 2],
+    strides: [usize; 2],
 }
 
 impl<'a> Matrix<'a> {
     /// A contiguous row-major matrix.
     pub(crate) fn new(numbers: &'a [f32], columns: usize) -> Self {
-        Self { numbers, rows: numbers.len() / columns, columns, steps: [columns, 1] }
+        Self { numbers, rows: numbers.len() / columns, columns, strides: [columns, 1] }
     }
 
-    /// A row-major matrix with a row stride of `step`.
-    pub(crate) fn part(numbers: &'a [f32], rows: usize, columns: usize, step: usize) -> Self {
-        Self { numbers, rows, columns, steps: [step, 1] }
+    /// A row-major matrix with a row stride of `stride`.
+    pub(crate) fn strided(numbers: &'a [f32], rows: usize, columns: usize, stride: usize) -> Self {
+        Self { numbers, rows, columns, strides: [stride, 1] }
     }
 
     /// The transpose, without a copy.
-    pub(crate) fn turned(self) -> Self {
-        let Self { numbers, rows, columns, steps: [row, column] } = self;
-        Self { numbers, rows: columns, columns: rows, steps: [column, row] }
+    pub(crate) fn transposed(self) -> Self {
+        let Self { numbers, rows, columns, strides: [row, column] } = self;
+        Self { numbers, rows: columns, columns: rows, strides: [column, row] }
     }
 
     /// A contiguous row-major copy.
     pub(crate) fn to_vec(self) -> Vec<f32> {
         let mut copy = Vec::with_capacity(self.rows * self.columns);
         for row in 0..self.rows {
-            let row = self.numbers[row * self.steps[0]..].iter().step_by(self.steps[1]);
+            let row = self.numbers[row * self.strides[0]..].iter().step_by(self.strides[1]);
             copy.extend(row.take(self.columns));
         }
         copy
@@ -39,7 +39,7 @@ impl<'a> Matrix<'a> {
 
     /// The number of elements from its first to its last.
     fn span(&self) -> usize {
-        span(self.rows, self.columns, self.steps)
+        span(self.rows, self.columns, self.strides)
     }
 }
 
@@ -47,7 +47,7 @@ fn span(rows: usize, columns: usize, [row, column]: [usize; 2]) -> usize {
     if rows == 0 || columns == 0 { 0 } else { (rows - 1) * row + (columns - 1) * column + 1 }
 }
 
-/// Writes `left × right` to `to`, whose row stride is `step`. If `adds` is set, the product is
+/// Writes `left × right` to `to`, whose row stride is `step`. If `accumulate` is set, the product is
 /// accumulated instead.
 ///
 /// # Panics
@@ -57,7 +57,7 @@ pub(crate) fn multiply(
     right: Matrix<'_>,
     to: &mut [f32],
     step: usize,
-    adds: bool,
+    accumulate: bool,
 ) {
     assert_eq!(left.columns, right.rows, "matrices without a product");
     let rows = left.rows;
@@ -65,7 +65,7 @@ pub(crate) fn multiply(
     assert!(left.span() <= left.numbers.len() && right.span() <= right.numbers.len());
     assert!(columns <= step && span(rows, columns, [step, 1]) <= to.len());
     let [[left_row, left_column], [right_row, right_column], [step, _]] =
-        [left.steps, right.steps, [step, 1]].map(|steps| steps.map(|step| step as isize));
+        [left.strides, right.strides, [step, 1]].map(|steps| steps.map(|step| step as isize));
     // SAFETY: all numbers that are read and written lie within their slices, as was just checked, and no
     // other reference to `to` exists.
     #[allow(unsafe_code)]
@@ -77,14 +77,14 @@ pub(crate) fn multiply(
             to.as_mut_ptr(),
             1,
             step,
-            adds,
+            accumulate,
             left.numbers.as_ptr(),
             left_column,
             left_row,
             right.numbers.as_ptr(),
             right_column,
             right_row,
-            if adds { 1.0 } else { 0.0 },
+            if accumulate { 1.0 } else { 0.0 },
             1.0,
             false,
             false,
@@ -99,27 +99,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_product_goes_where_it_should() {
+    fn product_respects_strides_and_accumulation() {
         let left = [1.0, 2.0, 3.0, 4.0, 5.0, 6.0];
         let right = [1.0, 0.0, 2.0, 1.0, 0.0, 3.0];
         let mut to = [9.0; 7];
         multiply(Matrix::new(&left, 3), Matrix::new(&right, 2), &mut to, 4, false);
         assert_eq!(to, [5.0, 11.0, 9.0, 9.0, 14.0, 23.0, 9.0]);
-        let turned = Matrix::part(&right, 2, 2, 3).turned();
-        multiply(Matrix::new(&left[..4], 2), turned, &mut to, 4, true);
+        let transposed = Matrix::strided(&right, 2, 2, 3).transposed();
+        multiply(Matrix::new(&left[..4], 2), transposed, &mut to, 4, true);
         // (1 2; 3 4) times (1 1; 0 0) is (1 1; 3 3).
         assert_eq!(to, [6.0, 12.0, 9.0, 9.0, 17.0, 26.0, 9.0]);
     }
 
     #[test]
     #[should_panic(expected = "matrices without a product")]
-    fn matrices_of_other_sizes_are_refused() {
+    fn mismatched_shapes_panic() {
         multiply(Matrix::new(&[1.0; 4], 2), Matrix::new(&[1.0; 3], 1), &mut [0.0; 2], 1, false);
     }
 
     #[test]
     #[should_panic]
-    fn a_product_without_room_is_refused() {
+    fn too_small_output_panics() {
         multiply(Matrix::new(&[1.0; 4], 2), Matrix::new(&[1.0; 4], 2), &mut [0.0; 3], 2, false);
     }
 }

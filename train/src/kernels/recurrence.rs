@@ -1,7 +1,7 @@
 //! A GRU or LSTM layer over a whole sequence as one operation, with backpropagation through time.
 
 use super::exponential::{sigmoid, tanh};
-use super::operation::{Pass, apply, is_on_cpu};
+use super::operation::{BackwardPass, apply, is_on_cpu};
 use super::product::{Matrix, multiply};
 use super::vector::{add, add_rows, vectorized};
 use burn::nn::Linear;
@@ -15,7 +15,7 @@ const VANISHED: f32 = 1e-25;
 
 /// The type of recurrent cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cell {
+pub(crate) enum RecurrentCell {
     /// Cho et al., Learning Phrase Representations using RNN Encoder-Decoder (EMNLP 2014), section
     /// 2.3, with the reset gate applied after the product. Gates: reset, update, candidate.
     Gru,
@@ -24,7 +24,7 @@ pub(crate) enum Cell {
     Lstm,
 }
 
-impl Cell {
+impl RecurrentCell {
     /// How many values it computes for each unit.
     pub(crate) fn gates(self) -> usize {
         match self {
@@ -53,7 +53,7 @@ impl Cell {
         ];
         apply(operands, [steps, rows, units], |inputs| {
             let (hidden, saved) = layer.forward(inputs);
-            (hidden, move |pass: Pass<'_, 5>| layer.backward(pass, &saved))
+            (hidden, move |pass: BackwardPass<'_, 5>| layer.backward(pass, &saved))
         })
     }
 
@@ -96,14 +96,14 @@ fn unbind(sequence: Tensor<3>) -> Vec<Tensor<2>> {
 
 #[derive(Clone, Copy)]
 struct Layer {
-    cell: Cell,
+    cell: RecurrentCell,
     rows: usize,
     inputs: usize,
     units: usize,
 }
 
 /// What the backward pass needs of one step.
-struct Step {
+struct SavedStep {
     /// After their activations, `[rows, gates × units]`.
     gates: Vec<f32>,
     /// An LSTM's cell state, or the recurrent term of a GRU's candidate; `[rows, units]`.
@@ -111,7 +111,7 @@ struct Step {
 }
 
 impl Layer {
-    fn forward(self, operands: [&[f32]; 5]) -> (Vec<f32>, Vec<Step>) {
+    fn forward(self, operands: [&[f32]; 5]) -> (Vec<f32>, Vec<SavedStep>) {
         let [sequence, input_weight, input_bias, weight, bias] = operands;
         let Self { cell, rows, inputs, units } = self;
         let width = bias.len();
@@ -120,7 +120,7 @@ impl Layer {
         let weight = Matrix::new(weight, width);
         let mut hidden = Vec::with_capacity(sequence.len() / inputs * units);
         let mut state = vec![0.0; size];
-        let mut saved = Vec::<Step>::new();
+        let mut saved = Vec::<SavedStep>::new();
         let mut recurrent = vec![0.0; rows * width];
         for input in sequence.chunks_exact(rows * inputs) {
             let mut gates = input_bias.repeat(rows);
@@ -128,98 +128,115 @@ impl Layer {
             if !saved.is_empty() {
                 multiply(Matrix::new(&state, units), weight, &mut recurrent, width, false);
             }
-            let mut inner = saved.last().map_or_else(|| vec![0.0; size], |it| it.inner.clone());
-            let of_gates = gates.chunks_exact_mut(width).zip(recurrent.chunks_exact_mut(width));
-            let of_units = inner.chunks_exact_mut(units).zip(state.chunks_exact_mut(units));
+            let mut inner =
+                saved.last().map_or_else(|| vec![0.0; size], |previous| previous.inner.clone());
+            let gate_rows = gates.chunks_exact_mut(width).zip(recurrent.chunks_exact_mut(width));
+            let unit_rows = inner.chunks_exact_mut(units).zip(state.chunks_exact_mut(units));
             vectorized(
                 #[inline(always)]
                 || {
-                    for ((gates, recurrent), (inner, state)) in of_gates.zip(of_units) {
+                    for ((gates, recurrent), (inner, state)) in gate_rows.zip(unit_rows) {
                         add(recurrent, bias);
                         match cell {
-                            Cell::Gru => gru(gates, recurrent, inner, state),
-                            Cell::Lstm => lstm(gates, recurrent, inner, state),
+                            RecurrentCell::Gru => gru(gates, recurrent, inner, state),
+                            RecurrentCell::Lstm => lstm(gates, recurrent, inner, state),
                         }
                     }
                 },
             );
             hidden.extend_from_slice(&state);
-            saved.push(Step { gates, inner });
+            saved.push(SavedStep { gates, inner });
         }
         (hidden, saved)
     }
 
-    fn backward(self, pass: Pass<'_, 5>, saved: &[Step]) -> [Vec<f32>; 5] {
-        let Pass { inputs: [sequence, input_weight, _, weight, bias], output, gradient, needed } =
-            pass;
+    fn backward(self, pass: BackwardPass<'_, 5>, saved: &[SavedStep]) -> [Vec<f32>; 5] {
+        let BackwardPass {
+            inputs: [sequence, input_weight, _, weight, bias],
+            output,
+            gradient,
+            needed,
+        } = pass;
         let Self { cell, rows, inputs, units } = self;
         let width = bias.len();
         let size = rows * units;
-        let mut of_sequence = vec![0.0; if needed[0] { sequence.len() } else { 0 }];
-        let [mut of_input_weight, mut of_input_bias, mut of_weight, mut of_bias] =
-            [input_weight, bias, weight, bias].map(|it| vec![0.0; it.len()]);
+        let mut grad_sequence = vec![0.0; if needed[0] { sequence.len() } else { 0 }];
+        let [mut grad_input_weight, mut grad_input_bias, mut grad_weight, mut grad_bias] =
+            [input_weight, bias, weight, bias].map(|operand| vec![0.0; operand.len()]);
         let [input_weight, weight] =
-            [input_weight, weight].map(|it| Matrix::new(it, width).turned().to_vec());
-        let [zeros, mut of_hidden, mut of_cell] = [(); 3].map(|()| vec![0.0; size]);
-        let mut of_gates = vec![0.0; rows * width];
+            [input_weight, weight].map(|matrix| Matrix::new(matrix, width).transposed().to_vec());
+        let [zeros, mut grad_hidden, mut grad_cell] = [(); 3].map(|()| vec![0.0; size]);
+        let mut grad_gates = vec![0.0; rows * width];
         for (at, step) in saved.iter().enumerate().rev() {
-            let hidden = at.checked_sub(1).map_or(&*zeros, |it| &output[it * size..][..size]);
+            let hidden =
+                at.checked_sub(1).map_or(&*zeros, |previous| &output[previous * size..][..size]);
             let before = match cell {
-                Cell::Gru => hidden,
-                Cell::Lstm => at.checked_sub(1).map_or(&zeros, |it| &saved[it].inner),
+                RecurrentCell::Gru => hidden,
+                RecurrentCell::Lstm => {
+                    at.checked_sub(1).map_or(&zeros, |previous| &saved[previous].inner)
+                }
             };
             vectorized(
                 #[inline(always)]
                 || {
-                    for (sum, it) in of_hidden.iter_mut().zip(&gradient[at * size..]) {
-                        *sum = flushed(*sum + it);
+                    for (sum, dy) in grad_hidden.iter_mut().zip(&gradient[at * size..]) {
+                        *sum = flushed(*sum + dy);
                     }
-                    let of_rows = of_gates.chunks_exact_mut(width);
+                    let gate_rows = grad_gates.chunks_exact_mut(width);
                     for (row, (to, gates)) in
-                        of_rows.zip(step.gates.chunks_exact(width)).enumerate()
+                        gate_rows.zip(step.gates.chunks_exact(width)).enumerate()
                     {
                         let here = row * units..(row + 1) * units;
                         let inner = &step.inner[here.clone()];
                         let before = &before[here.clone()];
-                        let of_hidden = &mut of_hidden[here.clone()];
-                        let of_cell = &mut of_cell[here];
+                        let grad_hidden = &mut grad_hidden[here.clone()];
+                        let grad_cell = &mut grad_cell[here];
                         match cell {
-                            Cell::Gru => gru_gradient(gates, inner, before, of_hidden, to),
-                            Cell::Lstm => {
-                                lstm_gradient(gates, inner, before, of_hidden, of_cell, to)
+                            RecurrentCell::Gru => {
+                                gru_gradient(gates, inner, before, grad_hidden, to)
+                            }
+                            RecurrentCell::Lstm => {
+                                lstm_gradient(gates, inner, before, grad_hidden, grad_cell, to)
                             }
                         }
                     }
                 },
             );
             let input = Matrix::new(&sequence[at * rows * inputs..][..rows * inputs], inputs);
-            let by_gate = Matrix::new(&of_gates, width);
-            multiply(input.turned(), by_gate, &mut of_input_weight, width, true);
-            add_rows(&mut of_input_bias, &of_gates);
+            let by_gate = Matrix::new(&grad_gates, width);
+            multiply(input.transposed(), by_gate, &mut grad_input_weight, width, true);
+            add_rows(&mut grad_input_bias, &grad_gates);
             if needed[0] {
-                let to = &mut of_sequence[at * rows * inputs..];
+                let to = &mut grad_sequence[at * rows * inputs..];
                 multiply(by_gate, Matrix::new(&input_weight, inputs), to, inputs, false);
             }
-            if cell == Cell::Gru {
+            if cell == RecurrentCell::Gru {
                 // The candidate's recurrent term passed through the reset gate.
-                for (to, gates) in of_gates.chunks_exact_mut(width).zip(step.gates.chunks(width)) {
+                for (to, gates) in grad_gates.chunks_exact_mut(width).zip(step.gates.chunks(width))
+                {
                     for (to, reset) in to[2 * units..].iter_mut().zip(gates) {
                         *to *= reset;
                     }
                 }
-                add_rows(&mut of_bias, &of_gates);
+                add_rows(&mut grad_bias, &grad_gates);
             }
             if at > 0 {
-                let by_gate = Matrix::new(&of_gates, width);
-                multiply(Matrix::new(hidden, units).turned(), by_gate, &mut of_weight, width, true);
+                let by_gate = Matrix::new(&grad_gates, width);
+                multiply(
+                    Matrix::new(hidden, units).transposed(),
+                    by_gate,
+                    &mut grad_weight,
+                    width,
+                    true,
+                );
                 let weight = Matrix::new(&weight, units);
-                multiply(by_gate, weight, &mut of_hidden, units, cell == Cell::Gru);
+                multiply(by_gate, weight, &mut grad_hidden, units, cell == RecurrentCell::Gru);
             }
         }
-        if cell == Cell::Lstm {
-            of_bias.clone_from(&of_input_bias);
+        if cell == RecurrentCell::Lstm {
+            grad_bias.clone_from(&grad_input_bias);
         }
-        [of_sequence, of_input_weight, of_input_bias, of_weight, of_bias]
+        [grad_sequence, grad_input_weight, grad_input_bias, grad_weight, grad_bias]
     }
 }
 
@@ -238,8 +255,8 @@ fn split<const N: usize>(gates: &[f32], units: usize) -> [&[f32]; N] {
 fn gru(gates: &mut [f32], recurrent: &[f32], term: &mut [f32], hidden: &mut [f32]) {
     let units = hidden.len();
     let (gates, new) = gates.split_at_mut(2 * units);
-    for (gate, it) in gates.iter_mut().zip(recurrent) {
-        *gate = sigmoid(*gate + it);
+    for (gate, term) in gates.iter_mut().zip(recurrent) {
+        *gate = sigmoid(*gate + term);
     }
     term.copy_from_slice(&recurrent[2 * units..]);
     let (reset, update) = gates.split_at(units);
@@ -279,81 +296,81 @@ fn lstm(gates: &mut [f32], recurrent: &[f32], cell: &mut [f32], hidden: &mut [f3
     }
 }
 
-/// Writes the gradients of the gates before their activations. `of_hidden` becomes the part of the
+/// Writes the gradients of the gates before their activations. `grad_hidden` becomes the part of the
 /// previous hidden state's gradient that bypasses the gates.
 #[inline(always)]
 fn gru_gradient(
     gates: &[f32],
     term: &[f32],
     before: &[f32],
-    of_hidden: &mut [f32],
+    grad_hidden: &mut [f32],
     to: &mut [f32],
 ) {
-    let units = of_hidden.len();
+    let units = grad_hidden.len();
     let [reset, update, new] = split(gates, units);
     let term = &term[..units];
     let before = &before[..units];
-    let (of_reset, to) = to.split_at_mut(units);
-    let (of_update, to) = to.split_at_mut(units);
-    let of_new = &mut to[..units];
+    let (grad_reset, to) = to.split_at_mut(units);
+    let (grad_update, to) = to.split_at_mut(units);
+    let grad_new = &mut to[..units];
     for at in 0..units {
-        let dh = of_hidden[at];
+        let dh = grad_hidden[at];
         let reset = reset[at];
         let update = update[at];
         let new = new[at];
         let dn = dh * (1.0 - update) * (1.0 - new * new);
-        of_new[at] = dn;
-        of_update[at] = dh * (before[at] - new) * update * (1.0 - update);
-        of_reset[at] = dn * term[at] * reset * (1.0 - reset);
-        of_hidden[at] = dh * update;
+        grad_new[at] = dn;
+        grad_update[at] = dh * (before[at] - new) * update * (1.0 - update);
+        grad_reset[at] = dn * term[at] * reset * (1.0 - reset);
+        grad_hidden[at] = dh * update;
     }
 }
 
-/// As [`gru_gradient`]. `of_cell` becomes the gradient of the previous cell state, `before`.
+/// As [`gru_gradient`]. `grad_cell` becomes the gradient of the previous cell state, `before`.
 #[inline(always)]
 fn lstm_gradient(
     gates: &[f32],
     cell: &[f32],
     before: &[f32],
-    of_hidden: &[f32],
-    of_cell: &mut [f32],
+    grad_hidden: &[f32],
+    grad_cell: &mut [f32],
     to: &mut [f32],
 ) {
-    let units = of_hidden.len();
+    let units = grad_hidden.len();
     let [input, output, forget, new] = split(gates, units);
     let cell = &cell[..units];
     let before = &before[..units];
-    let of_cell = &mut of_cell[..units];
-    let (of_input, to) = to.split_at_mut(units);
-    let (of_output, to) = to.split_at_mut(units);
-    let (of_forget, to) = to.split_at_mut(units);
-    let of_new = &mut to[..units];
+    let grad_cell = &mut grad_cell[..units];
+    let (grad_input, to) = to.split_at_mut(units);
+    let (grad_output, to) = to.split_at_mut(units);
+    let (grad_forget, to) = to.split_at_mut(units);
+    let grad_new = &mut to[..units];
     for at in 0..units {
         let input = input[at];
         let output = output[at];
         let forget = forget[at];
         let new = new[at];
-        let dh = of_hidden[at];
+        let dh = grad_hidden[at];
         let squashed = tanh(cell[at]);
-        let dc = of_cell[at] + dh * output * (1.0 - squashed * squashed);
-        of_input[at] = dc * new * input * (1.0 - input);
-        of_output[at] = dh * squashed * output * (1.0 - output);
-        of_forget[at] = dc * before[at] * forget * (1.0 - forget);
-        of_new[at] = dc * input * (1.0 - new * new);
-        of_cell[at] = flushed(dc * forget);
+        let dc = grad_cell[at] + dh * output * (1.0 - squashed * squashed);
+        grad_input[at] = dc * new * input * (1.0 - input);
+        grad_output[at] = dh * squashed * output * (1.0 - output);
+        grad_forget[at] = dc * before[at] * forget * (1.0 - forget);
+        grad_new[at] = dc * input * (1.0 - new * new);
+        grad_cell[at] = flushed(dc * forget);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernels::comparison::{assert_same, drawn, linear};
+    use crate::kernels::comparison::{assert_same, linear, random_tensor};
 
     #[test]
     fn outputs_and_gradients_are_those_of_burn() {
-        for cell in [Cell::Gru, Cell::Lstm] {
+        for cell in [RecurrentCell::Gru, RecurrentCell::Lstm] {
             for [steps, rows, inputs, units] in [[2, 1, 1, 1], [7, 5, 3, 4], [12, 9, 1, 37]] {
-                let sequence = drawn(1, [steps, rows, inputs]);
+                let sequence = random_tensor(1, [steps, rows, inputs]);
                 let width = cell.gates() * units;
                 let module = [linear(2, inputs, width), linear(3, units, width)];
                 let found = || cell.run(module.each_ref(), sequence.clone());

@@ -50,39 +50,40 @@ impl Activation {
 
     /// Applies the activation in place, and returns its derivative at each input. The results are
     /// the same on every machine.
-    pub(crate) fn learn(self, values: &mut [f32]) -> Vec<f32> {
+    pub(crate) fn forward_with_derivative(self, values: &mut [f32]) -> Vec<f32> {
         fn each(values: &mut [f32], both: impl Fn(f32) -> (f32, f32)) -> Vec<f32> {
-            let answer = |value: &mut f32| {
-                let (answer, slope) = both(*value);
-                *value = answer;
-                slope
+            let activate = |value: &mut f32| {
+                let (output, derivative) = both(*value);
+                *value = output;
+                derivative
             };
-            values.iter_mut().map(answer).collect()
+            values.iter_mut().map(activate).collect()
         }
         let sigmoid = |x: f32| 1.0 / (1.0 + exp(-x));
-        let below = |x: f32, answer, slope| if x <= 0.0 { (answer, slope) } else { (x, 1.0) };
+        let below =
+            |x: f32, output, derivative| if x <= 0.0 { (output, derivative) } else { (x, 1.0) };
         match self {
             Self::Relu => each(values, |x| below(x, 0.0, 0.0)),
             Self::LeakyRelu => each(values, |x| below(x, LEAK as f32 * x, LEAK as f32)),
             Self::Elu => each(values, |x| {
-                let answer = libm::expm1f(x.min(0.0));
-                below(x, answer, answer + 1.0)
+                let output = libm::expm1f(x.min(0.0));
+                below(x, output, output + 1.0)
             }),
             Self::Gelu => each(values, |x| {
-                let share = 0.5 * (1.0 + libm::erff(x * FRAC_1_SQRT_2));
-                (x * share, share + x * exp(-0.5 * x * x) * DENSITY)
+                let cdf = 0.5 * (1.0 + libm::erff(x * FRAC_1_SQRT_2));
+                (x * cdf, cdf + x * exp(-0.5 * x * x) * DENSITY)
             }),
             Self::Silu => each(values, |x| {
-                let share = sigmoid(x);
-                (x * share, share * (1.0 + x * (1.0 - share)))
+                let gate = sigmoid(x);
+                (x * gate, gate * (1.0 + x * (1.0 - gate)))
             }),
             Self::Tanh => each(values, |x| {
-                let answer = libm::tanhf(x);
-                (answer, 1.0 - answer * answer)
+                let output = libm::tanhf(x);
+                (output, 1.0 - output * output)
             }),
             Self::Sigmoid => each(values, |x| {
-                let answer = sigmoid(x);
-                (answer, answer * (1.0 - answer))
+                let output = sigmoid(x);
+                (output, output * (1.0 - output))
             }),
         }
     }
@@ -140,22 +141,22 @@ mod tests {
     }
 
     #[test]
-    fn answers_and_slopes_are_those_of_burn() {
+    fn outputs_and_derivatives_match_burn() {
         let points = [-8.0, -1.5, -0.3, 0.2, 1.0, 6.0f32];
         for name in Activation::NAMES {
             let activation: Activation = name.parse().unwrap();
             let at = Tensor::<1>::from_data(points, &Device::flex().autodiff()).require_grad();
-            let answers = activation.forward(at.clone());
-            let slopes = at.grad(&answers.clone().sum().backward()).unwrap();
+            let outputs = activation.forward(at.clone());
+            let derivatives = at.grad(&outputs.clone().sum().backward()).unwrap();
             let mut found = points;
-            let found_slopes = activation.learn(&mut found);
+            let found_derivatives = activation.forward_with_derivative(&mut found);
             let near = |found: &[f32], expected: Tensor<1>| {
                 let expected: Vec<f32> = expected.into_data().try_into_vec().unwrap();
                 let near = |(a, b): (&f32, &f32)| (a - b).abs() < 1e-5;
                 assert!(found.iter().zip(&expected).all(near), "{name}: {found:?} {expected:?}");
             };
-            near(&found, answers.inner());
-            near(&found_slopes, slopes);
+            near(&found, outputs.inner());
+            near(&found_derivatives, derivatives);
         }
     }
 }

@@ -9,19 +9,19 @@ use pulp::{Arch, NullaryFnOnce};
 use wallaby_data::{Image, Inputs, PartitionRows};
 
 /// A mini-batch in host memory, row-major. Input types that the problem lacks are empty.
-pub(crate) struct Gathered {
+pub(crate) struct HostBatch {
     pub(crate) rows: usize,
     pub(crate) numbers: Vec<f32>,
     pub(crate) categories: Vec<i32>,
     pub(crate) pixels: Vec<f32>,
 }
 
-impl Gathered {
+impl HostBatch {
     /// Gathers these examples of a partition.
     ///
     /// # Errors
     /// The rows cannot be read, or have an out-of-range category.
-    pub(crate) fn of(
+    pub(crate) fn gather(
         partition: &dyn PartitionRows,
         inputs: &Inputs,
         examples: &[usize],
@@ -31,17 +31,17 @@ impl Gathered {
         let steps = rows * partition.steps();
         let mut numbers = Vec::with_capacity(steps * width.numbers);
         if width.numbers > 0 {
-            partition.numbers(examples, &mut |some| numbers.extend_from_slice(some))?;
+            partition.numbers(examples, &mut |values| numbers.extend_from_slice(values))?;
         }
         let mut categories = Vec::with_capacity(steps * width.categories);
         if width.categories > 0 {
-            partition.categories(examples, &mut |some| categories.extend_from_slice(some))?;
+            partition.categories(examples, &mut |values| categories.extend_from_slice(values))?;
             check_categories(inputs, &categories)?;
         }
         let mut pixels = Vec::new();
         if let Some(image) = inputs.image {
             pixels.reserve_exact(steps * image.size.bytes());
-            partition.pixels(examples, &mut |some| add_images(some, image, &mut pixels))?;
+            partition.pixels(examples, &mut |values| add_images(values, image, &mut pixels))?;
         }
         Ok(Self { rows, numbers, categories, pixels })
     }
@@ -72,8 +72,8 @@ impl Batch {
         examples: &[usize],
         device: &Device,
     ) -> Result<Self, UnitError> {
-        let Gathered { rows, numbers, categories, pixels } =
-            Gathered::of(partition, inputs, examples)?;
+        let HostBatch { rows, numbers, categories, pixels } =
+            HostBatch::gather(partition, inputs, examples)?;
         let width = partition.width();
         let steps = partition.steps();
         let numbers = (width.numbers > 0).then(|| {
@@ -86,7 +86,8 @@ impl Batch {
         });
         let image = inputs.image.map(|image| {
             let [channels, height, width] =
-                [image.size.channels, image.size.height, image.size.width].map(|it| it as usize);
+                [image.size.channels, image.size.height, image.size.width]
+                    .map(|size| size as usize);
             let shape = [rows, steps * channels, height, width];
             Tensor::from_data(TensorData::new(pixels, shape), device)
         });
@@ -94,7 +95,7 @@ impl Batch {
     }
 
     /// Concatenates batches of one problem.
-    pub(crate) fn join(batches: Vec<Self>) -> Self {
+    pub(crate) fn concat(batches: Vec<Self>) -> Self {
         fn all<const D: usize, K: Basic>(parts: Vec<Tensor<D, K>>) -> Option<Tensor<D, K>> {
             (!parts.is_empty()).then(|| Tensor::cat(parts, 0))
         }
@@ -116,8 +117,8 @@ impl Batch {
             examples: &[i32],
         ) -> Option<Tensor<D, K>> {
             let all = all.as_ref()?;
-            let which = TensorData::new(examples.to_vec(), [examples.len()]);
-            Some(all.clone().select(0, Tensor::from_data(which, &all.device())))
+            let indices = TensorData::new(examples.to_vec(), [examples.len()]);
+            Some(all.clone().select(0, Tensor::from_data(indices, &all.device())))
         }
         let examples: Vec<i32> = examples.iter().map(|example| *example as i32).collect();
         Self {
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_steps_of_an_example_stand_side_by_side() {
+    fn steps_of_an_example_are_concatenated() {
         let (inputs, partition) = sequence();
         let device = Device::flex();
         let batch = Batch::gather(&partition, &inputs, &[2, 0], &device).unwrap();
@@ -241,7 +242,10 @@ mod tests {
         let categories = batch.categories.unwrap().into_data();
         assert_eq!(categories.iter::<i64>().collect::<Vec<_>>(), [7, 8, 5, 6]);
         let image = [8, 10, 9, 11, 12, 14, 13, 15, 0, 2, 1, 3, 4, 6, 5, 7];
-        assert_eq!(floats(batch.image), (vec![2, 4, 1, 2], image.map(|it| it as f32).to_vec()));
+        assert_eq!(
+            floats(batch.image),
+            (vec![2, 4, 1, 2], image.map(|value| value as f32).to_vec())
+        );
     }
 
     #[test]
@@ -267,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_category_that_its_column_does_not_have_is_refused() {
+    fn out_of_range_category_is_rejected() {
         let (mut inputs, partition) = sequence();
         let gather =
             |inputs: &Inputs| Batch::gather(&partition, inputs, &[0, 2], &Device::flex()).map(drop);
@@ -278,9 +282,9 @@ mod tests {
     }
 
     #[test]
-    fn what_a_problem_does_not_have_is_absent() {
-        let partition = Partition::of_numbers(1, vec![1.0, 2.0], Target::Values(vec![0.0; 2]));
-        let inputs = Inputs::of_numbers(vec!["a".to_owned()]);
+    fn absent_input_types_have_no_tensor() {
+        let partition = Partition::from_numbers(1, vec![1.0, 2.0], Target::Values(vec![0.0; 2]));
+        let inputs = Inputs::from_numbers(vec!["a".to_owned()]);
         let batch = Batch::gather(&partition, &inputs, &[0, 1], &Device::flex()).unwrap();
         assert_eq!(floats(batch.numbers), (vec![2, 1], vec![1.0, 2.0]));
         assert!(batch.categories.is_none() && batch.image.is_none());

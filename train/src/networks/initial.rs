@@ -26,7 +26,7 @@ pub enum Initial {
 }
 
 /// Small relative to standardised inputs, so that an unseen category has almost no effect.
-const EMBEDDING_DEVIATION: f32 = 0.1;
+const EMBEDDING_STD_DEV: f32 = 0.1;
 
 /// Names of parameters that burn's layers initialize to a constant.
 const CONSTANT_NAMES: [&str; 4] = ["gamma", "beta", "running_mean", "running_var"];
@@ -74,7 +74,7 @@ impl Initial {
         }
         match shape {
             [] | [_] => Self::Constant(0.0),
-            _ if is_embedding(path) => Self::Normal { deviation: EMBEDDING_DEVIATION },
+            _ if is_embedding(path) => Self::Normal { deviation: EMBEDDING_STD_DEV },
             [inputs, _] => weights(*inputs),
             [_, receptive @ ..] => weights(receptive.iter().product()),
         }
@@ -83,15 +83,15 @@ impl Initial {
     /// The initial values, or `None` to keep the existing ones.
     pub(crate) fn draw(self, trial_seed: Seed, path: &str, shape: &[usize]) -> Option<TensorData> {
         let count = shape.iter().product();
-        let mut generator = ChaCha8Rng::from_seed(trial_seed.child("weights").child(path).0);
+        let mut rng = ChaCha8Rng::from_seed(trial_seed.child("weights").child(path).0);
         let values: Vec<f32> = match self {
             Self::Keep => return None,
             Self::Constant(value) => vec![value; count],
             Self::Uniform { bound } => {
-                (0..count).map(|_| bound * symmetric_unit(generator.next_u32())).collect()
+                (0..count).map(|_| bound * symmetric_unit(rng.next_u32())).collect()
             }
             Self::Normal { deviation } => {
-                (0..count).map(|_| deviation * normal(&mut generator)).collect()
+                (0..count).map(|_| deviation * normal(&mut rng)).collect()
             }
         };
         Some(TensorData::new(values, shape.to_vec()))
@@ -106,8 +106,8 @@ fn is_embedding(path: &str) -> bool {
 /// A standard normal draw. It uses `libm`, so the bits are the same on every machine.
 ///
 /// Source: Box and Muller, A Note on the Generation of Random Normal Deviates (1958).
-fn normal(generator: &mut ChaCha8Rng) -> f32 {
-    let [first, second] = [(); 2].map(|()| f64::from(generator.next_u32()) / 2f64.powi(32));
+fn normal(rng: &mut ChaCha8Rng) -> f32 {
+    let [first, second] = [(); 2].map(|()| f64::from(rng.next_u32()) / 2f64.powi(32));
     let radius = (-2.0 * libm::log(1.0 - first)).sqrt();
     (radius * libm::cos(std::f64::consts::TAU * second)) as f32
 }
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn normal_draws_have_their_deviation() {
+    fn normal_draws_have_their_standard_deviation() {
         let initial = Initial::Normal { deviation: 0.1 };
         let data = initial.draw(Seed::of_study(1), "", &[12_000]).unwrap();
         let values: Vec<f32> = data.try_into_vec().unwrap();
@@ -155,13 +155,13 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_rule_knows_layers_by_shape_and_name() {
+    fn default_rule_depends_on_shape_and_name() {
         assert_eq!(Initial::usual("norm.gamma", &[8], false), Initial::Keep);
         assert_eq!(Initial::usual("scale", &[8], true), Initial::Keep);
         assert_eq!(Initial::usual("linear.bias", &[8], false), Initial::Constant(0.0));
         assert_eq!(Initial::usual("linear.weight", &[6, 8], false), Initial::he(6));
         let table = Initial::usual("inputs.embedding.weight", &[6, 8], false);
-        assert_eq!(table, Initial::Normal { deviation: EMBEDDING_DEVIATION });
+        assert_eq!(table, Initial::Normal { deviation: EMBEDDING_STD_DEV });
         assert_eq!(Initial::usual("no_embedding.weight", &[6, 8], false), Initial::he(6));
         assert_eq!(Initial::usual("conv.weight", &[8, 2, 3, 3], false), Initial::he(18));
     }

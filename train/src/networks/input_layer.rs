@@ -97,9 +97,9 @@ mod tests {
 
     #[test]
     fn numbers_alone_need_no_weights() {
-        let inputs = Inputs::of_numbers(vec!["a".to_owned(), "b".to_owned()]);
+        let inputs = Inputs::from_numbers(vec!["a".to_owned(), "b".to_owned()]);
         let layer = InputLayer::new(&inputs, 8, &Device::flex());
         assert_eq!(layer.width(), 2);
-        assert!(weights::slots(&layer).is_empty());
+        assert!(weights::param_infos(&layer).is_empty());
     }
 }

@@ -39,7 +39,7 @@ impl Mode {
     /// Overfitting (JMLR 2014), section 4, in the inverted form of section 10.
     pub fn dropout<const D: usize>(&mut self, tensor: Tensor<D>, probability: f64) -> Tensor<D> {
         let shape = tensor.shape();
-        match self.factors(shape.num_elements(), probability) {
+        match self.dropout_mask(shape.num_elements(), probability) {
             Some(factors) => {
                 let factors = TensorData::new(factors, shape);
                 tensor.clone() * Tensor::from_data(factors, &tensor.device())
@@ -50,11 +50,11 @@ impl Mode {
 
     /// The mask that [`Mode::dropout`] multiplies `count` elements by; `None` if dropout is
     /// inactive.
-    pub(crate) fn factors(&mut self, count: usize, probability: f64) -> Option<Vec<f32>> {
-        let generator = self.0.as_mut().filter(|_| probability > 0.0)?;
+    pub(crate) fn dropout_mask(&mut self, count: usize, probability: f64) -> Option<Vec<f32>> {
+        let rng = self.0.as_mut().filter(|_| probability > 0.0)?;
         let threshold = (probability * 2f64.powi(32)) as u32;
-        let kept = (1.0 / (1.0 - probability)) as f32;
-        let mut draw = || if generator.next_u32() < threshold { 0.0 } else { kept };
+        let scale = (1.0 / (1.0 - probability)) as f32;
+        let mut draw = || if rng.next_u32() < threshold { 0.0 } else { scale };
         Some((0..count).map(|_| draw()).collect())
     }
 }
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn dropout_keeps_the_mean_and_drops_the_asked_share() {
+    fn dropout_keeps_the_mean_and_drops_the_requested_fraction() {
         let values = dropped(&mut Mode::training(Seed::of_study(1)));
         let zeros = values.iter().filter(|value| **value == 0.0).count();
         let mean = values.iter().sum::<f32>() / values.len() as f32;

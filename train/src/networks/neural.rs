@@ -5,8 +5,8 @@ use crate::networks::weights;
 use crate::optimization::loss;
 use crate::optimization::recipe::Recipe;
 use crate::settings::Settings;
-use crate::units::memory::Extent;
-use crate::units::session::Session;
+use crate::units::memory::MemoryEstimate;
+use crate::units::session::TrainingSession;
 use crate::units::{inference, metrics, partition_check};
 use crate::{Architecture, DeviceKind, UnitError};
 use burn::tensor::Device;
@@ -31,9 +31,11 @@ impl<A: Architecture> Family for Neural<A> {
     fn parameters(&self) -> Vec<Parameter> {
         let mut parameters = self.0.parameters();
         // An architecture's own declaration overrides the shared one, e.g. its search range.
-        let usual = Recipe::parameters();
-        let is_new = |it: &Parameter| parameters.iter().all(|known| known.name != it.name);
-        let others: Vec<Parameter> = usual.into_iter().filter(is_new).collect();
+        let shared = Recipe::parameters();
+        let is_new = |candidate: &Parameter| {
+            parameters.iter().all(|declared| declared.name != candidate.name)
+        };
+        let others: Vec<Parameter> = shared.into_iter().filter(is_new).collect();
         parameters.extend(others);
         parameters
     }
@@ -48,18 +50,18 @@ impl<A: Architecture> Family for Neural<A> {
         Settings(config).check(&self.0.parameters())?;
         let recipe = Recipe::read(config)?;
         let network = self.0.build(config, problem, &Device::flex())?;
-        let slots = &weights::slots(&network);
+        let slots = &weights::param_infos(&network);
         let inner = self.0.inner_values(config, problem);
         let moments =
             1 + u64::from(recipe.rule.has_second_moment()) + u64::from(recipe.average.is_some());
         let batch_rows = recipe.batch_rows;
-        Ok(Extent { slots, inner, moments, batch_rows, rows, problem, device }.bytes())
+        Ok(MemoryEstimate { slots, inner, moments, batch_rows, rows, problem, device }.bytes())
     }
 
     fn train(&self, unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, UnitError> {
         partition_check::check(unit.problem, partition)?;
-        let session = Session::open(&self.0, unit)?;
-        let (session, loss) = session.pass(partition, unit)?;
+        let session = TrainingSession::open(&self.0, unit)?;
+        let (session, loss) = session.train_pass(partition, unit)?;
         let rows = partition.rows() as f64;
         let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), rows)]);
         Ok(Trained { state: session.save()?, metrics })
@@ -72,7 +74,7 @@ impl<A: Architecture> Family for Neural<A> {
     ) -> Result<Metrics, UnitError> {
         partition_check::check(unit.problem, partition)?;
         let (outputs, steps) = inference::outputs(&self.0, unit, partition)?;
-        let metrics = metrics::of_outputs(&outputs, unit.problem, partition.target());
+        let metrics = metrics::compute_metrics(&outputs, unit.problem, partition.target());
         if metrics.values().all(|value| value.is_finite()) {
             Ok(metrics)
         } else {
@@ -91,7 +93,7 @@ impl<A: Architecture> Family for Neural<A> {
             return Err(UnitError::BadPartition { reason });
         }
         let (mut outputs, _) = inference::outputs(&self.0, unit, partition)?;
-        loss::to_answers(&mut outputs, &unit.problem.task);
+        loss::to_predictions(&mut outputs, &unit.problem.task);
         Ok(outputs)
     }
 }

@@ -15,9 +15,9 @@ pub(crate) type Shapes = BTreeMap<String, Vec<usize>>;
 
 /// The current field path of a visitor.
 #[derive(Debug, Default)]
-pub(crate) struct Path(Vec<String>);
+pub(crate) struct FieldPath(Vec<String>);
 
-impl Path {
+impl FieldPath {
     /// Steps into a field.
     pub(crate) fn enter(&mut self, name: &str) {
         self.0.push(name.to_owned());
@@ -36,7 +36,7 @@ impl Path {
 
 /// The shape of a parameter, known without initialising it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Slot {
+pub(crate) struct ParamInfo {
     /// Its shape as stored.
     pub(crate) shape: Vec<usize>,
     /// Whether the module was built with a value, rather than a lazy initializer.
@@ -44,40 +44,40 @@ pub(crate) struct Slot {
 }
 
 /// All parameters and running statistics of a network, without running its initializers.
-pub(crate) fn slots(network: &impl Module) -> BTreeMap<String, Slot> {
-    let mut walk = Slots::default();
-    network.visit(&mut walk);
-    walk.found
+pub(crate) fn param_infos(network: &impl Module) -> BTreeMap<String, ParamInfo> {
+    let mut visitor = InfoCollector::default();
+    network.visit(&mut visitor);
+    visitor.infos
 }
 
 /// The shapes of the trainable parameters.
 pub(crate) fn trainable(network: &impl Module) -> Shapes {
-    let mut walk = Trainable::default();
-    network.visit(&mut walk);
-    walk.found
+    let mut visitor = TrainableCollector::default();
+    network.visit(&mut visitor);
+    visitor.shapes
 }
 
 /// The values of all parameters and running statistics.
 pub(crate) fn read(network: &impl Module) -> Result<Tensors, UnitError> {
     // Running statistics lag one update behind until the module is asked for its evaluation form.
     let _ = network.valid();
-    let mut walk = Read { path: Path::default(), found: Ok(Tensors::new()) };
-    network.visit(&mut walk);
-    walk.found
+    let mut visitor = WeightReader { path: FieldPath::default(), tensors: Ok(Tensors::new()) };
+    network.visit(&mut visitor);
+    visitor.tensors
 }
 
 /// `network` with the given values; parameters that are not named keep theirs.
 pub(crate) fn load<M: Module>(network: M, values: Tensors) -> M {
-    network.map(&mut Load { path: Path::default(), values })
+    network.map(&mut WeightLoader { path: FieldPath::default(), values })
 }
 
 #[derive(Default)]
-struct Slots {
-    path: Path,
-    found: BTreeMap<String, Slot>,
+struct InfoCollector {
+    path: FieldPath,
+    infos: BTreeMap<String, ParamInfo>,
 }
 
-impl ModuleVisitor for Slots {
+impl ModuleVisitor for InfoCollector {
     fn enter_module(&mut self, name: &str, _: &str) {
         self.path.enter(name);
     }
@@ -88,17 +88,17 @@ impl ModuleVisitor for Slots {
 
     fn visit_float<const D: usize>(&mut self, param: &Param<Tensor<D>>) {
         let shape = param.lazy_shape().as_slice().to_vec();
-        self.found.insert(self.path.join(), Slot { shape, built: param.is_initialized() });
+        self.infos.insert(self.path.join(), ParamInfo { shape, built: param.is_initialized() });
     }
 }
 
 #[derive(Default)]
-struct Trainable {
-    path: Path,
-    found: Shapes,
+struct TrainableCollector {
+    path: FieldPath,
+    shapes: Shapes,
 }
 
-impl ModuleVisitor for Trainable {
+impl ModuleVisitor for TrainableCollector {
     fn enter_module(&mut self, name: &str, _: &str) {
         self.path.enter(name);
     }
@@ -109,17 +109,17 @@ impl ModuleVisitor for Trainable {
 
     fn visit_float<const D: usize>(&mut self, param: &Param<Tensor<D>>) {
         if param.is_require_grad() {
-            self.found.insert(self.path.join(), param.shape().as_slice().to_vec());
+            self.shapes.insert(self.path.join(), param.shape().as_slice().to_vec());
         }
     }
 }
 
-struct Read {
-    path: Path,
-    found: Result<Tensors, UnitError>,
+struct WeightReader {
+    path: FieldPath,
+    tensors: Result<Tensors, UnitError>,
 }
 
-impl ModuleVisitor for Read {
+impl ModuleVisitor for WeightReader {
     fn enter_module(&mut self, name: &str, _: &str) {
         self.path.enter(name);
     }
@@ -129,22 +129,22 @@ impl ModuleVisitor for Read {
     }
 
     fn visit_float<const D: usize>(&mut self, param: &Param<Tensor<D>>) {
-        let Ok(found) = &mut self.found else { return };
+        let Ok(tensors) = &mut self.tensors else { return };
         match param.transform_for_save().val().inner().try_into_data() {
             Ok(data) => {
-                found.insert(self.path.join(), data);
+                tensors.insert(self.path.join(), data);
             }
-            Err(error) => self.found = Err(UnitError::device(error)),
+            Err(error) => self.tensors = Err(UnitError::device(error)),
         }
     }
 }
 
-struct Load {
-    path: Path,
+struct WeightLoader {
+    path: FieldPath,
     values: Tensors,
 }
 
-impl ModuleMapper for Load {
+impl ModuleMapper for WeightLoader {
     fn enter_module(&mut self, name: &str, _: &str) {
         self.path.enter(name);
     }

@@ -25,7 +25,7 @@ pub(crate) struct Loss {
     /// Sum over the rows.
     pub(crate) total: f64,
     /// The gradient of the *mean* loss with respect to the outputs, rows × width.
-    pub(crate) slope: Vec<f32>,
+    pub(crate) gradient: Vec<f32>,
 }
 
 impl Criterion {
@@ -37,8 +37,9 @@ impl Criterion {
         for class in classes.iter() {
             counts[*class as usize] += 1;
         }
-        let there = counts.iter().filter(|count| **count > 0).count();
-        let weight = |count: &u32| classes.len() as f32 / (there as f32 * (*count).max(1) as f32);
+        let present_classes = counts.iter().filter(|count| **count > 0).count();
+        let weight =
+            |count: &u32| classes.len() as f32 / (present_classes as f32 * (*count).max(1) as f32);
         self.weights = counts.iter().map(weight).collect();
     }
 
@@ -55,7 +56,7 @@ impl Criterion {
             Target::Classes(all) => {
                 self.cross_entropy(outputs, width, rows.iter().map(|row| all[*row] as usize))
             }
-            Target::Values(all) => self.error(outputs, rows.iter().map(|row| all[*row])),
+            Target::Values(all) => self.regression_loss(outputs, rows.iter().map(|row| all[*row])),
         }
     }
 
@@ -65,46 +66,46 @@ impl Criterion {
         width: usize,
         classes: impl Iterator<Item = usize>,
     ) -> Loss {
-        let mut slope = outputs.to_vec();
-        let share = width as f32 / outputs.len() as f32;
-        let spread = self.smoothing / width as f32;
+        let mut gradient = outputs.to_vec();
+        let inverse_rows = width as f32 / outputs.len() as f32;
+        let uniform_mass = self.smoothing / width as f32;
         let mut total = 0.0;
-        for (row, class) in slope.chunks_exact_mut(width).zip(classes) {
+        for (row, class) in gradient.chunks_exact_mut(width).zip(classes) {
             let score = f64::from(row[class]);
             // The mean logit, for the uniform part of the smoothed target.
-            let alike = match self.smoothing > 0.0 {
+            let mean_score = match self.smoothing > 0.0 {
                 true => row.iter().map(|score| f64::from(*score)).sum::<f64>() / width as f64,
                 false => 0.0,
             };
             let smoothing = f64::from(self.smoothing);
             let weight = self.weights.get(class).copied().unwrap_or(1.0);
-            let loss = softmax(row) - (1.0 - smoothing) * score - smoothing * alike;
+            let loss = softmax(row) - (1.0 - smoothing) * score - smoothing * mean_score;
             total += f64::from(weight) * loss;
             row[class] -= 1.0 - self.smoothing;
             for value in row.iter_mut() {
-                *value = (*value - spread) * (share * weight);
+                *value = (*value - uniform_mass) * (inverse_rows * weight);
             }
         }
-        Loss { total, slope }
+        Loss { total, gradient }
     }
 
-    fn error(&self, outputs: &[f32], values: impl Iterator<Item = f32>) -> Loss {
+    fn regression_loss(&self, outputs: &[f32], values: impl Iterator<Item = f32>) -> Loss {
         let mut total = 0.0;
-        let share = 2.0 / outputs.len() as f64;
+        let scale = 2.0 / outputs.len() as f64;
         let bound = if self.huber > 0.0 { self.huber } else { f64::INFINITY };
-        let mut slope = |(output, value): (&f32, f32)| {
+        let mut derivative = |(output, value): (&f32, f32)| {
             let error = f64::from(*output) - f64::from(value);
             let bounded = error.clamp(-bound, bound);
             total += bounded * (2.0 * error - bounded);
-            (share * bounded) as f32
+            (scale * bounded) as f32
         };
-        let slope = outputs.iter().zip(values).map(&mut slope).collect();
-        Loss { total, slope }
+        let gradient = outputs.iter().zip(values).map(&mut derivative).collect();
+        Loss { total, gradient }
     }
 }
 
 /// Turns model outputs into predictions: for classification, logits into probabilities.
-pub(crate) fn to_answers(outputs: &mut [f32], task: &Task) {
+pub(crate) fn to_predictions(outputs: &mut [f32], task: &Task) {
     if let Task::Classification { labels } = task {
         for scores in outputs.chunks_exact_mut(labels.len()) {
             softmax(scores);
@@ -131,17 +132,22 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn of_batch(outputs: &[f32], width: usize, target: &Target, rows: &[usize]) -> Loss {
+    fn default_loss(outputs: &[f32], width: usize, target: &Target, rows: &[usize]) -> Loss {
         Criterion::default().loss(outputs, width, target, rows)
     }
 
     /// The largest difference between the gradient and a central finite difference of the mean
     /// loss.
-    fn slope_error(criterion: &Criterion, outputs: &[f32], width: usize, target: &Target) -> f64 {
+    fn gradient_error(
+        criterion: &Criterion,
+        outputs: &[f32],
+        width: usize,
+        target: &Target,
+    ) -> f64 {
         let rows: Vec<usize> = (0..target.len()).collect();
         let loss = |outputs: &[f32]| criterion.loss(outputs, width, target, &rows);
         let mean = |outputs: &[f32]| loss(outputs).total / rows.len() as f64;
-        let slope = loss(outputs).slope;
+        let gradient = loss(outputs).gradient;
         let step = 1e-2f32;
         let error = |at: usize| {
             let mut up = outputs.to_vec();
@@ -149,44 +155,44 @@ mod tests {
             up[at] += step;
             down[at] -= step;
             let quotient = (mean(&up) - mean(&down)) / f64::from(2.0 * step);
-            (quotient - f64::from(slope[at])).abs()
+            (quotient - f64::from(gradient[at])).abs()
         };
         (0..outputs.len()).map(error).fold(0.0, f64::max)
     }
 
     proptest! {
         #[test]
-        fn the_slope_of_the_cross_entropy_is_its_derivative(
+        fn cross_entropy_gradient_matches_finite_differences(
             outputs in prop::collection::vec(-4.0f32..4.0, 12),
             classes in prop::collection::vec(0i32..3, 4),
             smoothing in 0f32..0.5,
         ) {
             let target = Target::Classes(classes);
             let mut criterion = Criterion { smoothing, ..Criterion::default() };
-            prop_assert!(slope_error(&criterion, &outputs, 3, &target) < 1e-4);
+            prop_assert!(gradient_error(&criterion, &outputs, 3, &target) < 1e-4);
             criterion.balance(&target, 3);
-            prop_assert!(slope_error(&criterion, &outputs, 3, &target) < 5e-4);
+            prop_assert!(gradient_error(&criterion, &outputs, 3, &target) < 5e-4);
         }
 
         #[test]
-        fn the_slope_of_the_squared_error_is_its_derivative(
+        fn squared_error_gradient_matches_finite_differences(
             outputs in prop::collection::vec(-4.0f32..4.0, 4),
             values in prop::collection::vec(-4.0f32..4.0, 4),
             huber in 0f64..3.0,
         ) {
             let criterion = Criterion { huber, ..Criterion::default() };
-            prop_assert!(slope_error(&criterion, &outputs, 1, &Target::Values(values)) < 1e-2);
+            prop_assert!(gradient_error(&criterion, &outputs, 1, &Target::Values(values)) < 1e-2);
         }
     }
 
     #[test]
     fn equal_scores_cost_the_logarithm_of_the_number_of_classes() {
-        let loss = of_batch(&[7.0; 8], 4, &Target::Classes(vec![0, 3]), &[0, 1]);
+        let loss = default_loss(&[7.0; 8], 4, &Target::Classes(vec![0, 3]), &[0, 1]);
         assert!((loss.total - 2.0 * 4f64.ln()).abs() < 1e-6, "{}", loss.total);
     }
 
     #[test]
-    fn balanced_classes_count_as_much_as_each_other() {
+    fn balanced_classes_have_equal_total_weight() {
         let target = Target::Classes(vec![0, 0, 0, 1]);
         let mut criterion = Criterion::default();
         criterion.balance(&target, 3);
@@ -196,22 +202,22 @@ mod tests {
     }
 
     #[test]
-    fn large_errors_count_by_their_size() {
+    fn huber_loss_is_linear_for_large_errors() {
         let criterion = Criterion { huber: 1.0, ..Criterion::default() };
         let loss = criterion.loss(&[0.5, 10.0], 1, &Target::Values(vec![0.0, 0.0]), &[0, 1]);
-        assert_eq!((loss.total, loss.slope), (0.25 + 19.0, vec![0.5, 1.0]));
+        assert_eq!((loss.total, loss.gradient), (0.25 + 19.0, vec![0.5, 1.0]));
     }
 
     #[test]
     fn large_scores_do_not_overflow() {
-        let loss = of_batch(&[1e30, -1e30], 2, &Target::Classes(vec![0]), &[0]);
+        let loss = default_loss(&[1e30, -1e30], 2, &Target::Classes(vec![0]), &[0]);
         assert_eq!(loss.total, 0.0);
-        assert_eq!(loss.slope, [0.0, 0.0]);
+        assert_eq!(loss.gradient, [0.0, 0.0]);
     }
 
     #[test]
-    fn a_score_that_is_no_number_makes_the_loss_no_number() {
-        let loss = of_batch(&[f32::NAN, 0.0], 2, &Target::Classes(vec![1]), &[0]);
+    fn nan_logit_gives_a_nan_loss() {
+        let loss = default_loss(&[f32::NAN, 0.0], 2, &Target::Classes(vec![1]), &[0]);
         assert!(loss.total.is_nan());
     }
 }

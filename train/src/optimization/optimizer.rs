@@ -1,20 +1,20 @@
 //! The optimizer of one trial: its update rule, its step count and its moments by parameter path.
 //! On the CPU it updates each parameter in one pass, outside burn's optimizers. That is faster, and
-//! makes the checkpoint's bytes a function of the unit alone. For GPUs see [`Moments`].
+//! makes the checkpoint's bytes a function of the unit alone. For GPUs see [`GpuOptimizerState`].
 
 use crate::UnitError;
 use crate::checkpoint::{Checkpoint, CheckpointError, Section};
-use crate::device::card::{Manner, Moments};
-use crate::networks::weights::{Path, Shapes, Tensors};
+use crate::device::gpu::{GpuOptimizerState, StepOptions};
+use crate::networks::weights::{FieldPath, Shapes, Tensors};
 use crate::optimization::recipe::Recipe;
-use crate::optimization::rule::Rule;
+use crate::optimization::rule::UpdateRule;
 use burn::module::{Module, ModuleMapper, ModuleVisitor, Param};
 use burn::tensor::{Device, Gradients, Tensor, TensorData};
 use std::borrow::Cow;
 
 /// The optimizer's state for each trainable parameter.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Kept {
+pub(crate) struct OptimizerState {
     /// First moments (velocities of sgd).
     pub(crate) first: Tensors,
     /// Second moments, for the rules that have them.
@@ -26,12 +26,12 @@ pub(crate) struct Kept {
 /// An update rule with its state, gradient clipping and weight averaging.
 #[derive(Debug, Clone)]
 pub(crate) struct Optimizer {
-    rule: Rule,
+    rule: UpdateRule,
     /// Steps taken since the trial began.
     pub(crate) steps: u64,
-    kept: Kept,
+    state: OptimizerState,
     /// Replaces `kept` while training on a GPU.
-    on_card: Option<Moments>,
+    on_gpu: Option<GpuOptimizerState>,
     average: Option<f64>,
     clip: Option<f64>,
 }
@@ -39,19 +39,19 @@ pub(crate) struct Optimizer {
 impl Optimizer {
     /// A fresh optimizer for these parameters.
     pub(crate) fn new(recipe: &Recipe, trainable: &Shapes) -> Self {
-        let zeros = |are_there: bool| {
-            let some = trainable.iter().filter(|_| are_there);
-            some.map(|(path, shape)| (path.clone(), zeros(shape))).collect()
+        let zeros = |is_needed: bool| {
+            let needed = trainable.iter().filter(|_| is_needed);
+            needed.map(|(path, shape)| (path.clone(), zeros(shape))).collect()
         };
         Self {
             rule: recipe.rule,
             steps: 0,
-            kept: Kept {
+            state: OptimizerState {
                 first: zeros(true),
                 second: zeros(recipe.rule.has_second_moment()),
                 averages: zeros(recipe.average.is_some()),
             },
-            on_card: None,
+            on_gpu: None,
             average: recipe.average,
             clip: recipe.clip,
         }
@@ -68,44 +68,44 @@ impl Optimizer {
     ) -> Result<Self, CheckpointError> {
         checkpoint.expect_optimizer(recipe.rule.name())?;
         let none = Shapes::new();
-        let section = |section, is_there| {
-            checkpoint.section(section, if is_there { trainable } else { &none })
+        let section = |section, is_needed| {
+            checkpoint.section(section, if is_needed { trainable } else { &none })
         };
         Ok(Self {
             rule: recipe.rule,
             steps: checkpoint.header.steps,
-            kept: Kept {
+            state: OptimizerState {
                 first: section(Section::FirstMoments, true)?,
                 second: section(Section::SecondMoments, recipe.rule.has_second_moment())?,
                 averages: section(Section::Averages, recipe.average.is_some())?,
             },
-            on_card: None,
+            on_gpu: None,
             average: recipe.average,
             clip: recipe.clip,
         })
     }
 
     /// Moves the state to the GPU that `network` is on.
-    pub(crate) fn bring_to(
+    pub(crate) fn into_gpu(
         mut self,
-        card: &Device,
+        gpu: &Device,
         network: &impl Module,
         trainable: Shapes,
     ) -> Result<Self, UnitError> {
-        let kept = std::mem::take(&mut self.kept);
-        self.on_card = Some(Moments::bring(&kept, trainable, network, card)?);
+        let state = std::mem::take(&mut self.state);
+        self.on_gpu = Some(GpuOptimizerState::upload(&state, trainable, network, gpu)?);
         Ok(self)
     }
 
     /// The state in host memory.
-    pub(crate) fn kept(&self) -> Result<Cow<'_, Kept>, UnitError> {
-        Ok(match &self.on_card {
-            Some(moments) => Cow::Owned(moments.fetch()?),
-            None => Cow::Borrowed(&self.kept),
+    pub(crate) fn state(&self) -> Result<Cow<'_, OptimizerState>, UnitError> {
+        Ok(match &self.on_gpu {
+            Some(moments) => Cow::Owned(moments.download()?),
+            None => Cow::Borrowed(&self.state),
         })
     }
 
-    /// One step of all parameters that have a gradient. The learning rate is multiplied by `share`.
+    /// One step of all parameters that have a gradient. The learning rate is multiplied by `lr_factor`.
     ///
     /// # Errors
     /// A parameter or gradient could not be read from the device.
@@ -113,45 +113,52 @@ impl Optimizer {
         &mut self,
         network: M,
         gradients: Gradients,
-        share: f64,
+        lr_factor: f64,
     ) -> Result<M, UnitError> {
-        let manner = self.next_step(share);
-        if let Some(moments) = &mut self.on_card {
-            return Ok(moments.step(network, &gradients, &manner));
+        let options = self.next_step(lr_factor);
+        if let Some(moments) = &mut self.on_gpu {
+            return Ok(moments.step(network, &gradients, &options));
         }
-        let factor = match manner.clip {
-            Some(clip) => shortening(squares(&network, &gradients)?, clip),
+        let factor = match options.clip {
+            Some(clip) => clip_factor(squared_gradient_norm(&network, &gradients)?, clip),
             None => 1.0,
         };
-        let path = Path::default();
-        let remembered = &mut self.kept;
-        let mut walk = Walk { path, gradients, manner, factor, remembered, failure: None };
-        let network = network.map(&mut walk);
-        walk.failure.map_or(Ok(network), Err)
+        let path = FieldPath::default();
+        let state = &mut self.state;
+        let mut visitor = UpdateMapper { path, gradients, options, factor, state, failure: None };
+        let network = network.map(&mut visitor);
+        visitor.failure.map_or(Ok(network), Err)
     }
 
     /// As [`Optimizer::step`], for parameters that are plain slices.
-    pub(crate) fn change(
+    pub(crate) fn step_slices(
         &mut self,
-        mut parameters: Vec<Changing<'_>>,
-        share: f64,
+        mut parameters: Vec<ParamUpdate<'_>>,
+        lr_factor: f64,
     ) -> Result<(), UnitError> {
-        let manner = self.next_step(share);
-        let factor = manner.clip.map_or(1.0, |clip| {
-            shortening(parameters.iter().map(|it| square(it.gradient)).sum(), clip)
+        let options = self.next_step(lr_factor);
+        let factor = options.clip.map_or(1.0, |clip| {
+            clip_factor(
+                parameters.iter().map(|parameter| sum_of_squares(parameter.gradient)).sum(),
+                clip,
+            )
         });
         for parameter in &mut parameters {
-            self.kept.change(parameter, &manner, factor)?;
+            self.state.update(parameter, &options, factor)?;
         }
         Ok(())
     }
 
-    fn next_step(&mut self, share: f64) -> Manner {
+    fn next_step(&mut self, lr_factor: f64) -> StepOptions {
         self.steps = self.steps.saturating_add(1);
         // The decay of the moving average warms up, since there is little to average at first.
         let steps = self.steps as f64;
-        let kept = self.average.map(|average| average.min((1.0 + steps) / (10.0 + steps)) as f32);
-        Manner { step: self.rule.at(self.steps, share), clip: self.clip, kept }
+        let decay = self.average.map(|average| average.min((1.0 + steps) / (10.0 + steps)) as f32);
+        StepOptions {
+            step: self.rule.at(self.steps, lr_factor),
+            clip: self.clip,
+            average_decay: decay,
+        }
     }
 }
 
@@ -160,21 +167,21 @@ fn zeros(shape: &[usize]) -> TensorData {
 }
 
 /// A parameter and its gradient as slices, to be updated in place.
-pub(crate) struct Changing<'a> {
+pub(crate) struct ParamUpdate<'a> {
     pub(crate) path: &'a str,
     pub(crate) weight: &'a mut [f32],
     pub(crate) gradient: &'a mut [f32],
 }
 
-impl Kept {
+impl OptimizerState {
     /// One step of one parameter, whose gradient is multiplied by `factor` first.
-    fn change(
+    fn update(
         &mut self,
-        changing: &mut Changing<'_>,
-        manner: &Manner,
+        parameter: &mut ParamUpdate<'_>,
+        options: &StepOptions,
         factor: f32,
     ) -> Result<(), UnitError> {
-        let Changing { path, weight, gradient } = changing;
+        let ParamUpdate { path, weight, gradient } = parameter;
         if factor < 1.0 {
             for value in gradient.iter_mut() {
                 *value *= factor;
@@ -182,11 +189,11 @@ impl Kept {
         }
         let first = moment(&mut self.first, path)?;
         let second = moment(&mut self.second, path)?;
-        manner.step.apply(weight, gradient, first, second);
-        if let Some(kept) = manner.kept {
+        options.step.apply(weight, gradient, first, second);
+        if let Some(decay) = options.average_decay {
             let averages = moment(&mut self.averages, path)?;
             for (average, weight) in averages.iter_mut().zip(&**weight) {
-                *average += (1.0 - kept) * (weight - *average);
+                *average += (1.0 - decay) * (weight - *average);
             }
         }
         Ok(())
@@ -205,23 +212,23 @@ fn moment<'a>(moments: &'a mut Tensors, path: &str) -> Result<&'a mut [f32], Uni
 ///
 /// Source: Pascanu et al., On the Difficulty of Training Recurrent Neural Networks (ICML 2013),
 /// algorithm 1.
-fn shortening(squares: f64, clip: f64) -> f32 {
-    let length = squares.sqrt();
-    if length > clip { (clip / length) as f32 } else { 1.0 }
+fn clip_factor(squared_norm: f64, clip: f64) -> f32 {
+    let norm = squared_norm.sqrt();
+    if norm > clip { (clip / norm) as f32 } else { 1.0 }
 }
 
-fn square(gradient: &[f32]) -> f64 {
-    gradient.iter().map(|it| f64::from(*it) * f64::from(*it)).sum()
+fn sum_of_squares(gradient: &[f32]) -> f64 {
+    gradient.iter().map(|value| f64::from(*value) * f64::from(*value)).sum()
 }
 
 /// The squared global norm of the gradients.
-fn squares(network: &impl Module, gradients: &Gradients) -> Result<f64, UnitError> {
+fn squared_gradient_norm(network: &impl Module, gradients: &Gradients) -> Result<f64, UnitError> {
     struct Squares<'a>(&'a Gradients, Result<f64, UnitError>);
     impl ModuleVisitor for Squares<'_> {
         fn visit_float<const D: usize>(&mut self, param: &Param<Tensor<D>>) {
             let (Some(gradient), Ok(sum)) = (param.grad(self.0), &mut self.1) else { return };
             match gradient.try_into_data() {
-                Ok(data) => *sum += data.as_slice().map_or(f64::NAN, square),
+                Ok(data) => *sum += data.as_slice().map_or(f64::NAN, sum_of_squares),
                 Err(error) => self.1 = Err(UnitError::device(error)),
             }
         }
@@ -231,17 +238,17 @@ fn squares(network: &impl Module, gradients: &Gradients) -> Result<f64, UnitErro
     squares.1
 }
 
-struct Walk<'a> {
-    path: Path,
+struct UpdateMapper<'a> {
+    path: FieldPath,
     gradients: Gradients,
-    manner: Manner,
+    options: StepOptions,
     /// The clipping factor.
     factor: f32,
-    remembered: &'a mut Kept,
+    state: &'a mut OptimizerState,
     failure: Option<UnitError>,
 }
 
-impl Walk<'_> {
+impl UpdateMapper<'_> {
     /// The updated parameter. Both arguments are moved to host memory, which copies nothing on the
     /// CPU.
     fn update<const D: usize>(
@@ -252,17 +259,17 @@ impl Walk<'_> {
         let path = self.path.join();
         let mut weight = weight.inner().try_into_data().map_err(UnitError::device)?;
         let mut gradient = gradient.try_into_data().map_err(UnitError::device)?;
-        let mut changing = Changing {
+        let mut parameter = ParamUpdate {
             path: &path,
             weight: weight.as_mut_slice().map_err(UnitError::device)?,
             gradient: gradient.as_mut_slice().map_err(UnitError::device)?,
         };
-        self.remembered.change(&mut changing, &self.manner, self.factor)?;
+        self.state.update(&mut parameter, &self.options, self.factor)?;
         Ok(weight)
     }
 }
 
-impl ModuleMapper for Walk<'_> {
+impl ModuleMapper for UpdateMapper<'_> {
     fn enter_module(&mut self, name: &str, _: &str) {
         self.path.enter(name);
     }

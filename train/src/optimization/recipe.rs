@@ -2,8 +2,8 @@
 
 use crate::UnitError;
 use crate::optimization::loss::Criterion;
-use crate::optimization::rule::Rule;
-use crate::optimization::schedule::{COURSES, Course, Schedule};
+use crate::optimization::rule::UpdateRule;
+use crate::optimization::schedule::{SCHEDULE_SHAPES, Schedule, ScheduleShape};
 use crate::settings::Settings;
 use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::space::{Domain, Scale};
@@ -17,13 +17,13 @@ pub const SCHEDULE_EPOCHS: &str = "schedule_epochs";
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Recipe {
     /// The optimizer with its settings.
-    pub(crate) rule: Rule,
+    pub(crate) rule: UpdateRule,
     pub(crate) schedule: Schedule,
     /// Rows of a mini-batch; the last one of a pass may be smaller.
     pub(crate) batch_rows: usize,
     pub(crate) criterion: Criterion,
     /// Whether class weights are inverse to class frequency.
-    pub(crate) balances: bool,
+    pub(crate) balances_classes: bool,
     /// The maximum gradient norm.
     pub(crate) clip: Option<f64>,
     /// The decay of the weights' moving average, which then makes the predictions.
@@ -40,7 +40,7 @@ impl Recipe {
         let float = |low, high| Accepts::Float { low, high, open: false };
         let rate = float(SINGLE_MIN, SINGLE_MAX);
         let fraction = float(0.0, ALMOST_ONE);
-        let courses = Accepts::Words(COURSES.iter().map(|(name, _)| *name).collect());
+        let shapes = Accepts::Words(SCHEDULE_SHAPES.iter().map(|(name, _)| *name).collect());
         let weights = Accepts::Words(vec!["equal", "balanced"]);
         let epochs = Accepts::Int { low: 1, high: 1_000_000 };
         vec![
@@ -48,8 +48,8 @@ impl Recipe {
                 .shaping(),
             Parameter::new("learning_rate", rate, 1e-3, "Learning rate of the optimizer.")
                 .searched(rates),
-            Parameter::new("schedule", courses, "constant", SCHEDULE),
-            Parameter::new(SCHEDULE_EPOCHS, epochs, 10, FOR_HOW_LONG).of_whole_trial(),
+            Parameter::new("schedule", shapes, "constant", SCHEDULE),
+            Parameter::new(SCHEDULE_EPOCHS, epochs, 10, SCHEDULE_LENGTH).of_whole_trial(),
             Parameter::new("warmup", float(0.0, 1.0), 0.0, WARMUP),
             Parameter::new("momentum", fraction.clone(), 0.9, "Momentum of sgd and rmsprop."),
             Parameter::new("weight_decay", float(0.0, SINGLE_MAX), 0.0, WEIGHT_DECAY),
@@ -70,13 +70,13 @@ impl Recipe {
         let settings = Settings(config);
         settings.check(&Self::parameters())?;
         let positive =
-            |name| Ok::<_, UnitError>(Some(settings.number(name)?).filter(|it| *it > 0.0));
-        let course = settings.word("schedule")?;
-        let course = COURSES.iter().find(|(name, _)| *name == course);
+            |name| Ok::<_, UnitError>(Some(settings.number(name)?).filter(|value| *value > 0.0));
+        let shape = settings.string("schedule")?;
+        let shape = SCHEDULE_SHAPES.iter().find(|(name, _)| *name == shape);
         Ok(Self {
             rule: rule(settings)?,
             schedule: Schedule {
-                course: course.map_or(Course::Constant, |(_, course)| *course),
+                shape: shape.map_or(ScheduleShape::Constant, |(_, shape)| *shape),
                 warmup: settings.number("warmup")?,
                 epochs: settings.number(SCHEDULE_EPOCHS)?,
             },
@@ -86,14 +86,14 @@ impl Recipe {
                 smoothing: settings.number("label_smoothing")? as f32,
                 huber: settings.number("huber")?,
             },
-            balances: settings.word("class_weights")? == "balanced",
+            balances_classes: settings.string("class_weights")? == "balanced",
             clip: positive("clip")?,
             average: positive("average")?,
         })
     }
 }
 
-fn rule(settings: Settings<'_>) -> Result<Rule, UnitError> {
+fn rule(settings: Settings<'_>) -> Result<UpdateRule, UnitError> {
     let number = |name| settings.number(name);
     let learning_rate = number("learning_rate")?;
     let weight_decay = number("weight_decay")?;
@@ -101,13 +101,13 @@ fn rule(settings: Settings<'_>) -> Result<Rule, UnitError> {
     let epsilon = number("epsilon")?;
     let beta1 = number("beta1")?;
     let beta2 = number("beta2")?;
-    Ok(match settings.word("optimizer")? {
-        "sgd" => Rule::Sgd { learning_rate, weight_decay, momentum },
-        "rmsprop" => Rule::Rmsprop { learning_rate, weight_decay, momentum, beta2, epsilon },
-        "lion" => Rule::Lion { learning_rate, weight_decay, beta1, beta2 },
+    Ok(match settings.string("optimizer")? {
+        "sgd" => UpdateRule::Sgd { learning_rate, weight_decay, momentum },
+        "rmsprop" => UpdateRule::Rmsprop { learning_rate, weight_decay, momentum, beta2, epsilon },
+        "lion" => UpdateRule::Lion { learning_rate, weight_decay, beta1, beta2 },
         adam => {
             let decoupled = adam == "adamw";
-            Rule::Adam { learning_rate, weight_decay, decoupled, beta1, beta2, epsilon }
+            UpdateRule::Adam { learning_rate, weight_decay, decoupled, beta1, beta2, epsilon }
         }
     })
 }
@@ -118,7 +118,7 @@ const SIZES: Accepts = Accepts::Int { low: 1, high: 65_536 };
 const OPTIMIZER: &str = "Optimizer; lion needs a third of adam's learning rate or less.";
 const SCHEDULE: &str =
     "Learning rate schedule; step divides the rate by 10 at 50 % and again at 75 %.";
-const FOR_HOW_LONG: &str =
+const SCHEDULE_LENGTH: &str =
     "Length of the schedule in epochs; default: `budget.epochs` at the study's start.";
 const WARMUP: &str = "Fraction of the schedule spent on linear warmup from 0.";
 const WEIGHT_DECAY: &str =
@@ -162,22 +162,22 @@ mod tests {
         assert_eq!(recipe.rule.name(), "adam");
     }
 
-    fn refusal(name: &str, value: f64) -> String {
-        let given = Config::from([(name.to_owned(), Value::Float(value))]);
-        Recipe::read(&complete(&Recipe::parameters(), &given)).unwrap_err().to_string()
+    fn error_for(name: &str, value: f64) -> String {
+        let overrides = Config::from([(name.to_owned(), Value::Float(value))]);
+        Recipe::read(&complete(&Recipe::parameters(), &overrides)).unwrap_err().to_string()
     }
 
     #[test]
-    fn a_learning_rate_of_zero_is_refused() {
+    fn zero_learning_rate_is_rejected() {
         let expected = "parameter learning_rate is 0, expected a number from 1e-37 to 1e38";
-        assert_eq!(refusal("learning_rate", 0.0), expected);
+        assert_eq!(error_for("learning_rate", 0.0), expected);
     }
 
     #[test]
-    fn rates_that_single_precision_cannot_hold_are_refused() {
-        assert!(refusal("learning_rate", 1e39).contains("expected a number from 1e-37 to 1e38"));
-        assert!(refusal("learning_rate", 1e-50).contains("expected a number from 1e-37 to 1e38"));
-        assert!(refusal("weight_decay", 1e39).contains("expected a number from 0 to 1e38"));
+    fn rates_outside_single_precision_are_rejected() {
+        assert!(error_for("learning_rate", 1e39).contains("expected a number from 1e-37 to 1e38"));
+        assert!(error_for("learning_rate", 1e-50).contains("expected a number from 1e-37 to 1e38"));
+        assert!(error_for("weight_decay", 1e39).contains("expected a number from 0 to 1e38"));
         assert!((SINGLE_MIN as f32).is_normal() && (SINGLE_MAX as f32).is_finite());
     }
 }

@@ -5,7 +5,7 @@ use pulp::{Arch, NullaryFnOnce};
 
 /// An optimizer with its settings.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Rule {
+pub(crate) enum UpdateRule {
     /// Gradient descent with momentum, as in Sutskever et al., On the Importance of
     /// Initialization and Momentum in Deep Learning (ICML 2013), section 2, with the learning
     /// rate outside the velocity.
@@ -64,17 +64,17 @@ pub(crate) enum Rule {
 
 /// A rule at one step, its constants folded into single precision.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Step {
-    /// See [`Rule::Sgd`].
+pub(crate) enum UpdateStep {
+    /// See [`UpdateRule::Sgd`].
     Sgd { rate: f32, penalty: f32, momentum: f32 },
-    /// See [`Rule::Adam`].
+    /// See [`UpdateRule::Adam`].
     Adam {
         /// The learning rate divided by the first moment's bias correction.
         rate: f32,
         /// L2 penalty; zero when decoupled.
         penalty: f32,
         /// The weight's factor for decoupled decay; one when not decoupled.
-        kept: f32,
+        decay_factor: f32,
         beta1: f32,
         one_minus_beta1: f32,
         beta2: f32,
@@ -83,7 +83,7 @@ pub(crate) enum Step {
         second_scale: f32,
         epsilon: f32,
     },
-    /// See [`Rule::Rmsprop`].
+    /// See [`UpdateRule::Rmsprop`].
     Rmsprop {
         rate: f32,
         penalty: f32,
@@ -92,11 +92,11 @@ pub(crate) enum Step {
         one_minus_beta2: f32,
         epsilon: f32,
     },
-    /// See [`Rule::Lion`].
+    /// See [`UpdateRule::Lion`].
     Lion {
         rate: f32,
         /// The weight's factor for decoupled decay.
-        kept: f32,
+        decay_factor: f32,
         beta1: f32,
         one_minus_beta1: f32,
         beta2: f32,
@@ -104,7 +104,7 @@ pub(crate) enum Step {
     },
 }
 
-impl Rule {
+impl UpdateRule {
     /// The name in a configuration.
     pub(crate) fn name(&self) -> &'static str {
         match self {
@@ -121,11 +121,11 @@ impl Rule {
         matches!(self, Self::Adam { .. } | Self::Rmsprop { .. })
     }
 
-    /// The rule at step `number`, counted from 1, with its learning rate multiplied by `share`.
-    pub(crate) fn at(&self, number: u64, share: f64) -> Step {
+    /// The rule at step `number`, counted from 1, with its learning rate multiplied by `lr_factor`.
+    pub(crate) fn at(&self, number: u64, lr_factor: f64) -> UpdateStep {
         match *self {
-            Self::Sgd { learning_rate, weight_decay, momentum } => Step::Sgd {
-                rate: (share * learning_rate) as f32,
+            Self::Sgd { learning_rate, weight_decay, momentum } => UpdateStep::Sgd {
+                rate: (lr_factor * learning_rate) as f32,
                 penalty: weight_decay as f32,
                 momentum: momentum as f32,
             },
@@ -134,11 +134,11 @@ impl Rule {
                     if decoupled { (0.0, weight_decay) } else { (weight_decay, 0.0) };
                 // `libm` rather than the system's mathematics: the same bits on every machine.
                 let correction = |beta: f64| 1.0 - libm::pow(beta, number as f64);
-                let learning_rate = share * learning_rate;
-                Step::Adam {
+                let learning_rate = lr_factor * learning_rate;
+                UpdateStep::Adam {
                     rate: (learning_rate / correction(beta1)) as f32,
                     penalty: penalty as f32,
-                    kept: (1.0 - learning_rate * decay) as f32,
+                    decay_factor: (1.0 - learning_rate * decay) as f32,
                     beta1: beta1 as f32,
                     one_minus_beta1: (1.0 - beta1) as f32,
                     beta2: beta2 as f32,
@@ -148,8 +148,8 @@ impl Rule {
                 }
             }
             Self::Rmsprop { learning_rate, weight_decay, momentum, beta2, epsilon } => {
-                Step::Rmsprop {
-                    rate: (share * learning_rate) as f32,
+                UpdateStep::Rmsprop {
+                    rate: (lr_factor * learning_rate) as f32,
                     penalty: weight_decay as f32,
                     momentum: momentum as f32,
                     beta2: beta2 as f32,
@@ -157,9 +157,9 @@ impl Rule {
                     epsilon: epsilon as f32,
                 }
             }
-            Self::Lion { learning_rate, weight_decay, beta1, beta2 } => Step::Lion {
-                rate: (share * learning_rate) as f32,
-                kept: (1.0 - share * learning_rate * weight_decay) as f32,
+            Self::Lion { learning_rate, weight_decay, beta1, beta2 } => UpdateStep::Lion {
+                rate: (lr_factor * learning_rate) as f32,
+                decay_factor: (1.0 - lr_factor * learning_rate * weight_decay) as f32,
                 beta1: beta1 as f32,
                 one_minus_beta1: (1.0 - beta1) as f32,
                 beta2: beta2 as f32,
@@ -169,7 +169,7 @@ impl Rule {
     }
 }
 
-impl Step {
+impl UpdateStep {
     /// Updates `weights` and moments in place, with the CPU's widest SIMD. All slices have one
     /// length, except that `second` is empty for a rule without a second moment.
     pub(crate) fn apply(
@@ -198,7 +198,7 @@ impl Step {
             Self::Adam {
                 rate,
                 penalty,
-                kept,
+                decay_factor,
                 beta1,
                 one_minus_beta1,
                 beta2,
@@ -214,7 +214,7 @@ impl Step {
                     *first = beta1 * *first + one_minus_beta1 * gradient;
                     *second = beta2 * *second + one_minus_beta2 * gradient * gradient;
                     let denominator = second.sqrt() * second_scale + epsilon;
-                    *weight = kept * *weight - rate * *first / denominator;
+                    *weight = decay_factor * *weight - rate * *first / denominator;
                 }
             }
             Self::Rmsprop { rate, penalty, momentum, beta2, one_minus_beta2, epsilon } => {
@@ -228,12 +228,12 @@ impl Step {
                     *weight -= rate * *velocity;
                 }
             }
-            Self::Lion { rate, kept, beta1, one_minus_beta1, beta2, one_minus_beta2 } => {
+            Self::Lion { rate, decay_factor, beta1, one_minus_beta1, beta2, one_minus_beta2 } => {
                 for ((weight, gradient), moment) in weights.iter_mut().zip(gradients).zip(first) {
-                    let towards = beta1 * *moment + one_minus_beta1 * gradient;
+                    let direction = beta1 * *moment + one_minus_beta1 * gradient;
                     // `signum` would turn 0 into 1.
-                    let sign = if towards == 0.0 { 0.0 } else { towards.signum() };
-                    *weight = kept * *weight - rate * sign;
+                    let sign = if direction == 0.0 { 0.0 } else { direction.signum() };
+                    *weight = decay_factor * *weight - rate * sign;
                     *moment = beta2 * *moment + one_minus_beta2 * gradient;
                 }
             }
@@ -243,7 +243,7 @@ impl Step {
 
 /// The arguments of a step, for SIMD dispatch.
 struct Update<'a> {
-    step: Step,
+    step: UpdateStep,
     weights: &'a mut [f32],
     gradients: &'a [f32],
     first: &'a mut [f32],

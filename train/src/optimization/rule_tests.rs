@@ -3,7 +3,7 @@
 use super::*;
 
 /// The weight after each of two steps.
-fn two_steps(rule: Rule) -> [f32; 2] {
+fn two_steps(rule: UpdateRule) -> [f32; 2] {
     let mut weight = [1.0];
     let mut first = [0.0];
     let mut second = [0.0];
@@ -19,23 +19,23 @@ fn assert_near(found: [f32; 2], expected: [f64; 2]) {
     }
 }
 
-fn adam(weight_decay: f64, decoupled: bool) -> Rule {
+fn adam(weight_decay: f64, decoupled: bool) -> UpdateRule {
     let beta1 = 0.9;
     let beta2 = 0.999;
     let epsilon = 1e-8;
-    Rule::Adam { learning_rate: 0.1, weight_decay, decoupled, beta1, beta2, epsilon }
+    UpdateRule::Adam { learning_rate: 0.1, weight_decay, decoupled, beta1, beta2, epsilon }
 }
 
 #[test]
 fn sgd_adds_the_velocity_of_the_step_before() {
-    let rule = Rule::Sgd { learning_rate: 0.1, weight_decay: 0.0, momentum: 0.9 };
+    let rule = UpdateRule::Sgd { learning_rate: 0.1, weight_decay: 0.0, momentum: 0.9 };
     // v1 = 0.5, w1 = 1 − 0.05; v2 = 0.45 − 0.25 = 0.2, w2 = 0.95 − 0.02
     assert_near(two_steps(rule), [0.95, 0.93]);
 }
 
 #[test]
 fn sgd_decays_weights_through_the_gradient() {
-    let rule = Rule::Sgd { learning_rate: 0.1, weight_decay: 0.2, momentum: 0.9 };
+    let rule = UpdateRule::Sgd { learning_rate: 0.1, weight_decay: 0.2, momentum: 0.9 };
     // v1 = 0.5 + 0.2, w1 = 0.93; v2 = 0.63 − 0.25 + 0.186 = 0.566, w2 = 0.93 − 0.0566
     assert_near(two_steps(rule), [0.93, 0.8734]);
 }
@@ -69,20 +69,21 @@ fn rmsprop_divides_by_the_root_of_the_mean_square() {
     let learning_rate = 0.1;
     let weight_decay = 0.0;
     let momentum = 0.5;
-    let rule = Rule::Rmsprop { learning_rate, weight_decay, momentum, beta2: 0.75, epsilon: 1e-8 };
+    let rule =
+        UpdateRule::Rmsprop { learning_rate, weight_decay, momentum, beta2: 0.75, epsilon: 1e-8 };
     // s1 = 0.0625, v1 = 2; s2 = 0.0625, v2 = 1 − 1
     assert_near(two_steps(rule), [0.8, 0.8]);
 }
 
 #[test]
 fn lion_moves_by_the_learning_rate_whatever_the_gradient() {
-    let rule = Rule::Lion { learning_rate: 0.1, weight_decay: 0.5, beta1: 0.9, beta2: 0.5 };
+    let rule = UpdateRule::Lion { learning_rate: 0.1, weight_decay: 0.5, beta1: 0.9, beta2: 0.5 };
     // m1 = 0.25; then 0.225 − 0.025 is still positive
     assert_near(two_steps(rule), [0.85, 0.95 * 0.85 - 0.1]);
 }
 
 #[test]
-fn a_share_of_the_learning_rate_moves_by_that_share() {
+fn lr_factor_scales_the_step() {
     let mut weight = [1.0];
     let mut first = [0.0];
     let mut second = [0.0];
@@ -98,9 +99,9 @@ fn without_a_gradient_nothing_moves() {
     let beta2 = 0.9;
     for rule in [
         adam(0.0, false),
-        Rule::Sgd { learning_rate, weight_decay, momentum },
-        Rule::Rmsprop { learning_rate, weight_decay, momentum, beta2, epsilon: 1e-8 },
-        Rule::Lion { learning_rate, weight_decay, beta1: 0.9, beta2 },
+        UpdateRule::Sgd { learning_rate, weight_decay, momentum },
+        UpdateRule::Rmsprop { learning_rate, weight_decay, momentum, beta2, epsilon: 1e-8 },
+        UpdateRule::Lion { learning_rate, weight_decay, beta1: 0.9, beta2 },
     ] {
         let mut weights = [3.0; 5];
         let mut first = [0.0; 5];

@@ -1,7 +1,7 @@
 //! The family `python`, the user's own class, such as a network in PyTorch, and the family `worker`, a program
 //! in any language. Both are trained partition by partition like any other model.
 
-use super::{FOLDER, PLACE, with_job};
+use super::{FOLDER, WORKING_DIRECTORY, with_job};
 use crate::family::{Family, Metrics, Trained, Unit};
 use crate::optimization::loss;
 use crate::settings::Settings;
@@ -52,7 +52,7 @@ impl Workers {
         action: impl FnOnce(&worker::Workers, &Job<'_>, &WorkerUnit<'_>) -> Result<T, Error>,
     ) -> Result<T, UnitError> {
         for setting in [self.key(), FOLDER] {
-            Settings(unit.config).word(setting)?;
+            Settings(unit.config).string(setting)?;
         }
         let worker_unit = WorkerUnit {
             rows: worker_rows(unit.problem, partition, unit.hosting)?,
@@ -80,7 +80,7 @@ impl Family for Workers {
         let help = if self.name == "python" { CLASS } else { COMMAND };
         vec![
             Parameter::new(self.key(), Accepts::Text, "", help),
-            Parameter::new(FOLDER, Accepts::Text, ".", PLACE),
+            Parameter::new(FOLDER, Accepts::Text, ".", WORKING_DIRECTORY),
             Parameter::others(OTHERS),
         ]
     }
@@ -119,7 +119,7 @@ impl Family for Workers {
         if scores.is_empty() {
             return Err(UnitError::NoPrediction { family: self.name });
         }
-        loss::to_answers(&mut scores, &unit.problem.task);
+        loss::to_predictions(&mut scores, &unit.problem.task);
         Ok(scores)
     }
 }
@@ -133,28 +133,28 @@ pub(crate) fn worker_rows<'a>(
     let encoded = if hosting.rows.is_some() || hosting.shards.is_some() {
         Vec::new()
     } else {
-        gathered(partition)?.to_bytes(problem.inputs.image.map(|image| image.size))
+        to_partition(partition)?.to_bytes(problem.inputs.image.map(|image| image.size))
     };
     Ok(worker::Rows {
         description: described_with(problem, hosting.dataset.as_ref()),
         count: partition.rows(),
         outputs: (problem.task != Task::Own).then(|| problem.outputs()),
         encoded,
-        metrics: Box::new(|scores| metrics::of_outputs(scores, problem, partition.target())),
+        metrics: Box::new(|scores| metrics::compute_metrics(scores, problem, partition.target())),
     })
 }
 
 /// Copies all rows into an in-memory partition.
-fn gathered(rows: &dyn PartitionRows) -> Result<Partition, RowsLost> {
+fn to_partition(rows: &dyn PartitionRows) -> Result<Partition, RowsLost> {
     let width = rows.width();
     let steps = rows.steps();
     let all = (0..rows.rows()).collect::<Vec<_>>();
     let mut numbers = Vec::new();
     let mut categories = Vec::new();
     let mut pixels = Vec::new();
-    rows.numbers(&all, &mut |some| numbers.extend_from_slice(some))?;
-    rows.categories(&all, &mut |some| categories.extend_from_slice(some))?;
-    rows.pixels(&all, &mut |some| pixels.extend_from_slice(some))?;
+    rows.numbers(&all, &mut |values| numbers.extend_from_slice(values))?;
+    rows.categories(&all, &mut |values| categories.extend_from_slice(values))?;
+    rows.pixels(&all, &mut |values| pixels.extend_from_slice(values))?;
     // Each example gets its own copy of its steps, even where windows overlap.
     let starts = all.iter().filter(|_| steps > 1).map(|row| (row * steps) as i32).collect();
     let target = rows.target().clone();

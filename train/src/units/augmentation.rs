@@ -25,7 +25,7 @@ impl Augmentation {
     }
 
     /// Reads the settings from a configuration.
-    pub(crate) fn read(settings: Settings<'_>) -> Result<Self, UnitError> {
+    pub(crate) fn from_settings(settings: Settings<'_>) -> Result<Self, UnitError> {
         Ok(Self { shift: settings.count("shift")? as u32, mirror: settings.flag("mirror")? })
     }
 
@@ -45,7 +45,7 @@ impl Augmentation {
         let device = images.device();
         let shape = images.shape();
         let pixels: Vec<f32> = images.into_data().try_into_vec().expect("images are numbers");
-        let mut changed = Vec::with_capacity(pixels.len());
+        let mut augmented = Vec::with_capacity(pixels.len());
         for image in pixels.chunks_exact(channels * height * width) {
             let mut below = |end| mode.below(end).unwrap_or_default();
             let down = below(2 * self.shift + 1);
@@ -58,11 +58,11 @@ impl Augmentation {
                 for row in 0..height {
                     let row = &channel[from(row, down, height) * width..][..width];
                     let column = |to| if is_mirrored { width - 1 - to } else { to };
-                    changed.extend((0..width).map(|to| row[from(column(to), right, width)]));
+                    augmented.extend((0..width).map(|to| row[from(column(to), right, width)]));
                 }
             }
         }
-        Tensor::from_data(TensorData::new(changed, shape), &device)
+        Tensor::from_data(TensorData::new(augmented, shape), &device)
     }
 }
 
@@ -73,21 +73,21 @@ mod tests {
     use std::collections::BTreeSet;
     use wallaby_core::seed::Seed;
 
-    fn changed(augmentation: Augmentation, mode: &mut Mode) -> BTreeSet<Vec<u32>> {
+    fn augmented(augmentation: Augmentation, mode: &mut Mode) -> BTreeSet<Vec<u32>> {
         let images = Tensor::<4>::from_data([[[[1.0, 2.0, 3.0]]]; 60], &Device::flex());
         let data = augmentation.apply(images, mode).into_data();
         let pixels: Vec<f32> = data.try_into_vec().unwrap();
-        pixels.chunks(3).map(|row| row.iter().map(|it| *it as u32).collect()).collect()
+        pixels.chunks(3).map(|row| row.iter().map(|pixel| *pixel as u32).collect()).collect()
     }
 
     #[test]
-    fn images_are_moved_and_mirrored_only_while_training() {
+    fn images_are_shifted_and_flipped_only_while_training() {
         let mut training = Mode::training(Seed::of_study(1));
         let shift = Augmentation { shift: 1, mirror: false };
         let moved = [vec![1, 1, 2], vec![1, 2, 3], vec![2, 3, 3]];
-        assert_eq!(changed(shift, &mut training), moved.into());
-        assert_eq!(changed(shift, &mut Mode::evaluation()), [vec![1, 2, 3]].into());
+        assert_eq!(augmented(shift, &mut training), moved.into());
+        assert_eq!(augmented(shift, &mut Mode::evaluation()), [vec![1, 2, 3]].into());
         let mirror = Augmentation { shift: 0, mirror: true };
-        assert_eq!(changed(mirror, &mut training), [vec![1, 2, 3], vec![3, 2, 1]].into());
+        assert_eq!(augmented(mirror, &mut training), [vec![1, 2, 3], vec![3, 2, 1]].into());
     }
 }

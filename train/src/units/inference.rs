@@ -3,7 +3,7 @@
 
 use crate::checkpoint::restore;
 use crate::networks::weights;
-use crate::units::examples::Examples;
+use crate::units::batch_source::BatchSource;
 use crate::units::memory;
 use crate::{Architecture, Mode, Network, Unit, UnitError};
 use burn::tensor::Tensor;
@@ -30,15 +30,17 @@ pub(crate) fn outputs<A: Architecture>(
     let width = unit.problem.outputs();
     let mut outputs = Vec::with_capacity(rows * width);
     let inner = architecture.inner_values(unit.config, unit.problem);
-    let made = memory::values_of_example(&weights::slots(&network), inner, unit.problem);
-    let most = example_values(&unit.problem.inputs).max(made.try_into().unwrap_or(usize::MAX));
-    let batch_rows = batch_rows(most);
-    let examples = Examples::of(partition, unit, &device)?;
+    let activations =
+        memory::activations_per_example(&weights::param_infos(&network), inner, unit.problem);
+    let values_per_row =
+        example_values(&unit.problem.inputs).max(activations.try_into().unwrap_or(usize::MAX));
+    let batch_rows = batch_rows(values_per_row);
+    let examples = BatchSource::new(partition, unit, &device)?;
     for start in (0..rows).step_by(batch_rows) {
         let rows_here: Vec<usize> = (start..rows.min(start + batch_rows)).collect();
         let shape = [rows_here.len(), width];
         let output = network.forward(examples.batch(&rows_here)?, &mut Mode::evaluation());
-        outputs.extend(numbers(output, shape, architecture.name())?);
+        outputs.extend(output_to_vec(output, shape, architecture.name())?);
         unit.progress.batch_done(rows.div_ceil(batch_rows))?;
     }
     Ok((outputs, checkpoint.map_or(0, |checkpoint| checkpoint.header.steps)))
@@ -69,7 +71,7 @@ pub(crate) fn check_shape(
 }
 
 /// Checks a network's output, and reads it into host memory.
-pub(crate) fn numbers(
+pub(crate) fn output_to_vec(
     output: Tensor<2>,
     shape: [usize; 2],
     family: &'static str,

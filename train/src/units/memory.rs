@@ -2,12 +2,12 @@
 //! of the network, and allocates nothing.
 
 use crate::DeviceKind;
-use crate::networks::weights::Slot;
+use crate::networks::weights::ParamInfo;
 use crate::units::inference;
 use std::collections::BTreeMap;
 use wallaby_data::Problem;
 
-const NUMBER: u64 = 4;
+const BYTES_PER_VALUE: u64 = 4;
 
 /// Simultaneous copies of a batch: as gathered, and as the input layer's output.
 const INPUT_COPIES: u64 = 2;
@@ -17,9 +17,9 @@ const INPUT_COPIES: u64 = 2;
 const OUTPUT_COPIES: u64 = 4;
 
 /// The quantities that determine a unit's memory.
-pub(crate) struct Extent<'a> {
+pub(crate) struct MemoryEstimate<'a> {
     /// The parameters of the network by path.
-    pub(crate) slots: &'a BTreeMap<String, Slot>,
+    pub(crate) slots: &'a BTreeMap<String, ParamInfo>,
     /// Additional activations per example; see [`crate::Architecture::inner_values`].
     pub(crate) inner: Option<usize>,
     /// Moments that the optimizer keeps of each weight.
@@ -32,36 +32,37 @@ pub(crate) struct Extent<'a> {
     pub(crate) device: DeviceKind,
 }
 
-impl Extent<'_> {
+impl MemoryEstimate<'_> {
     /// The peak bytes, whether the unit trains or validates.
     pub(crate) fn bytes(&self) -> u64 {
-        let weights = self.slots.values().map(size_of).fold(0, u64::saturating_add);
-        let outputs = values_of_example(self.slots, self.inner, self.problem);
-        let here = u64::from(self.device == DeviceKind::Cpu);
+        let weights = self.slots.values().map(element_count).fold(0, u64::saturating_add);
+        let outputs = activations_per_example(self.slots, self.inner, self.problem);
+        let on_cpu = u64::from(self.device == DeviceKind::Cpu);
         // The previous checkpoint, the network, its moments, and the next checkpoint, for which the
         // weights are copied first.
-        let state = 1 + self.moments;
-        let of_weights = weights.saturating_mul(state + here + self.moments + 1 + state);
+        let checkpoint_copies = 1 + self.moments;
+        let weight_values = weights
+            .saturating_mul(checkpoint_copies + on_cpu + self.moments + 1 + checkpoint_copies);
         let inputs = inference::example_values(&self.problem.inputs) as u64;
-        let of_example = INPUT_COPIES
+        let values_per_example = INPUT_COPIES
             .saturating_mul(inputs)
-            .saturating_add((here * OUTPUT_COPIES).saturating_mul(outputs));
+            .saturating_add((on_cpu * OUTPUT_COPIES).saturating_mul(outputs));
         let batch = (self.batch_rows as u64).min(self.rows);
-        let most = usize::try_from(inputs.max(outputs)).unwrap_or(usize::MAX);
-        let batch = batch.max(inference::batch_rows(most) as u64);
-        let answers = self.rows.saturating_mul(self.problem.outputs() as u64);
-        let numbers = [of_weights, batch.saturating_mul(of_example), answers];
-        numbers.into_iter().fold(0, u64::saturating_add).saturating_mul(NUMBER)
+        let values_per_row = usize::try_from(inputs.max(outputs)).unwrap_or(usize::MAX);
+        let batch = batch.max(inference::batch_rows(values_per_row) as u64);
+        let predictions = self.rows.saturating_mul(self.problem.outputs() as u64);
+        let numbers = [weight_values, batch.saturating_mul(values_per_example), predictions];
+        numbers.into_iter().fold(0, u64::saturating_add).saturating_mul(BYTES_PER_VALUE)
     }
 }
 
-fn size_of(slot: &Slot) -> u64 {
+fn element_count(slot: &ParamInfo) -> u64 {
     slot.shape.iter().fold(1, |size, length| size.saturating_mul(*length as u64))
 }
 
 /// The number of activations that a network computes for one example.
-pub(crate) fn values_of_example(
-    slots: &BTreeMap<String, Slot>,
+pub(crate) fn activations_per_example(
+    slots: &BTreeMap<String, ParamInfo>,
     inner: Option<usize>,
     problem: &Problem,
 ) -> u64 {
@@ -86,16 +87,24 @@ mod tests {
         let labels = vec!["no".to_owned(), "yes".to_owned()];
         let problem = Problem::new(vec!["a".to_owned(); 3072], Task::Classification { labels });
         assert_eq!(problem.inputs.width(), Width { numbers: 3072, ..Width::default() });
-        let slots = [("w".to_owned(), Slot { shape: shape.to_vec(), built: false })].into();
+        let slots = [("w".to_owned(), ParamInfo { shape: shape.to_vec(), built: false })].into();
         let moments = 2;
         let batch_rows = 32;
         let rows = 10_000;
-        Extent { slots: &slots, inner: None, moments, batch_rows, rows, problem: &problem, device }
-            .bytes()
+        MemoryEstimate {
+            slots: &slots,
+            inner: None,
+            moments,
+            batch_rows,
+            rows,
+            problem: &problem,
+            device,
+        }
+        .bytes()
     }
 
     #[test]
-    fn a_weight_of_adam_takes_ten_numbers_and_nine_if_the_network_is_elsewhere() {
+    fn adam_takes_ten_values_per_weight_on_cpu_and_nine_on_gpu() {
         let grown = |device| {
             let small = bytes(&[1, 1000], device);
             let large = bytes(&[5, 1000], device);
@@ -106,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_without_end_takes_all_there_could_be() {
+    fn estimate_saturates_for_a_huge_network() {
         assert_eq!(bytes(&[usize::MAX, usize::MAX], DeviceKind::Cpu), u64::MAX);
     }
 }

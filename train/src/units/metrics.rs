@@ -8,7 +8,7 @@ use wallaby_data::{Problem, Target};
 
 /// The metrics of `problem` from a model's outputs (logits or values), in the partition's scaled
 /// units. There must be at least one row.
-pub(crate) fn of_outputs(outputs: &[f32], problem: &Problem, target: &Target) -> Metrics {
+pub(crate) fn compute_metrics(outputs: &[f32], problem: &Problem, target: &Target) -> Metrics {
     let reported = problem.metrics();
     let metrics = match target {
         Target::Classes(classes) => {
@@ -289,15 +289,15 @@ mod tests {
     use super::*;
     use wallaby_data::Task;
 
-    fn of_classes(outputs: &[f32], width: usize, classes: &[i32]) -> Metrics {
+    fn classification(outputs: &[f32], width: usize, classes: &[i32]) -> Metrics {
         let labels = (0..width).map(|class| class.to_string()).collect();
         let problem = Problem::new(vec!["x".to_owned()], Task::Classification { labels });
-        of_outputs(outputs, &problem, &Target::Classes(classes.to_vec()))
+        compute_metrics(outputs, &problem, &Target::Classes(classes.to_vec()))
     }
 
-    fn of_numbers(outputs: &[f32], values: &[f32]) -> Metrics {
+    fn regression(outputs: &[f32], values: &[f32]) -> Metrics {
         let problem = Problem::new(vec!["x".to_owned()], Task::Regression);
-        of_outputs(outputs, &problem, &Target::Values(values.to_vec()))
+        compute_metrics(outputs, &problem, &Target::Values(values.to_vec()))
     }
 
     fn assert_all(metrics: &Metrics, expected: &[(&str, f64)]) {
@@ -311,20 +311,22 @@ mod tests {
         let scaling = wallaby_data::TargetScaling { mean: 3.7, deviation: 1.3 };
         let mut problem = Problem::new(vec!["x".to_owned()], Task::Regression);
         problem.target_scaling = Some(scaling);
-        let scaled = |values: [f64; 2]| values.map(|it| ((it - 3.7) / 1.3) as f32).to_vec();
+        let scaled = |values: [f64; 2]| values.map(|value| ((value - 3.7) / 1.3) as f32).to_vec();
         let targets = scaled([0.0, 4.0]);
         assert_ne!(scaling.restore(targets[0]), 0.0);
-        let metrics = of_outputs(&scaled([1.0, 6.0]), &problem, &Target::Values(targets));
+        let metrics = compute_metrics(&scaled([1.0, 6.0]), &problem, &Target::Values(targets));
         assert_all(&metrics, &[("mape", 0.5)]);
     }
 
     /// The expected areas were counted over all pairs by hand.
     #[test]
-    fn two_classes_are_judged_by_the_second() {
-        let second = [0.1f32, 0.4, 0.35, 0.8, 0.35, 0.9];
-        let outputs: Vec<f32> =
-            second.iter().flat_map(|share| [(1.0 - share).ln(), share.ln()]).collect();
-        let metrics = of_classes(&outputs, 2, &[0, 0, 1, 1, 0, 0]);
+    fn binary_metrics_use_the_second_class_as_positive() {
+        let positive_probabilities = [0.1f32, 0.4, 0.35, 0.8, 0.35, 0.9];
+        let outputs: Vec<f32> = positive_probabilities
+            .iter()
+            .flat_map(|probability| [(1.0 - probability).ln(), probability.ln()])
+            .collect();
+        let metrics = classification(&outputs, 2, &[0, 0, 1, 1, 0, 0]);
         assert_all(
             &metrics,
             &[
@@ -340,10 +342,11 @@ mod tests {
     }
 
     #[test]
-    fn of_several_classes_the_mean_counts() {
-        let sure = |class: usize| (0..3).map(move |at| if at == class { 2.0f32 } else { 0.0 });
-        let outputs: Vec<f32> = [0, 0, 1, 2, 1].into_iter().flat_map(sure).collect();
-        let metrics = of_classes(&outputs, 3, &[0, 0, 0, 1, 1]);
+    fn multiclass_metrics_are_macro_averages() {
+        let confident_logits =
+            |class: usize| (0..3).map(move |at| if at == class { 2.0f32 } else { 0.0 });
+        let outputs: Vec<f32> = [0, 0, 1, 2, 1].into_iter().flat_map(confident_logits).collect();
+        let metrics = classification(&outputs, 3, &[0, 0, 0, 1, 1]);
         // No row is of the third class, and one row is predicted as it.
         assert_all(
             &metrics,
@@ -359,21 +362,21 @@ mod tests {
     }
 
     #[test]
-    fn a_class_may_be_among_the_five_most_likely() {
+    fn top5_accuracy_counts_the_five_highest_logits() {
         let outputs: Vec<f32> = (0..14).map(|at| (at % 7) as f32).collect();
-        let metrics = of_classes(&outputs, 7, &[2, 1]);
+        let metrics = classification(&outputs, 7, &[2, 1]);
         assert_all(&metrics, &[("top5_accuracy", 0.5), ("accuracy", 0.0)]);
     }
 
     #[test]
-    fn a_single_class_leaves_every_metric_a_number() {
-        let metrics = of_classes(&[1.0, 0.0, 1.0, 0.0], 2, &[0, 0]);
+    fn metrics_are_finite_with_a_single_class() {
+        let metrics = classification(&[1.0, 0.0, 1.0, 0.0], 2, &[0, 0]);
         assert!(metrics.values().all(|value| value.is_finite()), "{metrics:?}");
     }
 
     #[test]
-    fn errors_of_values_are_those_worked_out_by_hand() {
-        let metrics = of_numbers(&[1.0, 2.0, 6.0, 1.0], &[1.0, 4.0, 4.0, 0.0]);
+    fn regression_metrics_match_hand_calculation() {
+        let metrics = regression(&[1.0, 2.0, 6.0, 1.0], &[1.0, 4.0, 4.0, 0.0]);
         let expected = [
             ("loss", 9.0 / 4.0),
             ("mae", 5.0 / 4.0),
@@ -385,8 +388,8 @@ mod tests {
     }
 
     #[test]
-    fn constant_targets_leave_the_determination_finite() {
-        assert_eq!(of_numbers(&[2.0, 2.0], &[2.0, 2.0])["r2"], 1.0);
-        assert_eq!(of_numbers(&[2.0, 3.0], &[2.0, 2.0])["r2"], 0.0);
+    fn r2_is_finite_for_constant_targets() {
+        assert_eq!(regression(&[2.0, 2.0], &[2.0, 2.0])["r2"], 1.0);
+        assert_eq!(regression(&[2.0, 3.0], &[2.0, 2.0])["r2"], 0.0);
     }
 }

@@ -8,20 +8,24 @@ use wallaby_data::{Inputs, PartitionRows, Problem, Target, Task, Width};
 pub(crate) fn check(problem: &Problem, partition: &dyn PartitionRows) -> Result<(), UnitError> {
     check_inputs(&problem.inputs, partition)?;
     if partition.rows() == 0 {
-        return bad("has no rows, expected at least one".to_owned());
+        return bad_partition("has no rows, expected at least one".to_owned());
     }
     match (&problem.task, partition.target()) {
         (Task::Regression, Target::Values(_)) | (Task::Own, _) => Ok(()),
         (Task::Classification { labels }, Target::Classes(classes)) => {
             match classes.iter().find(|class| **class as usize >= labels.len()) {
-                Some(class) => bad(format!("has class {class}, expected below {}", labels.len())),
+                Some(class) => {
+                    bad_partition(format!("has class {class}, expected below {}", labels.len()))
+                }
                 None => Ok(()),
             }
         }
         (Task::Regression, Target::Classes(_)) => {
-            bad("has class labels, expected regression targets".to_owned())
+            bad_partition("has class labels, expected regression targets".to_owned())
         }
-        (_, Target::Values(_)) => bad("has regression targets, expected class labels".to_owned()),
+        (_, Target::Values(_)) => {
+            bad_partition("has regression targets, expected class labels".to_owned())
+        }
     }
 }
 
@@ -33,18 +37,27 @@ pub(crate) fn check_inputs(
     let width = partition.width();
     let expected = inputs.width();
     if expected == Width::default() {
-        return bad("belongs to a problem without features, expected at least one".to_owned());
+        return bad_partition(
+            "belongs to a problem without features, expected at least one".to_owned(),
+        );
     }
     if width != expected {
-        return bad(format!("has {} per step, expected {}", describe(width), describe(expected)));
+        return bad_partition(format!(
+            "has {} per step, expected {}",
+            describe(width),
+            describe(expected)
+        ));
     }
     let steps = partition.steps();
     let expected = inputs.steps.max(1) as usize;
     if steps != expected {
-        return bad(format!("has examples of {steps} steps, expected {expected}"));
+        return bad_partition(format!("has examples of {steps} steps, expected {expected}"));
     }
     if !partition.is_whole() {
-        return bad(format!("lacks inputs for its {} rows, or has too many", partition.rows()));
+        return bad_partition(format!(
+            "lacks inputs for its {} rows, or has too many",
+            partition.rows()
+        ));
     }
     Ok(())
 }
@@ -63,7 +76,7 @@ pub(crate) fn check_categories(inputs: &Inputs, categories: &[i32]) -> Result<()
             if *class as u32 >= column.classes {
                 let name = &column.name;
                 let classes = column.classes;
-                return bad(format!(
+                return bad_partition(format!(
                     "has category {class} in {name}, expected 0 to below {classes}"
                 ));
             }
@@ -72,7 +85,7 @@ pub(crate) fn check_categories(inputs: &Inputs, categories: &[i32]) -> Result<()
     Ok(())
 }
 
-fn bad(reason: String) -> Result<(), UnitError> {
+fn bad_partition(reason: String) -> Result<(), UnitError> {
     Err(UnitError::BadPartition { reason })
 }
 
@@ -87,11 +100,11 @@ mod tests {
     }
 
     fn partition(width: usize, numbers: usize, target: Target) -> Partition {
-        Partition::of_numbers(width, vec![0.0; numbers], target)
+        Partition::from_numbers(width, vec![0.0; numbers], target)
     }
 
     #[test]
-    fn a_partition_of_another_problem_is_refused() {
+    fn partition_of_another_problem_is_rejected() {
         let classes = |class| Target::Classes(vec![class, 0]);
         assert_eq!(check(&problem(), &partition(1, 2, classes(1))), Ok(()));
         for wrong in [

@@ -26,32 +26,32 @@ impl Progress {
     /// [`UnitError::Stopped`] if the unit must end here, without a result.
     pub fn batch_done(&self, expected: usize) -> Result<(), UnitError> {
         self.0.advance(expected);
-        self.go_on()
+        self.check_stop()
     }
 
     /// Called by the family: `done` of `expected` batches, or rows, are done.
     ///
     /// # Errors
     /// As [`Progress::batch_done`].
-    pub fn is_at(&self, done: usize, expected: usize) -> Result<(), UnitError> {
+    pub fn set_done(&self, done: usize, expected: usize) -> Result<(), UnitError> {
         self.0.set(done, expected);
-        self.go_on()
+        self.check_stop()
     }
 
     /// Signals that the unit is not hung, although it makes no progress.
     ///
     /// # Errors
     /// As [`Progress::batch_done`].
-    pub fn waits(&self) -> Result<(), UnitError> {
+    pub fn heartbeat(&self) -> Result<(), UnitError> {
         self.0.heartbeat();
-        self.go_on()
+        self.check_stop()
     }
 
     /// Checks for a stop request without reporting progress.
     ///
     /// # Errors
     /// As [`Progress::batch_done`].
-    pub fn go_on(&self) -> Result<(), UnitError> {
+    pub fn check_stop(&self) -> Result<(), UnitError> {
         if self.0.is_stopped() { Err(UnitError::Stopped) } else { Ok(()) }
     }
 

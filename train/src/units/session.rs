@@ -1,31 +1,31 @@
 //! The training loop of a network. Consecutive passes change the network and its optimizer exactly
 //! as if they were checkpointed and restored in between.
 
-use crate::checkpoint::State;
+use crate::checkpoint::CheckpointContents;
 use crate::checkpoint::restore;
-use crate::device::card::{Answers, Losses};
-use crate::kernels::layers::Layers;
+use crate::device::gpu::{LossAccumulator, TargetTensor};
+use crate::kernels::mlp_backprop::CpuMlp;
 use crate::networks::weights::{self, Tensors};
 use crate::optimization::optimizer::Optimizer;
 use crate::optimization::recipe::Recipe;
-use crate::units::examples::Examples;
+use crate::units::batch_source::BatchSource;
 use crate::units::{inference, shuffle};
 use crate::{Architecture, Mode, Network, Unit, UnitError};
 use burn::tensor::{Device, Tensor, TensorData};
 use wallaby_data::PartitionRows;
 
 /// A network and its optimizer, in memory between two checkpoints.
-pub(crate) struct Session<N> {
+pub(crate) struct TrainingSession<N> {
     network: N,
     optimizer: Optimizer,
     recipe: Recipe,
     family: &'static str,
     outputs: usize,
     device: Device,
-    is_card: bool,
+    is_gpu: bool,
 }
 
-impl<N: Network> Session<N> {
+impl<N: Network> TrainingSession<N> {
     /// Resumes the trial from the unit's checkpoint, or starts it.
     pub(crate) fn open<A>(architecture: &A, unit: &Unit<'_>) -> Result<Self, UnitError>
     where
@@ -42,45 +42,49 @@ impl<N: Network> Session<N> {
         };
         if unit.state.is_none() {
             // Memory that earlier trials left on the device is of no use to this one.
-            unit.device.give_back();
+            unit.device.release_memory();
         }
-        let is_card = unit.device.rows().is_some();
-        if is_card {
-            optimizer = optimizer.bring_to(&unit.device.inference(), &network, trainable)?;
+        let is_gpu = unit.device.rows().is_some();
+        if is_gpu {
+            optimizer = optimizer.into_gpu(&unit.device.inference(), &network, trainable)?;
         }
         let family = architecture.name();
         let outputs = unit.problem.outputs();
-        Ok(Self { network, optimizer, recipe, family, outputs, device, is_card })
+        Ok(Self { network, optimizer, recipe, family, outputs, device, is_gpu })
     }
 
     /// Trains for one pass over the partition in mini-batches, shuffled by the unit's seed. Returns
     /// the mean loss of the rows, each taken before its batch's step.
-    pub(crate) fn pass(
+    pub(crate) fn train_pass(
         mut self,
         partition: &dyn PartitionRows,
         unit: &Unit<'_>,
     ) -> Result<(Self, f64), UnitError> {
         let order = shuffle::shuffled(partition.rows(), unit.unit_seed.child("shuffle"));
         let mut mode = Mode::training(unit.unit_seed.child("noise"));
-        if self.recipe.balances {
+        if self.recipe.balances_classes {
             self.recipe.criterion.balance(partition.target(), self.outputs);
         }
         let device = self.device.clone();
-        let examples = Examples::of(partition, unit, &device)?;
-        let mut losses = Losses::default();
+        let examples = BatchSource::new(partition, unit, &device)?;
+        let mut losses = LossAccumulator::default();
         let schedule = self.recipe.schedule;
         let batches = order.chunks(self.recipe.batch_rows);
         let expected = batches.len();
         let [from, to] = unit.part;
-        let perceptron = self.network.as_perceptron().filter(|_| !self.is_card);
-        let mut layers = perceptron.map(Layers::of).transpose()?;
+        let perceptron = self.network.as_perceptron().filter(|_| !self.is_gpu);
+        let mut layers = perceptron.map(CpuMlp::from_network).transpose()?;
         for (done, rows) in batches.enumerate() {
-            let share = schedule.share(from + (to - from) * (done + 1) as f64 / expected as f64);
+            let lr_factor =
+                schedule.lr_factor(from + (to - from) * (done + 1) as f64 / expected as f64);
             match &mut layers {
                 Some(layers) => {
-                    losses.known += self.teach(layers, &examples, rows, share, &mut mode)?;
+                    losses.on_host +=
+                        self.step_cpu_mlp(layers, &examples, rows, lr_factor, &mut mode)?;
                 }
-                None => self = self.learn(&examples, rows, share, &mut mode, &mut losses)?,
+                None => {
+                    self = self.step_autodiff(&examples, rows, lr_factor, &mut mode, &mut losses)?
+                }
             }
             unit.progress.batch_done(expected)?;
         }
@@ -96,34 +100,34 @@ impl<N: Network> Session<N> {
 
     /// One optimizer step on the hand-written MLP path. Returns the summed loss of these rows
     /// before it.
-    fn teach(
+    fn step_cpu_mlp(
         &mut self,
-        layers: &mut Layers,
-        examples: &Examples<'_>,
+        layers: &mut CpuMlp,
+        examples: &BatchSource<'_>,
         rows: &[usize],
-        share: f64,
+        lr_factor: f64,
         mode: &mut Mode,
     ) -> Result<f64, UnitError> {
         let target = examples.partition.target();
         let diverged = self.diverged("loss");
-        let passed = layers.pass(examples.numbers(rows)?, mode);
-        let loss = self.recipe.criterion.loss(passed.answers(), self.outputs, target, rows);
+        let forward = layers.forward(examples.host_batch(rows)?, mode);
+        let loss = self.recipe.criterion.loss(forward.outputs(), self.outputs, target, rows);
         if !loss.total.is_finite() {
             return Err(diverged);
         }
-        layers.learn(passed, loss.slope, &mut self.optimizer, share)?;
+        layers.backward_and_step(forward, loss.gradient, &mut self.optimizer, lr_factor)?;
         Ok(loss.total)
     }
 
-    /// One optimizer step through burn's autodiff, with the learning rate multiplied by `share`.
+    /// One optimizer step through burn's autodiff, with the learning rate multiplied by `lr_factor`.
     /// Adds the loss of these rows before the step to `losses`.
-    fn learn(
+    fn step_autodiff(
         mut self,
-        examples: &Examples<'_>,
+        examples: &BatchSource<'_>,
         rows: &[usize],
-        share: f64,
+        lr_factor: f64,
         mode: &mut Mode,
-        losses: &mut Losses,
+        losses: &mut LossAccumulator,
     ) -> Result<Self, UnitError> {
         let output = self.network.forward(examples.batch(rows)?, mode);
         if !output.is_tracked() {
@@ -133,52 +137,53 @@ impl<N: Network> Session<N> {
         let shape = [rows.len(), self.outputs];
         let target = examples.partition.target();
         let criterion = &self.recipe.criterion;
-        let gradients = if self.is_card {
+        let gradients = if self.is_gpu {
             inference::check_shape(&output, shape, self.family)?;
-            let sum = criterion.sum(output, Answers::of(target, rows, &self.device));
+            let sum = criterion.sum(output, TargetTensor::gather(target, rows, &self.device));
             let gradients = (sum.clone() / rows.len() as f64).backward();
-            losses.add_later(sum.inner())?;
+            losses.add_deferred(sum.inner())?;
             gradients
         } else {
-            let answers = inference::numbers(output.clone().inner(), shape, self.family)?;
-            let loss = criterion.loss(&answers, self.outputs, target, rows);
-            losses.known += loss.total;
-            let slope = Tensor::from_data(TensorData::new(loss.slope, shape), &self.device);
+            let host_output = inference::output_to_vec(output.clone().inner(), shape, self.family)?;
+            let loss = criterion.loss(&host_output, self.outputs, target, rows);
+            losses.on_host += loss.total;
+            let grad_output =
+                Tensor::from_data(TensorData::new(loss.gradient, shape), &self.device);
             // The sum of the outputs times the loss's gradient has the same weight gradients as the
             // loss.
-            (output * slope).sum().backward()
+            (output * grad_output).sum().backward()
         };
-        if !losses.known.is_finite() {
+        if !losses.on_host.is_finite() {
             return Err(self.diverged("loss"));
         }
-        self.network = self.optimizer.step(self.network, gradients, share)?;
+        self.network = self.optimizer.step(self.network, gradients, lr_factor)?;
         Ok(self)
     }
 
     /// Encodes a checkpoint. Fails with [`UnitError::Diverged`] if any value is not finite.
     pub(crate) fn save(&self) -> Result<Vec<u8>, UnitError> {
         let weights = weights::read(&self.network)?;
-        let kept = self.optimizer.kept()?;
+        let optimizer_state = self.optimizer.state()?;
         for (quantity, tensors) in [
             ("weights", &weights),
-            ("first moments", &kept.first),
-            ("second moments", &kept.second),
-            ("averages", &kept.averages),
+            ("first moments", &optimizer_state.first),
+            ("second moments", &optimizer_state.second),
+            ("averages", &optimizer_state.averages),
         ] {
             if !all_finite(tensors)? {
                 return Err(self.diverged(quantity));
             }
         }
-        let state = State {
+        let contents = CheckpointContents {
             family: self.family,
             optimizer: self.recipe.rule.name(),
             steps: self.optimizer.steps,
             weights: &weights,
-            first: &kept.first,
-            second: &kept.second,
-            averages: &kept.averages,
+            first_moments: &optimizer_state.first,
+            second_moments: &optimizer_state.second,
+            averages: &optimizer_state.averages,
         };
-        Ok(state.encode()?)
+        Ok(contents.encode()?)
     }
 
     fn diverged(&self, quantity: &'static str) -> UnitError {

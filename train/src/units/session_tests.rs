@@ -8,9 +8,10 @@ use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
 use wallaby_data::{ImageSize, Partition, Problem};
 
-fn config(given: &[(&str, Value)]) -> Config {
-    let given = given.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-    complete(&Neural(Mlp).parameters(), &given)
+fn config(overrides: &[(&str, Value)]) -> Config {
+    let overrides =
+        overrides.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+    complete(&Neural(Mlp).parameters(), &overrides)
 }
 
 /// One trial on four partitions of a small classification.
@@ -24,15 +25,15 @@ struct Trial {
 }
 
 impl Trial {
-    fn new(given: &[(&str, Value)]) -> Self {
-        Self::on(synthetic::classification(3, 250, 6, 4), given)
+    fn new(overrides: &[(&str, Value)]) -> Self {
+        Self::on(synthetic::classification(3, 250, 6, 4), overrides)
     }
 
-    fn on((problem, whole): (Problem, Partition), given: &[(&str, Value)]) -> Self {
-        let partitions = synthetic::cut(&whole, 4);
+    fn on((problem, all_rows): (Problem, Partition), overrides: &[(&str, Value)]) -> Self {
+        let partitions = synthetic::cut(&all_rows, 4);
         let device = Device::cpu();
         let progress = Progress::default();
-        Self { config: config(given), problem, partitions, seed: 1, device, progress }
+        Self { config: config(overrides), problem, partitions, seed: 1, device, progress }
     }
 
     fn unit<'a>(&'a self, number: usize, state: Option<&'a [u8]>) -> Unit<'a> {
@@ -59,10 +60,10 @@ impl Trial {
 
     /// The same in one session, without intermediate checkpoints.
     fn continuous(&self, units: usize) -> Vec<u8> {
-        let mut session = Session::open(&Mlp, &self.unit(0, None)).unwrap();
+        let mut session = TrainingSession::open(&Mlp, &self.unit(0, None)).unwrap();
         for number in 0..units {
             let partition = &self.partitions[number % self.partitions.len()];
-            (session, _) = session.pass(partition, &self.unit(number, None)).unwrap();
+            (session, _) = session.train_pass(partition, &self.unit(number, None)).unwrap();
         }
         session.save().unwrap()
     }
@@ -79,14 +80,14 @@ impl Trial {
 fn mixed() -> (Problem, Partition) {
     let size = ImageSize { height: 3, width: 4, channels: 2 };
     let (mut problem, mut rows) = synthetic::images(3, 250, size, 4);
-    let (numbers, of_numbers) = synthetic::classification(3, 250, 6, 4);
-    let (categories, of_categories) = synthetic::categories(3, 250, 1);
+    let (numbers, numeric_rows) = synthetic::classification(3, 250, 6, 4);
+    let (categories, categorical_rows) = synthetic::categories(3, 250, 1);
     problem.inputs.numbers = numbers.inputs.numbers;
     problem.inputs.categories = categories.inputs.categories;
-    rows.numbers = of_numbers.numbers;
-    rows.categories = of_categories.categories;
-    rows.width.numbers = of_numbers.width.numbers;
-    rows.width.categories = of_categories.width.categories;
+    rows.numbers = numeric_rows.numbers;
+    rows.categories = categorical_rows.categories;
+    rows.width.numbers = numeric_rows.width.numbers;
+    rows.width.categories = categorical_rows.width.categories;
     (problem, rows)
 }
 
@@ -113,8 +114,8 @@ fn saving_and_restoring_at_every_unit_changes_no_bit() {
 }
 
 #[test]
-fn a_card_learns_what_the_processor_learns() {
-    let card = || Device::card(DeviceKind::Wgpu, burn::tensor::Device::flex());
+fn gpu_path_learns_what_the_cpu_path_learns() {
+    let gpu = || Device::gpu(DeviceKind::Wgpu, burn::tensor::Device::flex());
     let numbers = synthetic::classification(3, 250, 6, 4);
     for (name, data) in [
         ("sgd", &numbers),
@@ -124,7 +125,7 @@ fn a_card_learns_what_the_processor_learns() {
         ("lion", &numbers),
         ("adam", &mixed()),
     ] {
-        let given = [
+        let overrides = [
             optimizer(name),
             ("schedule", "one_cycle".into()),
             ("clip", 0.5.into()),
@@ -135,13 +136,13 @@ fn a_card_learns_what_the_processor_learns() {
             ("dropout", 0.2.into()),
             ("batch_size", Value::Int(16)),
         ];
-        let trial = || Trial::on(data.clone(), &given);
-        let here = trial();
-        let there = Trial { device: card(), ..trial() };
-        let [expected, state] = [&here, &there].map(|trial| trial.hopping(9).unwrap());
-        assert!(state == there.continuous(9), "{name}");
-        let expected = here.loss(Some(&expected));
-        let found = there.loss(Some(&state));
+        let trial = || Trial::on(data.clone(), &overrides);
+        let on_cpu = trial();
+        let on_gpu = Trial { device: gpu(), ..trial() };
+        let [expected, state] = [&on_cpu, &on_gpu].map(|trial| trial.hopping(9).unwrap());
+        assert!(state == on_gpu.continuous(9), "{name}");
+        let expected = on_cpu.loss(Some(&expected));
+        let found = on_gpu.loss(Some(&state));
         assert!((found / expected - 1.0).abs() < 1e-3, "{name}: {found} against {expected}");
     }
 }
@@ -149,8 +150,8 @@ fn a_card_learns_what_the_processor_learns() {
 #[test]
 fn an_embedding_survives_every_hop_bit_by_bit() {
     for name in ["sgd", "adam", "adamw"] {
-        let given = [optimizer(name), ("weight_decay", 0.01.into()), ("dropout", 0.2.into())];
-        let trial = Trial::on(synthetic::categories(3, 250, 2), &given);
+        let overrides = [optimizer(name), ("weight_decay", 0.01.into()), ("dropout", 0.2.into())];
+        let trial = Trial::on(synthetic::categories(3, 250, 2), &overrides);
         assert!(trial.hopping(9).unwrap() == trial.continuous(9), "{name}");
     }
 }
@@ -197,16 +198,16 @@ fn every_optimizer_lowers_the_loss() {
 }
 
 #[test]
-fn a_schedule_follows_the_part_of_the_training() {
-    let course = ("schedule", "step".into());
+fn schedule_follows_the_progress_of_training() {
+    let schedule = ("schedule", "step".into());
     let epochs = ("schedule_epochs", 1.into());
-    let trial = Trial::new(&[course, epochs, optimizer("lion"), ("batch_size", 65_536.into())]);
+    let trial = Trial::new(&[schedule, epochs, optimizer("lion"), ("batch_size", 65_536.into())]);
     let mut state = trial.hopping(1).unwrap();
     // Every weight moves by the learning rate: by a tenth of it after half of the epoch.
     let moved = [0.25, 0.5, 0.75].map(|from| {
         let unit = Unit { part: [from, from + 0.24], ..trial.unit(1, Some(&state)) };
         let next = Neural(Mlp).train(&unit, &trial.partitions[1]).unwrap().state;
-        let moved = furthest(&state, &next);
+        let moved = max_weight_change(&state, &next);
         state = next;
         moved
     });
@@ -216,20 +217,20 @@ fn a_schedule_follows_the_part_of_the_training() {
 }
 
 /// The largest change of any weight between two checkpoints.
-fn furthest(before: &[u8], after: &[u8]) -> f32 {
+fn max_weight_change(before: &[u8], after: &[u8]) -> f32 {
     let [before, after] = [before, after].map(|state| {
         let bytes = crate::checkpoint::weights_only(state).unwrap();
         let file = safetensors::SafeTensors::deserialize(&bytes).unwrap();
         let mut tensors = file.tensors();
         tensors.sort_by(|(a, _), (b, _)| a.cmp(b));
         let bytes = tensors.iter().flat_map(|(_, view)| view.data().to_vec()).collect::<Vec<_>>();
-        bytes.as_chunks::<4>().0.iter().map(|it| f32::from_le_bytes(*it)).collect::<Vec<f32>>()
+        bytes.as_chunks::<4>().0.iter().map(|word| f32::from_le_bytes(*word)).collect::<Vec<f32>>()
     });
     before.iter().zip(&after).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max)
 }
 
 #[test]
-fn an_average_of_the_weights_answers() {
+fn averaged_weights_make_the_predictions() {
     let trial = Trial::new(&[("average", 0.99.into()), ("learning_rate", 0.05.into())]);
     let state = trial.hopping(40).unwrap();
     let checkpoint = crate::checkpoint::Checkpoint::open(&state, "mlp").unwrap();
@@ -252,7 +253,7 @@ fn the_loss_of_a_unit_is_the_mean_over_its_rows() {
 }
 
 #[test]
-fn every_batch_of_training_and_validation_is_told() {
+fn every_training_and_validation_batch_is_reported() {
     let trial = Trial::new(&[("batch_size", Value::Int(16))]);
     Neural(Mlp).train(&trial.unit(0, None), &trial.partitions[0]).unwrap();
     assert_eq!((trial.progress.done(), trial.progress.expected()), (4, 4), "of 63 rows");
@@ -273,7 +274,7 @@ fn a_huge_learning_rate_diverges() {
 }
 
 #[test]
-fn a_state_of_another_shape_or_optimizer_is_refused() {
+fn checkpoint_of_another_shape_or_optimizer_is_rejected() {
     let state = Trial::new(&[]).hopping(1).unwrap();
     let list = Value::List(vec![Value::Int(129)]);
     for other in [("hidden", list), optimizer("sgd"), optimizer("adamw")] {
@@ -285,7 +286,7 @@ fn a_state_of_another_shape_or_optimizer_is_refused() {
 }
 
 #[test]
-fn another_learning_rate_goes_on_from_the_same_state() {
+fn checkpoint_resumes_with_another_learning_rate() {
     let state = Trial::new(&[]).hopping(1).unwrap();
     let trial = Trial::new(&[("learning_rate", 0.5.into()), ("batch_size", Value::Int(7))]);
     let unit = trial.unit(1, Some(&state));

@@ -9,11 +9,11 @@ use wallaby_core::seed::Seed;
 /// Source: Fisher and Yates's shuffle in place, Knuth, The Art of Computer Programming, volume 2,
 /// section 3.4.2, algorithm P.
 pub(crate) fn shuffled(rows: usize, seed: Seed) -> Vec<usize> {
-    let mut generator = ChaCha8Rng::from_seed(seed.0);
+    let mut rng = ChaCha8Rng::from_seed(seed.0);
     let mut order: Vec<usize> = (0..rows).collect();
     for last in (1..rows).rev() {
         // The upper half of a 128-bit product is uniform below `last + 1` up to 2⁻⁶⁴ · rows.
-        let below = (u128::from(generator.next_u64()) * (last as u128 + 1)) >> 64;
+        let below = (u128::from(rng.next_u64()) * (last as u128 + 1)) >> 64;
         order.swap(last, below as usize);
     }
     order

@@ -100,7 +100,7 @@ impl From<wallaby_programs::Error> for UnitError {
         match error {
             Error::Interrupted(reason) => Self::Program { reason },
             Error::Failed(reason) => Self::ProgramError { reason },
-            Error::BadCheckpoint(why) => CheckpointError::Unreadable(why).into(),
+            Error::BadCheckpoint(reason) => CheckpointError::Unreadable(reason).into(),
             Error::Stopped => Self::Stopped,
             Error::BadResult { family, reason } => Self::BadNetwork { family, reason },
             Error::MissingMetric { metric, reported } => {

@@ -1,8 +1,8 @@
 //! Binds a handler to an endpoint of the list of operations, and says which node runs it. The
 //! compiler checks that the handler takes and returns the bodies that the endpoint declares.
 
-use super::answers::Refusal;
 use super::context::ApiContext;
+use super::rejection::ApiRejection;
 use super::studies::read_json;
 use axum::extract::{DefaultBodyLimit, FromRequest, Request};
 use axum::handler::Handler;
@@ -90,7 +90,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
     async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
         let body =
             Bytes::from_request(request, state).await.map_err(|error| error.into_response())?;
-        read_json(&body).map(Self).map_err(Refusal::into_response)
+        read_json(&body).map(Self).map_err(ApiRejection::into_response)
     }
 }
 
@@ -130,6 +130,6 @@ impl Produces<()> for StatusCode {}
 impl Produces<Bytes> for Bytes {}
 impl<T> Produces<Json<T>> for Json<T> {}
 impl<T> Produces<Json<T>> for (StatusCode, Json<T>) {}
-impl<R, T: Produces<R>> Produces<R> for Result<T, Refusal> {}
+impl<R, T: Produces<R>> Produces<R> for Result<T, ApiRejection> {}
 /// Unchecked: the handler streams the body, or forwards another node's.
 impl<R> Produces<R> for Response {}

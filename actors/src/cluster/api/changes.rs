@@ -1,14 +1,14 @@
 //! Requests that change an existing study. The leader handles them.
 
 use super::super::api_types::PriorityBody;
-use super::answers::Refusal;
-use super::asker::Asker;
 use super::binding::JsonBody;
+use super::caller::Caller;
 use super::context::ApiContext;
 use super::operations::{self, Request};
+use super::rejection::ApiRejection;
 use super::studies::{history, read_digest, study_named};
 use crate::cluster::upgrade::upgrade_required;
-use crate::scheduler::Question;
+use crate::scheduler::LeaderRequest;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -38,56 +38,58 @@ pub fn event_request<'a>(study: &str, event: &'a Event) -> Option<Request<'a, ()
 pub(super) async fn pause(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    asker: Asker,
-) -> Result<StatusCode, Refusal> {
-    change_phase(&context, &name, Event::PauseRequested, asker).await
+    caller: Caller,
+) -> Result<StatusCode, ApiRejection> {
+    change_phase(&context, &name, Event::PauseRequested, caller).await
 }
 
 pub(super) async fn resume(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    asker: Asker,
-) -> Result<StatusCode, Refusal> {
-    change_phase(&context, &name, Event::ResumeRequested, asker).await
+    caller: Caller,
+) -> Result<StatusCode, ApiRejection> {
+    change_phase(&context, &name, Event::ResumeRequested, caller).await
 }
 
 pub(super) async fn cancel(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    asker: Asker,
-) -> Result<StatusCode, Refusal> {
-    change_phase(&context, &name, Event::CancelRequested, asker).await
+    caller: Caller,
+) -> Result<StatusCode, ApiRejection> {
+    change_phase(&context, &name, Event::CancelRequested, caller).await
 }
 
-pub(super) async fn unknown_command(Path((_, command)): Path<(String, String)>) -> Refusal {
+pub(super) async fn unknown_command(Path((_, command)): Path<(String, String)>) -> ApiRejection {
     let error = format!("{command:?} is not a command, expected pause, resume or cancel");
-    Refusal::new(StatusCode::NOT_FOUND, error)
+    ApiRejection::new(StatusCode::NOT_FOUND, error)
 }
 
 async fn change_phase(
     context: &ApiContext,
     name: &str,
     event: Event,
-    asker: Asker,
-) -> Result<StatusCode, Refusal> {
+    caller: Caller,
+) -> Result<StatusCode, ApiRejection> {
     let study = study_named(context, name)?;
     let expected = format!("study {name:?} has ended, expected one that is running");
-    tell(context, study, event, asker, expected).await
+    send_event(context, study, event, caller, expected).await
 }
 
-/// Sends an event to a study. `expected` is the error message if the study cannot accept it.
-async fn tell(
+/// Sends an event to a study. `conflict_message` is the error message if the study cannot accept it.
+async fn send_event(
     context: &ApiContext,
     study: StudyId,
     event: Event,
-    asker: Asker,
-    expected: String,
-) -> Result<StatusCode, Refusal> {
-    let event = |answer| asker.asks(Question::Tell { study, event: event.clone(), answer });
-    if context.change(event).await? {
+    caller: Caller,
+    conflict_message: String,
+) -> Result<StatusCode, ApiRejection> {
+    let event = |reply| {
+        caller.attribute(LeaderRequest::Control { study, event: event.clone(), answer: reply })
+    };
+    if context.mutate(event).await? {
         return Ok(StatusCode::NO_CONTENT);
     }
-    Err(Refusal::new(StatusCode::CONFLICT, expected))
+    Err(ApiRejection::new(StatusCode::CONFLICT, conflict_message))
 }
 
 /// An idempotency key, so that a repeated request is applied only once.
@@ -97,7 +99,7 @@ pub(super) struct Idempotency {
 }
 
 impl Idempotency {
-    fn key(&self) -> Result<Option<Digest>, Refusal> {
+    fn key(&self) -> Result<Option<Digest>, ApiRejection> {
         self.key.as_deref().map(read_digest).transpose()
     }
 }
@@ -105,10 +107,10 @@ impl Idempotency {
 pub(super) async fn extend(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    Query(once): Query<Idempotency>,
-    asker: Asker,
+    Query(idempotency): Query<Idempotency>,
+    caller: Caller,
     JsonBody(budget): JsonBody<Budget>,
-) -> Result<StatusCode, Refusal> {
+) -> Result<StatusCode, ApiRejection> {
     if budget.trial_timeout_seconds.is_some() {
         require_format_3(&context, "budget.trial_timeout")?;
     }
@@ -118,48 +120,60 @@ pub(super) async fn extend(
     let study = study_named(&context, &name)?;
     let spec = history(&context)?
         .read(|catalog| Some(catalog.study(study)?.study.creation.spec.clone()))
-        .ok_or_else(|| Refusal::no_study(&name))?;
-    let refused = |error: SpecError| Refusal::new(StatusCode::BAD_REQUEST, error.to_string());
-    Spec { budget, ..spec }.check().map_err(refused)?;
-    tell(&context, study, Event::BudgetWanted(budget).once(once.key()?), asker, cancelled(&name))
-        .await
+        .ok_or_else(|| ApiRejection::no_study(&name))?;
+    let reject = |error: SpecError| ApiRejection::new(StatusCode::BAD_REQUEST, error.to_string());
+    Spec { budget, ..spec }.check().map_err(reject)?;
+    send_event(
+        &context,
+        study,
+        Event::BudgetWanted(budget).once(idempotency.key()?),
+        caller,
+        cancelled(&name),
+    )
+    .await
 }
 
 pub(super) async fn enqueue(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    Query(once): Query<Idempotency>,
-    asker: Asker,
+    Query(idempotency): Query<Idempotency>,
+    caller: Caller,
     body: Bytes,
-) -> Result<StatusCode, Refusal> {
-    let refused = |error: DecodeError| {
+) -> Result<StatusCode, ApiRejection> {
+    let reject = |error: DecodeError| {
         let error = format!("{error}, expected a configuration");
-        Refusal::new(StatusCode::BAD_REQUEST, error)
+        ApiRejection::new(StatusCode::BAD_REQUEST, error)
     };
-    let config: Config = decode(&body).map_err(refused)?;
+    let config: Config = decode(&body).map_err(reject)?;
     let study = study_named(&context, &name)?;
-    tell(&context, study, Event::ConfigWanted(config).once(once.key()?), asker, cancelled(&name))
-        .await
+    send_event(
+        &context,
+        study,
+        Event::ConfigWanted(config).once(idempotency.key()?),
+        caller,
+        cancelled(&name),
+    )
+    .await
 }
 
 pub(super) async fn retry(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    asker: Asker,
+    caller: Caller,
     JsonBody(trials): JsonBody<Vec<TrialId>>,
-) -> Result<StatusCode, Refusal> {
+) -> Result<StatusCode, ApiRejection> {
     require_format_3(&context, "retry")?;
     let study = study_named(&context, &name)?;
-    tell(&context, study, Event::RetryWanted(trials), asker, cancelled(&name)).await
+    send_event(&context, study, Event::RetryWanted(trials), caller, cancelled(&name)).await
 }
 
 /// During a rolling upgrade the journal is written in format 2, which would drop these features.
-pub(super) fn require_format_3(context: &ApiContext, feature: &str) -> Result<(), Refusal> {
+pub(super) fn require_format_3(context: &ApiContext, feature: &str) -> Result<(), ApiRejection> {
     if context.directory().record_format() >= Format::V3 {
         return Ok(());
     }
     let error = upgrade_required(feature, 2, &context.directory().outdated());
-    Err(Refusal::new(StatusCode::CONFLICT, error))
+    Err(ApiRejection::new(StatusCode::CONFLICT, error))
 }
 
 fn cancelled(name: &str) -> String {
@@ -169,35 +183,39 @@ fn cancelled(name: &str) -> String {
 pub(super) async fn remove(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    asker: Asker,
-) -> Result<StatusCode, Refusal> {
+    caller: Caller,
+) -> Result<StatusCode, ApiRejection> {
     let study = study_named(&context, &name)?;
-    if context.change(|answer| asker.asks(Question::Remove { study, answer })).await? {
+    if context
+        .mutate(|reply| caller.attribute(LeaderRequest::Remove { study, answer: reply }))
+        .await?
+    {
         return Ok(StatusCode::NO_CONTENT);
     }
     let error = format!("study {name:?} is running: cancel it first");
-    Err(Refusal::new(StatusCode::CONFLICT, error))
+    Err(ApiRejection::new(StatusCode::CONFLICT, error))
 }
 
 pub(super) async fn prioritise(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    asker: Asker,
-    JsonBody(asked): JsonBody<PriorityBody>,
-) -> Result<StatusCode, Refusal> {
-    let priority = checked_priority(asked.priority)?;
+    caller: Caller,
+    JsonBody(request): JsonBody<PriorityBody>,
+) -> Result<StatusCode, ApiRejection> {
+    let priority = checked_priority(request.priority)?;
     let study = study_named(&context, &name)?;
-    let question = |answer| asker.asks(Question::Prioritise { study, priority, answer });
-    context.change(question).await?;
+    let request =
+        |reply| caller.attribute(LeaderRequest::Prioritise { study, priority, answer: reply });
+    context.mutate(request).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) fn checked_priority(priority: u32) -> Result<u32, Refusal> {
+pub(super) fn checked_priority(priority: u32) -> Result<u32, ApiRejection> {
     if PRIORITIES.contains(&priority) {
         return Ok(priority);
     }
     let first = PRIORITIES.start();
     let last = PRIORITIES.end();
     let error = format!("priority = {priority}: expected {first} to {last}");
-    Err(Refusal::new(StatusCode::BAD_REQUEST, error))
+    Err(ApiRejection::new(StatusCode::BAD_REQUEST, error))
 }

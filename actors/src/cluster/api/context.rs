@@ -1,11 +1,11 @@
 //! The shared state of a node's HTTP handlers.
 
-use super::answers::Refusal;
+use super::rejection::ApiRejection;
 use super::shards::DataRoots;
-use crate::directory::{Directory, Listing, Presence, keys};
+use crate::directory::{Directory, DirectoryEntry, NodeLiveness, keys};
 use crate::history::History;
-use crate::lead::{Lead, Unanswered};
-use crate::scheduler::Question;
+use crate::scheduler::LeaderRequest;
+use crate::scheduler_handle::{LeaderError, SchedulerHandle};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
@@ -16,26 +16,26 @@ use wallaby_journal::{Journal, Leadership};
 use wallaby_links::peers::Peers;
 
 /// The polling interval while waiting for a leader.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state that only a node with a journal has.
-pub(crate) struct VoterSide {
+pub(crate) struct VoterState {
     pub(crate) journal: Journal,
     pub(crate) history: History,
-    lead: watch::Receiver<Lead>,
+    lead: watch::Receiver<SchedulerHandle>,
 }
 
 struct Inner {
     id: NodeId,
     name: String,
     boot: u64,
-    began: Instant,
+    started_at: Instant,
     version: String,
     peers: Peers,
     directory: Directory,
     blobs: Arc<BlobStore>,
     roots: DataRoots,
-    voter: OnceLock<VoterSide>,
+    voter: OnceLock<VoterState>,
     /// The cluster whose leader has tried to replicate to this node, which has no journal yet.
     invited: watch::Sender<Option<ClusterId>>,
 }
@@ -52,14 +52,14 @@ impl ApiContext {
         (peers, directory, blobs): (Peers, Directory, Arc<BlobStore>),
         roots: DataRoots,
     ) -> Self {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let voter = OnceLock::new();
         let invited = watch::Sender::new(None);
         let inner = Inner {
             id,
             name,
             boot,
-            began,
+            started_at,
             version,
             peers,
             directory,
@@ -72,14 +72,14 @@ impl ApiContext {
     }
 
     /// Attaches the journal once the node has one.
-    pub(crate) fn keep_journal(
+    pub(crate) fn attach_journal(
         &self,
         journal: Journal,
         history: History,
-        lead: watch::Receiver<Lead>,
+        lead: watch::Receiver<SchedulerHandle>,
     ) {
         // Set once: it is kept until the node ends.
-        let _ = self.0.voter.set(VoterSide { journal, history, lead });
+        let _ = self.0.voter.set(VoterState { journal, history, lead });
     }
 
     /// Records that a cluster's leader has tried to replicate to this node.
@@ -106,7 +106,7 @@ impl ApiContext {
 
     /// How long the node has run.
     pub(crate) fn uptime(&self) -> Duration {
-        self.0.began.elapsed()
+        self.0.started_at.elapsed()
     }
 
     pub(crate) fn id(&self) -> NodeId {
@@ -129,7 +129,7 @@ impl ApiContext {
         &self.0.roots
     }
 
-    pub(crate) fn voter(&self) -> Option<&VoterSide> {
+    pub(crate) fn voter(&self) -> Option<&VoterState> {
         self.0.voter.get()
     }
 
@@ -142,34 +142,34 @@ impl ApiContext {
     }
 
     /// Whether this node is the leader.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.voter().is_some_and(|voter| voter.lead.borrow().term().is_some())
     }
 
     /// The leader, as far as this node knows.
-    pub(crate) fn leader_listing(&self) -> Option<Listing> {
-        let told = self.leadership().and_then(|now| now.leader);
-        let told = told.and_then(|leader| self.directory().numbered(leader));
+    pub(crate) fn leader_listing(&self) -> Option<DirectoryEntry> {
+        let raft_leader = self.leadership().and_then(|leadership| leadership.leader);
+        let raft_leader = raft_leader.and_then(|leader| self.directory().by_id(leader));
         // Gossip may still name the leader of an earlier term.
-        let term = self.leadership().map_or(0, |now| now.term.0);
-        let current = |leader: &Listing| leader.number::<u64>(keys::TERM) >= Some(term);
-        told.or_else(|| self.directory().leader().filter(current))
+        let term = self.leadership().map_or(0, |leadership| leadership.term.0);
+        let current = |leader: &DirectoryEntry| leader.number::<u64>(keys::TERM) >= Some(term);
+        raft_leader.or_else(|| self.directory().leader().filter(current))
     }
 
     /// Each voter's name and whether it is alive. Empty if this node has no journal.
-    pub(crate) fn voters_heard(&self) -> Vec<(String, bool)> {
-        let voters = self.leadership().map(|now| now.voters).unwrap_or_default();
+    pub(crate) fn voter_liveness(&self) -> Vec<(String, bool)> {
+        let voters = self.leadership().map(|leadership| leadership.voters).unwrap_or_default();
         let alive = |id| {
-            let listing = self.directory().numbered(id);
-            listing.is_some_and(|listing| listing.presence == Presence::Alive)
+            let listing = self.directory().by_id(id);
+            listing.is_some_and(|listing| listing.liveness == NodeLiveness::Alive)
         };
-        let heard = |id| self.id() == id || alive(id);
-        voters.into_iter().map(|id| (self.name_of(id), heard(id))).collect()
+        let is_reachable = |id| self.id() == id || alive(id);
+        voters.into_iter().map(|id| (self.name_of(id), is_reachable(id))).collect()
     }
 
     /// The name of a node, or its id if the name is unknown.
     pub(crate) fn name_of(&self, id: NodeId) -> String {
-        let gossiped = self.directory().numbered(id).map(|listing| listing.member.name);
+        let gossiped = self.directory().by_id(id).map(|listing| listing.member.name);
         let recorded = || {
             let voter = self.voter()?;
             voter.history.read(|catalog| catalog.node_name(id).map(str::to_owned))
@@ -178,70 +178,74 @@ impl ApiContext {
     }
 
     /// Sends a request to this node's Scheduler. Fails if this node is not the leader.
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn query<T>(
         &self,
-        question: impl FnOnce(oneshot::Sender<T>) -> Question,
-    ) -> Result<T, Refusal> {
-        self.ask_lead(question).await.map_err(|error| Refusal::no_leader(error.to_string()))
+        request: impl FnOnce(oneshot::Sender<T>) -> LeaderRequest,
+    ) -> Result<T, ApiRejection> {
+        self.call_scheduler(request)
+            .await
+            .map_err(|error| ApiRejection::no_leader(error.to_string()))
     }
 
-    async fn ask_lead<T>(
+    async fn call_scheduler<T>(
         &self,
-        question: impl FnOnce(oneshot::Sender<T>) -> Question,
-    ) -> Result<T, Unanswered> {
+        request: impl FnOnce(oneshot::Sender<T>) -> LeaderRequest,
+    ) -> Result<T, LeaderError> {
         let lead = self.voter().map(|voter| voter.lead.borrow().clone()).unwrap_or_default();
-        lead.ask(question).await
+        lead.request(request).await
     }
 
-    /// Like [`ApiContext::ask`], for a request that changes the journal. Provides read-your-writes:
+    /// Like [`ApiContext::query`], for a request that changes the journal. Provides read-your-writes:
     /// on success, the change is visible in this node's history. If there is no response, the error
     /// says whether the change may still have been applied.
-    pub(crate) async fn change<T>(
+    pub(crate) async fn mutate<T>(
         &self,
-        question: impl FnOnce(oneshot::Sender<T>) -> Question,
-    ) -> Result<T, Refusal> {
-        let answer = self.ask_lead(question).await.map_err(|error| match error.may_be_done() {
-            true => Refusal::unknown_outcome(error.to_string()),
-            false => Refusal::no_leader(error.to_string()),
+        request: impl FnOnce(oneshot::Sender<T>) -> LeaderRequest,
+    ) -> Result<T, ApiRejection> {
+        let response = self.call_scheduler(request).await.map_err(|error| {
+            match error.is_outcome_unknown() {
+                true => ApiRejection::unknown_outcome(error.to_string()),
+                false => ApiRejection::no_leader(error.to_string()),
+            }
         })?;
         if let Some(voter) = self.voter() {
             let applied = *voter.journal.applied().borrow();
             // If the history stops, the node shuts down anyway.
-            voter.history.reach(applied).await;
+            voter.history.wait_for(applied).await;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Whether there is a leader, and a live node that could replace this one as a voter.
     pub(crate) fn is_replaceable(&self) -> bool {
-        let voters = self.leadership().map(|now| now.voters).unwrap_or_default();
-        let spare = |listing: &Listing| {
-            listing.presence == Presence::Alive
+        let voters = self.leadership().map(|leadership| leadership.voters).unwrap_or_default();
+        let spare = |listing: &DirectoryEntry| {
+            listing.liveness == NodeLiveness::Alive
                 && listing.value(keys::STANDING) != Some("draining")
                 && listing.id().is_some_and(|id| !voters.contains(&id))
         };
-        self.is_led() && self.directory().all().iter().any(spare)
+        self.has_leader() && self.directory().all().iter().any(spare)
     }
 
     /// Whether there is a leader, as far as this node knows.
-    fn is_led(&self) -> bool {
-        self.leads() || self.directory().leader().is_some()
+    fn has_leader(&self) -> bool {
+        self.is_leader() || self.directory().leader().is_some()
     }
 
     /// Waits until there is a leader.
     pub(crate) async fn wait_for_leader(&self) {
-        while !self.is_led() {
-            tokio::time::sleep(LOOK).await;
+        while !self.has_leader() {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Waits until there has been no leader for `length`.
     pub(crate) async fn wait_until_leaderless(&self, length: Duration) {
-        let mut led = Instant::now();
-        while led.elapsed() < length {
-            tokio::time::sleep(LOOK).await;
-            if self.is_led() {
-                led = Instant::now();
+        let mut last_seen = Instant::now();
+        while last_seen.elapsed() < length {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if self.has_leader() {
+                last_seen = Instant::now();
             }
         }
     }

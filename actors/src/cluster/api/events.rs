@@ -1,8 +1,8 @@
 //! Serves the event log from this node's journal.
 
 use super::super::api_types::EventInfo;
-use super::answers::Refusal;
 use super::context::ApiContext;
+use super::rejection::ApiRejection;
 use axum::extract::{Query, State};
 use axum::response::Json;
 use serde::Deserialize;
@@ -18,7 +18,7 @@ const ENTRIES_MAX: usize = 1_000;
 /// A long-poll query: the entries from number `from` on, waiting up to `wait` milliseconds if there
 /// are none yet.
 #[derive(Deserialize)]
-pub(super) struct Reading {
+pub(super) struct EventsQuery {
     #[serde(default)]
     from: u64,
     #[serde(default)]
@@ -27,20 +27,20 @@ pub(super) struct Reading {
 
 pub(super) async fn list(
     State(context): State<ApiContext>,
-    Query(reading): Query<Reading>,
-) -> Result<Json<Vec<EventInfo>>, Refusal> {
-    let none = || Refusal::no_leader("this node has no journal");
+    Query(query): Query<EventsQuery>,
+) -> Result<Json<Vec<EventInfo>>, ApiRejection> {
+    let none = || ApiRejection::no_leader("this node has no journal");
     let history = &context.voter().ok_or_else(none)?.history;
-    let deadline = Instant::now() + Duration::from_millis(reading.wait).min(WAIT_MAX);
-    let mut folded = history.folded();
+    let deadline = Instant::now() + Duration::from_millis(query.wait).min(WAIT_MAX);
+    let mut folded = history.applied();
     loop {
         folded.borrow_and_update();
         let events: Vec<EventInfo> = history.read(|catalog| {
-            let entries = catalog.diary().entries_from(reading.from);
+            let entries = catalog.event_log().entries_from(query.from);
             entries.take(ENTRIES_MAX).map(EventInfo::from).collect()
         });
-        let over = timeout_at(deadline, folded.changed());
-        if !events.is_empty() || !matches!(over.await, Ok(Ok(()))) {
+        let changed = timeout_at(deadline, folded.changed());
+        if !events.is_empty() || !matches!(changed.await, Ok(Ok(()))) {
             return Ok(Json(events));
         }
     }

@@ -1,44 +1,44 @@
 //! Handlers for study labels and webhook notifications.
 
-use super::super::api_types::WebhookTold;
-use super::answers::Refusal;
-use super::asker::Asker;
+use super::super::api_types::WebhookNotification;
 use super::binding::JsonBody;
+use super::caller::Caller;
 use super::context::ApiContext;
+use super::rejection::ApiRejection;
 use super::studies::study_named;
-use crate::scheduler::Question;
+use crate::scheduler::LeaderRequest;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use wallaby_core::cluster::label::{LABEL_CHARS_MAX, LabelChange};
 
 /// The maximum length of a webhook error in the event log.
-const WHY_CHARS_MAX: usize = 200;
+const ERROR_CHARS_MAX: usize = 200;
 
 pub(super) async fn label(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    asker: Asker,
+    caller: Caller,
     JsonBody(change): JsonBody<LabelChange>,
-) -> Result<StatusCode, Refusal> {
+) -> Result<StatusCode, ApiRejection> {
     let study = study_named(&context, &name)?;
-    let ask = |answer| asker.asks(Question::Label { study, change, answer });
-    match context.change(ask).await? {
+    let request = |reply| caller.attribute(LeaderRequest::Label { study, change, answer: reply });
+    match context.mutate(request).await? {
         true => Ok(StatusCode::NO_CONTENT),
         false => {
             let error =
                 format!("all notes and tags: expected at most {LABEL_CHARS_MAX} characters");
-            Err(Refusal::new(StatusCode::BAD_REQUEST, error))
+            Err(ApiRejection::new(StatusCode::BAD_REQUEST, error))
         }
     }
 }
 
-pub(super) async fn told(
+pub(super) async fn record_notification(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    JsonBody(mut told): JsonBody<WebhookTold>,
-) -> Result<StatusCode, Refusal> {
-    told.why = told.why.map(|why| why.chars().take(WHY_CHARS_MAX).collect());
+    JsonBody(mut told): JsonBody<WebhookNotification>,
+) -> Result<StatusCode, ApiRejection> {
+    told.why = told.why.map(|why| why.chars().take(ERROR_CHARS_MAX).collect());
     let study = study_named(&context, &name)?;
-    context.change(|answer| Question::Told { study, told, answer }).await?;
+    context.mutate(|reply| LeaderRequest::WebhookNotified { study, told, answer: reply }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

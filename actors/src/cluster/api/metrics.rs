@@ -1,11 +1,11 @@
 //! `GET /metrics`: a node's Prometheus metrics, from counters, gossip and the journal. Served on
 //! the node's port and, if configured, on a separate unencrypted one.
 
-use super::super::exposition::{CONTENT_TYPE, Kind, Page};
+use super::super::exposition::{CONTENT_TYPE, MetricKind, Page};
 use super::context::ApiContext;
-use crate::counters::{self as count, HTTP_ANSWERS};
-use crate::directory::{Presence, keys};
-use crate::scheduler::Question;
+use crate::counters::{self as count, HTTP_RESPONSES};
+use crate::directory::{NodeLiveness, keys};
+use crate::scheduler::LeaderRequest;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::header;
@@ -18,12 +18,12 @@ use wallaby_core::study::Phase;
 use wallaby_links::port::PortError;
 
 /// Counts HTTP responses by status class.
-pub(super) async fn count_answer(request: Request, next: Next) -> Response {
-    let answer = next.run(request).await;
-    if let Some(counter) = HTTP_ANSWERS.get(usize::from(answer.status().as_u16() / 100)) {
+pub(super) async fn count_response(request: Request, next: Next) -> Response {
+    let response = next.run(request).await;
+    if let Some(counter) = HTTP_RESPONSES.get(usize::from(response.status().as_u16() / 100)) {
         counter.add(1);
     }
-    answer
+    response
 }
 
 /// Serves only the metrics on `address`, without encryption, for as long as the node runs.
@@ -52,34 +52,41 @@ pub(super) async fn page(State(context): State<ApiContext>) -> Response {
 
 fn add_node(page: &mut Page, context: &ApiContext) {
     let build = [(context.version(), 1.0)];
-    page.family(Kind::Gauge, "wallaby_build_info", "The running version.", "version", build);
+    page.family(MetricKind::Gauge, "wallaby_build_info", "The running version.", "version", build);
     let start = context.boot() as f64 / 1e9;
-    page.add(Kind::Gauge, "process_start_time_seconds", "Start time of the process.", start);
+    page.add(MetricKind::Gauge, "process_start_time_seconds", "Start time of the process.", start);
     if let Some(bytes) = resident_bytes() {
         let name = "process_resident_memory_bytes";
         let help = "Memory used by the process.";
-        page.add(Kind::Gauge, name, help, bytes as f64);
+        page.add(MetricKind::Gauge, name, help, bytes as f64);
     }
     // Reuse the values that the node gossips.
-    let told = context.directory().named(context.name());
-    let number = |key| told.as_ref().and_then(|it| it.number::<f64>(key)).unwrap_or_default();
+    let own_listing = context.directory().by_name(context.name());
+    let number = |key| {
+        own_listing.as_ref().and_then(|listing| listing.number::<f64>(key)).unwrap_or_default()
+    };
     let slots = number(keys::SLOTS);
     let busy = number(keys::RUNNING);
     let states = [("busy", busy), ("idle", (slots - busy).max(0.0))];
-    page.family(Kind::Gauge, "wallaby_slots", "Slots of this node.", "state", states);
+    page.family(MetricKind::Gauge, "wallaby_slots", "Slots of this node.", "state", states);
     let bytes = number(keys::BYTES);
     let partitions = number(keys::PARTITIONS);
     page.add(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "wallaby_blob_bytes",
         "Partitions and checkpoints stored on this node.",
         bytes,
     );
-    page.add(Kind::Gauge, "wallaby_partitions", "Data partitions stored on this node.", partitions);
+    page.add(
+        MetricKind::Gauge,
+        "wallaby_partitions",
+        "Data partitions stored on this node.",
+        partitions,
+    );
 }
 
 fn add_work(page: &mut Page) {
-    let mut add = |name, help, value: f64| page.add(Kind::Counter, name, help, value);
+    let mut add = |name, help, value: f64| page.add(MetricKind::Counter, name, help, value);
     let finished = count::UNITS_FINISHED.get();
     let failed = count::UNITS_FAILED.get();
     add("wallaby_units_finished_total", "Units that ended with a result.", finished as f64);
@@ -93,43 +100,50 @@ fn add_traffic(page: &mut Page) {
     let hop_bytes = count::HOP_BYTES.get() as f64;
     let copies = count::COPIES.get() as f64;
     let copy_bytes = count::COPY_BYTES.get() as f64;
-    let mut add = |name, help, value| page.add(Kind::Counter, name, help, value);
+    let mut add = |name, help, value| page.add(MetricKind::Counter, name, help, value);
     add("wallaby_hops_total", "Trials that hopped to this node from another.", hops);
     add("wallaby_hop_bytes_total", "Checkpoint bytes received for hops.", hop_bytes);
     add("wallaby_copies_total", "Blobs copied to this node as replicas or as data.", copies);
     add("wallaby_copy_bytes_total", "Bytes of blobs copied to this node.", copy_bytes);
-    let classes = ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(&HTTP_ANSWERS[1..]);
-    let answers = classes.map(|(class, counter)| (class, counter.get() as f64));
+    let classes = ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(&HTTP_RESPONSES[1..]);
+    let responses = classes.map(|(class, counter)| (class, counter.get() as f64));
     let name = "wallaby_http_answers_total";
     let help = "HTTP responses.";
-    page.family(Kind::Counter, name, help, "status", answers);
+    page.family(MetricKind::Counter, name, help, "status", responses);
 }
 
 fn add_cluster(page: &mut Page, context: &ApiContext) {
     let all = context.directory().all();
-    let number = |presence| all.iter().filter(|it| it.presence == presence).count() as f64;
-    let alive = number(Presence::Alive);
-    let suspected = number(Presence::Suspected);
-    let states = [("alive", alive), ("suspected", suspected), ("left", number(Presence::Left))];
-    page.family(Kind::Gauge, "wallaby_nodes", "Nodes in this node's gossip view.", "state", states);
-    let leads = f64::from(u8::from(context.leads()));
-    page.add(Kind::Gauge, "wallaby_leader", "Whether this node is the leader.", leads);
+    let number =
+        |presence| all.iter().filter(|listing| listing.liveness == presence).count() as f64;
+    let alive = number(NodeLiveness::Alive);
+    let suspected = number(NodeLiveness::Suspected);
+    let states = [("alive", alive), ("suspected", suspected), ("left", number(NodeLiveness::Left))];
+    page.family(
+        MetricKind::Gauge,
+        "wallaby_nodes",
+        "Nodes in this node's gossip view.",
+        "state",
+        states,
+    );
+    let leads = f64::from(u8::from(context.is_leader()));
+    page.add(MetricKind::Gauge, "wallaby_leader", "Whether this node is the leader.", leads);
     let name = "wallaby_elections_won_total";
     let won = count::ELECTIONS_WON.get() as f64;
-    page.add(Kind::Counter, name, "Number of times this node became the leader.", won);
+    page.add(MetricKind::Counter, name, "Number of times this node became the leader.", won);
 }
 
 /// Only nodes that vote keep a journal.
 async fn add_journal(page: &mut Page, context: &ApiContext) {
     let Some(journal) = context.journal() else { return };
-    let mut add = |name, help, value| page.add(Kind::Gauge, name, help, value);
+    let mut add = |name, help, value| page.add(MetricKind::Gauge, name, help, value);
     add("wallaby_journal_term", "The latest term known to this node.", journal.term().0 as f64);
     if let Ok(size) = journal.size().await {
         add("wallaby_journal_entries", "Entries currently in the journal.", size.records as f64);
         add("wallaby_journal_bytes", "Size of the journal file.", size.bytes as f64);
         let name = "wallaby_journal_records_total";
         let help = "Entries ever appended to the journal.";
-        page.add(Kind::Counter, name, help, *journal.applied().borrow() as f64);
+        page.add(MetricKind::Counter, name, help, *journal.applied().borrow() as f64);
     }
 }
 
@@ -151,14 +165,14 @@ async fn add_studies(page: &mut Page, context: &ApiContext) {
         }
         (phases, open)
     });
-    let studies = ["running", "paused", "ended"].into_iter().zip(phases.map(|it| it as f64));
-    page.family(Kind::Gauge, "wallaby_studies", "Studies of the cluster.", "phase", studies);
+    let studies = ["running", "paused", "ended"].into_iter().zip(phases.map(|count| count as f64));
+    page.family(MetricKind::Gauge, "wallaby_studies", "Studies of the cluster.", "phase", studies);
     // Only the leader knows what runs.
-    if let Ok(running) = context.ask(Question::Running).await {
+    if let Ok(running) = context.query(LeaderRequest::Running).await {
         let waiting = open.saturating_sub(running.len()) as f64;
         let name = "wallaby_queue_trials";
         let help = "Trials that have started and wait for a slot.";
-        page.add(Kind::Gauge, name, help, waiting);
+        page.add(MetricKind::Gauge, name, help, waiting);
     }
 }
 

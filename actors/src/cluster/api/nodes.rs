@@ -1,11 +1,11 @@
 //! Handlers that list and drain nodes. Any node can list them, from gossip.
 
 use super::super::api_types::{NodeInfo, NodeState, Role};
-use super::answers::Refusal;
-use super::asker::Asker;
+use super::caller::Caller;
 use super::context::ApiContext;
-use crate::directory::{Listing, Presence, keys};
-use crate::scheduler::Question;
+use super::rejection::ApiRejection;
+use crate::directory::{DirectoryEntry, NodeLiveness, keys};
+use crate::scheduler::LeaderRequest;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Json;
@@ -16,7 +16,9 @@ pub(super) async fn list(State(context): State<ApiContext>) -> Json<Vec<NodeInfo
     let mut all = context.directory().all();
     if let Some(voter) = context.voter() {
         let removed = |id| voter.history.read(|catalog| catalog.members().is_removed(id));
-        all.retain(|it| it.presence != Presence::Left || !it.id().is_some_and(removed));
+        all.retain(|listing| {
+            listing.liveness != NodeLiveness::Left || !listing.id().is_some_and(removed)
+        });
     }
     let mut nodes: Vec<NodeInfo> =
         all.iter().filter(|listing| listing.id().is_some()).map(|l| info(l, leader)).collect();
@@ -25,19 +27,19 @@ pub(super) async fn list(State(context): State<ApiContext>) -> Json<Vec<NodeInfo
 }
 
 /// Rejects the removal of a voter if the others would have no quorum without it.
-pub(super) fn require_majority_without(
+pub(super) fn require_quorum_without(
     context: &ApiContext,
     leaving: NodeId,
-) -> Result<(), Refusal> {
-    let voters = context.leadership().map(|now| now.voters).unwrap_or_default();
+) -> Result<(), ApiRejection> {
+    let voters = context.leadership().map(|leadership| leadership.voters).unwrap_or_default();
     if !voters.contains(&leaving) {
         return Ok(());
     }
     let stays = |voter: &&NodeId| {
-        let listing = context.directory().numbered(**voter);
+        let listing = context.directory().by_id(**voter);
         **voter != leaving
             && listing.is_some_and(|listing| {
-                listing.presence == Presence::Alive
+                listing.liveness == NodeLiveness::Alive
                     && listing.value(keys::STANDING) != Some("draining")
             })
     };
@@ -52,14 +54,14 @@ pub(super) fn require_majority_without(
          half: start another node first, or hand its vote to a live node (`wallaby members \
          demote {name}`)"
     );
-    Err(Refusal::new(StatusCode::CONFLICT, error))
+    Err(ApiRejection::new(StatusCode::CONFLICT, error))
 }
 
-fn info(listing: &Listing, leader: Option<NodeId>) -> NodeInfo {
+fn info(listing: &DirectoryEntry, leader: Option<NodeId>) -> NodeInfo {
     let text = |key| listing.value(key).unwrap_or_default().to_owned();
-    let there = listing.presence != Presence::Left;
+    let is_online = listing.liveness != NodeLiveness::Left;
     let role = match listing.value(keys::ROLE) {
-        _ if leader == listing.id() && there => Role::Leader,
+        _ if leader == listing.id() && is_online => Role::Leader,
         // Its last gossip may say "leader", but it is not the current one.
         Some("leader" | "voter") => Role::Voter,
         Some("learner") => Role::Learner,
@@ -78,8 +80,8 @@ fn info(listing: &Listing, leader: Option<NodeId>) -> NodeInfo {
         commit: listing.value(keys::COMMIT).map(str::to_owned),
         partitions: listing.number(keys::PARTITIONS).unwrap_or_default(),
         // A node's last gossiped value counts until it has left.
-        running: match listing.presence {
-            Presence::Left => 0,
+        running: match listing.liveness {
+            NodeLiveness::Left => 0,
             _ => listing.number(keys::RUNNING).unwrap_or_default(),
         },
         numerics: text(keys::NUMERICS),
@@ -93,13 +95,13 @@ fn info(listing: &Listing, leader: Option<NodeId>) -> NodeInfo {
     }
 }
 
-pub(super) fn state_of(listing: &Listing) -> NodeState {
-    match (listing.presence, listing.value(keys::STANDING)) {
-        (Presence::Left, _) => NodeState::Left,
-        (Presence::Suspected, _) => NodeState::Suspected,
-        (Presence::Alive, Some("draining")) => NodeState::Draining,
-        (Presence::Alive, Some("full")) => NodeState::Full,
-        (Presence::Alive, _) => NodeState::Alive,
+pub(super) fn state_of(listing: &DirectoryEntry) -> NodeState {
+    match (listing.liveness, listing.value(keys::STANDING)) {
+        (NodeLiveness::Left, _) => NodeState::Left,
+        (NodeLiveness::Suspected, _) => NodeState::Suspected,
+        (NodeLiveness::Alive, Some("draining")) => NodeState::Draining,
+        (NodeLiveness::Alive, Some("full")) => NodeState::Full,
+        (NodeLiveness::Alive, _) => NodeState::Alive,
     }
 }
 
@@ -107,29 +109,31 @@ pub(super) fn state_of(listing: &Listing) -> NodeState {
 pub(super) async fn drain_warnings(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-) -> Result<Json<Vec<String>>, Refusal> {
-    let Some(node) = context.directory().named(&name).and_then(|listing| listing.id()) else {
+) -> Result<Json<Vec<String>>, ApiRejection> {
+    let Some(node) = context.directory().by_name(&name).and_then(|listing| listing.id()) else {
         return Ok(Json(Vec::new()));
     };
-    Ok(Json(context.ask(|answer| Question::DrainWarnings { node, answer }).await?))
+    Ok(Json(context.query(|reply| LeaderRequest::DrainWarnings { node, answer: reply }).await?))
 }
 
 pub(super) async fn drain(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    asker: Asker,
-) -> Result<StatusCode, Refusal> {
-    let listing = context.directory().named(&name).filter(|l| l.presence != Presence::Left);
+    caller: Caller,
+) -> Result<StatusCode, ApiRejection> {
+    let listing = context.directory().by_name(&name).filter(|l| l.liveness != NodeLiveness::Left);
     let node = listing.and_then(|listing| listing.id());
     let unknown = || {
         let error = format!(
             "no live node {name:?}; `wallaby nodes` lists them, and `wallaby members remove` \
              removes a dead one"
         );
-        Refusal::new(StatusCode::NOT_FOUND, error)
+        ApiRejection::new(StatusCode::NOT_FOUND, error)
     };
     let node = node.ok_or_else(unknown)?;
-    require_majority_without(&context, node)?;
-    let known = context.ask(|answer| asker.asks(Question::Drain { node, answer })).await?;
+    require_quorum_without(&context, node)?;
+    let known = context
+        .query(|reply| caller.attribute(LeaderRequest::Drain { node, answer: reply }))
+        .await?;
     if known { Ok(StatusCode::NO_CONTENT) } else { Err(unknown()) }
 }

@@ -29,7 +29,7 @@ use request::percent_encode;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use wallaby_core::cluster::label::LabelChange;
-use wallaby_core::cluster::user::{self, Rights::*};
+use wallaby_core::cluster::user::{self, UserRole::*};
 use wallaby_core::ids::TrialId;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::Budget;
@@ -70,7 +70,7 @@ operations! {
     ReadLog, Some(Viewer), "A trial's output" {
         rest get("/studies/{study}/trials/{trial}/log").limited_by(Pool::Heavy);
         fn read_log(name, trial) -> Json<Vec<LogPart>>
-            = GET "/v1/studies/{name}/trials/{trial}/log" => leader_or_voter(logs::of_all);
+            = GET "/v1/studies/{name}/trials/{trial}/log" => leader_or_voter(logs::from_all_nodes);
     }
     DownloadWeights, Some(Viewer),
     "The weights of a trial at its best epoch, if they are still stored" {
@@ -112,10 +112,10 @@ operations! {
     BeginStudy, Some(User),
     "Starts a study, or resumes its unfinished run; submits it to the cluster if there is one" {
         rest post("/studies").limited_by(Pool::Heavy);
-        fn register_shards(name; Json<ShardsRequest>) -> Json<ShardsAnswer>
+        fn register_shards(name; Json<ShardsRequest>) -> Json<ShardsResponse>
             = POST "/v1/nodes/{name}/shards"
             => any_node(shards::register).body_limit(CREATION_BYTES_MAX);
-        fn plan_study(; Json<PlanRequest>) -> Json<PlanAnswer>
+        fn plan_study(; Json<PlanRequest>) -> Json<PlanResponse>
             = POST "/v1/studies/plan" => leader(submission::plan).body_limit(CREATION_BYTES_MAX);
         fn submit_study(; Encoded<Creation>) -> Json<Created>
             = POST "/v1/studies" => leader(submission::submit).body_limit(CREATION_BYTES_MAX);
@@ -280,11 +280,11 @@ operations! {
             = POST "/v1/held" => any_node(shards::held).body_limit(CREATION_BYTES_MAX);
         fn read_creation(id) -> Bytes = GET "/v1/creations/{id}" => any_node(records::creation);
         fn read_node_log(study, trial) -> Bytes
-            = GET "/v1/logs/{study}/{trial}" => any_node(logs::of_this);
+            = GET "/v1/logs/{study}/{trial}" => any_node(logs::local);
     }
     RecordWebhook, None, "Records that a study's webhook was called" {
-        fn record_webhook(name; Json<WebhookTold>) -> ()
-            = PUT "/v1/studies/{name}/told" => leader(labels::told),
+        fn record_webhook(name; Json<WebhookNotification>) -> ()
+            = PUT "/v1/studies/{name}/told" => leader(labels::record_notification),
             verify "wallaby status {name}";
     }
     ReadMetrics, None, "A node's Prometheus metrics" {

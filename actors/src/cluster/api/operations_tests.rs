@@ -1,11 +1,11 @@
 use super::*;
 use std::collections::BTreeSet;
-use wallaby_core::cluster::user::Rights;
+use wallaby_core::cluster::user::UserRole;
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
 
 /// The nodes' API of release 0.3, and the role that a token needs for each endpoint.
-const RELEASED: &[(&str, Option<Rights>)] = &[
+const RELEASED: &[(&str, Option<UserRole>)] = &[
     ("GET /v1/hello", Some(Viewer)),
     ("GET /v1/nodes", Some(Viewer)),
     ("GET /v1/members", Some(Viewer)),

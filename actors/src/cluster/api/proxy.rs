@@ -1,10 +1,10 @@
 //! Forwards requests that another node must handle, and relays the responses.
 
 use super::super::api_types::BLOB_FROM_HEADER;
-use super::answers::Refusal;
-use super::asker::Asker;
+use super::caller::Caller;
 use super::context::ApiContext;
-use crate::directory::{Listing, Presence};
+use super::rejection::ApiRejection;
+use crate::directory::{DirectoryEntry, NodeLiveness};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -15,16 +15,16 @@ use std::time::Duration;
 use wallaby_links::peers::LinkError;
 
 /// How long the leader may take to respond. Long polls for records wait up to 30 s.
-const ANSWER: Duration = Duration::from_secs(45);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Marks a forwarded request, which is never forwarded again.
-const PASSED_ON: &str = "wallaby-passed-on";
+const FORWARDED_HEADER: &str = "wallaby-passed-on";
 
 /// How long a node may take to start responding to a blob request.
-const HAS: Duration = Duration::from_secs(5);
+const BLOB_TIMEOUT: Duration = Duration::from_secs(5);
 
-fn was_passed_on(headers: &HeaderMap) -> bool {
-    headers.contains_key(PASSED_ON)
+fn is_forwarded(headers: &HeaderMap) -> bool {
+    headers.contains_key(FORWARDED_HEADER)
 }
 
 /// Handles a request here if this node is the leader, and otherwise forwards it.
@@ -32,10 +32,10 @@ pub(super) async fn by_leader(
     State(context): State<ApiContext>,
     request: Request,
     next: Next,
-) -> Result<Response, Refusal> {
-    match context.leads() {
+) -> Result<Response, ApiRejection> {
+    match context.is_leader() {
         true => Ok(next.run(request).await),
-        false => to_leader(&context, request).await,
+        false => forward_to_leader(&context, request).await,
     }
 }
 
@@ -44,47 +44,50 @@ pub(super) async fn by_leader_or_voter(
     State(context): State<ApiContext>,
     request: Request,
     next: Next,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiRejection> {
     let elsewhere =
         context.leader_listing().is_some_and(|leader| leader.id() != Some(context.id()));
-    match context.leads() || (context.voter().is_some() && !elsewhere) {
+    match context.is_leader() || (context.voter().is_some() && !elsewhere) {
         true => Ok(next.run(request).await),
-        false => to_leader(&context, request).await,
+        false => forward_to_leader(&context, request).await,
     }
 }
 
 /// Forwards a request to the leader and relays the response. The URI is passed verbatim, because
 /// decoding and re-encoding the names in it could change it.
-async fn to_leader(context: &ApiContext, request: Request) -> Result<Response, Refusal> {
+async fn forward_to_leader(
+    context: &ApiContext,
+    request: Request,
+) -> Result<Response, ApiRejection> {
     let (parts, body) = request.into_parts();
-    if was_passed_on(&parts.headers) {
-        return Err(Refusal::no_leader("the leader has just changed; try again"));
+    if is_forwarded(&parts.headers) {
+        return Err(ApiRejection::no_leader("the leader has just changed; try again"));
     }
     let body = axum::body::to_bytes(body, super::CREATION_BYTES_MAX).await;
     let body =
-        body.map_err(|error| Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))?;
-    let none = || Refusal::no_leader("the cluster has no leader at the moment");
+        body.map_err(|error| ApiRejection::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))?;
+    let none = || ApiRejection::no_leader("the cluster has no leader at the moment");
     let leader = context.leader_listing().filter(|leader| leader.id() != Some(context.id()));
     let address = leader.ok_or_else(none)?.member.address;
     let path_and_query = parts.uri.path_and_query().map_or("/", |whole| whole.as_str());
-    let [user, from] = Asker::of(&parts).headers();
-    let marks = [(PASSED_ON, "1".to_owned()), user, from];
+    let [user, from] = Caller::from_parts(&parts).headers();
+    let headers = [(FORWARDED_HEADER, "1".to_owned()), user, from];
     let peers = context.peers();
     let changes = parts.method != Method::GET;
-    match peers.open(&address, parts.method, path_and_query, &marks, body, ANSWER).await {
+    match peers.open(&address, parts.method, path_and_query, &headers, body, LEADER_TIMEOUT).await {
         Err(error @ (LinkError::TimedOut { .. } | LinkError::Broken { .. })) if changes => {
-            Err(Refusal::unknown_outcome(format!("no response from the leader: {error}")))
+            Err(ApiRejection::unknown_outcome(format!("no response from the leader: {error}")))
         }
-        asked => pass_back(asked),
+        result => relay(result),
     }
 }
 
-fn pass_back(
-    asked: Result<http::Response<hyper::body::Incoming>, LinkError>,
-) -> Result<Response, Refusal> {
-    match asked {
-        Ok(answer) => {
-            let (parts, body) = answer.into_parts();
+fn relay(
+    result: Result<http::Response<hyper::body::Incoming>, LinkError>,
+) -> Result<Response, ApiRejection> {
+    match result {
+        Ok(upstream) => {
+            let (parts, body) = upstream.into_parts();
             let mut response = Response::new(Body::new(body));
             *response.status_mut() = parts.status;
             for (name, value) in &parts.headers {
@@ -94,8 +97,8 @@ fn pass_back(
             }
             Ok(response)
         }
-        Err(LinkError::Refused { status, words, .. }) => Err(Refusal::new(status, words)),
-        Err(error) => Err(Refusal::no_leader(format!("the leader does not respond: {error}"))),
+        Err(LinkError::Rejected { status, message, .. }) => Err(ApiRejection::new(status, message)),
+        Err(error) => Err(ApiRejection::no_leader(format!("the leader does not respond: {error}"))),
     }
 }
 
@@ -109,46 +112,53 @@ pub(super) async fn anywhere(
     let uri = request.uri().clone();
     let parts: Vec<&str> = uri.query().unwrap_or_default().split('&').collect();
     let wanted = parts.contains(&"anywhere=1");
-    if !wanted || request.method() != Method::GET || was_passed_on(request.headers()) {
+    if !wanted || request.method() != Method::GET || is_forwarded(request.headers()) {
         return next.run(request).await;
     }
-    let is_out = |name: &str| parts.iter().any(|part| part.strip_prefix("not=") == Some(name));
-    if !is_out(context.name()) {
-        let answer = next.run(request).await;
-        if answer.status() != StatusCode::NOT_FOUND {
-            return from(context.name(), answer);
+    let is_excluded = |name: &str| parts.iter().any(|part| part.strip_prefix("not=") == Some(name));
+    if !is_excluded(context.name()) {
+        let response = next.run(request).await;
+        if response.status() != StatusCode::NOT_FOUND {
+            return with_source(context.name(), response);
         }
     }
     // Unreachable nodes that may have the blob.
     let mut silent = Vec::new();
-    for Listing { member, presence, .. } in context.directory().all() {
-        if member.name == context.name() || is_out(&member.name) {
+    for DirectoryEntry { member, liveness: presence, .. } in context.directory().all() {
+        if member.name == context.name() || is_excluded(&member.name) {
             continue;
         }
-        if presence == Presence::Left {
+        if presence == NodeLiveness::Left {
             silent.push(member.name);
             continue;
         }
         let peers = context.peers();
-        let marks = [(PASSED_ON, "1".to_owned())];
-        let asked = peers.open(&member.address, Method::GET, uri.path(), &marks, Bytes::new(), HAS);
-        match asked.await {
-            Err(LinkError::Refused { status: StatusCode::NOT_FOUND, .. }) => {}
+        let headers = [(FORWARDED_HEADER, "1".to_owned())];
+        let response = peers.open(
+            &member.address,
+            Method::GET,
+            uri.path(),
+            &headers,
+            Bytes::new(),
+            BLOB_TIMEOUT,
+        );
+        match response.await {
+            Err(LinkError::Rejected { status: StatusCode::NOT_FOUND, .. }) => {}
             Err(_) => silent.push(member.name),
-            found => return from(&member.name, pass_back(found).into_response()),
+            found => return with_source(&member.name, relay(found).into_response()),
         }
     }
     if !silent.is_empty() {
         let error = format!("{} may have it, and is unreachable", silent.join(", "));
-        return Refusal::no_leader(error).into_response();
+        return ApiRejection::no_leader(error).into_response();
     }
-    Refusal::new(StatusCode::NOT_FOUND, "no live node has this blob").into_response()
+    ApiRejection::new(StatusCode::NOT_FOUND, "no live node has this blob").into_response()
 }
 
 /// Adds the header that names the blob's source node.
-fn from(name: &str, mut answer: Response) -> Response {
+fn with_source(name: &str, mut response: Response) -> Response {
     if let Ok(name) = HeaderValue::from_str(name) {
-        answer.headers_mut().insert(BLOB_FROM_HEADER, name);
+        response.headers_mut().insert(BLOB_FROM_HEADER, name);
     }
-    answer
+    response
 }

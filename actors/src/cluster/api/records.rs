@@ -1,8 +1,8 @@
 //! Serves a study's records from this node's history, in the format that the reader understands.
 
-use super::answers::Refusal;
 use super::context::ApiContext;
-use super::studies::{history, unknown};
+use super::rejection::ApiRejection;
+use super::studies::{history, unknown_study};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -10,7 +10,7 @@ use serde::Deserialize;
 use std::time::Duration;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::encoding::{Format, encode};
-use wallaby_core::record::Entry;
+use wallaby_core::record::JournalEntry;
 
 /// How long a reader may wait for the next record.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -36,7 +36,7 @@ impl Reading {
     fn convert(&self, entry: &[u8]) -> Vec<u8> {
         match Format::at_most(self.format) {
             Format::NEWEST => entry.to_vec(),
-            older => encode(&Entry::decode(entry).expect("the history encoded it"), older),
+            older => encode(&JournalEntry::decode(entry).expect("the history encoded it"), older),
         }
     }
 }
@@ -44,23 +44,23 @@ impl Reading {
 pub(super) async fn records(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    Query(reading): Query<Reading>,
-) -> Result<Response, Refusal> {
-    let wait = Duration::from_millis(reading.wait).min(WAIT_MAX);
+    Query(query): Query<Reading>,
+) -> Result<Response, ApiRejection> {
+    let wait = Duration::from_millis(query.wait).min(WAIT_MAX);
     let history = history(&context)?;
-    let id = history.read(|catalog| catalog.named(&name).map(|(id, _)| id));
-    let id = id.ok_or_else(|| unknown(&context, &name))?;
-    let mut folded = history.folded();
+    let id = history.read(|catalog| catalog.study_by_name(&name).map(|(id, _)| id));
+    let id = id.ok_or_else(|| unknown_study(&context, &name))?;
+    let mut folded = history.applied();
     let deadline = tokio::time::Instant::now() + wait;
     let entries = loop {
         folded.borrow_and_update();
-        let entries = history.entries(id, reading.from, RECORDS_BYTES_MAX);
-        let over = tokio::time::timeout_at(deadline, folded.changed());
-        if !entries.is_empty() || !matches!(over.await, Ok(Ok(()))) {
+        let entries = history.entries(id, query.from, RECORDS_BYTES_MAX);
+        let changed = tokio::time::timeout_at(deadline, folded.changed());
+        if !entries.is_empty() || !matches!(changed.await, Ok(Ok(()))) {
             break entries;
         }
     };
-    let entries: Vec<Vec<u8>> = entries.iter().map(|entry| reading.convert(entry)).collect();
+    let entries: Vec<Vec<u8>> = entries.iter().map(|entry| query.convert(entry)).collect();
     let body = postcard::to_stdvec(&entries).expect("bytes have a binary form");
     Ok(body.into_response())
 }
@@ -68,10 +68,10 @@ pub(super) async fn records(
 pub(super) async fn creation(
     State(context): State<ApiContext>,
     Path(id): Path<u32>,
-    Query(reading): Query<Reading>,
-) -> Result<Response, Refusal> {
-    let none = || Refusal::new(StatusCode::NOT_FOUND, "this node does not know the study");
+    Query(query): Query<Reading>,
+) -> Result<Response, ApiRejection> {
+    let none = || ApiRejection::new(StatusCode::NOT_FOUND, "this node does not know the study");
     let voter = context.voter().ok_or_else(none)?;
     let first = voter.history.entries(StudyId(id), 0, 1).into_iter().next().ok_or_else(none)?;
-    Ok(reading.convert(&first).into_response())
+    Ok(query.convert(&first).into_response())
 }

@@ -1,12 +1,12 @@
 //! Registers shards that are under this node's data roots: files are linked, S3 objects are downloaded.
 
-use super::super::api_types::{ShardsAnswer, ShardsRequest};
-use super::answers::Refusal;
+use super::super::api_types::{ShardsRequest, ShardsResponse};
 use super::context::ApiContext;
+use super::rejection::ApiRejection;
 use super::studies::read_json;
-use crate::directory::{Listing, Presence};
+use crate::directory::{DirectoryEntry, NodeLiveness};
 use crate::origins::ShardReader;
-use crate::scheduler::Found;
+use crate::scheduler::HeldBlob;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
@@ -23,14 +23,14 @@ use wallaby_links::peers::LinkError;
 /// How long a request waits for its result before it is answered with `done: false`.
 const POLL: Duration = Duration::from_secs(5);
 
-const ANSWER: Duration = Duration::from_secs(15);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(15);
 
-type Outcome = watch::Receiver<Option<Result<ShardsAnswer, String>>>;
+type JobResult = watch::Receiver<Option<Result<ShardsResponse, String>>>;
 
 /// The paths that a node may read, and its running registration jobs.
 pub(crate) struct DataRoots {
     reader: Arc<dyn ShardReader>,
-    jobs: Mutex<BTreeMap<Digest, Outcome>>,
+    jobs: Mutex<BTreeMap<Digest, JobResult>>,
 }
 
 impl DataRoots {
@@ -43,53 +43,62 @@ pub(super) async fn register(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiRejection> {
     if name != context.name() {
-        return pass_on(&context, &name, body).await;
+        return forward(&context, &name, body).await;
     }
     let request: ShardsRequest = read_json(&body)?;
     let data = context.data_roots();
     if !data.reader.allows(&request.pattern) {
-        return Ok(Json(ShardsAnswer { done: true, ..ShardsAnswer::default() }).into_response());
+        return Ok(Json(ShardsResponse { done: true, ..ShardsResponse::default() }).into_response());
     }
     let jobs = || data.jobs.lock().unwrap_or_else(PoisonError::into_inner);
     let start = || {
         let context = context.clone();
-        let (tell, outcome) = watch::channel(None);
+        let (sender, outcome) = watch::channel(None);
         let key = Digest::of(&body);
         tokio::spawn(async move {
             let blobs = context.blobs();
             let reader = Arc::clone(&context.data_roots().reader);
             let result = spawn_blocking(move || reader.register(&request, &blobs)).await;
-            tell.send_replace(Some(result.map_err(|error| error.to_string()).flatten()));
+            sender.send_replace(Some(result.map_err(|error| error.to_string()).flatten()));
             // The result of a client that has gone must not answer a later submission.
             tokio::time::sleep(POLL).await;
             let mut jobs = context.data_roots().jobs.lock().unwrap_or_else(PoisonError::into_inner);
-            jobs.retain(|other, job| *other != key || !job.same_channel(&tell.subscribe()));
+            jobs.retain(|other, job| *other != key || !job.same_channel(&sender.subscribe()));
         });
         outcome
     };
     let mut outcome = jobs().entry(Digest::of(&body)).or_insert_with(start).clone();
     let result = timeout(POLL, outcome.wait_for(Option::is_some)).await;
     let Some(result) = result.ok().and_then(|done| done.ok()?.clone()) else {
-        return Ok(Json(ShardsAnswer { allowed: true, ..ShardsAnswer::default() }).into_response());
+        return Ok(
+            Json(ShardsResponse { allowed: true, ..ShardsResponse::default() }).into_response()
+        );
     };
     jobs().remove(&Digest::of(&body));
-    let failed = |why| Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, format!("{name}: {why}"));
+    let failed =
+        |why| ApiRejection::new(StatusCode::UNPROCESSABLE_ENTITY, format!("{name}: {why}"));
     Ok(Json(result.map_err(failed)?).into_response())
 }
 
-async fn pass_on(context: &ApiContext, name: &str, body: Bytes) -> Result<Response, Refusal> {
-    let away = |why: String| {
-        Refusal::new(StatusCode::CONFLICT, format!("{name} cannot list its shards: {why}"))
+async fn forward(context: &ApiContext, name: &str, body: Bytes) -> Result<Response, ApiRejection> {
+    let unavailable = |why: String| {
+        ApiRejection::new(StatusCode::CONFLICT, format!("{name} cannot list its shards: {why}"))
     };
-    let node =
-        context.directory().named(name).ok_or_else(|| away("there is no such node".to_owned()))?;
+    let node = context
+        .directory()
+        .by_name(name)
+        .ok_or_else(|| unavailable("there is no such node".to_owned()))?;
     let path = format!("/v1/nodes/{name}/shards");
-    match context.peers().request(&node.member.address, Method::POST, &path, body, ANSWER).await {
-        Ok(answer) => Ok(answer.body.into_response()),
-        Err(LinkError::Refused { status, words, .. }) => Err(Refusal::new(status, words)),
-        Err(error) => Err(away(error.to_string())),
+    match context
+        .peers()
+        .request(&node.member.address, Method::POST, &path, body, FORWARD_TIMEOUT)
+        .await
+    {
+        Ok(response) => Ok(response.body.into_response()),
+        Err(LinkError::Rejected { status, message, .. }) => Err(ApiRejection::new(status, message)),
+        Err(error) => Err(unavailable(error.to_string())),
     }
 }
 
@@ -97,7 +106,7 @@ async fn pass_on(context: &ApiContext, name: &str, body: Bytes) -> Result<Respon
 pub(super) async fn held(
     State(context): State<ApiContext>,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiRejection> {
     let digests: Vec<String> = read_json(&body)?;
     let blobs = context.blobs();
     let stamps = spawn_blocking(move || {
@@ -108,23 +117,28 @@ pub(super) async fn held(
 }
 
 /// Every live node that has one of these blobs.
-pub(super) async fn find_all(context: &ApiContext, digests: BTreeSet<Digest>) -> Vec<Found> {
+pub(super) async fn find_all(context: &ApiContext, digests: BTreeSet<Digest>) -> Vec<HeldBlob> {
     let names: Vec<String> = digests.iter().map(Digest::to_string).collect();
     let body = Bytes::from(serde_json::to_vec(&names).expect("texts are JSON"));
-    let mut asking = JoinSet::new();
-    for node in context.directory().all().into_iter().filter(|it| it.presence != Presence::Left) {
+    let mut requests = JoinSet::new();
+    for node in context
+        .directory()
+        .all()
+        .into_iter()
+        .filter(|listing| listing.liveness != NodeLiveness::Left)
+    {
         let peers = context.peers().clone();
         let body = body.clone();
-        asking.spawn(async move {
-            let answer =
+        requests.spawn(async move {
+            let response =
                 peers.request(&node.member.address, Method::POST, "/v1/held", body, POLL).await;
             Some((
-                Listing::id(&node)?,
-                serde_json::from_slice::<Vec<Option<u64>>>(&answer.ok()?.body).ok()?,
+                DirectoryEntry::id(&node)?,
+                serde_json::from_slice::<Vec<Option<u64>>>(&response.ok()?.body).ok()?,
             ))
         });
     }
-    let found = asking.join_all().await.into_iter().flatten().flat_map(|(node, stamps)| {
+    let found = requests.join_all().await.into_iter().flatten().flat_map(|(node, stamps)| {
         digests
             .iter()
             .zip(stamps)

@@ -4,38 +4,38 @@
 use super::super::api_types::{
     BestInfo, CauseInfo, FailureGroup, RunningInfo, StudyInfo, StudyPhase, UnitInfo,
 };
-use super::answers::Refusal;
 use super::context::ApiContext;
+use super::rejection::ApiRejection;
 use crate::cluster::api_types::ExcludedNode;
 use crate::history::History;
-use crate::scheduler::{Lacking, Question};
+use crate::scheduler::{LeaderRequest, ReplicaDeficit};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Json;
 use std::collections::BTreeMap;
 use wallaby_core::cluster::Catalog;
-use wallaby_core::cluster::{Cause, Listed, Moved, StudyId, want_of_majority};
-use wallaby_core::engine::Try;
-use wallaby_core::ids::{Digest, Moment, NodeId};
+use wallaby_core::cluster::{CatalogEntry, StallCause, StudyId, TransferredBytes, no_quorum_cause};
+use wallaby_core::engine::UnitAttempt;
+use wallaby_core::ids::{Digest, NodeId, Timestamp};
 use wallaby_core::record::{Conclusion, Pause};
 use wallaby_core::study::Phase;
 
-type Running = Vec<(StudyId, Try, Moment)>;
+type RunningUnits = Vec<(StudyId, UnitAttempt, Timestamp)>;
 
 /// This node's history. Nodes without a journal forward the requests that need it.
-pub(super) fn history(context: &ApiContext) -> Result<&History, Refusal> {
-    let none = || Refusal::no_leader("this node has no journal");
+pub(super) fn history(context: &ApiContext) -> Result<&History, ApiRejection> {
+    let none = || ApiRejection::no_leader("this node has no journal");
     context.voter().map(|voter| &voter.history).ok_or_else(none)
 }
 
 pub(super) async fn list(
     State(context): State<ApiContext>,
-) -> Result<Json<Vec<StudyInfo>>, Refusal> {
+) -> Result<Json<Vec<StudyInfo>>, ApiRejection> {
     let history = history(&context)?;
-    let volatile = Volatile::ask(&context).await;
+    let leader_state = LeaderState::fetch(&context).await;
     let infos = history.read(|catalog| {
         let studies = catalog.studies();
-        studies.map(|(id, listed)| info(catalog, id, listed, &volatile)).collect::<Vec<_>>()
+        studies.map(|(id, listed)| info(catalog, id, listed, &leader_state)).collect::<Vec<_>>()
     });
     Ok(Json(infos))
 }
@@ -43,100 +43,105 @@ pub(super) async fn list(
 pub(super) async fn show(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-) -> Result<Json<StudyInfo>, Refusal> {
+) -> Result<Json<StudyInfo>, ApiRejection> {
     let history = history(&context)?;
-    let volatile = Volatile::ask(&context).await;
+    let leader_state = LeaderState::fetch(&context).await;
     let found = history.read(|catalog| {
-        catalog.named(&name).map(|(id, listed)| info(catalog, id, listed, &volatile))
+        catalog.study_by_name(&name).map(|(id, listed)| info(catalog, id, listed, &leader_state))
     });
-    Ok(Json(found.ok_or_else(|| unknown(&context, &name))?))
+    Ok(Json(found.ok_or_else(|| unknown_study(&context, &name))?))
 }
 
 /// The error for an unknown study. Without a leader, this node's history may only be stale.
-pub(super) fn unknown(context: &ApiContext, name: &str) -> Refusal {
-    if context.leads() {
-        return Refusal::no_study(name);
+pub(super) fn unknown_study(context: &ApiContext, name: &str) -> ApiRejection {
+    if context.is_leader() {
+        return ApiRejection::no_study(name);
     }
-    Refusal::no_leader(format!(
+    ApiRejection::no_leader(format!(
         "the cluster has no leader, and study {name:?} is not known here yet"
     ))
 }
 
 /// State that only the leader has in memory. Empty if this node is not the leader.
-struct Volatile {
-    running: Running,
-    moved: BTreeMap<StudyId, Moved>,
-    lacking: Option<BTreeMap<StudyId, Lacking>>,
-    causes: BTreeMap<StudyId, Vec<Cause>>,
+struct LeaderState {
+    running: RunningUnits,
+    transferred: BTreeMap<StudyId, TransferredBytes>,
+    missing_replicas: Option<BTreeMap<StudyId, ReplicaDeficit>>,
+    causes: BTreeMap<StudyId, Vec<StallCause>>,
     slow: BTreeMap<StudyId, Vec<(String, f64)>>,
     /// The cause that stalls all studies, if there is no quorum.
-    of_all: Option<Cause>,
+    no_quorum: Option<StallCause>,
 }
 
-impl Volatile {
-    async fn ask(context: &ApiContext) -> Self {
+impl LeaderState {
+    async fn fetch(context: &ApiContext) -> Self {
         Self {
-            running: context.ask(Question::Running).await.unwrap_or_default(),
-            moved: context.ask(Question::Traffic).await.unwrap_or_default(),
-            lacking: context.ask(Question::Lacking).await.ok(),
-            causes: context.ask(Question::Causes).await.unwrap_or_default(),
-            slow: context.ask(Question::SlowNodes).await.unwrap_or_default(),
-            of_all: want_of_majority(&context.voters_heard()),
+            running: context.query(LeaderRequest::Running).await.unwrap_or_default(),
+            transferred: context.query(LeaderRequest::Traffic).await.unwrap_or_default(),
+            missing_replicas: context.query(LeaderRequest::MissingReplicas).await.ok(),
+            causes: context.query(LeaderRequest::Causes).await.unwrap_or_default(),
+            slow: context.query(LeaderRequest::SlowNodes).await.unwrap_or_default(),
+            no_quorum: no_quorum_cause(&context.voter_liveness()),
         }
     }
 }
 
 /// Why a study is stalled. A lost quorum overrides all other causes.
-fn causes(id: StudyId, listed: &Listed, volatile: &Volatile) -> Vec<CauseInfo> {
+fn causes(id: StudyId, listed: &CatalogEntry, leader_state: &LeaderState) -> Vec<CauseInfo> {
     if matches!(listed.study.phase, Phase::Ended(_)) {
         return Vec::new();
     }
-    let own = volatile.causes.get(&id).map(Vec::as_slice).unwrap_or_default();
-    let causes = volatile.of_all.as_ref().map_or(own, std::slice::from_ref);
+    let own = leader_state.causes.get(&id).map(Vec::as_slice).unwrap_or_default();
+    let causes = leader_state.no_quorum.as_ref().map_or(own, std::slice::from_ref);
     causes.iter().map(CauseInfo::from).collect()
 }
 
 /// Whether a study has paused or ended, and its webhook has not been notified yet.
-fn untold(listed: &Listed) -> bool {
+fn is_webhook_pending(listed: &CatalogEntry) -> bool {
     let study = &listed.study;
     let document = || serde_json::from_str::<serde_json::Value>(&study.creation.document);
-    let rests = study.phase != Phase::Running && listed.told < listed.rested;
-    rests && document().is_ok_and(|document| document["run"]["webhook"].is_string())
+    let has_new_stop = study.phase != Phase::Running && listed.told < listed.rested;
+    has_new_stop && document().is_ok_and(|document| document["run"]["webhook"].is_string())
 }
 
 fn excluded(
     catalog: &Catalog,
     id: StudyId,
-    listed: &Listed,
-    volatile: &Volatile,
+    listed: &CatalogEntry,
+    leader_state: &LeaderState,
 ) -> Vec<ExcludedNode> {
     let node =
         |node, reason: &str, detail| ExcludedNode { node, reason: reason.to_owned(), detail };
     // A former member has no name.
-    let name = |id: NodeId| Some(catalog.members().named(id)?.name.clone());
+    let name = |id: NodeId| Some(catalog.members().get(id)?.name.clone());
     let quarantined = listed.study.health.quarantined();
     let quarantined = quarantined
         .filter_map(|(id, error)| Some(node(name(id)?, "quarantined", error.to_owned())));
-    let slow = volatile.slow.get(&id).into_iter().flatten().map(|(name, times)| {
+    let slow = leader_state.slow.get(&id).into_iter().flatten().map(|(name, times)| {
         node(name.clone(), "slow", format!("about {times:.0} times slower than others"))
     });
     quarantined.chain(slow).collect()
 }
 
-fn info(catalog: &Catalog, id: StudyId, listed: &Listed, volatile: &Volatile) -> StudyInfo {
+fn info(
+    catalog: &Catalog,
+    id: StudyId,
+    listed: &CatalogEntry,
+    leader_state: &LeaderState,
+) -> StudyInfo {
     let study = &listed.study;
     let (phase, cause) = match &study.phase {
         Phase::Running => (StudyPhase::Running, None),
-        Phase::Paused(cause) => (StudyPhase::Paused, Some(pause_words(cause))),
+        Phase::Paused(cause) => (StudyPhase::Paused, Some(pause_reason(cause))),
         Phase::Ended(_) if study.gave_up() => {
             (StudyPhase::Ended, Some("its first trials all failed with the same error".to_owned()))
         }
-        Phase::Ended(cause) => (StudyPhase::Ended, Some(end_words(*cause).to_owned())),
+        Phase::Ended(cause) => (StudyPhase::Ended, Some(end_reason(*cause).to_owned())),
     };
-    let moved = volatile.moved.get(&id).copied().unwrap_or_default();
+    let moved = leader_state.transferred.get(&id).copied().unwrap_or_default();
     let best = study.best();
-    let (done, all) = study.extent();
-    let lacking = volatile.lacking.as_ref().and_then(|lacking| lacking.get(&id));
+    let (done, all) = study.progress_units();
+    let lacking = leader_state.missing_replicas.as_ref().and_then(|lacking| lacking.get(&id));
     let failures = FailureGroup::all_of(study);
     StudyInfo {
         id: u64::from(id.0),
@@ -144,18 +149,18 @@ fn info(catalog: &Catalog, id: StudyId, listed: &Listed, volatile: &Volatile) ->
         phase,
         cause,
         wanted: listed.wanted.into(),
-        causes: causes(id, listed, volatile),
+        causes: causes(id, listed, leader_state),
         priority: listed.priority,
         trials_done: study.trials.iter().filter(|trial| trial.end.is_some()).count() as u64,
         trials_failed: failures.iter().map(|group| group.trials.len() as u64).sum(),
         failures,
-        excluded: excluded(catalog, id, listed, volatile),
+        excluded: excluded(catalog, id, listed, leader_state),
         trials_max: study.trials_max(),
         lag_limit: study.lag_limit(),
         units_done: study.commits,
         metric: study.creation.spec.objective.metric.clone(),
         best: best.map(|(trial, best)| BestInfo { trial: trial.0, objective: best.value }),
-        slots_in_use: volatile.running.iter().filter(|(study, ..)| *study == id).count() as u32,
+        slots_in_use: leader_state.running.iter().filter(|(study, ..)| *study == id).count() as u32,
         bytes_hopped: moved.hopped,
         bytes_copied: moved.copied,
         data_lacking: lacking.map(|lacking| lacking.copies),
@@ -163,24 +168,25 @@ fn info(catalog: &Catalog, id: StudyId, listed: &Listed, volatile: &Volatile) ->
         done: done / all.max(1.0),
         seconds: study.active_millis as f64 / 1000.0,
         label: listed.label.clone(),
-        untold: untold(listed) && !volatile.running.iter().any(|(study, ..)| *study == id),
+        untold: is_webhook_pending(listed)
+            && !leader_state.running.iter().any(|(study, ..)| *study == id),
         curve: study.best_so_far(),
         created_at: listed.created.0,
         records: listed.records,
     }
 }
 
-fn pause_words(cause: &Pause) -> String {
+fn pause_reason(cause: &Pause) -> String {
     match cause {
         Pause::Requested => "a user paused it".to_owned(),
-        Pause::StorageFull(words)
-        | Pause::DataLost(words)
-        | Pause::StorageBroken(words)
-        | Pause::CodeChanged(words) => words.clone(),
+        Pause::StorageFull(message)
+        | Pause::DataLost(message)
+        | Pause::StorageBroken(message)
+        | Pause::CodeChanged(message) => message.clone(),
     }
 }
 
-fn end_words(cause: Conclusion) -> &'static str {
+fn end_reason(cause: Conclusion) -> &'static str {
     match cause {
         Conclusion::TrialsSpent => "all trials have ended",
         Conclusion::WallClockSpent => "the wall-clock budget is spent",
@@ -194,9 +200,9 @@ fn end_words(cause: Conclusion) -> &'static str {
 pub(super) async fn running(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-) -> Result<Json<Vec<RunningInfo>>, Refusal> {
+) -> Result<Json<Vec<RunningInfo>>, ApiRejection> {
     let id = study_named(&context, &name)?;
-    let running = context.ask(Question::Running).await?;
+    let running = context.query(LeaderRequest::Running).await?;
     let of_study = running.into_iter().filter(|(study, ..)| *study == id);
     let mut infos: Vec<RunningInfo> = of_study
         .map(|(_, attempt, since)| RunningInfo {
@@ -210,19 +216,19 @@ pub(super) async fn running(
     Ok(Json(infos))
 }
 
-pub(super) fn study_named(context: &ApiContext, name: &str) -> Result<StudyId, Refusal> {
-    let found = history(context)?.read(|catalog| catalog.named(name).map(|(id, _)| id));
-    found.ok_or_else(|| Refusal::no_study(name))
+pub(super) fn study_named(context: &ApiContext, name: &str) -> Result<StudyId, ApiRejection> {
+    let found = history(context)?.read(|catalog| catalog.study_by_name(name).map(|(id, _)| id));
+    found.ok_or_else(|| ApiRejection::no_study(name))
 }
 
-pub(super) fn read_json<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+pub(super) fn read_json<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ApiRejection> {
     let read = serde_json::from_slice(body);
     read.map_err(|error| {
-        Refusal::new(StatusCode::BAD_REQUEST, format!("not the JSON expected: {error}"))
+        ApiRejection::new(StatusCode::BAD_REQUEST, format!("not the JSON expected: {error}"))
     })
 }
 
-pub(super) fn read_digest(text: &str) -> Result<Digest, Refusal> {
+pub(super) fn read_digest(text: &str) -> Result<Digest, ApiRejection> {
     let bad = || format!("{text:?} is not a digest: expected 64 hexadecimal digits");
-    Digest::from_hex(text).ok_or_else(|| Refusal::new(StatusCode::BAD_REQUEST, bad()))
+    Digest::from_hex(text).ok_or_else(|| ApiRejection::new(StatusCode::BAD_REQUEST, bad()))
 }

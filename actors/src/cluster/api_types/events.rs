@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use wallaby_core::cluster::diary::Entry;
+use wallaby_core::cluster::event_log::EventLogEntry;
 
 /// Something that happened in a cluster. Lists of these are ordered by `number`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -27,8 +27,8 @@ pub struct EventInfo {
     pub repeats: u32,
 }
 
-impl From<&Entry> for EventInfo {
-    fn from(entry: &Entry) -> Self {
+impl From<&EventLogEntry> for EventInfo {
+    fn from(entry: &EventLogEntry) -> Self {
         let by = entry.by.clone();
         let (user, address) = by.map(|by| (by.user, by.address)).unzip();
         Self {

@@ -4,9 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use wallaby_core::cluster::label::Label;
-use wallaby_core::cluster::{Cause, Wanted};
+use wallaby_core::cluster::{DesiredState, StallCause};
 use wallaby_core::ids::{Epoch, PartitionId, SlotId, TrialId};
-use wallaby_core::unit::{Step, Unit};
+use wallaby_core::unit::{Unit, UnitStep};
 
 /// A study's phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
@@ -22,7 +22,7 @@ pub enum StudyPhase {
 
 impl StudyPhase {
     /// The word for it.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             StudyPhase::Running => "running",
             StudyPhase::Paused => "paused",
@@ -33,7 +33,7 @@ impl StudyPhase {
 
 impl fmt::Display for StudyPhase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.as_str())
     }
 }
 
@@ -150,11 +150,11 @@ pub struct CauseInfo {
     pub nodes: Vec<String>,
 }
 
-impl From<&Cause> for CauseInfo {
-    fn from(cause: &Cause) -> Self {
-        let word = cause.word().to_owned();
-        let words = cause.to_string();
-        Self { cause: word, words, help: cause.help(), nodes: cause.nodes() }
+impl From<&StallCause> for CauseInfo {
+    fn from(cause: &StallCause) -> Self {
+        let code = cause.code().to_owned();
+        let description = cause.to_string();
+        Self { cause: code, words: description, help: cause.help(), nodes: cause.nodes() }
     }
 }
 
@@ -171,12 +171,12 @@ pub enum WantedPhase {
     Cancelled,
 }
 
-impl From<Wanted> for WantedPhase {
-    fn from(wanted: Wanted) -> Self {
+impl From<DesiredState> for WantedPhase {
+    fn from(wanted: DesiredState) -> Self {
         match wanted {
-            Wanted::Running => WantedPhase::Running,
-            Wanted::Paused => WantedPhase::Paused,
-            Wanted::Cancelled => WantedPhase::Cancelled,
+            DesiredState::Running => WantedPhase::Running,
+            DesiredState::Paused => WantedPhase::Paused,
+            DesiredState::Cancelled => WantedPhase::Cancelled,
         }
     }
 }
@@ -192,7 +192,7 @@ pub struct BestInfo {
 
 /// The body of `PUT /v1/studies/NAME/told`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WebhookTold {
+pub struct WebhookNotification {
     /// The study's record count at the notification.
     pub records: u64,
     /// The error, if delivery failed.
@@ -226,8 +226,8 @@ pub struct UnitInfo {
 impl From<Unit> for UnitInfo {
     fn from(unit: Unit) -> Self {
         let partition = match unit.step {
-            Step::Train(partition) => Some(partition),
-            Step::Validate => None,
+            UnitStep::Train(partition) => Some(partition),
+            UnitStep::Validate => None,
         };
         Self { trial: unit.trial, epoch: unit.epoch, partition }
     }
@@ -235,7 +235,7 @@ impl From<Unit> for UnitInfo {
 
 impl From<UnitInfo> for Unit {
     fn from(info: UnitInfo) -> Self {
-        let step = info.partition.map_or(Step::Validate, Step::Train);
+        let step = info.partition.map_or(UnitStep::Validate, UnitStep::Train);
         Self { trial: info.trial, epoch: info.epoch, step }
     }
 }

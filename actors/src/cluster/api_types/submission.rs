@@ -22,7 +22,7 @@ pub struct PlannedBlob {
 
 /// The response to [`PlanRequest`]. Both lists have one element per requested blob.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlanAnswer {
+pub struct PlanResponse {
     /// The name of the study, if there is one of this name and fingerprint already.
     pub study: Option<String>,
     /// The planned holders of each blob. Upload it to the first.
@@ -58,7 +58,7 @@ pub struct ShardsRequest {
 
 /// The response to [`ShardsRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ShardsAnswer {
+pub struct ShardsResponse {
     /// Whether the pattern is under the node's `data_roots`.
     pub allowed: bool,
     /// Whether all are registered; if not, the request is to be repeated.

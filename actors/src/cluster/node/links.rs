@@ -1,23 +1,23 @@
 //! Sets up a node's networking: its port, gossip, sessions and messaging.
 
-use super::gossiping::{Death, Gossiping};
+use super::gossip_service::{Death, GossipService};
 use super::node_folder::NodeFolder;
 use super::rejoining;
-use super::seeds::{Asker, Seeds};
+use super::seeds::{SeedProber, Seeds};
 use super::{ClusterNodeArgs, ClusterNodeError, died};
 use crate::cluster::api::{self, ApiContext, DataRoots};
 use crate::cluster::identity::Identity;
-use crate::cluster::post::Post;
+use crate::cluster::messenger::Messenger;
 use crate::cluster::sessions::{Sessions, SessionsArgs};
 use crate::directory::own_protocols;
 use crate::directory::{Directory, keys};
-use crate::lead::Lead;
-use crate::mail::Mail;
+use crate::scheduler_handle::SchedulerHandle;
+use crate::transport::MessageTransport;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use wallaby_blobs::BlobStore;
-use wallaby_core::cluster::{Letter, Life};
+use wallaby_core::cluster::{Incarnation, Message};
 use wallaby_core::encoding::encode;
 use wallaby_links::gossip::{Gossip, GossipArgs};
 use wallaby_links::peers::Peers;
@@ -41,12 +41,12 @@ pub(super) struct Links {
     pub(super) port: Port,
     pub(super) peers: Peers,
     pub(super) directory: Directory,
-    pub(super) gossiping: Gossiping,
-    pub(super) mail: Arc<dyn Mail>,
+    pub(super) gossip: GossipService,
+    pub(super) transport: Arc<dyn MessageTransport>,
     pub(super) api: ApiContext,
     pub(super) blobs: Arc<BlobStore>,
     /// The scheduler, while this node leads.
-    pub(super) lead: watch::Sender<Lead>,
+    pub(super) lead: watch::Sender<SchedulerHandle>,
     pub(super) sessions: Arc<Sessions>,
     /// Nodes whose processes have exited, for the journal manager.
     pub(super) deaths: Option<mpsc::Receiver<Death>>,
@@ -67,12 +67,12 @@ impl Links {
         let identity = Arc::new(tls::Identity::new(&args.secret)?);
         let peers = Peers::new(Arc::clone(&identity));
         let directory = Directory::default();
-        if let Some(cluster) = folder.me().cluster {
-            directory.belong_to(cluster);
+        if let Some(cluster) = folder.identity().cluster {
+            directory.set_cluster(cluster);
         }
         let blobs = BlobStore::open(&folder.blobs())?.with_chunk_cache();
         let blobs = Arc::new(blobs.with_buffers(args.memory.transfers));
-        let me = folder.me();
+        let me = folder.identity();
         let id = me.node();
         let name = me.name.clone();
         let belongs = me.cluster.is_some();
@@ -89,14 +89,15 @@ impl Links {
             Some(cluster) => rejoining::check(&peers, &args.seeds, cluster, id, boot).await?,
             None => 0,
         };
-        let gossip_args = gossip(args, boot, &me, port.local_addr());
+        let gossip_args = gossip_args(args, boot, &me, port.local_addr());
         let me = gossip_args.advertise.clone();
-        let asker = Asker { me: id, peers: peers.clone(), belongs, fail: fail.clone() };
-        let seeds = Seeds::ask(&asker, &me, &args.seeds);
+        let prober =
+            SeedProber { me: id, peers: peers.clone(), was_member: belongs, fail: fail.clone() };
+        let seeds = Seeds::probe_all(&prober, &me, &args.seeds);
         let gossip = Gossip::start(gossip_args).await?;
 
-        let life = Life::new(&name, boot);
-        let me = life.to_string();
+        let incarnation = Incarnation::new(&name, boot);
+        let me = incarnation.to_string();
         let sessions = Sessions::start(SessionsArgs {
             name: me.clone(),
             hostname: me.clone(),
@@ -105,25 +106,27 @@ impl Links {
             streams: streamed,
         });
         let sessions = Arc::new(sessions.await?);
-        let (inbox, letters) = mpsc::channel(INBOX_MAX);
-        let mail =
-            Arc::new(Letters(Post::start(&me, inbox).await.map_err(died)?, directory.clone()));
-        let (lead, led) = watch::channel(Lead::default());
+        let (inbox, messages) = mpsc::channel(INBOX_MAX);
+        let transport = Arc::new(SessionTransport(
+            Messenger::start(&me, inbox).await.map_err(died)?,
+            directory.clone(),
+        ));
+        let (lead, lead_watch) = watch::channel(SchedulerHandle::default());
         let (found_dead, deaths) = mpsc::channel(DEATHS_MAX);
-        let looks = (life, id, peers.clone(), led);
-        let gossiping = Gossiping::start(
+        let context_for_gossip = (incarnation, id, peers.clone(), lead_watch);
+        let gossip_service = GossipService::start(
             gossip,
             directory.clone(),
             Arc::clone(&sessions),
-            looks,
+            context_for_gossip,
             (found_dead, fail.clone()),
         );
         let links = Self {
             port,
             peers,
             directory,
-            gossiping,
-            mail,
+            gossip: gossip_service,
+            transport,
             api: context,
             blobs,
             lead,
@@ -132,12 +135,12 @@ impl Links {
             seeds,
             known_entries,
         };
-        Ok((links, letters))
+        Ok((links, messages))
     }
 }
 
 /// The node's gossip configuration and initial values.
-fn gossip(
+fn gossip_args(
     args: &ClusterNodeArgs,
     boot: u64,
     me: &Identity,
@@ -181,19 +184,19 @@ fn gossip(
     }
 }
 
-/// Encodes messages in the receiver's format, and sends them through the [`Post`].
-struct Letters(Post, Directory);
+/// Encodes messages in the receiver's format, and sends them through the [`Messenger`].
+struct SessionTransport(Messenger, Directory);
 
-impl Mail for Letters {
-    fn send(&self, to: &Life, letter: &Letter) -> bool {
-        let sent = self.0.send(&to.to_string(), encode(letter, self.1.message_format(to)));
+impl MessageTransport for SessionTransport {
+    fn send(&self, to: &Incarnation, message: &Message) -> bool {
+        let sent = self.0.send(&to.to_string(), encode(message, self.1.message_format(to)));
         if let Err(error) = &sent {
             tracing::debug!(%to, %error, "a message was not sent");
         }
         sent.is_ok()
     }
 
-    fn reaches(&self, to: &Life) -> bool {
+    fn is_reachable(&self, to: &Incarnation) -> bool {
         self.0.reaches(&to.to_string())
     }
 }

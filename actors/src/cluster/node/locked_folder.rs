@@ -47,7 +47,8 @@ impl LockedFolder {
         }
         let usable = (1..=FOLDERS_MAX).filter(|n| usable(&numbered(*n)));
         let mut taken = usable.map(|n| Self::lock(&numbered(n), n));
-        let free = |it: &Result<Self, _>| !matches!(it, Err(ClusterNodeError::InUse { .. }));
+        let free =
+            |result: &Result<Self, _>| !matches!(result, Err(ClusterNodeError::InUse { .. }));
         let in_use = || Err(ClusterNodeError::InUse { path: path.to_owned() });
         taken.find(free).unwrap_or_else(in_use)
     }
@@ -116,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_cluster_with_another_secret_has_left_is_not_taken() {
+    fn folder_of_a_cluster_with_another_secret_is_skipped() {
         let root = tempfile::tempdir().unwrap();
         Identity::new("t", 0, "d").write(&root.path().join("1")).unwrap();
         let taken = LockedFolder::take(&root.path().join("{n}"), "t", "c").unwrap();

@@ -29,30 +29,30 @@ impl NodeFolder {
         let name = args.name.replace("{n}", &folder.number.to_string());
         let new = || Identity::new(&name, boot, &secret);
         let journal = journal_of(&folder.path);
-        let known = Identity::read(&folder.path, &secret)?;
-        let me = match known.clone() {
-            Some(known) if known.journal && !journal.exists() => {
+        let stored = Identity::read(&folder.path, &secret)?;
+        let me = match stored.clone() {
+            Some(stored) if stored.journal && !journal.exists() => {
                 tracing::warn!(
                     journal = %journal.display(),
                     "the journal is missing: this node joins as a new one, initially as a \
                      non-voter"
                 );
-                Identity { cluster: known.cluster, ..new() }
+                Identity { cluster: stored.cluster, ..new() }
             }
-            Some(known) => Identity { name: name.clone(), ..known },
+            Some(stored) => Identity { name: name.clone(), ..stored },
             None => {
                 set_aside(&journal)?;
                 new()
             }
         };
         // Avoid an unnecessary write, because the disk may be full.
-        if known.as_ref() != Some(&me) {
+        if stored.as_ref() != Some(&me) {
             me.write(&folder.path)?;
         }
         Ok(Self { folder, secret, me: Mutex::new(me) })
     }
 
-    pub(in crate::cluster) fn me(&self) -> Identity {
+    pub(in crate::cluster) fn identity(&self) -> Identity {
         self.me.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -62,29 +62,29 @@ impl NodeFolder {
     }
 
     /// Persists that the node belongs to `cluster` and, if `journal` is set, that it has a journal.
-    pub(in crate::cluster) fn belong_to(
+    pub(in crate::cluster) fn set_cluster(
         &self,
         cluster: ClusterId,
         journal: bool,
     ) -> Result<(), IdentityError> {
         let mut me = self.me.lock().unwrap_or_else(PoisonError::into_inner);
-        let belongs =
+        let updated =
             Identity { cluster: Some(cluster), journal: journal || me.journal, ..me.clone() };
-        if *me != belongs {
-            belongs.write(&self.folder.path)?;
-            *me = belongs;
+        if *me != updated {
+            updated.write(&self.folder.path)?;
+            *me = updated;
         }
         Ok(())
     }
 
     /// Discards the node's id and journal. The process must then restart. The new identity belongs
     /// to `cluster`, if given.
-    pub(in crate::cluster) fn begin_again(
+    pub(in crate::cluster) fn reset_identity(
         &self,
         boot: u64,
         cluster: Option<ClusterId>,
     ) -> Result<(), IdentityError> {
-        let me = self.me();
+        let me = self.identity();
         set_aside(&self.journal())?;
         // The id must differ from the one that this incarnation may have generated.
         Identity { cluster, ..Identity::new(&me.name, boot + 1, &self.secret) }

@@ -35,15 +35,16 @@ pub(super) async fn check(
     me: NodeId,
     boot: u64,
 ) -> Result<u64, ClusterNodeError> {
-    let answers = ask_seeds(peers, seeds, &operations::journal_length(cluster, me.0).path).await;
-    let addresses: BTreeSet<&str> = answers.iter().filter_map(|it| it.address.as_deref()).collect();
+    let responses = ask_seeds(peers, seeds, &operations::journal_length(cluster, me.0).path).await;
+    let addresses: BTreeSet<&str> =
+        responses.iter().filter_map(|response| response.address.as_deref()).collect();
     for address in addresses {
         let hello: Option<Hello> = get(peers, address, &operations::hello().path).await;
-        if let Some(other) = hello.filter(|it| it.id == me.0 && it.boot != boot) {
+        if let Some(other) = hello.filter(|hello| hello.id == me.0 && hello.boot != boot) {
             return Err(ClusterNodeError::Copied { name: other.name, address: address.to_owned() });
         }
     }
-    Ok(answers.iter().filter_map(|it| it.entries).max().unwrap_or_default())
+    Ok(responses.iter().filter_map(|response| response.entries).max().unwrap_or_default())
 }
 
 /// The answers of the seeds that know this node.
@@ -59,18 +60,20 @@ async fn ask_seeds(peers: &Peers, seeds: &[String], path: &str) -> Vec<JournalEn
         requests.spawn(async move { get(&peers, &address, &path).await });
     }
     let start = Instant::now();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     loop {
-        let deadline = start + if answers.is_empty() { TIMEOUT } else { STRAGGLERS };
-        let Ok(Some(answer)) = timeout_at(deadline, requests.join_next()).await else {
-            return answers;
+        let deadline = start + if responses.is_empty() { TIMEOUT } else { STRAGGLERS };
+        let Ok(Some(response)) = timeout_at(deadline, requests.join_next()).await else {
+            return responses;
         };
-        let answer = answer.ok().flatten();
-        answers.extend(answer.filter(|it| it.entries.is_some() || it.address.is_some()));
+        let response = response.ok().flatten();
+        responses.extend(
+            response.filter(|response| response.entries.is_some() || response.address.is_some()),
+        );
     }
 }
 
 async fn get<T: DeserializeOwned>(peers: &Peers, address: &str, path: &str) -> Option<T> {
-    let answer = peers.request(address, Method::GET, path, Bytes::new(), TIMEOUT).await.ok()?;
-    serde_json::from_slice(&answer.body).ok()
+    let response = peers.request(address, Method::GET, path, Bytes::new(), TIMEOUT).await.ok()?;
+    serde_json::from_slice(&response.body).ok()
 }

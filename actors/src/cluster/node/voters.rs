@@ -2,26 +2,28 @@
 //! when the leader's process has exited, and, on the leader, applies the voter changes that core
 //! plans.
 
-use super::gossiping::{Death, Values};
-use crate::directory::{Directory, Listing, Presence, keys};
+use super::gossip_service::{Death, GossipPublisher};
+use crate::directory::{Directory, DirectoryEntry, NodeLiveness, keys};
 use crate::history::History;
-use crate::lead::Lead;
+use crate::scheduler_handle::SchedulerHandle;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use wallaby_core::cluster::{Belonging, ClusterId, ClusterRecord, Polls, Seen, VoterChange};
+use wallaby_core::cluster::{
+    ClusterId, ClusterRecord, ClusterStatus, NodeObservation, VoterChange, VoterPlanner,
+};
 use wallaby_core::encoding::encode;
 use wallaby_core::ids::NodeId;
 use wallaby_journal::{Journal, JournalError, Leadership};
 
 /// How often a leader checks the set of voters.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-const LOOK_WHILE_FOUNDED: Duration = Duration::from_millis(50);
+const BOOTSTRAP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// During bootstrap, a voter that has been offline this long is replaced.
-const REPLACE_WHILE_FOUNDED: Duration = Duration::from_secs(10);
+const BOOTSTRAP_REPLACE_AFTER: Duration = Duration::from_secs(10);
 
 /// A node that lacks at most this many log entries counts as caught up.
 const BEHIND_MAX: u64 = 64;
@@ -31,8 +33,8 @@ pub(super) struct VotersArgs {
     pub(super) journal: Journal,
     pub(super) history: History,
     pub(super) directory: Directory,
-    pub(super) gossip: Values,
-    pub(super) lead: watch::Receiver<Lead>,
+    pub(super) gossip: GossipPublisher,
+    pub(super) lead: watch::Receiver<SchedulerHandle>,
     /// The target number of voters until bootstrap has recorded one.
     pub(super) voters: u32,
     /// A voter that has been offline this long is replaced.
@@ -42,45 +44,46 @@ pub(super) struct VotersArgs {
 }
 
 /// The minimum interval between warnings about a failed change.
-const SAY: Duration = Duration::from_secs(30);
+const WARN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of the voter management task.
-pub(super) struct Voters {
+pub(super) struct VoterManager {
     args: VotersArgs,
     since: Instant,
     /// When the last change whose failure is logged as a warning was started.
-    said: Option<Instant>,
+    warned_at: Option<Instant>,
 }
 
-impl Voters {
+impl VoterManager {
     pub(super) fn new(args: VotersArgs) -> Self {
-        Self { args, since: Instant::now(), said: None }
+        Self { args, since: Instant::now(), warned_at: None }
     }
 
     /// Runs until the journal ends.
-    pub(super) async fn keep(mut self) {
+    pub(super) async fn run(mut self) {
         let mut leadership = self.args.journal.leadership();
         let mut change: Option<JoinHandle<()>> = None;
-        let mut deadly = true;
+        let mut deaths_open = true;
         loop {
             let now = leadership.borrow_and_update().clone();
-            let founded = self.args.history.read(|catalog| catalog.members().cluster.is_some());
-            self.tell(&now, founded);
+            let is_established =
+                self.args.history.read(|catalog| catalog.members().cluster.is_some());
+            self.publish_role(&now, is_established);
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
                 changed = self.args.lead.changed() => if changed.is_err() { return },
-                death = self.args.deaths.recv(), if deadly => match death {
-                    Some((dead, boot)) => if self.should_succeed(&now, dead, boot) {
+                death = self.args.deaths.recv(), if deaths_open => match death {
+                    Some((dead, boot)) => if self.should_start_election(&now, dead, boot) {
                         tracing::info!(leader = dead.0, "the leader is dead: starting an election");
                         // A stopped journal ends the loop above.
                         let _ = self.args.journal.elect().await;
                     },
-                    None => deadly = false,
+                    None => deaths_open = false,
                 },
-                () = tokio::time::sleep(if founded { LOOK } else { LOOK_WHILE_FOUNDED }) => {
-                    if now.me && change.as_ref().is_none_or(JoinHandle::is_finished) {
+                () = tokio::time::sleep(if is_established { POLL_INTERVAL } else { BOOTSTRAP_POLL_INTERVAL }) => {
+                    if now.is_leader && change.as_ref().is_none_or(JoinHandle::is_finished) {
                         // In its own task, because a cancelled change would stay half done.
-                        change = self.next_step(&now, founded);
+                        change = self.next_step(&now, is_established);
                     }
                 }
             }
@@ -88,9 +91,9 @@ impl Voters {
     }
 
     /// Gossips this node's role, so that others find the leader.
-    fn tell(&self, now: &Leadership, founded: bool) {
+    fn publish_role(&self, now: &Leadership, is_established: bool) {
         let VotersArgs { journal, gossip, lead, .. } = &self.args;
-        gossip.set(keys::FOUNDED, if founded { keys::YES } else { "no" }.to_owned());
+        gossip.set(keys::FOUNDED, if is_established { keys::YES } else { "no" }.to_owned());
         gossip.set(keys::STORED, journal.committed().to_string());
         if let Some(after) = self.args.history.read(|catalog| catalog.members().after) {
             gossip.set(keys::AFTER, after.to_string());
@@ -98,7 +101,7 @@ impl Voters {
         if let Some(term) = lead.borrow().term() {
             gossip.set(keys::TERM, term.0.to_string());
             gossip.set(keys::ROLE, "leader".to_owned());
-        } else if !now.me {
+        } else if !now.is_leader {
             let votes = now.voters.contains(&journal.node());
             gossip.set(keys::ROLE, if votes { "voter" } else { "learner" }.to_owned());
         }
@@ -108,18 +111,18 @@ impl Voters {
     /// exited. The report may predate a restart. With more than three voters, simultaneous
     /// candidates could be elected one after another in the same term, so they wait for the
     /// election timeout instead.
-    fn should_succeed(&self, now: &Leadership, dead: NodeId, boot: u64) -> bool {
-        let newest = self.args.directory.numbered(dead).map(|listing| listing.member.boot);
+    fn should_start_election(&self, now: &Leadership, dead: NodeId, boot: u64) -> bool {
+        let newest = self.args.directory.by_id(dead).map(|listing| listing.member.boot);
         let current = newest.is_none_or(|newest| newest == boot);
         now.leader == Some(dead) && current && now.voters.len() <= 3
     }
 
     /// Starts the next voter change, or records that bootstrap is complete.
-    fn next_step(&mut self, now: &Leadership, founded: bool) -> Option<JoinHandle<()>> {
+    fn next_step(&mut self, now: &Leadership, is_established: bool) -> Option<JoinHandle<()>> {
         let members = self.args.history.read(|catalog| catalog.members().clone());
-        let wanted = if founded { members.voters } else { self.args.voters };
+        let wanted = if is_established { members.voters } else { self.args.voters };
         let journal = self.args.journal.clone();
-        if !founded && now.voters.len() == wanted as usize && journal.is_settled() {
+        if !is_established && now.voters.len() == wanted as usize && journal.is_settled() {
             let cluster = self.args.cluster;
             let after = None;
             let record = ClusterRecord::Founded { cluster, voters: wanted, after };
@@ -132,9 +135,10 @@ impl Voters {
                 }
             }));
         }
-        let replace_after = if founded { self.args.replace_after } else { REPLACE_WHILE_FOUNDED };
-        let seen = self.seen(now, founded);
-        let polls = Polls {
+        let replace_after =
+            if is_established { self.args.replace_after } else { BOOTSTRAP_REPLACE_AFTER };
+        let seen = self.observations(now, is_established);
+        let planner = VoterPlanner {
             me: journal.node(),
             voters: &now.voters.iter().copied().collect(),
             learners: &now.learners.iter().copied().collect(),
@@ -143,28 +147,29 @@ impl Voters {
             wanted,
             patience_millis: replace_after.as_millis() as u64,
         };
-        let change = polls.next_change()?;
-        let says = self.said.is_none_or(|at| at.elapsed() >= SAY);
-        self.said = if says { Some(Instant::now()) } else { self.said };
-        Some(tokio::spawn(make(journal, change, says)))
+        let change = planner.next_change()?;
+        let logs_failure = self.warned_at.is_none_or(|at| at.elapsed() >= WARN_INTERVAL);
+        self.warned_at = if logs_failure { Some(Instant::now()) } else { self.warned_at };
+        Some(tokio::spawn(apply_change(journal, change, logs_failure)))
     }
 
     /// Observations of all voters and all candidates.
-    fn seen(&self, now: &Leadership, founded: bool) -> Vec<Seen> {
-        let everybody = self.args.directory.everybody();
-        let belongs = |listing: &Listing| match listing.belonging() {
-            Belonging::Member(cluster) | Belonging::Founding(cluster) => {
+    fn observations(&self, now: &Leadership, is_established: bool) -> Vec<NodeObservation> {
+        let everybody = self.args.directory.all_clusters();
+        let belongs = |listing: &DirectoryEntry| match listing.cluster_status() {
+            ClusterStatus::Member(cluster) | ClusterStatus::Founding(cluster) => {
                 cluster == self.args.cluster
             }
             // During bootstrap, a node that backs one of our members is a candidate.
-            Belonging::None { backs } => {
-                !founded
-                    && backs
-                        .is_some_and(|it| now.voters.contains(&it) || now.learners.contains(&it))
+            ClusterStatus::None { backs } => {
+                !is_established
+                    && backs.is_some_and(|backed| {
+                        now.voters.contains(&backed) || now.learners.contains(&backed)
+                    })
             }
         };
         let known = everybody.iter().filter(|listing| belongs(listing));
-        let known: BTreeMap<NodeId, &Listing> =
+        let known: BTreeMap<NodeId, &DirectoryEntry> =
             known.filter_map(|listing| Some((listing.id()?, listing))).collect();
         let newest = self.args.journal.stored_by(self.args.journal.node()).unwrap_or_default();
         let all: BTreeSet<NodeId> =
@@ -172,16 +177,17 @@ impl Voters {
         let seen = all.into_iter().map(|node| {
             let listing = known.get(&node);
             let stored = self.args.journal.stored_by(node).unwrap_or_default();
-            Seen {
+            NodeObservation {
                 node,
                 gone_millis: match listing {
-                    Some(listing) if listing.presence == Presence::Alive => None,
-                    Some(listing) => Some(listing.since().as_millis() as u64),
+                    Some(listing) if listing.liveness == NodeLiveness::Alive => None,
+                    Some(listing) => Some(listing.time_in_state().as_millis() as u64),
                     // Never seen, so it has been gone at least since this task started.
                     None => Some(self.since.elapsed().as_millis() as u64),
                 },
                 replaced: self.args.directory.is_replaced(node),
-                draining: listing.is_some_and(|it| it.value(keys::STANDING) == Some("draining")),
+                draining: listing
+                    .is_some_and(|listing| listing.value(keys::STANDING) == Some("draining")),
                 caught_up: stored > 0 && stored + BEHIND_MAX >= newest,
             }
         });
@@ -192,19 +198,21 @@ impl Voters {
 /// Applies a change. It must not be cancelled: a voter change goes through joint consensus, during
 /// which both the old and the new voters are needed. If the leader dies halfway, its successor
 /// completes the change.
-async fn make(journal: Journal, change: VoterChange, says: bool) {
-    let made: Result<(), JournalError> = match change.clone() {
+async fn apply_change(journal: Journal, change: VoterChange, logs_failure: bool) {
+    let result: Result<(), JournalError> = match change.clone() {
         VoterChange::Follow(node) => journal.add_learner(node).await,
         VoterChange::Vote(voters) => journal.change_voters(voters).await,
-        VoterChange::Forget(node) => journal.forget(node).await,
+        VoterChange::Forget(node) => journal.remove_learner(node).await,
         VoterChange::HandOver => {
-            journal.abdicate().await;
+            journal.step_down().await;
             Ok(())
         }
     };
-    match made {
+    match result {
         Ok(()) => tracing::info!(?change, "changing the voters"),
-        Err(error) if says => tracing::warn!(%error, ?change, "the voters cannot be changed yet"),
+        Err(error) if logs_failure => {
+            tracing::warn!(%error, ?change, "the voters cannot be changed yet")
+        }
         Err(error) => tracing::debug!(%error, ?change, "the voters cannot be changed yet"),
     }
 }

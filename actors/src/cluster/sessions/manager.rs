@@ -11,46 +11,46 @@ use ractor_cluster::node::NodeServerSessionInformation;
 use ractor_cluster::{NodeEventSubscription, NodeServerMessage, NodeSessionMessage};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
-use wallaby_links::complaints::Complaints;
 use wallaby_links::peers::Peers;
 use wallaby_links::port::ActorStream;
+use wallaby_links::warning_limiter::WarningLimiter;
 
 use super::SessionChange;
 use super::dialler::Dialler;
-use super::line::{Cut, Lines};
-use crate::cluster::post;
+use super::session_stream::{StreamCounter, StreamGuard};
+use crate::cluster::messenger;
 
 /// How long to wait before redialling when a different incarnation responded at the address. The
-/// expected one never returns, so [`super::Sessions::drop`] follows soon.
+/// expected one never returns, so [`super::Sessions::disconnect`] follows soon.
 const OTHER_NODE_PAUSE: Duration = Duration::from_secs(30);
 
 /// How long an accepted connection may take to become a session.
-const READY_MAX: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of such pending connections. Each may hold a frame in memory.
-const UNREADY_MAX: usize = 32;
+const PENDING_MAX: usize = 32;
 
 /// A command from the [`super::Sessions`] handle.
-pub(super) enum Command {
-    Keep { name: String, address: String },
-    Drop { name: String },
-    Observe(mpsc::UnboundedSender<SessionChange>),
+pub(super) enum ManagerCommand {
+    Connect { name: String, address: String },
+    Disconnect { name: String },
+    Subscribe(mpsc::UnboundedSender<SessionChange>),
 }
 
 /// An event of a stream or its session.
-pub(super) enum Note {
+pub(super) enum SessionEvent {
     /// A stream to a node was dialled. Its session follows.
     Dialled {
         label: String,
         expected: String,
-        cut: Cut,
+        guard: StreamGuard,
     },
     /// The session of a dialled stream did not become ready in time.
-    GivenUp {
+    DialTimedOut {
         label: String,
     },
     /// An accepted stream has reached its deadline. It is aborted if it has no session yet.
-    Overdue {
+    AcceptTimedOut {
         label: String,
     },
     Opened(NodeServerSessionInformation),
@@ -60,67 +60,67 @@ pub(super) enum Note {
 }
 
 /// Forwards the session events of the `ractor_cluster` node.
-pub(super) struct Subscription(mpsc::UnboundedSender<Note>);
+pub(super) struct Subscription(mpsc::UnboundedSender<SessionEvent>);
 
 impl Subscription {
-    pub(super) fn new(notes: mpsc::UnboundedSender<Note>) -> Self {
-        Self(notes)
+    pub(super) fn new(events: mpsc::UnboundedSender<SessionEvent>) -> Self {
+        Self(events)
     }
 }
 
 impl NodeEventSubscription for Subscription {
     fn node_session_opened(&self, session: NodeServerSessionInformation) {
-        let _ = self.0.send(Note::Opened(session));
+        let _ = self.0.send(SessionEvent::Opened(session));
     }
 
     fn node_session_authenticated(&self, session: NodeServerSessionInformation) {
-        let _ = self.0.send(Note::Authenticated(session));
+        let _ = self.0.send(SessionEvent::Authenticated(session));
     }
 
     fn node_session_ready(&self, session: NodeServerSessionInformation) {
-        let _ = self.0.send(Note::Ready(session));
+        let _ = self.0.send(SessionEvent::Ready(session));
     }
 
     fn node_session_disconnected(&self, session: NodeServerSessionInformation) {
-        let _ = self.0.send(Note::Ended(session));
+        let _ = self.0.send(SessionEvent::Ended(session));
     }
 }
 
 /// The state of all sessions.
-pub(super) struct Manager {
+pub(super) struct SessionManager {
     me: String,
     node: ActorRef<NodeServerMessage>,
     peers: Peers,
-    lines: Lines,
-    notes: mpsc::UnboundedSender<Note>,
+    stream_counter: StreamCounter,
+    events: mpsc::UnboundedSender<SessionEvent>,
     observers: Vec<mpsc::UnboundedSender<SessionChange>>,
-    kept: BTreeMap<String, Kept>,
+    dial_targets: BTreeMap<String, DialTarget>,
     /// The open streams, by label.
-    held: HashMap<String, Held>,
+    streams: HashMap<String, OpenStream>,
     /// The peer addresses of accepted streams that have no session yet, by label.
-    unready: BTreeMap<String, IpAddr>,
-    complaints: Complaints<IpAddr>,
+    pending: BTreeMap<String, IpAddr>,
+    warnings: WarningLimiter<IpAddr>,
     sessions: HashMap<ActorId, Session>,
     /// The nodes whose sessions are ready.
     up: BTreeSet<String>,
 }
 
 /// A node to dial. Its dialler task is aborted on drop.
-struct Kept {
+struct DialTarget {
     address: String,
     up: watch::Sender<bool>,
     dialler: AbortHandle,
 }
 
-impl Drop for Kept {
+impl Drop for DialTarget {
     fn drop(&mut self) {
         self.dialler.abort();
     }
 }
 
 /// An open stream, and the node that it was dialled for, if any.
-struct Held {
-    cut: Cut,
+struct OpenStream {
+    guard: StreamGuard,
     expected: Option<String>,
 }
 
@@ -131,24 +131,24 @@ struct Session {
     ready: bool,
 }
 
-impl Manager {
+impl SessionManager {
     pub(super) fn new(
         me: String,
         node: ActorRef<NodeServerMessage>,
         peers: Peers,
-        notes: mpsc::UnboundedSender<Note>,
+        events: mpsc::UnboundedSender<SessionEvent>,
     ) -> Self {
         Self {
             me,
             node,
             peers,
-            lines: Arc::default(),
-            notes,
+            stream_counter: Arc::default(),
+            events,
             observers: Vec::new(),
-            kept: BTreeMap::new(),
-            held: HashMap::new(),
-            unready: BTreeMap::new(),
-            complaints: Complaints::default(),
+            dial_targets: BTreeMap::new(),
+            streams: HashMap::new(),
+            pending: BTreeMap::new(),
+            warnings: WarningLimiter::default(),
             sessions: HashMap::new(),
             up: BTreeSet::new(),
         }
@@ -156,52 +156,54 @@ impl Manager {
 
     pub(super) async fn run(
         mut self,
-        mut commands: mpsc::UnboundedReceiver<Command>,
-        mut notes: mpsc::UnboundedReceiver<Note>,
+        mut commands: mpsc::UnboundedReceiver<ManagerCommand>,
+        mut events: mpsc::UnboundedReceiver<SessionEvent>,
         mut streams: mpsc::Receiver<ActorStream>,
     ) {
         loop {
             tokio::select! {
                 command = commands.recv() => match command {
-                    Some(command) => self.command(command),
+                    Some(command) => self.handle_command(command),
                     None => return,
                 },
-                Some(note) = notes.recv() => self.note(note),
+                Some(note) = events.recv() => self.handle_event(note),
                 Some(stream) = streams.recv() => self.accept(stream),
             }
         }
     }
 
-    fn command(&mut self, command: Command) {
+    fn handle_command(&mut self, command: ManagerCommand) {
         match command {
-            Command::Keep { name, address } => self.keep(name, address),
-            Command::Drop { name } => self.drop_node(&name),
-            Command::Observe(observer) => {
-                let told = self
+            ManagerCommand::Connect { name, address } => self.connect(name, address),
+            ManagerCommand::Disconnect { name } => self.disconnect(&name),
+            ManagerCommand::Subscribe(observer) => {
+                let is_listening = self
                     .up
                     .iter()
                     .all(|name| observer.send(SessionChange::Up(name.clone())).is_ok());
-                if told {
+                if is_listening {
                     self.observers.push(observer);
                 }
             }
         }
     }
 
-    fn note(&mut self, note: Note) {
-        match note {
-            Note::Dialled { label, expected, cut } => self.hold(label, Some(expected), cut),
-            Note::GivenUp { label } => self.cut(&label),
-            Note::Overdue { label } => self.overdue(&label),
-            Note::Opened(session) => self.opened(session),
-            Note::Authenticated(session) => self.authenticated(&session),
-            Note::Ready(session) => self.ready(&session),
-            Note::Ended(session) => self.ended(&session),
+    fn handle_event(&mut self, event: SessionEvent) {
+        match event {
+            SessionEvent::Dialled { label, expected, guard } => {
+                self.track_stream(label, Some(expected), guard)
+            }
+            SessionEvent::DialTimedOut { label } => self.abort_stream(&label),
+            SessionEvent::AcceptTimedOut { label } => self.accept_timed_out(&label),
+            SessionEvent::Opened(session) => self.opened(session),
+            SessionEvent::Authenticated(session) => self.authenticated(&session),
+            SessionEvent::Ready(session) => self.ready(&session),
+            SessionEvent::Ended(session) => self.ended(&session),
         }
     }
 
-    fn keep(&mut self, name: String, address: String) {
-        let known = self.kept.get(&name).is_some_and(|kept| kept.address == address);
+    fn connect(&mut self, name: String, address: String) {
+        let known = self.dial_targets.get(&name).is_some_and(|target| target.address == address);
         // Only the node with the smaller name dials.
         if !known && self.me < name {
             self.dial(name, address, Duration::ZERO);
@@ -216,16 +218,16 @@ impl Manager {
             address: address.clone(),
             node: self.node.clone(),
             peers: self.peers.clone(),
-            lines: Arc::clone(&self.lines),
-            notes: self.notes.clone(),
+            stream_counter: Arc::clone(&self.stream_counter),
+            events: self.events.clone(),
         };
         let dialler = tokio::spawn(dialler.run(is_up, pause)).abort_handle();
-        self.kept.insert(name, Kept { address, up, dialler });
+        self.dial_targets.insert(name, DialTarget { address, up, dialler });
     }
 
-    fn drop_node(&mut self, name: &str) {
-        self.kept.remove(name);
-        self.held.retain(|_, held| held.expected.as_deref() != Some(name));
+    fn disconnect(&mut self, name: &str) {
+        self.dial_targets.remove(name);
+        self.streams.retain(|_, open_stream| open_stream.expected.as_deref() != Some(name));
         let mut labels = Vec::new();
         for session in self.sessions.values_mut() {
             if session.name.as_deref() == Some(name) {
@@ -235,49 +237,50 @@ impl Manager {
             }
         }
         for label in labels {
-            self.cut(&label);
+            self.abort_stream(&label);
         }
-        self.settle(name);
+        self.publish_change(name);
     }
 
     fn accept(&mut self, stream: ActorStream) {
         let peer = stream.peer.ip();
-        if self.unready.len() >= UNREADY_MAX {
-            return self.complain(peer, "too many pending handshakes");
+        if self.pending.len() >= PENDING_MAX {
+            return self.warn_closed(peer, "too many pending handshakes");
         }
-        let (line, cut) = super::line::open(&self.lines, stream.stream);
-        let label = line.label().to_owned();
-        self.unready.insert(label.clone(), peer);
-        self.hold(label.clone(), None, cut);
-        let notes = self.notes.clone();
+        let (session_stream, guard) =
+            super::session_stream::open(&self.stream_counter, stream.stream);
+        let label = session_stream.label().to_owned();
+        self.pending.insert(label.clone(), peer);
+        self.track_stream(label.clone(), None, guard);
+        let events = self.events.clone();
         tokio::spawn(async move {
-            tokio::time::sleep(READY_MAX).await;
-            let _ = notes.send(Note::Overdue { label });
+            tokio::time::sleep(READY_TIMEOUT).await;
+            let _ = events.send(SessionEvent::AcceptTimedOut { label });
         });
-        let stream = Box::new(line);
+        let stream = Box::new(session_stream);
         let _ =
             self.node.cast(NodeServerMessage::ConnectionOpenedExternal { stream, is_server: true });
     }
 
-    fn hold(&mut self, label: String, expected: Option<String>, cut: Cut) {
-        self.held.retain(|_, held| !held.cut.is_over());
-        self.held.insert(label, Held { cut, expected });
+    fn track_stream(&mut self, label: String, expected: Option<String>, guard: StreamGuard) {
+        self.streams.retain(|_, open_stream| !open_stream.guard.is_closed());
+        self.streams.insert(label, OpenStream { guard, expected });
     }
 
-    fn cut(&mut self, label: &str) {
-        self.held.remove(label);
+    fn abort_stream(&mut self, label: &str) {
+        self.streams.remove(label);
     }
 
-    fn overdue(&mut self, label: &str) {
-        if let Some(peer) = self.unready.remove(label) {
-            self.cut(label);
-            self.complain(peer, "the session handshake timed out");
+    fn accept_timed_out(&mut self, label: &str) {
+        if let Some(peer) = self.pending.remove(label) {
+            self.abort_stream(label);
+            self.warn_closed(peer, "the session handshake timed out");
         }
     }
 
-    fn complain(&mut self, peer: IpAddr, why: &str) {
-        let Some(due) = self.complaints.note(Instant::now(), peer) else { return };
-        let from = due.about.map_or_else(|| "many".to_owned(), |peer| peer.to_string());
+    fn warn_closed(&mut self, peer: IpAddr, why: &str) {
+        let Some(due) = self.warnings.record(Instant::now(), peer) else { return };
+        let from = due.key.map_or_else(|| "many".to_owned(), |peer| peer.to_string());
         tracing::warn!(times = due.times, "closed an actor connection from {from}: {why}");
     }
 
@@ -292,11 +295,14 @@ impl Manager {
         let Some(session) = self.sessions.get_mut(&report.actor.get_id()) else { return };
         let Some(name) = name_of(report) else { return };
         session.name = Some(name.clone());
-        let Some(held) = self.held.get_mut(&session.label) else { return };
-        let Some(expected) = held.expected.take_if(|expected| *expected != name) else { return };
+        let Some(open_stream) = self.streams.get_mut(&session.label) else { return };
+        let Some(expected) = open_stream.expected.take_if(|expected| *expected != name) else {
+            return;
+        };
         // Keep the session, as if the other node had dialled it.
         tracing::info!("connected to {name}, expected {expected}");
-        if let Some(address) = self.kept.get(&expected).map(|kept| kept.address.clone()) {
+        if let Some(address) = self.dial_targets.get(&expected).map(|target| target.address.clone())
+        {
             self.dial(expected, address, OTHER_NODE_PAUSE);
         }
     }
@@ -304,30 +310,30 @@ impl Manager {
     fn ready(&mut self, report: &NodeServerSessionInformation) {
         let Some(name) = name_of(report) else { return };
         let Some(session) = self.sessions.get_mut(&report.actor.get_id()) else { return };
-        self.unready.remove(&session.label);
+        self.pending.remove(&session.label);
         // A stream that was aborted meanwhile is no longer tracked.
-        session.ready = self.held.contains_key(&session.label);
+        session.ready = self.streams.contains_key(&session.label);
         session.name = Some(name.clone());
-        self.settle(&name);
+        self.publish_change(&name);
     }
 
     fn ended(&mut self, report: &NodeServerSessionInformation) {
         let Some(session) = self.sessions.remove(&report.actor.get_id()) else { return };
-        self.cut(&session.label);
-        let unready = self.unready.remove(&session.label);
+        self.abort_stream(&session.label);
+        let unready = self.pending.remove(&session.label);
         match (session.name, unready) {
             (Some(name), _) => {
-                post::leave(&name, report.node_id);
-                self.settle(&name);
+                messenger::leave(&name, report.node_id);
+                self.publish_change(&name);
             }
             // The peer never identified itself.
-            (None, Some(peer)) => self.complain(peer, "it does not use the session protocol"),
+            (None, Some(peer)) => self.warn_closed(peer, "it does not use the session protocol"),
             (None, None) => {}
         }
     }
 
     /// Notifies the observers if the node's session came up or went down.
-    fn settle(&mut self, name: &str) {
+    fn publish_change(&mut self, name: &str) {
         let up = self
             .sessions
             .values()
@@ -344,8 +350,8 @@ impl Manager {
             _ => return,
         };
         tracing::info!(?change, "session");
-        if let Some(kept) = self.kept.get(name) {
-            kept.up.send_replace(up);
+        if let Some(target) = self.dial_targets.get(name) {
+            target.up.send_replace(up);
         }
         self.observers.retain(|observer| observer.send(change.clone()).is_ok());
     }

@@ -3,7 +3,7 @@
 use super::super::announced::BLOB_BYTES_MAX;
 use super::super::routes::LIMIT;
 use super::super::sink::blocking;
-use super::{Pulled, Transfer, refused};
+use super::{PullResult, Transfer, classify_error};
 use crate::{BlobError, Chunk, Recipe};
 use bytes::{Bytes, BytesMut};
 use http::Method;
@@ -21,11 +21,11 @@ async fn fill(
     buffer: &mut BytesMut,
     body: &mut Incoming,
     bytes: usize,
-    patience: Duration,
+    idle_timeout: Duration,
 ) -> Result<(), String> {
     while buffer.len() < bytes {
-        match timeout(patience, body.frame()).await {
-            Err(_) => return Err(format!("sent nothing for {patience:?}")),
+        match timeout(idle_timeout, body.frame()).await {
+            Err(_) => return Err(format!("sent nothing for {idle_timeout:?}")),
             Ok(None) => break,
             Ok(Some(Err(error))) => return Err(format!("was interrupted: {error}")),
             Ok(Some(Ok(frame))) => buffer.extend_from_slice(&frame.into_data().unwrap_or_default()),
@@ -36,75 +36,77 @@ async fn fill(
 
 impl Transfer<'_> {
     /// Fetches the missing chunks of the recipe in `body`, and commits the blob.
-    pub(super) async fn take_chunks(
+    pub(super) async fn receive_chunks(
         &mut self,
-        place: usize,
+        index: usize,
         mut body: Incoming,
-    ) -> Result<Pulled, BlobError> {
+    ) -> Result<PullResult, BlobError> {
         let mut text = BytesMut::new();
-        if let Err(why) = fill(&mut text, &mut body, RECIPE_BYTES_MAX, self.patience()).await {
-            return Ok(Pulled::Stopped(why));
+        if let Err(reason) = fill(&mut text, &mut body, RECIPE_BYTES_MAX, self.idle_timeout()).await
+        {
+            return Ok(PullResult::Stopped(reason));
         }
-        let Some(recipe) = Recipe::decode(&text).filter(|it| it.bytes() <= BLOB_BYTES_MAX) else {
-            return Ok(Pulled::Never("sent an invalid list of chunks".to_owned()));
+        let Some(recipe) = Recipe::decode(&text).filter(|recipe| recipe.bytes() <= BLOB_BYTES_MAX)
+        else {
+            return Ok(PullResult::Unusable("sent an invalid list of chunks".to_owned()));
         };
-        let digest = self.order.digest;
-        let durable = self.order.durable;
+        let digest = self.request.digest;
+        let durable = self.request.durable;
         let recipe = Arc::new(recipe);
         let owned = || (Arc::clone(&self.exchange.blobs), Arc::clone(&recipe));
         let [(blobs, listed), (store, whole)] = [owned(), owned()];
         let missing = blocking(move || Ok(blobs.begin_chunks(digest, &listed))).await?;
         for run in missing.chunk_by(|(offset, chunk), (next, _)| offset + chunk.bytes == *next) {
-            if let Some(stopped) = self.take_run(place, run).await? {
+            if let Some(stopped) = self.receive_run(index, run).await? {
                 return Ok(stopped);
             }
         }
         match blocking(move || store.finish_chunks(digest, &whole, durable)).await {
-            Ok(_) => Ok(Pulled::Chunked(self.taken)),
+            Ok(_) => Ok(PullResult::Chunked(self.received)),
             Err(error @ BlobError::Mismatch { .. }) => {
-                Ok(Pulled::Never(format!("sent corrupt data: {error}")))
+                Ok(PullResult::Unusable(format!("sent corrupt data: {error}")))
             }
-            Err(error @ BlobError::Damaged { .. }) => {
+            Err(error @ BlobError::Corrupt { .. }) => {
                 // Dropping the corrupt chunks is progress: the next round fetches them.
-                self.taken += 1;
-                Ok(Pulled::Stopped(error.to_string()))
+                self.received += 1;
+                Ok(PullResult::Stopped(error.to_string()))
             }
             Err(error) => Err(error),
         }
     }
 
     /// Fetches consecutive chunks in one request. Returns `None` if all arrived.
-    async fn take_run(
+    async fn receive_run(
         &mut self,
-        place: usize,
+        index: usize,
         run: &[(u64, Chunk)],
-    ) -> Result<Option<Pulled>, BlobError> {
+    ) -> Result<Option<PullResult>, BlobError> {
         let peers = self.exchange.peers.as_ref().expect("a peer has sent the recipe");
-        let address = &self.sources[place].address;
-        let patience = self.patience();
+        let address = &self.sources[index].address;
+        let idle_timeout = self.idle_timeout();
         let bytes: u64 = run.iter().map(|(_, chunk)| chunk.bytes).sum();
         let headers = [("range", format!("bytes={}-", run[0].0)), (LIMIT, bytes.to_string())];
-        let path = format!("/v1/blobs/{}", self.order.digest);
-        let opened = peers.open(address, Method::GET, &path, &headers, Bytes::new(), patience);
+        let path = format!("/v1/blobs/{}", self.request.digest);
+        let opened = peers.open(address, Method::GET, &path, &headers, Bytes::new(), idle_timeout);
         let (mut body, mut buffer) = match opened.await {
-            Ok(answer) => (answer.into_body(), BytesMut::new()),
-            Err(error) => return Ok(Some(refused(&error))),
+            Ok(response) => (response.into_body(), BytesMut::new()),
+            Err(error) => return Ok(Some(classify_error(&error))),
         };
         for &(_, Chunk { digest, bytes }) in run {
-            let filled = fill(&mut buffer, &mut body, bytes as usize, patience).await;
+            let filled = fill(&mut buffer, &mut body, bytes as usize, idle_timeout).await;
             if filled.is_err() || buffer.len() < bytes as usize {
-                let why = filled.err().unwrap_or_else(|| "ended too early".to_owned());
-                return Ok(Some(Pulled::Stopped(why)));
+                let reason = filled.err().unwrap_or_else(|| "ended too early".to_owned());
+                return Ok(Some(PullResult::Stopped(reason)));
             }
             let data = buffer.split_to(bytes as usize);
             let blobs = Arc::clone(&self.exchange.blobs);
             match blocking(move || blobs.put_chunk(digest, &data)).await {
                 Err(error @ BlobError::Mismatch { .. }) => {
-                    return Ok(Some(Pulled::Never(format!("sent corrupt data: {error}"))));
+                    return Ok(Some(PullResult::Unusable(format!("sent corrupt data: {error}"))));
                 }
                 stored => stored?,
             }
-            self.taken += bytes;
+            self.received += bytes;
         }
         Ok(None)
     }

@@ -5,9 +5,9 @@
 //! so the journal says which class computed each unit.
 
 use super::Coordinator;
-use super::led_study::LedStudy;
+use super::managed_study::ManagedStudy;
 use crate::cluster::record::{ClusterRecord, StudyId};
-use crate::ids::{Digest, Moment};
+use crate::ids::{Digest, Timestamp};
 use crate::spec::Spec;
 use std::collections::BTreeMap;
 
@@ -19,9 +19,13 @@ impl Coordinator {
         let waits = std::mem::take(&mut self.class_waits);
         let stranded = self.studies.live().filter(|(_, study)| self.is_stranded(study));
         for id in stranded.map(|(id, _)| id).collect::<Vec<_>>() {
-            let until = waits.get(&id).copied().unwrap_or(Moment(self.now.0 + CLASS_WAIT_MILLIS));
-            let is_due = until <= self.now || self.all_members_stay();
-            match self.studies.get(id).and_then(|it| self.largest_class(&it.study().creation.spec))
+            let until =
+                waits.get(&id).copied().unwrap_or(Timestamp(self.now.0 + CLASS_WAIT_MILLIS));
+            let is_due = until <= self.now || self.all_members_are_active();
+            match self
+                .studies
+                .get(id)
+                .and_then(|study| self.largest_class(&study.study().creation.spec))
             {
                 Some(class) if is_due && self.can_change_class(id) => self.change_class(id, class),
                 Some(_) => _ = self.class_waits.insert(id, until),
@@ -31,18 +35,18 @@ impl Coordinator {
     }
 
     /// When a study stops waiting for its class.
-    pub(super) fn next_class_review(&self) -> Option<Moment> {
+    pub(super) fn next_class_review(&self) -> Option<Timestamp> {
         self.class_waits.values().copied().filter(|until| *until > self.now).min()
     }
 
-    fn is_stranded(&self, study: &LedStudy) -> bool {
+    fn is_stranded(&self, study: &ManagedStudy) -> bool {
         let spec = &study.study().creation.spec;
         self.hosts.iter().all(|(_, host)| !host.can_run(spec) || host.numerics != study.class())
     }
 
     /// Whether all members are online and not draining, so there is none to wait for, as in a local
     /// run.
-    fn all_members_stay(&self) -> bool {
+    fn all_members_are_active(&self) -> bool {
         self.names.keys().all(|node| self.hosts.get(*node).is_some_and(|host| !host.draining))
     }
 
@@ -60,20 +64,20 @@ impl Coordinator {
     /// Its engine has nothing in flight, and it does not depend on an absent node for its data.
     fn can_change_class(&self, id: StudyId) -> bool {
         let Some(study) = self.studies.get(id) else { return false };
-        let is_its = |record: &ClusterRecord| matches!(record, ClusterRecord::Study { study, .. } if *study == id);
+        let belongs_to_study = |record: &ClusterRecord| matches!(record, ClusterRecord::Study { study, .. } if *study == id);
         let has_data = || study.data().all(|blob| self.hosts.holders(blob).next().is_some());
         study.engine().is_some_and(|engine| engine.running_len() == 0)
-            && !self.decided.iter().any(is_its)
+            && !self.unflushed_records.iter().any(belongs_to_study)
             && self.pending.iter().all(|(_, studies, _)| !studies.contains_key(&id))
-            && (self.all_members_stay() || has_data())
+            && (self.all_members_are_active() || has_data())
     }
 
     fn change_class(&mut self, id: StudyId, class: Digest) {
         let Some(study) = self.studies.take_live(id) else { return };
-        let wanted = study.wanted;
-        self.lead_in(class, id, study);
-        self.want(id, wanted);
-        self.review_placements();
-        self.copies.ask_for_review(self.now);
+        let wanted = study.desired_state;
+        self.activate_in_class(class, id, study);
+        self.restore_desired_state(id, wanted);
+        self.request_placement_review();
+        self.copies.request_review(self.now);
     }
 }

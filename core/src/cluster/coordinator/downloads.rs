@@ -5,13 +5,13 @@
 //! errors. The nodes keep retrying with a backoff, and the study resumes if one succeeds.
 
 use super::host::Host;
-use super::led_study::LedStudy;
+use super::managed_study::ManagedStudy;
 use super::{ClusterCommand, Coordinator};
-use crate::cluster::letter::Origin;
+use crate::cluster::message::Origin;
 use crate::cluster::record::StudyId;
 use crate::deadlines::Deadlines;
 use crate::engine::DownloadStatus;
-use crate::ids::{Digest, Moment, NodeId};
+use crate::ids::{Digest, NodeId, Timestamp};
 use crate::record::Creation;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,19 +64,19 @@ pub(super) struct Downloads {
     find_origins: Option<FindOrigins>,
     by_blob: BTreeMap<Digest, Download>,
     /// Until then a node gets no command for a shard: it is downloading it, or backing off.
-    next_order: Deadlines<(Digest, NodeId)>,
+    next_attempt: Deadlines<(Digest, NodeId)>,
 }
 
 impl Downloads {
     /// When a download may be repeated or retried.
-    pub(super) fn next(&self) -> Option<Moment> {
-        self.next_order.next()
+    pub(super) fn next_deadline(&self) -> Option<Timestamp> {
+        self.next_attempt.next()
     }
 
     /// Removes the deadlines that have passed, and returns whether there were any.
-    pub(super) fn expire(&mut self, now: Moment) -> bool {
+    pub(super) fn expire(&mut self, now: Timestamp) -> bool {
         let mut has_expired = false;
-        while self.next_order.pop_due(now).is_some() {
+        while self.next_attempt.pop_due(now).is_some() {
             has_expired = true;
         }
         has_expired
@@ -89,14 +89,14 @@ impl Downloads {
                 download.running_on = None;
             }
             download.failures.remove(&node);
-            self.next_order.remove(&(*blob, node));
+            self.next_attempt.remove(&(*blob, node));
         }
     }
 
     /// Forgets the shards that are no longer lost.
     fn retain(&mut self, lost: &BTreeSet<Digest>) {
         for (blob, _) in self.by_blob.extract_if(.., |blob, _| !lost.contains(blob)) {
-            self.next_order.remove_between((blob, NodeId(0)), (blob, NodeId(u64::MAX)), |_| true);
+            self.next_attempt.remove_between((blob, NodeId(0)), (blob, NodeId(u64::MAX)), |_| true);
         }
     }
 
@@ -134,7 +134,7 @@ impl Coordinator {
         for (id, shards) in lost_by_study {
             let mut status = DownloadStatus::default();
             for shard in shards {
-                self.order_download(id, &shard, &mut running);
+                self.request_download(id, &shard, &mut running);
                 if self.is_download_pending(&shard.blob) {
                     status.is_pending = true;
                 } else {
@@ -158,8 +158,8 @@ impl Coordinator {
         let backoff_millis = RETRY_MILLIS << failures.count.min(DOUBLINGS_MAX);
         failures.count += 1;
         failures.last_error = error;
-        self.downloads.next_order.set((blob, node), Moment(self.now.0 + backoff_millis));
-        self.review_placements();
+        self.downloads.next_attempt.set((blob, node), Timestamp(self.now.0 + backoff_millis));
+        self.request_placement_review();
     }
 
     /// Whether this is a lost shard, and a node is left that has not failed to download it.
@@ -170,7 +170,7 @@ impl Coordinator {
             .any(|(node, host)| !host.draining && !download.failures.contains_key(&node))
     }
 
-    fn lost_shards(&self, study: &LedStudy) -> Vec<LostShard> {
+    fn lost_shards(&self, study: &ManagedStudy) -> Vec<LostShard> {
         let Some(find_origins) = self.downloads.find_origins else { return Vec::new() };
         let is_lost = |blob: &Digest| self.hosts.holders(blob).next().is_none();
         let manifest = study.manifest();
@@ -199,7 +199,7 @@ impl Coordinator {
         lost
     }
 
-    fn order_download(
+    fn request_download(
         &mut self,
         study: StudyId,
         shard: &LostShard,
@@ -207,7 +207,7 @@ impl Coordinator {
     ) {
         let blob = shard.blob;
         let node = match self.downloads.by_blob.entry(blob).or_default().running_on {
-            Some(node) if self.downloads.next_order.contains(&(blob, node)) => return,
+            Some(node) if self.downloads.next_attempt.contains(&(blob, node)) => return,
             Some(node) => node,
             None => {
                 // The holder may be restarting, or may not have reported to this leader yet.
@@ -224,7 +224,7 @@ impl Coordinator {
             }
         };
         self.downloads.by_blob.entry(blob).or_default().running_on = Some(node);
-        self.downloads.next_order.set((blob, node), Moment(self.now.0 + REPEAT_MILLIS));
+        self.downloads.next_attempt.set((blob, node), Timestamp(self.now.0 + REPEAT_MILLIS));
         let origin = shard.origin.clone();
         self.commands.push_back(ClusterCommand::Download { node, blob, origin });
     }
@@ -234,10 +234,10 @@ impl Coordinator {
     fn choose_downloader(&self, study: StudyId, shard: &LostShard) -> Option<NodeId> {
         let study = self.studies.get(study)?;
         let can_train =
-            |host: &Host| host.can_run(&study.study().creation.spec) && study.suits(host);
+            |host: &Host| host.can_run(&study.study().creation.spec) && study.is_compatible(host);
         let mut candidates = Vec::new();
         for (node, host) in self.hosts.iter() {
-            if !host.draining && !self.downloads.next_order.contains(&(shard.blob, node)) {
+            if !host.draining && !self.downloads.next_attempt.contains(&(shard.blob, node)) {
                 let failures = self.downloads.failure_count(&shard.blob, node);
                 let rank = (failures, !can_train(host), !shard.placed.contains(&node));
                 candidates.push((rank, node));
@@ -252,7 +252,7 @@ impl Coordinator {
         let mut nodes_by_error: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         if let Some(download) = self.downloads.by_blob.get(&shard.blob) {
             for (node, failures) in &download.failures {
-                nodes_by_error.entry(&failures.last_error).or_default().push(self.name(*node));
+                nodes_by_error.entry(&failures.last_error).or_default().push(self.node_name(*node));
             }
         }
         let mut text = format!("{} cannot be downloaded again", shard.origin.name);

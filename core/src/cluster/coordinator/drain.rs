@@ -2,7 +2,7 @@
 
 use super::Coordinator;
 use super::host::Host;
-use super::led_study::LedStudy;
+use super::managed_study::ManagedStudy;
 use crate::ids::{Digest, NodeId};
 use crate::record::Manifest;
 
@@ -33,14 +33,17 @@ impl Coordinator {
     /// Warnings for the studies that have no equivalent node left if this one is drained.
     pub fn drain_warnings(&self, node: NodeId) -> Vec<String> {
         let Some(host) = self.hosts.get(node) else { return Vec::new() };
-        let warning = |study: &LedStudy| {
+        let warning = |study: &ManagedStudy| {
             let spec = &study.study().creation.spec;
-            let own = self.name(node);
-            let is_able = |(id, it): &(NodeId, &Host)| {
-                *id != node && it.can_run(spec) && !study.quarantined.contains(id)
+            let own = self.node_name(node);
+            let is_able = |(id, other): &(NodeId, &Host)| {
+                *id != node && other.can_run(spec) && !study.quarantined.contains(id)
             };
             let able = || self.hosts.iter().filter(is_able);
-            if !host.can_run(spec) || !study.suits(host) || able().any(|(_, it)| study.suits(it)) {
+            if !host.can_run(spec)
+                || !study.is_compatible(host)
+                || able().any(|(_, other)| study.is_compatible(other))
+            {
                 return None;
             }
             Some(match able().next() {

@@ -1,13 +1,13 @@
 //! The coordinator's inputs (events) and outputs (commands).
 
-use crate::cluster::diary::{Author, Happening};
+use crate::cluster::event_log::{Author, EventKind};
 use crate::cluster::label::LabelChange;
-use crate::cluster::letter::{Origin, Report};
-use crate::cluster::members::MemberOrder;
+use crate::cluster::members::MembershipCommand;
+use crate::cluster::message::{NodeReport, Origin};
 use crate::cluster::placement::Placement;
 use crate::cluster::record::{ClusterRecord, StudyId};
 use crate::cluster::user::User;
-use crate::engine::{Event, Start, Try};
+use crate::engine::{Event, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, SlotId, Stamp};
 use crate::record::Creation;
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ pub struct Ticket(pub u64);
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClusterEvent {
     /// A node joined, or reported its state again.
-    NodeReported(Report),
+    NodeReported(NodeReport),
     /// A node's heartbeats are late.
     NodeSuspected(NodeId),
     /// A suspected node's heartbeats are back.
@@ -74,7 +74,7 @@ pub enum ClusterEvent {
     /// A user removed an ended study.
     Removed(StudyId),
     /// An operator changed the membership.
-    MembersOrdered(MemberOrder),
+    MembersOrdered(MembershipCommand),
     /// A dashboard user was added, changed or removed.
     UserSet {
         name: String,
@@ -86,7 +86,7 @@ pub enum ClusterEvent {
     /// The current set of voters.
     Voting(BTreeSet<NodeId>),
     /// An entry for the event log, with the user who caused it, if any. Has no other effect.
-    Happened(Happening, Option<Author>),
+    Happened(EventKind, Option<Author>),
     /// An event requested by a user. If it has an effect, the event log records its author.
     Asked { by: Author, event: Box<ClusterEvent> },
     /// The journal is durable up to and including this batch.
@@ -97,7 +97,7 @@ pub enum ClusterEvent {
 
 /// Why a blob is copied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Purpose {
+pub enum CopyPurpose {
     /// A trial's checkpoint goes where its next unit runs.
     Hop,
     /// A second replica, so that a checkpoint survives the loss of one node.
@@ -126,7 +126,7 @@ pub enum ClusterCommand {
         patience_millis: u64,
     },
     /// Stop a unit between two batches.
-    Stop { study: StudyId, attempt: Try },
+    Stop { study: StudyId, attempt: UnitAttempt },
     /// Copy a blob to a node.
     Copy {
         /// The target node.
@@ -136,7 +136,7 @@ pub enum ClusterCommand {
         sources: Vec<NodeId>,
         /// Whether the copy must survive a power loss.
         durable: bool,
-        purpose: Purpose,
+        purpose: CopyPurpose,
         /// The study that needs it; the first, if there are several.
         study: StudyId,
     },

@@ -8,83 +8,83 @@
 use super::Coordinator;
 use super::events::ClusterCommand;
 use crate::deadlines::Deadlines;
-use crate::ids::{Digest, Moment, NodeId, Stamp};
+use crate::ids::{Digest, NodeId, Stamp, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How long a blob must be unused before it is removed. A result in flight, or a checkpoint that is
 /// recomputed after a rollback, becomes needed within this time.
-const USELESS_MILLIS: u64 = 60_000;
+const GRACE_MILLIS: u64 = 60_000;
 
 /// A release command may be lost, so the node is asked for a report after this time. Until then its
 /// claims to hold the released blob are ignored, unless the stamp is newer.
-const RELEASED_MILLIS: u64 = 60_000;
+const TOMBSTONE_MILLIS: u64 = 60_000;
 
 /// Candidates for removal, and tombstones of removed blobs.
 #[derive(Debug, Default)]
-pub(super) struct Garbage {
+pub(super) struct GarbageCollector {
     /// When each candidate's grace period ends.
-    useless: Deadlines<(Digest, NodeId)>,
+    candidates: Deadlines<(Digest, NodeId)>,
     collected: u64,
     /// For each released blob: the released stamp, and when the tombstone expires.
-    released: BTreeMap<(NodeId, Digest), (Stamp, Moment)>,
+    tombstones: BTreeMap<(NodeId, Digest), (Stamp, Timestamp)>,
     /// The tombstones in order of expiry, including superseded ones.
-    orders: VecDeque<(Moment, NodeId, Digest)>,
+    expiry_queue: VecDeque<(Timestamp, NodeId, Digest)>,
     /// The incarnation of each node that the tombstones refer to.
-    lives: BTreeMap<NodeId, u64>,
+    incarnations: BTreeMap<NodeId, u64>,
     /// When to request a report from each node that may have missed a command.
-    unsure: Deadlines<NodeId>,
+    report_deadlines: Deadlines<NodeId>,
 }
 
-impl Garbage {
+impl GarbageCollector {
     /// Marks a blob on a node as apparently unused, and restarts its grace period.
-    pub(super) fn suspect(&mut self, node: NodeId, blob: Digest, now: Moment) {
-        self.useless.set((blob, node), Moment(now.0 + USELESS_MILLIS));
+    pub(super) fn mark(&mut self, node: NodeId, blob: Digest, now: Timestamp) {
+        self.candidates.set((blob, node), Timestamp(now.0 + GRACE_MILLIS));
     }
 
     /// Marks a blob as unused, without restarting a grace period that is already running.
-    pub(super) fn find(&mut self, node: NodeId, blob: Digest, now: Moment) {
-        if !self.useless.contains(&(blob, node)) {
-            self.suspect(node, blob, now);
+    pub(super) fn mark_if_new(&mut self, node: NodeId, blob: Digest, now: Timestamp) {
+        if !self.candidates.contains(&(blob, node)) {
+            self.mark(node, blob, now);
         }
     }
 
     /// Unmarks a blob on all nodes, because it is needed after all.
-    pub(super) fn acquit(&mut self, blob: Digest) {
-        self.useless.remove_between((blob, NodeId(0)), (blob, NodeId(u64::MAX)), |_| true);
+    pub(super) fn unmark(&mut self, blob: Digest) {
+        self.candidates.remove_between((blob, NodeId(0)), (blob, NodeId(u64::MAX)), |_| true);
     }
 
     /// Records the removal of a blob with a tombstone.
-    fn release(&mut self, node: NodeId, blob: Digest, stamp: Stamp, now: Moment) {
-        self.forget_old_orders(now);
+    fn release(&mut self, node: NodeId, blob: Digest, stamp: Stamp, now: Timestamp) {
+        self.expire_tombstones(now);
         self.collected += 1;
-        self.useless.remove(&(blob, node));
-        let until = Moment(now.0 + RELEASED_MILLIS);
-        self.released.insert((node, blob), (stamp, until));
-        self.orders.push_back((until, node, blob));
-        self.doubt(node, now);
+        self.candidates.remove(&(blob, node));
+        let until = Timestamp(now.0 + TOMBSTONE_MILLIS);
+        self.tombstones.insert((node, blob), (stamp, until));
+        self.expiry_queue.push_back((until, node, blob));
+        self.schedule_report(node, now);
     }
 
-    fn forget_old_orders(&mut self, now: Moment) {
-        let is_old = |(until, ..): &&(Moment, NodeId, Digest)| *until <= now;
-        while let Some((_, node, blob)) = self.orders.front().filter(is_old).copied() {
-            self.orders.pop_front();
+    fn expire_tombstones(&mut self, now: Timestamp) {
+        let is_old = |(until, ..): &&(Timestamp, NodeId, Digest)| *until <= now;
+        while let Some((_, node, blob)) = self.expiry_queue.front().filter(is_old).copied() {
+            self.expiry_queue.pop_front();
             // The blob may have been released again since.
-            if self.released.get(&(node, blob)).is_some_and(|(_, until)| *until <= now) {
-                self.released.remove(&(node, blob));
+            if self.tombstones.get(&(node, blob)).is_some_and(|(_, until)| *until <= now) {
+                self.tombstones.remove(&(node, blob));
             }
         }
     }
 
     /// Schedules a report from a node, after a command whose response may be lost.
-    pub(super) fn doubt(&mut self, node: NodeId, now: Moment) {
-        if !self.unsure.contains(&node) {
-            self.unsure.set(node, Moment(now.0 + RELEASED_MILLIS));
+    pub(super) fn schedule_report(&mut self, node: NodeId, now: Timestamp) {
+        if !self.report_deadlines.contains(&node) {
+            self.report_deadlines.set(node, Timestamp(now.0 + TOMBSTONE_MILLIS));
         }
     }
 
     /// Whether a node has received commands since it last reported its blobs.
     pub(super) fn awaits_report(&self, node: NodeId) -> bool {
-        self.unsure.contains(&node)
+        self.report_deadlines.contains(&node)
     }
 
     /// Whether a node's claim to hold a blob predates a command to remove it.
@@ -93,39 +93,39 @@ impl Garbage {
         node: NodeId,
         blob: &Digest,
         stamp: Stamp,
-        now: Moment,
+        now: Timestamp,
     ) -> bool {
-        let released = self.released.get(&(node, *blob));
+        let released = self.tombstones.get(&(node, *blob));
         released.is_some_and(|(released, until)| now < *until && stamp <= *released)
     }
 
     /// A node has reported its blobs.
-    pub(super) fn reported(&mut self, node: NodeId, now: Moment) {
-        self.forget_old_orders(now);
-        self.unsure.remove(&node);
-        if self.orders_to(node).next().is_some() {
-            self.doubt(node, now);
+    pub(super) fn reported(&mut self, node: NodeId, now: Timestamp) {
+        self.expire_tombstones(now);
+        self.report_deadlines.remove(&node);
+        if self.tombstones_of(node).next().is_some() {
+            self.schedule_report(node, now);
         }
     }
 
-    fn orders_to(&self, node: NodeId) -> impl Iterator<Item = (NodeId, Digest)> {
+    fn tombstones_of(&self, node: NodeId) -> impl Iterator<Item = (NodeId, Digest)> {
         let all = (node, Digest([0; 32]))..=(node, Digest([u8::MAX; 32]));
-        self.released.range(all).map(|(key, _)| *key)
+        self.tombstones.range(all).map(|(key, _)| *key)
     }
 
     /// Records a node's incarnation. A new incarnation drops the tombstones of the previous one.
-    pub(super) fn meet(&mut self, node: NodeId, boot: u64) {
-        if self.lives.insert(node, boot) != Some(boot) {
-            for key in self.orders_to(node).collect::<Vec<_>>() {
-                self.released.remove(&key);
+    pub(super) fn observe_incarnation(&mut self, node: NodeId, incarnation: u64) {
+        if self.incarnations.insert(node, incarnation) != Some(incarnation) {
+            for key in self.tombstones_of(node).collect::<Vec<_>>() {
+                self.tombstones.remove(&key);
             }
-            self.unsure.remove(&node);
+            self.report_deadlines.remove(&node);
         }
     }
 
     /// Cancels the report from a lost node. It reports anyway if it returns.
-    pub(super) fn lose(&mut self, lost: NodeId) {
-        self.unsure.remove(&lost);
+    pub(super) fn forget_node(&mut self, lost: NodeId) {
+        self.report_deadlines.remove(&lost);
     }
 
     /// How many blobs were removed.
@@ -134,24 +134,24 @@ impl Garbage {
     }
 
     /// When the next grace period ends or report is due.
-    pub(super) fn next(&self) -> Option<Moment> {
-        [self.useless.next(), self.unsure.next()].into_iter().flatten().min()
+    pub(super) fn next_deadline(&self) -> Option<Timestamp> {
+        [self.candidates.next(), self.report_deadlines.next()].into_iter().flatten().min()
     }
 }
 
 impl Coordinator {
     /// Removes blobs whose grace period has ended, and requests the reports that are due.
     pub(super) fn collect_garbage(&mut self) {
-        while let Some(node) = self.garbage.unsure.pop_due(self.now) {
-            self.garbage.doubt(node, self.now);
+        while let Some(node) = self.garbage.report_deadlines.pop_due(self.now) {
+            self.garbage.schedule_report(node, self.now);
             self.commands.push_back(ClusterCommand::Ask { node });
         }
         // Without a quorum, the decision that made a blob obsolete may never become durable.
         let lag = self.pending.front().map_or(0, |(.., at)| self.now.millis_since(*at));
-        while let Some((blob, node)) = self.garbage.useless.pop_due(self.now) {
-            if lag > USELESS_MILLIS / 2 {
-                self.garbage.suspect(node, blob, self.now);
-            } else if self.is_useless_on(node, &blob) {
+        while let Some((blob, node)) = self.garbage.candidates.pop_due(self.now) {
+            if lag > GRACE_MILLIS / 2 {
+                self.garbage.mark(node, blob, self.now);
+            } else if self.is_removable_from(node, &blob) {
                 self.remove_from(node, blob);
             }
         }
@@ -170,19 +170,19 @@ impl Coordinator {
         if !self.is_needed(&blob) {
             let holders = self.hosts.holders(&blob).map(|(id, _)| id);
             for node in holders {
-                self.garbage.suspect(node, blob, self.now);
+                self.garbage.mark(node, blob, self.now);
             }
         }
     }
 
     /// Marks data on nodes where it is not placed.
-    pub(super) fn find_misplaced_data(&mut self) {
+    pub(super) fn mark_misplaced_data(&mut self) {
         for (_, study) in self.studies.all() {
             for (blob, placed) in study.placed() {
                 let holders = self.hosts.holders(&blob.digest).map(|(id, _)| id);
                 for node in holders.filter(|node| !placed.contains(node)) {
-                    if self.is_useless_on(node, &blob.digest) {
-                        self.garbage.find(node, blob.digest, self.now);
+                    if self.is_removable_from(node, &blob.digest) {
+                        self.garbage.mark_if_new(node, blob.digest, self.now);
                     }
                 }
             }
@@ -191,22 +191,22 @@ impl Coordinator {
 
     /// Whether a blob may be removed from this node: it is not needed, or it is data that is placed
     /// elsewhere and has reached all its holders.
-    fn is_useless_on(&self, node: NodeId, blob: &Digest) -> bool {
+    fn is_removable_from(&self, node: NodeId, blob: &Digest) -> bool {
         if !self.is_needed(blob) {
             return true;
         }
         let needing = self.studies.all().map(|(_, study)| study);
         let mut needing =
-            needing.filter(|study| study.keeps(blob) || study.has_data(blob)).peekable();
+            needing.filter(|study| study.needs_checkpoint(blob) || study.has_data(blob)).peekable();
         // If only an upload reserves the blob, it stays where it is.
         needing.peek().is_some()
             && needing.all(|study| {
-                let mut places = study.places_of(blob).peekable();
-                !study.keeps(blob)
+                let mut places = study.holders_of(blob).peekable();
+                !study.needs_checkpoint(blob)
                     && !study.manifest().is_in_place()
                     && places.peek().is_some()
                     && places.all(|holders| {
-                        let has = |holder: &NodeId| self.hosts.hold(*holder, blob);
+                        let has = |holder: &NodeId| self.hosts.node_holds(*holder, blob);
                         !holders.contains(&node) && !holders.is_empty() && holders.iter().all(has)
                     })
             })

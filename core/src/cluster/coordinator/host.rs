@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A live node.
 #[derive(Debug, Clone)]
 pub(super) struct Host {
-    pub(super) boot: u64,
+    pub(super) incarnation: u64,
     pub(super) slots: u32,
     pub(super) numerics: Digest,
     /// Free disk space at its last report.
-    pub(super) room: u64,
+    pub(super) free_bytes: u64,
     pub(super) draining: bool,
     pub(super) capacity: Option<Capacity>,
     /// The kind of its device; `None` if its version does not report it.
@@ -27,13 +27,19 @@ pub(super) struct Host {
 
 impl Host {
     /// A node whose blobs are not known yet.
-    pub(super) fn new(boot: u64, slots: u32, numerics: Digest, room: u64, draining: bool) -> Self {
+    pub(super) fn new(
+        incarnation: u64,
+        slots: u32,
+        numerics: Digest,
+        free_bytes: u64,
+        draining: bool,
+    ) -> Self {
         let held = BTreeMap::new();
         Self {
-            boot,
+            incarnation,
             slots,
             numerics,
-            room,
+            free_bytes,
             draining,
             capacity: None,
             device: None,
@@ -43,18 +49,21 @@ impl Host {
     }
 
     /// Whether its device and numerics class are compatible with a study that runs in `class`.
-    pub(super) fn suits(&self, spec: &Spec, class: Digest) -> bool {
+    pub(super) fn is_compatible(&self, spec: &Spec, class: Digest) -> bool {
         self.has_device_for(spec) && (self.numerics == class || spec.runs_in_any_class())
     }
 
     fn has_device_for(&self, spec: &Spec) -> bool {
-        spec.device().zip(self.device.as_deref()).is_none_or(|(wanted, own)| wanted == own)
+        spec.device()
+            .zip(self.device.as_deref())
+            .is_none_or(|(required, actual)| required == actual)
     }
 
     /// Whether it could run one trial of a study if it ran nothing else.
     pub(super) fn has_resources_for(&self, spec: &Spec) -> bool {
-        let fits =
-            |it: &ProgramSpec| self.capacity.is_some_and(|own| own.fits(&it.resources, &[]) > 0);
+        let fits = |program: &ProgramSpec| {
+            self.capacity.is_some_and(|capacity| capacity.fits(&program.resources, &[]) > 0)
+        };
         spec.program.as_ref().is_none_or(fits)
     }
 
@@ -67,9 +76,9 @@ impl Host {
     }
 
     /// Whether it offers the same as `other`, apart from blobs, and `other` was not suspected.
-    fn is_like(&self, other: &Host) -> bool {
-        let known = |host: &Host| (host.boot, host.slots, host.numerics, host.draining);
-        known(self) == known(other) && !other.suspected
+    fn is_unchanged_from(&self, other: &Host) -> bool {
+        let key = |host: &Host| (host.incarnation, host.slots, host.numerics, host.draining);
+        key(self) == key(other) && !other.suspected
     }
 
     /// The stamp of a blob that it has.
@@ -91,7 +100,7 @@ impl Host {
 pub(super) struct Hosts {
     hosts: BTreeMap<NodeId, Host>,
     holders: BTreeMap<Digest, BTreeSet<NodeId>>,
-    slots: usize,
+    total_slots: usize,
 }
 
 impl Hosts {
@@ -114,8 +123,8 @@ impl Hosts {
 
     /// All nodes in ring order by id, starting after `after`.
     pub(super) fn ring(&self, after: NodeId) -> impl Iterator<Item = (NodeId, &Host)> {
-        let behind = NodeId(after.0.saturating_add(1));
-        let ring = self.hosts.range(behind..).chain(self.hosts.range(..behind));
+        let start = NodeId(after.0.saturating_add(1));
+        let ring = self.hosts.range(start..).chain(self.hosts.range(..start));
         ring.map(|(id, host)| (*id, host))
     }
 
@@ -125,31 +134,33 @@ impl Hosts {
 
     /// The total number of slots.
     pub(super) fn slots_len(&self) -> usize {
-        self.slots
+        self.total_slots
     }
 
     /// Adds or updates a node, and returns whether it was already known and is unchanged. The same
     /// incarnation keeps its known blobs.
-    pub(super) fn meet(&mut self, node: NodeId, mut host: Host) -> bool {
-        if let Some(known) = self.hosts.get_mut(&node).filter(|known| known.boot == host.boot) {
-            self.slots = self.slots - known.slots as usize + host.slots as usize;
+    pub(super) fn upsert(&mut self, node: NodeId, mut host: Host) -> bool {
+        if let Some(known) =
+            self.hosts.get_mut(&node).filter(|known| known.incarnation == host.incarnation)
+        {
+            self.total_slots = self.total_slots - known.slots as usize + host.slots as usize;
             host.held = std::mem::take(&mut known.held);
-            let same = host.is_like(known);
+            let same = host.is_unchanged_from(known);
             *known = host;
             return same;
         }
         self.remove(node);
-        self.slots += host.slots as usize;
+        self.total_slots += host.slots as usize;
         self.hosts.insert(node, host);
         false
     }
 
     /// Keeps only the reported blobs that are unknown or have a newer stamp. This is a linear merge
     /// of two sorted lists, because nodes repeatedly report thousands of blobs.
-    pub(super) fn leave_news(&self, node: NodeId, told: &mut Vec<(Digest, Stamp)>) {
+    pub(super) fn retain_new_blobs(&self, node: NodeId, reported: &mut Vec<(Digest, Stamp)>) {
         let Some(host) = self.hosts.get(&node) else { return };
         let mut known = host.held.iter().peekable();
-        told.retain(|(blob, stamp)| {
+        reported.retain(|(blob, stamp)| {
             while known.next_if(|(before, _)| *before < blob).is_some() {}
             known.peek().is_none_or(|(next, known)| *next != blob || *known < stamp)
         });
@@ -157,14 +168,14 @@ impl Hosts {
 
     pub(super) fn remove(&mut self, node: NodeId) -> Option<Host> {
         let host = self.hosts.remove(&node)?;
-        self.slots -= host.slots as usize;
+        self.total_slots -= host.slots as usize;
         for blob in host.held.keys() {
-            self.unlist(node, blob);
+            self.remove_holder(node, blob);
         }
         Some(host)
     }
 
-    fn unlist(&mut self, node: NodeId, blob: &Digest) {
+    fn remove_holder(&mut self, node: NodeId, blob: &Digest) {
         if let Some(holders) = self.holders.get_mut(blob) {
             holders.remove(&node);
             if holders.is_empty() {
@@ -176,22 +187,22 @@ impl Hosts {
     /// Records that a node holds a blob. Returns whether the blob or its stamp is new.
     pub(super) fn add_blob(&mut self, node: NodeId, blob: Digest, stamp: Stamp) -> bool {
         let Some(host) = self.hosts.get_mut(&node) else { return false };
-        let news = host.stamp(&blob).is_none_or(|known| known < stamp);
-        if news {
+        let is_new = host.stamp(&blob).is_none_or(|known| known < stamp);
+        if is_new {
             host.held.insert(blob, stamp);
             self.holders.entry(blob).or_default().insert(node);
         }
-        news
+        is_new
     }
 
     /// Records that a node no longer holds a blob. Returns its stamp, if it held it.
     pub(super) fn remove_blob(&mut self, node: NodeId, blob: &Digest) -> Option<Stamp> {
         let stamp = self.hosts.get_mut(&node)?.held.remove(blob)?;
-        self.unlist(node, blob);
+        self.remove_holder(node, blob);
         Some(stamp)
     }
 
-    pub(super) fn hold(&self, node: NodeId, blob: &Digest) -> bool {
+    pub(super) fn node_holds(&self, node: NodeId, blob: &Digest) -> bool {
         self.hosts.get(&node).is_some_and(|host| host.holds(blob))
     }
 
@@ -215,12 +226,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_a_blob_is_known_whatever_becomes_of_nodes_and_blobs() {
+    fn holder_index_tracks_node_and_blob_changes() {
         let blob = |name: &str| Digest::of(name.as_bytes());
-        let host = |boot| Host::new(boot, 1, Digest([0; 32]), 0, false);
+        let host = |incarnation| Host::new(incarnation, 1, Digest([0; 32]), 0, false);
         let mut hosts = Hosts::default();
         for (node, held) in [(1, &["a", "b"][..]), (2, &["b"]), (3, &[])] {
-            assert!(!hosts.meet(NodeId(node), host(1)));
+            assert!(!hosts.upsert(NodeId(node), host(1)));
             held.iter().for_each(|name| _ = hosts.add_blob(NodeId(node), blob(name), Stamp(1)));
         }
         let sources =
@@ -232,9 +243,9 @@ mod tests {
         assert!(!hosts.add_blob(NodeId(3), blob("a"), Stamp(4)));
         assert_eq!(of(&hosts), [vec![3, 1], vec![2, 1]]);
         assert_eq!(hosts.remove_blob(NodeId(3), &blob("a")), Some(Stamp(5)));
-        assert!(hosts.meet(NodeId(2), host(1)));
-        assert!(hosts.hold(NodeId(2), &blob("b")), "it is the same incarnation");
-        hosts.meet(NodeId(2), host(2));
+        assert!(hosts.upsert(NodeId(2), host(1)));
+        assert!(hosts.node_holds(NodeId(2), &blob("b")), "it is the same incarnation");
+        hosts.upsert(NodeId(2), host(2));
         hosts.add_blob(NodeId(2), blob("a"), Stamp(1));
         hosts.remove(NodeId(1));
         assert_eq!((of(&hosts), hosts.slots_len()), ([vec![2], vec![]], 2));
@@ -243,18 +254,18 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_not_known_of_a_node_is_news() {
+    fn only_unknown_or_newer_blobs_are_retained() {
         let mut hosts = Hosts::default();
         let node = NodeId(1);
         let blob = |first| Digest([first; 32]);
-        hosts.meet(node, Host::new(1, 1, blob(0), 0, false));
+        hosts.upsert(node, Host::new(1, 1, blob(0), 0, false));
         for (first, stamp) in [(2, 5), (4, 5), (6, 5), (8, 5)] {
             hosts.add_blob(node, blob(first), Stamp(stamp));
         }
-        let told = [(1, 1), (2, 5), (4, 6), (5, 1), (8, 4), (9, 1)];
-        let mut told = told.map(|(first, stamp)| (blob(first), Stamp(stamp))).to_vec();
-        hosts.leave_news(node, &mut told);
-        let news: Vec<u8> = told.iter().map(|(blob, _)| blob.0[0]).collect();
-        assert_eq!(news, [1, 4, 5, 9]);
+        let reported = [(1, 1), (2, 5), (4, 6), (5, 1), (8, 4), (9, 1)];
+        let mut reported = reported.map(|(first, stamp)| (blob(first), Stamp(stamp))).to_vec();
+        hosts.retain_new_blobs(node, &mut reported);
+        let retained: Vec<u8> = reported.iter().map(|(blob, _)| blob.0[0]).collect();
+        assert_eq!(retained, [1, 4, 5, 9]);
     }
 }

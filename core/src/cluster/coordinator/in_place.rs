@@ -2,7 +2,7 @@
 
 use super::Coordinator;
 use super::repair::sizes_of;
-use crate::cluster::placement::{self, Placement, Room};
+use crate::cluster::placement::{self, NodeCapacity, Placement};
 use crate::ids::NodeId;
 use crate::record::{Creation, Manifest};
 use std::collections::BTreeMap;
@@ -11,12 +11,13 @@ impl Coordinator {
     /// The holders of a new study's partitions.
     pub fn plan_study(&self, creation: &Creation) -> Placement {
         let Creation { spec, manifest, .. } = creation;
-        let rooms = self.rooms(spec, self.largest_class(spec).unwrap_or(self.numerics));
+        let capacities =
+            self.storage_capacities(spec, self.largest_class(spec).unwrap_or(self.numerics));
         if !manifest.is_in_place() {
-            return placement::place(&sizes_of(manifest), &rooms, self.replicas_of(manifest));
+            return placement::place(&sizes_of(manifest), &capacities, self.replicas_of(manifest));
         }
         let mut placement = vec![Vec::new(); manifest.partitions.len()];
-        self.keep_in_place(manifest, &mut placement, &rooms);
+        self.keep_in_place(manifest, &mut placement, &capacities);
         placement
     }
 
@@ -26,34 +27,44 @@ impl Coordinator {
         &self,
         manifest: &Manifest,
         placement: &mut Placement,
-        rooms: &[Room],
+        capacities: &[NodeCapacity],
     ) -> bool {
-        let can_run = |room: &&Room| self.hosts.get(room.node).is_none_or(|host| host.slots > 0);
-        let rooms: Vec<&Room> = rooms.iter().filter(can_run).collect();
-        let mut left: BTreeMap<NodeId, u64> = rooms.iter().map(|it| (it.node, it.bytes)).collect();
+        let can_run = |capacity: &&NodeCapacity| {
+            self.hosts.get(capacity.node).is_none_or(|host| host.slots > 0)
+        };
+        let capacities: Vec<&NodeCapacity> = capacities.iter().filter(can_run).collect();
+        let mut free_bytes: BTreeMap<NodeId, u64> =
+            capacities.iter().map(|capacity| (capacity.node, capacity.bytes)).collect();
         let partitions = placement.len();
         let mut changed = false;
-        for (at, holders) in placement.iter_mut().enumerate() {
-            let blobs = manifest.partition(at);
+        for (index, holders) in placement.iter_mut().enumerate() {
+            let blobs = manifest.partition(index);
             let before = holders.len();
-            let lacks = |node: NodeId| {
-                let missing = blobs.clone().filter(|blob| !self.hosts.hold(node, &blob.digest));
+            let missing_bytes = |node: NodeId| {
+                let missing =
+                    blobs.clone().filter(|blob| !self.hosts.node_holds(node, &blob.digest));
                 missing.fold(None, |sum, blob| Some(sum.unwrap_or(0) + blob.bytes))
             };
             // If all nodes see the same files, each is still the first holder of one contiguous
             // range.
-            let ring = rooms.iter().cycle().skip(at * rooms.len() / partitions).take(rooms.len());
+            let ring = capacities
+                .iter()
+                .cycle()
+                .skip(index * capacities.len() / partitions)
+                .take(capacities.len());
             let mut others: Vec<(Option<u64>, NodeId)> = ring
-                .filter(|room| !holders.contains(&room.node))
-                .map(|room| (lacks(room.node), room.node))
+                .filter(|capacity| !holders.contains(&capacity.node))
+                .map(|capacity| (missing_bytes(capacity.node), capacity.node))
                 .collect();
             others.sort_by_key(|(bytes, _)| *bytes);
-            let exists = blobs.clone().all(|it| self.hosts.holders(&it.digest).next().is_some());
+            let exists =
+                blobs.clone().all(|blob| self.hosts.holders(&blob.digest).next().is_some());
             for (bytes, node) in others {
-                let living = holders.iter().filter(|node| left.contains_key(node)).count();
-                let is_wanted = exists && living < self.replicas_of(manifest) as usize;
-                if bytes.is_none_or(|bytes| is_wanted && bytes <= left[&node]) {
-                    left.entry(node).and_modify(|room| *room -= bytes.unwrap_or(0));
+                let live_holders =
+                    holders.iter().filter(|node| free_bytes.contains_key(node)).count();
+                let needs_replica = exists && live_holders < self.replicas_of(manifest) as usize;
+                if bytes.is_none_or(|bytes| needs_replica && bytes <= free_bytes[&node]) {
+                    free_bytes.entry(node).and_modify(|free| *free -= bytes.unwrap_or(0));
                     holders.push(node);
                 }
             }

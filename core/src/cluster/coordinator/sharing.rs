@@ -2,7 +2,7 @@
 //! slot.
 
 use super::Coordinator;
-use super::led_study::LedStudy;
+use super::managed_study::ManagedStudy;
 use crate::cluster::record::StudyId;
 use crate::cluster::share::{Claim, shares};
 use crate::engine::{Bounds, Engine, Event};
@@ -21,39 +21,41 @@ impl Coordinator {
         let mut claims: BTreeMap<StudyId, Claim> = BTreeMap::new();
         for (id, study) in self.studies.live() {
             let demand = study.engine().map_or(0, |engine| engine.demand());
-            let had = self.account.of(id);
-            claims.insert(id, Claim { demand, weight: study.priority, had });
+            let had = self.usage.usage_of(id);
+            claims.insert(id, Claim { demand, weight: study.priority, usage: had });
         }
         let shares = shares(&claims, self.hosts.slots_len());
         let wants_more = |id: &StudyId| claims[id].demand > running(*id);
-        let wanting: BTreeSet<StudyId> = live.iter().copied().filter(wants_more).collect();
+        let backlogged: BTreeSet<StudyId> = live.iter().copied().filter(wants_more).collect();
         let mut order = live.clone();
-        let had = |id: &StudyId| self.studies.get(*id)?.request().map(|_| claims[id].had);
-        order.sort_by_key(|id| (running(*id) * 1000 / shares[id].max(1), had(id), *id));
+        let usage = |id: &StudyId| self.studies.get(*id)?.request().map(|_| claims[id].usage);
+        order.sort_by_key(|id| (running(*id) * 1000 / shares[id].max(1), usage(id), *id));
         let mut starved = order.iter().filter(|id| running(**id) == 0 && shares[*id] > 0);
-        let awaited = starved.find_map(|id| Some((*id, self.awaited_node(*id)?)));
+        let reservation = starved.find_map(|id| Some((*id, self.node_to_reserve(*id)?)));
         for id in &order {
-            let contended = wanting.iter().any(|other| other != id);
+            let contended = backlogged.iter().any(|other| other != id);
             let bounds = Bounds { units_max: shares[id], contended, ..Bounds::default() };
-            self.offer_slots(*id, bounds, awaited);
+            self.offer_slots(*id, bounds, reservation);
         }
         for id in order {
-            self.offer_slots(id, Bounds::default(), awaited);
+            self.offer_slots(id, Bounds::default(), reservation);
         }
     }
 
     /// If other studies' trials leave no node with enough resources for this one, picks a node on
     /// which they must start no more. Otherwise small requests would starve a large one.
-    fn awaited_node(&self, id: StudyId) -> Option<NodeId> {
+    fn node_to_reserve(&self, id: StudyId) -> Option<NodeId> {
         let request = self.studies.get(id)?.request()?;
         let mut first = None;
         for (node, host) in self.hosts.iter().filter(|(_, host)| !host.draining && host.slots > 0) {
-            let Some(capacity) = host.capacity.filter(|it| it.fits(&request, &[]) > 0) else {
+            let Some(capacity) = host.capacity.filter(|capacity| capacity.fits(&request, &[]) > 0)
+            else {
                 continue;
             };
             let owners =
                 (0..host.slots).filter_map(|index| self.slots.get(&SlotId { node, index }));
-            let others: Vec<_> = owners.filter_map(|it| self.studies.get(*it)?.request()).collect();
+            let others: Vec<_> =
+                owners.filter_map(|owner| self.studies.get(*owner)?.request()).collect();
             if capacity.fits(&request, &others) > 0 {
                 return None;
             }
@@ -62,22 +64,27 @@ impl Coordinator {
         first
     }
 
-    fn offer_slots(&mut self, id: StudyId, mut bounds: Bounds, awaited: Option<(StudyId, NodeId)>) {
+    fn offer_slots(
+        &mut self,
+        id: StudyId,
+        mut bounds: Bounds,
+        reservation: Option<(StudyId, NodeId)>,
+    ) {
         // Only one suspect unit runs at a time across all studies, or one could be blamed for
         // another's crash.
-        let runs_suspect = |study: &LedStudy| study.engine().is_some_and(Engine::runs_suspect);
+        let runs_suspect = |study: &ManagedStudy| study.engine().is_some_and(Engine::runs_suspect);
         bounds.suspects =
             !self.studies.live().any(|(other, study)| other != id && runs_suspect(study));
-        self.limit_by_resources(id, awaited);
+        self.limit_by_resources(id, reservation);
         let Some(engine) = self.studies.engine_mut(id) else { return };
         engine.set_bounds(bounds);
         engine.reconsider(self.now);
-        self.collect(id);
+        self.drain_engine(id);
     }
 
     /// Leaves a study only as many idle slots of each node as the free resources allow.
-    fn limit_by_resources(&mut self, id: StudyId, awaited: Option<(StudyId, NodeId)>) {
-        let Some(request) = self.studies.get(id).and_then(LedStudy::request) else { return };
+    fn limit_by_resources(&mut self, id: StudyId, reservation: Option<(StudyId, NodeId)>) {
+        let Some(request) = self.studies.get(id).and_then(ManagedStudy::request) else { return };
         for (node, host) in self.hosts.iter() {
             let Some(capacity) = host.capacity else { continue };
             if capacity.fits(&request, &[]) == u32::MAX {
@@ -87,26 +94,28 @@ impl Coordinator {
             let owners = slots.clone().filter_map(|slot| self.slots.get(&slot).copied());
             let (own, mut others): (Vec<_>, Vec<_>) = owners.partition(|owner| *owner == id);
             others.extend(
-                awaited.filter(|(study, at)| *study != id && *at == node).map(|(study, _)| study),
+                reservation
+                    .filter(|(study, reserved_node)| *study != id && *reserved_node == node)
+                    .map(|(study, _)| study),
             );
             let others: Vec<_> =
-                others.iter().filter_map(|it| self.studies.get(*it)?.request()).collect();
-            let room = (capacity.fits(&request, &others) as usize).saturating_sub(own.len());
+                others.iter().filter_map(|owner| self.studies.get(*owner)?.request()).collect();
+            let available = (capacity.fits(&request, &others) as usize).saturating_sub(own.len());
             let Some(engine) = self.studies.engine_mut(id) else { return };
             for (rank, slot) in slots.filter(|slot| !self.slots.contains_key(slot)).enumerate() {
-                engine.slot_taken(slot, rank >= room, self.now);
+                engine.slot_taken(slot, rank >= available, self.now);
             }
         }
     }
 
-    pub(super) fn tell_all(&mut self, event: &Event) {
+    pub(super) fn broadcast(&mut self, event: &Event) {
         for id in self.studies.live_ids() {
-            self.tell(id, event.clone());
+            self.send_to_engine(id, event.clone());
         }
     }
 
     /// Passes an event to a study's engine. New units start only later, when the slots are shared.
-    pub(super) fn tell(&mut self, id: StudyId, mut event: Event) {
+    pub(super) fn send_to_engine(&mut self, id: StudyId, mut event: Event) {
         // Do not adopt a unit that is queued behind another study's unit. Its result still counts.
         if let Event::UnitRunning(attempt) = &event
             && self.slots.get(&attempt.slot).is_some_and(|other| *other != id)
@@ -121,14 +130,14 @@ impl Coordinator {
         let Some(engine) = self.studies.engine_mut(id) else { return };
         engine.set_bounds(Bounds { units_max: 0, ..Bounds::default() });
         engine.handle(self.now, event);
-        self.collect(id);
+        self.drain_engine(id);
     }
 
     /// Tells the other studies which slots this one has taken or freed.
-    pub(super) fn note_slots(&mut self, id: StudyId) {
+    pub(super) fn sync_slot_owners(&mut self, id: StudyId) {
         let Some(engine) = self.studies.engine_mut(id) else { return };
         for slot in engine.take_changed_slots() {
-            let taken = self.studies.engine(id).is_some_and(|it| it.holds(slot));
+            let taken = self.studies.engine(id).is_some_and(|engine| engine.holds(slot));
             if taken {
                 self.slots.insert(slot, id);
             } else if self.slots.get(&slot) == Some(&id) {
@@ -136,15 +145,15 @@ impl Coordinator {
             }
             for other in self.studies.live_ids().into_iter().filter(|other| *other != id) {
                 let engine = self.studies.engine_mut(other);
-                if let Some(it) = engine {
-                    it.slot_taken(slot, taken, self.now);
+                if let Some(engine) = engine {
+                    engine.slot_taken(slot, taken, self.now);
                 }
             }
         }
     }
 
     /// Tells a newly activated study which slots the others occupy.
-    pub(super) fn tell_taken_slots(&mut self, id: StudyId) {
+    pub(super) fn announce_taken_slots(&mut self, id: StudyId) {
         let Some(engine) = self.studies.engine_mut(id) else { return };
         for slot in self.slots.keys() {
             engine.slot_taken(*slot, true, self.now);

@@ -1,7 +1,7 @@
 //! All studies that were not removed. The leader iterates only over the live ones, which are few.
 //! For ended studies it keeps reference counts of their blobs.
 
-use super::led_study::LedStudy;
+use super::managed_study::ManagedStudy;
 use crate::cluster::record::StudyId;
 use crate::engine::Engine;
 use crate::ids::Digest;
@@ -10,26 +10,26 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The studies by id.
 #[derive(Default)]
 pub(super) struct Studies {
-    all: BTreeMap<StudyId, LedStudy>,
+    all: BTreeMap<StudyId, ManagedStudy>,
     next: StudyId,
     live: BTreeSet<StudyId>,
     /// For each blob, how many ended studies retain it.
-    kept: BTreeMap<Digest, u32>,
+    reference_counts: BTreeMap<Digest, u32>,
 }
 
 impl Studies {
-    pub(super) fn insert(&mut self, id: StudyId, study: LedStudy) {
+    pub(super) fn insert(&mut self, id: StudyId, study: ManagedStudy) {
         if study.engine().is_some() {
             self.live.insert(id);
         } else {
-            self.count(study.blobs());
+            self.add_references(study.blobs());
         }
         self.all.insert(id, study);
         self.skip_to(StudyId(id.0 + 1));
     }
 
     /// The id of the next study.
-    pub(super) fn next(&self) -> StudyId {
+    pub(super) fn next_id(&self) -> StudyId {
         self.next
     }
 
@@ -38,9 +38,9 @@ impl Studies {
         self.next = self.next.max(next);
     }
 
-    fn count(&mut self, kept: BTreeSet<Digest>) {
+    fn add_references(&mut self, kept: BTreeSet<Digest>) {
         for blob in kept {
-            *self.kept.entry(blob).or_default() += 1;
+            *self.reference_counts.entry(blob).or_default() += 1;
         }
     }
 
@@ -51,21 +51,21 @@ impl Studies {
         {
             let kept = study.blobs();
             self.live.remove(&id);
-            self.count(kept);
+            self.add_references(kept);
         }
     }
 
     /// Removes an ended study. `None` if it is live or already removed.
-    pub(super) fn remove(&mut self, id: StudyId) -> Option<LedStudy> {
+    pub(super) fn remove(&mut self, id: StudyId) -> Option<ManagedStudy> {
         if self.live.contains(&id) {
             return None;
         }
         let study = self.all.remove(&id)?;
         for blob in &study.blobs() {
-            if let Some(count) = self.kept.get_mut(blob) {
+            if let Some(count) = self.reference_counts.get_mut(blob) {
                 *count -= 1;
                 if *count == 0 {
-                    self.kept.remove(blob);
+                    self.reference_counts.remove(blob);
                 }
             }
         }
@@ -73,21 +73,21 @@ impl Studies {
     }
 
     /// Takes out a live study, without its engine, to be activated again.
-    pub(super) fn take_live(&mut self, id: StudyId) -> Option<LedStudy> {
+    pub(super) fn take_live(&mut self, id: StudyId) -> Option<ManagedStudy> {
         let mut study = self.all.remove(&self.live.take(&id)?)?;
         study.drop_engine();
         Some(study)
     }
 
-    pub(super) fn get(&self, id: StudyId) -> Option<&LedStudy> {
+    pub(super) fn get(&self, id: StudyId) -> Option<&ManagedStudy> {
         self.all.get(&id)
     }
 
-    pub(super) fn get_mut(&mut self, id: StudyId) -> Option<&mut LedStudy> {
+    pub(super) fn get_mut(&mut self, id: StudyId) -> Option<&mut ManagedStudy> {
         self.all.get_mut(&id)
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = (StudyId, &LedStudy)> {
+    pub(super) fn all(&self) -> impl Iterator<Item = (StudyId, &ManagedStudy)> {
         self.all.iter().map(|(id, study)| (*id, study))
     }
 
@@ -96,11 +96,11 @@ impl Studies {
     }
 
     /// The studies that have an engine.
-    pub(super) fn live(&self) -> impl Iterator<Item = (StudyId, &LedStudy)> {
+    pub(super) fn live(&self) -> impl Iterator<Item = (StudyId, &ManagedStudy)> {
         self.live.iter().filter_map(|id| Some((*id, self.all.get(id)?)))
     }
 
-    pub(super) fn live_one(&self, id: StudyId) -> Option<&LedStudy> {
+    pub(super) fn get_live(&self, id: StudyId) -> Option<&ManagedStudy> {
         self.all.get(&id).filter(|_| self.live.contains(&id))
     }
 
@@ -114,8 +114,8 @@ impl Studies {
 
     /// Whether a study needs this blob: as data, or as a checkpoint.
     pub(super) fn need(&self, blob: &Digest) -> bool {
-        self.kept.contains_key(blob)
-            || self.live().any(|(_, study)| study.keeps(blob) || study.has_data(blob))
+        self.reference_counts.contains_key(blob)
+            || self.live().any(|(_, study)| study.needs_checkpoint(blob) || study.has_data(blob))
     }
 
     /// Whether this is data of a study.

@@ -2,40 +2,40 @@
 
 mod causes;
 mod classes;
-mod copies;
-mod found;
-mod notes;
+mod event_log;
+mod regressions;
 mod removal;
+mod replication;
 mod shards;
 mod wake;
 
 use super::*;
-use crate::cluster::letter::Report;
-use crate::cluster::record::PRIORITY;
+use crate::cluster::message::NodeReport;
+use crate::cluster::record::DEFAULT_PRIORITY;
 use crate::ids::Stamp;
-use crate::simulation::computed;
+use crate::simulation::unit_output;
 use crate::study::Phase;
 use crate::testing::creation;
 use std::collections::BTreeMap;
 
 /// A node's disk and its assigned units.
 #[derive(Default)]
-struct Fake {
-    boot: u64,
+struct FakeNode {
+    incarnation: u64,
     alive: bool,
     /// Copies to it fail.
     is_full: bool,
     class: Option<Digest>,
     blobs: BTreeSet<Digest>,
-    orders: Vec<(StudyId, crate::engine::Start)>,
+    assigned: Vec<(StudyId, crate::engine::Start)>,
 }
 
-struct World {
+struct TestCluster {
     coordinator: Coordinator,
     catalog: Catalog,
     now: u64,
-    nodes: BTreeMap<NodeId, Fake>,
-    random: u64,
+    nodes: BTreeMap<NodeId, FakeNode>,
+    rng_state: u64,
     copies: u64,
     /// Download commands that the test has not responded to yet.
     downloads: Vec<(NodeId, Digest)>,
@@ -46,35 +46,35 @@ struct World {
 
 const CLASS: Digest = Digest([7; 32]);
 
-impl World {
+impl TestCluster {
     fn new(nodes: u64) -> Self {
-        let coordinator = Coordinator::new(&Catalog::default(), Term(1), CLASS, 2, Moment(0));
-        let mut world = Self {
+        let coordinator = Coordinator::new(&Catalog::default(), Term(1), CLASS, 2, Timestamp(0));
+        let mut cluster = Self {
             coordinator,
             catalog: Catalog::default(),
             now: 0,
             nodes: BTreeMap::new(),
-            random: 1,
+            rng_state: 1,
             copies: 0,
             downloads: Vec::new(),
             stamps: 0,
             units: BTreeMap::new(),
         };
         for id in 1..=nodes {
-            world.join(NodeId(id));
+            cluster.join(NodeId(id));
         }
-        world
+        cluster
     }
 
     fn draw(&mut self, below: usize) -> usize {
-        self.random =
-            self.random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.random >> 33) as usize % below.max(1)
+        self.rng_state =
+            self.rng_state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
+        (self.rng_state >> 33) as usize % below.max(1)
     }
 
-    fn tell(&mut self, event: ClusterEvent) {
-        self.coordinator.handle(Moment(self.now), event);
-        self.obey();
+    fn send(&mut self, event: ClusterEvent) {
+        self.coordinator.handle(Timestamp(self.now), event);
+        self.apply_commands();
     }
 
     /// The event for a blob's arrival on a node, with a fresh stamp.
@@ -83,41 +83,41 @@ impl World {
         ClusterEvent::Arrived { node, blob, stamp: Stamp(self.stamps) }
     }
 
-    fn arrives(&mut self, node: NodeId, blob: Digest) {
+    fn send_arrival(&mut self, node: NodeId, blob: Digest) {
         let event = self.arrival(node, blob);
-        self.tell(event);
+        self.send(event);
     }
 
     fn join(&mut self, id: NodeId) {
-        self.join_with_room(id, 1 << 30);
+        self.join_with_free_bytes(id, 1 << 30);
     }
 
-    fn join_with_room(&mut self, id: NodeId, room: u64) {
+    fn join_with_free_bytes(&mut self, id: NodeId, free_bytes: u64) {
         let node = self.nodes.entry(id).or_default();
-        node.boot += 1;
+        node.incarnation += 1;
         node.alive = true;
-        node.orders.clear();
-        let report = Report {
+        node.assigned.clear();
+        let report = NodeReport {
             node: id,
-            boot: node.boot,
+            boot: node.incarnation,
             name: format!("node{}", id.0),
             slots: 1,
             numerics: node.class.unwrap_or(CLASS),
-            room,
+            room: free_bytes,
             held: node.blobs.iter().map(|blob| (*blob, Stamp(0))).collect(),
             draining: false,
             told: Vec::new(),
             capacity: None,
             device: None,
         };
-        self.tell(ClusterEvent::NodeReported(report));
+        self.send(ClusterEvent::NodeReported(report));
     }
 
     fn kill(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.alive = false;
-        let boot = node.boot;
-        self.tell(ClusterEvent::NodeLeft { node: id, boot });
+        let incarnation = node.incarnation;
+        self.send(ClusterEvent::NodeLeft { node: id, boot: incarnation });
     }
 
     /// Submits a study after uploading each data blob to its first holder.
@@ -128,18 +128,18 @@ impl World {
         let placement = self.coordinator.plan(&vec![100; blobs.len()]);
         for (blob, holders) in blobs.iter().zip(&placement) {
             self.nodes.get_mut(&holders[0]).unwrap().blobs.insert(*blob);
-            self.arrives(holders[0], *blob);
+            self.send_arrival(holders[0], *blob);
         }
         let first = *self.nodes.keys().next().unwrap();
         let validation = creation.manifest.validation.digest;
         self.nodes.get_mut(&first).unwrap().blobs.insert(validation);
-        self.arrives(first, validation);
+        self.send_arrival(first, validation);
         let id = self.catalog.next_study();
-        self.tell(ClusterEvent::Created { creation: Box::new(creation), placement, priority });
+        self.send(ClusterEvent::Created { creation: Box::new(creation), placement, priority });
         id
     }
 
-    fn obey(&mut self) {
+    fn apply_commands(&mut self) {
         while let Some(command) = self.coordinator.poll() {
             match command {
                 ClusterCommand::Append { ticket, records } => {
@@ -148,7 +148,7 @@ impl World {
                         let record = ClusterRecord::decode(&bytes).unwrap();
                         self.catalog.apply(&record).unwrap();
                     }
-                    self.coordinator.handle(Moment(self.now), ClusterEvent::Durable(ticket));
+                    self.coordinator.handle(Timestamp(self.now), ClusterEvent::Durable(ticket));
                 }
                 ClusterCommand::Start { study, start, sources, .. } => {
                     let node = start.attempt.slot.node;
@@ -159,10 +159,10 @@ impl World {
                     let fake = self.nodes.get_mut(&node).unwrap();
                     if fake.alive {
                         let blob = start.attempt.input.filter(|input| fake.blobs.insert(*input));
-                        fake.orders.push((study, start));
+                        fake.assigned.push((study, start));
                         if let Some(blob) = blob {
                             let arrived = self.arrival(node, blob);
-                            self.coordinator.handle(Moment(self.now), arrived);
+                            self.coordinator.handle(Timestamp(self.now), arrived);
                         }
                     }
                 }
@@ -170,12 +170,12 @@ impl World {
                     assert!(sources.iter().all(|id| self.nodes[id].blobs.contains(&blob)));
                     if self.nodes[&node].is_full {
                         let missed = ClusterEvent::Missed { node, blob, why: String::new() };
-                        self.coordinator.handle(Moment(self.now), missed);
+                        self.coordinator.handle(Timestamp(self.now), missed);
                     } else if self.nodes[&node].alive {
                         self.copies += 1;
                         self.nodes.get_mut(&node).unwrap().blobs.insert(blob);
                         let arrived = self.arrival(node, blob);
-                        self.coordinator.handle(Moment(self.now), arrived);
+                        self.coordinator.handle(Timestamp(self.now), arrived);
                     }
                 }
                 ClusterCommand::Download { node, blob, .. } => self.downloads.push((node, blob)),
@@ -192,23 +192,23 @@ impl World {
     fn step(&mut self) -> bool {
         self.now += 10;
         let busy: Vec<NodeId> = {
-            let busy = self.nodes.iter().filter(|(_, node)| !node.orders.is_empty());
+            let busy = self.nodes.iter().filter(|(_, node)| !node.assigned.is_empty());
             busy.map(|(id, _)| *id).collect()
         };
         if busy.is_empty() {
             self.now += 1_000;
-            self.tell(ClusterEvent::Ticked);
+            self.send(ClusterEvent::Ticked);
             return false;
         }
         let id = busy[self.draw(busy.len())];
         let node = self.nodes.get_mut(&id).unwrap();
-        let (study, start) = node.orders.remove(0);
+        let (study, start) = node.assigned.remove(0);
         *self.units.entry((study, id)).or_default() += 1;
-        let output = computed(start.attempt.unit, start.attempt.input);
+        let output = unit_output(start.attempt.unit, start.attempt.input);
         node.blobs.insert(output.state);
-        self.arrives(id, output.state);
+        self.send_arrival(id, output.state);
         let event = Event::UnitFinished(start.attempt, output);
-        self.tell(ClusterEvent::Study { study, event });
+        self.send(ClusterEvent::Study { study, event });
         true
     }
 
@@ -226,242 +226,247 @@ impl World {
         panic!("the studies do not end");
     }
 
-    fn last_states(&self, study: StudyId) -> Vec<Option<Digest>> {
+    fn last_checkpoints(&self, study: StudyId) -> Vec<Option<Digest>> {
         let listed = self.catalog.study(study).unwrap();
         listed.study.trials.iter().map(|trial| trial.last_state).collect()
     }
 }
 
 /// The final checkpoints of a fault-free study on one node.
-fn undisturbed(trials: u32, partitions: u32) -> Vec<Option<Digest>> {
-    let mut world = World::new(1);
-    let study = world.submit("alone", trials, partitions, PRIORITY);
-    world.finish();
-    world.last_states(study)
+fn baseline_checkpoints(trials: u32, partitions: u32) -> Vec<Option<Digest>> {
+    let mut cluster = TestCluster::new(1);
+    let study = cluster.submit("alone", trials, partitions, DEFAULT_PRIORITY);
+    cluster.finish();
+    cluster.last_checkpoints(study)
 }
 
 #[test]
-fn any_number_of_nodes_gives_the_same_states() {
-    let alone = undisturbed(6, 4);
+fn checkpoints_do_not_depend_on_the_node_count() {
+    let alone = baseline_checkpoints(6, 4);
     for nodes in 2..=5 {
-        let mut world = World::new(nodes);
-        let study = world.submit("study", 6, 4, PRIORITY);
-        world.finish();
-        assert_eq!(world.last_states(study), alone, "{nodes} nodes");
-        let busy = (1..=nodes.min(4)).filter(|id| world.units.contains_key(&(study, NodeId(*id))));
-        assert_eq!(busy.count() as u64, nodes.min(4), "{:?}", world.units);
+        let mut cluster = TestCluster::new(nodes);
+        let study = cluster.submit("study", 6, 4, DEFAULT_PRIORITY);
+        cluster.finish();
+        assert_eq!(cluster.last_checkpoints(study), alone, "{nodes} nodes");
+        let busy =
+            (1..=nodes.min(4)).filter(|id| cluster.units.contains_key(&(study, NodeId(*id))));
+        assert_eq!(busy.count() as u64, nodes.min(4), "{:?}", cluster.units);
     }
 }
 
 #[test]
-fn killed_nodes_change_no_state_and_cost_at_most_what_was_under_way() {
-    let alone = undisturbed(8, 6);
+fn killed_nodes_change_no_checkpoint_and_cost_only_units_in_flight() {
+    let alone = baseline_checkpoints(8, 6);
     for seed in 0..40 {
-        let mut world = World::new(4);
-        world.random = seed * 977 + 5;
-        let study = world.submit("study", 8, 6, PRIORITY);
+        let mut cluster = TestCluster::new(4);
+        cluster.rng_state = seed * 977 + 5;
+        let study = cluster.submit("study", 8, 6, DEFAULT_PRIORITY);
         let mut down: Option<NodeId> = None;
-        for at in 0..200 {
-            if world.ended() {
+        for step in 0..200 {
+            if cluster.ended() {
                 break;
             }
-            world.step();
-            if at % 12 == 11 {
+            cluster.step();
+            if step % 12 == 11 {
                 match down.take() {
-                    Some(node) => world.join(node),
+                    Some(node) => cluster.join(node),
                     None => {
-                        let node = NodeId(world.draw(4) as u64 + 1);
-                        world.kill(node);
+                        let node = NodeId(cluster.draw(4) as u64 + 1);
+                        cluster.kill(node);
                         down = Some(node);
                     }
                 }
             }
         }
-        world.finish();
-        assert_eq!(world.last_states(study), alone, "seed {seed}");
-        let listed = world.catalog.study(study).unwrap();
+        cluster.finish();
+        assert_eq!(cluster.last_checkpoints(study), alone, "seed {seed}");
+        let listed = cluster.catalog.study(study).unwrap();
         let needed = 8 * 2 * 7;
         assert!(listed.study.commits < needed + 40, "{} of {needed}", listed.study.commits);
     }
 }
 
 #[test]
-fn the_newest_checkpoint_of_every_trial_lies_on_two_nodes() {
-    let mut world = World::new(3);
-    let study = world.submit("study", 6, 6, PRIORITY);
+fn latest_checkpoint_of_every_trial_has_two_replicas() {
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 6, 6, DEFAULT_PRIORITY);
     for _ in 0..60 {
-        world.step();
-        for to_copy in world.coordinator.studies.get(study).unwrap().states_to_copy() {
-            let holders = world.coordinator.holders(&to_copy.state);
+        cluster.step();
+        for to_copy in cluster.coordinator.studies.get(study).unwrap().states_to_copy() {
+            let holders = cluster.coordinator.holders(&to_copy.state);
             assert!(holders.len() >= 2, "{to_copy:?} on {holders:?}");
         }
     }
 }
 
 #[test]
-fn a_new_leader_goes_on_from_the_catalog_and_what_the_nodes_have() {
-    let alone = undisturbed(5, 4);
-    let mut world = World::new(3);
-    let study = world.submit("study", 5, 4, PRIORITY);
+fn new_leader_resumes_from_the_catalog_and_node_reports() {
+    let alone = baseline_checkpoints(5, 4);
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 5, 4, DEFAULT_PRIORITY);
     for term in 2..8 {
         for _ in 0..7 {
-            world.step();
+            cluster.step();
         }
-        let now = Moment(world.now);
-        world.coordinator = Coordinator::new(&world.catalog, Term(term), CLASS, 2, now);
-        world.obey();
+        let now = Timestamp(cluster.now);
+        cluster.coordinator = Coordinator::new(&cluster.catalog, Term(term), CLASS, 2, now);
+        cluster.apply_commands();
         for id in 1..=3 {
-            world.join(NodeId(id));
+            cluster.join(NodeId(id));
         }
     }
-    world.finish();
-    assert_eq!(world.last_states(study), alone);
+    cluster.finish();
+    assert_eq!(cluster.last_checkpoints(study), alone);
 }
 
 #[test]
 fn studies_share_the_slots_by_priority_and_leave_none_idle() {
-    let mut world = World::new(4);
-    let low = world.submit("low", 40, 4, 10);
-    let high = world.submit("high", 40, 4, 30);
+    let mut cluster = TestCluster::new(4);
+    let low = cluster.submit("low", 40, 4, 10);
+    let high = cluster.submit("high", 40, 4, 30);
     for _ in 0..30 {
-        world.step();
+        cluster.step();
     }
-    world.units.clear();
+    cluster.units.clear();
     for _ in 0..200 {
-        world.step();
-        let running = world.coordinator.running().count();
+        cluster.step();
+        let running = cluster.coordinator.running().count();
         assert!(running >= 3, "{running} of 4 slots run");
     }
     let units =
-        |study| world.units.iter().filter(|((id, _), _)| *id == study).map(|(_, n)| n).sum();
+        |study| cluster.units.iter().filter(|((id, _), _)| *id == study).map(|(_, n)| n).sum();
     let low: u32 = units(low);
     let high: u32 = units(high);
     assert!((2.0..4.5).contains(&(f64::from(high) / f64::from(low))), "{high} to {low}");
 }
 
 #[test]
-fn lost_data_is_restored_and_a_newcomer_gets_work() {
-    let mut world = World::new(3);
-    let study = world.submit("study", 30, 6, PRIORITY);
-    world.step();
-    world.kill(NodeId(2));
-    world.now += REPLACE_MILLIS + 1;
+fn lost_replicas_are_repaired_and_a_new_node_gets_work() {
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 30, 6, DEFAULT_PRIORITY);
+    cluster.step();
+    cluster.kill(NodeId(2));
+    cluster.now += REPLACE_MILLIS + 1;
     for _ in 0..3 {
-        world.now += 1_000;
-        world.tell(ClusterEvent::Ticked);
+        cluster.now += 1_000;
+        cluster.send(ClusterEvent::Ticked);
     }
-    let placement = &world.catalog.study(study).unwrap().placement;
+    let placement = &cluster.catalog.study(study).unwrap().placement;
     assert!(placement.iter().all(|holders| holders.len() == 2 && !holders.contains(&NodeId(2))));
-    world.join(NodeId(9));
+    cluster.join(NodeId(9));
     for _ in 0..60 {
-        world.step();
-        world.tell(ClusterEvent::Ticked);
+        cluster.step();
+        cluster.send(ClusterEvent::Ticked);
     }
-    assert!(world.units.get(&(study, NodeId(9))).is_some_and(|units| *units > 5));
-    world.finish();
+    assert!(cluster.units.get(&(study, NodeId(9))).is_some_and(|units| *units > 5));
+    cluster.finish();
 }
 
 #[test]
-fn a_newcomer_works_as_much_as_the_others_although_trials_can_stay_where_they_are() {
-    let mut world = World::new(3);
-    let study = world.submit("study", 10, 8, PRIORITY);
+fn new_node_gets_its_share_of_work_despite_locality() {
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 10, 8, DEFAULT_PRIORITY);
     for _ in 0..20 {
-        world.step();
+        cluster.step();
     }
-    world.join(NodeId(4));
-    world.tell(ClusterEvent::Ticked);
-    let before = world.units.clone();
+    cluster.join(NodeId(4));
+    cluster.send(ClusterEvent::Ticked);
+    let before = cluster.units.clone();
     for _ in 0..100 {
-        world.step();
-        world.tell(ClusterEvent::Ticked);
+        cluster.step();
+        cluster.send(ClusterEvent::Ticked);
     }
     let done = |node| {
         let key = (study, NodeId(node));
-        world.units.get(&key).unwrap_or(&0) - before.get(&key).unwrap_or(&0)
+        cluster.units.get(&key).unwrap_or(&0) - before.get(&key).unwrap_or(&0)
     };
     assert!(done(4) >= 15, "{:?}", [1, 2, 3, 4].map(done));
 }
 
 #[test]
-fn a_node_is_promised_no_more_than_it_has_room_for_however_often_that_is_looked_at() {
-    let mut world = World::new(3);
-    let study = world.submit("study", 10, 8, PRIORITY);
+fn repeated_reviews_never_exceed_a_nodes_free_space() {
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 10, 8, DEFAULT_PRIORITY);
     // Blobs have 100 bytes each. It gets the validation rows, and four partitions are its share.
-    world.join_with_room(NodeId(4), 450);
+    cluster.join_with_free_bytes(NodeId(4), 450);
     for _ in 0..10 {
-        world.now += 250;
-        world.tell(ClusterEvent::Ticked);
+        cluster.now += 250;
+        cluster.send(ClusterEvent::Ticked);
     }
-    let placement = &world.catalog.study(study).unwrap().placement;
+    let placement = &cluster.catalog.study(study).unwrap().placement;
     assert_eq!(placement.iter().filter(|holders| holders.contains(&NodeId(4))).count(), 3);
 }
 
 #[test]
-fn a_draining_node_may_go_when_others_have_what_it_had() {
-    let mut world = World::new(3);
-    let study = world.submit("study", 10, 6, PRIORITY);
+fn draining_node_may_leave_once_its_blobs_are_replicated() {
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 10, 6, DEFAULT_PRIORITY);
     for _ in 0..10 {
-        world.step();
+        cluster.step();
     }
-    world.tell(ClusterEvent::NodeDraining(NodeId(2)));
-    assert!(!world.coordinator.is_drained(NodeId(2)), "a unit is running");
+    cluster.send(ClusterEvent::NodeDraining(NodeId(2)));
+    assert!(!cluster.coordinator.is_drained(NodeId(2)), "a unit is running");
     for _ in 0..40 {
-        world.step();
-        world.tell(ClusterEvent::Ticked);
+        cluster.step();
+        cluster.send(ClusterEvent::Ticked);
     }
-    assert!(world.coordinator.is_drained(NodeId(2)));
-    world.kill(NodeId(2));
-    let commits = world.catalog.study(study).unwrap().study.commits;
-    world.finish();
-    let listed = world.catalog.study(study).unwrap();
+    assert!(cluster.coordinator.is_drained(NodeId(2)));
+    cluster.kill(NodeId(2));
+    let commits = cluster.catalog.study(study).unwrap().study.commits;
+    cluster.finish();
+    let listed = cluster.catalog.study(study).unwrap();
     assert_eq!(listed.study.commits, 10 * 2 * 7, "nothing was done twice; {commits} before");
 }
 
 #[test]
-fn nothing_stays_that_nobody_needs() {
-    let mut world = World::new(3);
-    world.submit("study", 6, 4, PRIORITY);
-    world.submit("twin", 6, 4, PRIORITY);
-    for at in 0..60 {
-        world.step();
-        if at == 30 {
-            world.kill(NodeId(3));
-            world.join(NodeId(3));
+fn unneeded_blobs_are_garbage_collected() {
+    let mut cluster = TestCluster::new(3);
+    cluster.submit("study", 6, 4, DEFAULT_PRIORITY);
+    cluster.submit("twin", 6, 4, DEFAULT_PRIORITY);
+    for step in 0..60 {
+        cluster.step();
+        if step == 30 {
+            cluster.kill(NodeId(3));
+            cluster.join(NodeId(3));
         }
     }
-    world.finish();
+    cluster.finish();
     for _ in 0..40 {
-        world.now += 5_000;
-        world.tell(ClusterEvent::Ticked);
+        cluster.now += 5_000;
+        cluster.send(ClusterEvent::Ticked);
     }
-    let needed: BTreeSet<Digest> =
-        world.coordinator.studies.all().flat_map(|(_, study)| study.kept()).collect();
-    for (id, node) in &world.nodes {
-        let stays = |blob: &&Digest| !world.coordinator.is_needed(blob);
-        assert_eq!(node.blobs.iter().find(stays), None, "{id}");
+    let needed: BTreeSet<Digest> = cluster
+        .coordinator
+        .studies
+        .all()
+        .flat_map(|(_, study)| study.needed_checkpoints())
+        .collect();
+    for (id, node) in &cluster.nodes {
+        let is_garbage = |blob: &&Digest| !cluster.coordinator.is_needed(blob);
+        assert_eq!(node.blobs.iter().find(is_garbage), None, "{id}");
     }
-    assert!(needed.iter().all(|state| world.coordinator.holders(state).len() >= 2));
+    assert!(needed.iter().all(|state| cluster.coordinator.holders(state).len() >= 2));
 }
 
 #[test]
-fn a_cancelled_study_ends_when_its_units_have() {
-    let mut world = World::new(2);
-    let study = world.submit("study", 10, 4, PRIORITY);
+fn cancelled_study_ends_after_its_running_units() {
+    let mut cluster = TestCluster::new(2);
+    let study = cluster.submit("study", 10, 4, DEFAULT_PRIORITY);
     for _ in 0..5 {
-        world.step();
+        cluster.step();
     }
-    world.tell(ClusterEvent::Study { study, event: Event::CancelRequested });
-    while world.step() {}
-    assert!(world.ended());
-    let trials = &world.catalog.study(study).unwrap().study.trials;
-    assert!(trials.iter().all(|trial| trial.end == Some(crate::record::End::Cancelled)));
+    cluster.send(ClusterEvent::Study { study, event: Event::CancelRequested });
+    while cluster.step() {}
+    assert!(cluster.ended());
+    let trials = &cluster.catalog.study(study).unwrap().study.trials;
+    assert!(trials.iter().all(|trial| trial.end == Some(crate::record::TrialEnd::Cancelled)));
 }
 
 #[test]
 fn a_node_of_another_numerics_class_runs_nothing() {
-    let mut world = World::new(2);
-    let study = world.submit("study", 4, 4, PRIORITY);
-    let report = Report {
+    let mut cluster = TestCluster::new(2);
+    let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
+    let report = NodeReport {
         node: NodeId(5),
         boot: 1,
         name: "other".to_owned(),
@@ -474,45 +479,47 @@ fn a_node_of_another_numerics_class_runs_nothing() {
         capacity: None,
         device: None,
     };
-    world.nodes.insert(NodeId(5), Fake { boot: 1, alive: true, ..Fake::default() });
-    world.tell(ClusterEvent::NodeReported(report));
-    world.finish();
-    assert!(!world.units.contains_key(&(study, NodeId(5))));
+    cluster
+        .nodes
+        .insert(NodeId(5), FakeNode { incarnation: 1, alive: true, ..FakeNode::default() });
+    cluster.send(ClusterEvent::NodeReported(report));
+    cluster.finish();
+    assert!(!cluster.units.contains_key(&(study, NodeId(5))));
 }
 
 #[test]
-fn what_users_want_outlives_the_leader_they_told() {
+fn desired_state_survives_a_leader_change() {
     for (event, phase) in [
         (Event::PauseRequested, Phase::Paused(crate::record::Pause::Requested)),
         (Event::CancelRequested, Phase::Ended(crate::record::Conclusion::Cancelled)),
     ] {
-        let mut world = World::new(3);
-        let study = world.submit("study", 10, 4, PRIORITY);
+        let mut cluster = TestCluster::new(3);
+        let study = cluster.submit("study", 10, 4, DEFAULT_PRIORITY);
         for _ in 0..5 {
-            world.step();
+            cluster.step();
         }
-        world.tell(ClusterEvent::Study { study, event });
-        let now = Moment(world.now);
-        world.coordinator = Coordinator::new(&world.catalog, Term(2), CLASS, 2, now);
-        world.obey();
+        cluster.send(ClusterEvent::Study { study, event });
+        let now = Timestamp(cluster.now);
+        cluster.coordinator = Coordinator::new(&cluster.catalog, Term(2), CLASS, 2, now);
+        cluster.apply_commands();
         for id in 1..=3 {
-            world.join(NodeId(id));
+            cluster.join(NodeId(id));
         }
         for _ in 0..40 {
-            world.step();
+            cluster.step();
         }
-        assert_eq!(world.catalog.study(study).unwrap().study.phase, phase);
+        assert_eq!(cluster.catalog.study(study).unwrap().study.phase, phase);
     }
 }
 
 #[test]
-fn a_paused_study_goes_on_when_somebody_resumes_it() {
-    let mut world = World::new(2);
-    let study = world.submit("study", 4, 4, PRIORITY);
-    world.tell(ClusterEvent::Study { study, event: Event::PauseRequested });
-    while world.step() {}
-    assert!(!world.ended());
-    world.tell(ClusterEvent::Study { study, event: Event::ResumeRequested });
-    world.finish();
-    assert_eq!(world.last_states(study), undisturbed(4, 4));
+fn paused_study_continues_after_resume() {
+    let mut cluster = TestCluster::new(2);
+    let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
+    cluster.send(ClusterEvent::Study { study, event: Event::PauseRequested });
+    while cluster.step() {}
+    assert!(!cluster.ended());
+    cluster.send(ClusterEvent::Study { study, event: Event::ResumeRequested });
+    cluster.finish();
+    assert_eq!(cluster.last_checkpoints(study), baseline_checkpoints(4, 4));
 }

@@ -1,38 +1,38 @@
 //! Maximises the acquisition function: scores many random candidates, then refines the best with
 //! L-BFGS and discrete local search.
 
-use super::known::Knowledge;
-use super::minimise::Minimise;
-use super::scores::Scores;
+use super::acquisition::Acquisition;
+use super::lbfgs::Lbfgs;
+use super::training_data::TrainingData;
 use crate::random::Random;
 use crate::search::Ask;
-use crate::search::seen::Seen;
+use crate::search::seen::ProposedPoints;
 use crate::space::{Domain, Point};
 
 /// The number of candidates drawn uniformly from the whole space.
-const SPREAD: usize = 200;
+const GLOBAL_SAMPLES: usize = 200;
 /// The number of candidates drawn near the best trials.
-const NEAR: usize = 200;
+const LOCAL_SAMPLES: usize = 200;
 /// How many of the best trials get local candidates.
-const GOOD: usize = 5;
+const INCUMBENTS: usize = 5;
 /// How many of the best candidates are refined.
 const STARTS: usize = 4;
 /// The maximum number of refinement rounds for each.
 const ROUNDS: usize = 3;
 /// Discrete parameters with more values than this are optimised as continuous ones.
-const FEW: u64 = 50;
+const DISCRETE_VALUES_MAX: u64 = 50;
 /// The most categories tried in one round.
 const CATEGORIES: u64 = 16;
 
 /// A search for the point with the highest acquisition value.
-pub(super) struct Candidates<'a> {
+pub(super) struct AcquisitionOptimizer<'a> {
     ask: &'a Ask<'a>,
-    scores: &'a Scores,
-    seen: &'a Seen,
-    good: Vec<&'a Point>,
+    acquisition: &'a Acquisition,
+    seen: &'a ProposedPoints,
+    incumbents: Vec<&'a Point>,
     has_epochs: bool,
     domains: Vec<&'a Domain>,
-    dice: Random,
+    rng: Random,
 }
 
 /// A point and its acquisition value.
@@ -42,98 +42,101 @@ pub(super) struct Scored {
     pub(super) score: f64,
 }
 
-impl<'a> Candidates<'a> {
+impl<'a> AcquisitionOptimizer<'a> {
     pub(super) fn new(
         ask: &'a Ask<'a>,
-        scores: &'a Scores,
-        knowledge: &'a Knowledge,
-        seen: &'a Seen,
+        acquisition: &'a Acquisition,
+        data: &'a TrainingData,
+        seen: &'a ProposedPoints,
     ) -> Self {
         Self {
             ask,
-            scores,
+            acquisition,
             seen,
-            good: knowledge.best(GOOD),
-            has_epochs: knowledge.has_epochs,
+            incumbents: data.best(INCUMBENTS),
+            has_epochs: data.has_epochs,
             domains: ask.space.domains.values().collect(),
-            dice: ask.dice("candidates"),
+            rng: ask.rng("candidates"),
         }
     }
 
     /// The best of the global samples, unless it has been proposed before.
-    pub(super) fn drawn(mut self) -> Option<Scored> {
-        let drawn = (0..SPREAD).filter_map(|at| self.draw(at));
+    pub(super) fn best_global_sample(mut self) -> Option<Scored> {
+        let drawn = (0..GLOBAL_SAMPLES).filter_map(|at| self.draw(at));
         let best = drawn.max_by(|a, b| a.score.total_cmp(&b.score));
         best.filter(|best| self.is_new(best))
     }
 
     /// The best point found whose configuration was not proposed before.
     pub(super) fn best(mut self) -> Option<Scored> {
-        let mut drawn: Vec<Scored> = (0..SPREAD + NEAR).filter_map(|at| self.draw(at)).collect();
+        let mut drawn: Vec<Scored> =
+            (0..GLOBAL_SAMPLES + LOCAL_SAMPLES).filter_map(|at| self.draw(at)).collect();
         drawn.sort_by(|a, b| b.score.total_cmp(&a.score));
         let rest = drawn.split_off(STARTS.min(drawn.len()));
-        let mut found: Vec<Scored> = drawn.into_iter().map(|start| self.improve(start)).collect();
+        let mut found: Vec<Scored> = drawn.into_iter().map(|start| self.refine(start)).collect();
         found.extend(rest);
         found.sort_by(|a, b| b.score.total_cmp(&a.score));
         found.into_iter().find(|scored| self.is_new(scored))
     }
 
     fn is_new(&self, scored: &Scored) -> bool {
-        !self.seen.has(&self.ask.settled(&scored.point))
+        !self.seen.has(&self.ask.snapped(&scored.point))
     }
 
     fn draw(&mut self, at: usize) -> Option<Scored> {
-        let point = match self.good.len() {
-            good if at >= SPREAD && good > 0 => self.near(self.good[at % good]),
-            _ => self.domains.iter().map(|_| self.dice.real()).collect(),
+        let point = match self.incumbents.len() {
+            good if at >= GLOBAL_SAMPLES && good > 0 => {
+                self.sample_near(self.incumbents[at % good])
+            }
+            _ => self.domains.iter().map(|_| self.rng.uniform()).collect(),
         };
         self.score(point)
     }
 
     /// Perturbs some coordinates of a point, at a log-uniform random scale.
-    fn near(&mut self, good: &Point) -> Point {
-        let distance = 0.5 * libm::exp(-7.0 * self.dice.real());
-        let share = if self.dice.chance(0.5) { 1.0 } else { 0.3 };
+    fn sample_near(&mut self, incumbent: &Point) -> Point {
+        let distance = 0.5 * libm::exp(-7.0 * self.rng.uniform());
+        let share = if self.rng.bernoulli(0.5) { 1.0 } else { 0.3 };
         let share = share * (10.0 / self.domains.len() as f64).min(1.0);
-        let dice = &mut self.dice;
+        let rng = &mut self.rng;
         let moved = |(at, domain): (&f64, &&Domain)| match *at {
-            at if at.is_nan() => dice.real(),
-            at if !dice.chance(share) => at,
-            at if domain.is_ordered() => (at + distance * dice.normal()).clamp(0.0, 1.0),
+            at if at.is_nan() => rng.uniform(),
+            at if !rng.bernoulli(share) => at,
+            at if domain.is_ordered() => (at + distance * rng.normal()).clamp(0.0, 1.0),
             at => {
-                if dice.chance(0.5) {
-                    dice.real()
+                if rng.bernoulli(0.5) {
+                    rng.uniform()
                 } else {
                     at
                 }
             }
         };
-        good.iter().zip(&self.domains).map(moved).collect()
+        incumbent.iter().zip(&self.domains).map(moved).collect()
     }
 
     /// The point in the GP's input space: snapped, and with full fidelity if epochs are a
     /// coordinate.
-    fn modelled(&self, point: &[f64]) -> Point {
-        let mut settled = self.ask.settled(point);
+    fn model_input(&self, point: &[f64]) -> Point {
+        let mut input = self.ask.snapped(point);
         if self.has_epochs {
-            settled.push(1.0);
+            input.push(1.0);
         }
-        settled
+        input
     }
 
     fn score(&self, point: Point) -> Option<Scored> {
         if !self.ask.permits(&point) {
             return None;
         }
-        let score = self.scores.at(&self.modelled(&point));
+        let score = self.acquisition.value_at(&self.model_input(&point));
         score.is_finite().then_some(Scored { point, score })
     }
 
-    fn improve(&mut self, mut best: Scored) -> Scored {
+    fn refine(&mut self, mut best: Scored) -> Scored {
         for _ in 0..ROUNDS {
             let before = best.score;
-            best = self.slide(best);
-            best = self.swap(best);
+            best = self.refine_continuous(best);
+            best = self.refine_discrete(best);
             if best.score < before + 1e-3 {
                 break;
             }
@@ -146,30 +149,31 @@ impl<'a> Candidates<'a> {
     }
 
     /// Optimises the continuous coordinates with L-BFGS.
-    fn slide(&self, start: Scored) -> Scored {
+    fn refine_continuous(&self, start: Scored) -> Scored {
         let mut point = start.point.clone();
-        let mut modelled = self.modelled(&start.point);
+        let mut input = self.model_input(&start.point);
         let is_free = |at: &usize| {
             let domain = self.domains[*at];
-            let has_many = domain.values_len().is_none_or(|len| len > FEW);
-            !modelled[*at].is_nan() && domain.is_ordered() && has_many
+            let has_many = domain.values_len().is_none_or(|len| len > DISCRETE_VALUES_MAX);
+            !input[*at].is_nan() && domain.is_ordered() && has_many
         };
         let free: Vec<usize> = (0..point.len()).filter(is_free).collect();
         if free.is_empty() {
             return start;
         }
         let bounds = vec![(0.0, 1.0); free.len()];
-        let search = Minimise { bounds: &bounds, first: 0.05, evaluations: 30, enough: 1e-4 };
+        let search =
+            Lbfgs { bounds: &bounds, initial_step: 0.05, evaluations: 30, tolerance: 1e-4 };
         let from = free.iter().map(|at| point[*at]).collect();
-        let (found, _) = search.from(from, |values| {
+        let (found, _) = search.minimise(from, |values| {
             for (at, value) in free.iter().zip(values) {
-                (point[*at], modelled[*at]) = (*value, *value);
+                (point[*at], input[*at]) = (*value, *value);
             }
             if !self.ask.permits(&point) {
                 return (f64::INFINITY, vec![0.0; free.len()]);
             }
-            let (score, slope) = self.scores.slope_at(&modelled);
-            (-score, free.iter().map(|at| -slope[*at]).collect())
+            let (score, gradient) = self.acquisition.value_and_gradient_at(&input);
+            (-score, free.iter().map(|at| -gradient[*at]).collect())
         });
         for (at, value) in free.iter().zip(found) {
             point[*at] = value;
@@ -178,9 +182,9 @@ impl<'a> Candidates<'a> {
     }
 
     /// Tries other values of each discrete parameter in turn.
-    fn swap(&mut self, mut best: Scored) -> Scored {
+    fn refine_discrete(&mut self, mut best: Scored) -> Scored {
         for at in 0..best.point.len() {
-            for other in self.others(at, best.point[at]) {
+            for other in self.neighbours(at, best.point[at]) {
                 let mut point = best.point.clone();
                 point[at] = other;
                 best = self.better(best, point);
@@ -190,17 +194,17 @@ impl<'a> Candidates<'a> {
     }
 
     /// The coordinates of a parameter's neighbouring values.
-    fn others(&mut self, at: usize, here: f64) -> Vec<f64> {
-        let domain = self.domains[at];
+    fn neighbours(&mut self, dimension: usize, current: f64) -> Vec<f64> {
+        let domain = self.domains[dimension];
         let Some(len) = domain.values_len() else { return Vec::new() };
         let cell = 1.0 / len as f64;
         if domain.is_ordered() {
-            let steps = [-3.0, -1.0, 1.0, 3.0].map(|steps| here + steps * cell);
+            let steps = [-3.0, -1.0, 1.0, 3.0].map(|steps| current + steps * cell);
             return steps.into_iter().filter(|other| (0.0..=1.0).contains(other)).collect();
         }
         if len <= CATEGORIES {
             return (0..len).map(|place| (place as f64 + 0.5) * cell).collect();
         }
-        (0..CATEGORIES).map(|_| self.dice.real()).collect()
+        (0..CATEGORIES).map(|_| self.rng.uniform()).collect()
     }
 }

@@ -8,42 +8,42 @@
 //! at its centre
 //! (Swersky et al., "Raiders of the lost architecture", 2014).
 
-use super::known::Knowledge;
+use super::training_data::TrainingData;
 use crate::space::{Domain, Space};
 
 /// The distance measure of one parameter.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Axis {
     /// A numeric parameter that is always active.
-    Line,
+    Numeric,
     /// A conditional numeric parameter, embedded on an arc.
     Arc,
     /// Unordered categories, all equally far apart.
-    Names,
+    Categorical,
 }
 
 impl Axis {
     /// One axis for each coordinate of the training data.
-    pub(super) fn of(space: &Space, knowledge: &Knowledge) -> Vec<Self> {
-        let ended = &knowledge.faults.points;
+    pub(super) fn of(space: &Space, data: &TrainingData) -> Vec<Self> {
+        let ended = &data.infeasibility.points;
         let axis = |(at, (name, domain)): (usize, (&String, &Domain))| {
-            let is_lacked =
-                || ended.iter().chain(&knowledge.pending).any(|point| point[at].is_nan());
+            let is_ever_inactive =
+                || ended.iter().chain(&data.pending).any(|point| point[at].is_nan());
             match domain.is_ordered() {
-                false => Axis::Names,
-                true if space.conditions.contains_key(name) || is_lacked() => Axis::Arc,
-                true => Axis::Line,
+                false => Axis::Categorical,
+                true if space.conditions.contains_key(name) || is_ever_inactive() => Axis::Arc,
+                true => Axis::Numeric,
             }
         };
-        let epochs = knowledge.has_epochs.then_some(Axis::Line);
+        let epochs = data.has_epochs.then_some(Axis::Numeric);
         space.domains.iter().enumerate().map(axis).chain(epochs).collect()
     }
 
     /// The squared distance.
-    pub(super) fn square(self, a: f64, b: f64) -> f64 {
+    pub(super) fn squared_distance(self, a: f64, b: f64) -> f64 {
         match self {
             _ if a == b => 0.0,
-            Axis::Line => (a - b) * (a - b),
+            Axis::Numeric => (a - b) * (a - b),
             _ if a.is_nan() && b.is_nan() => 0.0,
             Axis::Arc if !a.is_nan() && !b.is_nan() => {
                 let half = libm::sin(0.5 * (a - b));
@@ -54,9 +54,9 @@ impl Axis {
     }
 
     /// The derivative of the squared distance with respect to `a`.
-    pub(super) fn slope(self, a: f64, b: f64) -> f64 {
+    pub(super) fn squared_distance_derivative(self, a: f64, b: f64) -> f64 {
         match self {
-            Axis::Line => 2.0 * (a - b),
+            Axis::Numeric => 2.0 * (a - b),
             Axis::Arc if !a.is_nan() && !b.is_nan() => 2.0 * libm::sin(a - b),
             _ => 0.0,
         }
@@ -64,10 +64,10 @@ impl Axis {
 }
 
 /// The Matérn 5/2 kernel at a squared scaled distance, and its derivative with respect to that.
-pub(super) fn matern(square: f64) -> (f64, f64) {
-    let far = libm::sqrt(5.0 * square);
-    let fall = libm::exp(-far);
-    ((1.0 + far + far * far / 3.0) * fall, -5.0 / 6.0 * (1.0 + far) * fall)
+pub(super) fn matern(squared_distance: f64) -> (f64, f64) {
+    let r = libm::sqrt(5.0 * squared_distance);
+    let decay = libm::exp(-r);
+    ((1.0 + r + r * r / 3.0) * decay, -5.0 / 6.0 * (1.0 + r) * decay)
 }
 
 #[cfg(test)]
@@ -75,20 +75,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_there_is_equally_far_from_everything() {
-        for axis in [Axis::Arc, Axis::Names] {
-            assert_eq!(axis.square(f64::NAN, f64::NAN), 0.0);
-            assert_eq!(axis.square(0.2, f64::NAN), 1.0);
-            assert_eq!(axis.square(f64::NAN, 0.9), 1.0);
+    fn an_inactive_value_is_equally_far_from_all_others() {
+        for axis in [Axis::Arc, Axis::Categorical] {
+            assert_eq!(axis.squared_distance(f64::NAN, f64::NAN), 0.0);
+            assert_eq!(axis.squared_distance(0.2, f64::NAN), 1.0);
+            assert_eq!(axis.squared_distance(f64::NAN, 0.9), 1.0);
         }
-        assert_eq!(Axis::Names.square(0.25, 0.75), 1.0);
+        assert_eq!(Axis::Categorical.squared_distance(0.25, 0.75), 1.0);
     }
 
     #[test]
-    fn points_are_less_alike_the_further_they_are_apart() {
+    fn the_kernel_decreases_with_distance() {
         assert_eq!(matern(0.0).0, 1.0);
-        let alike: Vec<f64> = (0..50).map(|far| matern(f64::from(far)).0).collect();
-        assert!(alike.is_sorted_by(|a, b| a > b));
+        let covariances: Vec<f64> = (0..50).map(|far| matern(f64::from(far)).0).collect();
+        assert!(covariances.is_sorted_by(|a, b| a > b));
         let up = matern(0.7 + 1e-6).0;
         let down = matern(0.7 - 1e-6).0;
         assert!(((up - down) / 2e-6 - matern(0.7).1).abs() < 1e-6);

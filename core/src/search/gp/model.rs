@@ -1,133 +1,145 @@
 //! The GP posterior for fixed hyperparameters: its mean and standard deviation at a point.
 
-use super::fit::Settings;
+use super::fit::Hyperparameters;
 use super::kernel::{Axis, matern};
-use super::known::Known;
-use crate::search::linear::{Triangle, add, dot};
+use super::training_data::Observations;
+use crate::search::linear::{LowerTriangular, add_scaled, dot};
 use crate::space::Point;
 
 /// The GP, conditioned on measured and pending points.
-pub(super) struct Model {
+pub(super) struct GaussianProcess {
     axes: Vec<Axis>,
     weights: Vec<f64>,
     noise: f64,
     points: Vec<Point>,
-    factor: Triangle,
+    cholesky: LowerTriangular,
     /// K⁻¹ (y - mean). Shorter than `points`: pending points are assumed to yield the posterior
     /// mean, so they do not change it.
-    solved: Vec<f64>,
+    alpha: Vec<f64>,
     mean: f64,
-    deviation: f64,
+    signal_std: f64,
 }
 
 /// The posterior at a point.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Expected {
+pub(super) struct Posterior {
     pub(super) mean: f64,
-    pub(super) deviation: f64,
+    pub(super) sigma: f64,
 }
 
-impl Model {
+impl GaussianProcess {
     /// Conditions on the observations. Points that are numerically indistinguishable from others
     /// are left out.
-    pub(super) fn new(axes: &[Axis], settings: &Settings, known: &Known) -> Self {
+    pub(super) fn new(
+        axes: &[Axis],
+        hyperparameters: &Hyperparameters,
+        observations: &Observations,
+    ) -> Self {
         let mut model = Self {
             axes: axes.to_vec(),
-            weights: settings.weights.clone(),
-            noise: settings.noise,
+            weights: hyperparameters.weights.clone(),
+            noise: hyperparameters.noise,
             points: Vec::new(),
-            factor: Triangle::default(),
-            solved: Vec::new(),
+            cholesky: LowerTriangular::default(),
+            alpha: Vec::new(),
             mean: 0.0,
-            deviation: 1.0,
+            signal_std: 1.0,
         };
         let mut centred = Vec::new();
-        for (point, output) in known.points.iter().zip(&known.outputs) {
+        for (point, output) in observations.points.iter().zip(&observations.outputs) {
             if model.add(point) {
-                centred.push(settings.warp.bend(*output));
+                centred.push(hyperparameters.warp.apply(*output));
             }
         }
-        let factor = &model.factor;
+        let factor = &model.cholesky;
         let ones = factor.solve_transposed(factor.solve(&vec![1.0; centred.len()]));
         model.mean = dot(&ones, &centred) / ones.iter().sum::<f64>();
         for output in centred.iter_mut() {
             *output -= model.mean;
         }
-        model.solved = factor.solve_transposed(factor.solve(&centred));
-        let square = dot(&centred, &model.solved).max(1e-12);
-        model.deviation = libm::sqrt(square / centred.len() as f64);
+        model.alpha = factor.solve_transposed(factor.solve(&centred));
+        let quadratic_form = dot(&centred, &model.alpha).max(1e-12);
+        model.signal_std = libm::sqrt(quadratic_form / centred.len() as f64);
         model
     }
 
     /// Conditions on a point without an output, which only lowers the variance. Returns false if it
     /// is numerically indistinguishable from others.
     pub(super) fn add(&mut self, point: &Point) -> bool {
-        let mut row: Vec<f64> = self.squares(point).map(|square| matern(square).0).collect();
+        let mut row: Vec<f64> =
+            self.squared_distances(point).map(|square| matern(square).0).collect();
         row.push(1.0 + self.noise);
-        let is_new = self.factor.extend(&row).is_some();
+        let is_new = self.cholesky.extend(&row).is_some();
         if is_new {
             self.points.push(point.clone());
         }
         is_new
     }
 
-    fn squares<'a>(&'a self, point: &'a [f64]) -> impl Iterator<Item = f64> + 'a {
+    fn squared_distances<'a>(&'a self, point: &'a [f64]) -> impl Iterator<Item = f64> + 'a {
         self.points.iter().map(move |other| {
             let axes = self.axes.iter().zip(&self.weights).zip(point.iter().zip(other));
-            axes.map(|((axis, weight), (a, b))| weight * axis.square(*a, *b)).sum()
+            axes.map(|((axis, weight), (a, b))| weight * axis.squared_distance(*a, *b)).sum()
         })
     }
 
     /// The posterior mean alone, which is cheaper.
     pub(super) fn mean_at(&self, point: &[f64]) -> f64 {
-        let alike: Vec<f64> = self.squares(point).map(|square| matern(square).0).collect();
-        self.mean + self.above_mean(&alike)
+        let covariances: Vec<f64> =
+            self.squared_distances(point).map(|square| matern(square).0).collect();
+        self.mean + self.mean_offset(&covariances)
     }
 
-    pub(super) fn at(&self, point: &[f64]) -> Expected {
-        let alike: Vec<f64> = self.squares(point).map(|square| matern(square).0).collect();
-        let known = self.factor.solve(&alike);
-        self.expected(&alike, &known)
+    pub(super) fn predict(&self, point: &[f64]) -> Posterior {
+        let covariances: Vec<f64> =
+            self.squared_distances(point).map(|square| matern(square).0).collect();
+        let whitened = self.cholesky.solve(&covariances);
+        self.posterior(&covariances, &whitened)
     }
 
-    fn expected(&self, alike: &[f64], known: &[f64]) -> Expected {
-        let rest = (1.0 - dot(known, known)).max(1e-14);
-        Expected {
-            mean: self.mean + self.above_mean(alike),
-            deviation: self.deviation * libm::sqrt(rest),
+    fn posterior(&self, covariances: &[f64], whitened: &[f64]) -> Posterior {
+        let variance = (1.0 - dot(whitened, whitened)).max(1e-14);
+        Posterior {
+            mean: self.mean + self.mean_offset(covariances),
+            sigma: self.signal_std * libm::sqrt(variance),
         }
     }
 
-    fn above_mean(&self, alike: &[f64]) -> f64 {
-        dot(&alike[..self.solved.len()], &self.solved)
+    fn mean_offset(&self, covariances: &[f64]) -> f64 {
+        dot(&covariances[..self.alpha.len()], &self.alpha)
     }
 
-    /// The gradient at `point` of a function of the posterior. `by` returns that function's
+    /// The gradient at `point` of a function of the posterior. `derivatives` returns that function's
     /// derivatives with respect to the mean and the standard deviation.
-    pub(super) fn slope_at(
+    pub(super) fn gradient_at(
         &self,
         point: &[f64],
-        by: impl FnOnce(Expected) -> (f64, f64),
+        derivatives: impl FnOnce(Posterior) -> (f64, f64),
     ) -> Vec<f64> {
-        let (alike, falls): (Vec<f64>, Vec<f64>) = self.squares(point).map(matern).unzip();
-        let known = self.factor.solve(&alike);
-        let expected = self.expected(&alike, &known);
-        let (by_mean, by_deviation) = by(expected);
-        let mut shares = self.factor.solve_transposed(known);
+        let (covariances, kernel_derivatives): (Vec<f64>, Vec<f64>) =
+            self.squared_distances(point).map(matern).unzip();
+        let whitened = self.cholesky.solve(&covariances);
+        let posterior = self.posterior(&covariances, &whitened);
+        let (d_mean, d_sigma) = derivatives(posterior);
+        let mut coefficients = self.cholesky.solve_transposed(whitened);
         // The variance is 1 - kᵀ K⁻¹ k.
-        let per = -by_deviation * self.deviation * self.deviation / expected.deviation;
-        for share in shares.iter_mut() {
-            *share *= per;
+        let scale = -d_sigma * self.signal_std * self.signal_std / posterior.sigma;
+        for share in coefficients.iter_mut() {
+            *share *= scale;
         }
-        add(&mut shares, by_mean, &self.solved);
-        let mut slope = vec![0.0; point.len()];
-        for ((other, share), fall) in self.points.iter().zip(shares).zip(falls) {
+        add_scaled(&mut coefficients, d_mean, &self.alpha);
+        let mut gradient = vec![0.0; point.len()];
+        for ((other, coefficient), kernel_derivative) in
+            self.points.iter().zip(coefficients).zip(kernel_derivatives)
+        {
             for at in 0..point.len() {
-                slope[at] +=
-                    share * fall * self.weights[at] * self.axes[at].slope(point[at], other[at]);
+                gradient[at] += coefficient
+                    * kernel_derivative
+                    * self.weights[at]
+                    * self.axes[at].squared_distance_derivative(point[at], other[at]);
             }
         }
-        slope
+        gradient
     }
 }
 
@@ -135,45 +147,53 @@ impl Model {
 mod tests {
     use super::*;
 
-    fn model() -> Model {
+    fn model() -> GaussianProcess {
         let points = vec![vec![0.1, 0.2], vec![0.5, f64::NAN], vec![0.9, 0.7], vec![0.9, 0.7]];
-        let known = Known { points, outputs: vec![0.0, 1.0, 3.0, 3.0] };
-        Model::new(&[Axis::Line, Axis::Arc], &Settings::usual(2), &known)
+        let observations = Observations { points, outputs: vec![0.0, 1.0, 3.0, 3.0] };
+        GaussianProcess::new(
+            &[Axis::Numeric, Axis::Arc],
+            &Hyperparameters::prior_mode(2),
+            &observations,
+        )
     }
 
     #[test]
-    fn what_was_measured_is_expected_and_sure() {
+    fn the_posterior_interpolates_observations() {
         let model = model();
-        let there = model.at(&[0.1, 0.2]);
-        let elsewhere = model.at(&[0.1, 0.9]);
+        let there = model.predict(&[0.1, 0.2]);
+        let elsewhere = model.predict(&[0.1, 0.9]);
         assert!((there.mean - 0.0).abs() < 0.01, "{there:?}");
-        assert!(there.deviation < 0.1 * elsewhere.deviation, "{there:?} {elsewhere:?}");
+        assert!(there.sigma < 0.1 * elsewhere.sigma, "{there:?} {elsewhere:?}");
     }
 
     #[test]
-    fn what_is_under_way_makes_sure_and_changes_no_expectation() {
+    fn a_pending_point_lowers_the_variance_and_keeps_the_mean() {
         let mut model = model();
         let place = [0.3, 0.4];
-        let before = model.at(&place);
+        let before = model.predict(&place);
         assert!(model.add(&place.to_vec()));
-        let after = model.at(&place);
+        let after = model.predict(&place);
         assert_eq!(after.mean, before.mean);
-        assert!(after.deviation < 0.1 * before.deviation);
+        assert!(after.sigma < 0.1 * before.sigma);
     }
 
     #[test]
-    fn slopes_are_those_of_what_is_expected() {
+    fn the_posterior_gradient_matches_finite_differences() {
         let model = model();
-        let value = |expected: Expected| 2.0 * expected.mean - 3.0 * expected.deviation;
-        let slope = model.slope_at(&[0.3, 0.4], |_| (2.0, -3.0));
+        let value = |expected: Posterior| 2.0 * expected.mean - 3.0 * expected.sigma;
+        let gradient = model.gradient_at(&[0.3, 0.4], |_| (2.0, -3.0));
         for axis in 0..2 {
             let moved = |by: f64| {
-                let mut there = [0.3, 0.4];
-                there[axis] += by;
-                value(model.at(&there))
+                let mut shifted = [0.3, 0.4];
+                shifted[axis] += by;
+                value(model.predict(&shifted))
             };
-            let found = (moved(1e-5) - moved(-1e-5)) / 2e-5;
-            assert!((slope[axis] - found).abs() < 1e-4, "{axis}: {} {found}", slope[axis]);
+            let numeric = (moved(1e-5) - moved(-1e-5)) / 2e-5;
+            assert!(
+                (gradient[axis] - numeric).abs() < 1e-4,
+                "{axis}: {} {numeric}",
+                gradient[axis]
+            );
         }
     }
 }

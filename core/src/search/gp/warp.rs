@@ -8,21 +8,21 @@ pub(super) struct Warp {
 }
 
 impl Warp {
-    pub(super) fn new(log: f64) -> Self {
-        Self { strength: libm::exp(log) }
+    pub(super) fn new(log_strength: f64) -> Self {
+        Self { strength: libm::exp(log_strength) }
     }
 
-    pub(super) fn bend(self, output: f64) -> f64 {
+    pub(super) fn apply(self, output: f64) -> f64 {
         libm::log1p(self.strength * output)
     }
 
     /// The derivative of the warped output with respect to the log strength.
-    pub(super) fn by_strength(self, output: f64) -> f64 {
+    pub(super) fn d_log_strength(self, output: f64) -> f64 {
         self.strength * output / (1.0 + self.strength * output)
     }
 
     /// The log Jacobian of the warp, and its derivative with respect to the log strength.
-    pub(super) fn stretch(self, output: f64) -> (f64, f64) {
+    pub(super) fn log_jacobian(self, output: f64) -> (f64, f64) {
         let grown = 1.0 + self.strength * output;
         (libm::log(self.strength) - libm::log(grown), 1.0 / grown)
     }

@@ -1,9 +1,9 @@
 //! Splits the trials into good and bad ones, and weights them.
 
-use crate::search::FIRST;
+use crate::search::INITIAL_DESIGN_SIZE;
 use crate::search::comparable::{best_fronts, comparable};
 use crate::search::pareto::{contributions, crowding};
-use crate::search::{History, Measured, Outcome};
+use crate::search::{History, Measurement, TrialOutcome};
 
 /// The fraction of results that count as good (gamma).
 const GOOD_SHARE: f64 = 0.1;
@@ -35,9 +35,10 @@ pub(super) struct Split<'a> {
 impl<'a> Split<'a> {
     /// `None` if there are too few results.
     pub(super) fn of(history: &'a History) -> Option<Self> {
-        let known = history.all().filter(|(_, outcome)| **outcome != Outcome::Pending).count();
-        let results = comparable(history, FIRST);
-        if results.is_empty() || known < FIRST {
+        let finished =
+            history.all().filter(|(_, outcome)| **outcome != TrialOutcome::Pending).count();
+        let results = comparable(history, INITIAL_DESIGN_SIZE);
+        if results.is_empty() || finished < INITIAL_DESIGN_SIZE {
             return None;
         }
         let share = libm::ceil(GOOD_SHARE * results.len() as f64) as usize;
@@ -51,23 +52,23 @@ impl<'a> Split<'a> {
         let good =
             best.iter().map(|(at, weight)| (points[results[*at].0], weight / mean)).collect();
         let others = history.all().zip(is_good).filter(|(_, is_good)| !is_good);
-        let weighed = |(point, outcome): (&'a [f64], &Outcome)| {
-            (point, if *outcome == Outcome::Pending { PENDING_WEIGHT } else { 1.0 })
+        let weighed = |(point, outcome): (&'a [f64], &TrialOutcome)| {
+            (point, if *outcome == TrialOutcome::Pending { PENDING_WEIGHT } else { 1.0 })
         };
         Some(Self { good, bad: thinned(others.map(|(trial, _)| weighed(trial)).collect()) })
     }
 }
 
 /// The indices and weights of the `enough` best results.
-fn best(results: &[(usize, &Measured)], enough: usize) -> Vec<(usize, f64)> {
+fn best(results: &[(usize, &Measurement)], enough: usize) -> Vec<(usize, f64)> {
     let fronts = best_fronts(results, enough);
     if fronts.iter().all(|front| front.len() == 1) {
         return fronts.into_iter().flatten().zip(weights(enough)).collect();
     }
     let mut best = Vec::new();
     for front in fronts {
-        let left = enough - best.len();
-        best.extend(by_volume(results, front).into_iter().take(left));
+        let remaining = enough - best.len();
+        best.extend(by_hypervolume_contribution(results, front).into_iter().take(remaining));
     }
     best
 }
@@ -76,32 +77,36 @@ fn best(results: &[(usize, &Measured)], enough: usize) -> Vec<(usize, f64)> {
 /// Strategy: A Tutorial", 2016, equation 49).
 fn weights(count: usize) -> impl Iterator<Item = f64> {
     let end = libm::log(count as f64 + 0.5);
-    (1..=count).map(move |place| end - libm::log(place as f64))
+    (1..=count).map(move |index| end - libm::log(index as f64))
 }
 
 /// Sorts and weights a front's results by hypervolume contribution (Ozaki
 /// et al., "Multiobjective Tree-Structured Parzen Estimator", JAIR 2022).
-fn by_volume(results: &[(usize, &Measured)], mut front: Vec<usize>) -> Vec<(usize, f64)> {
+fn by_hypervolume_contribution(
+    results: &[(usize, &Measurement)],
+    mut front: Vec<usize>,
+) -> Vec<(usize, f64)> {
     let costs = |front: &[usize]| -> Vec<Vec<f64>> {
         front.iter().map(|at| results[*at].1.values.clone()).collect()
     };
     if front.len() > FRONT_MAX {
-        let room = crowding(&costs(&front));
-        front = descending(front, room).into_iter().map(|(at, _)| at).take(FRONT_MAX).collect();
+        let distances = crowding(&costs(&front));
+        front =
+            descending(front, distances).into_iter().map(|(at, _)| at).take(FRONT_MAX).collect();
     }
     let costs = costs(&front);
     let volumes = contributions(&costs, &reference(&costs));
-    let most = volumes.iter().copied().fold(0.0, f64::max);
+    let largest = volumes.iter().copied().fold(0.0, f64::max);
     let mut weighted = descending(front, volumes);
     for (_, volume) in &mut weighted {
-        let share = *volume / most;
+        let share = *volume / largest;
         *volume = if share.is_finite() { share.max(WEIGHT_MIN) } else { 1.0 };
     }
     weighted
 }
 
-fn descending(places: Vec<usize>, by: Vec<f64>) -> Vec<(usize, f64)> {
-    let mut pairs: Vec<(usize, f64)> = places.into_iter().zip(by).collect();
+fn descending(indices: Vec<usize>, by: Vec<f64>) -> Vec<(usize, f64)> {
+    let mut pairs: Vec<(usize, f64)> = indices.into_iter().zip(by).collect();
     pairs.sort_by(|(_, a), (_, b)| b.total_cmp(a));
     pairs
 }

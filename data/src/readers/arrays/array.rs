@@ -1,7 +1,7 @@
 //! The memory layout of an array, and the conversion of its bytes to table cells. Independent of
 //! the file format.
 
-use crate::rows::{Cells, Form, ImageSize, Texts};
+use crate::rows::{Cells, ImageSize, StorageType, Texts};
 
 /// The longest row accepted.
 const ROW_BYTES_MAX: usize = 64 << 20;
@@ -18,7 +18,7 @@ pub(crate) enum Element {
     /// A float of this many bytes.
     Float(usize),
     /// Ticks since 1970, each `seconds / parts` seconds long.
-    Moment { seconds: u32, parts: u32 },
+    Timestamp { seconds: u32, parts: u32 },
     /// A duration in such ticks, read as seconds.
     Duration { seconds: u32, parts: u32 },
     /// Periods since 1970, each this many months long.
@@ -26,7 +26,7 @@ pub(crate) enum Element {
     /// A byte string of this length.
     Bytes(usize),
     /// A UTF-32 string of this many code points.
-    Letters(usize),
+    Utf32(usize),
 }
 
 impl Element {
@@ -34,8 +34,8 @@ impl Element {
     pub(crate) fn size(self) -> usize {
         match self {
             Element::Flag => 1,
-            Element::Moment { .. } | Element::Duration { .. } | Element::Months(_) => 8,
-            Element::Letters(letters) => letters.saturating_mul(4),
+            Element::Timestamp { .. } | Element::Duration { .. } | Element::Months(_) => 8,
+            Element::Utf32(code_points) => code_points.saturating_mul(4),
             Element::Signed(size)
             | Element::Unsigned(size)
             | Element::Float(size)
@@ -44,27 +44,27 @@ impl Element {
     }
 
     /// The number of bytes to reverse at a time to convert from big-endian.
-    fn swapped(self) -> usize {
+    fn byte_swap_size(self) -> usize {
         match self {
             Element::Bytes(_) => 1,
-            Element::Letters(_) => 4,
+            Element::Utf32(_) => 4,
             _ => self.size(),
         }
     }
 
-    fn form(self) -> Form {
+    fn form(self) -> StorageType {
         match self {
-            Element::Flag => Form::Flag,
-            Element::Moment { .. } | Element::Months(_) => Form::Date,
-            Element::Bytes(_) | Element::Letters(_) => Form::Text,
-            _ => Form::Number,
+            Element::Flag => StorageType::Flag,
+            Element::Timestamp { .. } | Element::Months(_) => StorageType::Date,
+            Element::Bytes(_) | Element::Utf32(_) => StorageType::Text,
+            _ => StorageType::Number,
         }
     }
 }
 
 /// The layout of an array in its file. The first axis indexes the rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Layout {
+pub(crate) struct ArrayLayout {
     pub(crate) element: Element,
     pub(crate) big_endian: bool,
     /// Column-major order: the first index changes fastest.
@@ -74,14 +74,14 @@ pub(crate) struct Layout {
 
 /// How an array maps to table columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum ArrayRole {
     /// This many columns of one form.
-    Columns(usize, Form),
+    Columns(usize, StorageType),
     /// One column of images, stored as CHW if `channels_first`, otherwise HWC.
     Images { size: ImageSize, channels_first: bool },
 }
 
-impl Layout {
+impl ArrayLayout {
     pub(crate) fn rows(&self) -> usize {
         self.shape.first().copied().unwrap_or(0)
     }
@@ -92,7 +92,7 @@ impl Layout {
     }
 
     /// How the array maps to columns, or why it cannot.
-    pub(crate) fn role(&self) -> Result<Role, String> {
+    pub(crate) fn role(&self) -> Result<ArrayRole, String> {
         let width = self.shape.iter().skip(1).try_fold(1, |all: usize, one| all.checked_mul(*one));
         let bytes = width.and_then(|width| width.checked_mul(self.element.size()));
         match bytes {
@@ -102,8 +102,8 @@ impl Layout {
         }
         match (self.element, &self.shape[..]) {
             (_, []) => Err("a single value".to_owned()),
-            (element, [_]) => Ok(Role::Columns(1, element.form())),
-            (element, [_, columns]) => Ok(Role::Columns(*columns, element.form())),
+            (element, [_]) => Ok(ArrayRole::Columns(1, element.form())),
+            (element, [_, columns]) => Ok(ArrayRole::Columns(*columns, element.form())),
             (Element::Unsigned(1), [_, height, width]) => images(*height, *width, 1, false),
             (Element::Unsigned(1), [_, height, width, channels @ (1 | 3)]) => {
                 images(*height, *width, *channels, false)
@@ -129,17 +129,17 @@ impl Layout {
     }
 
     /// Decodes the rows in `bytes` into one [`Cells`] per column.
-    pub(crate) fn cells(&self, role: Role, mut bytes: Vec<u8>) -> Vec<Cells> {
-        let swapped = self.element.swapped();
-        if self.big_endian && swapped > 1 {
-            bytes.chunks_exact_mut(swapped).for_each(<[u8]>::reverse);
+    pub(crate) fn cells(&self, role: ArrayRole, mut bytes: Vec<u8>) -> Vec<Cells> {
+        let swap_size = self.element.byte_swap_size();
+        if self.big_endian && swap_size > 1 {
+            bytes.chunks_exact_mut(swap_size).for_each(<[u8]>::reverse);
         }
         match role {
-            Role::Images { size, channels_first: true } => {
+            ArrayRole::Images { size, channels_first: true } => {
                 vec![Cells::Pixels(channels_last(&bytes, size))]
             }
-            Role::Images { .. } => vec![Cells::Pixels(bytes)],
-            Role::Columns(columns, _) => {
+            ArrayRole::Images { .. } => vec![Cells::Pixels(bytes)],
+            ArrayRole::Columns(columns, _) => {
                 (0..columns).map(|column| self.column(&bytes, column, columns)).collect()
             }
         }
@@ -151,38 +151,46 @@ impl Layout {
         let numbers =
             |number: fn(&[u8]) -> f64| Cells::Numbers(items.clone().map(number).collect());
         match self.element {
-            Element::Flag => numbers(|it| f64::from(u8::from(it[0] != 0))),
-            Element::Signed(1) => numbers(|it| f64::from(it[0] as i8)),
-            Element::Signed(2) => numbers(|it| f64::from(i16::from_le_bytes(array(it)))),
-            Element::Signed(4) => numbers(|it| f64::from(i32::from_le_bytes(array(it)))),
-            Element::Signed(_) => wholes(items, |it| i64::from_le_bytes(array(it)).into()),
-            Element::Unsigned(1) => numbers(|it| f64::from(it[0])),
-            Element::Unsigned(2) => numbers(|it| f64::from(u16::from_le_bytes(array(it)))),
-            Element::Unsigned(4) => numbers(|it| f64::from(u32::from_le_bytes(array(it)))),
-            Element::Unsigned(_) => wholes(items, |it| u64::from_le_bytes(array(it)).into()),
-            Element::Float(2) => numbers(|it| half::f16::from_le_bytes(array(it)).to_f64()),
-            Element::Float(4) => numbers(|it| f64::from(f32::from_le_bytes(array(it)))),
-            Element::Float(_) => numbers(|it| f64::from_le_bytes(array(it))),
-            Element::Months(each) => {
-                let start = |it| {
+            Element::Flag => numbers(|item| f64::from(u8::from(item[0] != 0))),
+            Element::Signed(1) => numbers(|item| f64::from(item[0] as i8)),
+            Element::Signed(2) => numbers(|item| f64::from(i16::from_le_bytes(array(item)))),
+            Element::Signed(4) => numbers(|item| f64::from(i32::from_le_bytes(array(item)))),
+            Element::Signed(_) => {
+                integer_cells(items, |item| i64::from_le_bytes(array(item)).into())
+            }
+            Element::Unsigned(1) => numbers(|item| f64::from(item[0])),
+            Element::Unsigned(2) => numbers(|item| f64::from(u16::from_le_bytes(array(item)))),
+            Element::Unsigned(4) => numbers(|item| f64::from(u32::from_le_bytes(array(item)))),
+            Element::Unsigned(_) => {
+                integer_cells(items, |item| u64::from_le_bytes(array(item)).into())
+            }
+            Element::Float(2) => numbers(|item| half::f16::from_le_bytes(array(item)).to_f64()),
+            Element::Float(4) => numbers(|item| f64::from(f32::from_le_bytes(array(item)))),
+            Element::Float(_) => numbers(|item| f64::from_le_bytes(array(item))),
+            Element::Months(months) => {
+                let start = |item| {
                     let month = u32::try_from(
-                        i64::from_le_bytes(array(it))
-                            .checked_mul(each.into())?
+                        i64::from_le_bytes(array(item))
+                            .checked_mul(months.into())?
                             .checked_add(12 * 1970)?,
                     )
                     .ok()?;
                     crate::cell::timestamp::midnight(month / 12, month % 12 + 1, 1)
                 };
-                Cells::Numbers(items.map(|it| start(it).unwrap_or(f64::NAN)).collect())
+                Cells::Numbers(items.map(|item| start(item).unwrap_or(f64::NAN)).collect())
             }
-            Element::Moment { seconds, parts } | Element::Duration { seconds, parts } => {
-                let moment = |it| moment(i64::from_le_bytes(array(it)), seconds, parts);
-                Cells::Numbers(items.map(moment).collect())
+            Element::Timestamp { seconds, parts } | Element::Duration { seconds, parts } => {
+                let decode =
+                    |item| ticks_to_seconds(i64::from_le_bytes(array(item)), seconds, parts);
+                Cells::Numbers(items.map(decode).collect())
             }
-            Element::Bytes(_) => texts(items, |it| String::from_utf8_lossy(it).into_owned()),
-            Element::Letters(_) => texts(items, |it| {
-                let letters = it.chunks_exact(4).map(|letter| u32::from_le_bytes(array(letter)));
-                letters.map(|letter| char::from_u32(letter).unwrap_or('\u{fffd}')).collect()
+            Element::Bytes(_) => texts(items, |item| String::from_utf8_lossy(item).into_owned()),
+            Element::Utf32(_) => texts(items, |item| {
+                let code_points =
+                    item.chunks_exact(4).map(|code_point| u32::from_le_bytes(array(code_point)));
+                code_points
+                    .map(|code_point| char::from_u32(code_point).unwrap_or('\u{fffd}'))
+                    .collect()
             }),
         }
     }
@@ -193,10 +201,11 @@ fn images(
     width: usize,
     channels: usize,
     channels_first: bool,
-) -> Result<Role, String> {
-    let side = |pixels| u32::try_from(pixels).map_err(|_| format!("images of {pixels} pixels"));
-    let size = ImageSize { height: side(height)?, width: side(width)?, channels: side(channels)? };
-    Ok(Role::Images { size, channels_first })
+) -> Result<ArrayRole, String> {
+    let subset = |pixels| u32::try_from(pixels).map_err(|_| format!("images of {pixels} pixels"));
+    let size =
+        ImageSize { height: subset(height)?, width: subset(width)?, channels: subset(channels)? };
+    Ok(ArrayRole::Images { size, channels_first })
 }
 
 /// Converts CHW images to HWC.
@@ -211,15 +220,15 @@ fn channels_last(bytes: &[u8], size: ImageSize) -> Vec<u8> {
 }
 
 /// `i64::MIN` is NumPy's NaT, and becomes NaN.
-fn moment(count: i64, seconds: u32, parts: u32) -> f64 {
+fn ticks_to_seconds(count: i64, seconds: u32, parts: u32) -> f64 {
     match count {
         i64::MIN => f64::NAN,
         _ => count as f64 * f64::from(seconds) / f64::from(parts),
     }
 }
 
-fn wholes<'a>(items: impl Iterator<Item = &'a [u8]>, whole: fn(&[u8]) -> i128) -> Cells {
-    Cells::of_wholes(&items.map(|item| Some(whole(item))).collect::<Vec<_>>())
+fn integer_cells<'a>(items: impl Iterator<Item = &'a [u8]>, decode: fn(&[u8]) -> i128) -> Cells {
+    Cells::from_integers(&items.map(|item| Some(decode(item))).collect::<Vec<_>>())
 }
 
 /// Decodes fixed-width strings, which are padded with NULs.

@@ -1,6 +1,6 @@
 //! Reads the rows of one array, in row-major or column-major order, a few rows at a time.
 
-use crate::readers::arrays::array::Layout;
+use crate::readers::arrays::array::ArrayLayout;
 use rawzip::{FileReader, RangeReader, ReaderAt};
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::ops::Range;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 const BUFFER_BYTES: usize = 1 << 16;
 
 /// Where the elements of an array are read from.
-pub(crate) enum Data {
+pub(crate) enum ArraySource {
     /// A sequential stream.
     Stream(Box<dyn Read>),
     /// An uncompressed byte range of a file.
@@ -18,30 +18,30 @@ pub(crate) enum Data {
 
 /// Reads the rows of an array in order.
 pub(crate) struct ArrayReader {
-    layout: Layout,
-    data: Data,
+    layout: ArrayLayout,
+    data: ArraySource,
     /// The index of the next row.
     next: usize,
 }
 
 impl ArrayReader {
     /// A column-major stream is first copied to a temporary file, since it needs random access.
-    pub(crate) fn new(layout: Layout, data: Data) -> io::Result<Self> {
+    pub(crate) fn new(layout: ArrayLayout, data: ArraySource) -> io::Result<Self> {
         let row = layout.width() * layout.element.size();
         let bytes = layout.rows().saturating_mul(row) as u64;
         let data = match (layout.fortran, data) {
-            (false, Data::File(file, range)) => {
+            (false, ArraySource::File(file, range)) => {
                 let rest = RangeReader::new(file, range);
-                Data::Stream(Box::new(BufReader::with_capacity(BUFFER_BYTES, rest)))
+                ArraySource::Stream(Box::new(BufReader::with_capacity(BUFFER_BYTES, rest)))
             }
-            (true, Data::Stream(packed)) => {
+            (true, ArraySource::Stream(compressed)) => {
                 let mut unpacked = tempfile::tempfile()?;
-                io::copy(&mut packed.take(bytes), &mut unpacked)?;
-                Data::File(Arc::new(unpacked.into()), 0..bytes)
+                io::copy(&mut compressed.take(bytes), &mut unpacked)?;
+                ArraySource::File(Arc::new(unpacked.into()), 0..bytes)
             }
             (_, data) => data,
         };
-        if let (Data::File(file, range), 1..) = (&data, bytes) {
+        if let (ArraySource::File(file, range), 1..) = (&data, bytes) {
             let last = range.start.saturating_add(bytes - 1);
             if last >= range.end {
                 return Err(ErrorKind::UnexpectedEof.into());
@@ -55,7 +55,7 @@ impl ArrayReader {
     pub(crate) fn skip(&mut self, rows: usize) -> io::Result<()> {
         self.next += rows;
         let bytes = (rows * self.layout.width() * self.layout.element.size()) as u64;
-        if let Data::Stream(stream) = &mut self.data
+        if let ArraySource::Stream(stream) = &mut self.data
             && io::copy(&mut stream.take(bytes), &mut io::sink())? < bytes
         {
             return Err(ErrorKind::UnexpectedEof.into());
@@ -67,8 +67,8 @@ impl ArrayReader {
     pub(crate) fn read(&mut self, rows: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; rows * self.layout.width() * self.layout.element.size()];
         match &mut self.data {
-            Data::Stream(stream) => stream.read_exact(&mut bytes)?,
-            Data::File(file, range) => {
+            ArraySource::Stream(stream) => stream.read_exact(&mut bytes)?,
+            ArraySource::File(file, range) => {
                 gather(&self.layout, file, range.start, self.next, &mut bytes)?
             }
         }
@@ -79,7 +79,7 @@ impl ArrayReader {
 
 /// Assembles rows from a column-major array, with one read per column.
 fn gather(
-    layout: &Layout,
+    layout: &ArrayLayout,
     file: &FileReader,
     start: u64,
     first_row: usize,
@@ -88,10 +88,10 @@ fn gather(
     let size = layout.element.size();
     let width = layout.width();
     let mut items = vec![0; bytes.len() / width];
-    for place in 0..width {
-        let item = place as u64 * layout.rows() as u64 + first_row as u64;
+    for column in 0..width {
+        let item = column as u64 * layout.rows() as u64 + first_row as u64;
         read_exact_at(file, &mut items, start.saturating_add(item.saturating_mul(size as u64)))?;
-        let at = place_in_row(place, &layout.shape[1..]) * size;
+        let at = row_major_index(column, &layout.shape[1..]) * size;
         for (row, item) in bytes.chunks_exact_mut(width * size).zip(items.chunks_exact(size)) {
             row[at..at + size].copy_from_slice(item);
         }
@@ -100,10 +100,10 @@ fn gather(
 }
 
 /// Converts a column-major index within a row to the row-major one.
-fn place_in_row(mut place: usize, shape: &[usize]) -> usize {
+fn row_major_index(mut column_major: usize, shape: &[usize]) -> usize {
     shape.iter().fold(0, |at, length| {
-        let index = place % length;
-        place /= length;
+        let index = column_major % length;
+        column_major /= length;
         at * length + index
     })
 }

@@ -2,11 +2,11 @@
 //! IDX files. All arrays are read in step, a few rows at a time.
 
 use crate::error::DataError;
-use crate::readers::arrays::array::{Layout, Role};
-use crate::readers::arrays::array_reader::{ArrayReader, Data};
+use crate::readers::arrays::array::{ArrayLayout, ArrayRole};
+use crate::readers::arrays::array_reader::{ArrayReader, ArraySource};
 use crate::readers::chunk_rows::chunk_rows;
-use crate::readers::heads::{self, COLUMNS_MAX};
-use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows};
+use crate::readers::column_names::{self, COLUMNS_MAX};
+use crate::rows::{Cells, Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader, StorageType};
 use crate::source::format::Format;
 use crate::source::input;
 use std::io;
@@ -16,26 +16,26 @@ use std::sync::Arc;
 pub(crate) struct NamedArray {
     /// The column name, or the prefix of numbered columns. Empty if the file gives none.
     pub(crate) name: String,
-    pub(crate) layout: Layout,
-    pub(crate) data: Data,
+    pub(crate) layout: ArrayLayout,
+    pub(crate) data: ArraySource,
 }
 
 /// Open arrays with the same number of rows.
 pub(crate) struct ArrayRows {
     path: Arc<str>,
     format: Format,
-    heads: Vec<ColumnHead>,
+    heads: Vec<ColumnHeader>,
     arrays: Vec<OpenArray>,
     rows: usize,
-    given: usize,
+    rows_read: usize,
 }
 
 struct OpenArray {
-    layout: Layout,
-    role: Role,
+    layout: ArrayLayout,
+    role: ArrayRole,
     reader: ArrayReader,
     /// False for images whose pixels are not needed.
-    wanted: bool,
+    is_needed: bool,
 }
 
 impl ArrayRows {
@@ -49,14 +49,14 @@ impl ArrayRows {
         arrays: Vec<NamedArray>,
         pixels: bool,
     ) -> Result<Self, DataError> {
-        let refused = |found: String, expected| DataError::NoFiles {
+        let invalid = |found: String, expected| DataError::NoFiles {
             path: path.to_string(),
             found,
             expected,
         };
         let Some(first) = arrays.first() else {
             let expected = "arrays of numbers with a row for each example";
-            return Err(refused("has no array that can be read as a table".to_owned(), expected));
+            return Err(invalid("has no array that can be read as a table".to_owned(), expected));
         };
         let rows = first.layout.rows();
         let first = first.name.clone();
@@ -64,26 +64,29 @@ impl ArrayRows {
         let mut open = Vec::new();
         for NamedArray { name, layout, data } in arrays {
             let role = layout.role().map_err(|reason| {
-                refused(format!("is an array of {reason}"), "one or two dimensions, or images")
+                invalid(format!("is an array of {reason}"), "one or two dimensions, or images")
             })?;
             if layout.rows() != rows {
                 let other = layout.rows();
                 let found = format!("has {rows} rows in {first} and {other} in {name}");
-                return Err(refused(found, "the same number in both"));
+                return Err(invalid(found, "the same number in both"));
             }
             names.extend(columns(path, &name, role)?);
-            let wanted = pixels || matches!(role, Role::Columns(..));
+            let is_needed = pixels || matches!(role, ArrayRole::Columns(..));
             let reader = ArrayReader::new(layout.clone(), data);
-            let reader = reader.map_err(|error| input::damaged(path, format, error))?;
-            open.push(OpenArray { layout, role, reader, wanted });
+            let reader = reader.map_err(|error| input::corrupt_error(path, format, error))?;
+            open.push(OpenArray { layout, role, reader, is_needed });
         }
-        let heads = heads::of(path, names.iter().map(|(name, form)| (name.as_str(), *form)))?;
-        Ok(Self { path: path.clone(), format, heads, arrays: open, rows, given: 0 })
+        let heads = column_names::unique_headers(
+            path,
+            names.iter().map(|(name, form)| (name.as_str(), *form)),
+        )?;
+        Ok(Self { path: path.clone(), format, heads, arrays: open, rows, rows_read: 0 })
     }
 
     fn read(&mut self, rows: usize) -> io::Result<Vec<Cells>> {
         let mut columns = Vec::with_capacity(self.heads.len());
-        for OpenArray { layout, role, reader, wanted } in &mut self.arrays {
+        for OpenArray { layout, role, reader, is_needed: wanted } in &mut self.arrays {
             if *wanted {
                 columns.extend(layout.cells(*role, reader.read(rows)?));
             } else {
@@ -96,38 +99,45 @@ impl ArrayRows {
 }
 
 /// The names of an array's columns.
-fn columns(path: &str, name: &str, role: Role) -> Result<Vec<(String, Form)>, DataError> {
+fn columns(
+    path: &str,
+    name: &str,
+    role: ArrayRole,
+) -> Result<Vec<(String, StorageType)>, DataError> {
     match role {
-        Role::Images { size, .. } if name.is_empty() => {
-            Ok(vec![("image".to_owned(), Form::Image(size))])
+        ArrayRole::Images { size, .. } if name.is_empty() => {
+            Ok(vec![("image".to_owned(), StorageType::Image(size))])
         }
-        Role::Images { size, .. } => Ok(vec![(name.to_owned(), Form::Image(size))]),
-        Role::Columns(1, form) => Ok(vec![(name.to_owned(), form)]),
-        Role::Columns(columns, _) if columns > COLUMNS_MAX => {
+        ArrayRole::Images { size, .. } => Ok(vec![(name.to_owned(), StorageType::Image(size))]),
+        ArrayRole::Columns(1, form) => Ok(vec![(name.to_owned(), form)]),
+        ArrayRole::Columns(columns, _) if columns > COLUMNS_MAX => {
             Err(DataError::TooManyColumns { path: path.to_owned(), columns, limit: COLUMNS_MAX })
         }
-        Role::Columns(columns, form) if name.is_empty() => Ok(vec![(String::new(), form); columns]),
-        Role::Columns(columns, form) => {
+        ArrayRole::Columns(columns, form) if name.is_empty() => {
+            Ok(vec![(String::new(), form); columns])
+        }
+        ArrayRole::Columns(columns, form) => {
             Ok((0..columns).map(|column| (format!("{name}_{column}"), form)).collect())
         }
     }
 }
 
-impl Rows for ArrayRows {
-    fn heads(&self) -> &[ColumnHead] {
+impl RowReader for ArrayRows {
+    fn headers(&self) -> &[ColumnHeader] {
         &self.heads
     }
 
     fn next(&mut self) -> Result<Option<Chunk>, DataError> {
-        let rows = chunk_rows(&self.heads).min(self.rows - self.given);
+        let rows = chunk_rows(&self.heads).min(self.rows - self.rows_read);
         if rows == 0 {
             return Ok(None);
         }
         let columns = self.read(rows);
-        let columns = columns.map_err(|error| input::damaged(&self.path, self.format, error))?;
-        let numbers = (self.given as u64 + 1..).take(rows).collect();
-        self.given += rows;
-        let places = Places { path: self.path.clone(), unit: PlaceUnit::Row, numbers };
-        Ok(Some(Chunk { places, columns }))
+        let columns =
+            columns.map_err(|error| input::corrupt_error(&self.path, self.format, error))?;
+        let numbers = (self.rows_read as u64 + 1..).take(rows).collect();
+        self.rows_read += rows;
+        let places = RowLocations { path: self.path.clone(), unit: LocationUnit::Row, numbers };
+        Ok(Some(Chunk { locations: places, columns }))
     }
 }

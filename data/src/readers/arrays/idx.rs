@@ -5,8 +5,8 @@
 //! its images: `mnist/t10k-images-idx3-ubyte.gz`.
 
 use crate::error::DataError;
-use crate::readers::arrays::array::{Element, Layout};
-use crate::readers::arrays::array_reader::Data;
+use crate::readers::arrays::array::{ArrayLayout, Element};
+use crate::readers::arrays::array_reader::ArraySource;
 use crate::readers::arrays::array_rows::{ArrayRows, NamedArray};
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
@@ -21,7 +21,7 @@ const LABELS: [&str; 2] = ["labels", "idx1"];
 
 /// Opens the images of `file` and the labels beside it.
 pub(crate) fn open(file: &DataFile, pixels: bool) -> Result<ArrayRows, DataError> {
-    let files = std::iter::once(file).chain(&file.beside);
+    let files = std::iter::once(file).chain(&file.companions);
     let arrays = files.map(array).collect::<Result<_, _>>()?;
     ArrayRows::open(&file.name, Format::Idx, arrays, pixels)
 }
@@ -29,16 +29,16 @@ pub(crate) fn open(file: &DataFile, pixels: bool) -> Result<ArrayRows, DataError
 fn array(file: &DataFile) -> Result<NamedArray, DataError> {
     let mut stream = Input::open(file)?.bytes;
     let layout = read_header(&mut stream);
-    let layout = layout.map_err(|error| input::damaged(&file.name, Format::Idx, error))?;
+    let layout = layout.map_err(|error| input::corrupt_error(&file.name, Format::Idx, error))?;
     let name = match layout.shape.len() {
         1 => "label",
         2 => "",
         _ => "image",
     };
-    Ok(NamedArray { name: name.to_owned(), layout, data: Data::Stream(Box::new(stream)) })
+    Ok(NamedArray { name: name.to_owned(), layout, data: ArraySource::Stream(Box::new(stream)) })
 }
 
-fn read_header(bytes: &mut dyn Read) -> io::Result<Layout> {
+fn read_header(bytes: &mut dyn Read) -> io::Result<ArrayLayout> {
     let mut start = [0; 4];
     bytes.read_exact(&mut start)?;
     let element = match start[2] {
@@ -56,7 +56,7 @@ fn read_header(bytes: &mut dyn Read) -> io::Result<Layout> {
         bytes.read_exact(&mut length)?;
         shape.push(u32::from_be_bytes(length) as usize);
     }
-    Ok(Layout { element, big_endian: true, fortran: false, shape })
+    Ok(ArrayLayout { element, big_endian: true, fortran: false, shape })
 }
 
 /// Pairs image files with their label files. Of a folder with several sets, keeps the training set
@@ -68,10 +68,10 @@ pub(crate) fn pairs(
     files: Vec<DataFile>,
     folder: Option<&str>,
 ) -> Result<(Vec<DataFile>, Vec<String>), DataError> {
-    let mut seen = HashSet::new();
+    let mut distinct = HashSet::new();
     let mut pairs: Vec<DataFile> = files.into_iter().map(pair).collect();
     // A file may exist both plain and compressed.
-    pairs.retain(|file| seen.insert(file.file_name().trim_end_matches(".gz").to_owned()));
+    pairs.retain(|file| distinct.insert(file.file_name().trim_end_matches(".gz").to_owned()));
     let Some(folder) = folder else { return Ok((pairs, Vec::new())) };
     let is_training = |file: &DataFile| file.file_name().contains("train");
     let mut others = Vec::new();
@@ -91,7 +91,7 @@ pub(crate) fn pairs(
 }
 
 /// The URL of the labels for the images at `address`.
-pub(crate) fn labels_of(address: &str) -> Option<String> {
+pub(crate) fn labels_url(address: &str) -> Option<String> {
     let (folder, name) = address.rsplit_once('/')?;
     let labels = name.replace(IMAGES[0], LABELS[0]).replace(IMAGES[1], LABELS[1]);
     let is_images = IMAGES.iter().all(|word| name.contains(word));
@@ -100,7 +100,7 @@ pub(crate) fn labels_of(address: &str) -> Option<String> {
 
 /// The images with their labels, whichever of both files was named.
 fn pair(file: DataFile) -> DataFile {
-    if !file.beside.is_empty() {
+    if !file.companions.is_empty() {
         return file;
     }
     let other = |from: [&str; 2], to: [&str; 2]| {
@@ -113,8 +113,8 @@ fn pair(file: DataFile) -> DataFile {
         paths.into_iter().find(|path: &PathBuf| path.is_file()).map(DataFile::new)
     };
     if let Some(images) = other(LABELS, IMAGES) {
-        return DataFile { beside: vec![file], ..images };
+        return DataFile { companions: vec![file], ..images };
     }
     let labels = other(IMAGES, LABELS);
-    DataFile { beside: labels.into_iter().collect(), ..file }
+    DataFile { companions: labels.into_iter().collect(), ..file }
 }

@@ -1,6 +1,6 @@
 //! Tests with miniature MNIST files.
 
-use crate::testing::{Folder, damage};
+use crate::testing::{Folder, read_corrupted};
 use flate2::{Compression, write::GzEncoder};
 use std::io::Write;
 
@@ -45,31 +45,31 @@ fn images_without_labels_can_be_read() {
 }
 
 #[test]
-fn labels_must_be_as_many_as_images() {
+fn label_count_must_match_image_count() {
     let folder = mnist();
     folder.write("mnist/train-labels-idx1-ubyte", TEST_LABELS);
     let expected = "has 2 rows in image and 1 in label, expected the same number in both";
-    let told = folder.mistake("mnist");
-    assert_eq!(told, format!("mnist/train-images-idx3-ubyte.gz: {expected}"));
+    let message = folder.read_error("mnist");
+    assert_eq!(message, format!("mnist/train-images-idx3-ubyte.gz: {expected}"));
 }
 
 #[test]
 fn one_of_several_sets_must_be_named() {
     let folder = Folder::with(&[("d/a-ubyte", TRAIN_IMAGES), ("d/b-ubyte", TRAIN_IMAGES)]);
     let expected = "d: a folder with 2 sets of images, expected the path of one of its files";
-    assert_eq!(folder.mistake("d"), expected);
+    assert_eq!(folder.read_error("d"), expected);
 }
 
 #[test]
-fn a_damaged_file_is_a_mistake_and_no_panic() {
-    damage("images", TRAIN_IMAGES);
-    damage("labels", TRAIN_LABELS);
+fn corrupt_file_is_an_error_not_a_panic() {
+    read_corrupted("images", TRAIN_IMAGES);
+    read_corrupted("labels", TRAIN_LABELS);
 }
 
 #[test]
-fn labels_in_the_web_are_found_by_the_address_of_the_images() {
+fn labels_url_is_derived_from_the_images_url() {
     let labels =
-        crate::readers::arrays::idx::labels_of("https://host/images/train-images-idx3-ubyte.gz");
+        crate::readers::arrays::idx::labels_url("https://host/images/train-images-idx3-ubyte.gz");
     assert_eq!(labels.unwrap(), "https://host/images/train-labels-idx1-ubyte.gz");
-    assert_eq!(crate::readers::arrays::idx::labels_of("https://host/images.csv"), None);
+    assert_eq!(crate::readers::arrays::idx::labels_url("https://host/images.csv"), None);
 }

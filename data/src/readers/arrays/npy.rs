@@ -1,17 +1,17 @@
 //! The header of NumPy's `.npy` files, which describes the layout of the array after it.
 //! Source: NEP 1, "A simple file format for NumPy arrays".
 
-use crate::readers::arrays::array::{Element, Layout};
+use crate::readers::arrays::array::{ArrayLayout, Element};
 use std::io::{self, ErrorKind, Read};
 
 /// The longest header accepted; NumPy itself stops at 10,000 bytes.
 const HEADER_BYTES_MAX: usize = 1 << 16;
 
-pub(crate) const MARK: &[u8] = b"\x93NUMPY";
+pub(crate) const MAGIC: &[u8] = b"\x93NUMPY";
 
 /// A parsed header: the layout, or why the array is unsupported, and the header's length.
 pub(crate) struct Header {
-    pub(crate) layout: Result<Layout, String>,
+    pub(crate) layout: Result<ArrayLayout, String>,
     pub(crate) bytes: u64,
 }
 
@@ -23,67 +23,69 @@ pub(crate) fn read_header(bytes: &mut dyn Read) -> io::Result<Header> {
     let mut length = [0; 4];
     bytes.read_exact(&mut length[..if long { 4 } else { 2 }])?;
     let length = u32::from_le_bytes(length) as usize;
-    if !start.starts_with(MARK) || length > HEADER_BYTES_MAX {
-        return Err(broken("its header is not a valid array header"));
+    if !start.starts_with(MAGIC) || length > HEADER_BYTES_MAX {
+        return Err(invalid_data("its header is not a valid array header"));
     }
     let mut header = vec![0; length];
     bytes.read_exact(&mut header)?;
-    let layout = layout(&String::from_utf8_lossy(&header))?;
+    let layout = parse_layout(&String::from_utf8_lossy(&header))?;
     Ok(Header { layout, bytes: if long { 12 } else { 10 } + length as u64 })
 }
 
-fn broken(reason: &'static str) -> io::Error {
+fn invalid_data(reason: &'static str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, reason)
 }
 
 /// Reads a header such as `{'descr': '<f8', 'fortran_order': False, 'shape': (3, 2), }`.
-fn layout(header: &str) -> io::Result<Result<Layout, String>> {
+fn parse_layout(header: &str) -> io::Result<Result<ArrayLayout, String>> {
     let value = |key: &str| {
         let (_, value) = header.split_once(key)?;
         Some(value.trim_start_matches(['\'', '"', ':', ' ']))
     };
-    let (Some(kind), Some(order), Some(shape)) =
+    let (Some(dtype), Some(order), Some(shape)) =
         (value("descr"), value("fortran_order"), value("shape"))
     else {
-        return Err(broken("its header does not specify a dtype, an order and a shape"));
+        return Err(invalid_data("its header does not specify a dtype, an order and a shape"));
     };
     let shape = shape.strip_prefix('(').and_then(|shape| shape.split_once(')'));
     let lengths = shape.map(|(shape, _)| {
         let lengths = shape.split(',').map(|length| length.trim().trim_end_matches('L'));
         lengths.filter(|length| !length.is_empty()).map(str::parse).collect::<Result<Vec<_>, _>>()
     });
-    let Some(Ok(shape)) = lengths else { return Err(broken("its header has no shape")) };
-    let kind = kind.split(['\'', '"']).next().unwrap_or_default();
-    let layout = |element| Layout {
+    let Some(Ok(shape)) = lengths else { return Err(invalid_data("its header has no shape")) };
+    let dtype = dtype.split(['\'', '"']).next().unwrap_or_default();
+    let layout = |element| ArrayLayout {
         element,
-        big_endian: kind.starts_with('>'),
+        big_endian: dtype.starts_with('>'),
         fortran: order.starts_with("True") && shape.len() > 1,
         shape,
     };
-    Ok(element(kind.trim_start_matches(['<', '>', '|', '='])).map(layout))
+    Ok(parse_dtype(dtype.trim_start_matches(['<', '>', '|', '='])).map(layout))
 }
 
 /// Parses a dtype such as `f8` or `M8[ns]`.
-fn element(kind: &str) -> Result<Element, String> {
-    let size = kind.get(1..).and_then(|size| size.parse().ok());
-    match (kind.chars().next(), size) {
+fn parse_dtype(dtype: &str) -> Result<Element, String> {
+    let size = dtype.get(1..).and_then(|size| size.parse().ok());
+    match (dtype.chars().next(), size) {
         (Some('b' | '?'), _) => Ok(Element::Flag),
         (Some('i'), Some(size @ (1 | 2 | 4 | 8))) => Ok(Element::Signed(size)),
         (Some('u'), Some(size @ (1 | 2 | 4 | 8))) => Ok(Element::Unsigned(size)),
         (Some('f'), Some(size @ (2 | 4 | 8))) => Ok(Element::Float(size)),
         (Some('S' | 'a'), Some(size)) => Ok(Element::Bytes(size)),
-        (Some('U'), Some(letters)) => Ok(Element::Letters(letters)),
-        (Some('M' | 'm'), _) => moments(kind).ok_or_else(|| format!("timestamps of type {kind}")),
+        (Some('U'), Some(code_points)) => Ok(Element::Utf32(code_points)),
+        (Some('M' | 'm'), _) => {
+            parse_time_dtype(dtype).ok_or_else(|| format!("timestamps of type {dtype}"))
+        }
         (Some('O'), _) => Err("Python objects".to_owned()),
         (Some('c'), _) => Err("complex numbers".to_owned()),
         (Some('[' | 'V') | None, _) => Err("records".to_owned()),
-        _ => Err(format!("items of type {kind}")),
+        _ => Err(format!("items of type {dtype}")),
     }
 }
 
-fn moments(kind: &str) -> Option<Element> {
-    let is_date = kind.starts_with('M');
-    let (seconds, parts) = match kind[1..].strip_prefix("8[")?.strip_suffix(']')? {
+fn parse_time_dtype(dtype: &str) -> Option<Element> {
+    let is_date = dtype.starts_with('M');
+    let (seconds, parts) = match dtype[1..].strip_prefix("8[")?.strip_suffix(']')? {
         "Y" if is_date => return Some(Element::Months(12)),
         "M" if is_date => return Some(Element::Months(1)),
         "W" => (604_800, 1),
@@ -97,7 +99,7 @@ fn moments(kind: &str) -> Option<Element> {
         _ => return None,
     };
     Some(if is_date {
-        Element::Moment { seconds, parts }
+        Element::Timestamp { seconds, parts }
     } else {
         Element::Duration { seconds, parts }
     })

@@ -6,14 +6,14 @@
 //! columns. Several `.npy` files are one table if one of them is named as a target, such as `y.npy`.
 
 use crate::error::DataError;
-use crate::readers::arrays::array::Layout;
-use crate::readers::arrays::array_reader::Data;
+use crate::readers::arrays::array::ArrayLayout;
+use crate::readers::arrays::array_reader::ArraySource;
 use crate::readers::arrays::array_rows::{ArrayRows, NamedArray};
 use crate::readers::arrays::npy::{self, read_header};
 use crate::source::archive;
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
-use crate::source::input::{self, Input, Packing};
+use crate::source::input::{self, Compression, Input};
 use rawzip::RangeReader;
 use std::io::{self, Read};
 use std::ops::Range;
@@ -23,14 +23,14 @@ use std::sync::Arc;
 const TARGETS: [&str; 6] = ["y", "label", "labels", "target", "targets", "class"];
 
 /// Names of the data subsets. Messages use the first of each group.
-const PARTS: [[&str; 3]; 3] =
+const SUBSET_NAMES: [[&str; 3]; 3] =
     [["train", "training", "tr"], ["test", "testing", "te"], ["val", "valid", "validation"]];
 
 /// An array in a file. Its `layout` is an error if the array is unsupported.
-struct Found {
+struct StoredArray {
     name: String,
-    layout: Result<Layout, String>,
-    data: Data,
+    layout: Result<ArrayLayout, String>,
+    data: ArraySource,
 }
 
 /// Opens the table of `file`.
@@ -39,7 +39,7 @@ pub(crate) fn open(file: &DataFile, pixels: bool) -> Result<ArrayRows, DataError
 }
 
 /// The arrays of `file` that are not part of its table, each with the reason.
-pub(crate) fn left_out(file: &DataFile) -> Result<Vec<String>, DataError> {
+pub(crate) fn excluded_arrays(file: &DataFile) -> Result<Vec<String>, DataError> {
     Ok(table(file)?.1)
 }
 
@@ -50,12 +50,12 @@ pub(crate) fn is_target(name: &str) -> bool {
 
 /// Groups `.npy` files into one table if one of them is named like a target. Otherwise returns them
 /// unchanged.
-pub(crate) fn beside_each_other(mut files: Vec<DataFile>) -> Vec<DataFile> {
+pub(crate) fn group_column_files(mut files: Vec<DataFile>) -> Vec<DataFile> {
     let arrays = files.iter().all(|file| file.file_name().ends_with(".npy"));
-    let has_target = files.iter().any(|file| is_target(&split_part(&stem(file)).0));
+    let has_target = files.iter().any(|file| is_target(&split_subset_name(&stem(file)).0));
     if files.len() > 1 && arrays && has_target {
         let others = files.split_off(1);
-        files[0].beside = others;
+        files[0].companions = others;
     }
     files
 }
@@ -66,10 +66,10 @@ fn stem(file: &DataFile) -> String {
 }
 
 /// Splits `x_train` into `x` and the subset `train`.
-fn split_part(name: &str) -> (String, Option<&'static str>) {
+fn split_subset_name(name: &str) -> (String, Option<&'static str>) {
     let mut part = None;
     let words = name.split(['_', '-', '.', ' ']).filter(|word| {
-        let found = part_named(word);
+        let found = subset_named(word);
         part = part.or(found);
         found.is_none()
     });
@@ -77,58 +77,62 @@ fn split_part(name: &str) -> (String, Option<&'static str>) {
     (rest, part)
 }
 
-fn part_named(word: &str) -> Option<&'static str> {
+fn subset_named(word: &str) -> Option<&'static str> {
     let same = |other: &&str| other.eq_ignore_ascii_case(word);
-    PARTS.iter().find(|words| words.iter().any(same)).map(|words| words[0])
+    SUBSET_NAMES.iter().find(|words| words.iter().any(same)).map(|words| words[0])
 }
 
 /// The arrays that make the table, and those that do not.
 fn table(file: &DataFile) -> Result<(Vec<NamedArray>, Vec<String>), DataError> {
     let all = arrays(file)?;
-    if let [Found { layout, .. }] = &all[..]
-        && let Err(reason) = layout.as_ref().map_err(String::clone).and_then(Layout::role)
+    if let [StoredArray { layout, .. }] = &all[..]
+        && let Err(reason) = layout.as_ref().map_err(String::clone).and_then(ArrayLayout::role)
     {
         let found = format!("is an array of {reason}");
         let path = file.name.to_string();
         return Err(DataError::NoFiles { path, found, expected: "an array of numbers" });
     }
-    let part = wanted_part(file, &all)?;
+    let part = requested_subset(file, &all)?;
     let mut table = Vec::new();
-    let mut left_out = Vec::new();
-    for Found { name, layout, data } in all {
-        let (short, other) = split_part(&name);
+    let mut excluded = Vec::new();
+    for StoredArray { name, layout, data } in all {
+        let (short, other) = split_subset_name(&name);
         if let (Some(part), Some(other)) = (part, other)
             && part != other
         {
-            left_out.push(format!("{name} (read by the path {}#{other})", file.path.display()));
+            excluded.push(format!("{name} (read by the path {}#{other})", file.path.display()));
             continue;
         }
         let name = if part.is_some() && !short.is_empty() { short } else { name };
         match layout.and_then(|layout| layout.role().map(|_| layout)) {
             Ok(layout) => table.push(NamedArray { name, layout, data }),
-            Err(reason) => left_out.push(format!("{name} ({reason})")),
+            Err(reason) => excluded.push(format!("{name} ({reason})")),
         }
     }
-    let rows = table.iter().max_by_key(|it| it.layout.rows().saturating_mul(it.layout.width()));
+    let rows =
+        table.iter().max_by_key(|array| array.layout.rows().saturating_mul(array.layout.width()));
     let rows = rows.map_or(0, |largest| largest.layout.rows());
     table.retain(|NamedArray { name, layout, .. }| {
         let fits = layout.rows() == rows || is_target(name);
         if !fits {
-            left_out.push(format!("{name} ({} rows instead of {rows})", layout.rows()));
+            excluded.push(format!("{name} ({} rows instead of {rows})", layout.rows()));
         }
         fits
     });
-    Ok((table, left_out))
+    Ok((table, excluded))
 }
 
 /// The subset that the path names. By default the training data, if the arrays name subsets.
-fn wanted_part(file: &DataFile, all: &[Found]) -> Result<Option<&'static str>, DataError> {
-    let has = |part| all.iter().any(|found| split_part(&found.name).1 == Some(part));
+fn requested_subset(
+    file: &DataFile,
+    all: &[StoredArray],
+) -> Result<Option<&'static str>, DataError> {
+    let has = |part| all.iter().any(|stored| split_subset_name(&stored.name).1 == Some(part));
     let Some(word) = &file.part else { return Ok(Some("train").filter(|part| has(part))) };
-    match part_named(word).filter(|part| has(part)) {
+    match subset_named(word).filter(|part| has(part)) {
         Some(part) => Ok(Some(part)),
         None => {
-            let names: Vec<&str> = all.iter().map(|found| found.name.as_str()).collect();
+            let names: Vec<&str> = all.iter().map(|stored| stored.name.as_str()).collect();
             let found = format!("has only the arrays {}", names.join(", "));
             let path = file.name.to_string();
             Err(DataError::NoFiles { path, found, expected: "#train, #val or #test of those" })
@@ -137,51 +141,52 @@ fn wanted_part(file: &DataFile, all: &[Found]) -> Result<Option<&'static str>, D
 }
 
 /// All arrays of `file` and its companion files. The array of a lone `.npy` file has no name.
-fn arrays(file: &DataFile) -> Result<Vec<Found>, DataError> {
-    if file.beside.is_empty() {
+fn arrays(file: &DataFile) -> Result<Vec<StoredArray>, DataError> {
+    if file.companions.is_empty() {
         let mut input = Input::open(file)?;
         let start = input.bytes.fill_buf();
-        let start = start.map_err(|error| input::damaged(&file.name, Format::Numpy, error))?;
-        return match start.starts_with(npy::MARK) {
+        let start =
+            start.map_err(|error| input::corrupt_error(&file.name, Format::Numpy, error))?;
+        return match start.starts_with(npy::MAGIC) {
             true => Ok(vec![array(file, String::new())?]),
             false => archive(file),
         };
     }
-    let files = std::iter::once(file).chain(&file.beside);
+    let files = std::iter::once(file).chain(&file.companions);
     files.map(|file| array(file, stem(file))).collect()
 }
 
 /// The array of an `.npy` file.
-fn array(file: &DataFile, name: String) -> Result<Found, DataError> {
-    let Input { packing, bytes } = Input::open(file)?;
+fn array(file: &DataFile, name: String) -> Result<StoredArray, DataError> {
+    let Input { compression: packing, bytes } = Input::open(file)?;
     let data = match packing {
-        Packing::Plain => Data::File(Arc::new(input::open(file)?.into()), 0..u64::MAX),
-        _ => Data::Stream(Box::new(bytes)),
+        Compression::Plain => ArraySource::File(Arc::new(input::open(file)?.into()), 0..u64::MAX),
+        _ => ArraySource::Stream(Box::new(bytes)),
     };
-    after_header(name, data).map_err(|error| input::damaged(&file.name, Format::Numpy, error))
+    open_array(name, data).map_err(|error| input::corrupt_error(&file.name, Format::Numpy, error))
 }
 
 /// The arrays of an `.npz` file.
-fn archive(file: &DataFile) -> Result<Vec<Found>, DataError> {
-    let damaged = |error| input::damaged(&file.name, Format::Numpy, error);
-    let members = archive::members(input::open_in_any_order(file)?).map_err(damaged)?;
+fn archive(file: &DataFile) -> Result<Vec<StoredArray>, DataError> {
+    let corrupt_error = |error| input::corrupt_error(&file.name, Format::Numpy, error);
+    let members = archive::members(input::open_seekable(file)?).map_err(corrupt_error)?;
     let arrays = members.into_iter().filter_map(|(name, data)| {
         let name = name.strip_suffix(".npy")?.to_owned();
-        Some(after_header(name, data))
+        Some(open_array(name, data))
     });
-    arrays.collect::<io::Result<_>>().map_err(damaged)
+    arrays.collect::<io::Result<_>>().map_err(corrupt_error)
 }
 
-fn after_header(name: String, data: Data) -> io::Result<Found> {
+fn open_array(name: String, data: ArraySource) -> io::Result<StoredArray> {
     let (header, data) = match data {
-        Data::File(file, Range { start, end }) => {
+        ArraySource::File(file, Range { start, end }) => {
             let header = read_header(&mut RangeReader::new(file.clone(), start..end))?;
             let start = start.saturating_add(header.bytes);
-            (header, Data::File(file, start..end))
+            (header, ArraySource::File(file, start..end))
         }
-        Data::Stream(mut stream) => {
-            (read_header(&mut stream as &mut dyn Read)?, Data::Stream(stream))
+        ArraySource::Stream(mut stream) => {
+            (read_header(&mut stream as &mut dyn Read)?, ArraySource::Stream(stream))
         }
     };
-    Ok(Found { name, layout: header.layout, data })
+    Ok(StoredArray { name, layout: header.layout, data })
 }

@@ -1,6 +1,6 @@
 //! Tests of NumPy arrays: compressed and plain, in every byte order and memory order.
 
-use crate::testing::{Folder, damage, zip};
+use crate::testing::{Folder, read_corrupted, zip};
 
 /// An `.npy` file.
 fn npy(kind: &str, fortran: bool, shape: &str, items: &[u8]) -> Vec<u8> {
@@ -14,10 +14,10 @@ fn npy(kind: &str, fortran: bool, shape: &str, items: &[u8]) -> Vec<u8> {
 }
 
 /// An `.npz` file, compressed like `savez_compressed` or plain.
-fn npz(arrays: &[(&str, Vec<u8>)], packed: bool) -> Vec<u8> {
+fn npz(arrays: &[(&str, Vec<u8>)], compressed: bool) -> Vec<u8> {
     let names: Vec<String> = arrays.iter().map(|(name, _)| format!("{name}.npy")).collect();
     let arrays = names.iter().zip(arrays).map(|(name, (_, array))| (&name[..], array.clone()));
-    zip(&arrays.collect::<Vec<_>>(), packed)
+    zip(&arrays.collect::<Vec<_>>(), compressed)
 }
 
 fn doubles(numbers: &[f64]) -> Vec<u8> {
@@ -45,12 +45,12 @@ fn every_type_of_item_becomes_a_cell() {
         ("<U1", vec![b'a', 0, 0, 0, 0xfc, 0, 0, 0], ["a", "ü"]),
         (
             "<M8[D]",
-            [1i64, i64::MIN].iter().flat_map(|it| it.to_le_bytes()).collect(),
+            [1i64, i64::MIN].iter().flat_map(|ticks| ticks.to_le_bytes()).collect(),
             ["86400", "NaN"],
         ),
         (
             "<M8[ms]",
-            [1500i64, -500].iter().flat_map(|it| it.to_le_bytes()).collect(),
+            [1500i64, -500].iter().flat_map(|ticks| ticks.to_le_bytes()).collect(),
             ["1.5", "-0.5"],
         ),
     ] {
@@ -60,15 +60,15 @@ fn every_type_of_item_becomes_a_cell() {
 }
 
 #[test]
-fn rows_are_the_same_in_both_orders_plain_and_packed() {
+fn rows_are_equal_in_both_memory_orders_plain_and_compressed() {
     let expected = [["1", "2", "3"], ["4", "5", "6"]];
     let by_rows = npy("<f8", false, "2, 3", &doubles(&[1., 2., 3., 4., 5., 6.]));
     let by_columns = npy("<f8", true, "2, 3", &doubles(&[1., 4., 2., 5., 3., 6.]));
     for array in [by_rows, by_columns] {
         assert_eq!(rows("t.npy", &array), expected);
         assert_eq!(rows("t.npy.zst", &zstd::encode_all(&array[..], 1).unwrap()), expected);
-        for packed in [false, true] {
-            assert_eq!(rows("t.npz", &npz(&[("x", array.clone())], packed)), expected);
+        for compressed in [false, true] {
+            assert_eq!(rows("t.npz", &npz(&[("x", array.clone())], compressed)), expected);
         }
     }
 }
@@ -86,7 +86,7 @@ fn bytes_of_three_or_four_dimensions_are_images() {
         let read = folder.read("t.npy").unwrap();
         assert_eq!(
             (read.names, read.rows),
-            (vec!["image".into()], images.map(|it| vec![it.into()]).into())
+            (vec!["image".into()], images.map(|image| vec![image.into()]).into())
         );
     }
 }
@@ -127,8 +127,8 @@ fn the_parts_of_an_archive_are_read_one_at_a_time() {
         )
     );
     assert_eq!(folder.read("t.npz#test").unwrap().rows, [["5", "6"]]);
-    assert!(folder.mistake("t.npz#val").starts_with("t.npz#val: has only the arrays x_train, "));
-    assert_eq!(folder.mistake("u.npz#test"), "u.npz#test: no such file or folder");
+    assert!(folder.read_error("t.npz#val").starts_with("t.npz#val: has only the arrays x_train, "));
+    assert_eq!(folder.read_error("u.npz#test"), "u.npz#test: no such file or folder");
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn several_files_are_one_table_if_one_is_named_as_a_target() {
 }
 
 #[test]
-fn what_makes_no_table_is_told() {
+fn unsupported_arrays_are_reported() {
     let array = |kind: &str, shape: &str| npy(kind, false, shape, &[0; 64]);
     for (array, expected) in [
         (array("|O", "2,"), "is an array of Python objects, expected an array of numbers"),
@@ -162,19 +162,22 @@ fn what_makes_no_table_is_told() {
         (array("<f8", "9, 1"), "corrupt NumPy (it is truncated), expected an intact file"),
         (array("<f8", "0, 1"), "has columns but no rows"),
     ] {
-        let told = Folder::with(&[("t.npy", &array)]).mistake("t.npy");
-        assert!(told.starts_with(&format!("t.npy: {expected}")), "{told}");
+        let message = Folder::with(&[("t.npy", &array)]).read_error("t.npy");
+        assert!(message.starts_with(&format!("t.npy: {expected}")), "{message}");
     }
     let arrays = [("x", npy("|u1", false, "2,", &[1, 2])), ("y", npy("|u1", false, "1,", &[1]))];
-    let told = Folder::with(&[("t.npz", &npz(&arrays, false))]).mistake("t.npz");
-    assert_eq!(told, "t.npz: has 2 rows in x and 1 in y, expected the same number in both");
+    let message = Folder::with(&[("t.npz", &npz(&arrays, false))]).read_error("t.npz");
+    assert_eq!(message, "t.npz: has 2 rows in x and 1 in y, expected the same number in both");
 }
 
 #[test]
-fn a_damaged_file_is_a_mistake_and_no_panic() {
+fn corrupt_file_is_an_error_not_a_panic() {
     let array = npy("<f8", true, "2, 3", &doubles(&[1., 4., 2., 5., 3., 6.]));
-    damage("t.npy", &array);
-    damage("t.npy", &npy("|u1", false, "2, 3, 2", &[7; 12]));
-    damage("t.npz", &npz(&[("x", array.clone()), ("y", npy("|b1", false, "2,", &[0, 1]))], false));
-    damage("t.npz", &npz(&[("x", array)], true));
+    read_corrupted("t.npy", &array);
+    read_corrupted("t.npy", &npy("|u1", false, "2, 3, 2", &[7; 12]));
+    read_corrupted(
+        "t.npz",
+        &npz(&[("x", array.clone()), ("y", npy("|b1", false, "2,", &[0, 1]))], false),
+    );
+    read_corrupted("t.npz", &npz(&[("x", array)], true));
 }

@@ -1,18 +1,20 @@
 //! The rows of a delimited text table in a known [`Dialect`]. Counts every record that it skips.
 
-use crate::cell::shortened;
+use crate::cell::truncated;
+use crate::diagnostic::counted;
 use crate::error::DataError;
 use crate::examples::Examples;
 use crate::inference::suspect_rows::summary_label;
-use crate::mistake::counted;
 use crate::readers::chunk_rows::{CHUNK_BYTES, chunk_rows};
+use crate::readers::column_names;
 use crate::readers::delimited::dialect::Dialect;
 use crate::readers::delimited::formula;
-use crate::readers::delimited::header::{filled, has_values};
-use crate::readers::delimited::record::Record;
-use crate::readers::delimited::records::Records;
-use crate::readers::heads;
-use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts};
+use crate::readers::delimited::header::{filled_cells, has_values};
+use crate::readers::delimited::record::CsvRecord;
+use crate::readers::delimited::records::RecordReader;
+use crate::rows::{
+    Cells, Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader, StorageType, Texts,
+};
 use crate::source::data_file::DataFile;
 use std::collections::BTreeMap;
 
@@ -22,15 +24,15 @@ const FOOTER_MAX: usize = 30;
 pub(crate) struct CsvRows {
     file: DataFile,
     dialect: Dialect,
-    records: Records,
-    heads: Vec<ColumnHead>,
-    header: Option<Record>,
+    records: RecordReader,
+    heads: Vec<ColumnHeader>,
+    header: Option<CsvRecord>,
     /// The next record, unless the file has ended.
-    record: Option<Record>,
+    record: Option<CsvRecord>,
     /// The line on which the previous record ended.
     previous_line: u64,
     /// Records that are a footer if no row follows them, with their lines.
-    footer: Vec<(Record, u64)>,
+    footer: Vec<(CsvRecord, u64)>,
     /// How often each summary label occurred. One that recurs is a category.
     labels: BTreeMap<&'static str, u64>,
     /// The skipped records, keyed by their description in singular and plural.
@@ -39,7 +41,7 @@ pub(crate) struct CsvRows {
 
 /// A chunk under construction.
 #[derive(Default)]
-struct Batch {
+struct ChunkBuilder {
     columns: Vec<Texts>,
     lines: Vec<u64>,
     bytes: usize,
@@ -51,8 +53,8 @@ impl CsvRows {
     /// # Errors
     /// The file is empty, or its column names are not unique.
     pub(crate) fn open(file: &DataFile, dialect: Dialect) -> Result<Self, DataError> {
-        let mut records = Records::open(file, dialect.syntax)?;
-        let mut record = Record::default();
+        let mut records = RecordReader::open(file, dialect.syntax)?;
+        let mut record = CsvRecord::default();
         for _ in 0..=dialect.title_rows {
             if !records.read(&mut record)? {
                 return Err(DataError::NoRows {
@@ -64,17 +66,18 @@ impl CsvRows {
         }
         if let above @ 1.. = dialect.title_rows as u64 + records.comments {
             let table = if dialect.header { "header" } else { "table" };
-            file.skip(format!(
+            file.record_skipped(format!(
                 "{} above the {table} of {}",
                 counted(above, "row", "rows"),
                 file.name
             ));
         }
         let names =
-            record.iter().map(|cell| if dialect.header { text_of(cell, dialect) } else { "" });
+            record.iter().map(|cell| if dialect.header { unescaped(cell, dialect) } else { "" });
         let names = names.take(record.len().saturating_sub(dialect.header_excess));
         let names = dialect.row_names.then_some("").into_iter().chain(names);
-        let heads = heads::of(&file.name, names.map(|name| (name, Form::Text)))?;
+        let heads =
+            column_names::unique_headers(&file.name, names.map(|name| (name, StorageType::Text)))?;
         let header = dialect.header.then(|| record.clone());
         let previous_line = records.last_line();
         let has_rows = !dialect.header || records.read(&mut record)?;
@@ -96,21 +99,21 @@ impl CsvRows {
     }
 
     /// Whether a record has a cell for each column. Extra blank cells at its end are allowed.
-    fn is_whole(&self, record: &Record) -> bool {
+    fn is_complete(&self, record: &CsvRecord) -> bool {
         let width = self.heads.len();
         record.len() == width || record.len() > width && record.iter().skip(width).all(is_blank)
     }
 
     /// If the record is not a data row, its description in singular and plural.
-    fn noise(&self, record: &Record) -> Option<[&'static str; 2]> {
+    fn skip_reason(&self, record: &CsvRecord) -> Option<[&'static str; 2]> {
         if record.iter().all(is_blank) {
-            return (!self.dialect.keeps_all_rows || !self.is_whole(record))
+            return (!self.dialect.keeps_all_rows || !self.is_complete(record))
                 .then_some(["empty row", "empty rows"]);
         }
-        if record[0].starts_with("# ") && !self.is_whole(record) || record.text() == "\x1a" {
+        if record[0].starts_with("# ") && !self.is_complete(record) || record.text() == "\x1a" {
             return Some(["comment", "comments"]);
         }
-        let repeats = |header: &Record| {
+        let repeats = |header: &CsvRecord| {
             header.text() == record.text().trim_start_matches('\u{feff}')
                 && header.len() > 1
                 && !has_values(header)
@@ -119,8 +122,8 @@ impl CsvRows {
             .then_some(["repeated header", "repeated headers"])
     }
 
-    fn may_be_footer(&mut self, record: &Record) -> bool {
-        if self.is_whole(record)
+    fn may_be_footer(&mut self, record: &CsvRecord) -> bool {
+        if self.is_complete(record)
             && (self.dialect.keeps_all_rows || self.dialect.syntax.legacy || self.heads.len() == 1)
         {
             return false;
@@ -130,24 +133,24 @@ impl CsvRows {
             return true;
         }
         let first = record[0].trim();
-        let is_whole = self.is_whole(record);
-        let is_sparse = !is_whole || record.iter().skip(1).all(is_blank);
+        let is_complete = self.is_complete(record);
+        let is_sparse = !is_complete || record.iter().skip(1).all(is_blank);
         is_sparse && first.contains([' ', ':']) && !has_values(record)
             || !self.dialect.syntax.legacy
                 && starts_note(first)
-                && (!is_whole || 2 * filled(record) <= self.heads.len())
+                && (!is_complete || 2 * filled_cells(record) <= self.heads.len())
     }
 
-    fn take(&mut self, record: &Record, batch: &mut Batch) {
+    fn handle_record(&mut self, record: &CsvRecord, batch: &mut ChunkBuilder) {
         let line = self.records.first_line;
         let after = std::mem::replace(&mut self.previous_line, self.records.last_line()) + 1;
         if self.dialect.keeps_all_rows && self.heads.len() == 1 {
             // With one column, a missing value is a blank line.
             for blank in after..line {
-                self.push(&Record::blank(), blank, batch);
+                self.push(&CsvRecord::blank(), blank, batch);
             }
         }
-        if let Some(what) = self.noise(record) {
+        if let Some(what) = self.skip_reason(record) {
             self.skipped.entry(what).or_default().add(|| format!("{}:{line}", self.file.name));
         } else if self.may_be_footer(record) && self.footer.len() < FOOTER_MAX {
             self.footer.push((record.clone(), line));
@@ -159,33 +162,33 @@ impl CsvRows {
         }
     }
 
-    fn push(&self, record: &Record, line: u64, batch: &mut Batch) {
-        if !self.is_whole(record) {
+    fn push(&self, record: &CsvRecord, line: u64, batch: &mut ChunkBuilder) {
+        if !self.is_complete(record) {
             batch.has_short_rows |= record.len() < self.heads.len();
             batch.ragged.add(|| format!("line {line} has {}", record.len()));
         } else if batch.ragged.count == 0 {
             batch.lines.push(line);
             batch.bytes += record.text().len();
             for (column, cell) in batch.columns.iter_mut().zip(record.iter()) {
-                column.push(text_of(cell, self.dialect));
+                column.push(unescaped(cell, self.dialect));
             }
         }
     }
 
-    fn finish(&mut self, batch: &mut Batch) {
+    fn finish(&mut self, batch: &mut ChunkBuilder) {
         for (record, line) in std::mem::take(&mut self.footer) {
             if label_of(&record).is_some_and(|label| self.labels[label] > 1) {
                 self.push(&record, line, batch);
                 continue;
             }
-            let first = shortened(record.iter().find(|cell| !is_blank(cell)).unwrap_or_default());
+            let first = truncated(record.iter().find(|cell| !is_blank(cell)).unwrap_or_default());
             self.skipped
                 .entry(["footer row", "footer rows"])
                 .or_default()
                 .add(|| format!("{}:{line} ({first:?})", self.file.name));
         }
         for ([one, many], rows) in &self.skipped {
-            self.file.skip(format!("{}: {rows}", counted(rows.count, one, many)));
+            self.file.record_skipped(format!("{}: {rows}", counted(rows.count, one, many)));
         }
     }
 }
@@ -201,19 +204,19 @@ fn starts_note(cell: &str) -> bool {
     let word = || cell.split([' ', ':']).next().unwrap_or_default();
     match cell.chars().next() {
         Some('©' | '*') => true,
-        Some('A'..='z') if WORDS.iter().any(|it| it.eq_ignore_ascii_case(word())) => true,
+        Some('A'..='z') if WORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(word())) => true,
         _ => cell.len() > 2 && !cell.contains(char::is_alphanumeric),
     }
 }
 
 /// The first filled cell, if it is a label such as `Total`.
-fn label_of(record: &Record) -> Option<&'static str> {
+fn label_of(record: &CsvRecord) -> Option<&'static str> {
     summary_label(record.iter().find(|cell| !is_blank(cell))?)
 }
 
 /// Removes the escapes that keep a spreadsheet from evaluating a cell: `'=1+1`, `="007"`.
 #[inline]
-fn text_of(cell: &str, dialect: Dialect) -> &str {
+fn unescaped(cell: &str, dialect: Dialect) -> &str {
     match cell.as_bytes() {
         _ if dialect.syntax.legacy => cell,
         [b'\'', ..] => formula::unescape(cell),
@@ -224,8 +227,8 @@ fn text_of(cell: &str, dialect: Dialect) -> &str {
     }
 }
 
-impl Rows for CsvRows {
-    fn heads(&self) -> &[ColumnHead] {
+impl RowReader for CsvRows {
+    fn headers(&self) -> &[ColumnHeader] {
         &self.heads
     }
 
@@ -233,9 +236,9 @@ impl Rows for CsvRows {
         let Some(mut record) = self.record.take() else { return Ok(None) };
         let rows = chunk_rows(&self.heads);
         let columns = self.heads.iter().map(|_| Texts::with_capacity(rows)).collect();
-        let mut batch = Batch { columns, ..Batch::default() };
+        let mut batch = ChunkBuilder { columns, ..ChunkBuilder::default() };
         loop {
-            self.take(&record, &mut batch);
+            self.handle_record(&record, &mut batch);
             if !self.records.read(&mut record)? {
                 self.finish(&mut batch);
                 break;
@@ -247,7 +250,7 @@ impl Rows for CsvRows {
                 break;
             }
         }
-        if let Some(rows) = batch.ragged.any() {
+        if let Some(rows) = batch.ragged.non_empty() {
             let hint = match batch.has_short_rows {
                 _ if self.records.has_stray_quotes() => {
                     "; if quotes are part of the values, set data.quoting = false (predict: --quoting false)"
@@ -262,10 +265,13 @@ impl Rows for CsvRows {
                 hint,
             });
         }
-        let places =
-            Places { path: self.file.name.clone(), unit: PlaceUnit::Line, numbers: batch.lines };
+        let places = RowLocations {
+            path: self.file.name.clone(),
+            unit: LocationUnit::Line,
+            numbers: batch.lines,
+        };
         Ok((places.len() > 0).then(|| Chunk {
-            places,
+            locations: places,
             columns: batch.columns.into_iter().map(Cells::Texts).collect(),
         }))
     }

@@ -1,9 +1,9 @@
 //! The dialect of a text table: as configured, or sniffed from its first records.
 
 use crate::error::DataError;
-use crate::readers::delimited::header::{self, is_value, usual_width};
-use crate::readers::delimited::record::Record;
-use crate::readers::delimited::records::Records;
+use crate::readers::delimited::header::{self, is_value, modal_width};
+use crate::readers::delimited::record::CsvRecord;
+use crate::readers::delimited::records::RecordReader;
 use crate::source::Source;
 use crate::source::data_file::DataFile;
 use std::collections::HashSet;
@@ -51,13 +51,13 @@ pub(crate) struct Dialect {
 
 impl Dialect {
     /// Sniffs the dialect. A record with one of the case-folded column `names` is the header.
-    pub(crate) fn notice(
+    pub(crate) fn sniff(
         file: &DataFile,
         source: &Source,
         names: &HashSet<String>,
     ) -> Result<Self, DataError> {
-        let stated = source.delimiter.map(usable).transpose()?;
-        let delimiters = if stated.is_some() { stated.as_slice() } else { DELIMITERS };
+        let configured = source.delimiter.map(delimiter_byte).transpose()?;
+        let delimiters = if configured.is_some() { configured.as_slice() } else { DELIMITERS };
         let syntax = |delimiter: &u8| Syntax {
             delimiter: *delimiter,
             quoting: source.quoting != Some(false),
@@ -66,11 +66,12 @@ impl Dialect {
             ..Syntax::CSV
         };
         let aligned = delimiters.contains(&b' ').then(|| Syntax { aligned: true, ..syntax(&b' ') });
-        let names = Some(names).filter(|it| !it.is_empty() && source.header != Some(false));
+        let names = Some(names).filter(|names| !names.is_empty() && source.header != Some(false));
         let mut best = Candidate::read(file, syntax(&delimiters[0]), names)?;
         for syntax in delimiters[1..].iter().map(syntax).chain(aligned) {
             let other = Candidate::read(file, syntax, names)?;
-            if other.fitness > best.fitness && (stated.is_some() || other.is_convincing(&best)) {
+            if other.fitness > best.fitness && (configured.is_some() || other.is_convincing(&best))
+            {
                 best = other;
             }
         }
@@ -93,7 +94,7 @@ impl Dialect {
 /// The first records, parsed with one candidate syntax.
 struct Candidate {
     syntax: Syntax,
-    sample: Vec<Record>,
+    sample: Vec<CsvRecord>,
     /// The index of the record that has an expected column name.
     named: Option<usize>,
     fitness: Fitness,
@@ -118,17 +119,17 @@ impl Candidate {
         names: Option<&HashSet<String>>,
     ) -> Result<Self, DataError> {
         let sample = sample(file, syntax)?;
-        let named = names.and_then(|names| header::by_name(&sample, names));
+        let named = names.and_then(|names| header::find_by_name(&sample, names));
         let table = &sample[named.unwrap_or(0)..];
-        let width = usual_width(table);
-        let cells = table.iter().map(Record::len).sum::<usize>();
+        let width = modal_width(table);
+        let cells = table.iter().map(CsvRecord::len).sum::<usize>();
         let fitness = Fitness {
             has_name: named.is_some(),
             has_columns: width > 1 && named.is_none_or(|at| sample[at].len() > 1),
-            regular: 1000 * table.iter().filter(|it| it.len() == width).count()
+            regular: 1000 * table.iter().filter(|record| record.len() == width).count()
                 / table.len().max(1),
             values: 1000
-                * table.iter().flat_map(Record::iter).filter(|cell| is_value(cell)).count()
+                * table.iter().flat_map(CsvRecord::iter).filter(|cell| is_value(cell)).count()
                 / cells.max(1),
             width,
         };
@@ -139,8 +140,8 @@ impl Candidate {
     /// absent delimiter gives a regular single column.
     fn is_convincing(&self, rival: &Self) -> bool {
         let Fitness { has_name, has_columns, regular, values, .. } = self.fitness;
-        let is_regular =
-            regular >= 900 || self.sample.iter().skip(1).all(|it| it.len() == self.fitness.width);
+        let is_regular = regular >= 900
+            || self.sample.iter().skip(1).all(|record| record.len() == self.fitness.width);
         match self.syntax.delimiter {
             b' ' if rival.syntax.delimiter != b' ' && rival.fitness.has_columns => {
                 has_name && !rival.fitness.has_name && is_regular && values > rival.fitness.values
@@ -152,12 +153,12 @@ impl Candidate {
 }
 
 /// Parses a delimiter: the character itself, the escape `\t`, or a name such as `tab`.
-pub fn delimiter_named(words: &str) -> Option<char> {
-    let mut letters = words.chars();
-    if let (Some(letter), None) = (letters.next(), letters.next()) {
-        return Some(letter);
+pub fn delimiter_named(text: &str) -> Option<char> {
+    let mut characters = text.chars();
+    if let (Some(character), None) = (characters.next(), characters.next()) {
+        return Some(character);
     }
-    match words.trim().to_ascii_lowercase().as_str() {
+    match text.trim().to_ascii_lowercase().as_str() {
         "\\t" | "tab" | "tabs" | "tabulator" | "tsv" => Some('\t'),
         "comma" | "csv" => Some(','),
         "semicolon" => Some(';'),
@@ -167,18 +168,18 @@ pub fn delimiter_named(words: &str) -> Option<char> {
     }
 }
 
-fn usable(delimiter: char) -> Result<u8, DataError> {
-    let refused = !delimiter.is_ascii() || matches!(delimiter, '"' | '\n' | '\r');
-    let byte = u8::try_from(delimiter).ok().filter(|_| !refused);
+fn delimiter_byte(delimiter: char) -> Result<u8, DataError> {
+    let is_invalid = !delimiter.is_ascii() || matches!(delimiter, '"' | '\n' | '\r');
+    let byte = u8::try_from(delimiter).ok().filter(|_| !is_invalid);
     byte.ok_or(DataError::Delimiter { delimiter })
 }
 
 /// The first records, up to an unclosed quote: another delimiter may close it.
-fn sample(file: &DataFile, syntax: Syntax) -> Result<Vec<Record>, DataError> {
-    let mut records = Records::open(file, syntax)?;
+fn sample(file: &DataFile, syntax: Syntax) -> Result<Vec<CsvRecord>, DataError> {
+    let mut records = RecordReader::open(file, syntax)?;
     let mut sample = Vec::new();
     let mut bytes = 0;
-    let mut record = Record::default();
+    let mut record = CsvRecord::default();
     while sample.len() < SAMPLE_RECORDS && (bytes < SAMPLE_BYTES || sample.len() < 2) {
         match records.read(&mut record) {
             Ok(false) | Err(DataError::OpenQuote { .. }) => break,
@@ -194,17 +195,17 @@ fn sample(file: &DataFile, syntax: Syntax) -> Result<Vec<Record>, DataError> {
 mod tests {
     use super::*;
 
-    fn notice(text: &str, target: Option<&str>) -> (char, bool) {
+    fn sniff(text: &str, target: Option<&str>) -> (char, bool) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("t");
         std::fs::write(&path, text).unwrap();
-        let names = target.into_iter().map(crate::cell::folded).collect();
-        let noticed = Dialect::notice(&DataFile::new(path), &Source::default(), &names).unwrap();
-        (noticed.syntax.delimiter.into(), noticed.header)
+        let names = target.into_iter().map(crate::cell::case_folded).collect();
+        let dialect = Dialect::sniff(&DataFile::new(path), &Source::default(), &names).unwrap();
+        (dialect.syntax.delimiter.into(), dialect.header)
     }
 
     #[test]
-    fn delimiters_are_noticed() {
+    fn delimiters_are_sniffed() {
         for (text, delimiter) in [
             ("a,b\n1,2\n", ','),
             ("a;b\n1,5;2,5\n", ';'),
@@ -217,12 +218,12 @@ mod tests {
             ("to be\nor not\n", ','),
             ("", ','),
         ] {
-            assert_eq!(notice(text, None).0, delimiter, "{text:?}");
+            assert_eq!(sniff(text, None).0, delimiter, "{text:?}");
         }
     }
 
     #[test]
-    fn a_first_record_of_cells_is_no_header() {
+    fn first_record_of_values_is_not_a_header() {
         for (text, header) in [
             ("a,b\n1,2\n", true),
             (",a,b\n0,1,2\n", true),
@@ -234,21 +235,21 @@ mod tests {
             ("p,x,s\ne,x,s\np,x,y\ne,b,s\n", false),
             ("1981-01-01,20.7\n1981-01-02,17.9\n", false),
         ] {
-            assert_eq!(notice(text, None).1, header, "{text:?}");
+            assert_eq!(sniff(text, None).1, header, "{text:?}");
         }
     }
 
     #[test]
-    fn a_target_that_stands_in_the_first_record_makes_it_a_header() {
-        assert!(notice("1990,x\n5,y\n5,x\n", Some("1990")).1);
-        assert!(!notice("5,x\n6,y\n", Some("column_1")).1);
-        assert!(notice("a,b\n5,x\n", Some("B")).1, "a misspelt name changes nothing");
+    fn target_name_in_the_first_record_makes_it_a_header() {
+        assert!(sniff("1990,x\n5,y\n5,x\n", Some("1990")).1);
+        assert!(!sniff("5,x\n6,y\n", Some("column_1")).1);
+        assert!(sniff("a,b\n5,x\n", Some("B")).1, "a misspelt name changes nothing");
     }
 
     #[test]
-    fn a_tab_is_a_tab_however_it_is_written() {
-        for words in ["\t", "\\t", "tab", "TAB"] {
-            assert_eq!(delimiter_named(words), Some('\t'), "{words:?}");
+    fn tab_delimiter_has_several_spellings() {
+        for text in ["\t", "\\t", "tab", "TAB"] {
+            assert_eq!(delimiter_named(text), Some('\t'), "{text:?}");
         }
         assert_eq!((delimiter_named(";"), delimiter_named("ab")), (Some(';'), None));
     }

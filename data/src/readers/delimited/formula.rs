@@ -18,9 +18,10 @@ pub fn unescape(text: &str) -> &str {
 fn needs_escape(text: &str) -> bool {
     let text = text.trim_start_matches('\'');
     // `-USD1` would be a cell reference.
-    let is_number = |it: &str| {
-        it.parse::<f64>().is_ok()
-            || number::parse(it, '.').is_some_and(|it| !it.unit.starts_with(char::is_alphabetic))
+    let is_number = |cell: &str| {
+        cell.parse::<f64>().is_ok()
+            || number::parse(cell, '.')
+                .is_some_and(|parsed| !parsed.unit.starts_with(char::is_alphabetic))
     };
     match text.trim() {
         _ if text.starts_with(['\t', '\r']) => true,

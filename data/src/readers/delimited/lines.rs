@@ -2,7 +2,7 @@
 //! Line numbers then match an editor's, whatever wrote the file.
 
 use crate::readers::delimited::dialect::Syntax;
-use crate::readers::delimited::quotes::Quotes;
+use crate::readers::delimited::quotes::QuoteTracker;
 use std::io::{self, BufRead, ErrorKind, Read};
 use thiserror::Error;
 
@@ -26,7 +26,7 @@ pub(crate) struct Lines<R> {
     line: Vec<u8>,
     /// The current line number, from 1.
     pub(crate) number: u64,
-    pub(crate) quotes: Quotes,
+    pub(crate) quotes: QuoteTracker,
     /// `\r` in classic Mac OS files.
     terminator: u8,
     /// Bytes since the start of the record, which may span lines inside quotes.
@@ -39,7 +39,7 @@ impl<R: BufRead> Lines<R> {
             inner,
             line: Vec::new(),
             number: 0,
-            quotes: Quotes::new(syntax),
+            quotes: QuoteTracker::new(syntax),
             terminator: b'\n',
             record_bytes: 0,
         }
@@ -73,7 +73,7 @@ impl<R: BufRead> Lines<R> {
         if length > 0 {
             self.line.pop_if(|end| *end == b'\n');
             while self.line.pop_if(|end| *end == b'\r').is_some() {}
-            self.quotes.follow(&mut self.line, self.number);
+            self.quotes.process_line(&mut self.line, self.number);
             self.line.push(b'\n');
         }
         Ok(length > 0)
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_is_refused_rather_than_held_in_memory() {
+    fn endless_line_is_rejected_not_buffered() {
         let endless = io::BufReader::new(io::repeat(b'1'));
         let error = Lines::new(endless, Syntax::CSV).advance().unwrap_err();
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<LineError>());

@@ -6,7 +6,7 @@ use crate::readers::delimited::dialect::Syntax;
 const QUOTE: u8 = b'"';
 
 #[derive(Debug)]
-pub(crate) struct Quotes {
+pub(crate) struct QuoteTracker {
     syntax: Syntax,
     /// The line on which the currently open quote started.
     pub(crate) open_since: Option<u64>,
@@ -16,7 +16,7 @@ pub(crate) struct Quotes {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum QuoteState {
     CellStart,
     Plain,
     Quoted,
@@ -26,19 +26,19 @@ enum State {
 
 /// How well a line parses; lower is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Outcome {
+struct LineScore {
     is_malformed: bool,
     open_since: Option<u64>,
 }
 
-impl Quotes {
+impl QuoteTracker {
     pub(crate) fn new(syntax: Syntax) -> Self {
         Self { syntax, open_since: None, may_be_stray: false, rewritten: Vec::new() }
     }
 
     /// Processes the next line, without its terminator. A backslash is an escape only if the line
     /// then parses better.
-    pub(crate) fn follow(&mut self, line: &mut Vec<u8>, number: u64) {
+    pub(crate) fn process_line(&mut self, line: &mut Vec<u8>, number: u64) {
         let has_quotes = self.syntax.quoting && memchr::memchr(QUOTE, line).is_some();
         if !has_quotes && !self.syntax.aligned {
             return;
@@ -46,57 +46,60 @@ impl Quotes {
         let may_escape = !self.syntax.legacy && memchr::memchr(b'\\', line).is_some();
         let escapes =
             may_escape && self.rewrite(line, number, true) < self.rewrite(line, number, false);
-        let outcome = self.rewrite(line, number, escapes);
-        self.open_since = outcome.open_since;
-        self.may_be_stray |= outcome.is_malformed || outcome.open_since.is_some();
+        let score = self.rewrite(line, number, escapes);
+        self.open_since = score.open_since;
+        self.may_be_stray |= score.is_malformed || score.open_since.is_some();
         std::mem::swap(line, &mut self.rewritten);
     }
 
-    fn rewrite(&mut self, line: &[u8], number: u64, escapes: bool) -> Outcome {
+    fn rewrite(&mut self, line: &[u8], number: u64, escapes: bool) -> LineScore {
         let Syntax { delimiter, quoting, aligned, legacy, verbatim } = self.syntax;
         let out = &mut self.rewritten;
         out.clear();
-        let mut state = if self.open_since.is_some() { State::Quoted } else { State::CellStart };
+        let mut state =
+            if self.open_since.is_some() { QuoteState::Quoted } else { QuoteState::CellStart };
         let mut opened = self.open_since;
         let mut is_malformed = false;
         let mut bytes =
             if aligned { line.trim_ascii_end() } else { line }.iter().copied().peekable();
         while let Some(mut byte) = bytes.next() {
-            if aligned && byte == b'\t' && state != State::Quoted {
+            if aligned && byte == b'\t' && state != QuoteState::Quoted {
                 byte = delimiter;
             }
             state = match (state, byte) {
-                (State::Quoted, QUOTE) => State::AfterQuote,
-                (State::Quoted, b'\\') if escapes => {
+                (QuoteState::Quoted, QUOTE) => QuoteState::AfterQuote,
+                (QuoteState::Quoted, b'\\') if escapes => {
                     if bytes.next_if(|next| matches!(*next, QUOTE | b'\\')) == Some(QUOTE) {
                         byte = QUOTE;
                         out.push(QUOTE);
                     }
-                    State::Quoted
+                    QuoteState::Quoted
                 }
-                (State::Quoted, _) | (State::AfterQuote, QUOTE) => State::Quoted,
-                (State::CellStart, b' ')
+                (QuoteState::Quoted, _) | (QuoteState::AfterQuote, QUOTE) => QuoteState::Quoted,
+                (QuoteState::CellStart, b' ')
                     if verbatim
                         && !aligned
                         && delimiter != b' '
-                        && bytes.clone().find(|it| *it != b' ') != Some(QUOTE) =>
+                        && bytes.clone().find(|next| *next != b' ') != Some(QUOTE) =>
                 {
-                    State::Plain
+                    QuoteState::Plain
                 }
-                (State::CellStart, b' ') if aligned || delimiter != b' ' && !legacy => continue,
-                (State::CellStart, QUOTE) if quoting => {
+                (QuoteState::CellStart, b' ') if aligned || delimiter != b' ' && !legacy => {
+                    continue;
+                }
+                (QuoteState::CellStart, QUOTE) if quoting => {
                     opened = Some(number);
-                    State::Quoted
+                    QuoteState::Quoted
                 }
-                _ if byte == delimiter => State::CellStart,
+                _ if byte == delimiter => QuoteState::CellStart,
                 _ => {
-                    is_malformed |= state == State::AfterQuote || byte == QUOTE;
-                    State::Plain
+                    is_malformed |= state == QuoteState::AfterQuote || byte == QUOTE;
+                    QuoteState::Plain
                 }
             };
             out.push(byte);
         }
-        Outcome { is_malformed, open_since: opened.filter(|_| state == State::Quoted) }
+        LineScore { is_malformed, open_since: opened.filter(|_| state == QuoteState::Quoted) }
     }
 }
 
@@ -104,12 +107,12 @@ impl Quotes {
 mod tests {
     use super::*;
 
-    fn follow(text: &str) -> (String, Option<u64>) {
-        let mut quotes = Quotes::new(Syntax::CSV);
+    fn process(text: &str) -> (String, Option<u64>) {
+        let mut quotes = QuoteTracker::new(Syntax::CSV);
         let mut lines = Vec::new();
         for (line, number) in text.lines().zip(1..) {
             let mut line = line.as_bytes().to_vec();
-            quotes.follow(&mut line, number);
+            quotes.process_line(&mut line, number);
             lines.push(String::from_utf8(line).unwrap());
         }
         (lines.join("\n"), quotes.open_since)
@@ -123,19 +126,19 @@ mod tests {
             ("\"a\"\"\nb", Some(1)),
             ("\"a\nb\",\"c\nd", Some(2)),
         ] {
-            assert_eq!(follow(text), (text.to_owned(), open));
+            assert_eq!(process(text), (text.to_owned(), open));
         }
     }
 
     #[test]
     fn a_backslash_escapes_only_where_rfc_4180_fails() {
-        for (text, meant) in [
+        for (text, expected) in [
             (r#"1,"a \"b\", c",2"#, r#"1,"a ""b"", c",2"#),
             (r#""5\"",2"#, r#""5""",2"#),
             (r#""C:\dir\",2,"x""#, r#""C:\dir\",2,"x""#),
             (r#"1, "a, b""#, r#"1,"a, b""#),
         ] {
-            assert_eq!(follow(text), (meant.to_owned(), None));
+            assert_eq!(process(text), (expected.to_owned(), None));
         }
     }
 }

@@ -3,13 +3,13 @@
 use std::ops::Index;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct CsvRecord {
     /// The cells, each followed by a delimiter but the last.
     text: String,
     ends: Vec<usize>,
 }
 
-impl Record {
+impl CsvRecord {
     /// Splits a line that has no quotes.
     pub(crate) fn split(&mut self, line: &str, delimiter: u8) {
         line.clone_into(&mut self.text);
@@ -66,7 +66,7 @@ impl Record {
     }
 }
 
-impl Index<usize> for Record {
+impl Index<usize> for CsvRecord {
     type Output = str;
 
     fn index(&self, at: usize) -> &str {
@@ -81,7 +81,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn a_line_is_split_at_every_delimiter(line in "[,a¬\\-+]{0,40}") {
-            let mut record = Record::default();
+            let mut record = CsvRecord::default();
             record.split(&line, b',');
             assert!(record.iter().eq(line.split(',')));
         }

@@ -4,18 +4,18 @@
 use crate::error::DataError;
 use crate::readers::delimited::dialect::Syntax;
 use crate::readers::delimited::lines::{LINE_BYTES_MAX, LineError, Lines};
-use crate::readers::delimited::record::Record;
+use crate::readers::delimited::record::CsvRecord;
 use crate::source::data_file::DataFile;
-use crate::source::input::{Input, Packing, read_error};
+use crate::source::input::{Compression, Input, read_error};
 use csv_core::ReadRecordResult;
 use std::io::{self, BufRead};
 use std::sync::Arc;
 
 /// An open CSV file.
-pub(crate) struct Records {
+pub(crate) struct RecordReader {
     path: Arc<str>,
-    packing: Packing,
-    syntax: Syntax,
+    packing: Compression,
+    compression: Syntax,
     lines: Lines<Box<dyn BufRead>>,
     /// Bytes of the current line that belong to no record yet.
     unread: usize,
@@ -25,18 +25,18 @@ pub(crate) struct Records {
     ends: Vec<usize>,
     /// The line on which the last record started, from 1.
     pub(crate) first_line: u64,
-    has_begun: bool,
+    has_started: bool,
     /// Lines of the form `# text` above the first record.
     pub(crate) comments: u64,
 }
 
-impl Records {
+impl RecordReader {
     pub(crate) fn open(file: &DataFile, syntax: Syntax) -> Result<Self, DataError> {
-        let Input { packing, bytes } = Input::open(file)?;
+        let Input { compression, bytes } = Input::open(file)?;
         Ok(Self {
             path: file.name.clone(),
-            packing,
-            syntax,
+            packing: compression,
+            compression: syntax,
             lines: Lines::new(bytes, syntax),
             unread: 0,
             parser: csv_core::ReaderBuilder::new()
@@ -46,35 +46,35 @@ impl Records {
             bytes: vec![0; 1024],
             ends: vec![0; 64],
             first_line: 1,
-            has_begun: false,
+            has_started: false,
             comments: 0,
         })
     }
 
     /// Reads the next record; `false` at the end. Skips blank lines and, at the start, comments and
     /// Excel's `sep=;`.
-    pub(crate) fn read(&mut self, record: &mut Record) -> Result<bool, DataError> {
-        while self.next(record).map_err(|error| self.explain(error))? {
-            if self.has_begun {
+    pub(crate) fn read(&mut self, record: &mut CsvRecord) -> Result<bool, DataError> {
+        while self.next(record).map_err(|error| self.to_data_error(error))? {
+            if self.has_started {
                 return Ok(true);
             }
             if record[0].starts_with('#') && record.len() == 1 {
                 self.comments += 1;
             } else if !record[0].to_ascii_lowercase().starts_with("sep=")
-                || record.iter().skip(1).any(|it| !it.is_empty())
+                || record.iter().skip(1).any(|cell| !cell.is_empty())
             {
                 // NumPy writes its header as `# a b c`.
-                if self.syntax.delimiter == b' ' && &record[0] == "#" {
+                if self.compression.delimiter == b' ' && &record[0] == "#" {
                     record.fill(record.clone().iter().skip(1), b' ');
                 }
-                self.has_begun = true;
+                self.has_started = true;
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn next(&mut self, record: &mut Record) -> io::Result<bool> {
+    fn next(&mut self, record: &mut CsvRecord) -> io::Result<bool> {
         while self.unread <= 1 {
             if !self.lines.advance()? {
                 return Ok(false);
@@ -87,12 +87,12 @@ impl Records {
             return self.parse(record);
         }
         self.unread = 0;
-        record.split(text(&line[..line.len() - 1])?, self.syntax.delimiter);
+        record.split(text(&line[..line.len() - 1])?, self.compression.delimiter);
         Ok(true)
     }
 
     /// A record with quotes, which may span lines, or one that a lone carriage return ends.
-    fn parse(&mut self, record: &mut Record) -> io::Result<bool> {
+    fn parse(&mut self, record: &mut CsvRecord) -> io::Result<bool> {
         let mut length = 0;
         let mut cells = 0;
         loop {
@@ -117,7 +117,7 @@ impl Records {
         let mut start = 0;
         let cell =
             |end: &usize| all.get(std::mem::replace(&mut start, *end)..*end).unwrap_or_default();
-        record.fill(self.ends[..cells].iter().map(cell), self.syntax.delimiter);
+        record.fill(self.ends[..cells].iter().map(cell), self.compression.delimiter);
         Ok(true)
     }
 
@@ -130,7 +130,7 @@ impl Records {
         self.lines.quotes.may_be_stray
     }
 
-    fn explain(&self, source: io::Error) -> DataError {
+    fn to_data_error(&self, source: io::Error) -> DataError {
         let path = self.path.to_string();
         match source.get_ref().and_then(|inner| inner.downcast_ref::<LineError>()) {
             Some(LineError::OpenQuote(line)) => DataError::OpenQuote { path, line: *line },

@@ -1,7 +1,7 @@
 //! Converts one sheet of an xlsx workbook to a temporary CSV file with a line for each sheet row,
 //! so that title rows, totals and row numbers work as they do in text tables.
 
-use crate::cell::folded;
+use crate::cell::case_folded;
 use crate::error::DataError;
 use crate::readers::delimited::dialect::SAMPLE_RECORDS;
 use crate::readers::delimited::formula;
@@ -21,32 +21,33 @@ const COLUMNS_MAX: u32 = 1 << 14;
 
 type Workbook = Xlsx<BufReader<File>>;
 
-/// Converts the sheet named by `file#sheet` or by `stated`. By default, the first visible sheet
+/// Converts the sheet named by `file#sheet` or by `configured`. By default, the first visible sheet
 /// that has one of the columns `names`, or else any cell.
 pub(crate) fn to_csv(
     mut file: DataFile,
-    stated: Option<&str>,
+    configured: Option<&str>,
     names: &HashSet<String>,
 ) -> Result<DataFile, DataError> {
     let path = file.name.clone();
     let bytes = BufReader::new(input::open(&file)?);
-    let mut book = guarded(&path, || Xlsx::new(bytes))?;
+    let mut book = catch_corrupt(&path, || Xlsx::new(bytes))?;
     let sheets = book.sheets_metadata().to_vec();
-    let sheets = sheets.iter().filter(|it| it.typ == SheetType::WorkSheet);
-    let all: Vec<&str> = sheets.clone().map(|it| &*it.name).collect();
+    let sheets = sheets.iter().filter(|sheet| sheet.typ == SheetType::WorkSheet);
+    let all: Vec<&str> = sheets.clone().map(|sheet| &*sheet.name).collect();
     let part = file.part.take();
-    let sheet = match part.as_deref().or(stated) {
-        Some(name) => {
-            *all.iter().find(|it| folded(it) == folded(name)).ok_or_else(|| DataError::Key {
+    let sheet = match part.as_deref().or(configured) {
+        Some(name) => *all
+            .iter()
+            .find(|candidate| case_folded(candidate) == case_folded(name))
+            .ok_or_else(|| DataError::Key {
                 key: "sheet",
                 problem: format!("{path}: no sheet {name:?}, expected one of {all:?}"),
-            })?
-        }
+            })?,
         None => {
             let mut scored = Vec::new();
-            for sheet in sheets.filter(|it| it.visible == SheetVisible::Visible) {
+            for sheet in sheets.filter(|sheet| sheet.visible == SheetVisible::Visible) {
                 scored.push((
-                    guarded(&path, || relevance(&mut book, &sheet.name, names))?,
+                    catch_corrupt(&path, || relevance(&mut book, &sheet.name, names))?,
                     &*sheet.name,
                 ));
             }
@@ -69,18 +70,21 @@ pub(crate) fn to_csv(
             *best
         }
     };
-    let total = guarded(&path, || totals_row(&mut book, sheet))?;
+    let total = catch_corrupt(&path, || totals_row(&mut book, sheet))?;
     file.warnings.extend(
         total.map(|row| format!("excluded: {path}:{}, the totals row of a table", row + 1)),
     );
-    Ok(file.with_content(guarded(&path, || convert(&mut book, sheet, total))?))
+    Ok(file.with_content(catch_corrupt(&path, || convert(&mut book, sheet, total))?))
 }
 
-fn guarded<T>(path: &str, read: impl FnOnce() -> Result<T, XlsxError>) -> Result<T, DataError> {
+fn catch_corrupt<T>(
+    path: &str,
+    read: impl FnOnce() -> Result<T, XlsxError>,
+) -> Result<T, DataError> {
     let result = catch_unwind(AssertUnwindSafe(read))
         .unwrap_or(Err(XlsxError::Unexpected("it is inconsistent")));
     result.map_err(|error| {
-        input::damaged(
+        input::corrupt_error(
             path,
             Format::Xlsx,
             match error {
@@ -103,7 +107,7 @@ fn relevance(book: &mut Workbook, sheet: &str, names: &HashSet<String>) -> Resul
         }
         match row.abs_diff(*first.get_or_insert(row)) as usize {
             SAMPLE_RECORDS.. => break,
-            below if names.contains(&folded(&text)) => return Ok(2 + u8::from(below == 0)),
+            below if names.contains(&case_folded(&text)) => return Ok(2 + u8::from(below == 0)),
             _ => {}
         }
     }
@@ -133,12 +137,12 @@ fn convert(
     // A sheet's own `dimension` is optional, and counts formatted empty cells.
     let mut left = COLUMNS_MAX;
     let mut right = 0;
-    each_cell(book, sheet, |_, column, _| {
+    for_each_cell(book, sheet, |_, column, _| {
         (left, right) = (left.min(column), right.max(column));
         Ok(())
     })?;
     let merged = book.merge_cells_by_sheet_name(sheet)?;
-    let last_rows: HashMap<_, _> = merged.iter().map(|it| (it.start, it.end.0)).collect();
+    let last_rows: HashMap<_, _> = merged.iter().map(|range| (range.start, range.end.0)).collect();
     let mut out = BufWriter::new(NamedTempFile::new()?);
     // The text of each column, and the last row that it applies to.
     let mut cells = vec![(String::new(), 0); (right + 1).saturating_sub(left) as usize];
@@ -147,7 +151,7 @@ fn convert(
         writeln!(out, "{}", texts.collect::<Vec<_>>().join(","))
     };
     let mut line = 0;
-    each_cell(book, sheet, |row, column, value| {
+    for_each_cell(book, sheet, |row, column, value| {
         if Some(row) == skipped {
             return Ok(());
         }
@@ -164,7 +168,7 @@ fn convert(
 }
 
 /// Visits the filled cells in reading order.
-fn each_cell(
+fn for_each_cell(
     book: &mut Workbook,
     sheet: &str,
     mut visit: impl FnMut(u32, u32, &DataRef<'_>) -> std::io::Result<()>,
@@ -203,7 +207,7 @@ fn text_of(value: &DataRef<'_>) -> String {
         }
         // Some writers give dates before 1900 a negative serial.
         DataRef::DateTime(time) if time.as_f64() < 0.0 => crate::cell::timestamp::TimeUnit::Serial
-            .time(time.as_f64())
+            .to_unix_seconds(time.as_f64())
             .map(crate::cell::as_iso)
             .unwrap_or_default(),
         DataRef::DateTime(time) => {

@@ -1,7 +1,7 @@
 //! Decodes images in parallel on all cores. The result does not depend on the thread count.
 
 use crate::examples::Examples;
-use crate::readers::images::picture::{ImageSpec, Picture};
+use crate::readers::images::codec::{DecodedImage, ImageSpec};
 use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::num::NonZero;
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::thread;
 
 /// An image that is still to be decoded.
-pub(crate) trait Encoded: Sync {
+pub(crate) trait EncodedImage: Sync {
     /// Its name in messages.
     fn name(&self) -> String;
     /// Its bytes as PNG or JPEG.
@@ -23,7 +23,7 @@ pub(crate) struct ImageFile {
     pub(crate) name: String,
 }
 
-impl Encoded for ImageFile {
+impl EncodedImage for ImageFile {
     fn name(&self) -> String {
         self.name.clone()
     }
@@ -34,8 +34,8 @@ impl Encoded for ImageFile {
 }
 
 /// Reads and decodes `image`. An I/O error or a panic becomes a message.
-pub(crate) fn guarded<T>(
-    image: &impl Encoded,
+pub(crate) fn try_decode<T>(
+    image: &impl EncodedImage,
     decode: impl FnOnce(&[u8]) -> Result<T, String>,
 ) -> Result<T, String> {
     let bytes = image.bytes().map_err(|error| match error.kind() {
@@ -49,36 +49,41 @@ pub(crate) fn guarded<T>(
 }
 
 /// The concatenated pixels of `images`, or the images that failed to decode.
-pub(crate) fn decode_all<T: Encoded>(images: &[T], spec: ImageSpec) -> Result<Vec<u8>, Examples> {
+pub(crate) fn decode_all<T: EncodedImage>(
+    images: &[T],
+    spec: ImageSpec,
+) -> Result<Vec<u8>, Examples> {
     let mut pixels = vec![0; images.len() * spec.size.bytes()];
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
-    let share = images.len().div_ceil(threads).max(1);
-    let broken = thread::scope(|scope| {
-        let parts = images.chunks(share).zip(pixels.chunks_mut(share * spec.size.bytes()));
+    let images_per_thread = images.len().div_ceil(threads).max(1);
+    let failures = thread::scope(|scope| {
+        let parts = images
+            .chunks(images_per_thread)
+            .zip(pixels.chunks_mut(images_per_thread * spec.size.bytes()));
         let decode = |(images, pixels)| scope.spawn(move || decode_into(pixels, images, spec));
         let threads: Vec<_> = parts.map(decode).collect();
-        let mut broken = Examples::default();
+        let mut failures = Examples::default();
         for thread in threads {
-            add_all(&mut broken, thread.join().expect("decoding catches all that fails"));
+            merge_examples(&mut failures, thread.join().expect("decoding catches all that fails"));
         }
-        broken
+        failures
     });
-    broken.any().map_or(Ok(pixels), Err)
+    failures.non_empty().map_or(Ok(pixels), Err)
 }
 
-fn decode_into<T: Encoded>(pixels: &mut [u8], images: &[T], spec: ImageSpec) -> Examples {
-    let mut broken = Examples::default();
+fn decode_into<T: EncodedImage>(pixels: &mut [u8], images: &[T], spec: ImageSpec) -> Examples {
+    let mut failures = Examples::default();
     for (image, pixels) in images.iter().zip(pixels.chunks_exact_mut(spec.size.bytes())) {
-        match guarded(image, |bytes| Picture::decode(bytes, spec.tone)) {
-            Ok(picture) => pixels.copy_from_slice(&picture.sized(spec.size)),
-            Err(reason) => broken.add(|| format!("{} ({reason})", image.name())),
+        match try_decode(image, |bytes| DecodedImage::decode(bytes, spec.tone)) {
+            Ok(picture) => pixels.copy_from_slice(&picture.convert_to(spec.size)),
+            Err(reason) => failures.add(|| format!("{} ({reason})", image.name())),
         }
     }
-    broken
+    failures
 }
 
 /// Adds the failures in `more` to `all`.
-pub(crate) fn add_all(all: &mut Examples, more: Examples) {
+pub(crate) fn merge_examples(all: &mut Examples, more: Examples) {
     let unnamed = more.count.saturating_sub(more.first.len() as u64);
     for example in more.first {
         all.add(|| example);

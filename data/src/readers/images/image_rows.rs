@@ -3,57 +3,59 @@
 
 use crate::error::DataError;
 use crate::readers::chunk_rows::chunk_rows;
-use crate::readers::images::album::{self, Album};
 use crate::readers::images::decode_images::{ImageFile, decode_all};
-use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts};
+use crate::readers::images::image_folder::{self, ImageFolder};
+use crate::rows::{
+    Cells, Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader, StorageType, Texts,
+};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 /// Reads an image folder in chunks.
 pub(crate) struct ImageRows {
     path: Arc<str>,
-    album: Arc<Album>,
+    image_folder: Arc<ImageFolder>,
     pixels: bool,
-    heads: Vec<ColumnHead>,
-    given: usize,
+    heads: Vec<ColumnHeader>,
+    rows_read: usize,
 }
 
 impl ImageRows {
     /// `path` is the folder's name in messages. Unless `pixels` is set, no file is opened.
-    pub(crate) fn open(path: Arc<str>, album: Arc<Album>, pixels: bool) -> Self {
-        let mut heads = vec![ColumnHead {
+    pub(crate) fn open(path: Arc<str>, image_folder: Arc<ImageFolder>, pixels: bool) -> Self {
+        let mut heads = vec![ColumnHeader {
             name: "image".to_owned(),
-            form: Form::Image(album.survey.spec.size),
+            storage_type: StorageType::Image(image_folder.image_stats.spec.size),
         }];
-        if !album.classes.is_empty() {
-            heads.push(ColumnHead { name: "label".to_owned(), form: Form::Text });
+        if !image_folder.classes.is_empty() {
+            heads.push(ColumnHeader { name: "label".to_owned(), storage_type: StorageType::Text });
         }
-        Self { path, album, pixels, heads, given: 0 }
+        Self { path, image_folder, pixels, heads, rows_read: 0 }
     }
 }
 
-impl Rows for ImageRows {
-    fn heads(&self) -> &[ColumnHead] {
+impl RowReader for ImageRows {
+    fn headers(&self) -> &[ColumnHeader] {
         &self.heads
     }
 
     fn next(&mut self) -> Result<Option<Chunk>, DataError> {
-        let Album { root, survey, classes, images, .. } = &*self.album;
-        let rest = &images[self.given..];
+        let ImageFolder { root, image_stats, classes, images, .. } = &*self.image_folder;
+        let rest = &images[self.rows_read..];
         let images = &rest[..rest.len().min(chunk_rows(&self.heads))];
         if images.is_empty() {
             return Ok(None);
         }
-        let numbers = (self.given as u64 + 1..).take(images.len()).collect();
-        self.given += images.len();
+        let numbers = (self.rows_read as u64 + 1..).take(images.len()).collect();
+        self.rows_read += images.len();
         let mut pixels = Vec::new();
         if self.pixels {
             let file = |(path, _): &(PathBuf, usize)| ImageFile {
                 path: path.clone(),
-                name: album::name(root, path),
+                name: image_folder::relative_name(root, path),
             };
             let files: Vec<ImageFile> = images.iter().map(file).collect();
-            pixels = decode_all(&files, survey.spec)
+            pixels = decode_all(&files, image_stats.spec)
                 .map_err(|images| DataError::NoImages { path: self.path.to_string(), images })?;
         }
         let mut columns = vec![Cells::Pixels(pixels)];
@@ -65,7 +67,8 @@ impl Rows for ImageRows {
             columns.push(Cells::Texts(labels));
         }
         let names = images.iter().map(|(path, _)| path.display().to_string()).collect();
-        let places = Places { path: self.path.clone(), unit: PlaceUnit::File(names), numbers };
-        Ok(Some(Chunk { places, columns }))
+        let places =
+            RowLocations { path: self.path.clone(), unit: LocationUnit::File(names), numbers };
+        Ok(Some(Chunk { locations: places, columns }))
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of image inputs: a folder per class, a flat folder, or paths in a table.
 
-use crate::testing::{Folder, damage, png, read};
+use crate::testing::{Folder, png, read, read_corrupted};
 
 const GREY: &str = "[7, 7, 7, 7, 7, 7]";
 const COLOUR: &str = "[10, 20, 30, 10, 20, 30]";
@@ -31,7 +31,7 @@ fn the_folder_of_an_image_is_its_label() {
 }
 
 #[test]
-fn images_are_given_the_size_that_is_asked_for() {
+fn images_are_resized_to_the_configured_size() {
     let folder = photos();
     let mut source = folder.source("photos");
     source.size = Some([2, 3]);
@@ -39,7 +39,7 @@ fn images_are_given_the_size_that_is_asked_for() {
 }
 
 #[test]
-fn large_images_are_made_smaller_if_nobody_says_a_size() {
+fn large_images_are_downscaled_by_default() {
     let folder = Folder::with(&[("p/a.png", &png(1024, 512, &[1, 2, 3]))]);
     let files = folder.source("p").find(None).unwrap();
     let size = files.image_size().unwrap();
@@ -47,7 +47,7 @@ fn large_images_are_made_smaller_if_nobody_says_a_size() {
 }
 
 #[test]
-fn images_side_by_side_have_no_label() {
+fn images_in_a_flat_folder_have_no_label() {
     let folder = photos();
     for path in ["photos/cat/1.png", "photos/cat/*.png"] {
         let read = folder.read(path).unwrap();
@@ -83,14 +83,14 @@ fn paths_in_a_table_become_images() {
     let files = folder.source("photos").find(None).unwrap();
     assert_eq!(files.natural_target(), Some("label"));
     folder.write("photos/labels.csv", format!("{table}3,cat/9.png,b\n4,,b\n").as_bytes());
-    let told = folder.mistake("photos");
+    let message = folder.read_error("photos");
     let start =
         "photos/labels.csv: cannot decode \"cat/9.png\" in line 4 (no such file), \"\" in line 5";
-    assert!(told.starts_with(start), "{told}");
+    assert!(message.starts_with(start), "{message}");
 }
 
 #[test]
-fn images_are_found_though_some_are_missing_or_named_otherwise() {
+fn image_column_is_detected_despite_missing_files_and_other_path_styles() {
     let folder = photos();
     let read = |table: &str| {
         folder.write("photos/labels.csv", table.as_bytes());
@@ -101,8 +101,8 @@ fn images_are_found_though_some_are_missing_or_named_otherwise() {
     folder.write("photos/cat/only.png", &png(1, 2, &[7]));
     folder.write("photos/dog/alone.png", &png(1, 2, &[10, 20, 30]));
     assert_eq!(read("file,label\nonly.png,a\nalone.png,b\n").unwrap(), rows);
-    let told = read("file,label\ngone.png,a\ncat/1.png,b\n").unwrap_err().to_string();
-    assert!(told.contains("\"gone.png\" in line 2 (no such file)"), "{told}");
+    let message = read("file,label\ngone.png,a\ncat/1.png,b\n").unwrap_err().to_string();
+    assert!(message.contains("\"gone.png\" in line 2 (no such file)"), "{message}");
 }
 
 #[test]
@@ -113,24 +113,27 @@ fn a_table_that_names_no_images_does_not_hide_them() {
 }
 
 #[test]
-fn all_broken_images_are_told_at_once() {
+fn all_corrupt_images_are_reported_together() {
     let folder = photos();
     folder.write("photos/cat/0.png", b"");
     folder.write("photos/dog/2.jpg", b"GIF89a");
     folder.write("photos/dog/3.jpg", &png(2, 1, &[7])[..50]);
-    let told = folder.mistake("photos");
+    let message = folder.read_error("photos");
     let start = "photos: cannot decode cat/0.png (empty), dog/2.jpg (neither PNG nor JPEG), dog/3";
-    assert!(told.starts_with(start), "{told}");
-    let told = folder.mistake("photos/dog/2.jpg");
+    assert!(message.starts_with(start), "{message}");
+    let message = folder.read_error("photos/dog/2.jpg");
     let expected = "expected intact PNG or JPEG files";
-    assert_eq!(told, format!("photos/dog: cannot decode 2.jpg (neither PNG nor JPEG), {expected}"));
+    assert_eq!(
+        message,
+        format!("photos/dog: cannot decode 2.jpg (neither PNG nor JPEG), {expected}")
+    );
 }
 
 #[test]
-fn a_damaged_image_is_a_mistake_and_no_panic() {
-    damage("t.png", &png(9, 9, &[1, 2, 3]));
-    damage("t.jpg", include_bytes!("../../../tests/grey.jpg"));
-    damage("t.jpg", include_bytes!("../../../tests/colours.jpg"));
+fn corrupt_image_is_an_error_not_a_panic() {
+    read_corrupted("t.png", &png(9, 9, &[1, 2, 3]));
+    read_corrupted("t.jpg", include_bytes!("../../../tests/grey.jpg"));
+    read_corrupted("t.jpg", include_bytes!("../../../tests/colours.jpg"));
 }
 
 #[test]
@@ -140,13 +143,13 @@ fn jpeg_images_are_read_in_grey_and_in_colours() {
     let folder = Folder::with(&[("grey.jpg", grey), ("colours.jpg", colours)]);
     // Each image is 8 × 8 pixels of one colour, up to JPEG rounding.
     assert_eq!(folder.read("grey.jpg").unwrap().rows[0][0], format!("{:?}", [100; 64]));
-    let told = folder.read("colours.jpg").unwrap().rows[0][0].clone();
+    let text = folder.read("colours.jpg").unwrap().rows[0][0].clone();
     let pixels: Vec<i32> =
-        told.trim_matches(['[', ']']).split(", ").map(|it| it.parse().unwrap()).collect();
+        text.trim_matches(['[', ']']).split(", ").map(|value| value.parse().unwrap()).collect();
     assert_eq!(pixels.len(), 8 * 8 * 3);
     let near = |pixel: &[i32]| pixel.iter().zip([200, 100, 50]).all(|(a, b)| (a - b).abs() < 4);
-    assert!(pixels.chunks(3).all(near), "{told}");
+    assert!(pixels.chunks(3).all(near), "{text}");
     // The decoder would pad a truncated file with grey.
     folder.write("colours.jpg", &colours[..colours.len() - 5]);
-    assert!(folder.mistake("colours.jpg").contains("it is truncated"));
+    assert!(folder.read_error("colours.jpg").contains("it is truncated"));
 }

@@ -9,13 +9,13 @@ pub(crate) struct Orientation(u32);
 
 impl Orientation {
     /// Defaults to upright if there is no usable metadata.
-    pub(crate) fn of(exif: Option<&[u8]>) -> Self {
+    pub(crate) fn from_exif(exif: Option<&[u8]>) -> Self {
         let value = || {
             let read = Reader::new().continue_on_error(true).read_raw(exif?.to_vec());
             let fields = read.or_else(|error| error.distill_partial_result(drop)).ok()?;
             fields.get_field(Tag::Orientation, In::PRIMARY)?.value.get_uint(0)
         };
-        Self(value().filter(|it| (1..=8).contains(it)).unwrap_or(1))
+        Self(value().filter(|value| (1..=8).contains(value)).unwrap_or(1))
     }
 
     pub(crate) fn size(self, stored: ImageSize) -> ImageSize {

@@ -3,7 +3,7 @@
 
 use crate::error::DataError;
 use crate::source::data_file::DataFile;
-use crate::source::input::{Input, Packing, read_error};
+use crate::source::input::{Compression, Input, read_error};
 use std::io::BufRead;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ const OBJECT_BYTES_MAX: usize = 64 << 20;
 /// An open file and its current object.
 pub(crate) struct Objects {
     path: Arc<str>,
-    packing: Packing,
+    packing: Compression,
     bytes: Box<dyn BufRead>,
     line: u64,
     object: Vec<u8>,
@@ -21,7 +21,7 @@ pub(crate) struct Objects {
 
 /// The next item in the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum JsonItem {
     /// An object that starts on this line.
     Object(u64),
     /// Something else on this line.
@@ -31,33 +31,33 @@ pub(crate) enum Found {
 
 /// The lexical state within an object.
 #[derive(Default)]
-struct Within {
+struct ObjectScanner {
     depth: usize,
-    in_text: bool,
+    in_string: bool,
     escaped: bool,
     /// The last non-whitespace byte.
     last: u8,
 }
 
-impl Within {
+impl ObjectScanner {
     /// Whether the object is cut off before `byte`: another object starts, or a line ends inside a
     /// string.
-    fn breaks_off(&self, byte: u8) -> bool {
+    fn is_truncated_at(&self, byte: u8) -> bool {
         let starts_other =
-            byte == b'{' && !self.in_text && !matches!(self.last, b':' | b',' | b'[');
-        self.depth > 0 && (starts_other || byte == b'\n' && self.in_text)
+            byte == b'{' && !self.in_string && !matches!(self.last, b':' | b',' | b'[');
+        self.depth > 0 && (starts_other || byte == b'\n' && self.in_string)
     }
 
     /// Consumes the next byte, and returns whether it ends the object.
-    fn follow(&mut self, byte: u8) -> bool {
-        if self.in_text {
-            self.in_text = self.escaped || byte != b'"';
+    fn push(&mut self, byte: u8) -> bool {
+        if self.in_string {
+            self.in_string = self.escaped || byte != b'"';
             self.escaped = byte == b'\\' && !self.escaped;
             self.last = byte;
             return false;
         }
         match byte {
-            b'"' => self.in_text = true,
+            b'"' => self.in_string = true,
             b'{' | b'[' => self.depth += 1,
             b'}' | b']' => self.depth = self.depth.saturating_sub(1),
             _ => {}
@@ -72,8 +72,14 @@ impl Within {
 impl Objects {
     /// Opens `file`; there is no object until [`Objects::advance`].
     pub(crate) fn open(file: &DataFile) -> Result<Self, DataError> {
-        let Input { packing, bytes } = Input::open(file)?;
-        Ok(Self { path: file.name.clone(), packing, bytes, line: 1, object: Vec::new() })
+        let Input { compression, bytes } = Input::open(file)?;
+        Ok(Self {
+            path: file.name.clone(),
+            packing: compression,
+            bytes,
+            line: 1,
+            object: Vec::new(),
+        })
     }
 
     /// The bytes of the current object.
@@ -87,39 +93,39 @@ impl Objects {
     }
 
     /// Moves to the next object.
-    pub(crate) fn advance(&mut self) -> Result<Found, DataError> {
+    pub(crate) fn advance(&mut self) -> Result<JsonItem, DataError> {
         self.object.clear();
-        let Some(first) = self.skip_between()? else { return Ok(Found::End) };
+        let Some(first) = self.skip_between()? else { return Ok(JsonItem::End) };
         let line = self.line;
         if first != b'{' {
             self.skip_line()?;
-            return Ok(Found::Other(line));
+            return Ok(JsonItem::Other(line));
         }
-        let mut within = Within::default();
-        while !self.take(&mut within)? {
+        let mut scanner = ObjectScanner::default();
+        while !self.consume_buffer(&mut scanner)? {
             if self.object.len() > OBJECT_BYTES_MAX {
                 let path = self.path.to_string();
                 let limit = OBJECT_BYTES_MAX;
                 return Err(DataError::LongLine { path, line, limit });
             }
         }
-        Ok(Found::Object(line))
+        Ok(JsonItem::Object(line))
     }
 
     /// Consumes the buffered bytes of the current object, and returns whether it has ended.
-    fn take(&mut self, within: &mut Within) -> Result<bool, DataError> {
+    fn consume_buffer(&mut self, scanner: &mut ObjectScanner) -> Result<bool, DataError> {
         let buffer = self.bytes.fill_buf();
         let buffer = buffer.map_err(|error| read_error(&self.path, self.packing, error))?;
         let mut length = 0;
         let mut ended = buffer.is_empty();
         for byte in buffer {
-            ended = within.breaks_off(*byte);
+            ended = scanner.is_truncated_at(*byte);
             if ended {
                 break;
             }
             length += 1;
             self.line += u64::from(*byte == b'\n');
-            ended = within.follow(*byte);
+            ended = scanner.push(*byte);
             if ended {
                 break;
             }

@@ -9,8 +9,8 @@ use std::fmt::{self, Write};
 
 /// The keys of all objects so far, in order of first appearance.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Keys {
-    places: HashMap<String, usize>,
+pub(crate) struct JsonKeys {
+    indices: HashMap<String, usize>,
     /// Each key and, if it has nested values, their description.
     pub(crate) all: Vec<(String, Option<&'static str>)>,
 }
@@ -18,25 +18,25 @@ pub(crate) struct Keys {
 /// The cells of a row, by key index. Empty ones are missing.
 pub(crate) type Row = Vec<String>;
 
-impl Keys {
+impl JsonKeys {
     /// Reads the object in `bytes`. Unknown keys are added.
     pub(crate) fn read(&mut self, bytes: &[u8], row: &mut Row) -> Result<(), serde_json::Error> {
         let bytes = bytes.trim_ascii_end();
         row.iter_mut().for_each(String::clear);
         let read = |keys: &mut Self, bytes: &[u8], row: &mut Row| {
-            serde_json::Deserializer::from_slice(bytes).deserialize_map(Object { keys, row })
+            serde_json::Deserializer::from_slice(bytes).deserialize_map(RowVisitor { keys, row })
         };
         let Err(error) = read(self, bytes, row) else { return Ok(()) };
-        let Cow::Owned(bytes) = python_numbers(bytes) else { return Err(error) };
+        let Cow::Owned(bytes) = replace_non_finite(bytes) else { return Err(error) };
         row.iter_mut().for_each(String::clear);
         read(self, &bytes, row)
     }
 
-    fn place(&mut self, key: &str) -> usize {
-        if let Some(place) = self.places.get(key) {
-            return *place;
+    fn index_of(&mut self, key: &str) -> usize {
+        if let Some(index) = self.indices.get(key) {
+            return *index;
         }
-        self.places.insert(key.to_owned(), self.all.len());
+        self.indices.insert(key.to_owned(), self.all.len());
         self.all.push((key.to_owned(), None));
         self.all.len() - 1
     }
@@ -44,7 +44,7 @@ impl Keys {
 
 /// Python writes `NaN` and `Infinity`, which are not JSON. The first becomes null, the second a
 /// string.
-fn python_numbers(bytes: &[u8]) -> Cow<'_, [u8]> {
+fn replace_non_finite(bytes: &[u8]) -> Cow<'_, [u8]> {
     const WORDS: [(&[u8], &[u8]); 3] =
         [(b"NaN", b"null"), (b"-Infinity", b"\"-inf\""), (b"Infinity", b"\"inf\"")];
     let mut written = Vec::new();
@@ -68,12 +68,12 @@ fn python_numbers(bytes: &[u8]) -> Cow<'_, [u8]> {
     if any { Cow::Owned(written) } else { Cow::Borrowed(bytes) }
 }
 
-struct Object<'a> {
-    keys: &'a mut Keys,
+struct RowVisitor<'a> {
+    keys: &'a mut JsonKeys,
     row: &'a mut Row,
 }
 
-impl<'de> Visitor<'de> for Object<'_> {
+impl<'de> Visitor<'de> for RowVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -81,23 +81,23 @@ impl<'de> Visitor<'de> for Object<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        while let Some(place) = map.next_key_seed(Key(self.keys))? {
-            if self.row.len() <= place {
-                self.row.resize(place + 1, String::new());
+        while let Some(index) = map.next_key_seed(KeyVisitor(self.keys))? {
+            if self.row.len() <= index {
+                self.row.resize(index + 1, String::new());
             }
-            self.row[place].clear();
-            let nested = map.next_value_seed(Cell(&mut self.row[place]))?;
-            let known = &mut self.keys.all[place].1;
-            *known = known.or(nested);
+            self.row[index].clear();
+            let nested = map.next_value_seed(CellVisitor(&mut self.row[index]))?;
+            let nesting = &mut self.keys.all[index].1;
+            *nesting = nesting.or(nested);
         }
         Ok(())
     }
 }
 
 /// Resolves a key to its index.
-struct Key<'a>(&'a mut Keys);
+struct KeyVisitor<'a>(&'a mut JsonKeys);
 
-impl<'de> DeserializeSeed<'de> for Key<'_> {
+impl<'de> DeserializeSeed<'de> for KeyVisitor<'_> {
     type Value = usize;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<usize, D::Error> {
@@ -105,7 +105,7 @@ impl<'de> DeserializeSeed<'de> for Key<'_> {
     }
 }
 
-impl Visitor<'_> for Key<'_> {
+impl Visitor<'_> for KeyVisitor<'_> {
     type Value = usize;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -113,21 +113,21 @@ impl Visitor<'_> for Key<'_> {
     }
 
     fn visit_str<E: Error>(self, key: &str) -> Result<usize, E> {
-        Ok(self.0.place(key))
+        Ok(self.0.index_of(key))
     }
 }
 
 /// Writes a scalar value as text. For a nested value, returns its description.
-struct Cell<'a>(&'a mut String);
+struct CellVisitor<'a>(&'a mut String);
 
-impl Cell<'_> {
+impl CellVisitor<'_> {
     fn write<E: Error>(self, value: impl fmt::Display) -> Result<Option<&'static str>, E> {
         write!(self.0, "{value}").map_err(E::custom)?;
         Ok(None)
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Cell<'_> {
+impl<'de> DeserializeSeed<'de> for CellVisitor<'_> {
     type Value = Option<&'static str>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -135,7 +135,7 @@ impl<'de> DeserializeSeed<'de> for Cell<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Cell<'_> {
+impl<'de> Visitor<'de> for CellVisitor<'_> {
     type Value = Option<&'static str>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -4,29 +4,31 @@
 use crate::error::DataError;
 use crate::examples::Examples;
 use crate::readers::chunk_rows::chunk_rows;
-use crate::readers::heads::{self, COLUMNS_MAX};
-use crate::readers::json::json_objects::{Found, Objects};
-use crate::readers::json::json_row::{Keys, Row};
-use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts};
+use crate::readers::column_names::{self, COLUMNS_MAX};
+use crate::readers::json::json_objects::{JsonItem, Objects};
+use crate::readers::json::json_row::{JsonKeys, Row};
+use crate::rows::{
+    Cells, Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader, StorageType, Texts,
+};
 use crate::source::data_file::DataFile;
 
 /// The keys of all objects in `files`.
 ///
 /// # Errors
 /// Some lines are not objects (all are reported together), or there is no scalar value.
-pub(crate) fn keys(files: &[DataFile]) -> Result<Keys, DataError> {
-    let mut keys = Keys::default();
+pub(crate) fn keys(files: &[DataFile]) -> Result<JsonKeys, DataError> {
+    let mut keys = JsonKeys::default();
     let mut row = Row::new();
     for file in files {
         let mut objects = Objects::open(file)?;
-        let mut mistakes = Examples::default();
+        let mut errors = Examples::default();
         loop {
             match objects.advance()? {
-                Found::End => break,
-                Found::Other(line) => mistakes.add(|| format!("line {line} (not an object)")),
-                Found::Object(line) => {
+                JsonItem::End => break,
+                JsonItem::Other(line) => errors.add(|| format!("line {line} (not an object)")),
+                JsonItem::Object(line) => {
                     if let Err(error) = keys.read(objects.object(), &mut row) {
-                        mistakes.add(|| explain(line, &error));
+                        errors.add(|| explain(line, &error));
                     }
                 }
             }
@@ -36,7 +38,7 @@ pub(crate) fn keys(files: &[DataFile]) -> Result<Keys, DataError> {
                 return Err(DataError::TooManyColumns { path, columns, limit: COLUMNS_MAX });
             }
         }
-        if let Some(rows) = mistakes.any() {
+        if let Some(rows) = errors.non_empty() {
             return Err(DataError::NotJson { path: file.name.to_string(), rows });
         }
     }
@@ -56,7 +58,7 @@ pub(crate) fn keys(files: &[DataFile]) -> Result<Keys, DataError> {
 }
 
 /// The keys whose values are lists or objects: `tags (a list)`.
-pub(crate) fn left_out(keys: &Keys) -> Vec<String> {
+pub(crate) fn excluded_keys(keys: &JsonKeys) -> Vec<String> {
     let reason = |(key, nested): &(String, Option<&str>)| Some(format!("{key} ({})", (*nested)?));
     keys.all.iter().filter_map(reason).collect()
 }
@@ -64,40 +66,43 @@ pub(crate) fn left_out(keys: &Keys) -> Vec<String> {
 /// The parser's message, with the line in the file.
 fn explain(line: u64, error: &serde_json::Error) -> String {
     let line = line + error.line().saturating_sub(1) as u64;
-    let told = error.to_string();
-    let told = told.split(" at line ").next().unwrap_or_default();
-    format!("line {line} ({told}, column {})", error.column())
+    let message = error.to_string();
+    let message = message.split(" at line ").next().unwrap_or_default();
+    format!("line {line} ({message}, column {})", error.column())
 }
 
 /// An open file.
 pub(crate) struct JsonRows {
     objects: Objects,
-    keys: Keys,
-    heads: Vec<ColumnHead>,
+    keys: JsonKeys,
+    heads: Vec<ColumnHeader>,
     /// The key index of each column.
-    places: Vec<usize>,
+    key_indices: Vec<usize>,
 }
 
 impl JsonRows {
     /// Opens `file`, whose objects have no other keys than `keys`.
-    pub(crate) fn open(file: &DataFile, keys: &Keys) -> Result<Self, DataError> {
+    pub(crate) fn open(file: &DataFile, keys: &JsonKeys) -> Result<Self, DataError> {
         let all = keys.all.iter().enumerate();
         let flat = all.filter(|(_, (_, nested))| nested.is_none());
         let (places, names): (Vec<usize>, Vec<&str>) =
-            flat.map(|(place, (key, _))| (place, key.as_str())).unzip();
-        let heads = heads::of(&file.name, names.iter().map(|name| (*name, Form::Text)))?;
-        Ok(Self { objects: Objects::open(file)?, keys: keys.clone(), heads, places })
+            flat.map(|(index, (key, _))| (index, key.as_str())).unzip();
+        let heads = column_names::unique_headers(
+            &file.name,
+            names.iter().map(|name| (*name, StorageType::Text)),
+        )?;
+        Ok(Self { objects: Objects::open(file)?, keys: keys.clone(), heads, key_indices: places })
     }
 
-    fn broken(&self, row: String) -> DataError {
+    fn not_json_error(&self, row: String) -> DataError {
         let mut rows = Examples::default();
         rows.add(|| row);
         DataError::NotJson { path: self.objects.path().to_string(), rows }
     }
 }
 
-impl Rows for JsonRows {
-    fn heads(&self) -> &[ColumnHead] {
+impl RowReader for JsonRows {
+    fn headers(&self) -> &[ColumnHeader] {
         &self.heads
     }
 
@@ -107,21 +112,25 @@ impl Rows for JsonRows {
         let mut row = vec![String::new(); self.keys.all.len()];
         for _ in 0..chunk_rows(&self.heads) {
             let line = match self.objects.advance()? {
-                Found::End => break,
-                Found::Other(line) => return Err(self.broken(format!("line {line}"))),
-                Found::Object(line) => line,
+                JsonItem::End => break,
+                JsonItem::Other(line) => return Err(self.not_json_error(format!("line {line}"))),
+                JsonItem::Object(line) => line,
             };
             let read = self.keys.read(self.objects.object(), &mut row);
-            read.map_err(|error| self.broken(explain(line, &error)))?;
+            read.map_err(|error| self.not_json_error(explain(line, &error)))?;
             numbers.push(line);
-            for (it, place) in columns.iter_mut().zip(&self.places) {
-                it.push(&row[*place]);
+            for (column, index) in columns.iter_mut().zip(&self.key_indices) {
+                column.push(&row[*index]);
             }
         }
         if numbers.is_empty() {
             return Ok(None);
         }
-        let places = Places { path: self.objects.path().clone(), unit: PlaceUnit::Line, numbers };
-        Ok(Some(Chunk { places, columns: columns.into_iter().map(Cells::Texts).collect() }))
+        let places =
+            RowLocations { path: self.objects.path().clone(), unit: LocationUnit::Line, numbers };
+        Ok(Some(Chunk {
+            locations: places,
+            columns: columns.into_iter().map(Cells::Texts).collect(),
+        }))
     }
 }

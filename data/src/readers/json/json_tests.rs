@@ -1,13 +1,13 @@
 //! JSON files whose objects are rows, as programs write them.
 
-use crate::testing::{Folder, Read, damage};
+use crate::testing::{Folder, ReadTable, read_corrupted};
 
-fn table(text: &str) -> Read {
+fn table(text: &str) -> ReadTable {
     Folder::with(&[("t.jsonl", text.as_bytes())]).read("t.jsonl").unwrap()
 }
 
-fn mistake(text: &str) -> String {
-    Folder::with(&[("t.jsonl", text.as_bytes())]).mistake("t.jsonl")
+fn error_message(text: &str) -> String {
+    Folder::with(&[("t.jsonl", text.as_bytes())]).read_error("t.jsonl")
 }
 
 #[test]
@@ -49,16 +49,16 @@ fn lists_and_objects_are_left_out_by_name() {
 }
 
 #[test]
-fn the_numbers_of_python_are_read() {
+fn python_nan_and_infinity_are_read() {
     let read = table("{\"a\": NaN, \"b\": \"NaN \\\" NaN\"}\n{\"a\": -Infinity}\n");
     assert_eq!(read.rows, [["", "NaN \" NaN"], ["-inf", ""]]);
 }
 
 #[test]
 fn all_lines_that_are_no_objects_are_counted() {
-    let told = mistake("{\"a\":1}\n{\"a\":1\n{\"a\":\"x\n5\n{\"a\" 1}\n{\"a\":2}\n");
+    let message = error_message("{\"a\":1}\n{\"a\":1\n{\"a\":\"x\n5\n{\"a\" 1}\n{\"a\":2}\n");
     assert_eq!(
-        told,
+        message,
         "t.jsonl: no JSON object in line 2 (EOF while parsing an object, column 6), \
          line 3 (EOF while parsing a string, column 7), line 4 (not an object) and 1 more, \
          expected one for each row, such as {\"age\": 31}"
@@ -66,9 +66,12 @@ fn all_lines_that_are_no_objects_are_counted() {
 }
 
 #[test]
-fn a_table_of_columns_is_told_from_one_of_rows() {
-    let told = mistake("{\"a\": {\"0\": 1, \"1\": 2}, \"b\": {\"0\": 1, \"1\": 2}}");
-    assert!(told.starts_with("t.jsonl: has objects without scalar values, expected"), "{told}");
+fn column_oriented_json_is_rejected() {
+    let message = error_message("{\"a\": {\"0\": 1, \"1\": 2}, \"b\": {\"0\": 1, \"1\": 2}}");
+    assert!(
+        message.starts_with("t.jsonl: has objects without scalar values, expected"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -78,7 +81,7 @@ fn several_files_have_the_keys_of_all() {
 }
 
 #[test]
-fn a_damaged_file_is_a_mistake_and_no_panic() {
-    damage("t.jsonl", b"{\"a\":1,\"b\":\"x\\\"\"}\n{\"a\":2.5,\"b\":null,\"c\":[{}]}\n");
-    damage("t.json", b"[{\"a\":1},{\"a\":NaN}]");
+fn corrupt_file_is_an_error_not_a_panic() {
+    read_corrupted("t.jsonl", b"{\"a\":1,\"b\":\"x\\\"\"}\n{\"a\":2.5,\"b\":null,\"c\":[{}]}\n");
+    read_corrupted("t.json", b"[{\"a\":1},{\"a\":NaN}]");
 }

@@ -14,8 +14,8 @@ const DURATION_TAG: u8 = 18;
 const DURATION_UNIT: usize = 0;
 
 /// Ticks per second of each top-level duration column; `None` without a readable schema.
-pub(crate) fn of(metadata: &FileMetaData) -> Option<HashMap<String, i64>> {
-    let entry = metadata.key_value_metadata()?.iter().find(|it| it.key == "ARROW:schema")?;
+pub(crate) fn ticks_per_second(metadata: &FileMetaData) -> Option<HashMap<String, i64>> {
+    let entry = metadata.key_value_metadata()?.iter().find(|entry| entry.key == "ARROW:schema")?;
     let bytes = BASE64_STANDARD.decode(entry.value.as_ref()?).ok()?;
     let buffer = Buffer(bytes.strip_prefix(&[0xff; 4]).unwrap_or(&bytes).get(4..)?);
     let fields = buffer.child(buffer.child(buffer.follow(0)?, MESSAGE_HEADER)?, SCHEMA_FIELDS)?;

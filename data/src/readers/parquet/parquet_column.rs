@@ -1,9 +1,9 @@
 //! Reads one column of a Parquet row group as text or numbers. Source: Parquet's `LogicalTypes.md`;
 //! older files use "converted types" instead.
 
-use crate::cell::timestamp::seconds_of;
-use crate::readers::images::picture::ImageSpec;
-use crate::rows::{Cells, Form, Texts};
+use crate::cell::timestamp::ticks_to_seconds;
+use crate::readers::images::codec::ImageSpec;
+use crate::rows::{Cells, StorageType, Texts};
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type};
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int96};
@@ -16,7 +16,7 @@ const JULIAN_1970: f64 = 2_440_588.0;
 
 /// How the values of a Parquet column are interpreted.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Kind {
+pub(crate) enum ParquetType {
     Text,
     Flag,
     /// Numbers, to be divided by the power of ten of a decimal, or 1.
@@ -38,9 +38,9 @@ pub(crate) enum Kind {
     Image(ImageSpec),
 }
 
-impl Kind {
+impl ParquetType {
     /// The type of `column`, or why it is unsupported.
-    pub(crate) fn of(column: &ColumnDescriptor) -> Result<Self, &'static str> {
+    pub(crate) fn from_descriptor(column: &ColumnDescriptor) -> Result<Self, &'static str> {
         if column.max_rep_level() > 0 {
             return Err("a list");
         }
@@ -48,13 +48,13 @@ impl Kind {
             return Err("the pandas index");
         }
         match column.physical_type() {
-            Type::BOOLEAN => Ok(Kind::Flag),
-            Type::INT96 => Ok(Kind::Date(1.0)),
-            Type::FLOAT | Type::DOUBLE => Ok(Kind::Number(1.0)),
-            Type::INT32 | Type::INT64 => Ok(whole(column)),
-            Type::BYTE_ARRAY => Ok(decimal(column).unwrap_or(Kind::Text)),
+            Type::BOOLEAN => Ok(ParquetType::Flag),
+            Type::INT96 => Ok(ParquetType::Date(1.0)),
+            Type::FLOAT | Type::DOUBLE => Ok(ParquetType::Number(1.0)),
+            Type::INT32 | Type::INT64 => Ok(integer_type(column)),
+            Type::BYTE_ARRAY => Ok(decimal(column).unwrap_or(ParquetType::Text)),
             Type::FIXED_LEN_BYTE_ARRAY => match column.logical_type_ref() {
-                Some(LogicalType::Float16) => Ok(Kind::Half),
+                Some(LogicalType::Float16) => Ok(ParquetType::Half),
                 _ => decimal(column).ok_or("bytes"),
             },
         }
@@ -63,60 +63,66 @@ impl Kind {
     /// The same type, with time values in seconds whatever the writer's unit.
     pub(crate) fn in_seconds(self, column: &ColumnDescriptor, duration: Option<i64>) -> Self {
         match (self, column.logical_type_ref(), column.converted_type()) {
-            (Kind::Date(..1.0), ..) => Kind::Days,
-            (Kind::Date(ticks), ..) => Kind::Timestamp(ticks as i64),
-            (_, Some(LogicalType::Time(time)), _) => Kind::Duration(ticks(&time.unit)),
-            (_, _, ConvertedType::TIME_MILLIS) => Kind::Duration(1_000),
-            (_, _, ConvertedType::TIME_MICROS) => Kind::Duration(1_000_000),
-            (Kind::Number(1.0), ..) => duration.map_or(self, Kind::Duration),
+            (ParquetType::Date(..1.0), ..) => ParquetType::Days,
+            (ParquetType::Date(ticks), ..) => ParquetType::Timestamp(ticks as i64),
+            (_, Some(LogicalType::Time(time)), _) => ParquetType::Duration(ticks(&time.unit)),
+            (_, _, ConvertedType::TIME_MILLIS) => ParquetType::Duration(1_000),
+            (_, _, ConvertedType::TIME_MICROS) => ParquetType::Duration(1_000_000),
+            (ParquetType::Number(1.0), ..) => duration.map_or(self, ParquetType::Duration),
             _ => self,
         }
     }
 
-    pub(crate) fn form(self) -> Form {
+    pub(crate) fn form(self) -> StorageType {
         match self {
-            Kind::Text => Form::Text,
-            Kind::Flag => Form::Flag,
-            Kind::Number(_) | Kind::Unsigned | Kind::Half => Form::Number,
-            Kind::Date(units) if units < 1.0 => Form::Day,
-            Kind::Date(_) => Form::Date,
-            Kind::Image(spec) => Form::Image(spec.size),
-            Kind::Days => Form::Day,
-            Kind::Timestamp(_) => Form::Date,
-            Kind::Duration(_) => Form::Number,
+            ParquetType::Text => StorageType::Text,
+            ParquetType::Flag => StorageType::Flag,
+            ParquetType::Number(_) | ParquetType::Unsigned | ParquetType::Half => {
+                StorageType::Number
+            }
+            ParquetType::Date(units) if units < 1.0 => StorageType::Day,
+            ParquetType::Date(_) => StorageType::Date,
+            ParquetType::Image(spec) => StorageType::Image(spec.size),
+            ParquetType::Days => StorageType::Day,
+            ParquetType::Timestamp(_) => StorageType::Date,
+            ParquetType::Duration(_) => StorageType::Number,
         }
     }
 
-    fn whole(self, number: i64, unsigned: u64) -> f64 {
+    fn decode_integer(self, number: i64, unsigned: u64) -> f64 {
         match self {
-            Kind::Unsigned => unsigned as f64,
-            Kind::Number(divisor) | Kind::Date(divisor) => number as f64 / divisor,
-            Kind::Days => number as f64 * SECONDS_A_DAY,
-            Kind::Timestamp(ticks) | Kind::Duration(ticks) => seconds_of(number, ticks),
+            ParquetType::Unsigned => unsigned as f64,
+            ParquetType::Number(divisor) | ParquetType::Date(divisor) => number as f64 / divisor,
+            ParquetType::Days => number as f64 * SECONDS_A_DAY,
+            ParquetType::Timestamp(ticks) | ParquetType::Duration(ticks) => {
+                ticks_to_seconds(number, ticks)
+            }
             _ => number as f64,
         }
     }
 
     /// Decodes a big-endian decimal or a 16-bit float.
-    fn bytes(self, bytes: &[u8]) -> f64 {
+    fn decode_bytes(self, bytes: &[u8]) -> f64 {
         match (self, bytes) {
-            (Kind::Half, [low, high]) => half::f16::from_le_bytes([*low, *high]).to_f64(),
-            (Kind::Number(divisor), _) => signed(bytes) / divisor,
+            (ParquetType::Half, [low, high]) => half::f16::from_le_bytes([*low, *high]).to_f64(),
+            (ParquetType::Number(divisor), _) => signed(bytes) / divisor,
             _ => f64::NAN,
         }
     }
 }
 
-fn whole(column: &ColumnDescriptor) -> Kind {
+fn integer_type(column: &ColumnDescriptor) -> ParquetType {
     const DAY: f64 = 1.0 / SECONDS_A_DAY;
     match (column.logical_type_ref(), column.converted_type()) {
-        (Some(LogicalType::Date), _) | (None, ConvertedType::DATE) => Kind::Date(DAY),
-        (Some(LogicalType::Timestamp(timestamp)), _) => Kind::Date(ticks(&timestamp.unit) as f64),
-        (None, ConvertedType::TIMESTAMP_MILLIS) => Kind::Date(1e3),
-        (None, ConvertedType::TIMESTAMP_MICROS) => Kind::Date(1e6),
-        (Some(LogicalType::Integer(integer)), _) if !integer.is_signed => Kind::Unsigned,
-        (None, ConvertedType::UINT_32 | ConvertedType::UINT_64) => Kind::Unsigned,
-        _ => decimal(column).unwrap_or(Kind::Number(1.0)),
+        (Some(LogicalType::Date), _) | (None, ConvertedType::DATE) => ParquetType::Date(DAY),
+        (Some(LogicalType::Timestamp(timestamp)), _) => {
+            ParquetType::Date(ticks(&timestamp.unit) as f64)
+        }
+        (None, ConvertedType::TIMESTAMP_MILLIS) => ParquetType::Date(1e3),
+        (None, ConvertedType::TIMESTAMP_MICROS) => ParquetType::Date(1e6),
+        (Some(LogicalType::Integer(integer)), _) if !integer.is_signed => ParquetType::Unsigned,
+        (None, ConvertedType::UINT_32 | ConvertedType::UINT_64) => ParquetType::Unsigned,
+        _ => decimal(column).unwrap_or(ParquetType::Number(1.0)),
     }
 }
 
@@ -128,10 +134,10 @@ fn ticks(unit: &TimeUnit) -> i64 {
     }
 }
 
-fn decimal(column: &ColumnDescriptor) -> Option<Kind> {
+fn decimal(column: &ColumnDescriptor) -> Option<ParquetType> {
     let decimal = matches!(column.logical_type_ref(), Some(LogicalType::Decimal(_)))
         || column.converted_type() == ConvertedType::DECIMAL;
-    decimal.then(|| Kind::Number(10f64.powi(column.type_scale())))
+    decimal.then(|| ParquetType::Number(10f64.powi(column.type_scale())))
 }
 
 /// Decodes a big-endian two's complement integer.
@@ -146,7 +152,7 @@ fn signed(mut bytes: &[u8]) -> f64 {
     number as f64 * 256f64.powi(low.len() as i32)
 }
 
-fn moment(value: &Int96) -> f64 {
+fn int96_to_seconds(value: &Int96) -> f64 {
     let [low, high, day] = *value.data() else { return f64::NAN };
     let nanoseconds = (u64::from(high) << 32) | u64::from(low);
     (f64::from(day) - JULIAN_1970) * SECONDS_A_DAY + nanoseconds as f64 / 1e9
@@ -161,36 +167,36 @@ pub(crate) fn is_bytes(column: &ColumnDescriptor) -> bool {
 }
 
 /// The data read from a column.
-pub(crate) enum Read {
+pub(crate) enum ColumnData {
     Cells(Cells),
     /// Encoded images; empty where one is missing.
     Images(Vec<ByteArray>, ImageSpec),
 }
 
 /// An open column.
-pub(crate) struct Column {
-    kind: Kind,
+pub(crate) struct OpenColumn {
+    kind: ParquetType,
     reader: ColumnReader,
     /// Definition levels, which mark the rows that have a value.
     levels: Vec<i16>,
 }
 
-impl Column {
-    pub(crate) fn new(kind: Kind, reader: ColumnReader) -> Self {
+impl OpenColumn {
+    pub(crate) fn new(kind: ParquetType, reader: ColumnReader) -> Self {
         Self { kind, reader, levels: Vec::new() }
     }
 
     /// Reads the next `rows` rows. Images are skipped unless `pixels` is set.
-    pub(crate) fn read(&mut self, rows: usize, pixels: bool) -> Result<Read, ParquetError> {
+    pub(crate) fn read(&mut self, rows: usize, pixels: bool) -> Result<ColumnData, ParquetError> {
         let kind = self.kind;
         let levels = &mut self.levels;
         let numbers = match &mut self.reader {
-            ColumnReader::ByteArrayColumnReader(reader) if let Kind::Image(size) = kind => {
+            ColumnReader::ByteArrayColumnReader(reader) if let ParquetType::Image(size) = kind => {
                 return match pixels {
-                    true => Ok(Read::Images(values(reader, rows, levels)?, size)),
+                    true => Ok(ColumnData::Images(values(reader, rows, levels)?, size)),
                     false => {
                         reader.skip_records(rows)?;
-                        Ok(Read::Cells(Cells::Pixels(Vec::new())))
+                        Ok(ColumnData::Cells(Cells::Pixels(Vec::new())))
                     }
                 };
             }
@@ -198,55 +204,58 @@ impl Column {
                 numbers(reader, rows, levels, |value| f64::from(u8::from(*value)))
             }
             ColumnReader::Int32ColumnReader(reader) => numbers(reader, rows, levels, |value| {
-                kind.whole(i64::from(*value), u64::from(*value as u32))
+                kind.decode_integer(i64::from(*value), u64::from(*value as u32))
             }),
-            ColumnReader::Int64ColumnReader(reader) if kind == Kind::Unsigned => {
-                let whole = |value: &i64| i128::from(*value as u64);
-                return wholes(reader, rows, levels, whole).map(Read::Cells);
+            ColumnReader::Int64ColumnReader(reader) if kind == ParquetType::Unsigned => {
+                let widen = |value: &i64| i128::from(*value as u64);
+                return integer_cells(reader, rows, levels, widen).map(ColumnData::Cells);
             }
-            ColumnReader::Int64ColumnReader(reader) if kind == Kind::Number(1.0) => {
-                return wholes(reader, rows, levels, |value| i128::from(*value)).map(Read::Cells);
+            ColumnReader::Int64ColumnReader(reader) if kind == ParquetType::Number(1.0) => {
+                return integer_cells(reader, rows, levels, |value| i128::from(*value))
+                    .map(ColumnData::Cells);
             }
             ColumnReader::Int64ColumnReader(reader) => {
-                numbers(reader, rows, levels, |value| kind.whole(*value, *value as u64))
+                numbers(reader, rows, levels, |value| kind.decode_integer(*value, *value as u64))
             }
-            ColumnReader::Int96ColumnReader(reader) => numbers(reader, rows, levels, moment),
+            ColumnReader::Int96ColumnReader(reader) => {
+                numbers(reader, rows, levels, int96_to_seconds)
+            }
             ColumnReader::FloatColumnReader(reader) => {
                 numbers(reader, rows, levels, |value| f64::from(*value))
             }
             ColumnReader::DoubleColumnReader(reader) => {
                 numbers(reader, rows, levels, |value| *value)
             }
-            ColumnReader::ByteArrayColumnReader(reader) if kind == Kind::Text => {
-                return texts(reader, rows, levels).map(Read::Cells);
+            ColumnReader::ByteArrayColumnReader(reader) if kind == ParquetType::Text => {
+                return texts(reader, rows, levels).map(ColumnData::Cells);
             }
             ColumnReader::ByteArrayColumnReader(reader) => {
-                numbers(reader, rows, levels, |value| kind.bytes(value.data()))
+                numbers(reader, rows, levels, |value| kind.decode_bytes(value.data()))
             }
             ColumnReader::FixedLenByteArrayColumnReader(reader) => {
-                numbers(reader, rows, levels, |value| kind.bytes(value.data()))
+                numbers(reader, rows, levels, |value| kind.decode_bytes(value.data()))
             }
         };
-        numbers.map(|numbers| Read::Cells(Cells::Numbers(numbers)))
+        numbers.map(|numbers| ColumnData::Cells(Cells::Numbers(numbers)))
     }
 }
 
 /// Visits the values of the next `rows` rows, with `None` for nulls.
-fn each<T: DataType>(
+fn for_each_value<T: DataType>(
     reader: &mut ColumnReaderImpl<T>,
     rows: usize,
     levels: &mut Vec<i16>,
-    mut take: impl FnMut(Option<&T::T>),
+    mut visit: impl FnMut(Option<&T::T>),
 ) -> Result<(), ParquetError> {
     let mut values = Vec::with_capacity(rows);
     levels.clear();
-    let (read, found, _) = reader.read_records(rows, Some(levels), None, &mut values)?;
+    let (read, non_null, _) = reader.read_records(rows, Some(levels), None, &mut values)?;
     if read != rows {
         return Err(ParquetError::General("a column is shorter than others".to_owned()));
     }
-    if found == rows {
+    if non_null == rows {
         for value in values.iter() {
-            take(Some(value));
+            visit(Some(value));
         }
         return Ok(());
     }
@@ -254,7 +263,7 @@ fn each<T: DataType>(
     let present = levels.iter().copied().max().unwrap_or(0);
     let mut values = values.iter();
     for level in levels.iter() {
-        take(if found > 0 && *level == present { values.next() } else { None });
+        visit(if non_null > 0 && *level == present { values.next() } else { None });
     }
     Ok(())
 }
@@ -266,19 +275,19 @@ fn numbers<T: DataType>(
     number: impl Fn(&T::T) -> f64,
 ) -> Result<Vec<f64>, ParquetError> {
     let mut numbers = Vec::with_capacity(rows);
-    each(reader, rows, levels, |value| numbers.push(value.map_or(f64::NAN, &number)))?;
+    for_each_value(reader, rows, levels, |value| numbers.push(value.map_or(f64::NAN, &number)))?;
     Ok(numbers)
 }
 
-fn wholes<T: DataType>(
+fn integer_cells<T: DataType>(
     reader: &mut ColumnReaderImpl<T>,
     rows: usize,
     levels: &mut Vec<i16>,
-    whole: impl Fn(&T::T) -> i128,
+    widen: impl Fn(&T::T) -> i128,
 ) -> Result<Cells, ParquetError> {
     let mut numbers = Vec::with_capacity(rows);
-    each(reader, rows, levels, |value| numbers.push(value.map(&whole)))?;
-    Ok(Cells::of_wholes(&numbers))
+    for_each_value(reader, rows, levels, |value| numbers.push(value.map(&widen)))?;
+    Ok(Cells::from_integers(&numbers))
 }
 
 fn texts<T: DataType<T = ByteArray>>(
@@ -287,7 +296,7 @@ fn texts<T: DataType<T = ByteArray>>(
     levels: &mut Vec<i16>,
 ) -> Result<Cells, ParquetError> {
     let mut texts = Texts::default();
-    each(reader, rows, levels, |value| {
+    for_each_value(reader, rows, levels, |value| {
         texts.push(&value.map_or("".into(), |value| String::from_utf8_lossy(value.data())));
     })?;
     Ok(Cells::Texts(texts))
@@ -299,7 +308,7 @@ fn values(
     levels: &mut Vec<i16>,
 ) -> Result<Vec<ByteArray>, ParquetError> {
     let mut values = Vec::with_capacity(rows);
-    each(reader, rows, levels, |value| {
+    for_each_value(reader, rows, levels, |value| {
         values.push(value.cloned().unwrap_or_else(|| Vec::new().into()));
     })?;
     Ok(values)

@@ -2,11 +2,11 @@
 //! holds PNG or JPEG files, `image.path` their former names. Both become the column `image`.
 
 use crate::error::DataError;
-use crate::readers::images::decode_images::{Encoded, decode_all};
-use crate::readers::images::picture::{ImageSpec, starts_as_picture};
-use crate::readers::images::survey::{Survey, stride};
+use crate::readers::images::codec::{ImageSpec, has_image_magic};
+use crate::readers::images::decode_images::{EncodedImage, decode_all};
+use crate::readers::images::image_stats::{ImageStats, stride};
 use crate::readers::parquet::parquet_column::is_bytes;
-use crate::readers::parquet::parquet_rows::{guarded, open_file};
+use crate::readers::parquet::parquet_rows::{catch_corrupt, open_file};
 use crate::rows::Cells;
 use crate::source::data_file::DataFile;
 use parquet::column::reader::get_typed_column_reader;
@@ -20,10 +20,10 @@ use std::io;
 pub(crate) const BYTES: &str = ".bytes";
 
 /// Detects the columns of `file` that hold images.
-pub(crate) fn notice(
+pub(crate) fn detect(
     file: &DataFile,
-    said: Option<[u32; 2]>,
-) -> Result<Vec<(String, Survey)>, DataError> {
+    configured_size: Option<[u32; 2]>,
+) -> Result<Vec<(String, ImageStats)>, DataError> {
     let path = &file.name;
     let file = open_file(file)?;
     let columns = file.metadata().file_metadata().schema_descr().columns();
@@ -31,12 +31,16 @@ pub(crate) fn notice(
     for (number, column) in columns.iter().enumerate().filter(|(_, column)| is_bytes(column)) {
         // Row groups are sampled one at a time. A corrupt one is reported when it is read.
         let step = stride(file.metadata().file_metadata().num_rows().max(0) as usize);
-        let of_group = |group| {
-            guarded(path, || sample(&*file.get_row_group(group)?, number, step)).unwrap_or_default()
+        let sample_group = |group| {
+            catch_corrupt(path, || sample(&*file.get_row_group(group)?, number, step))
+                .unwrap_or_default()
         };
         let groups = (0..file.num_row_groups()).step_by(stride(file.num_row_groups()));
-        let sample = groups.flat_map(of_group).map(|bytes| Cell { bytes, row: 0 });
-        images.extend(Survey::of(sample, said).map(|survey| (column.path().string(), survey)));
+        let sample = groups.flat_map(sample_group).map(|bytes| EmbeddedImage { bytes, row: 0 });
+        images.extend(
+            ImageStats::from_sample(sample, configured_size)
+                .map(|image_stats| (column.path().string(), image_stats)),
+        );
     }
     Ok(images)
 }
@@ -55,8 +59,8 @@ fn sample(
         images.extend(
             values
                 .drain(..)
-                .filter(|it| starts_as_picture(it.data()))
-                .map(|it| ByteArray::from(it.data().to_vec())),
+                .filter(|value| has_image_magic(value.data()))
+                .map(|value| ByteArray::from(value.data().to_vec())),
         );
         reader.skip_records(step - 1)?;
     }
@@ -64,18 +68,20 @@ fn sample(
 }
 
 /// Whether a column only holds the original file names of an image column.
-pub(crate) fn is_file_name(name: &str, images: &[(String, Survey)]) -> bool {
-    let of = name.strip_suffix(".path");
-    of.is_some_and(|of| images.iter().any(|(image, _)| image.strip_suffix(BYTES) == Some(of)))
+pub(crate) fn is_file_name(name: &str, images: &[(String, ImageStats)]) -> bool {
+    let prefix = name.strip_suffix(".path");
+    prefix.is_some_and(|prefix| {
+        images.iter().any(|(image, _)| image.strip_suffix(BYTES) == Some(prefix))
+    })
 }
 
 /// An image in a cell.
-struct Cell {
+struct EmbeddedImage {
     bytes: ByteArray,
     row: u64,
 }
 
-impl Encoded for Cell {
+impl EncodedImage for EmbeddedImage {
     fn name(&self) -> String {
         format!("the image in row {}", self.row)
     }
@@ -92,8 +98,9 @@ pub(crate) fn decode(
     numbers: &[u64],
     path: &str,
 ) -> Result<Cells, DataError> {
-    let cells = images.into_iter().zip(numbers).map(|(bytes, row)| Cell { bytes, row: *row });
-    let pixels = decode_all(&cells.collect::<Vec<Cell>>(), spec);
-    let broken = |images| DataError::NoImages { path: path.to_owned(), images };
-    pixels.map(Cells::Pixels).map_err(broken)
+    let cells =
+        images.into_iter().zip(numbers).map(|(bytes, row)| EmbeddedImage { bytes, row: *row });
+    let pixels = decode_all(&cells.collect::<Vec<EmbeddedImage>>(), spec);
+    let decode_error = |images| DataError::NoImages { path: path.to_owned(), images };
+    pixels.map(Cells::Pixels).map_err(decode_error)
 }

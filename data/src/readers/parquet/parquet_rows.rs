@@ -2,12 +2,12 @@
 
 use crate::error::DataError;
 use crate::readers::chunk_rows::chunk_rows;
-use crate::readers::heads;
-use crate::readers::images::survey::Survey;
+use crate::readers::column_names;
+use crate::readers::images::image_stats::ImageStats;
 use crate::readers::parquet::arrow_durations;
-use crate::readers::parquet::parquet_column::{Column, Kind, Read};
+use crate::readers::parquet::parquet_column::{ColumnData, OpenColumn, ParquetType};
 use crate::readers::parquet::parquet_images::{self, BYTES, is_file_name};
-use crate::rows::{Chunk, ColumnHead, PlaceUnit, Places, Rows};
+use crate::rows::{Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader};
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
 use crate::source::input;
@@ -22,23 +22,23 @@ use std::sync::Arc;
 pub(crate) struct ParquetRows {
     path: Arc<str>,
     file: SerializedFileReader<File>,
-    heads: Vec<ColumnHead>,
+    heads: Vec<ColumnHeader>,
     /// The index and type of each column that is read.
-    kinds: Vec<(usize, Kind)>,
-    left_out: Vec<String>,
+    kinds: Vec<(usize, ParquetType)>,
+    excluded: Vec<String>,
     pixels: bool,
     /// The open row group, and how many of its rows are left.
-    group: Vec<Column>,
-    left: usize,
+    group: Vec<OpenColumn>,
+    rows_left: usize,
     /// How many row groups were opened, and how many rows were returned.
     groups: usize,
-    given: u64,
+    rows_read: u64,
 }
 
 /// The next rows before their images are decoded.
-struct Part {
+struct UndecodedChunk {
     numbers: Vec<u64>,
-    columns: Vec<Read>,
+    columns: Vec<ColumnData>,
 }
 
 impl ParquetRows {
@@ -48,32 +48,34 @@ impl ParquetRows {
     /// The file is corrupt, or has no scalar column.
     pub(crate) fn open(
         file: &DataFile,
-        images: &[(String, Survey)],
+        images: &[(String, ImageStats)],
         pixels: bool,
         legacy: bool,
     ) -> Result<Self, DataError> {
         let path = file.name.clone();
         let file = open_file(file)?;
         let columns = file.metadata().file_metadata().schema_descr().columns();
-        let durations = arrow_durations::of(file.metadata().file_metadata()).unwrap_or_default();
+        let durations =
+            arrow_durations::ticks_per_second(file.metadata().file_metadata()).unwrap_or_default();
         let mut kinds = Vec::new();
         let mut names = Vec::new();
-        let mut left_out = Vec::new();
+        let mut excluded = Vec::new();
         for (number, column) in columns.iter().enumerate() {
             let name = column.path().string();
             let image = images.iter().find(|(image, _)| *image == name);
-            match Kind::of(column) {
+            match ParquetType::from_descriptor(column) {
                 _ if is_file_name(&name, images) => {
-                    left_out.push(format!("{name} (an image's file name)"));
+                    excluded.push(format!("{name} (an image's file name)"));
                 }
-                Err(reason) => left_out.push(format!("{name} ({reason})")),
+                Err(reason) => excluded.push(format!("{name} ({reason})")),
                 Ok(kind) => {
                     let kind = if legacy {
                         kind
                     } else {
                         kind.in_seconds(column, durations.get(&name).copied())
                     };
-                    let kind = image.map_or(kind, |(_, survey)| Kind::Image(survey.spec));
+                    let kind =
+                        image.map_or(kind, |(_, image_stats)| ParquetType::Image(image_stats.spec));
                     kinds.push((number, kind));
                     let short = name.strip_suffix(BYTES).filter(|_| image.is_some());
                     names.push((short.unwrap_or(&name).to_owned(), kind.form()));
@@ -85,17 +87,31 @@ impl ParquetRows {
             let found = "has no column of scalar values";
             return Err(DataError::NoRows { path, found, expected: "a table" });
         }
-        let heads = heads::of(&path, names.iter().map(|(name, form)| (name.as_str(), *form)))?;
+        let heads = column_names::unique_headers(
+            &path,
+            names.iter().map(|(name, form)| (name.as_str(), *form)),
+        )?;
         let group = Vec::new();
         let left = 0;
         let groups = 0;
         let given = 0;
-        Ok(Self { path, file, heads, kinds, left_out, pixels, group, left, groups, given })
+        Ok(Self {
+            path,
+            file,
+            heads,
+            kinds,
+            excluded,
+            pixels,
+            group,
+            rows_left: left,
+            groups,
+            rows_read: given,
+        })
     }
 
     /// The columns that are not read, each with the reason: `tags (a list)`.
-    pub(crate) fn left_out(&self) -> &[String] {
-        &self.left_out
+    pub(crate) fn excluded_columns(&self) -> &[String] {
+        &self.excluded
     }
 
     /// Opens the next row group; `false` if there is none.
@@ -104,53 +120,59 @@ impl ParquetRows {
             return Ok(false);
         }
         let group = self.file.get_row_group(self.groups)?;
-        self.left = usize::try_from(group.metadata().num_rows()).unwrap_or(0);
+        self.rows_left = usize::try_from(group.metadata().num_rows()).unwrap_or(0);
         self.group = self
             .kinds
             .iter()
-            .map(|(number, kind)| Ok(Column::new(*kind, group.get_column_reader(*number)?)))
+            .map(|(number, kind)| Ok(OpenColumn::new(*kind, group.get_column_reader(*number)?)))
             .collect::<Result<_, ParquetError>>()?;
         self.groups += 1;
         Ok(true)
     }
 
-    fn read(&mut self) -> Result<Option<Part>, ParquetError> {
-        while self.left == 0 {
+    fn read(&mut self) -> Result<Option<UndecodedChunk>, ParquetError> {
+        while self.rows_left == 0 {
             if !self.open_group()? {
                 return Ok(None);
             }
         }
-        let rows = chunk_rows(&self.heads).min(self.left);
+        let rows = chunk_rows(&self.heads).min(self.rows_left);
         let columns = self.group.iter_mut().map(|column| column.read(rows, self.pixels));
         let columns = columns.collect::<Result<Vec<_>, ParquetError>>()?;
-        let numbers = (self.given + 1..).take(rows).collect();
-        self.left -= rows;
-        self.given += rows as u64;
-        Ok(Some(Part { numbers, columns }))
+        let numbers = (self.rows_read + 1..).take(rows).collect();
+        self.rows_left -= rows;
+        self.rows_read += rows as u64;
+        Ok(Some(UndecodedChunk { numbers, columns }))
     }
 }
 
-impl Rows for ParquetRows {
-    fn heads(&self) -> &[ColumnHead] {
+impl RowReader for ParquetRows {
+    fn headers(&self) -> &[ColumnHeader] {
         &self.heads
     }
 
     fn next(&mut self) -> Result<Option<Chunk>, DataError> {
         let path = self.path.clone();
-        let Some(Part { numbers, columns }) = guarded(&path, || self.read())? else {
+        let Some(UndecodedChunk { numbers, columns }) = catch_corrupt(&path, || self.read())?
+        else {
             return Ok(None);
         };
         let cells = |read| match read {
-            Read::Cells(cells) => Ok(cells),
-            Read::Images(images, size) => parquet_images::decode(images, size, &numbers, &path),
+            ColumnData::Cells(cells) => Ok(cells),
+            ColumnData::Images(images, size) => {
+                parquet_images::decode(images, size, &numbers, &path)
+            }
         };
         let columns = columns.into_iter().map(cells).collect::<Result<_, DataError>>()?;
-        Ok(Some(Chunk { places: Places { path, unit: PlaceUnit::Row, numbers }, columns }))
+        Ok(Some(Chunk {
+            locations: RowLocations { path, unit: LocationUnit::Row, numbers },
+            columns,
+        }))
     }
 }
 
 /// Turns an error or a panic of the `parquet` crate into a corrupt-file error.
-pub(crate) fn guarded<T>(
+pub(crate) fn catch_corrupt<T>(
     path: &str,
     read: impl FnOnce() -> Result<T, ParquetError>,
 ) -> Result<T, DataError> {
@@ -166,9 +188,9 @@ pub(crate) fn guarded<T>(
 /// Opens a Parquet file, and checks that its compression is supported.
 pub(crate) fn open_file(file: &DataFile) -> Result<SerializedFileReader<File>, DataError> {
     let path = &file.name;
-    let bytes = input::open_in_any_order(file)?;
-    let file = guarded(path, || SerializedFileReader::new(bytes))?;
-    match unknown_packing(&file) {
+    let bytes = input::open_seekable(file)?;
+    let file = catch_corrupt(path, || SerializedFileReader::new(bytes))?;
+    match unsupported_compression(&file) {
         None => Ok(file),
         Some(kind) => {
             let path = path.to_string();
@@ -178,7 +200,7 @@ pub(crate) fn open_file(file: &DataFile) -> Result<SerializedFileReader<File>, D
     }
 }
 
-fn unknown_packing(file: &SerializedFileReader<File>) -> Option<&'static str> {
+fn unsupported_compression(file: &SerializedFileReader<File>) -> Option<&'static str> {
     let columns = file.metadata().row_groups().iter().flat_map(|group| group.columns());
     columns.into_iter().find_map(|column| match column.compression() {
         Compression::LZO => Some("a Parquet file compressed with LZO"),

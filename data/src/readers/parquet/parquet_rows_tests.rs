@@ -3,9 +3,9 @@
 use crate::cell::Notation;
 use crate::column_ref::ColumnRef;
 use crate::problem::{Problem, Task};
-use crate::rows::Form;
+use crate::rows::StorageType;
 use crate::testing::{Folder, png};
-use crate::transform::{Becomes, Column, Transform, VERSION};
+use crate::transform::{Column, ColumnEncoding, Transform, VERSION};
 use parquet::basic::{Compression, GzipLevel, ZstdLevel};
 use parquet::data_type::*;
 use parquet::file::{properties::WriterProperties, writer::SerializedFileWriter};
@@ -30,9 +30,9 @@ const SCHEMA: &str = "message table {
 const LEVELS: Option<&[i16]> = Some(&[1, 0, 1]);
 
 /// The file, with `groups` times the same three rows.
-fn file(groups: usize, packing: Compression) -> Vec<u8> {
+fn file(groups: usize, compression: Compression) -> Vec<u8> {
     let schema = Arc::new(parse_message_type(SCHEMA).unwrap());
-    let properties = Arc::new(WriterProperties::builder().set_compression(packing).build());
+    let properties = Arc::new(WriterProperties::builder().set_compression(compression).build());
     let mut bytes = Vec::new();
     let mut writer = SerializedFileWriter::new(&mut bytes, schema, properties).unwrap();
     for _ in 0..groups {
@@ -74,7 +74,7 @@ fn kept_columns_are_as_in_the_file() {
             spelling: Default::default(),
             name: "number".to_owned(),
             place: 7,
-            becomes: Becomes::Unused { why: String::new() },
+            becomes: ColumnEncoding::Unused { why: String::new() },
         }],
         steps: 1,
         horizon: 0,
@@ -107,36 +107,37 @@ fn every_flat_type_is_read_and_lists_are_left_out() {
     assert_eq!(read.rows, [rows, rows].concat());
     assert_eq!(read.numbers, [1, 2, 3, 4, 5, 6]);
     let files = folder.source("t.parquet").find(None).unwrap();
-    let left_out = ["tags (a list)", "__index_level_0__ (the pandas index)"];
-    assert_eq!(files.left_out(), left_out);
-    let forms: Vec<Form> = files.open(false).unwrap().heads().iter().map(|it| it.form).collect();
+    let excluded = ["tags (a list)", "__index_level_0__ (the pandas index)"];
+    assert_eq!(files.left_out(), excluded);
+    let forms: Vec<StorageType> =
+        files.open(false).unwrap().headers().iter().map(|head| head.storage_type).collect();
     assert_eq!(
         (forms[0], forms[3], forms[5], forms[8]),
-        (Form::Flag, Form::Day, Form::Number, Form::Text)
+        (StorageType::Flag, StorageType::Day, StorageType::Number, StorageType::Text)
     );
 }
 
 #[test]
-fn a_damaged_file_is_a_mistake_and_no_panic() {
-    crate::testing::damage("t.parquet", &file(1, Compression::UNCOMPRESSED));
+fn corrupt_file_is_an_error_not_a_panic() {
+    crate::testing::read_corrupted("t.parquet", &file(1, Compression::UNCOMPRESSED));
 }
 
 #[test]
-fn a_file_without_rows_says_so() {
+fn file_without_rows_is_reported() {
     let folder = Folder::with(&[("t.parquet", &file(0, Compression::UNCOMPRESSED))]);
     let expected = "t.parquet: has columns but no rows, expected at least one row";
-    assert_eq!(folder.mistake("t.parquet"), expected);
+    assert_eq!(folder.read_error("t.parquet"), expected);
 }
 
 #[test]
-fn files_are_read_however_they_are_packed() {
+fn every_compression_gives_the_same_rows() {
     let plain = Folder::with(&[("t.parquet", &file(1, Compression::UNCOMPRESSED))]);
     let plain = plain.read("t.parquet").unwrap();
-    let packings =
+    let compressions =
         [Compression::ZSTD(ZstdLevel::default()), Compression::GZIP(GzipLevel::default())];
-    for packing in packings {
-        let folder = Folder::with(&[("t.parquet", &file(1, packing))]);
-        assert_eq!(folder.read("t.parquet").unwrap(), plain, "{packing:?}");
+    for compression in compressions {
+        let folder = Folder::with(&[("t.parquet", &file(1, compression))]);
+        assert_eq!(folder.read("t.parquet").unwrap(), plain, "{compression:?}");
     }
     let all = zstd::encode_all(&file(1, Compression::SNAPPY)[..], 1).unwrap();
     assert_eq!(Folder::with(&[("t.parquet.zst", &all)]).read("t.parquet.zst").unwrap(), plain);

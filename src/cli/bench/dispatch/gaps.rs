@@ -3,11 +3,11 @@
 
 use crate::error::Error;
 use crate::report::observer::Observer;
-use crate::report::progress::All;
+use crate::report::progress::CompositeReporter;
 use crate::run::folder::RunFolder;
 use crate::run::launch::{prepare_quietly, read_study};
 use crate::run::open::OpenRun;
-use crate::system::scratch::Scratch;
+use crate::system::scratch::ScratchDir;
 use crate::system::signals::Signals;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,7 +26,7 @@ const SECONDS: u64 = 10;
 const GAPS_MIN: u64 = 200;
 
 /// Dispatch latency for one unit duration.
-pub(crate) struct Measured {
+pub(crate) struct DispatchLatency {
     pub(crate) unit_millis: u64,
     /// How many units ran.
     pub(crate) units: usize,
@@ -40,43 +40,45 @@ pub(crate) struct Measured {
 
 /// Measures with units of `unit_millis` on `slots` slots. Returns `None` if interrupted by a
 /// signal.
-pub(crate) fn measure(slots: u32, unit_millis: u64) -> Result<Option<Measured>, Error> {
-    let waiter =
-        Arc::new(Waiter { wait: Duration::from_millis(unit_millis), runs: Mutex::default() });
+pub(crate) fn measure(slots: u32, unit_millis: u64) -> Result<Option<DispatchLatency>, Error> {
+    let sleeper = Arc::new(SleepingFamily {
+        wait: Duration::from_millis(unit_millis),
+        runs: Mutex::default(),
+    });
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(|error| Error::Unexpected(error.to_string()))?;
-    let whole = runtime.block_on(async {
+    let completed = runtime.block_on(async {
         // Install the handlers before creating the folder, so that it is always removed.
         let signals = Signals::listen().map_err(|error| Error::Unexpected(error.to_string()))?;
         // Use the working directory, to measure the disk that real runs use.
-        let folder = Scratch::new(Path::new("."))?;
-        run(&folder, slots, unit_millis, &waiter, signals).await
+        let folder = ScratchDir::new(Path::new("."))?;
+        run(&folder, slots, unit_millis, &sleeper, signals).await
     })?;
     runtime.shutdown_background();
-    let runs = waiter.runs.lock().unwrap_or_else(PoisonError::into_inner);
-    Ok(whole.then(|| evaluate(unit_millis, &runs)))
+    let runs = sleeper.runs.lock().unwrap_or_else(PoisonError::into_inner);
+    Ok(completed.then(|| evaluate(unit_millis, &runs)))
 }
 
 /// A model family that sleeps and records when each unit ran.
-struct Waiter {
+struct SleepingFamily {
     wait: Duration,
     /// The start and end of each unit, keyed by the name of its slot's thread.
     runs: Mutex<BTreeMap<String, Vec<(Instant, Instant)>>>,
 }
 
-impl Waiter {
+impl SleepingFamily {
     fn unit(&self) -> Metrics {
-        let began = Instant::now();
+        let started = Instant::now();
         std::thread::sleep(self.wait);
         let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
         let thread = std::thread::current().name().unwrap_or_default().to_owned();
-        runs.entry(thread).or_default().push((began, Instant::now()));
+        runs.entry(thread).or_default().push((started, Instant::now()));
         Metrics::from([("loss".to_owned(), 1.0), ("rows".to_owned(), 1.0)])
     }
 }
 
-impl Family for Waiter {
+impl Family for SleepingFamily {
     fn name(&self) -> &'static str {
         "waiter"
     }
@@ -99,14 +101,16 @@ impl Family for Waiter {
 
 /// Runs the study. Returns `false` if interrupted by a signal.
 async fn run(
-    folder: &Scratch,
+    folder: &ScratchDir,
     slots: u32,
     unit_millis: u64,
-    waiter: &Arc<Waiter>,
+    sleeper: &Arc<SleepingFamily>,
     mut signals: Signals,
 ) -> Result<bool, Error> {
     let mut registry = Registry::built_in();
-    registry.register(Arc::<Waiter>::clone(waiter)).expect("no built-in family has its name");
+    registry
+        .register(Arc::<SleepingFamily>::clone(sleeper))
+        .expect("no built-in family has its name");
     let input = RunFolder::at(folder.path());
     let rows: String = (0..100).map(|row| format!("{}.5,{}\n", row % 7, row % 2)).collect();
     input.write("data.csv", format!("x,y\n{rows}").as_bytes())?;
@@ -120,23 +124,23 @@ async fn run(
         journal: run.journal.clone(),
         blobs: Arc::clone(&run.blobs),
         running: run.folder.join("running"),
-        make_bench: run.make_bench(),
+        make_executor: run.executor_factory(),
         capacity: None,
     })
     .await?;
     let studies = node.studies();
     studies.submit(run.study.creation.clone()).await?;
     let history = studies.history().clone();
-    let silent = Box::new(All(Vec::new()));
-    let mut observer = Observer::new(history, run.study.clone(), run.recorded, silent);
-    let whole = tokio::select! {
+    let silent = Box::new(CompositeReporter(Vec::new()));
+    let mut observer = Observer::new(history, run.study.clone(), run.record_count, silent);
+    let completed = tokio::select! {
         ended = observer.follow() => ended.map(|_| true)?,
         error = node.failed() => return Err(error.into()),
         () = signals.next() => false,
     };
     node.stop().await;
     run.journal.close().await?;
-    Ok(whole)
+    Ok(completed)
 }
 
 /// Twice as many trials as slots, and enough epochs of nine units to fill the measurement.
@@ -154,7 +158,7 @@ fn study(slots: u32, unit_millis: u64) -> String {
 }
 
 /// Gaps between consecutive units of each slot.
-fn evaluate(unit_millis: u64, runs: &BTreeMap<String, Vec<(Instant, Instant)>>) -> Measured {
+fn evaluate(unit_millis: u64, runs: &BTreeMap<String, Vec<(Instant, Instant)>>) -> DispatchLatency {
     let gaps_of = |units: &Vec<(Instant, Instant)>| -> Vec<f64> {
         units.windows(2).map(|pair| millis(pair[0].1, pair[1].0)).collect()
     };
@@ -165,11 +169,11 @@ fn evaluate(unit_millis: u64, runs: &BTreeMap<String, Vec<(Instant, Instant)>>) 
         _ => 0.0,
     };
     let total: f64 = runs.values().map(span).sum();
-    let percentile = |part: f64| {
-        let at = (part * gaps.len().saturating_sub(1) as f64).round() as usize;
-        gaps.get(at).copied().unwrap_or(0.0)
+    let percentile = |quantile: f64| {
+        let index = (quantile * gaps.len().saturating_sub(1) as f64).round() as usize;
+        gaps.get(index).copied().unwrap_or(0.0)
     };
-    Measured {
+    DispatchLatency {
         unit_millis,
         units: runs.values().map(Vec::len).sum(),
         p50_millis: percentile(0.5),

@@ -28,16 +28,22 @@ impl Row {
 }
 
 /// Rows for the median and maximum of `millis`. Their names give the sample count if it is not
-/// `wanted`.
-pub(super) fn spread(name: &str, millis: &[f64], wanted: usize, goal: f64) -> [Row; 2] {
+/// `expected_count`.
+pub(super) fn median_and_max(
+    name: &str,
+    millis: &[f64],
+    expected_count: usize,
+    goal: f64,
+) -> [Row; 2] {
     // The maximum is unknown if any repetition timed out.
-    let max = if millis.len() >= wanted { millis.iter().copied().reduce(f64::max) } else { None };
+    let max =
+        if millis.len() >= expected_count { millis.iter().copied().reduce(f64::max) } else { None };
     let taken = match millis.len() {
-        taken if taken == wanted => String::new(),
+        taken if taken == expected_count => String::new(),
         taken => format!(" of {taken}"),
     };
-    let row = |what: &str, value| {
-        Row::new(&format!("{name}, {what}{taken}"), value, "ms").with_goal(goal)
+    let row = |statistic: &str, value| {
+        Row::new(&format!("{name}, {statistic}{taken}"), value, "ms").with_goal(goal)
     };
     [row("median", median(millis)), row("max", max)]
 }
@@ -56,16 +62,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn median_and_maximum_are_those_of_the_values_whatever_their_order_and_number() {
+    fn median_and_max_handle_unsorted_and_missing_samples() {
         assert_eq!(median(&[]), None);
         assert_eq!(median(&[3.0, 1.0, 2.0]), Some(2.0));
         assert_eq!(median(&[4.0, 1.0]), Some(2.5));
-        let [middle, max] = spread("x", &[5.0, 1.0, 2.0], 3, 2.0);
+        let [middle, max] = median_and_max("x", &[5.0, 1.0, 2.0], 3, 2.0);
         assert_eq!((middle.name.as_str(), middle.met()), ("x, median", Some(true)));
         assert_eq!((max.value, max.met()), (Some(5.0), Some(false)));
-        let [middle, max] = spread("x", &[1.0, 1.0], 3, 2.0);
+        let [middle, max] = median_and_max("x", &[1.0, 1.0], 3, 2.0);
         assert_eq!((middle.met(), max.met()), (Some(true), Some(false)), "one never came");
-        let [none, _] = spread("x", &[], 3, 2.0);
+        let [none, _] = median_and_max("x", &[], 3, 2.0);
         assert_eq!((none.name.as_str(), none.met()), ("x, median of 0", Some(false)));
     }
 }

@@ -1,9 +1,9 @@
 //! Measures false positives of the failure detector while all CPU cores are saturated.
 
-use super::EVERY;
-use super::local::Local;
+use super::POLL_INTERVAL;
+use super::local::LocalCluster;
 use super::row::Row;
-use super::slots::under_way;
+use super::slots::wait_for_units;
 use crate::error::Error;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,28 +13,28 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use wallaby_actors::cluster::api_types::NodeState;
 
-const TIME: Duration = Duration::from_secs(300);
+const DURATION: Duration = Duration::from_secs(300);
 
 /// Threads that spin until this is dropped.
-struct Busy(Arc<AtomicBool>);
+struct CpuLoad(Arc<AtomicBool>);
 
-impl Busy {
+impl CpuLoad {
     /// Starts one thread per core.
     fn start() -> Self {
-        let ended = Arc::new(AtomicBool::new(false));
+        let stopped = Arc::new(AtomicBool::new(false));
         for _ in 0..available_parallelism().map_or(1, |cores| cores.get()) {
-            let ended = Arc::clone(&ended);
+            let stopped = Arc::clone(&stopped);
             std::thread::spawn(move || {
-                while !ended.load(Ordering::Relaxed) {
+                while !stopped.load(Ordering::Relaxed) {
                     std::hint::spin_loop();
                 }
             });
         }
-        Self(ended)
+        Self(stopped)
     }
 }
 
-impl Drop for Busy {
+impl Drop for CpuLoad {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -44,32 +44,32 @@ impl Drop for Busy {
 ///
 /// # Errors
 /// The study does not start.
-pub(super) async fn measure(local: &Local, study: &str) -> Result<Row, Error> {
-    under_way(local, study, 3).await?;
-    let onlookers = local.client().nodes().await?;
-    let onlookers = onlookers.into_iter().map(|node| local.client_of(&node.api));
-    let onlookers = onlookers.collect::<Result<Vec<_>, Error>>()?;
-    let _busy = Busy::start();
-    let began = Instant::now();
+pub(super) async fn measure(local: &LocalCluster, study: &str) -> Result<Row, Error> {
+    wait_for_units(local, study, 3).await?;
+    let observers = local.client().nodes().await?;
+    let observers = observers.into_iter().map(|node| local.client_for(&node.api));
+    let observers = observers.collect::<Result<Vec<_>, Error>>()?;
+    let _busy = CpuLoad::start();
+    let started = Instant::now();
     let mut not_alive: BTreeSet<(usize, String)> = BTreeSet::new();
     let mut deaths = 0;
-    let mut answers = 0_u64;
-    while began.elapsed() < TIME {
-        for (onlooker, client) in onlookers.iter().enumerate() {
+    let mut responses = 0_u64;
+    while started.elapsed() < DURATION {
+        for (observer, client) in observers.iter().enumerate() {
             // A failed request says nothing about the other nodes.
             let Ok(nodes) = client.nodes().await else { continue };
-            answers += 1;
+            responses += 1;
             for node in nodes {
-                let seen = (onlooker, node.name);
+                let pair = (observer, node.name);
                 if node.state == NodeState::Alive {
-                    not_alive.remove(&seen);
-                } else if not_alive.insert(seen) {
+                    not_alive.remove(&pair);
+                } else if not_alive.insert(pair) {
                     deaths += 1;
                 }
             }
         }
-        sleep(EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
-    let deaths = (answers > 0).then_some(f64::from(deaths));
+    let deaths = (responses > 0).then_some(f64::from(deaths));
     Ok(Row::new("false deaths in 5 min", deaths, "").with_goal(0.0))
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 const PARTITIONS: u32 = 6;
 
 /// The parameters of a synthetic study.
-pub(super) struct Made {
+pub(super) struct SyntheticStudy {
     pub(super) name: &'static str,
     pub(super) rows: u32,
     pub(super) features: u32,
@@ -18,7 +18,7 @@ pub(super) struct Made {
     pub(super) trials: u32,
 }
 
-impl Made {
+impl SyntheticStudy {
     /// Writes the study file and its data into a new folder. Returns the study file's path.
     ///
     /// # Errors
@@ -70,14 +70,14 @@ mod tests {
     use wallaby_train::Registry;
 
     #[test]
-    fn every_study_that_is_measured_with_is_one_whose_file_and_data_have_no_mistakes() {
+    fn every_synthetic_study_is_valid() {
         let folder = tempfile::tempdir().unwrap();
-        for made in [QUICK, TINY, LARGE, BUSY, MANY] {
-            let file = made.write(&folder.path().join(made.name)).unwrap();
+        for synthetic in [QUICK, TINY, LARGE, BUSY, MANY] {
+            let file = synthetic.write(&folder.path().join(synthetic.name)).unwrap();
             let prepared =
                 prepare_quietly(read_study(&file, &[], &Registry::built_in()).unwrap()).unwrap();
-            assert_eq!(prepared.creation.manifest.partitions.len(), 6, "{}", made.name);
-            assert_eq!(prepared.creation.spec.search.concurrency, Some(made.trials));
+            assert_eq!(prepared.creation.manifest.partitions.len(), 6, "{}", synthetic.name);
+            assert_eq!(prepared.creation.spec.search.concurrency, Some(synthetic.trials));
         }
     }
 }

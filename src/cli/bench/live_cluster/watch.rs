@@ -4,10 +4,10 @@ use crate::cluster::{Client, ClusterError};
 use crate::error::Error;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use wallaby_core::record::Entry;
+use wallaby_core::record::JournalEntry;
 
-use super::local::Local;
-use super::{DEADLINE, EVERY};
+use super::local::LocalCluster;
+use super::{POLL_INTERVAL, WAIT_TIMEOUT};
 
 /// A cursor into the records of a study.
 pub(super) struct Tail {
@@ -21,16 +21,20 @@ impl Tail {
     ///
     /// # Errors
     /// The node does not respond within a minute.
-    pub(super) async fn from_now(local: &Local, address: &str, study: &str) -> Result<Self, Error> {
-        let client = local.client_of(address)?;
-        let began = Instant::now();
+    pub(super) async fn from_now(
+        local: &LocalCluster,
+        address: &str,
+        study: &str,
+    ) -> Result<Self, Error> {
+        let client = local.client_for(address)?;
+        let started = Instant::now();
         loop {
             match client.study(study).await {
                 Ok(info) => {
                     return Ok(Self { client, study: study.to_owned(), next: info.records });
                 }
-                Err(error) if began.elapsed() > DEADLINE => return Err(error.into()),
-                Err(_) => sleep(EVERY).await,
+                Err(error) if started.elapsed() > WAIT_TIMEOUT => return Err(error.into()),
+                Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -39,13 +43,13 @@ impl Tail {
     ///
     /// # Errors
     /// The request fails.
-    pub(super) async fn more(&mut self) -> Result<Vec<Entry>, ClusterError> {
+    pub(super) async fn poll(&mut self) -> Result<Vec<JournalEntry>, ClusterError> {
         let entries = self.client.records(&self.study, self.next, Duration::ZERO).await?;
         self.next += entries.len() as u64;
         Ok(entries)
     }
 }
 
-pub(super) fn millis_since(began: Instant) -> f64 {
-    began.elapsed().as_secs_f64() * 1000.0
+pub(super) fn millis_since(started: Instant) -> f64 {
+    started.elapsed().as_secs_f64() * 1000.0
 }

@@ -4,7 +4,7 @@ use console::{measure_text_width, truncate_str};
 
 /// A line's emphasis if colours are enabled. It carries no information of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tone {
+pub(crate) enum LineStyle {
     Plain,
     /// The progress bar.
     Progress,
@@ -16,16 +16,16 @@ pub(crate) enum Tone {
 
 /// A styled line, without its newline.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Line {
+pub(crate) struct StyledLine {
     pub(crate) text: String,
-    pub(crate) tone: Tone,
+    pub(crate) style: LineStyle,
 }
 
-impl Line {
+impl StyledLine {
     /// Truncates `text` to `width` columns, with a `…` if needed.
-    pub(crate) fn new(text: &str, tone: Tone, width: usize) -> Self {
+    pub(crate) fn new(text: &str, tone: LineStyle, width: usize) -> Self {
         let fitting = truncate_str(text.trim_end(), width, if width > 0 { "…" } else { "" });
-        Self { text: fitting.into_owned(), tone }
+        Self { text: fitting.into_owned(), style: tone }
     }
 
     /// The display width in columns.

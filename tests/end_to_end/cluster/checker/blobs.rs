@@ -13,11 +13,11 @@ const COPIES: usize = 2;
 pub(super) fn check(
     evidence: &Evidence,
     expected: &Expected<'_>,
-    wrong: &mut Vec<String>,
+    violations: &mut Vec<String>,
 ) -> usize {
     let nodes = evidence.blobs.len();
     let mut needed: BTreeSet<Digest> = BTreeSet::new();
-    let mut lies = |digest: Digest, copies: usize, what: String| {
+    let mut require_replicas = |digest: Digest, copies: usize, description: String| {
         needed.insert(digest);
         let copies = copies.min(nodes);
         let holders: Vec<&String> = evidence
@@ -27,38 +27,49 @@ pub(super) fn check(
             .map(|(node, _)| node)
             .collect();
         if holders.len() < copies {
-            wrong.push(format!("{what} ({digest}) lies on {holders:?}, expected {copies} nodes"));
+            violations.push(format!(
+                "{description} ({digest}) lies on {holders:?}, expected {copies} nodes"
+            ));
         }
     };
     for (name, entries) in &evidence.studies {
         let Ok(study) = Study::replay(entries) else { continue };
         if let Some((trial, best)) = study.best() {
-            lies(best.state, COPIES, format!("{name}: the best state, of {trial},"));
+            require_replicas(best.state, COPIES, format!("{name}: the best state, of {trial},"));
         }
         let manifest = &study.creation.manifest;
         for (number, partition) in manifest.partitions.iter().enumerate() {
-            lies(partition.digest, expected.copies, format!("{name}: partition {number}"));
+            require_replicas(
+                partition.digest,
+                expected.copies,
+                format!("{name}: partition {number}"),
+            );
         }
-        lies(manifest.validation.digest, expected.copies, format!("{name}: the validation rows"));
+        require_replicas(
+            manifest.validation.digest,
+            expected.copies,
+            format!("{name}: the validation rows"),
+        );
     }
     for entries in evidence.studies.values() {
         // Trials would resume from these blobs if the budget were extended.
         let study = Study::replay(entries).ok();
         needed.extend(study.into_iter().flat_map(|study| study.blobs()));
     }
-    let useless: Vec<(&String, &Digest)> = evidence
+    let unreferenced: Vec<(&String, &Digest)> = evidence
         .blobs
         .iter()
         .flat_map(|(node, held)| held.iter().map(move |blob| (node, blob)))
         .filter(|(_, blob)| !needed.contains(blob))
         .collect();
-    if useless.len() > expected.garbage_max {
-        let found = useless.len();
+    if unreferenced.len() > expected.garbage_max {
+        let found = unreferenced.len();
         let max = expected.garbage_max;
-        let some: Vec<String> =
-            useless.iter().take(5).map(|(node, blob)| format!("{blob} on {node}")).collect();
-        let some = some.join(", ");
-        wrong.push(format!("{found} blobs are of no use, expected at most {max}: {some} …"));
+        let examples: Vec<String> =
+            unreferenced.iter().take(5).map(|(node, blob)| format!("{blob} on {node}")).collect();
+        let examples = examples.join(", ");
+        violations
+            .push(format!("{found} blobs are of no use, expected at most {max}: {examples} …"));
     }
-    useless.len()
+    unreferenced.len()
 }

@@ -5,14 +5,14 @@ use super::Evidence;
 use std::collections::BTreeMap;
 use wallaby::wallaby_core::cluster::{Catalog, ClusterRecord};
 use wallaby::wallaby_core::ids::Seq;
-use wallaby::wallaby_core::record::Entry;
+use wallaby::wallaby_core::record::JournalEntry;
 use wallaby_journal::Record;
 
-pub(super) fn check(evidence: &Evidence, wrong: &mut Vec<String>) {
+pub(super) fn check(evidence: &Evidence, violations: &mut Vec<String>) {
     let end = |records: &[Record]| records.last().map(|(seq, _)| *seq);
     let longest = evidence.journals.iter().max_by_key(|(_, records)| end(records));
-    let Some((teller, longest)) = longest else {
-        wrong.push("no voter has a journal".to_owned());
+    let Some((reference_node, longest)) = longest else {
+        violations.push("no voter has a journal".to_owned());
         return;
     };
     for (node, records) in &evidence.journals {
@@ -22,39 +22,40 @@ pub(super) fn check(evidence: &Evidence, wrong: &mut Vec<String>) {
             Some((seq.0, theirs, &longest[at].1))
         });
         if let Some((at, theirs, others)) = both.find(|(_, a, b)| a != b) {
-            let theirs = shown(theirs);
-            let others = shown(others);
-            wrong.push(format!(
-                "the journals of {node} and {teller} part at record {at}: {theirs} and {others}"
+            let theirs = describe(theirs);
+            let others = describe(others);
+            violations.push(format!(
+                "the journals of {node} and {reference_node} part at record {at}: {theirs} and {others}"
             ));
         }
     }
-    let told = match tell(longest) {
-        Ok(told) => told,
-        Err(words) => {
-            wrong.push(format!("the journal of {teller}: {words}"));
+    let journaled = match records_by_study(longest) {
+        Ok(journaled) => journaled,
+        Err(message) => {
+            violations.push(format!("the journal of {reference_node}: {message}"));
             return;
         }
     };
     for (name, entries) in &evidence.studies {
-        let recorded = told.get(name).map_or(&[][..], Vec::as_slice);
+        let recorded = journaled.get(name).map_or(&[][..], Vec::as_slice);
         if let Some(at) = entries.iter().zip(recorded).position(|(a, b)| a != b) {
-            wrong.push(format!(
-                "{name}: record {at} was told as {:?}, and {teller} has {:?}",
+            violations.push(format!(
+                "{name}: record {at} was told as {:?}, and {reference_node} has {:?}",
                 entries[at].record, recorded[at].record
             ));
         } else if entries.len() != recorded.len() {
-            let given = entries.len();
+            let served = entries.len();
             let found = recorded.len();
-            wrong.push(format!("{name}: {given} records were told, {teller} has {found}"));
+            violations
+                .push(format!("{name}: {served} records were told, {reference_node} has {found}"));
         }
     }
 }
 
 /// Replays a journal and groups its records by study name.
-fn tell(records: &[Record]) -> Result<BTreeMap<String, Vec<Entry>>, String> {
+fn records_by_study(records: &[Record]) -> Result<BTreeMap<String, Vec<JournalEntry>>, String> {
     let mut catalog = Catalog::default();
-    let mut entries: BTreeMap<_, Vec<Entry>> = BTreeMap::new();
+    let mut entries: BTreeMap<_, Vec<JournalEntry>> = BTreeMap::new();
     for (Seq(at), bytes) in records {
         let record = ClusterRecord::decode(bytes).map_err(|e| format!("record {at}: {e}"))?;
         catalog.apply(&record).map_err(|error| format!("record {at}: {error}"))?;
@@ -68,7 +69,7 @@ fn tell(records: &[Record]) -> Result<BTreeMap<String, Vec<Entry>>, String> {
     Ok(named.collect())
 }
 
-fn shown(bytes: &[u8]) -> String {
+fn describe(bytes: &[u8]) -> String {
     match ClusterRecord::decode(bytes) {
         Ok(record) => format!("{record:?}").chars().take(200).collect(),
         Err(error) => error.to_string(),

@@ -6,33 +6,34 @@ use wallaby::wallaby_core::study::{Phase, Study};
 
 pub(super) fn check(
     study: &Study,
-    undisturbed: &Study,
+    baseline: &Study,
     failing: &BTreeSet<u32>,
-    wrong: &mut Vec<String>,
+    violations: &mut Vec<String>,
 ) {
     if !matches!(study.phase, Phase::Ended(_)) {
-        wrong.push(format!("it has not ended: {:?}", study.phase));
+        violations.push(format!("it has not ended: {:?}", study.phase));
     }
-    for (found, expected) in study.trials.iter().zip(&undisturbed.trials) {
+    for (actual, expected) in study.trials.iter().zip(&baseline.trials) {
         let id = expected.id;
         if failing.contains(&id.0) {
             continue;
         }
-        if found.config != expected.config {
-            wrong.push(format!("{id} has another configuration than undisturbed"));
+        if actual.config != expected.config {
+            violations.push(format!("{id} has another configuration than undisturbed"));
         }
-        if found.last_state != expected.last_state {
-            let found = found.last_state;
+        if actual.last_state != expected.last_state {
+            let actual = actual.last_state;
             let expected = expected.last_state;
-            wrong.push(format!("{id} ends with the weights {found:?}, expected {expected:?}"));
+            violations
+                .push(format!("{id} ends with the weights {actual:?}, expected {expected:?}"));
         }
-        if found.results != expected.results {
-            wrong.push(format!("{id} has other metrics than undisturbed"));
+        if actual.results != expected.results {
+            violations.push(format!("{id} has other metrics than undisturbed"));
         }
     }
-    let best = undisturbed.best();
+    let best = baseline.best();
     let counts = best.is_none_or(|(trial, _)| !failing.contains(&trial.0));
     if counts && study.best() != best {
-        wrong.push(format!("the best is {:?}, expected {best:?}", study.best()));
+        violations.push(format!("the best is {:?}, expected {best:?}", study.best()));
     }
 }

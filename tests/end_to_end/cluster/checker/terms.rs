@@ -3,29 +3,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use wallaby::wallaby_core::ids::Term;
-use wallaby::wallaby_core::record::{Entry, Record};
+use wallaby::wallaby_core::record::{JournalEntry, Record};
 
 /// Checks that no term has two leaders, and returns the number of terms.
-pub(super) fn check_terms(leaders: &[(String, u64)], wrong: &mut Vec<String>) -> usize {
+pub(super) fn check_terms(leaders: &[(String, u64)], violations: &mut Vec<String>) -> usize {
     let mut terms: BTreeMap<u64, BTreeSet<&str>> = BTreeMap::new();
     for (node, term) in leaders {
         terms.entry(*term).or_default().insert(node);
     }
     for (term, nodes) in terms.iter().filter(|(_, nodes)| nodes.len() > 1) {
-        wrong.push(format!("term {term} has several leaders: {nodes:?}"));
+        violations.push(format!("term {term} has several leaders: {nodes:?}"));
     }
     terms.len()
 }
 
 /// Checks that no fence has a future term, and that no attempt is committed twice.
-pub(super) fn check_fences(entries: &[Entry], wrong: &mut Vec<String>) {
+pub(super) fn check_fences(entries: &[JournalEntry], violations: &mut Vec<String>) {
     let mut current = Term(0);
     let mut seen = BTreeMap::new();
     for (record, entry) in entries.iter().enumerate() {
         match &entry.record {
             Record::TermBegan { term, .. } => {
                 if *term <= current {
-                    wrong.push(format!("record {record}: {term} begins after {current}"));
+                    violations.push(format!("record {record}: {term} begins after {current}"));
                 }
                 current = *term;
             }
@@ -34,10 +34,11 @@ pub(super) fn check_fences(entries: &[Entry], wrong: &mut Vec<String>) {
                 let fence = commit.fence;
                 if fence.term > current {
                     let term = fence.term;
-                    wrong.push(format!("record {record}: {unit} is of {term}, after {current}"));
+                    violations
+                        .push(format!("record {record}: {unit} is of {term}, after {current}"));
                 }
                 if let Some((before, _)) = seen.insert(fence, (record, unit.trial)) {
-                    wrong.push(format!(
+                    violations.push(format!(
                         "record {record}: {unit} has {fence:?}, as record {before} has"
                     ));
                 }
@@ -54,12 +55,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_leaders_of_one_term_are_named() {
+    fn two_leaders_in_one_term_are_reported() {
         let term = |node: &str, term| (node.to_owned(), term);
-        let mut wrong = Vec::new();
-        check_terms(&[term("a", 1), term("a", 1), term("b", 2)], &mut wrong);
-        assert_eq!(wrong, [""; 0]);
-        assert_eq!(check_terms(&[term("a", 1), term("b", 1)], &mut wrong), 1);
-        assert_eq!(wrong, ["term 1 has several leaders: {\"a\", \"b\"}"]);
+        let mut violations = Vec::new();
+        check_terms(&[term("a", 1), term("a", 1), term("b", 2)], &mut violations);
+        assert_eq!(violations, [""; 0]);
+        assert_eq!(check_terms(&[term("a", 1), term("b", 1)], &mut violations), 1);
+        assert_eq!(violations, ["term 1 has several leaders: {\"a\", \"b\"}"]);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::super::harness::Cluster;
 use super::super::launch::free_address;
-use super::super::waiting::{DEADLINE, await_some, holds};
+use super::super::waiting::{DEADLINE, ensure, poll_until};
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
 use tokio::runtime::Runtime;
@@ -13,13 +13,13 @@ use wallaby_links::secret::Secret;
 /// How often each datagram is replayed.
 const REPEATS: usize = 200;
 
-fn from_anywhere() -> UdpSocket {
+fn ephemeral_socket() -> UdpSocket {
     UdpSocket::bind("127.0.0.1:0").unwrap()
 }
 
 /// Sends random datagrams of many lengths, up to 65,000 bytes. Half have the gossip magic prefix.
 pub(super) fn garbage(node: SocketAddr, count: usize) {
-    let socket = from_anywhere();
+    let socket = ephemeral_socket();
     let mut noise = blake3::Hasher::new().finalize_xof();
     for number in 0..count {
         let length = if number % 500 == 0 { 65_000 } else { number % 1400 };
@@ -38,26 +38,26 @@ pub(super) fn garbage(node: SocketAddr, count: usize) {
 pub(super) fn forged_and_repeated(cluster: &Cluster) {
     let secret = Secret::read(&cluster.sandbox.path("cluster.secret")).unwrap();
     let seal = Seal::new(&secret.derive("gossip"));
-    let socket = from_anywhere();
+    let socket = ephemeral_socket();
     let from = socket.local_addr().unwrap();
     for node in cluster.nodes() {
-        let datagram = seal.close([7; 24], Session([9; 16]), 1, b"no gossip").unwrap();
+        let datagram = seal.seal([7; 24], Session([9; 16]), 1, b"no gossip").unwrap();
         for _ in 0..REPEATS {
             socket.send_to(&datagram, node.address).unwrap();
         }
-        let other = Seal::new(&[3; 32]).close([8; 24], Session([9; 16]), 2, b"x").unwrap();
+        let other = Seal::new(&[3; 32]).seal([8; 24], Session([9; 16]), 2, b"x").unwrap();
         socket.send_to(&other, node.address).unwrap();
-        await_some("the forged datagram is refused", DEADLINE, || {
-            let said = node.log_of_this_life();
-            holds(said.contains(&format!("rejected datagrams from {from}: ")), || said)
+        poll_until("the forged datagram is refused", DEADLINE, || {
+            let output = node.current_log();
+            ensure(output.contains(&format!("rejected datagrams from {from}: ")), || output)
         });
     }
-    recorded(cluster, &secret);
+    replay_captured(cluster, &secret);
 }
 
 /// Captures the datagrams that a member sends to its seed, and replays them to all nodes.
-fn recorded(cluster: &Cluster, secret: &Secret) {
-    let seed = from_anywhere();
+fn replay_captured(cluster: &Cluster, secret: &Secret) {
+    let seed = ephemeral_socket();
     seed.set_read_timeout(Some(DEADLINE)).unwrap();
     let runtime = Runtime::new().unwrap();
     let _member = runtime.block_on(Gossip::start(GossipArgs {
@@ -70,7 +70,7 @@ fn recorded(cluster: &Cluster, secret: &Secret) {
         cluster_id: secret.cluster_id(),
         values: BTreeMap::new(),
     }));
-    let socket = from_anywhere();
+    let socket = ephemeral_socket();
     let mut buffer = vec![0; 65_536];
     for _ in 0..3 {
         let (length, _) = seed.recv_from(&mut buffer).expect("a member greets its seeds");
@@ -83,10 +83,10 @@ fn recorded(cluster: &Cluster, secret: &Secret) {
     }
     let from = socket.local_addr().unwrap();
     for node in cluster.nodes() {
-        await_some("the repeated datagrams are refused", DEADLINE, || {
-            let said = node.log_of_this_life();
-            let words = format!("from {from}: replayed, or delayed");
-            holds(said.contains(&words), || said)
+        poll_until("the repeated datagrams are refused", DEADLINE, || {
+            let output = node.current_log();
+            let text = format!("from {from}: replayed, or delayed");
+            ensure(output.contains(&text), || output)
         });
     }
 }

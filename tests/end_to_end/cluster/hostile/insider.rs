@@ -1,7 +1,7 @@
 //! An authenticated peer that sends malformed actor frames and messages.
 
 use super::super::harness::Cluster;
-use super::super::waiting::{DEADLINE, await_some, holds};
+use super::super::waiting::{DEADLINE, ensure, poll_until};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio_rustls::client::TlsStream;
 use wallaby_actors::cluster::api_types::NodeInfo;
-use wallaby_actors::cluster::post::{Post, PostError};
+use wallaby_actors::cluster::messenger::{Messenger, MessengerError};
 use wallaby_actors::cluster::sessions::{Sessions, SessionsArgs};
 use wallaby_links::peers::Peers;
 use wallaby_links::secret::Secret;
@@ -19,11 +19,11 @@ use wallaby_links::tls::Identity;
 type Stream = TlsStream<tokio::net::TcpStream>;
 
 /// How long a node may take to close an invalid session.
-const ENDS: Duration = Duration::from_secs(40);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub(super) struct Insider {
     peers: Peers,
-    post: Post,
+    transport: Messenger,
     sessions: Sessions,
     // Declared last, because the other fields must be dropped before their runtime.
     runtime: Runtime,
@@ -33,19 +33,19 @@ impl Insider {
     pub(super) fn of(cluster: &Cluster) -> Self {
         let secret = Secret::read(&cluster.sandbox.path("cluster.secret")).unwrap();
         let runtime = Runtime::new().unwrap();
-        let (peers, post, sessions) = runtime.block_on(async {
+        let (peers, transport, sessions) = runtime.block_on(async {
             let peers = Peers::new(Arc::new(Identity::new(&secret).unwrap()));
             // Of two nodes, the one with the smaller name dials.
             let name = "an-insider#1".to_owned();
             let (inbox, _) = mpsc::channel(1);
-            let post = Post::start(&name, inbox).await.unwrap();
+            let transport = Messenger::start(&name, inbox).await.unwrap();
             let cookie = secret.derive("actors").iter().map(|b| format!("{b:02x}")).collect();
             let (_, streams) = mpsc::channel(1);
             let hostname = name.clone();
             let args = SessionsArgs { name, hostname, cookie, peers: peers.clone(), streams };
-            (peers, post, Sessions::start(args).await.unwrap())
+            (peers, transport, Sessions::start(args).await.unwrap())
         });
-        Self { peers, post, sessions, runtime }
+        Self { peers, transport, sessions, runtime }
     }
 
     async fn dial(&self, node: SocketAddr) -> Stream {
@@ -54,39 +54,39 @@ impl Insider {
 
     /// Sends these bytes on a new connection, and asserts that the node closes it.
     #[track_caller]
-    fn ends_after(&self, node: SocketAddr, bytes: &[u8]) {
+    fn assert_closed_after(&self, node: SocketAddr, bytes: &[u8]) {
         self.runtime.block_on(async {
             let mut stream = self.dial(node).await;
             let _ = stream.write_all(bytes).await;
-            ends(&mut stream).await;
+            assert_closed(&mut stream).await;
         });
     }
 
     /// Sends well-framed random bytes.
     #[track_caller]
-    pub(super) fn frames_of_garbage(&self, node: SocketAddr) {
+    pub(super) fn send_garbage_frames(&self, node: SocketAddr) {
         for seed in 0..10 {
             let mut frame = vec![0; 200];
             let mut noise = blake3::Hasher::new();
             noise.update(&[seed]).finalize_xof().fill(&mut frame);
-            let whole = [&200_u64.to_be_bytes()[..], &frame].concat();
-            self.ends_after(node, &whole);
+            let framed = [&200_u64.to_be_bytes()[..], &frame].concat();
+            self.assert_closed_after(node, &framed);
         }
     }
 
     /// Sends frames whose declared length exceeds the limit.
     #[track_caller]
-    pub(super) fn frames_that_are_too_large(&self, node: SocketAddr) {
+    pub(super) fn send_oversized_frames(&self, node: SocketAddr) {
         for length in [3_u64 << 20, u64::from(u32::MAX), u64::MAX] {
-            let whole = [&length.to_be_bytes()[..], &[0; 100_000]].concat();
-            self.ends_after(node, &whole);
+            let framed = [&length.to_be_bytes()[..], &[0; 100_000]].concat();
+            self.assert_closed_after(node, &framed);
         }
     }
 
     /// Opens more connections than the limit, each of which sends one byte and never completes the
     /// handshake.
     #[track_caller]
-    pub(super) fn sessions_that_say_nothing(&self, node: SocketAddr, count: usize) {
+    pub(super) fn open_stalled_sessions(&self, node: SocketAddr, count: usize) {
         self.runtime.block_on(async {
             let mut streams = Vec::new();
             for _ in 0..count {
@@ -95,16 +95,16 @@ impl Insider {
                 streams.push(stream);
             }
             for stream in &mut streams {
-                ends(stream).await;
+                assert_closed(stream).await;
             }
         });
     }
 
     /// Sends undecodable messages over a valid session.
     #[track_caller]
-    pub(super) fn unreadable_letters(&self, to: &NodeInfo, count: usize) {
+    pub(super) fn send_undecodable_messages(&self, to: &NodeInfo, count: usize) {
         let session = format!("{}#{}", to.name, to.boot);
-        self.sessions.keep(session.clone(), to.api.clone());
+        self.sessions.connect(session.clone(), to.api.clone());
         for number in 0..count {
             let bytes = match number % 4 {
                 0 => vec![],
@@ -113,28 +113,28 @@ impl Insider {
                 // A leader message with an absurd list length.
                 _ => [&[1, 0, 1, 1][..], &[0xff; 9]].concat(),
             };
-            await_some("a letter goes", DEADLINE, || {
-                match self.post.send(&session, bytes.clone()) {
+            poll_until("a letter goes", DEADLINE, || {
+                match self.transport.send(&session, bytes.clone()) {
                     Ok(()) => Ok(()),
-                    Err(error @ (PostError::NoSession | PostError::Backlogged)) => {
+                    Err(error @ (MessengerError::NoSession | MessengerError::Backlogged)) => {
                         Err(error.to_string())
                     }
                     Err(error) => panic!("{error}"),
                 }
             });
         }
-        self.sessions.drop(&session);
-        await_some("there is no session any more", DEADLINE, || {
-            let sent = self.post.send(&session, vec![]);
-            holds(sent == Err(PostError::NoSession), || format!("{sent:?}"))
+        self.sessions.disconnect(&session);
+        poll_until("there is no session any more", DEADLINE, || {
+            let sent = self.transport.send(&session, vec![]);
+            ensure(sent == Err(MessengerError::NoSession), || format!("{sent:?}"))
         });
     }
 }
 
 /// Asserts that the node closes the connection without sending much.
-async fn ends(stream: &mut Stream) {
-    let mut said = Vec::new();
-    let read = tokio::time::timeout(ENDS, stream.read_to_end(&mut said)).await;
-    assert!(read.is_ok(), "a connection that is no session is still open after {ENDS:?}");
-    assert!(said.len() < 10_000, "the node said {} bytes", said.len());
+async fn assert_closed(stream: &mut Stream) {
+    let mut received = Vec::new();
+    let read = tokio::time::timeout(CLOSE_TIMEOUT, stream.read_to_end(&mut received)).await;
+    assert!(read.is_ok(), "a connection that is no session is still open after {CLOSE_TIMEOUT:?}");
+    assert!(received.len() < 10_000, "the node said {} bytes", received.len());
 }

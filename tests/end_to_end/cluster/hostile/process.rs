@@ -5,21 +5,21 @@ use std::collections::BTreeSet;
 use std::fs;
 
 /// A node's memory and warning count before the bad input.
-pub(super) struct Watched {
+pub(super) struct UsageBaseline {
     name: String,
     process: u32,
     bytes: u64,
     lines: usize,
 }
 
-impl Watched {
+impl UsageBaseline {
     /// Takes the baseline of every node.
     pub(super) fn all(cluster: &Cluster) -> Vec<Self> {
         let nodes = cluster.nodes().iter();
         let watched = nodes.map(|node| {
-            let process = node.process().unwrap();
+            let process = node.pid().unwrap();
             let bytes = memory(process, "VmRSS:");
-            let lines = warnings(&node.log_of_this_life());
+            let lines = warnings(&node.current_log());
             Self { name: node.name.clone(), process, bytes, lines }
         });
         watched.collect()
@@ -28,17 +28,20 @@ impl Watched {
     /// Asserts that the node's peak memory grew by at most `bytes`, that it logged at most `lines`
     /// new warnings, and that it did not panic.
     #[track_caller]
-    pub(super) fn grew_at_most(&self, cluster: &Cluster, bytes: u64, lines: usize) {
+    pub(super) fn assert_growth_at_most(&self, cluster: &Cluster, bytes: u64, lines: usize) {
         let peak = memory(self.process, "VmHWM:");
         let grown = peak.saturating_sub(self.bytes);
         let name = &self.name;
         let kib = grown >> 10;
-        super::super::measure::tell_size(&format!("{name} grew by"), grown);
+        super::super::measure::print_size(&format!("{name} grew by"), grown);
         assert!(grown <= bytes, "{name} grew by {kib} KiB, expected at most {}", bytes >> 10);
-        let said = cluster.node(name).log_of_this_life();
-        let more = warnings(&said) - self.lines;
-        assert!(more <= lines, "{name} complained {more} times, expected {lines}:\n{said}");
-        assert!(!said.contains("panicked"), "{name} panicked:\n{said}");
+        let output = cluster.node(name).current_log();
+        let new_warnings = warnings(&output) - self.lines;
+        assert!(
+            new_warnings <= lines,
+            "{name} complained {new_warnings} times, expected {lines}:\n{output}"
+        );
+        assert!(!output.contains("panicked"), "{name} panicked:\n{output}");
     }
 }
 

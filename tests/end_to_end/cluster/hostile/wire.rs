@@ -11,20 +11,20 @@ use wallaby_links::tls::Identity;
 
 type Stream = TlsStream<tokio::net::TcpStream>;
 
-const ANSWER: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct Wire {
+pub(super) struct RawClient {
     runtime: Runtime,
     identity: Identity,
 }
 
-pub(super) struct Answer {
+pub(super) struct RawResponse {
     /// The status of the first response; 0 if the node closed the connection without one.
     pub(super) status: u16,
     pub(super) text: String,
 }
 
-impl Wire {
+impl RawClient {
     pub(super) fn of(cluster: &Cluster) -> Self {
         let secret = Secret::read(&cluster.sandbox.path("cluster.secret")).unwrap();
         Self { runtime: Runtime::new().unwrap(), identity: Identity::new(&secret).unwrap() }
@@ -37,11 +37,11 @@ impl Wire {
     }
 
     /// Writes these bytes while concurrently reading the whole response.
-    pub(super) fn raw(&self, node: SocketAddr, said: &[&[u8]]) -> Answer {
-        let heard = self.runtime.block_on(async {
+    pub(super) fn raw(&self, node: SocketAddr, chunks: &[&[u8]]) -> RawResponse {
+        let received = self.runtime.block_on(async {
             let (mut read, mut write) = tokio::io::split(self.dial(node).await);
-            let saying = async {
-                for bytes in said {
+            let writing = async {
+                for bytes in chunks {
                     // The node may respond and close before everything is written.
                     if write.write_all(bytes).await.is_err() {
                         break;
@@ -50,36 +50,36 @@ impl Wire {
                 let _ = write.flush().await;
                 std::future::pending::<()>().await;
             };
-            let mut heard = Vec::new();
-            let hearing = tokio::time::timeout(ANSWER, read.read_to_end(&mut heard));
+            let mut received = Vec::new();
+            let reading = tokio::time::timeout(RESPONSE_TIMEOUT, read.read_to_end(&mut received));
             tokio::select! {
-                () = saying => {}
-                outcome = hearing => {
+                () = writing => {}
+                outcome = reading => {
                     // Treat a connection reset as a close; the caller checks the response.
                     let _ = outcome.expect("the node answers or closes");
                 }
             }
-            heard
+            received
         });
-        let text = String::from_utf8_lossy(&heard).into_owned();
+        let text = String::from_utf8_lossy(&received).into_owned();
         let status = text.split(' ').nth(1).and_then(|word| word.parse().ok()).unwrap_or(0);
-        Answer { status, text }
+        RawResponse { status, text }
     }
 
     /// Sends a well-formed request with this body and its correct length.
-    pub(super) fn ask(&self, node: SocketAddr, line: &str, body: &[u8]) -> Answer {
+    pub(super) fn request(&self, node: SocketAddr, line: &str, body: &[u8]) -> RawResponse {
         let length = format!("content-length: {}", body.len());
-        self.ask_with(node, line, &[&length], body)
+        self.request_with(node, line, &[&length], body)
     }
 
     /// Sends a request with these headers.
-    pub(super) fn ask_with(
+    pub(super) fn request_with(
         &self,
         node: SocketAddr,
         line: &str,
         headers: &[&str],
         body: &[u8],
-    ) -> Answer {
+    ) -> RawResponse {
         let common = ["host: node", "wallaby-protocol: 1", "connection: close"];
         let headers = common.iter().chain(headers).map(|header| format!("{header}\r\n"));
         let head = format!("{line} HTTP/1.1\r\n{}\r\n", headers.collect::<String>());
@@ -88,8 +88,8 @@ impl Wire {
 
     /// Checks that a node responds on a new connection.
     pub(super) fn hello(&self, node: SocketAddr) -> Result<(), String> {
-        let answer = self.ask(node, "GET /v1/hello", b"");
-        if answer.status == 200 { Ok(()) } else { Err(answer.text) }
+        let response = self.request(node, "GET /v1/hello", b"");
+        if response.status == 200 { Ok(()) } else { Err(response.text) }
     }
 
     /// Opens connections that have sent only half of a request head.

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 /// Checks that both tools are installed and that this process is root.
-pub(super) fn are_there() -> Result<(), String> {
+pub(super) fn check_usable() -> Result<(), String> {
     if run("id", "-u")?.trim() != "0" {
         return Err("only root can make them".to_owned());
     }
@@ -14,30 +14,30 @@ pub(super) fn are_there() -> Result<(), String> {
 /// Runs `ip` with whitespace-separated arguments, asserts success, and returns its output.
 #[track_caller]
 pub(super) fn ip(arguments: &str) -> String {
-    run("ip", arguments).unwrap_or_else(|why| panic!("{why}"))
+    run("ip", arguments).unwrap_or_else(|reason| panic!("{reason}"))
 }
 
 /// Like [`ip`], in a namespace.
 #[track_caller]
-pub(super) fn ip_inside(space: &str, arguments: &str) -> String {
-    ip(&format!("-n {space} {arguments}"))
+pub(super) fn ip_inside(namespace: &str, arguments: &str) -> String {
+    ip(&format!("-n {namespace} {arguments}"))
 }
 
 /// `iptables` in a namespace.
 #[track_caller]
-pub(super) fn iptables(space: &str, arguments: &str) -> String {
+pub(super) fn iptables(namespace: &str, arguments: &str) -> String {
     // All namespaces share one xtables lock, so wait for it.
-    ip(&format!("netns exec {space} iptables -w 10 {arguments}"))
+    ip(&format!("netns exec {namespace} iptables -w 10 {arguments}"))
 }
 
 /// Runs a command. Returns its standard output, or its standard error if it fails.
 pub(super) fn run(program: &str, arguments: &str) -> Result<String, String> {
     let mut command = Command::new(program);
-    let ended = command.args(arguments.split_whitespace()).output();
-    let ended = ended.map_err(|error| format!("{program}: {error}"))?;
-    if ended.status.success() {
-        return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
+    let output = command.args(arguments.split_whitespace()).output();
+    let output = output.map_err(|error| format!("{program}: {error}"))?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let complaint = String::from_utf8_lossy(&ended.stderr);
-    Err(format!("{program} {arguments}: {}", complaint.trim()))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(format!("{program} {arguments}: {}", stderr.trim()))
 }

@@ -25,7 +25,7 @@ pub(super) struct Segment<'a> {
 impl<'a> Segment<'a> {
     /// The segment of an encoded model that follows `before`.
     pub(super) fn after(before: &[Self], model: &'a [u8]) -> Self {
-        let previous = before.last().map_or(&[][..], |it| &it.prefix);
+        let previous = before.last().map_or(&[][..], |segment| &segment.prefix);
         Self {
             prefix: blake3::Hasher::new().update(previous).update(model).finalize().into(),
             model,
@@ -77,7 +77,8 @@ pub(super) fn write(segments: &[Segment<'_>]) -> Result<Vec<u8>, CheckpointError
             |_| CheckpointError::Unwritable("over 4 GiB of trees in one epoch".to_owned());
         u32::try_from(count).map(u32::to_le_bytes).map_err(too_large)
     };
-    let size: usize = segments.iter().map(|it| 4 + it.prefix.len() + it.model.len()).sum();
+    let size: usize =
+        segments.iter().map(|segment| 4 + segment.prefix.len() + segment.model.len()).sum();
     let mut state = Vec::with_capacity(MAGIC_2.len() + 4 + size);
     state.extend(MAGIC_2.iter().chain(&count(segments.len())?));
     for Segment { prefix, model } in segments {

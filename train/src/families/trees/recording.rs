@@ -7,14 +7,14 @@ use hessboost::objective::{GradPair, Loss};
 use std::sync::{Arc, OnceLock};
 
 /// Wraps a built-in loss, and records the margins from before one round.
-pub(super) struct Recording {
+pub(super) struct RecordingLoss {
     pub(super) loss: Arc<dyn Loss>,
     /// Counted from 0.
     pub(super) round: usize,
     pub(super) margins: OnceLock<Vec<f32>>,
 }
 
-impl Loss for Recording {
+impl Loss for RecordingLoss {
     fn name(&self) -> &str {
         "wallaby:segment"
     }

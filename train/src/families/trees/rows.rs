@@ -1,8 +1,8 @@
 //! A partition as `hessboost` reads it, and an ensemble's margins on it. Both are cached, so that a unit
 //! neither bins the features nor evaluates the trees of earlier units again.
 
-use super::broken;
 use super::ensemble::{Prefix, Segment};
+use super::hessboost_error;
 use crate::checkpoint::CheckpointError;
 use crate::family::Unit;
 use crate::units::inference::example_values;
@@ -19,7 +19,7 @@ use wallaby_data::{Inputs, PartitionRows};
 pub(super) const FEATURE_BYTES: u64 = 8;
 
 /// The rows of a unit.
-pub(super) struct Rows<'a> {
+pub(super) struct BinnedRows<'a> {
     unit: &'a Unit<'a>,
     features: Arc<DMatrix>,
 }
@@ -30,14 +30,17 @@ pub(super) struct Margins {
     pub(super) values: Vec<f32>,
 }
 
-impl<'a> Rows<'a> {
-    pub(super) fn of(unit: &'a Unit<'a>, partition: &dyn PartitionRows) -> Result<Self, UnitError> {
-        let entry = Entry::of(unit, b"features");
-        if let Some(features) = entry.and_then(Entry::get) {
+impl<'a> BinnedRows<'a> {
+    pub(super) fn load(
+        unit: &'a Unit<'a>,
+        partition: &dyn PartitionRows,
+    ) -> Result<Self, UnitError> {
+        let entry = CacheEntry::new(unit, b"features");
+        if let Some(features) = entry.and_then(CacheEntry::get) {
             return Ok(Self { unit, features });
         }
         let features = Arc::new(matrix(partition, &unit.problem.inputs)?);
-        if let Some(Entry { cache, key }) = entry {
+        if let Some(CacheEntry { cache, key }) = entry {
             let values = (features.n_rows() * features.n_cols()) as u64;
             cache.put(key, Arc::clone(&features) as _, FEATURE_BYTES * values);
         }
@@ -46,10 +49,10 @@ impl<'a> Rows<'a> {
 
     /// The features, with `margins` as the base margin instead of an intercept. Copies share their
     /// bins.
-    pub(super) fn with(&self, margins: Option<&[f32]>) -> Result<DMatrix, UnitError> {
+    pub(super) fn with_base_margin(&self, margins: Option<&[f32]>) -> Result<DMatrix, UnitError> {
         let features = DMatrix::clone(&self.features);
         match margins {
-            Some(margins) => features.with_base_margin(margins).map_err(broken),
+            Some(margins) => features.with_base_margin(margins).map_err(hessboost_error),
             None => Ok(features),
         }
     }
@@ -59,16 +62,17 @@ impl<'a> Rows<'a> {
         &self,
         segments: &[Segment<'_>],
     ) -> Result<Option<Arc<Margins>>, UnitError> {
-        let cached = self.entry().and_then(Entry::get::<Margins>);
-        let covered =
-            |margins: &Margins| segments.iter().position(|it| it.prefix == margins.prefix);
+        let cached = self.entry().and_then(CacheEntry::get::<Margins>);
+        let covered = |margins: &Margins| {
+            segments.iter().position(|segment| segment.prefix == margins.prefix)
+        };
         let done = cached.as_deref().and_then(covered).map_or(0, |last| last + 1);
         let mut margins = cached.filter(|_| done > 0);
         for (at, segment) in segments[done..].iter().enumerate() {
             if at > 0 {
-                self.unit.progress.waits()?;
+                self.unit.progress.heartbeat()?;
             }
-            let before = margins.as_ref().map(|it| it.values.as_slice());
+            let before = margins.as_ref().map(|previous| previous.values.as_slice());
             margins = Some(self.add(before, &segment.decode()?, 0, segment.prefix)?);
         }
         Ok(margins)
@@ -94,29 +98,31 @@ impl<'a> Rows<'a> {
                 return Err(CheckpointError::Mismatch { kind, found, expected }.into());
             }
         }
-        let values = model.predict_margin(&self.with(before)?, round..).map_err(broken)?;
+        let values = model
+            .predict_margin(&self.with_base_margin(before)?, round..)
+            .map_err(hessboost_error)?;
         let margins = Arc::new(Margins { prefix, values: values.into_vec() });
-        if let Some(Entry { cache, key }) = self.entry() {
+        if let Some(CacheEntry { cache, key }) = self.entry() {
             cache.put(key, Arc::clone(&margins) as _, size_of_val(&*margins.values) as u64);
         }
         Ok(margins)
     }
 
     /// Where the trial's latest margins on these rows are cached.
-    fn entry(&self) -> Option<Entry<'a>> {
-        Entry::of(self.unit, &self.unit.trial_seed.0)
+    fn entry(&self) -> Option<CacheEntry<'a>> {
+        CacheEntry::new(self.unit, &self.unit.trial_seed.0)
     }
 }
 
 /// A cache key for a value derived from a unit's partition.
 #[derive(Clone, Copy)]
-struct Entry<'a> {
+struct CacheEntry<'a> {
     cache: &'a dyn Cache,
     key: Digest,
 }
 
-impl<'a> Entry<'a> {
-    fn of(unit: &Unit<'a>, name: &[u8]) -> Option<Self> {
+impl<'a> CacheEntry<'a> {
+    fn new(unit: &Unit<'a>, name: &[u8]) -> Option<Self> {
         let key = Digest::of(&[b"trees", &unit.partition?.0[..], name].concat());
         Some(Self { cache: unit.cache?, key })
     }
@@ -139,30 +145,30 @@ pub(super) fn matrix(partition: &dyn PartitionRows, inputs: &Inputs) -> Result<D
     if numbers > 0 {
         let mut gathered = Vec::with_capacity(rows * numbers);
         partition.numbers(&all, &mut |some| gathered.extend_from_slice(some))?;
-        put(&gathered, numbers, &mut features, columns, 0, |number| number);
+        copy_columns(&gathered, numbers, &mut features, columns, 0, |number| number);
     }
     if categories > 0 {
         let mut gathered = Vec::with_capacity(rows * categories);
         partition.categories(&all, &mut |some| gathered.extend_from_slice(some))?;
         check_categories(inputs, &gathered)?;
-        put(&gathered, categories, &mut features, columns, numbers, |class| class as f32);
+        copy_columns(&gathered, categories, &mut features, columns, numbers, |class| class as f32);
     }
     if pixels > 0 {
         let mut gathered = Vec::with_capacity(rows * pixels);
         partition.pixels(&all, &mut |some| gathered.extend_from_slice(some))?;
-        put(&gathered, pixels, &mut features, columns, numbers + categories, f32::from);
+        copy_columns(&gathered, pixels, &mut features, columns, numbers + categories, f32::from);
     }
     let kind = |at| match (numbers..numbers + categories).contains(&at) {
         true => FeatureType::Categorical,
         false => FeatureType::Numerical,
     };
     let kinds: Vec<FeatureType> = (0..columns).map(kind).collect();
-    let matrix = DMatrix::from_dense_vec(features, rows, columns).map_err(broken)?;
-    matrix.with_feature_types(&kinds).map_err(broken)
+    let matrix = DMatrix::from_dense_vec(features, rows, columns).map_err(hessboost_error)?;
+    matrix.with_feature_types(&kinds).map_err(hessboost_error)
 }
 
 /// Copies `width` values of each row into the columns from `start` on.
-fn put<T: Copy>(
+fn copy_columns<T: Copy>(
     values: &[T],
     width: usize,
     features: &mut [f32],

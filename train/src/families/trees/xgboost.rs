@@ -5,7 +5,7 @@ use crate::checkpoint::CheckpointError;
 use serde_json::{Map, Value};
 
 /// The per-node arrays of a tree.
-const OF_NODES: [&str; 10] = [
+const NODE_ARRAYS: [&str; 10] = [
     "base_weights",
     "default_left",
     "left_children",
@@ -19,17 +19,19 @@ const OF_NODES: [&str; 10] = [
 ];
 
 /// The same model with its nodes in that order, and with an intercept that every version reads.
-pub(super) fn in_order(model: Vec<u8>) -> Result<Vec<u8>, CheckpointError> {
-    let odd = |what: &str| CheckpointError::Unwritable(format!("trees for XGBoost: {what}"));
+pub(super) fn make_compatible(model: Vec<u8>) -> Result<Vec<u8>, CheckpointError> {
+    let malformed = |what: &str| CheckpointError::Unwritable(format!("trees for XGBoost: {what}"));
     let mut model: Value =
-        serde_json::from_slice(&model).map_err(|error| odd(&error.to_string()))?;
+        serde_json::from_slice(&model).map_err(|error| malformed(&error.to_string()))?;
     let trees = model.pointer_mut("/learner/gradient_booster/model/trees");
-    let trees = trees.and_then(Value::as_array_mut).ok_or_else(|| odd("the model has no trees"))?;
+    let trees =
+        trees.and_then(Value::as_array_mut).ok_or_else(|| malformed("the model has no trees"))?;
     for tree in trees {
         let tree = tree.as_object_mut();
-        tree.and_then(order).ok_or_else(|| odd("a tree is malformed"))?;
+        tree.and_then(reorder_nodes).ok_or_else(|| malformed("a tree is malformed"))?;
     }
-    scalar_intercept(&mut model["learner"]).ok_or_else(|| odd("no intercept for each output"))?;
+    scalar_intercept(&mut model["learner"])
+        .ok_or_else(|| malformed("no intercept for each output"))?;
     Ok(model.to_string().into_bytes())
 }
 
@@ -46,7 +48,8 @@ fn scalar_intercept(learner: &mut Value) -> Option<()> {
     let model = learner.pointer_mut("/gradient_booster/model")?;
     for (class, intercept) in vector.split(',').enumerate() {
         let intercept: f64 = intercept.trim().parse().ok()?;
-        let first = model["tree_info"].as_array()?.iter().position(|it| *it == class)?;
+        let first =
+            model["tree_info"].as_array()?.iter().position(|tree_class| *tree_class == class)?;
         let tree = model["trees"].get_mut(first)?;
         let children = tree["left_children"].as_array()?.clone();
         for (node, _) in children.iter().enumerate().filter(|(_, child)| **child == -1) {
@@ -59,7 +62,7 @@ fn scalar_intercept(learner: &mut Value) -> Option<()> {
     Some(())
 }
 
-fn order(tree: &mut Map<String, Value>) -> Option<()> {
+fn reorder_nodes(tree: &mut Map<String, Value>) -> Option<()> {
     let numbers = |tree: &Map<String, Value>, name: &str| -> Option<Vec<i64>> {
         tree.get(name)?.as_array()?.iter().map(Value::as_i64).collect()
     };
@@ -88,7 +91,7 @@ fn order(tree: &mut Map<String, Value>) -> Option<()> {
         // The root's parent and a leaf's children are not node indices, and stay as they are.
         node.and_then(|node| new.get(node)).map_or_else(|| value.clone(), |at| (*at).into())
     };
-    for name in OF_NODES {
+    for name in NODE_ARRAYS {
         let old = tree.get(name)?.as_array()?;
         let ordered: Option<Vec<Value>> =
             nodes.iter().map(|node| old.get(*node).cloned()).collect();
@@ -98,20 +101,21 @@ fn order(tree: &mut Map<String, Value>) -> Option<()> {
         tree.insert(name.to_owned(), Value::Array(ordered));
     }
     // Renumber the categorical splits too.
-    let [of, starts, sizes] = ["categories_nodes", "categories_segments", "categories_sizes"]
-        .map(|name| numbers(tree, name));
-    let of = of?;
+    let [split_nodes, starts, sizes] =
+        ["categories_nodes", "categories_segments", "categories_sizes"]
+            .map(|name| numbers(tree, name));
+    let split_nodes = split_nodes?;
     let starts = starts?;
     let sizes = sizes?;
-    let mut questions: Vec<(i64, i64, i64)> = Vec::new();
-    for ((node, start), size) in of.iter().zip(&starts).zip(&sizes) {
-        questions.push((*new.get(usize::try_from(*node).ok()?)?, *start, *size));
+    let mut splits: Vec<(i64, i64, i64)> = Vec::new();
+    for ((node, start), size) in split_nodes.iter().zip(&starts).zip(&sizes) {
+        splits.push((*new.get(usize::try_from(*node).ok()?)?, *start, *size));
     }
-    questions.sort_unstable();
+    splits.sort_unstable();
     let columns: [Vec<Value>; 3] = [
-        questions.iter().map(|it| it.0.into()).collect(),
-        questions.iter().map(|it| it.1.into()).collect(),
-        questions.iter().map(|it| it.2.into()).collect(),
+        splits.iter().map(|split| split.0.into()).collect(),
+        splits.iter().map(|split| split.1.into()).collect(),
+        splits.iter().map(|split| split.2.into()).collect(),
     ];
     let names = ["categories_nodes", "categories_segments", "categories_sizes"];
     for (name, column) in names.into_iter().zip(columns) {
@@ -130,15 +134,16 @@ mod tests {
     use wallaby_core::seed::Seed;
 
     #[test]
-    fn the_intercept_is_a_scalar_and_predictions_stay() {
+    fn intercept_is_a_scalar_and_predictions_are_unchanged() {
         use hessboost::model::{BoostedModel, Iterations, ModelFormat};
-        for (problem, whole) in super::super::tests::tasks() {
+        for (problem, all_rows) in super::super::tests::tasks() {
             let device = Device::cpu();
             let progress = Progress::default();
             let config = complete(&Trees.parameters(), &Default::default());
             let unit = Unit::first(&config, &problem, Seed::of_study(1), &device, &progress);
-            let state = Trees.train(&unit, &whole).unwrap().state;
-            let state = Trees.train(&Unit { state: Some(&state), ..unit }, &whole).unwrap().state;
+            let state = Trees.train(&unit, &all_rows).unwrap().state;
+            let state =
+                Trees.train(&Unit { state: Some(&state), ..unit }, &all_rows).unwrap().state;
             let json = super::super::for_xgboost(&state).unwrap().unwrap();
             let mut model: Value = serde_json::from_slice(&json).unwrap();
             let intercept = &mut model["learner"]["learner_model_param"]["base_score"];
@@ -146,24 +151,25 @@ mod tests {
             *intercept =
                 format!("[{}]", intercept.as_str().unwrap().parse::<f32>().unwrap()).into();
             let json = model.to_string().into_bytes();
-            let rows = super::super::rows::matrix(&whole, &problem.inputs).unwrap();
+            let rows = super::super::rows::matrix(&all_rows, &problem.inputs).unwrap();
             let exported = BoostedModel::decode(&json, ModelFormat::XgboostJson).unwrap();
             assert_eq!(exported.num_boost_rounds(), 40);
             let margins = exported.predict_margin(&rows, Iterations::Best).unwrap().into_vec();
             let theirs = super::super::scores(&margins, &problem);
-            let ours = super::super::answer(&Unit { state: Some(&state), ..unit }, &whole).unwrap();
+            let ours =
+                super::super::raw_scores(&Unit { state: Some(&state), ..unit }, &all_rows).unwrap();
             assert!(ours.iter().zip(&theirs).all(|(a, b)| (a - b).abs() < 1e-5));
         }
     }
 
     #[test]
-    fn children_stand_beside_each_other_and_answers_stay() {
-        let (problem, whole) = synthetic::categories(1, 300, 1);
+    fn children_are_adjacent_and_categorical_splits_are_sorted() {
+        let (problem, all_rows) = synthetic::categories(1, 300, 1);
         let device = Device::cpu();
         let progress = Progress::default();
         let config = complete(&Trees.parameters(), &Default::default());
         let unit = Unit::first(&config, &problem, Seed::of_study(1), &device, &progress);
-        let state = Trees.train(&unit, &whole).unwrap().state;
+        let state = Trees.train(&unit, &all_rows).unwrap().state;
         let model = super::super::for_xgboost(&state).unwrap().unwrap();
         let model: Value = serde_json::from_slice(&model).unwrap();
         let trees = model["learner"]["gradient_booster"]["model"]["trees"].as_array().unwrap();
@@ -175,13 +181,13 @@ mod tests {
                 let right = right.as_i64().unwrap();
                 assert!(left == -1 && right == -1 || right == left + 1, "{left} {right}");
             }
-            let asked: Vec<i64> =
-                nodes("categories_nodes").iter().map(|it| it.as_i64().unwrap()).collect();
-            assert!(asked.is_sorted());
-            for node in &asked {
+            let categorical_nodes: Vec<i64> =
+                nodes("categories_nodes").iter().map(|node| node.as_i64().unwrap()).collect();
+            assert!(categorical_nodes.is_sorted());
+            for node in &categorical_nodes {
                 assert_eq!(nodes("split_type")[*node as usize], 1);
             }
-            by_category += asked.len();
+            by_category += categorical_nodes.len();
         }
         assert!(by_category > 0);
     }

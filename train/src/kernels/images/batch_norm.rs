@@ -2,7 +2,7 @@
 //!
 //! Source: Ioffe and Szegedy, Batch Normalization (ICML 2015), section 3.
 
-use crate::kernels::operation::{Operand, Pass, apply, is_on_cpu};
+use crate::kernels::operation::{BackwardPass, Operand, apply, is_on_cpu};
 use crate::kernels::vector::{add, mask_inactive, relu, vectorized};
 use burn::nn::BatchNorm;
 use burn::tensor::{Tensor, activation};
@@ -39,12 +39,17 @@ pub(crate) fn batch_norm(
             }
             moments
         } else {
-            running.map(|it| it.value().into_data().try_into_vec().expect("statistics of f32"))
+            running.map(|statistic| {
+                statistic.value().into_data().try_into_vec().expect("statistics of f32")
+            })
         };
         let [means, variances] = moments;
-        let scales = variances.iter().map(|it| 1.0 / (it + norm.epsilon as f32).sqrt()).collect();
+        let scales = variances
+            .iter()
+            .map(|variance| 1.0 / (variance + norm.epsilon as f32).sqrt())
+            .collect();
         let kernel = Normalization { means, scales, rectifies };
-        (kernel.forward(inputs), move |pass: Pass<'_, 4>| kernel.backward(pass))
+        (kernel.forward(inputs), move |pass: BackwardPass<'_, 4>| kernel.backward(pass))
     })
 }
 
@@ -106,27 +111,28 @@ impl Normalization {
         output
     }
 
-    fn backward(&self, pass: Pass<'_, 4>) -> [Vec<f32>; 4] {
-        let Pass { inputs: [images, gamma, ..], output, mut gradient, needed } = pass;
+    fn backward(&self, pass: BackwardPass<'_, 4>) -> [Vec<f32>; 4] {
+        let BackwardPass { inputs: [images, gamma, ..], output, mut gradient, needed } = pass;
         if self.rectifies {
             mask_inactive(&mut gradient, output);
         }
-        let of_residual = if needed[3] { gradient.clone() } else { Vec::new() };
-        let share = gamma.len() as f32 / images.len() as f32;
-        let [of_beta, products] = sums(&gradient, images, &self.means, |dy, x| [dy, dy * x]);
-        let of_gamma: Vec<f32> = products.iter().zip(&self.scales).map(|(a, b)| a * b).collect();
-        let offsets: Vec<f32> = of_beta.iter().map(|sum| sum * share).collect();
+        let grad_residual = if needed[3] { gradient.clone() } else { Vec::new() };
+        let inverse_count = gamma.len() as f32 / images.len() as f32;
+        let [grad_beta, products] = sums(&gradient, images, &self.means, |dy, x| [dy, dy * x]);
+        let grad_gamma: Vec<f32> = products.iter().zip(&self.scales).map(|(a, b)| a * b).collect();
+        let offsets: Vec<f32> = grad_beta.iter().map(|sum| sum * inverse_count).collect();
         let coefficients: Vec<f32> =
-            of_gamma.iter().zip(&self.scales).map(|(a, b)| a * b * share).collect();
+            grad_gamma.iter().zip(&self.scales).map(|(a, b)| a * b * inverse_count).collect();
         let [means, offsets, coefficients] =
-            [&self.means, &offsets, &coefficients].map(|it| striped(it));
+            [&self.means, &offsets, &coefficients].map(|values| striped(values));
         let gains = self.gains(gamma);
         vectorized(
             #[inline(always)]
             || {
                 for (dy, x) in gradient.chunks_mut(means.len()).zip(images.chunks(means.len())) {
                     let [x, means, offsets, coefficients, gains] =
-                        [x, &means, &offsets, &coefficients, &gains].map(|it| &it[..dy.len()]);
+                        [x, &means, &offsets, &coefficients, &gains]
+                            .map(|values| &values[..dy.len()]);
                     for at in 0..dy.len() {
                         dy[at] = (dy[at] - offsets[at] - (x[at] - means[at]) * coefficients[at])
                             * gains[at];
@@ -134,7 +140,7 @@ impl Normalization {
                 }
             },
         );
-        [gradient, of_gamma, of_beta, of_residual]
+        [gradient, grad_gamma, grad_beta, grad_residual]
     }
 }
 
@@ -145,14 +151,14 @@ fn striped(values: &[f32]) -> Vec<f32> {
 
 /// The mean and the variance of each channel.
 fn moments(images: &[f32], channels: usize) -> [Vec<f32>; 2] {
-    let share = channels as f32 / images.len() as f32;
+    let inverse_count = channels as f32 / images.len() as f32;
     let [mut means, _] = sums(images, images, &vec![0.0; channels], |x, _| [x, 0.0]);
     for sum in means.iter_mut() {
-        *sum *= share;
+        *sum *= inverse_count;
     }
     let [mut variances, _] = sums(images, images, &means, |_, x| [x * x, 0.0]);
     for sum in variances.iter_mut() {
-        *sum *= share;
+        *sum *= inverse_count;
     }
     [means, variances]
 }
@@ -190,29 +196,30 @@ fn sums(
             }
         }
     }
-    let of_channel = |totals: &[f64], at| totals[at..].iter().step_by(channels).sum::<f64>() as f32;
-    totals.map(|totals| (0..channels).map(|at| of_channel(&totals, at)).collect())
+    let channel_sum =
+        |totals: &[f64], at| totals[at..].iter().step_by(channels).sum::<f64>() as f32;
+    totals.map(|totals| (0..channels).map(|at| channel_sum(&totals, at)).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernels::comparison::{assert_near, assert_same, drawn, values};
+    use crate::kernels::comparison::{assert_near, assert_same, random_tensor, values};
     use burn::module::{Module, Param};
     use burn::nn::BatchNormConfig;
 
     fn layer(channels: usize) -> BatchNorm {
-        let gamma = drawn(7, [channels]);
+        let gamma = random_tensor(7, [channels]);
         let mut norm = BatchNormConfig::new(channels).init(&gamma.device());
         norm.gamma = Param::from_tensor(gamma);
-        norm.beta = Param::from_tensor(drawn(8, [channels]));
+        norm.beta = Param::from_tensor(random_tensor(8, [channels]));
         norm
     }
 
     #[test]
     fn outputs_and_gradients_are_those_of_burn() {
         for shape in [[50, 7, 41, 3], [2, 1, 2, 300], [3, 2, 2, 1]] {
-            let images = drawn(6, shape);
+            let images = random_tensor(6, shape);
             let norm = layer(shape[3]);
             for (adds, rectifies) in [(false, false), (false, true), (true, true)] {
                 let residual = || adds.then(|| images.clone() * images.clone());
@@ -228,9 +235,10 @@ mod tests {
         let [found, expected] = [batch_norm, by_burn].map(|normalize| {
             let norm = layer(3);
             for seed in 1..3 {
-                let _ = normalize(&norm, drawn(seed, [5, 7, 4, 3]) * 3.0 + 2.0, None, false);
+                let _ =
+                    normalize(&norm, random_tensor(seed, [5, 7, 4, 3]) * 3.0 + 2.0, None, false);
             }
-            values(normalize(&norm.valid(), drawn(4, [2, 2, 2, 3]).inner(), None, true))
+            values(normalize(&norm.valid(), random_tensor(4, [2, 2, 2, 3]).inner(), None, true))
         });
         assert_near(&found, &expected);
     }

@@ -8,7 +8,7 @@ use super::patches::Patches;
 use super::pooling::{self, Pooling};
 use super::{channels_first, channels_last};
 use crate::Activation;
-use crate::kernels::operation::{Pass, apply, is_on_cpu};
+use crate::kernels::operation::{BackwardPass, apply, is_on_cpu};
 use crate::kernels::product::{Matrix, multiply};
 use crate::kernels::sparse::Sparse;
 use crate::kernels::vector::{add, at_least, column_sums, mask_inactive, rectify, vectorized};
@@ -49,8 +49,8 @@ pub(crate) fn convolve(
     let bias = layer.bias.as_ref().map_or_else(zeros, |bias| bias.val());
     let weight = channels_last(layer.weight.val());
     let output = apply([images.into(), weight.into(), bias.into()], shape, |inputs| {
-        let (output, which) = kernel.forward(inputs);
-        (output, move |pass: Pass<'_, 3>| kernel.backward(pass, &which))
+        let (output, argmax) = kernel.forward(inputs);
+        (output, move |pass: BackwardPass<'_, 3>| kernel.backward(pass, &argmax))
     });
     match activation {
         Some(activation) if !rectifies => activation.forward(output),
@@ -88,12 +88,12 @@ struct Band<'a> {
     /// The gradient of their outputs.
     gradient: &'a [f32],
     /// For each pooled output, which patch of its window it came from.
-    which: &'a [u8],
+    argmax: &'a [u8],
     weight: &'a [f32],
     /// `[side, side, channels, outputs]` for dense products, like the weights for sparse ones.
-    of_weight: &'a mut [f32],
+    grad_weight: &'a mut [f32],
     /// Empty unless it is needed.
-    of_padded: &'a mut [f32],
+    grad_padded: &'a mut [f32],
 }
 
 impl Convolution {
@@ -113,10 +113,13 @@ impl Convolution {
         let mut padded = patches.zeros();
         let starts = patches.starts(pools);
         let size = patches.size();
-        let weight = Matrix::new(weight, size).turned().to_vec();
-        let length = patches.groups(images, &starts).map(|(_, it)| self.values(it.len())).sum();
+        let weight = Matrix::new(weight, size).transposed().to_vec();
+        let length = patches
+            .groups(images, &starts)
+            .map(|(_, group_starts)| self.values(group_starts.len()))
+            .sum();
         let mut output = Vec::with_capacity(length);
-        let mut which = vec![0; usize::from(pools) * length];
+        let mut argmax = vec![0; usize::from(pools) * length];
         let mut buffer = Vec::new();
         let mut unpooled = Vec::new();
         let bias = bias.repeat(self.values(self.band().min(starts.len())) / outputs);
@@ -140,7 +143,7 @@ impl Convolution {
                         for (at, window) in windows.enumerate() {
                             let pixels = [0, 1, 2, 3].map(|pixel| &window[pixel * outputs..]);
                             let largest = &mut output[at * outputs..][..outputs];
-                            pooling::maximum(pixels, largest, &mut which[first + at * outputs..]);
+                            pooling::maximum(pixels, largest, &mut argmax[first + at * outputs..]);
                         }
                         add(output, &bias);
                     },
@@ -150,25 +153,25 @@ impl Convolution {
                 }
             }
         }
-        (output, which)
+        (output, argmax)
     }
 
-    fn backward(self, pass: Pass<'_, 3>, which: &[u8]) -> [Vec<f32>; 3] {
-        let Pass { inputs: [images, weight, _], output, mut gradient, needed } = pass;
+    fn backward(self, pass: BackwardPass<'_, 3>, argmax: &[u8]) -> [Vec<f32>; 3] {
+        let BackwardPass { inputs: [images, weight, _], output, mut gradient, needed } = pass;
         let Self { patches, outputs, pools, rectifies } = self;
         if rectifies {
             mask_inactive(&mut gradient, output);
         }
-        let of_bias = if needed[2] { column_sums(&gradient, outputs) } else { Vec::new() };
+        let grad_bias = if needed[2] { column_sums(&gradient, outputs) } else { Vec::new() };
         // With more outputs than channels, that convolution has the larger patches.
         let by_convolution =
             needed[0] && !pools && patches.stride == 1 && outputs <= patches.shape[3];
         let scatters = needed[0] && !by_convolution;
         let mut padded = patches.zeros();
         let starts = patches.starts(pools);
-        let mut of_padded = if scatters { patches.zeros() } else { Vec::new() };
-        let mut of_images = Vec::with_capacity(usize::from(scatters) * images.len());
-        let mut of_weight = vec![0.0; weight.len()];
+        let mut grad_padded = if scatters { patches.zeros() } else { Vec::new() };
+        let mut grad_images = Vec::with_capacity(usize::from(scatters) * images.len());
+        let mut grad_weight = vec![0.0; weight.len()];
         let mut sparse = (pools && patches.run() >= SPARSE_RUN).then(|| {
             [Sparse::new(outputs, SPARSE_PATCHES / 4), Sparse::new(SPARSE_PATCHES, outputs)]
         });
@@ -184,10 +187,10 @@ impl Convolution {
                     padded: &padded,
                     starts,
                     gradient: &gradient[here.clone()],
-                    which: which.get(here).unwrap_or_default(),
+                    argmax: argmax.get(here).unwrap_or_default(),
                     weight,
-                    of_weight: &mut of_weight,
-                    of_padded: &mut of_padded,
+                    grad_weight: &mut grad_weight,
+                    grad_padded: &mut grad_padded,
                 };
                 match &mut sparse {
                     Some(sparse) => self.add_sparse(band, sparse),
@@ -195,22 +198,22 @@ impl Convolution {
                 }
             }
             if scatters {
-                patches.crop(group, &of_padded, &mut of_images);
-                of_padded.fill(0.0);
+                patches.crop(group, &grad_padded, &mut grad_images);
+                grad_padded.fill(0.0);
             }
         }
         if sparse.is_none() {
-            of_weight = Matrix::new(&of_weight, outputs).turned().to_vec();
+            grad_weight = Matrix::new(&grad_weight, outputs).transposed().to_vec();
         }
         if by_convolution {
-            of_images = self.transposed(&gradient, weight);
+            grad_images = self.transposed(&gradient, weight);
         }
-        [of_images, of_weight, of_bias]
+        [grad_images, grad_weight, grad_bias]
     }
 
     /// Adds a band's part of the gradients.
     fn add_dense(self, band: Band<'_>, [buffer, unpooled]: &mut [Vec<f32>; 2]) {
-        let Band { padded, starts, mut gradient, which, weight, of_weight, of_padded } = band;
+        let Band { padded, starts, mut gradient, argmax, weight, grad_weight, grad_padded } = band;
         let Self { patches, outputs, pools, .. } = self;
         if pools {
             let unpooled = at_least(unpooled, starts.len() * outputs);
@@ -219,7 +222,7 @@ impl Convolution {
                 || {
                     for (patch, to) in unpooled.chunks_exact_mut(outputs).enumerate() {
                         let window = patch / 4 * outputs;
-                        pooling::route(&gradient[window..], &which[window..], patch % 4, to);
+                        pooling::route(&gradient[window..], &argmax[window..], patch % 4, to);
                     }
                 },
             );
@@ -228,46 +231,46 @@ impl Convolution {
         let gradient = Matrix::new(gradient, outputs);
         let size = patches.size();
         let rows = Matrix::new(patches.gather(padded, starts, buffer), size);
-        multiply(rows.turned(), gradient, of_weight, outputs, true);
-        if !of_padded.is_empty() {
+        multiply(rows.transposed(), gradient, grad_weight, outputs, true);
+        if !grad_padded.is_empty() {
             multiply(gradient, Matrix::new(weight, size), buffer, size, false);
-            patches.scatter(buffer, starts, of_padded);
+            patches.scatter(buffer, starts, grad_padded);
         }
     }
 
     /// As [`Convolution::add_dense`], behind a max pooling.
     fn add_sparse(self, band: Band<'_>, [by_filter, by_patch]: &mut [Sparse; 2]) {
-        let Band { padded, starts, gradient, which, weight, of_weight, of_padded } = band;
+        let Band { padded, starts, gradient, argmax, weight, grad_weight, grad_padded } = band;
         let Self { patches, outputs, .. } = self;
         let run = patches.run();
         let line = patches.line();
         let filters: Vec<usize> = (0..outputs).map(|output| output * patches.size()).collect();
         let narrow = |all: &[usize]| -> Vec<u32> {
-            all.iter().map(|it| u32::try_from(*it).expect("an offset below 2³²")).collect()
+            all.iter().map(|offset| u32::try_from(*offset).expect("an offset below 2³²")).collect()
         };
         let patch_offsets = narrow(starts);
         let filter_offsets = narrow(&filters);
-        let windows = || gradient.chunks_exact(outputs).zip(which.chunks_exact(outputs));
+        let windows = || gradient.chunks_exact(outputs).zip(argmax.chunks_exact(outputs));
         for output in 0..outputs {
             let values = patch_offsets.as_chunks::<4>().0.iter().zip(windows());
-            let term = |(window, (gradient, which)): (&[u32; 4], (&[f32], &[u8]))| {
-                (window[usize::from(which[output] & 3)], gradient[output])
+            let term = |(window, (gradient, argmax)): (&[u32; 4], (&[f32], &[u8]))| {
+                (window[usize::from(argmax[output] & 3)], gradient[output])
             };
             by_filter.set_row(output, values.map(term));
         }
         let mut unpooled = vec![0.0; outputs];
-        for (at, (gradient, which)) in windows().enumerate() {
+        for (at, (gradient, argmax)) in windows().enumerate() {
             for pixel in 0..4 {
-                pooling::route(gradient, which, pixel, &mut unpooled);
+                pooling::route(gradient, argmax, pixel, &mut unpooled);
                 let values = filter_offsets.iter().copied().zip(unpooled.iter().copied());
                 by_patch.set_row(4 * at + pixel, values);
             }
         }
         for row in 0..patches.side {
-            by_filter.multiply(&padded[row * line..], run, &mut of_weight[row * run..], &filters);
+            by_filter.multiply(&padded[row * line..], run, &mut grad_weight[row * run..], &filters);
         }
-        for row in 0..if of_padded.is_empty() { 0 } else { patches.side } {
-            by_patch.multiply(&weight[row * run..], run, &mut of_padded[row * line..], starts);
+        for row in 0..if grad_padded.is_empty() { 0 } else { patches.side } {
+            by_patch.multiply(&weight[row * run..], run, &mut grad_padded[row * line..], starts);
         }
     }
 
@@ -293,7 +296,7 @@ impl Convolution {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernels::comparison::{assert_same, drawn, scaled};
+    use crate::kernels::comparison::{assert_same, random_tensor, scaled};
     use burn::module::Param;
     use burn::nn::PaddingConfig2d;
     use burn::nn::conv::Conv2dConfig;
@@ -318,7 +321,7 @@ mod tests {
             (3, 1, 9, [40, 5, 6, 11]),
         ];
         for (side, stride, outputs, shape) in cases {
-            let images = drawn(1, shape);
+            let images = random_tensor(1, shape);
             let channels = shape[3];
             let edge = side / 2;
             let padding = match stride {
@@ -335,7 +338,7 @@ mod tests {
                 (true, Some(Activation::Relu), true),
                 (true, Some(Activation::Tanh), true),
             ] {
-                layer.bias = has_bias.then(|| Param::from_tensor(drawn(3, [outputs])));
+                layer.bias = has_bias.then(|| Param::from_tensor(random_tensor(3, [outputs])));
                 let found = || convolve(&layer, images.clone(), pools, activation);
                 let expected = || by_burn(&layer, images.clone(), pools, activation);
                 assert_same(found, expected, &images, &layer);

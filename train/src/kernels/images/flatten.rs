@@ -1,7 +1,7 @@
 //! Flattens channels-last images in channels-first order, the one that stored weights expect.
 
 use super::channels_first;
-use crate::kernels::operation::{Pass, apply, is_on_cpu};
+use crate::kernels::operation::{BackwardPass, apply, is_on_cpu};
 use burn::tensor::Tensor;
 
 /// To `[examples, channels × height × width]`.
@@ -12,7 +12,8 @@ pub(crate) fn flatten(images: Tensor<4>) -> Tensor<2> {
     let [examples, height, width, channels] = images.dims();
     let pixels = height * width;
     apply([images.into()], [examples, channels * pixels], |[images]| {
-        let backward = move |pass: Pass<'_, 1>| [transpose_each(&pass.gradient, channels, pixels)];
+        let backward =
+            move |pass: BackwardPass<'_, 1>| [transpose_each(&pass.gradient, channels, pixels)];
         (transpose_each(images, pixels, channels), backward)
     })
 }
@@ -35,13 +36,13 @@ fn by_burn(images: Tensor<4>) -> Tensor<2> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernels::comparison::{assert_same, drawn};
+    use crate::kernels::comparison::{assert_same, random_tensor};
     use burn::nn::Linear;
 
     #[test]
     fn outputs_and_gradients_are_those_of_burn() {
         for shape in [[3, 4, 6, 5], [2, 1, 1, 7], [1, 5, 3, 1]] {
-            let images = drawn(4, shape);
+            let images = random_tensor(4, shape);
             let expected = || by_burn(images.clone());
             assert_same(|| flatten(images.clone()), expected, &images, &None::<Linear>);
         }

@@ -80,7 +80,9 @@ impl Patches {
         let [_, height, width, channels] = self.shape;
         let corner = self.before * (self.line() + channels);
         let start = move |row| row / height * self.image() + row % height * self.line() + corner;
-        (0..group.len() / (width * channels)).map(start).map(move |it| it..it + width * channels)
+        (0..group.len() / (width * channels))
+            .map(start)
+            .map(move |offset| offset..offset + width * channels)
     }
 
     /// Copies a group into `padded`, whose padding stays as it is.
@@ -102,12 +104,13 @@ impl Patches {
     pub(super) fn starts(self, pooled: bool) -> Vec<usize> {
         let [_, height, width, _] = self.output(1);
         let start = |(row, column)| self.stride * (row * self.line() + column * self.shape[3]);
-        let of_image: Vec<usize> = match pooled {
+        let image_starts: Vec<usize> = match pooled {
             true => pooling::windows(height, width).flatten().map(start).collect(),
             false => (0..height * width).map(|at| start((at / width, at % width))).collect(),
         };
-        let of_example = |example| of_image.iter().map(move |start| example * self.image() + start);
-        (0..self.group()).flat_map(of_example).collect()
+        let example_starts =
+            |example| image_starts.iter().map(move |start| example * self.image() + start);
+        (0..self.group()).flat_map(example_starts).collect()
     }
 
     /// Copies the patches at `starts` to the rows of a matrix, which lives in `buffer`.

@@ -1,7 +1,7 @@
 //! Pooling of 2 × 2 windows. An odd last row or column is dropped, unless it is the only one.
 
 use super::{channels_first, channels_last};
-use crate::kernels::operation::{Pass, apply, is_on_cpu};
+use crate::kernels::operation::{BackwardPass, apply, is_on_cpu};
 use crate::kernels::vector::vectorized;
 use burn::nn::pool::AvgPool2dConfig;
 use burn::tensor::Tensor;
@@ -35,24 +35,24 @@ pub(super) fn windows(height: usize, width: usize) -> impl Iterator<Item = [(usi
 /// Writes each channel's maximum over four pixels, and which of them had it. A NaN counts as larger,
 /// so that divergence is noticed.
 #[inline(always)]
-pub(super) fn maximum(pixels: [&[f32]; 4], largest: &mut [f32], which: &mut [u8]) {
+pub(super) fn maximum(pixels: [&[f32]; 4], largest: &mut [f32], argmax: &mut [u8]) {
     let channels = largest.len();
-    let [first, second, third, fourth] = pixels.map(|it| &it[..channels]);
-    let which = &mut which[..channels];
+    let [first, second, third, fourth] = pixels.map(|pixel| &pixel[..channels]);
+    let argmax = &mut argmax[..channels];
     let larger = |one: (f32, u8), other: (f32, u8)| {
         if (other.0 > one.0) | other.0.is_nan() { other } else { one }
     };
     for at in 0..channels {
         let upper = larger((first[at], 0), (second[at], 1));
-        (largest[at], which[at]) = larger(upper, larger((third[at], 2), (fourth[at], 3)));
+        (largest[at], argmax[at]) = larger(upper, larger((third[at], 2), (fourth[at], 3)));
     }
 }
 
 /// Writes the gradient of pixel number `pixel` of a window, from that of its [`maximum`].
 #[inline(always)]
-pub(super) fn route(gradient: &[f32], which: &[u8], pixel: usize, to: &mut [f32]) {
-    for ((to, gradient), which) in to.iter_mut().zip(gradient).zip(which) {
-        *to = if *which == pixel as u8 { *gradient } else { 0.0 };
+pub(super) fn route(gradient: &[f32], argmax: &[u8], pixel: usize, to: &mut [f32]) {
+    for ((to, gradient), argmax) in to.iter_mut().zip(gradient).zip(argmax) {
+        *to = if *argmax == pixel as u8 { *gradient } else { 0.0 };
     }
 }
 
@@ -62,23 +62,23 @@ pub(crate) fn pool(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
         return by_burn(images, pooling);
     }
     let shape @ [examples, height, width, channels] = images.dims();
-    let of_image = move |example: usize| {
+    let image_windows = move |example: usize| {
         let start = move |(row, column)| ((example * height + row) * width + column) * channels;
         windows(height, width).map(move |window| window.map(start))
     };
-    let starts: Vec<[usize; 4]> = (0..examples).flat_map(of_image).collect();
+    let starts: Vec<[usize; 4]> = (0..examples).flat_map(image_windows).collect();
     apply([images.into()], pooled(shape), |[images]| {
         let mut output = vec![0.0; starts.len() * channels];
-        let mut which = vec![0; output.len()];
+        let mut argmax = vec![0; output.len()];
         vectorized(
             #[inline(always)]
             || {
                 let outputs =
-                    output.chunks_exact_mut(channels).zip(which.chunks_exact_mut(channels));
-                for (window, (output, which)) in starts.iter().zip(outputs) {
+                    output.chunks_exact_mut(channels).zip(argmax.chunks_exact_mut(channels));
+                for (window, (output, argmax)) in starts.iter().zip(outputs) {
                     let pixels @ [a, b, c, d] = window.map(|start| &images[start..][..channels]);
                     match pooling {
-                        Pooling::Max => maximum(pixels, output, which),
+                        Pooling::Max => maximum(pixels, output, argmax),
                         Pooling::Mean => {
                             for at in 0..channels {
                                 output[at] = 0.25 * ((a[at] + b[at]) + (c[at] + d[at]));
@@ -88,26 +88,31 @@ pub(crate) fn pool(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
                 }
             },
         );
-        (output, move |pass: Pass<'_, 1>| [backward(&pass, pooling, &starts, &which)])
+        (output, move |pass: BackwardPass<'_, 1>| [backward(&pass, pooling, &starts, &argmax)])
     })
 }
 
-fn backward(pass: &Pass<'_, 1>, pooling: Pooling, starts: &[[usize; 4]], which: &[u8]) -> Vec<f32> {
-    let channels = which.len() / starts.len();
-    let mut of_images = vec![0.0; pass.inputs[0].len()];
+fn backward(
+    pass: &BackwardPass<'_, 1>,
+    pooling: Pooling,
+    starts: &[[usize; 4]],
+    argmax: &[u8],
+) -> Vec<f32> {
+    let channels = argmax.len() / starts.len();
+    let mut grad_images = vec![0.0; pass.inputs[0].len()];
     vectorized(
         #[inline(always)]
         || {
-            let outputs = pass.gradient.chunks_exact(channels).zip(which.chunks_exact(channels));
-            for (window, (gradient, which)) in starts.iter().zip(outputs) {
+            let outputs = pass.gradient.chunks_exact(channels).zip(argmax.chunks_exact(channels));
+            for (window, (gradient, argmax)) in starts.iter().zip(outputs) {
                 // In reverse: if a pixel appears twice, its first occurrence is the argmax.
                 for (pixel, start) in window.iter().enumerate().rev() {
-                    let to = &mut of_images[*start..][..channels];
+                    let to = &mut grad_images[*start..][..channels];
                     match pooling {
-                        Pooling::Max => route(gradient, which, pixel, to),
+                        Pooling::Max => route(gradient, argmax, pixel, to),
                         Pooling::Mean => {
-                            for (to, it) in to.iter_mut().zip(gradient) {
-                                *to += 0.25 * it;
+                            for (to, dy) in to.iter_mut().zip(gradient) {
+                                *to += 0.25 * dy;
                             }
                         }
                     }
@@ -115,7 +120,7 @@ fn backward(pass: &Pass<'_, 1>, pooling: Pooling, starts: &[[usize; 4]], which: 
             }
         },
     );
-    of_images
+    grad_images
 }
 
 pub(super) fn by_burn(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
@@ -131,14 +136,14 @@ pub(super) fn by_burn(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernels::comparison::{assert_same, drawn};
+    use crate::kernels::comparison::{assert_same, random_tensor};
     use burn::nn::Linear;
 
     #[test]
     fn outputs_and_gradients_are_those_of_burn() {
         for [height, width] in [[4, 6], [5, 3], [1, 4], [5, 1], [1, 1]] {
             for pooling in [Pooling::Max, Pooling::Mean] {
-                let images = drawn(4, [3, height, width, 35]);
+                let images = random_tensor(4, [3, height, width, 35]);
                 let expected = || by_burn(images.clone(), pooling);
                 assert_same(|| pool(images.clone(), pooling), expected, &images, &None::<Linear>);
             }

@@ -2,11 +2,11 @@
 
 use super::{DECLARATIONS, Operation};
 use http::Method;
-use wallaby_core::cluster::user::Rights;
+use wallaby_core::cluster::user::UserRole;
 
 /// One entry of the list.
 pub(super) struct Declaration {
-    pub(super) role: Option<Rights>,
+    pub(super) role: Option<UserRole>,
     pub(super) summary: &'static str,
     /// At most one.
     pub(super) rest: &'static [Rest],
@@ -87,7 +87,7 @@ impl Operation {
 
     /// The lowest role that may do this. `None` if no token allows it: only the machine's owner
     /// may, or a holder of the cluster's secret.
-    pub fn role(self) -> Option<Rights> {
+    pub fn role(self) -> Option<UserRole> {
         self.declaration().role
     }
 

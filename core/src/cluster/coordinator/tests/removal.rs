@@ -3,136 +3,137 @@
 use super::*;
 
 /// Advances time until unused blobs have been garbage collected.
-fn sweep(world: &mut World) {
+fn sweep(cluster: &mut TestCluster) {
     for _ in 0..40 {
-        world.now += 5_000;
-        world.tell(ClusterEvent::Ticked);
+        cluster.now += 5_000;
+        cluster.send(ClusterEvent::Ticked);
     }
 }
 
 #[test]
 fn a_removed_study_leaves_no_blob_and_frees_its_name() {
-    let mut world = World::new(3);
-    let study = world.submit("study", 4, 4, PRIORITY);
-    world.finish();
-    world.tell(ClusterEvent::Removed(study));
-    assert!(world.coordinator.is_removed(study));
-    assert_eq!(world.coordinator.named("study"), None);
-    assert!(world.catalog.named("study").is_none());
-    for (id, node) in &world.nodes {
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
+    cluster.finish();
+    cluster.send(ClusterEvent::Removed(study));
+    assert!(cluster.coordinator.is_removed(study));
+    assert_eq!(cluster.coordinator.study_by_name("study"), None);
+    assert!(cluster.catalog.study_by_name("study").is_none());
+    for (id, node) in &cluster.nodes {
         assert_eq!(node.blobs, BTreeSet::new(), "{id}");
     }
-    let again = world.submit("study", 4, 4, PRIORITY);
+    let again = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
     assert_ne!(again, study);
-    world.finish();
-    assert_eq!(world.last_states(again), undisturbed(4, 4));
+    cluster.finish();
+    assert_eq!(cluster.last_checkpoints(again), baseline_checkpoints(4, 4));
 }
 
 #[test]
-fn a_study_under_way_is_not_removed() {
-    let mut world = World::new(2);
-    let study = world.submit("study", 4, 4, PRIORITY);
-    world.step();
-    world.tell(ClusterEvent::Removed(study));
-    assert!(!world.coordinator.is_removed(study));
-    world.finish();
-    assert_eq!(world.last_states(study), undisturbed(4, 4));
+fn running_study_is_not_removed() {
+    let mut cluster = TestCluster::new(2);
+    let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
+    cluster.step();
+    cluster.send(ClusterEvent::Removed(study));
+    assert!(!cluster.coordinator.is_removed(study));
+    cluster.finish();
+    assert_eq!(cluster.last_checkpoints(study), baseline_checkpoints(4, 4));
 }
 
 #[test]
-fn what_was_removed_stays_so_under_another_leader_and_data_of_others_stays() {
-    let mut world = World::new(3);
-    let study = world.submit("study", 4, 4, PRIORITY);
-    world.finish();
+fn removal_survives_a_leader_change_and_spares_shared_data() {
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
+    cluster.finish();
     // The same data under another name.
-    let twin = world.submit("twin", 4, 4, PRIORITY);
-    world.tell(ClusterEvent::Removed(study));
-    world.coordinator = Coordinator::new(&world.catalog, Term(2), CLASS, 2, Moment(world.now));
-    world.obey();
+    let twin = cluster.submit("twin", 4, 4, DEFAULT_PRIORITY);
+    cluster.send(ClusterEvent::Removed(study));
+    cluster.coordinator =
+        Coordinator::new(&cluster.catalog, Term(2), CLASS, 2, Timestamp(cluster.now));
+    cluster.apply_commands();
     for id in 1..=3 {
-        world.join(NodeId(id));
+        cluster.join(NodeId(id));
     }
-    assert!(world.coordinator.is_removed(study));
-    world.finish();
-    assert_eq!(world.last_states(twin), undisturbed(4, 4));
-    sweep(&mut world);
-    let twin = world.coordinator.studies.get(twin).unwrap();
-    let held = |blob: &Digest| world.coordinator.holders(blob).len();
+    assert!(cluster.coordinator.is_removed(study));
+    cluster.finish();
+    assert_eq!(cluster.last_checkpoints(twin), baseline_checkpoints(4, 4));
+    sweep(&mut cluster);
+    let twin = cluster.coordinator.studies.get(twin).unwrap();
+    let held = |blob: &Digest| cluster.coordinator.holders(blob).len();
     assert!(twin.data().all(|blob| held(blob) >= 2));
 }
 
 #[test]
-fn data_that_was_lost_for_good_and_is_brought_again_lets_the_study_go_on() {
-    let mut world = World::new(3);
-    world.coordinator = Coordinator::new(&Catalog::default(), Term(2), CLASS, 1, Moment(0));
+fn study_resumes_when_permanently_lost_data_is_uploaded_again() {
+    let mut cluster = TestCluster::new(3);
+    cluster.coordinator = Coordinator::new(&Catalog::default(), Term(2), CLASS, 1, Timestamp(0));
     for id in 1..=3 {
-        world.join(NodeId(id));
+        cluster.join(NodeId(id));
     }
-    let study = world.submit("study", 4, 6, PRIORITY);
-    world.step();
+    let study = cluster.submit("study", 4, 6, DEFAULT_PRIORITY);
+    cluster.step();
     // The only holder of its partitions dies, and its disk with it.
-    world.kill(NodeId(2));
-    world.nodes.remove(&NodeId(2));
+    cluster.kill(NodeId(2));
+    cluster.nodes.remove(&NodeId(2));
     for _ in 0..60 {
-        world.step();
+        cluster.step();
     }
-    assert!(!world.ended());
-    let manifest = world.catalog.study(study).unwrap().study.creation.manifest.clone();
+    assert!(!cluster.ended());
+    let manifest = cluster.catalog.study(study).unwrap().study.creation.manifest.clone();
     let lost: Vec<Digest> = manifest.partitions.iter().map(|blob| blob.digest).collect();
-    let lost = lost.into_iter().filter(|blob| world.coordinator.holders(blob).is_empty());
+    let lost = lost.into_iter().filter(|blob| cluster.coordinator.holders(blob).is_empty());
     let lost: Vec<Digest> = lost.collect();
     assert!(!lost.is_empty());
     for blob in lost {
-        world.nodes.get_mut(&NodeId(3)).unwrap().blobs.insert(blob);
-        world.arrives(NodeId(3), blob);
+        cluster.nodes.get_mut(&NodeId(3)).unwrap().blobs.insert(blob);
+        cluster.send_arrival(NodeId(3), blob);
     }
-    world.finish();
-    assert_eq!(world.last_states(study), undisturbed(4, 6));
+    cluster.finish();
+    assert_eq!(cluster.last_checkpoints(study), baseline_checkpoints(4, 6));
 }
 
 #[test]
-fn nothing_of_a_study_goes_before_the_journal_tells_of_its_removal() {
-    let mut world = World::new(3);
-    let study = world.submit("study", 4, 4, PRIORITY);
-    world.finish();
-    world.coordinator.handle(Moment(world.now), ClusterEvent::Removed(study));
+fn no_blob_is_released_before_the_removal_is_durable() {
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
+    cluster.finish();
+    cluster.coordinator.handle(Timestamp(cluster.now), ClusterEvent::Removed(study));
     let mut batch = None;
-    while let Some(command) = world.coordinator.poll() {
+    while let Some(command) = cluster.coordinator.poll() {
         match command {
             ClusterCommand::Append { ticket, .. } => batch = Some(ticket),
             other => panic!("{other:?} before the removal is durable"),
         }
     }
     let durable = ClusterEvent::Durable(batch.expect("the removal is recorded"));
-    world.coordinator.handle(Moment(world.now), durable);
-    let released = std::iter::from_fn(|| world.coordinator.poll())
+    cluster.coordinator.handle(Timestamp(cluster.now), durable);
+    let released = std::iter::from_fn(|| cluster.coordinator.poll())
         .filter(|command| matches!(command, ClusterCommand::Release { .. }));
     assert!(released.count() >= 5, "four partitions and the validation rows, on each holder");
 }
 
 #[test]
-fn a_study_that_is_over_goes_on_when_somebody_wants_more_of_it() {
-    let mut world = World::new(3);
-    let study = world.submit("study", 4, 4, PRIORITY);
-    world.finish();
-    let mut budget = world.catalog.study(study).unwrap().study.creation.spec.budget;
+fn ended_study_resumes_when_its_budget_is_raised() {
+    let mut cluster = TestCluster::new(3);
+    let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
+    cluster.finish();
+    let mut budget = cluster.catalog.study(study).unwrap().study.creation.spec.budget;
     budget.trials = Some(6);
-    world.tell(ClusterEvent::Study { study, event: Event::BudgetWanted(budget) });
-    assert!(!world.ended());
-    world.finish();
-    assert_eq!(world.last_states(study), undisturbed(6, 4));
+    cluster.send(ClusterEvent::Study { study, event: Event::BudgetWanted(budget) });
+    assert!(!cluster.ended());
+    cluster.finish();
+    assert_eq!(cluster.last_checkpoints(study), baseline_checkpoints(6, 4));
 }
 
 #[test]
 fn cancelling_a_paused_study_releases_its_checkpoints() {
-    let mut world = World::new(2);
-    let study = world.submit("study", 4, 4, PRIORITY);
-    (0..8).for_each(|_| _ = world.step());
-    world.tell(ClusterEvent::Study { study, event: Event::PauseRequested });
-    while world.step() {}
-    let needed = |world: &World| world.catalog.study(study).unwrap().study.blobs();
-    let before = needed(&world);
-    world.tell(ClusterEvent::Study { study, event: Event::CancelRequested });
-    assert!(world.ended() && needed(&world).len() < before.len());
-    assert!(world.nodes.values().all(|node| node.blobs.is_subset(&needed(&world))));
+    let mut cluster = TestCluster::new(2);
+    let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
+    (0..8).for_each(|_| _ = cluster.step());
+    cluster.send(ClusterEvent::Study { study, event: Event::PauseRequested });
+    while cluster.step() {}
+    let needed = |cluster: &TestCluster| cluster.catalog.study(study).unwrap().study.blobs();
+    let before = needed(&cluster);
+    cluster.send(ClusterEvent::Study { study, event: Event::CancelRequested });
+    assert!(cluster.ended() && needed(&cluster).len() < before.len());
+    assert!(cluster.nodes.values().all(|node| node.blobs.is_subset(&needed(&cluster))));
 }

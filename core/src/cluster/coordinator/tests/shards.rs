@@ -1,7 +1,7 @@
 //! Shards that stay in place: how many copies they get, and how lost ones are downloaded again.
 
 use super::*;
-use crate::cluster::letter::Origin;
+use crate::cluster::message::Origin;
 use crate::record::{Blob, Creation, Manifest, Pause, Shard, Shards};
 
 const PARTITIONS: usize = 3;
@@ -25,36 +25,38 @@ fn all_in_s3(creation: &Creation) -> BTreeMap<Digest, Origin> {
 }
 
 /// Three nodes with `cluster.replicas = 2`. Partition `n` starts on node `n + 1` alone.
-fn world_with_shards(replicas: Option<u32>) -> (World, StudyId) {
-    let mut world = World::new(3);
-    world.coordinator.find_origins_with(all_in_s3);
+fn world_with_shards(replicas: Option<u32>) -> (TestCluster, StudyId) {
+    let mut cluster = TestCluster::new(3);
+    cluster.coordinator.find_origins_with(all_in_s3);
     let shards = Shards {
-        partitions: (0..PARTITIONS).map(|at| vec![shard(&format!("train-{at}"))]).collect(),
+        partitions: (0..PARTITIONS)
+            .map(|partition| vec![shard(&format!("train-{partition}"))])
+            .collect(),
         validation: vec![shard("validation")],
         test: Vec::new(),
         in_place: true,
         replicas,
     };
     for (shard, node) in shards.all().zip([1, 2, 3, 1].map(NodeId)) {
-        world.nodes.get_mut(&node).unwrap().blobs.insert(shard.blob.digest);
-        world.arrives(node, shard.blob.digest);
+        cluster.nodes.get_mut(&node).unwrap().blobs.insert(shard.blob.digest);
+        cluster.send_arrival(node, shard.blob.digest);
     }
     let manifest = Manifest::of_shards(shards);
     let creation = Box::new(Creation { manifest, ..creation(4, 2, PARTITIONS as u32) });
-    let placement = world.coordinator.plan_study(&creation);
-    let study = world.catalog.next_study();
-    world.tell(ClusterEvent::Created { creation, placement, priority: PRIORITY });
-    (world, study)
+    let placement = cluster.coordinator.plan_study(&creation);
+    let study = cluster.catalog.next_study();
+    cluster.send(ClusterEvent::Created { creation, placement, priority: DEFAULT_PRIORITY });
+    (cluster, study)
 }
 
 /// The same with one copy of each shard, after the only holder of partition 1 has died.
-fn world_with_a_lost_shard() -> (World, StudyId) {
-    let (mut world, study) = world_with_shards(Some(1));
-    world.kill(NodeId(2));
-    (world, study)
+fn world_with_a_lost_shard() -> (TestCluster, StudyId) {
+    let (mut cluster, study) = world_with_shards(Some(1));
+    cluster.kill(NodeId(2));
+    (cluster, study)
 }
 
-impl World {
+impl TestCluster {
     fn run_for_seconds(&mut self, seconds: u64) {
         let end = self.now + seconds * 1_000;
         while self.now < end {
@@ -77,11 +79,11 @@ impl World {
 
     fn finish_download(&mut self, node: NodeId, blob: Digest) {
         self.nodes.get_mut(&node).unwrap().blobs.insert(blob);
-        self.arrives(node, blob);
+        self.send_arrival(node, blob);
     }
 
     fn fail_download(&mut self, node: NodeId, blob: Digest, why: &str) {
-        self.tell(ClusterEvent::Missed { node, blob, why: why.to_owned() });
+        self.send(ClusterEvent::Missed { node, blob, why: why.to_owned() });
     }
 
     fn phase(&self, study: StudyId) -> Phase {
@@ -89,115 +91,118 @@ impl World {
     }
 
     fn copies_per_partition(&self) -> Vec<usize> {
-        (0..PARTITIONS).map(|at| self.coordinator.holders(&training_blob(at)).len()).collect()
+        (0..PARTITIONS)
+            .map(|partition| self.coordinator.holders(&training_blob(partition)).len())
+            .collect()
     }
 }
 
 #[test]
 fn shards_in_place_get_the_replicas_of_the_cluster_unless_the_study_sets_its_own() {
     for (replicas, expected) in [(None, 2), (Some(1), 1), (Some(3), 3)] {
-        let (world, study) = world_with_shards(replicas);
-        assert_eq!(world.copies_per_partition(), [expected; PARTITIONS], "{replicas:?}");
-        assert_eq!(world.coordinator.data_lacking(study), 0);
+        let (cluster, study) = world_with_shards(replicas);
+        assert_eq!(cluster.copies_per_partition(), [expected; PARTITIONS], "{replicas:?}");
+        assert_eq!(cluster.coordinator.missing_replicas(study), 0);
     }
 }
 
 #[test]
 fn a_stored_study_with_one_copy_gets_its_replicas_from_the_next_leader() {
-    let (mut world, study) = world_with_shards(None);
+    let (mut cluster, study) = world_with_shards(None);
     let placement: Placement = (1..=3).map(|node| vec![NodeId(node)]).collect();
-    for (at, holders) in placement.iter().enumerate() {
-        for (_, node) in world.nodes.iter_mut().filter(|(id, _)| !holders.contains(id)) {
-            node.blobs.remove(&training_blob(at));
+    for (partition, holders) in placement.iter().enumerate() {
+        for (_, node) in cluster.nodes.iter_mut().filter(|(id, _)| !holders.contains(id)) {
+            node.blobs.remove(&training_blob(partition));
         }
     }
-    world.catalog.apply(&ClusterRecord::Placed { study, placement }).unwrap();
-    world.coordinator = Coordinator::new(&world.catalog, Term(2), CLASS, 2, Moment(world.now));
-    world.coordinator.find_origins_with(all_in_s3);
+    cluster.catalog.apply(&ClusterRecord::Placed { study, placement }).unwrap();
+    cluster.coordinator =
+        Coordinator::new(&cluster.catalog, Term(2), CLASS, 2, Timestamp(cluster.now));
+    cluster.coordinator.find_origins_with(all_in_s3);
     for node in 1..=3 {
-        world.join(NodeId(node));
-        world.wait(1_000);
+        cluster.join(NodeId(node));
+        cluster.wait(1_000);
     }
-    assert_eq!(world.copies_per_partition(), [2; PARTITIONS]);
-    assert_eq!(world.downloads, [], "nodes that report late have lost nothing");
+    assert_eq!(cluster.copies_per_partition(), [2; PARTITIONS]);
+    assert_eq!(cluster.downloads, [], "nodes that report late have lost nothing");
 }
 
 #[test]
 fn a_shard_that_still_has_a_copy_is_not_downloaded() {
-    let (mut world, _) = world_with_shards(None);
-    world.kill(NodeId(2));
-    world.wait(REPLACE_MILLIS + 1_000);
-    assert_eq!(world.copies_per_partition(), [2; PARTITIONS]);
-    world.finish();
-    assert_eq!(world.downloads, []);
+    let (mut cluster, _) = world_with_shards(None);
+    cluster.kill(NodeId(2));
+    cluster.wait(REPLACE_MILLIS + 1_000);
+    assert_eq!(cluster.copies_per_partition(), [2; PARTITIONS]);
+    cluster.finish();
+    assert_eq!(cluster.downloads, []);
 }
 
 #[test]
 fn a_lost_shard_is_downloaded_by_one_node_and_its_study_waits_without_pausing() {
     let (mut undisturbed, study) = world_with_shards(Some(1));
     undisturbed.finish();
-    let (mut world, _) = world_with_a_lost_shard();
+    let (mut cluster, _) = world_with_a_lost_shard();
     let blob = training_blob(1);
-    let node = world.await_download(blob);
-    world.run_for_seconds(50);
-    assert_eq!(world.phase(study), Phase::Running);
-    assert_eq!(world.downloads, []);
-    assert_eq!(world.await_download(blob), node, "the order may have been lost");
-    world.finish_download(node, blob);
-    world.finish();
-    assert_eq!(world.last_states(study), undisturbed.last_states(study));
-    assert_eq!(world.coordinator.downloads.next(), None);
+    let node = cluster.await_download(blob);
+    cluster.run_for_seconds(50);
+    assert_eq!(cluster.phase(study), Phase::Running);
+    assert_eq!(cluster.downloads, []);
+    assert_eq!(cluster.await_download(blob), node, "the order may have been lost");
+    cluster.finish_download(node, blob);
+    cluster.finish();
+    assert_eq!(cluster.last_checkpoints(study), undisturbed.last_checkpoints(study));
+    assert_eq!(cluster.coordinator.downloads.next_deadline(), None);
 }
 
 #[test]
 fn a_holder_that_restarts_in_time_saves_the_download() {
-    let (mut world, _) = world_with_a_lost_shard();
-    world.run_for_seconds(7);
-    world.join(NodeId(2));
-    world.finish();
-    assert_eq!(world.downloads, []);
+    let (mut cluster, _) = world_with_a_lost_shard();
+    cluster.run_for_seconds(7);
+    cluster.join(NodeId(2));
+    cluster.finish();
+    assert_eq!(cluster.downloads, []);
 }
 
 #[test]
 fn another_node_downloads_if_the_first_one_fails_or_dies() {
     for dies in [false, true] {
-        let (mut world, study) = world_with_a_lost_shard();
+        let (mut cluster, study) = world_with_a_lost_shard();
         let blob = training_blob(1);
-        let first = world.await_download(blob);
+        let first = cluster.await_download(blob);
         if dies {
-            world.kill(first);
+            cluster.kill(first);
         } else {
-            world.fail_download(first, blob, "it is not under node.data_roots");
+            cluster.fail_download(first, blob, "it is not under node.data_roots");
         }
-        let second = world.await_download(blob);
+        let second = cluster.await_download(blob);
         assert_ne!(second, first);
-        world.run_for_seconds(20);
-        assert_eq!(world.phase(study), Phase::Running);
+        cluster.run_for_seconds(20);
+        assert_eq!(cluster.phase(study), Phase::Running);
     }
 }
 
 #[test]
 fn a_study_pauses_with_the_errors_of_all_nodes_and_resumes_when_a_retry_succeeds() {
-    let (mut world, study) = world_with_a_lost_shard();
+    let (mut cluster, study) = world_with_a_lost_shard();
     let blob = training_blob(1);
     for _ in 0..2 {
-        let node = world.await_download(blob);
-        world.fail_download(node, blob, "it has changed");
+        let node = cluster.await_download(blob);
+        cluster.fail_download(node, blob, "it has changed");
     }
-    world.run_for_seconds(10);
-    let Phase::Paused(Pause::DataLost(why)) = world.phase(study) else { panic!("it runs") };
+    cluster.run_for_seconds(10);
+    let Phase::Paused(Pause::DataLost(why)) = cluster.phase(study) else { panic!("it runs") };
     let expected = "train-1 cannot be downloaded again (node1, node3: it has changed)";
     assert!(why.contains(expected), "{why}");
-    let node = world.await_download(blob);
-    world.finish_download(node, blob);
-    world.finish();
+    let node = cluster.await_download(blob);
+    cluster.finish_download(node, blob);
+    cluster.finish();
 }
 
 #[test]
 fn a_lost_shard_without_an_origin_pauses_its_study() {
-    let (mut world, study) = world_with_a_lost_shard();
-    world.coordinator.find_origins_with(|_| BTreeMap::new());
-    world.run_for_seconds(30);
-    assert!(matches!(world.phase(study), Phase::Paused(Pause::DataLost(_))));
-    assert_eq!(world.downloads, []);
+    let (mut cluster, study) = world_with_a_lost_shard();
+    cluster.coordinator.find_origins_with(|_| BTreeMap::new());
+    cluster.run_for_seconds(30);
+    assert!(matches!(cluster.phase(study), Phase::Paused(Pause::DataLost(_))));
+    assert_eq!(cluster.downloads, []);
 }

@@ -1,0 +1,279 @@
+//! Forced recovery: builds a data folder with this node as the only voter, from the records of
+//! another journal. That is a backup's, or this node's own when the other voters are permanently
+//! lost. No node may use the folder meanwhile.
+
+use super::locked_folder::LockedFolder;
+use super::{ClusterNodeError, new_incarnation_number};
+use crate::cluster::identity::Identity;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use thiserror::Error;
+use wallaby_blobs::BlobStore;
+use wallaby_core::cluster::{ClusterId, ClusterRecord, Members};
+use wallaby_core::ids::Term;
+use wallaby_journal::{Journal, JournalError, raise_term, read_written};
+use wallaby_util::atomic_file::{self, Durability};
+
+/// The journal's name in the data folder.
+const JOURNAL: &str = "journal.redb";
+
+/// The name under which the previous journal is kept.
+const FORMER: &str = "journal.redb.before-recovery";
+
+/// Records in one commit.
+const BATCH: usize = 1_000;
+
+/// Why a forced recovery failed.
+#[derive(Debug, Error)]
+pub enum ForcedRecoveryError {
+    /// The folder, its identity or its blobs cannot be used.
+    #[error(transparent)]
+    Node(#[from] ClusterNodeError),
+    /// A journal cannot be read or written.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The folder holds data that would be lost.
+    #[error(
+        "{path} already holds a node's data, expected an empty or new folder",
+        path = path.display()
+    )]
+    Occupied { path: PathBuf },
+    /// The node has already been recovered.
+    #[error("node {name:?} is already the only voter: start it")]
+    AlreadyRecovered { name: String },
+    /// The cluster still has a leader and a quorum.
+    #[error(
+        "no recovery is needed: {leader} is the leader of this cluster, and {there} of its \
+         {voters} voters are online; start this node to rejoin"
+    )]
+    ClusterAlive {
+        /// The name of the leader.
+        leader: String,
+        /// The number of online voters.
+        there: usize,
+        /// The total number of voters.
+        voters: usize,
+    },
+    /// There is no journal to recover from.
+    #[error(
+        "{path} has no journal of node {name:?}: the node was never a voter with this folder",
+        path = path.display()
+    )]
+    NoJournal { path: PathBuf, name: String },
+}
+
+/// The node whose folder is recovered.
+#[derive(Debug, Clone, Copy)]
+pub struct RecoveryTarget<'a> {
+    /// The data folder.
+    pub data: &'a Path,
+    /// The node's name.
+    pub name: &'a str,
+    /// The fingerprint of the cluster's secret.
+    pub secret: &'a str,
+}
+
+/// A forced recovery in progress: a folder whose new journal is being written.
+pub struct ForcedRecovery {
+    folder: LockedFolder,
+    me: Identity,
+    journal: Journal,
+    temporary_path: PathBuf,
+    /// The newest term of the earlier journal.
+    term: Term,
+    /// Whether the earlier journal is that of a survivor that has not been started since.
+    is_done: bool,
+}
+
+impl ForcedRecovery {
+    /// Starts a recovery in a folder that holds no node's data.
+    ///
+    /// # Errors
+    /// [`ForcedRecoveryError`].
+    pub async fn in_empty_folder(target: RecoveryTarget<'_>) -> Result<Self, ForcedRecoveryError> {
+        let RecoveryTarget { data, name, secret } = target;
+        let folder = LockedFolder::take(data, name, secret)?;
+        let known = Identity::read(&folder.path, secret).map_err(ClusterNodeError::from)?;
+        if known.is_some() || folder.path.join(JOURNAL).exists() {
+            return Err(ForcedRecoveryError::Occupied { path: folder.path });
+        }
+        let name = name.replace("{n}", &folder.number.to_string());
+        Self::start(folder, Identity::new(&name, new_incarnation_number(), secret), Term(0)).await
+    }
+
+    /// Starts a recovery in the folder of a surviving voter, copying all records of its journal.
+    /// Also returns the encoded records.
+    ///
+    /// # Errors
+    /// [`ForcedRecoveryError`].
+    pub async fn of_survivor(
+        target: RecoveryTarget<'_>,
+    ) -> Result<(Self, Vec<Vec<u8>>), ForcedRecoveryError> {
+        let RecoveryTarget { data, name, secret } = target;
+        let folder = LockedFolder::take(data, name, secret)?;
+        let known = Identity::read(&folder.path, secret).map_err(ClusterNodeError::from)?;
+        let journal = folder.path.join(JOURNAL);
+        let Some(me) = known.filter(|known| known.journal && journal.exists()) else {
+            return Err(ForcedRecoveryError::NoJournal {
+                path: folder.path,
+                name: name.to_owned(),
+            });
+        };
+        let (records, term) = read_written(&journal)?;
+        let records: Vec<Vec<u8>> = records.into_iter().map(|(_, bytes)| bytes).collect();
+        let newest = records.last().map(|record| ClusterRecord::decode(record));
+        let is_done = matches!(newest, Some(Ok(ClusterRecord::Founded { after: Some(_), .. })));
+        let recovery = Self { is_done, ..Self::start(folder, me, term).await? };
+        for batch in records.chunks(BATCH) {
+            recovery.append(batch.to_vec()).await?;
+        }
+        Ok((recovery, records))
+    }
+
+    async fn start(
+        folder: LockedFolder,
+        me: Identity,
+        term: Term,
+    ) -> Result<Self, ForcedRecoveryError> {
+        let temporary_path = folder.path.join(format!("{JOURNAL}.new"));
+        // Left over from an interrupted recovery.
+        ignore_not_found(fs::remove_file(&temporary_path))
+            .map_err(|source| folder_error(&temporary_path, source))?;
+        let (journal, _) = Journal::open(&temporary_path, me.node()).await?;
+        Ok(Self { folder, me, journal, temporary_path, term, is_done: false })
+    }
+
+    /// Adds records of the earlier journal, in order.
+    ///
+    /// # Errors
+    /// As [`Journal::append`].
+    pub async fn append(&self, records: Vec<Vec<u8>>) -> Result<(), ForcedRecoveryError> {
+        if !records.is_empty() {
+            self.journal.append(records).await?;
+        }
+        Ok(())
+    }
+
+    /// An error if the node was already recovered and has not been started since. Other nodes could
+    /// not follow a chain of two successors.
+    pub fn already_recovered(&self) -> Option<ForcedRecoveryError> {
+        let name = self.me.name.clone();
+        self.is_done.then_some(ForcedRecoveryError::AlreadyRecovered { name })
+    }
+
+    /// The blobs of the node.
+    ///
+    /// # Errors
+    /// As [`BlobStore::open`].
+    pub fn blobs(&self) -> Result<Arc<BlobStore>, ForcedRecoveryError> {
+        let store = BlobStore::open(&self.folder.path.join("blobs"));
+        Ok(Arc::new(store.map_err(ClusterNodeError::from)?))
+    }
+
+    /// Bootstraps the new cluster and installs its journal, so that the node can be started.
+    /// `members` are those of the earlier cluster. An earlier journal is kept under another name.
+    ///
+    /// # Errors
+    /// The folder is then unchanged, except for temporary files.
+    pub async fn finish(mut self, members: &Members) -> Result<PathBuf, ForcedRecoveryError> {
+        let cluster = ClusterId(new_incarnation_number() ^ self.me.id.rotate_left(24));
+        // Nodes of the earlier cluster follow a survivor, and not a backup.
+        let after = members.cluster.filter(|_| self.me.journal);
+        let record = ClusterRecord::Founded { cluster, voters: members.voters.max(1), after };
+        self.append(vec![record.encode()]).await?;
+        (self.me.cluster, self.me.journal) = (Some(cluster), true);
+        self.journal.close().await?;
+        // Nodes that have seen the earlier leaders ignore any lower term.
+        raise_term(&self.temporary_path, self.term)?;
+        let journal = self.folder.path.join(JOURNAL);
+        let former = self.folder.path.join(FORMER);
+        let install = || -> io::Result<()> {
+            if journal.exists() {
+                ignore_not_found(fs::remove_file(&former))?;
+                fs::hard_link(&journal, &former)
+                    .or_else(|_| fs::copy(&journal, &former).map(drop))?;
+            }
+            atomic_file::replace(&self.temporary_path, &journal, Durability::Synced)
+        };
+        install().map_err(|source| folder_error(&journal, source))?;
+        self.me.write(&self.folder.path).map_err(ClusterNodeError::from)?;
+        Ok(self.folder.path.clone())
+    }
+
+    /// Aborts the recovery and leaves the folder unchanged.
+    ///
+    /// # Errors
+    /// An I/O error.
+    pub async fn abort(self) -> Result<(), ForcedRecoveryError> {
+        self.journal.close().await?;
+        fs::remove_file(&self.temporary_path)
+            .map_err(|source| folder_error(&self.temporary_path, source).into())
+    }
+}
+
+fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+fn folder_error(path: &Path, source: io::Error) -> ClusterNodeError {
+    ClusterNodeError::Folder { path: path.to_owned(), source }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wallaby_core::ids::Seq;
+    use wallaby_journal::read_journal;
+
+    fn target(data: &Path) -> RecoveryTarget<'_> {
+        RecoveryTarget { data, name: "b", secret: "c" }
+    }
+
+    fn entries(from: u8, to: u8) -> Vec<Vec<u8>> {
+        (from..to).map(|number| vec![number]).collect()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_empty_folder_becomes_that_of_the_only_voter_and_no_other_is_overwritten() {
+        let folder = tempfile::tempdir().unwrap();
+        let recovery = ForcedRecovery::in_empty_folder(target(folder.path())).await.unwrap();
+        recovery.append(entries(0, 9)).await.unwrap();
+        recovery.finish(&Members::default()).await.unwrap();
+        let me = Identity::read(folder.path(), "c").unwrap().unwrap();
+        let (journal, _) = Journal::open(&folder.path().join(JOURNAL), me.node()).await.unwrap();
+        // Plus the bootstrap record.
+        assert_eq!(journal.read(Seq(0)).await.unwrap().len(), 10);
+        journal.close().await.unwrap();
+        let again = ForcedRecovery::in_empty_folder(target(folder.path())).await;
+        assert!(matches!(again, Err(ForcedRecoveryError::Occupied { .. })));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_survivor_keeps_its_records_and_leads_in_a_later_term() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(JOURNAL);
+        let none = ForcedRecovery::of_survivor(target(folder.path())).await;
+        assert!(matches!(none, Err(ForcedRecoveryError::NoJournal { .. })));
+        let me = Identity { journal: true, ..Identity::new("b", 0, "c") };
+        me.write(folder.path()).unwrap();
+        let (journal, _) = Journal::open(&path, me.node()).await.unwrap();
+        journal.append(entries(0, 5)).await.unwrap();
+        let term = journal.term();
+        journal.close().await.unwrap();
+        raise_term(&path, Term(40)).unwrap();
+        let (recovery, records) = ForcedRecovery::of_survivor(target(folder.path())).await.unwrap();
+        assert_eq!(records, entries(0, 5));
+        recovery.finish(&Members::default()).await.unwrap();
+        let (former, _) = read_journal(&folder.path().join(FORMER)).unwrap();
+        assert_eq!(former.len(), 5);
+        let (journal, _) = Journal::open(&path, me.node()).await.unwrap();
+        assert!(journal.term() > Term(40), "{} after {term}", journal.term());
+        assert_eq!(journal.append(entries(5, 6)).await.unwrap(), Seq(6));
+        journal.close().await.unwrap();
+    }
+}

@@ -1,0 +1,168 @@
+//! Opens and runs the cluster's journal on this node. The bootstrap node creates it, a node that
+//! had one reopens it, and any other node creates it when the leader starts replicating to it.
+
+use super::gossip_service::{Death, GossipPublisher};
+use super::node_folder::NodeFolder;
+use super::voters::{VoterManager, VotersArgs};
+use super::{ClusterNodeError, new_incarnation_number};
+use crate::assembly::Assembly;
+use crate::cluster::api::ApiContext;
+use crate::cluster::raft_transport::RaftTransport;
+use crate::directory::{Directory, DirectoryEntry, NodeLiveness, keys};
+use crate::history::{History, HistoryError};
+use crate::scheduler_handle::SchedulerHandle;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use wallaby_core::cluster::{ClusterId, ClusterStatus};
+use wallaby_journal::{Journal, JournalError};
+use wallaby_links::peers::Peers;
+
+/// How long the cluster must be leaderless before a node moves to its recovered successor.
+const SUCCESSOR_LEADERLESS_WAIT: Duration = Duration::from_secs(5);
+
+/// For this long after a start, a node moves to a successor without that wait, because abandoned
+/// voters may elect a leader at once.
+const STARTUP_PERIOD: Duration = Duration::from_secs(60);
+
+/// How often it checks for a successor during that period.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Manages this node's journal and the tasks that depend on it.
+pub(in crate::cluster) struct JournalManager {
+    pub(in crate::cluster) assembly: Assembly,
+    pub(in crate::cluster) folder: Arc<NodeFolder>,
+    pub(in crate::cluster) peers: Peers,
+    pub(in crate::cluster) directory: Directory,
+    /// How many journal entries its peers knew it to have when it started.
+    pub(in crate::cluster) known_entries: u64,
+    pub(in crate::cluster) gossip: GossipPublisher,
+    pub(in crate::cluster) api: ApiContext,
+    pub(in crate::cluster) lead: watch::Receiver<SchedulerHandle>,
+    /// The number of voters, if this node bootstraps a cluster.
+    pub(in crate::cluster) voters: u32,
+    /// A voter that has been offline this long is replaced.
+    pub(in crate::cluster) replace_after: Duration,
+    /// Nodes whose processes have exited. Taken when the journal is opened.
+    pub(in crate::cluster) deaths: Mutex<Option<mpsc::Receiver<Death>>>,
+    pub(in crate::cluster) fail: mpsc::Sender<ClusterNodeError>,
+}
+
+impl JournalManager {
+    /// The journal, if there is one here.
+    pub(in crate::cluster) fn journal(&self) -> Option<&Journal> {
+        self.api.journal()
+    }
+
+    /// The cluster's id, if the journal records that bootstrap is complete.
+    pub(in crate::cluster) fn established_cluster(&self) -> Option<ClusterId> {
+        self.assembly.history()?.read(|catalog| catalog.members().cluster)
+    }
+
+    /// Opens or creates a cluster's journal, and starts the tasks that depend on it.
+    pub(in crate::cluster) async fn open(
+        self: &Arc<Self>,
+        cluster: ClusterId,
+    ) -> Result<Journal, ClusterNodeError> {
+        let me = self.folder.identity();
+        let known = if me.journal { self.known_entries } else { 0 };
+        self.directory.set_cluster(cluster);
+        let transport =
+            RaftTransport { peers: self.peers.clone(), directory: self.directory.clone() };
+        let joined =
+            Journal::join(&self.folder.journal(), me.node(), Arc::new(transport), known).await;
+        let (journal, recovery) = match joined {
+            Err(error @ JournalError::Outdated { .. }) => {
+                // Others rely on the missing entries, so this id must not be used again.
+                self.folder.reset_identity(new_incarnation_number(), Some(cluster))?;
+                return Err(ClusterNodeError::MustRestart(format!(
+                    "{error}; this node joins as a new one"
+                )));
+            }
+            joined => joined?,
+        };
+        if let Some(torn) = recovery.torn {
+            tracing::warn!(torn, "the journal was not closed cleanly");
+        }
+        // Only now, because a node that is marked as having a journal and has none discards its id.
+        self.folder.set_cluster(cluster, true)?;
+        let fail = self.fail.clone();
+        let on_error = move |error: HistoryError| {
+            let _ = fail.try_send(ClusterNodeError::Died(error.to_string()));
+        };
+        // Wait for everything that was committed before the restart, to know the voters and whether
+        // the cluster exists.
+        let history = self.assembly.replay(&journal, on_error).await;
+        self.gossip.set(keys::CLUSTER, cluster.to_string());
+        self.api.attach_journal(journal.clone(), history.clone(), self.lead.clone());
+        self.spawn_journal_tasks(cluster, journal.clone(), history);
+        Ok(journal)
+    }
+
+    /// Starts the voter management and leadership tasks.
+    fn spawn_journal_tasks(
+        self: &Arc<Self>,
+        cluster: ClusterId,
+        journal: Journal,
+        history: History,
+    ) {
+        let deaths = self.deaths.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let voters = VoterManager::new(VotersArgs {
+            cluster,
+            journal: journal.clone(),
+            history: history.clone(),
+            directory: self.directory.clone(),
+            gossip: self.gossip.clone(),
+            lead: self.lead.clone(),
+            voters: self.voters,
+            replace_after: self.replace_after,
+            deaths: deaths.unwrap_or_else(|| mpsc::channel(1).1),
+        });
+        tokio::spawn(voters.run());
+        let manager = Arc::clone(self);
+        tokio::spawn(async move {
+            manager.assembly.lead_when_elected(journal, history).await;
+            let ended = ClusterNodeError::Died("its journal has stopped".to_owned());
+            let _ = manager.fail.send(ended).await;
+        });
+    }
+
+    /// Creates the journal when a leader first replicates to this node, unless it has one by then.
+    pub(in crate::cluster) async fn accept_invitation(self: Arc<Self>) {
+        let mut invited = self.api.invitations();
+        let Ok(cluster) = invited.wait_for(Option::is_some).await.map(|cluster| *cluster) else {
+            return;
+        };
+        let Some(cluster) = cluster.filter(|_| self.journal().is_none()) else { return };
+        if let Err(error) = self.open(cluster).await {
+            let _ = self.fail.send(error).await;
+        }
+    }
+
+    /// Restarts the node as a new member of a recovered cluster that replaces its own, keeping its
+    /// blobs. It does so once its own cluster is leaderless, or if it has only just started.
+    pub(super) async fn follow_successor(self: Arc<Self>, cluster: ClusterId) {
+        let is_successor = |listing: &DirectoryEntry| {
+            let after = listing.value(keys::AFTER).and_then(|after| after.parse().ok());
+            matches!(listing.cluster_status(), ClusterStatus::Member(other) if other != cluster)
+                && listing.liveness == NodeLiveness::Alive
+                && after == Some(cluster)
+        };
+        loop {
+            tokio::select! {
+                () = self.api.wait_until_leaderless(SUCCESSOR_LEADERLESS_WAIT) => {}
+                () = tokio::time::sleep(POLL_INTERVAL), if self.api.uptime() < STARTUP_PERIOD => {}
+            }
+            if self.directory.all_clusters().iter().any(is_successor) {
+                break;
+            }
+        }
+        let reset = self
+            .folder
+            .reset_identity(new_incarnation_number(), None)
+            .map_err(ClusterNodeError::from);
+        let why =
+            format!("cluster {cluster} was replaced by a recovered cluster, which this node joins");
+        let _ = self.fail.send(reset.err().unwrap_or(ClusterNodeError::MustRestart(why))).await;
+    }
+}

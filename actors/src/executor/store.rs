@@ -1,0 +1,65 @@
+//! The blob store as executors see it.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use wallaby_blobs::{BlobError, BlobStore};
+use wallaby_core::ids::Digest;
+use wallaby_executor::{Store, StoreError};
+
+/// Gives an executor access to `blobs`.
+pub fn executor_store(blobs: &Arc<BlobStore>) -> Arc<dyn Store> {
+    Arc::new(Adapter(Arc::clone(blobs)))
+}
+
+#[derive(Debug)]
+struct Adapter(Arc<BlobStore>);
+
+impl Store for Adapter {
+    fn size(&self, digest: Digest) -> Result<u64, StoreError> {
+        self.0.len(&digest).map_err(store_error)
+    }
+
+    fn get(&self, digest: Digest) -> Result<Vec<u8>, StoreError> {
+        self.0.get(&digest).map_err(store_error)
+    }
+
+    fn copy_to(
+        &self,
+        digest: Digest,
+        target: &mut dyn Write,
+        path: &Path,
+    ) -> Result<(), StoreError> {
+        self.0.copy_to(&digest, target, path).map(drop).map_err(store_error)
+    }
+
+    fn put(&self, state: &[u8], durable: bool) -> Result<Digest, StoreError> {
+        self.0.put_checkpoint_bytes(state, durable).map_err(store_error)
+    }
+
+    fn put_file(&self, file: File, bytes: u64, durable: bool) -> Result<Digest, StoreError> {
+        self.0.put_checkpoint(file, bytes, durable).map_err(store_error)
+    }
+
+    fn open(&self, digest: Digest) -> Result<File, StoreError> {
+        self.0.open_read(&digest).map(|(file, _)| file).map_err(store_error)
+    }
+
+    fn path(&self, digest: Digest) -> PathBuf {
+        self.0.path(&digest)
+    }
+
+    fn remove(&self, digest: Digest) -> Result<(), StoreError> {
+        self.0.remove(&digest).map(drop).map_err(store_error)
+    }
+}
+
+fn store_error(error: BlobError) -> StoreError {
+    let detail = error.to_string();
+    match error {
+        BlobError::Missing { .. } | BlobError::Corrupt { .. } => StoreError::Unusable(detail),
+        BlobError::Full { .. } => StoreError::Full(detail),
+        _ => StoreError::Broken(detail),
+    }
+}

@@ -1,0 +1,261 @@
+//! The messages between the leader and the nodes. They are small; blobs are transferred over HTTP.
+//! Malformed bytes cause an error, never a panic.
+
+use super::record::StudyId;
+use crate::encoding::{self, Format};
+use crate::engine::{Event, Start, UnitAttempt};
+use crate::ids::{Digest, NodeId, SlotId, Stamp, Term};
+use crate::resources::Capacity;
+use minicbor::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::sync::Arc;
+
+/// One incarnation of a node: a process from start to exit. Messages are addressed to it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Incarnation {
+    /// The node's name.
+    pub name: Arc<str>,
+    /// The incarnation number, which increases with every start of the process.
+    pub boot: u64,
+}
+
+impl Incarnation {
+    /// Incarnation number `boot` of the node `name`.
+    pub fn new(name: &str, boot: u64) -> Self {
+        Self { name: name.into(), boot }
+    }
+
+    /// Parses the [`fmt::Display`] form, `NAME#BOOT`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (name, boot) = text.rsplit_once('#')?;
+        Some(Self::new(name, boot.parse().ok()?))
+    }
+}
+
+impl fmt::Display for Incarnation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}#{}", self.name, self.boot)
+    }
+}
+
+/// A message between the leader and a node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+pub enum Message {
+    /// A command from the leader of a term to a node.
+    #[n(0)]
+    Order(#[n(0)] Term, #[n(1)] LeaderMessage),
+    /// A heartbeat from the leader of a term. The node echoes its sequence number.
+    #[n(1)]
+    Beat(#[n(0)] Term, #[n(1)] u64),
+    /// From a node to the leader of a term.
+    #[n(2)]
+    News(#[n(0)] Term, #[n(1)] NodeMessage),
+}
+
+/// A command from the leader to a node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+pub enum LeaderMessage {
+    /// Send a [`NodeReport`] of the node's resources, blobs and running units.
+    #[n(0)]
+    Report,
+    /// Start a unit.
+    #[n(1)]
+    Start {
+        #[n(0)]
+        study: StudyId,
+        /// The unit, its slot and its input checkpoint.
+        #[n(1)]
+        start: Box<Start>,
+        /// The holders of the input checkpoint, which may include the node itself.
+        #[n(2)]
+        sources: Vec<NodeId>,
+        /// The timeout: the unit counts as hung after this long without progress.
+        #[n(3)]
+        patience_millis: u64,
+    },
+    /// Stop a unit between two batches, because its result is no longer needed.
+    #[n(2)]
+    Stop(#[n(0)] StudyId, #[n(1)] UnitAttempt),
+    /// Fetch a blob.
+    #[n(3)]
+    Copy {
+        #[n(0)]
+        blob: Digest,
+        /// The nodes that hold the blob.
+        #[n(1)]
+        sources: Vec<NodeId>,
+        /// Whether the copy must survive a power loss.
+        #[n(2)]
+        durable: bool,
+        /// Whether it is data, not a checkpoint.
+        #[n(3)]
+        data: bool,
+        /// Download it from here; `sources` is then empty. A node that does not know this field
+        /// responds with [`NodeMessage::Missed`], and the leader tries another node.
+        #[n(4)]
+        #[serde(skip)]
+        origin: Option<Origin>,
+    },
+    /// Remove a blob, unless it has a newer stamp than this.
+    #[n(4)]
+    Release(#[n(0)] Digest, #[n(1)] Stamp),
+    /// Start draining: accept no more units.
+    #[n(5)]
+    Drain,
+    /// The drain is complete: exit.
+    #[n(6)]
+    Leave,
+}
+
+/// The S3 object that a shard was downloaded from.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Origin {
+    /// The study's pattern that matches it, such as `s3://bucket/train-*`.
+    #[n(0)]
+    pub pattern: String,
+    /// The shard's name among the matches of that pattern.
+    #[n(1)]
+    pub name: String,
+}
+
+/// A message from a node to the leader.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+pub enum NodeMessage {
+    /// The response to [`LeaderMessage::Report`].
+    #[n(0)]
+    Report {
+        /// The node's state, with the first chunk of its blobs.
+        #[n(0)]
+        report: Box<NodeReport>,
+        /// Whether [`NodeMessage::Holds`] follows.
+        #[n(1)]
+        more: bool,
+    },
+    /// A further chunk of the report's blobs.
+    #[n(1)]
+    Holds {
+        #[n(0)]
+        blobs: Vec<(Digest, Stamp)>,
+        /// Whether more chunks follow.
+        #[n(1)]
+        more: bool,
+    },
+    /// An event for a study. A result carries the stamp of its checkpoint, if the node still holds
+    /// it.
+    #[n(2)]
+    Told(#[n(0)] StudyId, #[n(1)] Event, #[n(2)] Option<Stamp>),
+    /// A blob has arrived.
+    #[n(3)]
+    Arrived {
+        #[n(0)]
+        blob: Digest,
+        /// Distinguishes this arrival of the blob from earlier ones.
+        #[n(1)]
+        stamp: Stamp,
+        /// The number of bytes transferred.
+        #[n(2)]
+        moved: u64,
+    },
+    /// A blob could not be fetched.
+    #[n(4)]
+    Missed {
+        #[n(0)]
+        blob: Digest,
+        /// The error.
+        #[n(1)]
+        why: String,
+    },
+    /// A trainer died and was replaced.
+    #[n(5)]
+    SlotLost(#[n(0)] SlotId),
+    /// The node requests to be drained.
+    #[n(6)]
+    WantsToDrain,
+    /// Acknowledges the [`Message::Beat`] with this sequence number.
+    #[n(7)]
+    Beat(#[n(0)] u64),
+}
+
+/// A node's full state, as reported to the leader.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+pub struct NodeReport {
+    #[n(0)]
+    pub node: NodeId,
+    /// The incarnation number, which increases with every start of the process.
+    #[n(1)]
+    pub boot: u64,
+    #[n(2)]
+    pub name: String,
+    /// Number of slots.
+    #[n(3)]
+    pub slots: u32,
+    /// Its numerics class.
+    #[n(4)]
+    pub numerics: Digest,
+    /// Free disk space in bytes.
+    #[n(5)]
+    pub room: u64,
+    /// All its blobs with their stamps, including the checkpoints of the results in `told`.
+    #[n(6)]
+    pub held: Vec<(Digest, Stamp)>,
+    #[n(7)]
+    pub draining: bool,
+    /// Each trainer's running unit and last result.
+    #[n(8)]
+    pub told: Vec<(StudyId, Event)>,
+    /// What it offers to users' programs; `None` if it runs none.
+    #[n(9)]
+    #[serde(skip)]
+    pub capacity: Option<Capacity>,
+    /// The kind of its device, as in `run.device`.
+    #[n(10)]
+    #[serde(skip)]
+    pub device: Option<String>,
+}
+
+impl Message {
+    /// The bytes to send.
+    pub fn encode(&self) -> Vec<u8> {
+        encoding::encode(self, Format::NEWEST)
+    }
+
+    /// Decodes what [`Message::encode`] wrote.
+    ///
+    /// # Errors
+    /// A description of why the bytes are malformed.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        encoding::decode(bytes).map_err(|error| error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_round_trip_and_malformed_bytes_are_rejected() {
+        let copy = LeaderMessage::Copy {
+            blob: Digest::of(b"x"),
+            sources: vec![NodeId(1), NodeId(7)],
+            durable: true,
+            data: false,
+            origin: Some(Origin { pattern: "s3://sets/*".to_owned(), name: "x".to_owned() }),
+        };
+        let message = Message::Order(Term(3), copy);
+        let bytes = message.encode();
+        assert_eq!(Message::decode(&bytes), Ok(message));
+        for length in 0..bytes.len() {
+            assert!(Message::decode(&bytes[..length]).is_err(), "{length} bytes");
+        }
+        assert!(Message::decode(&[&bytes[..], &[0]].concat()).is_err());
+        assert!(Message::decode(&[9, 9, 9]).is_err());
+    }
+
+    #[test]
+    fn incarnation_round_trips_through_text() {
+        let incarnation = Incarnation::new("a#b", 7);
+        assert_eq!(Incarnation::parse(&incarnation.to_string()), Some(incarnation));
+        assert_eq!((Incarnation::parse("a"), Incarnation::parse("a#b")), (None, None));
+    }
+}

@@ -1,0 +1,51 @@
+//! Queries for diagnosing a study that makes no progress.
+
+use super::{Engine, UnitAttempt};
+use crate::ids::{NodeId, Timestamp, TrialId};
+use crate::membership::NodeStatus;
+use crate::record::Pause;
+
+impl Engine {
+    /// When the study last made progress: a result, or a start, takeover or resume.
+    pub fn progressed(&self) -> Timestamp {
+        self.last_progress
+    }
+
+    /// The estimated duration of a unit, in milliseconds.
+    pub fn unit_millis(&self) -> u64 {
+        self.costs.average_millis() as u64
+    }
+
+    /// The nodes that cannot store checkpoints, and the last error that one of them reported.
+    pub fn full_nodes(&self) -> Option<(Vec<NodeId>, &str)> {
+        let full = self.view.nodes().filter(|(_, node)| node.standing == NodeStatus::Full);
+        let full: Vec<NodeId> = full.map(|(id, _)| id).collect();
+        let Some(Pause::StorageFull(message) | Pause::StorageBroken(message)) =
+            &self.full_nodes.last_error
+        else {
+            return None;
+        };
+        (!full.is_empty()).then_some((full, message))
+    }
+
+    /// The active trial whose unit was lost most often in a row, and how often.
+    pub fn most_lost(&self) -> Option<(TrialId, u32)> {
+        let losses = |trial| {
+            let troubles = self.study.trial(trial)?.troubles.values();
+            Some((trial, troubles.map(|trouble| trouble.losses).max()?))
+        };
+        // Ties go to the first trial.
+        let most = self.active_trials.trials().filter_map(losses);
+        most.reduce(|most, next| if next.1 > most.1 { next } else { most })
+    }
+
+    /// The longest-running unit, its start time, and its expected duration in milliseconds. Also
+    /// `None` if no unit has finished yet.
+    pub fn longest(&self) -> Option<(&UnitAttempt, Timestamp, u64)> {
+        if !self.costs.has_observations() {
+            return None;
+        }
+        let (attempt, since) = self.running_since().min_by_key(|(_, since)| *since)?;
+        Some((attempt, since, self.costs.millis_on(attempt.unit.trial, attempt.slot.node) as u64))
+    }
+}

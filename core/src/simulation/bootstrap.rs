@@ -1,0 +1,463 @@
+//! Simulates cluster bootstrap: machines start at random times with random seed nodes, gossip is
+//! slow, processes die and disks are lost.
+//!
+//! The nodes run the real bootstrap logic. Gossip and Raft membership are simulated: a voter change
+//! succeeds if the leader can reach a majority of both the old and the new voters.
+
+use super::{Random, SimulationFailure, Trace};
+use crate::cluster::{
+    Bootstrap, BootstrapAction, ClusterId, ClusterStatus, Members, NodeObservation, VoterChange,
+    VoterPlanner, should_abandon_bootstrap,
+};
+use crate::ids::{NodeId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a step takes.
+const STEP_MILLIS: u64 = 50;
+
+/// A node that has been silent this long counts as absent.
+const SILENCE_MILLIS: u64 = 2_000;
+
+/// A voter that is offline this long during bootstrap is replaced.
+const VOTER_TIMEOUT_MILLIS: u64 = 5_000;
+
+/// No faults are injected after this time.
+const FAULT_PERIOD_MILLIS: u64 = 40_000;
+
+/// By then there must be a cluster.
+const END_MILLIS: u64 = 180_000;
+
+/// A machine's latest gossip about another one.
+#[derive(Debug, Clone, Copy)]
+struct GossipEntry {
+    node: NodeId,
+    status: ClusterStatus,
+    at: Timestamp,
+}
+
+/// A machine with a node.
+struct BootstrapMachine {
+    node: NodeId,
+    /// When its process starts; `None` while it runs.
+    starts: Option<Timestamp>,
+    bootstrap: Bootstrap,
+    /// The journal on its disk.
+    journal: Option<ClusterId>,
+    /// The cluster that it remembers.
+    member: Option<ClusterId>,
+    /// Its seed nodes.
+    seeds: BTreeSet<usize>,
+    /// Its gossip state, by machine.
+    gossip: BTreeMap<usize, GossipEntry>,
+    cut_until: Timestamp,
+}
+
+impl BootstrapMachine {
+    fn status(&self) -> ClusterStatus {
+        match (self.member, self.journal) {
+            (Some(cluster), _) => ClusterStatus::Member(cluster),
+            (None, Some(cluster)) => ClusterStatus::Founding(cluster),
+            (None, None) => ClusterStatus::None { backs: self.bootstrap.backs() },
+        }
+    }
+}
+
+/// The members of a journal.
+#[derive(Default)]
+struct Journal {
+    voters: BTreeSet<NodeId>,
+    learners: BTreeSet<NodeId>,
+    exists: bool,
+}
+
+struct BootstrapSimulation {
+    rng: Random,
+    now: Timestamp,
+    voters: u32,
+    machines: Vec<BootstrapMachine>,
+    journals: BTreeMap<ClusterId, Journal>,
+    ids_issued: u64,
+    lines: Vec<String>,
+}
+
+/// Simulates a bootstrap, and returns the number of clusters that were established.
+pub(super) fn simulate(seed: u64, trace: Option<&mut Trace>) -> Result<u64, SimulationFailure> {
+    let mut world = BootstrapSimulation::draw(seed);
+    let outcome = world.run();
+    if let Some(trace) = trace {
+        for line in world.lines.drain(..) {
+            trace.push(line);
+        }
+    }
+    outcome.map_err(|what| SimulationFailure {
+        seed,
+        step: 0,
+        millis: world.now.0,
+        what: format!("while it is founded: {what}"),
+    })
+}
+
+impl BootstrapSimulation {
+    fn draw(seed: u64) -> Self {
+        let mut random = Random::new(seed ^ 0xf0_0d1e);
+        let voters = random.pick(&[1, 3, 3, 3, 5]);
+        let count = (voters as u64 + random.from(0..=u64::from(voters))) as usize;
+        let mut world = Self {
+            rng: random,
+            now: Timestamp(0),
+            voters,
+            machines: Vec::new(),
+            journals: BTreeMap::new(),
+            ids_issued: 0,
+            lines: Vec::new(),
+        };
+        for machine_index in 0..count {
+            let node = world.new_node_id();
+            let late = world.rng.bernoulli(0.5);
+            let starts = if late { world.rng.from(1..=15_000) } else { 0 };
+            // One seed is an earlier machine (for the first machine, the second). The others are
+            // random.
+            let earlier = world.rng.from(0..=machine_index.saturating_sub(1) as u64);
+            let another = if machine_index == 0 { 1.min(count as u64 - 1) } else { earlier };
+            let mut seeds = BTreeSet::from([another]);
+            for _ in 0..world.rng.from(0..=count as u64) {
+                seeds.insert(world.rng.from(0..=count as u64 - 1));
+            }
+            world.machines.push(BootstrapMachine {
+                node,
+                starts: Some(Timestamp(starts)),
+                bootstrap: Bootstrap::new(node, voters),
+                journal: None,
+                member: None,
+                seeds: seeds.into_iter().map(|seed| seed as usize).collect(),
+                gossip: BTreeMap::new(),
+                cut_until: Timestamp(0),
+            });
+        }
+        world
+    }
+
+    /// Ids are random, so that they do not reflect the start order.
+    fn new_node_id(&mut self) -> NodeId {
+        self.ids_issued += 1;
+        NodeId(self.rng.from(1..=1_000) * 1_000 + self.ids_issued)
+    }
+
+    fn trace(&mut self, line: String) {
+        self.lines.push(format!("{:>8} ms  {line}", self.now.0));
+    }
+
+    fn run(&mut self) -> Result<u64, String> {
+        loop {
+            for machine_index in 0..self.machines.len() {
+                self.step_machine(machine_index);
+            }
+            let existing = self.journals.values().filter(|journal| journal.exists).count();
+            // A voter that lost its disk is a new node, which can help to bootstrap another
+            // cluster.
+            let voters = self
+                .journals
+                .values()
+                .filter(|journal| journal.exists)
+                .flat_map(|journal| &journal.voters);
+            let wiped = voters.filter(|node| self.machine_of(**node).is_none()).count();
+            let possible = (self.machines.len() + wiped) / self.voters as usize;
+            if existing > possible {
+                return Err(format!("{existing} clusters exist, expected at most {possible}"));
+            }
+            let done = |place: &BootstrapMachine| place.starts.is_none() && place.member.is_some();
+            if self.now.0 > FAULT_PERIOD_MILLIS && self.machines.iter().all(done) {
+                return Ok(existing as u64);
+            }
+            if self.now.0 > END_MILLIS {
+                let places = self
+                    .machines
+                    .iter()
+                    .map(|machine| format!("{} {:?}", machine.node, machine.status()));
+                return Err(format!(
+                    "not all belong to one: {}",
+                    places.collect::<Vec<_>>().join(", ")
+                ));
+            }
+            self.now.0 += STEP_MILLIS;
+        }
+    }
+
+    /// Runs one machine for one step.
+    fn step_machine(&mut self, machine_index: usize) {
+        if let Some(starts) = self.machines[machine_index].starts {
+            if starts > self.now {
+                return;
+            }
+            self.machines[machine_index].starts = None;
+        }
+        if self.now.0 < FAULT_PERIOD_MILLIS && self.rng.bernoulli(0.002) {
+            return self.inject_fault(machine_index);
+        }
+        let node = self.machines[machine_index].node;
+        let now = self.now;
+        let status = self.machines[machine_index].status();
+        self.machines[machine_index]
+            .gossip
+            .insert(machine_index, GossipEntry { node, status, at: now });
+        if self.rng.bernoulli(0.4) {
+            self.gossip(machine_index);
+        }
+        match status {
+            ClusterStatus::None { .. } => self.poll_bootstrap(machine_index),
+            ClusterStatus::Founding(cluster) => self.continue_bootstrap(machine_index, cluster),
+            ClusterStatus::Member(_) => {}
+        }
+    }
+
+    fn inject_fault(&mut self, machine_index: usize) {
+        let now = self.now;
+        if self.rng.bernoulli(0.3) {
+            let millis = self.rng.from(100..=8_000);
+            self.machines[machine_index].cut_until = Timestamp(now.0 + millis);
+            return self.trace(format!("machine {machine_index} is cut off"));
+        }
+        let back = self.rng.from(100..=8_000);
+        let wiped = self.rng.bernoulli(0.4) && self.can_lose_disk(machine_index);
+        self.trace(format!(
+            "machine {machine_index} dies{}",
+            if wiped { " and loses its disk" } else { "" }
+        ));
+        if wiped {
+            self.wipe(machine_index);
+        }
+        let place = &mut self.machines[machine_index];
+        place.starts = Some(Timestamp(now.0 + back));
+        place.bootstrap = Bootstrap::new(place.node, self.voters);
+        place.gossip.clear();
+    }
+
+    /// Whether a majority of the voters keep their disks. Otherwise the cluster would be lost.
+    fn can_lose_disk(&self, machine_index: usize) -> bool {
+        let stays = |node: &&NodeId| {
+            self.machines
+                .iter()
+                .enumerate()
+                .any(|(other, machine)| other != machine_index && machine.node == **node)
+        };
+        let journal =
+            self.machines[machine_index].journal.and_then(|cluster| self.journals.get(&cluster));
+        journal.is_none_or(|journal| {
+            journal.voters.iter().filter(stays).count() * 2 > journal.voters.len()
+        })
+    }
+
+    fn wipe(&mut self, machine_index: usize) {
+        let node = self.new_node_id();
+        let place = &mut self.machines[machine_index];
+        (place.node, place.journal, place.member) = (node, None, None);
+        place.bootstrap = Bootstrap::new(node, self.voters);
+    }
+
+    /// Exchanges gossip state with a random known machine.
+    fn gossip(&mut self, machine_index: usize) {
+        let known: BTreeSet<usize> = self.machines[machine_index]
+            .seeds
+            .iter()
+            .chain(self.machines[machine_index].gossip.keys())
+            .copied()
+            .collect();
+        let known: Vec<usize> = known.into_iter().collect();
+        let other = self.rng.pick(&known);
+        if other == machine_index || !self.can_talk(machine_index, other) {
+            return;
+        }
+        let mut both = self.machines[machine_index].gossip.clone();
+        for (machine, heard) in &self.machines[other].gossip {
+            let known = both.entry(*machine).or_insert(*heard);
+            if known.at < heard.at {
+                *known = *heard;
+            }
+        }
+        self.machines[machine_index].gossip.clone_from(&both);
+        self.machines[other].gossip = both;
+    }
+
+    fn can_talk(&self, a: usize, b: usize) -> bool {
+        let is_connected = |machine_index: usize| {
+            self.machines[machine_index].starts.is_none()
+                && (a == b || self.machines[machine_index].cut_until <= self.now)
+        };
+        is_connected(a) && is_connected(b)
+    }
+
+    /// The peers that a machine has recently heard from, by id.
+    fn visible_peers(&self, machine_index: usize) -> BTreeMap<NodeId, ClusterStatus> {
+        let place = &self.machines[machine_index];
+        let there = place.gossip.iter().filter(|(machine, heard)| {
+            **machine != machine_index && self.now.millis_since(heard.at) < SILENCE_MILLIS
+        });
+        there.map(|(_, heard)| (heard.node, heard.status)).collect()
+    }
+
+    fn poll_bootstrap(&mut self, machine_index: usize) {
+        let others = self.visible_peers(machine_index);
+        let now = self.now;
+        let place = &mut self.machines[machine_index];
+        let heard = place.seeds.iter().all(|seed| place.gossip.contains_key(seed));
+        match place.bootstrap.poll(now, &others, heard) {
+            BootstrapAction::Wait => {}
+            BootstrapAction::Join(cluster) => {
+                place.member = Some(cluster);
+                self.trace(format!("machine {machine_index} joins {cluster}"));
+            }
+            BootstrapAction::Found => {
+                let cluster = ClusterId(self.rng.from(1..=u64::MAX - 1));
+                self.machines[machine_index].journal = Some(cluster);
+                let voters = BTreeSet::from([self.machines[machine_index].node]);
+                self.journals.insert(cluster, Journal { voters, ..Journal::default() });
+                self.trace(format!("machine {machine_index} founds {cluster}"));
+            }
+        }
+    }
+
+    /// One step of a node that stores the journal of a cluster that it believes is still
+    /// bootstrapping.
+    fn continue_bootstrap(&mut self, machine_index: usize, cluster: ClusterId) {
+        let node = self.machines[machine_index].node;
+        let Some(journal) = self.journals.get(&cluster) else { return };
+        let others = self.visible_peers(machine_index);
+        let counted_on = journal.voters.contains(&node) && journal.voters.len() > 1;
+        let led = journal.voters.contains(&node)
+            || journal.voters.iter().any(|voter| others.contains_key(voter));
+        if !counted_on && (!led || should_abandon_bootstrap(cluster, &others)) {
+            self.wipe(machine_index);
+            return self.trace(format!("machine {machine_index} gives {cluster} up"));
+        }
+        let Some(leader) = self.leader_of(cluster) else { return };
+        if journal.exists && self.can_talk(machine_index, leader) {
+            self.machines[machine_index].member = Some(cluster);
+        } else if leader == machine_index {
+            self.lead(machine_index, cluster);
+        }
+    }
+
+    fn machine_of(&self, node: NodeId) -> Option<usize> {
+        self.machines.iter().position(|place| place.node == node)
+    }
+
+    fn is_majority_with(
+        &self,
+        machine_index: usize,
+        cluster: ClusterId,
+        voters: &BTreeSet<NodeId>,
+    ) -> bool {
+        let with = |node: &&NodeId| {
+            let place = self.machine_of(**node);
+            place.is_some_and(|other| {
+                self.machines[other].journal == Some(cluster) && self.can_talk(machine_index, other)
+            })
+        };
+        voters.iter().filter(with).count() * 2 > voters.len()
+    }
+
+    fn leader_of(&self, cluster: ClusterId) -> Option<usize> {
+        let voters = &self.journals.get(&cluster)?.voters;
+        let mut candidates = voters.iter().filter_map(|node| self.machine_of(*node));
+        candidates.find(|machine_index| {
+            self.machines[*machine_index].journal == Some(cluster)
+                && self.is_majority_with(*machine_index, cluster, voters)
+        })
+    }
+
+    fn lead(&mut self, machine_index: usize, cluster: ClusterId) {
+        let Some(journal) = self.journals.get(&cluster) else { return };
+        let keeps = |node: &NodeId| {
+            let place = self.machine_of(*node);
+            place.filter(|other| {
+                self.machines[*other].journal == Some(cluster)
+                    && self.can_talk(machine_index, *other)
+            })
+        };
+        if journal.voters.len() == self.voters as usize
+            && journal.voters.iter().all(|node| keeps(node).is_some())
+        {
+            self.journals.entry(cluster).or_default().exists = true;
+            return self.trace(format!("{cluster} exists"));
+        }
+        let seen = self.observations_from(machine_index, cluster, journal);
+        let members = Members::default();
+        let planner = VoterPlanner {
+            me: self.machines[machine_index].node,
+            voters: &journal.voters,
+            learners: &journal.learners,
+            seen: &seen,
+            members: &members,
+            wanted: self.voters,
+            patience_millis: VOTER_TIMEOUT_MILLIS,
+        };
+        let Some(change) = planner.next_change() else { return };
+        self.change(machine_index, cluster, change);
+    }
+
+    /// The nodes that a leader may count on: the members of its journal, and the nodes that back
+    /// one of them.
+    fn observations_from(
+        &self,
+        machine_index: usize,
+        cluster: ClusterId,
+        journal: &Journal,
+    ) -> Vec<NodeObservation> {
+        let others = self.visible_peers(machine_index);
+        let me = (self.machines[machine_index].node, ClusterStatus::Founding(cluster));
+        let known: BTreeMap<NodeId, ClusterStatus> = others.into_iter().chain([me]).collect();
+        let is_member =
+            |node: &NodeId| journal.voters.contains(node) || journal.learners.contains(node);
+        let counts = |(node, status): &(&NodeId, &ClusterStatus)| match status {
+            ClusterStatus::None { backs } => {
+                backs.is_some_and(|backed| is_member(&backed)) || is_member(node)
+            }
+            ClusterStatus::Founding(other) => *other == cluster,
+            ClusterStatus::Member(_) => false,
+        };
+        let there = known.iter().filter(counts).map(|(node, _)| (*node, None));
+        let gone = journal.voters.iter().filter(|node| !known.contains_key(node));
+        let gone = gone.map(|node| {
+            let heard =
+                self.machines[machine_index].gossip.values().find(|heard| heard.node == *node);
+            (*node, Some(heard.map_or(u64::MAX, |heard| self.now.millis_since(heard.at))))
+        });
+        let seen = there.chain(gone).map(|(node, gone_millis)| NodeObservation {
+            node,
+            gone_millis,
+            replaced: self.machine_of(node).is_none(),
+            draining: false,
+            caught_up: is_member(&node),
+        });
+        seen.collect()
+    }
+
+    fn change(&mut self, machine_index: usize, cluster: ClusterId, change: VoterChange) {
+        match change {
+            VoterChange::Follow(node) => {
+                let Some(place) =
+                    self.machine_of(node).filter(|other| self.can_talk(machine_index, *other))
+                else {
+                    return;
+                };
+                let place = &mut self.machines[place];
+                if place.member.is_none() && place.journal.is_none_or(|other| other == cluster) {
+                    place.journal = Some(cluster);
+                    self.journals.entry(cluster).or_default().learners.insert(node);
+                }
+            }
+            VoterChange::Forget(node) => {
+                self.journals.entry(cluster).or_default().learners.remove(&node);
+            }
+            VoterChange::Vote(voters) => {
+                if self.is_majority_with(machine_index, cluster, &voters) {
+                    self.trace(format!("{cluster}: {voters:?} vote"));
+                    let journal = self.journals.entry(cluster).or_default();
+                    journal.learners.retain(|node| !voters.contains(node));
+                    journal.voters = voters;
+                }
+            }
+            VoterChange::HandOver => {}
+        }
+    }
+}

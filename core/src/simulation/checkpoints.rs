@@ -1,0 +1,121 @@
+//! Simulated training as a hash chain, and checks that a journal's checkpoints form such a chain.
+
+use super::study::StudyPlan;
+use crate::hop::rotation_order;
+use crate::ids::{Digest, Epoch, PartitionId, TrialId};
+use crate::record::{JournalEntry, Record, TrialEnd};
+use crate::seed::Seed;
+use crate::spec::{PartitionOrder, PolicyKind};
+use crate::study::Study;
+use crate::trial::Trial;
+use crate::unit::{Failure, Metrics, Unit, UnitOutput, UnitStep};
+use std::collections::BTreeMap;
+
+/// The checkpoint after training on a partition. Like real training, it is a pure function.
+fn trained(input: Option<Digest>, trial: TrialId, epoch: Epoch, partition: PartitionId) -> Digest {
+    let mut bytes = Seed::of_unit(0, trial, epoch, partition).0.to_vec();
+    bytes.extend(input.map_or([0; 32], |state| state.0));
+    Digest::of(&bytes)
+}
+
+/// The result of a unit on this input.
+pub(crate) fn output(unit: Unit, input: Option<Digest>, millis: u64, diverges: bool) -> UnitOutput {
+    let state = match unit.step {
+        UnitStep::Train(partition) => trained(input, unit.trial, unit.epoch, partition),
+        UnitStep::Validate => input.unwrap_or(Digest([0; 32])),
+    };
+    let loss = if diverges { f64::NAN } else { Seed(state.0).unit_interval() };
+    let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), 10.0)]);
+    UnitOutput { state, bytes: 1, metrics, millis, program: None }
+}
+
+/// Checks that every committed checkpoint follows from the previous one, also across rollbacks. A
+/// trial starts from `untrained`, or from another trial's end-of-epoch checkpoint.
+pub(super) fn check_checkpoint_chain(
+    journal: &[JournalEntry],
+    untrained: Option<Digest>,
+) -> Result<(), String> {
+    let mut states: BTreeMap<(TrialId, Epoch, u32), Digest> = BTreeMap::new();
+    let mut progress: BTreeMap<TrialId, (Epoch, u32)> = BTreeMap::new();
+    let mut validated: BTreeMap<(TrialId, Epoch), Digest> = BTreeMap::new();
+    for entry in journal {
+        match &entry.record {
+            Record::TrialProposed { trial, from: Some(from), .. } => {
+                let state = validated.get(from).copied();
+                let state = state.ok_or_else(|| format!("{trial} continues from nothing"))?;
+                states.insert((*trial, from.1, u32::MAX), state);
+            }
+            Record::TrialRolledBack { trial, epoch, visited } => {
+                progress.insert(*trial, (*epoch, *visited));
+                states.retain(|(t, e, v), _| t != trial || (*e, *v) <= (*epoch, *visited));
+            }
+            Record::UnitCommitted(commit) => {
+                let unit = commit.unit;
+                let before =
+                    states.range((unit.trial, Epoch(0), 0)..=(unit.trial, Epoch(u32::MAX), 0));
+                let before = before.last().map(|(_, state)| *state);
+                let UnitStep::Train(partition) = unit.step else {
+                    if before != Some(commit.output.state) {
+                        return Err(format!("{unit} measured another state than the newest"));
+                    }
+                    validated.insert((unit.trial, unit.epoch), commit.output.state);
+                    continue;
+                };
+                let expected = trained(before.or(untrained), unit.trial, unit.epoch, partition);
+                if commit.output.state != expected {
+                    return Err(format!("{unit} did not start from the newest state"));
+                }
+                let (epoch, visited) = progress.entry(unit.trial).or_insert((unit.epoch, 0));
+                *visited = if *epoch == unit.epoch { *visited + 1 } else { 1 };
+                *epoch = unit.epoch;
+                states.insert((unit.trial, unit.epoch, *visited), commit.output.state);
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a trial ended for a reason that the plan allows and, in `rotation` order, with the
+/// checkpoint of a fault-free run.
+pub(super) fn check_trial(plan: &StudyPlan, study: &Study, trial: &Trial) -> Result<(), String> {
+    let id = trial.id;
+    let epochs = trial.last_epoch().0;
+    let is_bad = plan.always_panics(id) || plan.kills_its_node(id);
+    let expected = match &trial.end {
+        Some(TrialEnd::Completed) => epochs == plan.epochs && !is_bad,
+        Some(TrialEnd::Stopped) => plan.policy != PolicyKind::None,
+        // The only copy of the checkpoint that it was to inherit may have been lost.
+        Some(TrialEnd::Failed(Failure::StateUnusable { .. })) if trial.from.is_some() => true,
+        Some(TrialEnd::Failed(_)) => {
+            plan.diverges(id) || is_bad || plan.panics > 0.0 || plan.hangs > 0.0
+        }
+        _ => false,
+    };
+    if !expected {
+        return Err(format!("{id} ended as {:?} after {epochs} epochs", trial.end));
+    }
+    let succeeded = matches!(trial.end, Some(TrialEnd::Completed | TrialEnd::Stopped));
+    let expected = || fault_free_checkpoint(plan, study, trial, trial.last_epoch());
+    if succeeded && plan.order == PartitionOrder::Rotation && trial.last_state != expected() {
+        return Err(format!("{id} ended with another state than undisturbed"));
+    }
+    Ok(())
+}
+
+/// A trial's checkpoint after epoch `through` in a fault-free run.
+fn fault_free_checkpoint(
+    plan: &StudyPlan,
+    study: &Study,
+    trial: &Trial,
+    through: Epoch,
+) -> Option<Digest> {
+    let id = trial.id;
+    let first = match trial.from {
+        Some((donor, epoch)) => fault_free_checkpoint(plan, study, study.trial(donor)?, epoch),
+        None => Some(plan.untrained()),
+    };
+    let epochs = (trial.start_epoch().0 + 1..=through.0).map(Epoch);
+    let visits = epochs.flat_map(|e| rotation_order(id, plan.partitions).map(move |p| (e, p)));
+    visits.fold(first, |state, (epoch, partition)| Some(trained(state, id, epoch, partition)))
+}

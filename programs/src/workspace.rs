@@ -1,0 +1,334 @@
+//! The temporary workspace of a user's process: its layout and its permissions.
+//!
+//! ```text
+//! module/   the package `wallaby`, unless the process is a fork
+//! given/    the checkpoint and the rows that the process reads
+//! files/    what a program keeps from epoch to epoch
+//! made/     the checkpoints and scores that a worker writes
+//! home/     whatever else it writes
+//! socket    its control socket
+//! ```
+//!
+//! A worker's `given` and `made` are in [`Hosting::scratch`]: the temporary folder may be in memory.
+//!
+//! A process that runs as another user may write only in `files`, `made` and `home`. Their contents
+//! are untrusted: no link is followed, and only regular files are read.
+
+use crate::{Error, Hosting, interrupted};
+use rustix::fs::{CWD, Dir, FileType, Mode, OFlags, fstat, openat};
+use std::collections::BTreeMap;
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind, Read};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::{PermissionsExt, lchown, symlink};
+use std::os::unix::net::UnixListener;
+use std::path::{Component, Path, PathBuf};
+use tempfile::TempDir;
+
+/// The folders in which the process may write.
+const WRITABLE: [&str; 3] = ["files", "made", "home"];
+
+/// The files of a command or function pass through memory.
+const KEPT_BYTES_MAX: u64 = 2 << 30;
+
+/// The longest usable temporary directory: a socket's path has at most 107 bytes, and ours adds
+/// about 40.
+const TEMP_PATH_BYTES_MAX: usize = 60;
+
+/// The workspace of one process, removed on drop.
+#[derive(Debug)]
+pub(crate) struct Workspace {
+    folder: TempDir,
+    scratch: Option<TempDir>,
+    user: Option<u32>,
+}
+
+impl Workspace {
+    /// Creates a workspace.
+    ///
+    /// # Errors
+    /// There is no disk space.
+    pub(crate) fn new(hosting: &Hosting) -> Result<Self, Error> {
+        Self::with_scratch(hosting, None)
+    }
+
+    /// Creates a workspace for a worker.
+    ///
+    /// # Errors
+    /// There is no disk space.
+    pub(crate) fn for_worker(hosting: &Hosting) -> Result<Self, Error> {
+        // A blob store removes folders with this prefix when it opens.
+        let create = |parent| TempDir::with_prefix_in(".unfinished-", parent).ok();
+        Self::with_scratch(hosting, hosting.scratch.as_deref().and_then(create))
+    }
+
+    fn with_scratch(hosting: &Hosting, scratch: Option<TempDir>) -> Result<Self, Error> {
+        let temp_dir = std::env::temp_dir();
+        let is_short = temp_dir.as_os_str().len() <= TEMP_PATH_BYTES_MAX;
+        let parent = if is_short { &*temp_dir } else { Path::new("/tmp") };
+        let folder = TempDir::with_prefix_in("wallaby-", parent).map_err(interrupted)?;
+        let workspace = Self { folder, scratch, user: hosting.user };
+        for name in WRITABLE.iter().chain(&["given"]) {
+            fs::create_dir(workspace.join(name)).map_err(interrupted)?;
+        }
+        Ok(workspace)
+    }
+
+    /// The root folder.
+    pub(crate) fn path(&self) -> &Path {
+        self.folder.path()
+    }
+
+    fn join(&self, name: &str) -> PathBuf {
+        let scratch = self.scratch.as_ref().filter(|_| ["given", "made"].contains(&name));
+        scratch.unwrap_or(&self.folder).path().join(name)
+    }
+
+    /// The root folder, then the scratch folder if there is one.
+    pub(crate) fn folders(&self) -> impl Iterator<Item = &Path> {
+        [&self.folder].into_iter().chain(&self.scratch).map(TempDir::path)
+    }
+
+    /// Where the program keeps files.
+    pub(crate) fn files(&self) -> PathBuf {
+        self.join("files")
+    }
+
+    /// Where it writes everything else.
+    pub(crate) fn home(&self) -> PathBuf {
+        self.join("home")
+    }
+
+    /// Restores a program's saved files, before it starts.
+    ///
+    /// # Errors
+    /// There is no disk space.
+    pub(crate) fn restore(&self, files: &BTreeMap<String, Vec<u8>>) -> Result<(), Error> {
+        let restore = |(path, bytes): (&String, &Vec<u8>)| write(&self.files().join(path), bytes);
+        files.iter().try_for_each(restore).map_err(interrupted)
+    }
+
+    /// A socket for the process, with its path.
+    ///
+    /// # Errors
+    /// The socket cannot be created.
+    pub(crate) fn socket(&self) -> Result<(UnixListener, PathBuf), Error> {
+        let path = self.join("socket");
+        let listener = UnixListener::bind(&path).map_err(interrupted)?;
+        listener.set_nonblocking(true).map_err(interrupted)?;
+        Ok((listener, path))
+    }
+
+    /// Lets the process's user read everything and write in the writable folders. Other users get
+    /// no access.
+    ///
+    /// # Errors
+    /// Owners or permissions cannot be changed.
+    pub(crate) fn grant_access(&self) -> Result<(), Error> {
+        let Some(user) = self.user else { return Ok(()) };
+        let grant = || -> io::Result<()> {
+            for folder in self.folders() {
+                share(folder, None, user)?;
+            }
+            lchown(self.join("socket"), Some(user), Some(user)).or_else(ignore_not_found)?;
+            WRITABLE.iter().try_for_each(|name| share(&self.join(name), Some(user), user))
+        };
+        grant().map_err(interrupted)
+    }
+
+    /// Creates an input file for the process with `write`, and returns its path.
+    ///
+    /// # Errors
+    /// There is no disk space.
+    pub(crate) fn stage_input(
+        &self,
+        name: &str,
+        write: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> Result<PathBuf, Error> {
+        let path = self.join("given").join(name);
+        let staged = write(&path).and_then(|()| match self.user {
+            Some(user) => share(&path, None, user),
+            None => Ok(()),
+        });
+        staged.map_err(interrupted).map(|()| path)
+    }
+
+    /// Stages a unit's shards under their own names, without copying them if possible.
+    ///
+    /// # Errors
+    /// There is no disk space.
+    pub(crate) fn stage_shards(&self, shards: &[(String, PathBuf)]) -> Result<Vec<PathBuf>, Error> {
+        let stage = |(index, (name, file)): (usize, &(String, PathBuf))| {
+            if !is_inside(name) {
+                return Err(Error::Failed(format!("shard {name:?} has no relative path")));
+            }
+            // Validation shards from different folders may share a name.
+            let folder = self.stage_input(&format!("shard-{index}"), |folder| {
+                fs::create_dir_all(folder.join(name).parent().unwrap_or(folder))
+            })?;
+            let path = folder.join(name);
+            self.link(file, &path).map_err(interrupted).map(|()| path)
+        };
+        shards.iter().enumerate().map(stage).collect()
+    }
+
+    fn link(&self, blob: &Path, path: &Path) -> io::Result<()> {
+        if self.user.is_none() || blob.is_symlink() {
+            return symlink(blob.canonicalize()?, path);
+        }
+        // Another user cannot enter the blob store. The folders around the file keep it private.
+        fs::hard_link(blob, path).or_else(|_| fs::copy(blob, path).map(drop))?;
+        fs::set_permissions(path, Permissions::from_mode(0o644))
+    }
+
+    /// The path at which the process must write its output.
+    pub(crate) fn output_path(&self) -> PathBuf {
+        self.join("made").join("next")
+    }
+
+    /// Removes the files of the last unit.
+    pub(crate) fn clear(&self) {
+        let inputs = fs::read_dir(self.join("given")).into_iter().flatten().flatten();
+        for path in inputs.map(|entry| entry.path()).chain([self.output_path()]) {
+            let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
+        }
+    }
+
+    /// Opens the output file, if the process has written it, and returns it with its length.
+    ///
+    /// # Errors
+    /// It is not a regular file.
+    pub(crate) fn open_output(&self) -> Result<Option<(File, u64)>, Error> {
+        let opened = open_no_follow(CWD, &self.output_path()).map(File::from);
+        match opened.and_then(|file| Ok((file.metadata()?, file))) {
+            Ok((metadata, file)) if metadata.is_file() => Ok(Some((file, metadata.len()))),
+            Ok(_) => Err(save_failed("the checkpoint it saved is not a regular file")),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(save_failed(error)),
+        }
+    }
+
+    /// Reads the files that a program has saved, by their path in `files`.
+    ///
+    /// # Errors
+    /// They cannot be read, or are too large.
+    pub(crate) fn read_saved_files(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
+        let mut kept = BTreeMap::new();
+        let folder = open_no_follow(CWD, &self.files()).map_err(save_failed)?;
+        collect(folder, "", &mut kept, &mut 0).map_err(save_failed)?;
+        Ok(kept)
+    }
+}
+
+/// Whether a relative path stays inside its folder.
+pub fn is_inside(path: &str) -> bool {
+    Path::new(path).components().all(|part| matches!(part, Component::Normal(_)))
+}
+
+/// An error that is the program's own fault, and would recur.
+fn save_failed(error: impl ToString) -> Error {
+    Error::Failed(format!("its files cannot be kept: {}", error.to_string()))
+}
+
+fn ignore_not_found(error: io::Error) -> io::Result<()> {
+    if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) }
+}
+
+pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::write(path, bytes)
+}
+
+/// Recursively makes a path readable by `group`, and writable by `owner` if there is one.
+pub(crate) fn share(path: &Path, owner: Option<u32>, group: u32) -> io::Result<()> {
+    let metadata = fs::symlink_metadata(path)?;
+    if metadata.is_dir() {
+        for entry in fs::read_dir(path)? {
+            share(&entry?.path(), owner, group)?;
+        }
+    }
+    lchown(path, owner, Some(group))?;
+    match metadata.is_dir() || metadata.is_file() && metadata.permissions().mode() & 0o100 != 0 {
+        true => fs::set_permissions(path, Permissions::from_mode(0o750)),
+        false if metadata.is_file() => fs::set_permissions(path, Permissions::from_mode(0o640)),
+        false => Ok(()),
+    }
+}
+
+/// Opens a path without following a symbolic link.
+fn open_no_follow(folder: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    Ok(openat(folder, path, flags, Mode::empty())?)
+}
+
+/// The contents of a regular file; `None` for anything else. `bytes` is the running total read so
+/// far.
+fn read(file: OwnedFd, bytes: &mut u64) -> io::Result<Option<Vec<u8>>> {
+    let file = File::from(file);
+    let metadata = file.metadata()?;
+    if !metadata.is_file() {
+        return Ok(None);
+    }
+    *bytes = bytes.saturating_add(metadata.len());
+    if *bytes > KEPT_BYTES_MAX {
+        return Err(io::Error::other("they exceed 2 GiB; keep only the newest checkpoint there"));
+    }
+    let mut content = Vec::new();
+    file.take(metadata.len()).read_to_end(&mut content)?;
+    Ok(Some(content))
+}
+
+fn collect(
+    folder: OwnedFd,
+    prefix: &str,
+    files: &mut BTreeMap<String, Vec<u8>>,
+    bytes: &mut u64,
+) -> io::Result<()> {
+    for entry in Dir::read_from(&folder)? {
+        let entry = entry?;
+        let Ok(name) = entry.file_name().to_str() else { continue };
+        if name == "." || name == ".." {
+            continue;
+        }
+        let path = format!("{prefix}{name}");
+        // It may be gone by now, or a link.
+        let Ok(opened) = open_no_follow(&folder, Path::new(name)) else { continue };
+        if FileType::from_raw_mode(fstat(&opened)?.st_mode).is_dir() {
+            collect(opened, &format!("{path}/"), files, bytes)?;
+        } else if let Some(content) = read(opened, bytes)? {
+            files.insert(path, content);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn only_regular_files_are_read_from_a_program() {
+        let workspace = Workspace::new(Hosting::NONE).unwrap();
+        let secret = workspace.join("secret");
+        fs::write(&secret, "secret").unwrap();
+        write(&workspace.files().join("a/b"), b"kept").unwrap();
+        symlink(&secret, workspace.files().join("link")).unwrap();
+        symlink(workspace.path(), workspace.files().join("folder")).unwrap();
+        let kept = workspace.read_saved_files().unwrap();
+        assert_eq!(kept, [("a/b".to_owned(), b"kept".to_vec())].into());
+        assert!(workspace.open_output().unwrap().is_none());
+        symlink(&secret, workspace.output_path()).unwrap();
+        assert!(workspace.open_output().is_err());
+        workspace.clear();
+        let fifo = std::process::Command::new("mkfifo").arg(workspace.output_path()).status();
+        assert!(fifo.unwrap().success());
+        assert!(workspace.open_output().is_err(), "nobody waits for a writer");
+        workspace.clear();
+        fs::write(workspace.output_path(), "state").unwrap();
+        assert_eq!(
+            io::read_to_string(workspace.open_output().unwrap().unwrap().0).unwrap(),
+            "state"
+        );
+    }
+}

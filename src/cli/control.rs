@@ -1,0 +1,85 @@
+//! Control commands that send one request and return: `wallaby pause`, `cancel`, `priority` and
+//! `drain`.
+
+use super::{CommandResult, RunPath, acknowledge, connect};
+use crate::api::requests::StudyRef;
+use crate::cluster::ClusterArgs;
+use clap::Args;
+use wallaby_train::Registry;
+
+/// Pause a study once its running units finish
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  wallaby pause runs/digits-1
+  wallaby pause digits --cluster my-cluster")]
+pub(super) struct PauseArgs {
+    #[command(flatten)]
+    path: RunPath,
+}
+
+pub(super) fn pause(args: &PauseArgs, registry: &Registry) -> CommandResult {
+    let (service, study) = args.path.open(registry)?;
+    acknowledge(&service.pause(&study)?)
+}
+
+/// Cancel a running study, keeping its results
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  wallaby cancel runs/digits-1
+  wallaby cancel digits --cluster my-cluster
+
+A cancelled study cannot be resumed. To continue later, use `wallaby pause` instead.")]
+pub(super) struct CancelArgs {
+    #[command(flatten)]
+    path: RunPath,
+}
+
+pub(super) fn cancel(args: &CancelArgs, registry: &Registry) -> CommandResult {
+    let (service, study) = args.path.open(registry)?;
+    acknowledge(&service.cancel(&study)?)
+}
+
+/// Set a study's share of a cluster's slots
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  wallaby priority digits 40
+
+Studies share the slots in proportion to their priorities. The default is 10.")]
+pub(super) struct PriorityArgs {
+    /// The study
+    #[arg(value_name = "STUDY")]
+    study: String,
+    /// The priority, from 1 to 100
+    #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
+    priority: u32,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+pub(super) fn priority(args: &PriorityArgs, registry: &Registry) -> CommandResult {
+    let study = StudyRef::Cluster(args.study.clone());
+    acknowledge(&connect(&args.cluster, registry)?.prioritise(&study, args.priority)?)
+}
+
+/// Remove a node from a cluster once its running units finish
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  wallaby drain node3 --cluster my-cluster
+
+The node hands over its data before it leaves. The command returns immediately; `wallaby nodes` \
+shows the progress.")]
+pub(super) struct DrainArgs {
+    /// The node
+    #[arg(value_name = "NODE")]
+    node: String,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+pub(super) fn drain(args: &DrainArgs, registry: &Registry) -> CommandResult {
+    acknowledge(&connect(&args.cluster, registry)?.drain(&args.node)?)
+}

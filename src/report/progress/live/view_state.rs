@@ -1,0 +1,120 @@
+//! The state behind the live view: a small summary of the study, and the units in flight. Updated
+//! record by record. Never draws or reads a clock.
+
+use crate::report::progress::RunningUnit;
+use crate::report::progress::estimate::{ProgressEstimate, ProgressEstimator};
+use crate::report::progress::notice::notice;
+use std::collections::BTreeMap;
+use wallaby_core::ids::{Timestamp, TrialId};
+use wallaby_core::record::{Commit, JournalEntry, Record, TrialEnd};
+use wallaby_core::study::Study;
+use wallaby_core::trial::Best;
+use wallaby_core::unit::UnitStep;
+
+/// Loss and throughput of a trial's last training unit.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct LastUnit {
+    pub(crate) loss: f64,
+    pub(crate) rows_per_second: f64,
+}
+
+/// The number of trials in each state.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct TrialCounts {
+    pub(crate) expected: u64,
+    pub(crate) running: u64,
+    pub(crate) stopped: u64,
+    pub(crate) failed: u64,
+    /// Includes stopped and failed trials.
+    pub(crate) ended: u64,
+}
+
+/// Everything that the live view shows.
+#[derive(Debug, Default)]
+pub(crate) struct ViewState {
+    pub(crate) metric: String,
+    pub(crate) epochs: u32,
+    pub(crate) partitions: u32,
+    pub(crate) slots: u32,
+    /// Slot names, if any. In a cluster they include the node.
+    pub(crate) slot_names: Vec<String>,
+    pub(crate) counts: TrialCounts,
+    pub(crate) estimate: ProgressEstimate,
+    /// When the progress estimate was made.
+    pub(crate) estimated_at: Timestamp,
+    pub(crate) best: Option<(TrialId, Best)>,
+    pub(crate) last_units: BTreeMap<TrialId, LastUnit>,
+    pub(crate) running: Vec<RunningUnit>,
+    /// Whether a pause has been requested.
+    pub(crate) pausing: bool,
+    pub(super) estimator: ProgressEstimator,
+    pub(super) notices: Vec<String>,
+}
+
+impl ViewState {
+    /// Starts from the study's current state, which may be that of a resumed run.
+    pub(crate) fn new(study: &Study, slots: u32) -> Self {
+        let spec = &study.creation.spec;
+        let mut state = Self {
+            metric: spec.objective.metric.clone(),
+            epochs: spec.budget.epochs,
+            partitions: study.partitions(),
+            slots,
+            counts: TrialCounts { expected: spec.trials_max(), ..TrialCounts::default() },
+            ..Self::default()
+        };
+        for end in study.trials.iter().filter_map(|trial| trial.end.as_ref()) {
+            state.count_end(end);
+        }
+        state.refresh(study);
+        state
+    }
+
+    /// Applies a durable record. `study` is the state after it.
+    pub(crate) fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
+        match &entry.record {
+            Record::UnitCommitted(commit) => self.on_commit(commit),
+            Record::TrialEnded { trial, end } => {
+                self.last_units.remove(trial);
+                self.count_end(end);
+            }
+            _ => {}
+        }
+        self.notices.extend(notice(study, entry));
+        self.refresh(study);
+        self.estimated_at = entry.at;
+    }
+
+    /// The notices since the last call.
+    pub(crate) fn take_notices(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.notices)
+    }
+
+    fn on_commit(&mut self, commit: &Commit) {
+        let metrics = &commit.output.metrics;
+        if let (UnitStep::Train(_), Some(loss)) = (commit.unit.step, metrics.get("loss")) {
+            let seconds = commit.output.millis.max(1) as f64 / 1000.0;
+            let rows_per_second = metrics.get("rows").unwrap_or(&0.0) / seconds;
+            self.last_units.insert(commit.unit.trial, LastUnit { loss: *loss, rows_per_second });
+        }
+    }
+
+    fn count_end(&mut self, end: &TrialEnd) {
+        self.counts.ended += 1;
+        match end {
+            TrialEnd::Stopped => self.counts.stopped += 1,
+            TrialEnd::Failed(_) => self.counts.failed += 1,
+            TrialEnd::Completed | TrialEnd::OutOfBudget | TrialEnd::Cancelled => {}
+        }
+    }
+
+    fn refresh(&mut self, study: &Study) {
+        self.estimate = self.estimator.update(study);
+        self.best = study.best();
+        self.counts.running = (study.trials.len() as u64).saturating_sub(self.counts.ended);
+    }
+}
+
+#[cfg(test)]
+#[path = "view_state_tests.rs"]
+mod tests;

@@ -1,0 +1,44 @@
+//! One-line notices of unusual events, shared by the live view and the plain output.
+
+use wallaby_core::ids::Epoch;
+use wallaby_core::record::{JournalEntry, Record, TrialEnd};
+use wallaby_core::study::Study;
+use wallaby_core::unit::Failure;
+
+/// The notice for a new warning, a failure, a rollback or a trial that ends early.
+pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
+    match &entry.record {
+        Record::UnitCommitted(commit) => {
+            let mut warnings = commit.output.program.as_ref()?.warnings.iter();
+            let first = warnings.find(|warning| {
+                study.warnings.get(*warning).is_some_and(|trials| trials.len() == 1)
+            })?;
+            Some(format!("{}: warning: {first}", commit.unit.trial))
+        }
+        // The closing lines quote it in full.
+        Record::UnitFailed { unit, failure: Failure::Misread(_), .. } => {
+            Some(format!("{unit}: its output is ambiguous"))
+        }
+        Record::TrialEnded { end: TrialEnd::Failed(Failure::Misread(_)), .. } => None,
+        Record::UnitFailed { unit, failure, .. } => Some(format!("{unit}: {failure}")),
+        Record::TrialRolledBack { trial, epoch, visited } => {
+            let from = if (*epoch, *visited) == (Epoch(1), 0) {
+                "from its start".to_owned()
+            } else if *visited == 0 {
+                format!("from the start of {epoch}")
+            } else {
+                format!("from {epoch} after {visited} partitions")
+            };
+            Some(format!("{trial} continues {from}"))
+        }
+        Record::TrialEnded { trial, end: TrialEnd::Stopped } => {
+            let epoch = study.trial(*trial).map_or(Epoch(0), |trial| trial.epoch);
+            Some(format!("{trial} stopped by the policy after {epoch}"))
+        }
+        Record::TrialEnded { trial, end: TrialEnd::Failed(failure) } => {
+            let again = if matches!(failure, Failure::TrainerLost) { " too often" } else { "" };
+            Some(format!("{trial} failed{again}; the study continues"))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,138 @@
+//! The resources that this machine gives a study's units: devices, memory, and a folder for user
+//! code.
+
+use super::{Execution, blob_restorer, program_family};
+use crate::error::Error;
+use crate::run::code::{self, resources};
+use crate::run::recorded::StudyMetadata;
+use crate::study_file::StudyFile;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use wallaby_actors::executor::{RestoreBlob, executor_store};
+use wallaby_actors::fault::Faults;
+use wallaby_actors::memory::granted;
+use wallaby_blobs::BlobStore;
+use wallaby_core::constraint::Constraint;
+use wallaby_core::record::Creation;
+use wallaby_core::spec::Spec;
+use wallaby_programs::Machine;
+use wallaby_train::executor::{Memory, StudyData};
+use wallaby_train::{Devices, Hosting, Registry};
+
+/// The environment variable that injects faults, for end-to-end tests.
+const FAULTS: &str = "WALLABY_FAULTS";
+
+/// This machine's resources. Clones share them.
+#[derive(Clone)]
+pub(crate) struct ExecutionHost {
+    pub(crate) devices: Devices,
+    pub(crate) memory: Arc<Memory>,
+    pub(crate) slots: u32,
+    /// `None` if no programs run here.
+    pub(crate) machine: Option<Arc<Machine>>,
+    /// Where snapshots are unpacked.
+    pub(crate) projects: PathBuf,
+}
+
+impl ExecutionHost {
+    /// For a study that has this machine to itself.
+    pub(crate) fn local(file: &StudyFile) -> Result<Self, Error> {
+        let devices = Devices::open(file.run.device)?;
+        let machine = resources::local_machine(file);
+        let slots = machine.as_ref().and_then(|machine| resources::local_slots(file, machine).ok());
+        let slots = slots.or(file.run.slots).unwrap_or_else(|| devices.slots()).max(1);
+        let memory = Memory::new(file.run.memory.unwrap_or_else(granted), slots);
+        Ok(Self { devices, memory, slots, machine, projects: std::env::temp_dir() })
+    }
+
+    /// Fails if one trial needs more resources than this machine has.
+    pub(crate) fn require_resources(&self, file: &StudyFile) -> Result<(), Error> {
+        if let Some(machine) = &self.machine {
+            resources::local_slots(file, machine)?;
+        }
+        Ok(())
+    }
+
+    /// Builds a study's executor. `source` restores a missing blob.
+    pub(crate) fn execution(
+        &self,
+        creation: &Creation,
+        facts: &StudyMetadata,
+        blobs: Arc<BlobStore>,
+        source: Box<RestoreBlob>,
+        registry: &Registry,
+    ) -> Result<Execution, Error> {
+        let spec = &creation.spec;
+        let source = Arc::<RestoreBlob>::from(source);
+        for model in &spec.models.0 {
+            registry.of(model).map_err(|error| Error::Usage(error.to_string()))?;
+        }
+        let faults: Faults = match std::env::var(FAULTS) {
+            Ok(text) => text.parse().map_err(|error| Error::Usage(format!("{FAULTS}: {error}")))?,
+            Err(_) => Faults::default(),
+        };
+        let hosting = Hosting {
+            metrics: required_metrics(spec),
+            slots: self.slots,
+            project: code::project(creation, facts, &blobs, &source, self.projects.clone())
+                .map(Arc::new),
+            spec: spec.program.clone(),
+            machine: self.machine.clone(),
+            stall: Some(Duration::from_secs(spec.budget.stall_seconds.into())),
+            scratch: Some(blobs.folder().to_owned()),
+            dataset: facts.dataset(&creation.manifest),
+            epochs: Some(spec.budget.epochs),
+            ..Hosting::default()
+        };
+        let data = StudyData {
+            problem: facts.problem.clone(),
+            manifest: creation.manifest.clone(),
+            store: executor_store(&blobs),
+            source,
+            memory: Arc::clone(&self.memory),
+        };
+        Ok(Execution {
+            workload: spec.workload(),
+            seed: spec.seed,
+            registry: registry.clone(),
+            devices: self.devices.clone(),
+            data: Arc::new(data),
+            blobs,
+            hosting,
+            log_folder: None,
+            faults,
+        })
+    }
+}
+
+fn required_metrics(spec: &Spec) -> Vec<String> {
+    let mut metrics: Vec<String> =
+        spec.objectives().map(|objective| objective.metric.clone()).collect();
+    for name in spec.limits.iter().flat_map(Constraint::names) {
+        if !metrics.iter().any(|metric| metric == name) {
+            metrics.push(name.to_owned());
+        }
+    }
+    metrics
+}
+
+/// The executor for a study that runs on this machine alone.
+pub(crate) fn local_execution(
+    creation: &Creation,
+    file: &StudyFile,
+    facts: &StudyMetadata,
+    blobs: Arc<BlobStore>,
+    registry: &Registry,
+) -> Result<Execution, Error> {
+    if let Some(program) = program_family(file)
+        && file.data.spec.source.confined_to.is_some()
+    {
+        // User code would run with this process's privileges.
+        let why = "a node does not run user code for this; `wallaby fetch` downloads the study";
+        return Err(Error::Unfit(format!("model.{program}: {why}")));
+    }
+    let site = ExecutionHost { memory: Memory::new(granted(), 1), ..ExecutionHost::local(file)? };
+    let source = blob_restorer(file, &blobs);
+    site.execution(creation, facts, blobs, source, registry)
+}

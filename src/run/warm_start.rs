@@ -1,0 +1,152 @@
+//! Prior results that warm-start a study (`search.known`), from earlier runs or CSV tables.
+
+use crate::error::Error;
+use std::path::{Path, PathBuf};
+use wallaby_core::space::{Domain, Space};
+use wallaby_core::spec::{Known, Spec};
+use wallaby_core::value::{Config, Value};
+use wallaby_data::formula::unescape;
+
+/// Reads `search.known`: run folders, and tables whose columns are named after parameters (with or
+/// without `config.`) and the study's metrics. Skips rows that are outside the search space or have
+/// no result, and also returns their number.
+///
+/// # Errors
+/// A file is unreadable, or a table has no results or no parameters.
+pub(crate) fn read(paths: &[String], spec: &Spec) -> Result<(Vec<Known>, usize), Error> {
+    let mut known = Vec::new();
+    let mut skipped = 0;
+    for path in paths.iter().map(Path::new) {
+        let file = if path.is_dir() { path.join("trials.csv") } else { path.to_owned() };
+        let (results, skipped_rows) = ResultsTable::open(file, spec)?.rows()?;
+        if results.is_empty() {
+            let why = "none of its rows has a result and values that the study searches";
+            return Err(Error::Usage(format!("search.known: {}: {why}", path.display())));
+        }
+        known.extend(results);
+        skipped += skipped_rows;
+    }
+    Ok((known, skipped))
+}
+
+struct ResultsTable<'a> {
+    path: PathBuf,
+    reader: csv::Reader<std::fs::File>,
+    space: &'a Space,
+    /// The column of each parameter that the table has.
+    parameters: Vec<(usize, &'a String, &'a Domain)>,
+    /// The column of each objective.
+    objectives: Vec<usize>,
+}
+
+impl<'a> ResultsTable<'a> {
+    fn open(path: PathBuf, spec: &'a Spec) -> Result<Self, Error> {
+        let unreadable =
+            |source| Error::Usage(format!("search.known: {}", Error::file(&path, source)));
+        let file = std::fs::File::open(&path).map_err(unreadable)?;
+        let mut reader = csv::ReaderBuilder::new().flexible(true).from_reader(file);
+        let invalid =
+            |why: String| Error::Usage(format!("search.known: {}: {why}", path.display()));
+        let header = reader.headers().map_err(|error| invalid(error.to_string()))?.clone();
+        let column = |name: &str| header.iter().position(|column| unescape(column).trim() == name);
+        let space = &spec.search.space;
+        let parameters = space.domains.iter().filter_map(|(name, domain)| {
+            let index = column(&format!("config.{name}")).or_else(|| column(name))?;
+            Some((index, name, domain))
+        });
+        let parameters: Vec<_> = parameters.collect();
+        if parameters.is_empty() {
+            let names: Vec<&str> = space.domains.keys().map(String::as_str).collect();
+            let why = format!("expected a column for at least one of {}", names.join(", "));
+            return Err(invalid(why));
+        }
+        let objective = |metric: &String| {
+            let why = || invalid(format!("expected a column named {metric}"));
+            column(metric).ok_or_else(why)
+        };
+        let objectives =
+            spec.objectives().map(|goal| objective(&goal.metric)).collect::<Result<_, _>>()?;
+        Ok(Self { path, reader, space, parameters, objectives })
+    }
+
+    fn rows(mut self) -> Result<(Vec<Known>, usize), Error> {
+        let mut known = Vec::new();
+        let mut total = 0;
+        for row in self.reader.records() {
+            total += 1;
+            let invalid = |error: csv::Error| {
+                Error::Usage(format!("search.known: {}: {error}", self.path.display()))
+            };
+            let row = row.map_err(invalid)?;
+            let cell = |index: usize| row.get(index).unwrap_or_default().trim();
+            let value =
+                |index: &usize| cell(*index).parse().ok().filter(|value: &f64| !value.is_nan());
+            let Some(values) = self.objectives.iter().map(value).collect() else { continue };
+            let filled = self.parameters.iter().filter(|(index, ..)| !cell(*index).is_empty());
+            let config = filled.map(|(index, name, domain)| {
+                Some(((*name).clone(), read_value(domain, cell(*index))?))
+            });
+            let Some(mut config) = config.collect::<Option<Config>>() else { continue };
+            // Tables also list defaults for inactive conditional parameters.
+            self.space.remove_inactive(&mut config);
+            let is_in_space = |config: &Config| {
+                let point = self.space.point_of(config);
+                point.iter().filter(|coordinate| !coordinate.is_nan()).count() == config.len()
+            };
+            if is_in_space(&config) {
+                known.push(Known { config, values });
+            }
+        }
+        let skipped = total - known.len();
+        Ok((known, skipped))
+    }
+}
+
+/// Parses a cell as a value of `domain`.
+fn read_value(domain: &Domain, cell: &str) -> Option<Value> {
+    match domain {
+        Domain::Choice(values) | Domain::Ordered(values) => {
+            let find =
+                |text: &str| values.iter().find(|value| value.to_string().trim() == text.trim());
+            find(unescape(cell)).or_else(|| find(cell)).cloned()
+        }
+        // Other tools write integers as floats in columns with missing values.
+        Domain::Int { .. } => Value::Float(cell.parse().ok()?).as_i64().map(Value::Int),
+        Domain::Float { .. } => cell.parse().ok().map(Value::Float),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wallaby_core::space::Scale;
+
+    fn spec() -> Spec {
+        let rate = Domain::Float { low: 0.0, high: 1.0, scale: Scale::Linear, points: None };
+        let kind = Domain::Choice(vec!["adam".into(), "sgd".into()]);
+        Spec::new("s", Space::from([("kind", kind), ("rate", rate)]), 4, 1)
+    }
+
+    fn read_text(text: &str) -> Result<Vec<Known>, Error> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("known.csv");
+        std::fs::write(&path, text).unwrap();
+        Ok(read(&[path.to_string_lossy().into_owned()], &spec())?.0)
+    }
+
+    #[test]
+    fn rows_outside_the_space_are_skipped() {
+        let table = "loss,config.rate,kind,other\n0.5,0.1,adam,1\n0.4,3,adam,1\n,0.2,adam,1\n0.3,0.9,rms,1\n";
+        let known = read_text(table).unwrap();
+        assert_eq!((known.len(), &known[0].values), (1, &vec![0.5]));
+        assert_eq!(known[0].config["kind"], "adam".into());
+    }
+
+    #[test]
+    fn unrelated_table_is_rejected() {
+        let error = read_text("loss,width\n1,2\n").err().unwrap().to_string();
+        assert!(error.contains("at least one of kind, rate"), "{error}");
+        let error = read_text("rate,accuracy\n1,2\n").err().unwrap().to_string();
+        assert!(error.contains("a column named loss"), "{error}");
+    }
+}

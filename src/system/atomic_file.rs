@@ -1,0 +1,44 @@
+//! Writes the file that a user names with `--out`.
+
+use crate::error::Error;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::path::Path;
+use wallaby_util::atomic_file::{self, Access};
+
+/// Writes to a path that the user chose. Follows symlinks, and writes directly to special files
+/// such as `/dev/stdout`.
+///
+/// # Errors
+/// An I/O error, with a message that refers to `--out`.
+pub(crate) fn write_out(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+    let write = |path: &Path| atomic_file::write(path, bytes, Access::Umask);
+    let written = match fs::metadata(path) {
+        Ok(metadata) if metadata.is_dir() => Err(ErrorKind::IsADirectory.into()),
+        Ok(metadata) if metadata.is_file() => fs::canonicalize(path).and_then(|path| write(&path)),
+        Ok(_) => File::options().write(true).open(path).and_then(|mut file| file.write_all(bytes)),
+        Err(error) if error.kind() == ErrorKind::NotFound => write(path),
+        Err(error) => Err(error),
+    };
+    written.map_err(|source| Error::out(path, "a file to write", source))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[cfg(unix)]
+    #[test]
+    fn symlinks_and_devices_are_not_replaced() {
+        let root = tempfile::tempdir().unwrap();
+        let file = root.path().join("file");
+        let link = root.path().join("link");
+        fs::write(&file, "old").unwrap();
+        std::os::unix::fs::symlink("file", &link).unwrap();
+        write_out(&link, b"new").unwrap();
+        assert_eq!(fs::read(&file).unwrap(), b"new");
+        assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
+        write_out(Path::new("/dev/null"), b"new").unwrap();
+        assert!(!fs::metadata("/dev/null").unwrap().is_file());
+    }
+}
