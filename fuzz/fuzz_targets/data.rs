@@ -21,7 +21,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     match (plan(), plan()) {
         (Ok(plan), Ok(again)) => {
             assert_eq!(plan.transform, again.transform);
-            plan.cut(&folder).expect("what was understood can be cut");
+            plan.write_partitions(&folder).expect("what was understood can be cut");
         }
         (Err(one), Err(other)) => assert_eq!(one.to_string(), other.to_string()),
         _ => panic!("the second look found something else"),

@@ -11,7 +11,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         Err(DatagramRejection::Foreign | DatagramRejection::OtherSecret)
     ));
     let session = Session([9; 16]);
-    let mut datagram = seal.close([5; 24], session, 17, bytes).expect("it is short");
+    let mut datagram = seal.seal([5; 24], session, 17, bytes).expect("it is short");
     let opened = seal.open(&datagram).expect("it was sealed with this key");
     assert_eq!((opened.session, opened.counter, &opened.message[..]), (session, 17, bytes));
     let place = bytes.first().map_or(0, |byte| usize::from(*byte)) % datagram.len();

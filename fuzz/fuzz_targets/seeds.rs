@@ -33,7 +33,7 @@ fn write() {
     let placement = vec![vec![NodeId(1), NodeId(2)]];
     seeds.push(("records", ClusterRecord::Placed { study: StudyId(0), placement }.encode()));
     for target in [Target::Classes(vec![1, 0]), Target::Values(vec![0.5, -1.0])] {
-        let partition = Partition::of_numbers(2, vec![0.0, 1.0, 2.0, 3.0], target);
+        let partition = Partition::from_numbers(2, vec![0.0, 1.0, 2.0, 3.0], target);
         seeds.push(("partition", partition.to_bytes(None)));
     }
     let digits = include_bytes!("../../examples/digits.toml");
