@@ -4,6 +4,7 @@ mod streamed;
 mod trial_executor;
 mod worker_executor;
 
+pub use streamed::CheckpointStream;
 pub use trial_executor::TrialExecutor;
 pub use worker_executor::{Dataset, UnitData, WorkerExecutor};
 

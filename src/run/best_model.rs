@@ -60,9 +60,13 @@ impl BestModel<'_> {
 
     fn predictor(&self) -> Option<Box<dyn Predictor>> {
         let mut hosting = self.execution.hosting.clone();
-        let kind = self.study.creation.spec.workload().program_kind();
-        let project = hosting.project.as_ref().filter(|_| kind == Some(ProgramKind::Class));
-        if let Some(originals) = project.and_then(|it| it.originals()) {
+        // By the setting, which a user's family that wraps the built-in one has too.
+        let is_class =
+            self.model(self.members[0]).config.contains_key(ProgramKind::Class.setting());
+        if is_class
+            && let Some(project) = &hosting.project
+            && let Some(originals) = project.originals()
+        {
             crate::system::stderr::report(
                 "the code has changed since the study started: using the run's copy of it",
             );

@@ -42,6 +42,13 @@ pub trait Family: Send + Sync {
         None
     }
 
+    /// Whether this is one of Wallaby's own program families, whose studies run directly on the
+    /// executors of `wallaby_programs`. A family that wraps one is not, so its methods are called.
+    #[doc(hidden)]
+    fn is_built_in_program(&self) -> bool {
+        false
+    }
+
     /// Whether that program loads its own data and reports its own metrics.
     fn reads_own_data(&self) -> bool {
         false

@@ -85,6 +85,10 @@ impl Family for Program {
         Some(self.name)
     }
 
+    fn is_built_in_program(&self) -> bool {
+        true
+    }
+
     fn reads_own_data(&self) -> bool {
         true
     }

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use thiserror::Error;
 use wallaby_core::models::{FAMILY, family_of};
 use wallaby_core::parameter::{Parameter, complete};
+use wallaby_core::spec::Spec;
 use wallaby_core::value::Config;
+use wallaby_core::workload::{ProgramKind, Workload};
 
 /// Families by name. Cloning shares them.
 #[derive(Clone, Default)]
@@ -62,6 +64,21 @@ impl Registry {
     pub fn without_programs(mut self) -> Self {
         self.0.retain(|_, family| family.program().is_none());
         self
+    }
+
+    /// The kind of user code, unless a user's family has taken the place of the built-in one.
+    #[doc(hidden)]
+    pub fn built_in_program(&self, workload: Workload) -> Option<ProgramKind> {
+        let kind = workload.program_kind()?;
+        self.get(kind.family())?.is_built_in_program().then_some(kind)
+    }
+
+    /// Whether the study starts user code. Format 2 did not store this for a user's own family, so
+    /// the specification alone cannot tell.
+    #[doc(hidden)]
+    pub fn runs_user_code(&self, spec: &Spec) -> bool {
+        let mut families = spec.models.families().filter_map(|name| self.get(name));
+        spec.workload().is_user_code() || families.any(|family| family.program().is_some())
     }
 
     /// Adds a family under its own name.
@@ -141,6 +158,60 @@ impl fmt::Debug for Registry {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Metrics, Trained, Unit};
+    use wallaby_core::models::Models;
+    use wallaby_core::space::Space;
+    use wallaby_data::PartitionRows;
+
+    /// A user's family that delegates to a built-in one, under the given name.
+    struct Wrapper(&'static str, Workers);
+
+    impl Family for Wrapper {
+        fn name(&self) -> &'static str {
+            self.0
+        }
+
+        fn parameters(&self) -> Vec<Parameter> {
+            self.1.parameters()
+        }
+
+        fn program(&self) -> Option<&'static str> {
+            self.1.program()
+        }
+
+        fn train(&self, unit: &Unit<'_>, rows: &dyn PartitionRows) -> Result<Trained, UnitError> {
+            self.1.train(unit, rows)
+        }
+
+        fn validate(
+            &self,
+            unit: &Unit<'_>,
+            rows: &dyn PartitionRows,
+        ) -> Result<Metrics, UnitError> {
+            self.1.validate(unit, rows)
+        }
+    }
+
+    #[test]
+    fn a_family_that_replaces_a_built_in_program_is_not_bypassed() {
+        let workload = Workload::Program(ProgramKind::Class);
+        assert_eq!(Registry::built_in().built_in_program(workload), Some(ProgramKind::Class));
+
+        let mut registry = Registry::built_in().without_programs();
+        registry.register(Arc::new(Wrapper("python", Workers::python()))).unwrap();
+        assert_eq!(registry.built_in_program(workload), None);
+    }
+
+    #[test]
+    fn a_format_2_study_of_a_users_program_family_runs_user_code() {
+        let mut registry = Registry::built_in();
+        registry.register(Arc::new(Wrapper("own", Workers::python()))).unwrap();
+        for (family, expected) in [("own", true), ("mlp", false)] {
+            let models = Models(vec![Config::from([(FAMILY.to_owned(), family.into())])]);
+            let spec = Spec { models, ..Spec::new("a", Space::default(), 1, 1) };
+            assert_eq!(registry.runs_user_code(&spec), expected);
+        }
+    }
 
     #[test]
     fn a_name_is_registered_once() {

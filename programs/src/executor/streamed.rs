@@ -7,18 +7,18 @@ use std::sync::{Arc, Mutex};
 use wallaby_core::ids::Digest;
 use wallaby_executor::Store;
 
+/// The checkpoints of one call to a worker.
 #[derive(Debug)]
-pub(super) struct CheckpointStream {
+pub struct CheckpointStream {
     store: Arc<dyn Store>,
     input: Option<Digest>,
     durable: bool,
-    /// The new checkpoint and its length.
     kept: Mutex<Option<(Digest, u64)>>,
     warnings: Mutex<Vec<String>>,
 }
 
 impl CheckpointStream {
-    pub(super) fn new(store: &Arc<dyn Store>, input: Option<Digest>, durable: bool) -> Arc<Self> {
+    pub fn new(store: &Arc<dyn Store>, input: Option<Digest>, durable: bool) -> Arc<Self> {
         Arc::new(Self {
             store: Arc::clone(store),
             input,
@@ -28,11 +28,12 @@ impl CheckpointStream {
         })
     }
 
-    pub(super) fn kept(&self) -> Option<(Digest, u64)> {
+    /// The new checkpoint and its length.
+    pub fn kept(&self) -> Option<(Digest, u64)> {
         *locked(&self.kept)
     }
 
-    pub(super) fn take_warnings(&self) -> Vec<String> {
+    pub fn take_warnings(&self) -> Vec<String> {
         std::mem::take(&mut locked(&self.warnings))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use wallaby_actors::executor::Workbench;
 use wallaby_actors::fault::Faults;
 use wallaby_blobs::BlobStore;
-use wallaby_core::workload::{ProgramKind, Workload};
+use wallaby_core::workload::ProgramKind;
 use wallaby_executor::Executor;
 use wallaby_programs::Hosting;
 use wallaby_programs::executor::{TrialExecutor, WorkerExecutor};
@@ -14,8 +14,10 @@ use wallaby_train::{Devices, Registry};
 
 /// Everything that an executor of one study is built from on this machine.
 pub(crate) struct Execution {
-    pub(crate) workload: Workload,
+    /// `None` if the units run through a model family.
+    pub(crate) program: Option<ProgramKind>,
     pub(crate) seed: u64,
+    /// The families that its trials may name.
     pub(crate) registry: Registry,
     pub(crate) devices: Devices,
     pub(crate) data: Arc<StudyData>,
@@ -30,7 +32,7 @@ impl Execution {
     /// The study's executor, with what a trainer needs besides.
     pub(crate) fn executor(&self) -> Workbench {
         let hosting = self.hosting.clone();
-        let executor: Box<dyn Executor> = match self.workload.program_kind() {
+        let executor: Box<dyn Executor> = match self.program {
             None => Box::new(self.family_executor(hosting)),
             Some(kind) if kind.is_process_per_trial() => {
                 Box::new(TrialExecutor::new(kind, self.seed, hosting))
@@ -48,7 +50,7 @@ impl Execution {
 
     /// Applies the study's trained models; `None` for a command or function, which has no such model.
     pub(crate) fn predictor(&self, hosting: Hosting) -> Option<Box<dyn Predictor>> {
-        match self.workload.program_kind() {
+        match self.program {
             None => Some(Box::new(self.family_executor(hosting))),
             Some(kind) if kind.is_process_per_trial() => None,
             Some(kind) => {
@@ -59,11 +61,7 @@ impl Execution {
     }
 
     fn family_executor(&self, hosting: Hosting) -> FamilyExecutor {
-        // A trial may name any family, and only a study of user code is hosted safely.
-        let mut families = self.registry.clone();
-        if !self.workload.is_user_code() {
-            families = families.without_programs();
-        }
+        let families = self.registry.clone();
         let devices = self.devices.clone();
         FamilyExecutor { families, devices, data: Arc::clone(&self.data), seed: self.seed, hosting }
     }

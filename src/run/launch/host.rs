@@ -92,10 +92,15 @@ impl ExecutionHost {
             source,
             memory: Arc::clone(&self.memory),
         };
+        // A trial may name any family, and only a study of user code is hosted safely.
+        let mut registry = registry.clone();
+        if !registry.runs_user_code(spec) {
+            registry = registry.without_programs();
+        }
         Ok(Execution {
-            workload: spec.workload(),
+            program: registry.built_in_program(spec.workload()),
             seed: spec.seed,
-            registry: registry.clone(),
+            registry,
             devices: self.devices.clone(),
             data: Arc::new(data),
             blobs,

@@ -12,7 +12,7 @@ use wallaby_core::unit::{Failure, Metrics, Unit, UnitOutput, UnitStep};
 use wallaby_core::value::Config;
 use wallaby_data::PartitionRows;
 use wallaby_executor::{Executor, Store, TrainedModel, UnitContext, rejected};
-use wallaby_programs::executor::UnitData;
+use wallaby_programs::executor::{CheckpointStream, UnitData};
 
 /// The executor of a study of model families.
 pub struct FamilyExecutor {
@@ -32,6 +32,8 @@ struct Model<'a> {
     config: &'a Config,
     state: Option<Digest>,
     checkpoints: &'a dyn Store,
+    /// Used instead of `checkpoints` by a family that starts workers.
+    stream: &'a Arc<CheckpointStream>,
     hosting: Hosting,
     part: [f64; 2],
     unit_seed: Seed,
@@ -41,7 +43,7 @@ struct Model<'a> {
 type Action<T> = fn(&dyn Family, &crate::Unit<'_>, &dyn PartitionRows) -> Result<T, UnitError>;
 
 impl FamilyExecutor {
-    /// Loads the model and its input, and runs `call`. Also returns the memory reservation, which
+    /// Loads the model and its input, and runs `action`. Also returns the memory reservation, which
     /// the result may still need.
     fn call<T>(
         &self,
@@ -50,7 +52,7 @@ impl FamilyExecutor {
         progress: &Progress,
         action: Action<T>,
     ) -> Result<(Result<T, UnitError>, Reservation), Failure> {
-        let Model { config, state, checkpoints, mut hosting, part, unit_seed } = model;
+        let Model { config, state, checkpoints, stream, mut hosting, part, unit_seed } = model;
         let StudyData { problem, memory, .. } = &*self.data;
         let (family, config) = self.families.of(config).map_err(|error| failure(error, None))?;
         let folded = problem.folds.as_ref().map(|folds| Folded { family, folds });
@@ -59,13 +61,17 @@ impl FamilyExecutor {
         // Reserve before loading anything.
         let needed = family.memory(&config, problem, self.devices.kind(), input.rows());
         let needed = needed.map_err(|error| failure(error, None))?;
-        let room = memory.reserve(needed, progress).map_err(|error| match error {
+        let reservation = memory.reserve(needed, progress).map_err(|error| match error {
             ReserveError::Never(error) => rejected(error),
             ReserveError::Stopped(error) => failure(error, None),
         })?;
 
-        let load = |state| checkpoints.get(state).map_err(|error| error.for_checkpoint(state));
-        let bytes = state.map(load).transpose()?;
+        let mut bytes = None;
+        if family.program().is_some() && !family.reads_own_data() {
+            hosting.checkpoints = Some(stream.clone());
+        } else if let Some(state) = state {
+            bytes = Some(checkpoints.get(state).map_err(|error| error.for_checkpoint(state))?);
+        }
         let data = self.data.open_input(input, progress.shared())?;
         data.locate(&mut hosting);
         let unit = crate::Unit {
@@ -83,7 +89,7 @@ impl FamilyExecutor {
         };
         let result = action(family, &unit, data.rows());
         data.check_unchanged()?;
-        Ok((result, room))
+        Ok((result, reservation))
     }
 
     fn call_model<T>(
@@ -96,6 +102,7 @@ impl FamilyExecutor {
             config: model.config,
             state: Some(model.state),
             checkpoints: &*self.data.store,
+            stream: &CheckpointStream::new(&self.data.store, Some(model.state), false),
             hosting: Hosting { trial: model.trial.0, ..self.hosting.clone() },
             part: [0.0, 1.0],
             unit_seed: model.unit_seed(self.seed),
@@ -132,10 +139,13 @@ impl FamilyExecutor {
 impl Executor for FamilyExecutor {
     fn run(&self, context: &UnitContext<'_>) -> Result<UnitOutput, Failure> {
         let attempt = &context.start.attempt;
+        let stream =
+            CheckpointStream::new(context.checkpoints, attempt.input, context.start.closes_epoch);
         let model = Model {
             config: &context.start.config,
             state: attempt.input,
             checkpoints: &**context.checkpoints,
+            stream: &stream,
             hosting: self.hosting.enter_slot(context),
             part: self.part(&attempt.unit),
             unit_seed: context.unit_seed(self.seed),
@@ -145,19 +155,24 @@ impl Executor for FamilyExecutor {
         let mut output = match attempt.unit.step {
             UnitStep::Train(_) => {
                 let train: Action<_> = |family, unit, rows| family.train_with_output(unit, rows);
-                let (result, _room) = self.call(model, input, &progress, train)?;
+                let (result, _reservation) = self.call(model, input, &progress, train)?;
                 let (trained, program) = result.map_err(|error| failure(error, attempt.input))?;
-                let (state, bytes) = context.store_checkpoint(&trained.state)?;
+                let (state, bytes) = match stream.kept() {
+                    Some(streamed) => streamed,
+                    None => context.store_checkpoint(&trained.state)?,
+                };
                 let program = program.map(Box::new);
                 UnitOutput { state, bytes, metrics: trained.metrics, millis: 0, program }
             }
             UnitStep::Validate => {
                 let (state, bytes) = context.validated_checkpoint()?;
-                let holding = ProgramOutput { holds_slot: true, ..ProgramOutput::default() };
-                let program = model.hosting.holds_slot().then(|| Box::new(holding));
+                let holds_slot = model.hosting.holds_slot();
                 let validate: Action<_> = |family, unit, rows| family.validate(unit, rows);
                 let (result, _) = self.call(model, input, &progress, validate)?;
                 let metrics = result.map_err(|error| failure(error, attempt.input))?;
+                let warnings = stream.take_warnings();
+                let program = ProgramOutput { holds_slot, warnings, ..ProgramOutput::default() };
+                let program = (program != ProgramOutput::default()).then(|| Box::new(program));
                 UnitOutput { state, bytes, metrics, millis: 0, program }
             }
         };

@@ -89,6 +89,10 @@ impl Family for Workers {
         Some(self.key())
     }
 
+    fn is_built_in_program(&self) -> bool {
+        true
+    }
+
     fn takes(&self, problem: &Problem) -> Result<(), UnitError> {
         if problem.task == Task::Own {
             let reason = "learns from the data of a study, expected [data]".to_owned();
