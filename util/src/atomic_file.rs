@@ -64,6 +64,14 @@ impl AtomicFile {
         Ok(Self { file, temporary: RemoveOnDrop(Some(temporary)) })
     }
 
+    /// Fsyncs the content, for a caller that syncs the folder itself.
+    ///
+    /// # Errors
+    /// The fsync fails.
+    pub fn sync_all(&self) -> io::Result<()> {
+        self.file.sync_all()
+    }
+
     /// Renames the file to `path`, and returns it still open.
     ///
     /// # Errors

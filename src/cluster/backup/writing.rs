@@ -15,7 +15,7 @@ use wallaby_actors::clock::Clock;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_core::study::Study;
-use wallaby_util::atomic_file::{Access, AtomicFile, Durability, temporary_path};
+use wallaby_util::atomic_file::{Access, AtomicFile, Durability, sync_parent, temporary_path};
 
 /// The target size of a record chunk.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -153,8 +153,17 @@ impl BackupFile {
     fn finish(self) -> Result<u64, Error> {
         let finish = || -> io::Result<u64> {
             let file = self.tar.into_inner()?.into_inner()?;
-            Ok(file.commit(&self.path, Durability::Synced)?.metadata()?.len())
+            file.sync_all()?;
+            Ok(file.commit(&self.path, Durability::Unsynced)?.metadata()?.len())
         };
-        finish().map_err(|source| Error::file(&self.path, source))
+        let length = finish().map_err(|source| Error::file(&self.path, source))?;
+        // A write-only folder, and some network file systems, cannot be synced.
+        if let Err(error) = sync_parent(&self.path) {
+            crate::system::stderr::report(&format!(
+                "warning: {} is complete, but may not survive a power loss: cannot sync its folder: {error}",
+                self.path.display()
+            ));
+        }
+        Ok(length)
     }
 }
