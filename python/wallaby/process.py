@@ -101,7 +101,8 @@ def follow(
         interrupts = 0
         while any(isinstance(key.data, _Lines) for key in watch.get_map().values()):
             try:
-                for key, _ in watch.select():
+                # A signal that another thread receives does not interrupt the wait.
+                for key, _ in watch.select(timeout=0.5):
                     if not key.data.go_on():
                         watch.unregister(key.fileobj)
             except KeyboardInterrupt:
