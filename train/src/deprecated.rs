@@ -17,14 +17,6 @@ impl Registry {
     }
 }
 
-pub(crate) mod executor {
-    #[deprecated(note = "renamed to `ReserveError`")]
-    pub use crate::executor::ReserveError as NoRoom;
-
-    #[deprecated(note = "renamed to `Reservation`")]
-    pub type Room = crate::executor::Reservation;
-}
-
 impl crate::Progress {
     #[deprecated(note = "renamed to `set_done`")]
     pub fn is_at(&self, done: usize, expected: usize) -> Result<(), crate::UnitError> {
@@ -39,17 +31,6 @@ impl crate::Progress {
     #[deprecated(note = "renamed to `check_stop`")]
     pub fn go_on(&self) -> Result<(), crate::UnitError> {
         self.check_stop()
-    }
-}
-
-impl crate::executor::Memory {
-    #[deprecated(note = "renamed to `reserve`")]
-    pub fn room(
-        self: &std::sync::Arc<Self>,
-        bytes: u64,
-        progress: &crate::Progress,
-    ) -> Result<crate::executor::Reservation, crate::executor::ReserveError> {
-        self.reserve(bytes, progress)
     }
 }
 

@@ -11,5 +11,3 @@ pub use family_executor::FamilyExecutor;
 pub use memory::{Memory, Reservation, ReserveError, Rows};
 pub use predictor::{PredictError, Predictor, WorkerPredictor};
 pub use study_data::{Input, StudyData};
-
-pub use crate::deprecated::executor::*;

@@ -19,7 +19,7 @@ pub(super) fn gpus(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate> 
     let mut model = None;
     let mut check = |inner: burn::tensor::Device| {
         let identity = catch_unwind(|| inner.identity()).unwrap_or_default();
-        let name = identity.as_ref().map_or("a card", |identity| &identity.name).to_owned();
+        let name = identity.as_ref().map_or("a GPU", |identity| &identity.name).to_owned();
         // A software renderer has no physical location.
         let software = identity.is_some_and(|identity| identity.physical.is_none());
         let device = if software && std::env::var_os(SOFTWARE).is_none() {
@@ -29,7 +29,7 @@ pub(super) fn gpus(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate> 
         } else if *model.get_or_insert_with(|| name.clone()) != name {
             Err(DeviceError::Odd { name: name.clone() })
         } else {
-            Ok(Device::card(kind, inner))
+            Ok(Device::gpu(kind, inner))
         };
         Candidate { name, device }
     };
