@@ -65,9 +65,9 @@ impl DebugLog {
         }
     }
 
-    pub(crate) fn news(&self, from: &Incarnation, term: Term, news: &NodeMessage) {
+    pub(crate) fn node_message(&self, from: &Incarnation, term: Term, body: &NodeMessage) {
         if is_enabled() {
-            self.write("event", &Summary::of_news(news).peer(from).term(term));
+            self.write("event", &Summary::of_node_message(body).peer(from).term(term));
         }
     }
 
@@ -107,8 +107,8 @@ impl DebugLog {
                     self.write("command", &summary);
                 }
             }
-            LeaderCommand::Send(to, letter) => {
-                self.write("command", &Summary::of_letter(letter).within("Send").peer(to));
+            LeaderCommand::Send(to, message) => {
+                self.write("command", &Summary::of_message(message).within("Send").peer(to));
             }
         }
     }

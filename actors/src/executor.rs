@@ -18,7 +18,7 @@ use wallaby_core::unit::{Failure, UnitOutput};
 use wallaby_executor::{Executor, Progress, UnitContext};
 
 /// Everything that a study's units need; one instance serves all trainers of a node.
-pub struct Workbench {
+pub struct StudyExecutor {
     /// Runs the study's units.
     pub executor: Box<dyn Executor>,
     /// Partitions and checkpoints.
@@ -31,7 +31,7 @@ pub struct Workbench {
     pub log_folder: Option<PathBuf>,
 }
 
-impl Workbench {
+impl StudyExecutor {
     /// Runs a unit: restores its checkpoint from the store, and stores the next one. Reports every
     /// batch to `progress`, and stops after a batch if that requests it.
     ///
@@ -48,7 +48,7 @@ impl Workbench {
     /// units.
     ///
     /// # Errors
-    /// As [`Workbench::execute`].
+    /// As [`StudyExecutor::execute`].
     pub fn execute_in(
         &self,
         states: &Arc<BlobStore>,

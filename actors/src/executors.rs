@@ -2,7 +2,7 @@
 //! when its first unit arrives.
 
 use crate::directory::Directory;
-use crate::executor::{RestoreBlob, Workbench};
+use crate::executor::{RestoreBlob, StudyExecutor};
 use crate::history::History;
 use crate::logs;
 use bytes::Bytes;
@@ -36,8 +36,9 @@ const EXECUTORS_MAX: usize = 4;
 
 /// Creates a study's executor. The last argument restores corrupt or missing data. An error says
 /// why this node cannot run the study.
-pub type MakeExecutor =
-    dyn Fn(&Creation, Arc<BlobStore>, Box<RestoreBlob>) -> Result<Workbench, String> + Send + Sync;
+pub type MakeExecutor = dyn Fn(&Creation, Arc<BlobStore>, Box<RestoreBlob>) -> Result<StudyExecutor, String>
+    + Send
+    + Sync;
 
 /// A shared handle to a node's executors.
 #[derive(Clone)]
@@ -50,12 +51,12 @@ pub(crate) struct Executors {
     pub(crate) directory: Directory,
     /// The state replayed from this node's journal, if it has one.
     pub(crate) history: Arc<OnceLock<History>>,
-    pub(crate) cache: Arc<Mutex<BTreeMap<StudyId, Arc<Workbench>>>>,
+    pub(crate) cache: Arc<Mutex<BTreeMap<StudyId, Arc<StudyExecutor>>>>,
 }
 
 impl Executors {
     /// The executor of a study, created on first use.
-    pub(crate) async fn get_or_create(&self, study: StudyId) -> Result<Arc<Workbench>, String> {
+    pub(crate) async fn get_or_create(&self, study: StudyId) -> Result<Arc<StudyExecutor>, String> {
         if let Some(executor) = self.cached(study) {
             return Ok(executor);
         }
@@ -83,7 +84,7 @@ impl Executors {
 
     /// How many partitions of the cached studies are stored on this node.
     pub(crate) fn partitions(&self) -> usize {
-        let executors: Vec<Arc<Workbench>> = {
+        let executors: Vec<Arc<StudyExecutor>> = {
             let executors = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
             executors.values().cloned().collect()
         };
@@ -96,7 +97,7 @@ impl Executors {
         executors.iter().map(|executor| count_stored(&executor.manifest)).sum()
     }
 
-    fn cached(&self, study: StudyId) -> Option<Arc<Workbench>> {
+    fn cached(&self, study: StudyId) -> Option<Arc<StudyExecutor>> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&study).cloned()
     }
 

@@ -2,18 +2,18 @@
 //! function accepts any input and asserts the invariants of what it decodes. Not part of the
 //! crate's API.
 
-use crate::cluster::fuzzing as letters;
+use crate::cluster::fuzzing as cluster;
 use wallaby_blobs::exchange::fuzzing as exchange;
 use wallaby_journal::fuzzing as journal;
 
 /// A transport envelope: accepted bytes are exactly those that encoding produces.
 pub fn envelope(bytes: &[u8]) {
-    letters::envelope(bytes);
+    cluster::envelope(bytes);
 }
 
 /// A message between nodes: decoding its re-encoded bytes gives the same message.
-pub fn letter(bytes: &[u8]) {
-    letters::message(bytes);
+pub fn message(bytes: &[u8]) {
+    cluster::message(bytes);
 }
 
 /// A Raft RPC of each kind.
@@ -29,7 +29,7 @@ pub fn transfer(text: &str) {
 /// The seed corpus: inputs, each with the name of its fuzz target.
 #[must_use]
 pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
-    [letters::seeds(), journal::seeds(), exchange::seeds()].concat()
+    [cluster::seeds(), journal::seeds(), exchange::seeds()].concat()
 }
 
 #[cfg(test)]
@@ -46,7 +46,7 @@ mod tests {
                 corrupt[index] ^= 0x81;
                 for bytes in [&seed[..index], &corrupt] {
                     envelope(bytes);
-                    letter(bytes);
+                    message(bytes);
                     call(bytes);
                     transfer(&String::from_utf8_lossy(bytes));
                 }

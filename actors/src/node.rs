@@ -199,7 +199,7 @@ impl Studies {
             let creation = Box::new(creation.clone());
             let priority = DEFAULT_PRIORITY;
             let held = Vec::new();
-            LeaderRequest::Submit { creation, priority, held, answer: reply }
+            LeaderRequest::Submit { creation, priority, held, reply }
         };
         let submitted = self.request(request).await?;
         self.catch_up().await;
@@ -217,7 +217,7 @@ impl Studies {
     /// The node has failed.
     pub async fn send_event(&self, study: StudyId, event: Event) -> Result<bool, NodeError> {
         let open = self
-            .request(|reply| LeaderRequest::Control { study, event: event.clone(), answer: reply })
+            .request(|reply| LeaderRequest::Control { study, event: event.clone(), reply })
             .await?;
         self.catch_up().await;
         Ok(open)

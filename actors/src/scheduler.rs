@@ -31,7 +31,7 @@ const POLL_INTERVAL_MILLIS: u64 = 1_000;
 /// The scheduler's mailbox messages.
 pub(crate) enum SchedulerMsg {
     /// A message from a node.
-    News { from: Incarnation, term: Term, news: NodeMessage },
+    Message { from: Incarnation, term: Term, message: NodeMessage },
     /// Gossip or sessions have new information about the nodes.
     NodesChanged,
     /// A node refuses connections, so its process has exited.
@@ -152,9 +152,9 @@ impl Actor for Scheduler {
     ) -> Result<(), ActorProcessingErr> {
         let now = state.clock.now();
         match message {
-            SchedulerMsg::News { from, term, news } => {
-                state.log.news(&from, term, &news);
-                state.leader.receive(now, &from, term, news);
+            SchedulerMsg::Message { from, term, message } => {
+                state.log.node_message(&from, term, &message);
+                state.leader.receive(now, &from, term, message);
                 state.handle_deferred_requests();
             }
             SchedulerMsg::NodesChanged => state.poll_nodes(now),

@@ -7,7 +7,7 @@ use crate::counters::{COPIES, COPY_BYTES, Counter, ELECTIONS_WON, HOP_BYTES, HOP
 use crate::crash_markers::CrashMarkers;
 use crate::debug_log::DebugLog;
 use crate::directory::Directory;
-use crate::executor::Workbench;
+use crate::executor::StudyExecutor;
 use crate::executors::Executors;
 use crate::origins::ShardReader;
 use crate::scheduler::{Scheduler, SchedulerArgs};
@@ -42,7 +42,7 @@ pub(crate) enum SupervisorMsg {
     /// An event for the node's state machine.
     Event(NodeEvent),
     /// A unit's executor and input checkpoint are ready, or could not be obtained.
-    Prepared(StudyId, UnitAttempt, Result<Arc<Workbench>, Failure>),
+    Prepared(StudyId, UnitAttempt, Result<Arc<StudyExecutor>, Failure>),
     /// This node has become the leader (`Some`), or has lost the leadership (`None`).
     LeadershipChanged(Option<Box<SchedulerArgs>>),
     /// A timer tick.
@@ -123,7 +123,7 @@ pub(crate) struct SupervisorState {
     /// Progress of the unit on each slot.
     progress: BTreeMap<SlotId, Arc<Progress>>,
     /// The executors of prepared units that are waiting for their slot.
-    prepared: BTreeMap<(SlotId, StudyId), Arc<Workbench>>,
+    prepared: BTreeMap<(SlotId, StudyId), Arc<StudyExecutor>>,
     /// The number of hung units that were abandoned, whose threads may still be running.
     abandoned: u32,
     crashes: VecDeque<Instant>,

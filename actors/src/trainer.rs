@@ -3,7 +3,7 @@
 
 use crate::counters::{UNIT_MILLIS, UNITS_FAILED, UNITS_FINISHED};
 use crate::crash_markers::CrashMarkers;
-use crate::executor::Workbench;
+use crate::executor::StudyExecutor;
 use crate::supervisor::SupervisorMsg;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::any::Any;
@@ -26,7 +26,7 @@ pub(crate) struct Job {
     /// The command that describes the unit.
     pub(crate) start: Box<Start>,
     /// The executor of the study's units.
-    pub(crate) executor: Arc<Workbench>,
+    pub(crate) executor: Arc<StudyExecutor>,
     /// Reports the unit's progress, and signals it to stop.
     pub(crate) progress: Arc<Progress>,
 }
@@ -82,7 +82,7 @@ impl Actor for Trainer {
 /// A trainer's thread: runs units one at a time until the trainer stops.
 fn run_units(args: &TrainerArgs, jobs: &mpsc::Receiver<TrainerMsg>) {
     // Keeps the unpacked project of a waiting process alive.
-    let mut resident: Option<Arc<Workbench>> = None;
+    let mut resident: Option<Arc<StudyExecutor>> = None;
     for message in jobs {
         let TrainerMsg::Run(Job { study, start, executor, progress }) = message else {
             resident.take().inspect(|executor| executor.executor.vacate(args.slot));

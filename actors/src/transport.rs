@@ -36,7 +36,7 @@ pub(crate) fn deliver(
             return supervisor.cast(SupervisorMsg::Event(event)).is_ok();
         }
         // If this node is not the leader, the message is stale and is dropped.
-        Message::News(term, news) => lead.send(SchedulerMsg::News { from, term, news }),
+        Message::News(term, message) => lead.send(SchedulerMsg::Message { from, term, message }),
     }
     true
 }

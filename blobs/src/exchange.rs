@@ -94,7 +94,7 @@ impl Exchange {
     ///
     /// # Errors
     /// `Sources` with each source's failure, `Store` if it cannot be stored (see
-    /// [`FetchError::is_full`]), `BrokenOff` if this process is shutting down.
+    /// [`FetchError::is_full`]), `Aborted` if this process is shutting down.
     pub async fn fetch(
         &self,
         digest: Digest,

@@ -170,7 +170,7 @@ impl BlobStore {
     /// Reads and verifies a blob.
     ///
     /// # Errors
-    /// `Missing` if it is not here, `Damaged` if its bytes have another digest, `Storage`.
+    /// `Missing` if it is not here, `Corrupt` if its bytes have another digest, `Storage`.
     pub fn get(&self, digest: &Digest) -> Result<Vec<u8>, BlobError> {
         let mut bytes = Vec::with_capacity(self.len(digest)? as usize);
         self.copy_to(digest, &mut bytes, self.folder()).map(|_| bytes)

@@ -68,7 +68,7 @@ impl BlobStore {
     /// Opens a blob at the offset `from`. Also returns its total length.
     ///
     /// # Errors
-    /// `Missing`, `Damaged` if its recipe is corrupt, or `Storage`.
+    /// `Missing`, `Corrupt` if its recipe is corrupt, or `Storage`.
     pub fn reader(&self, digest: &Digest, from: u64) -> Result<(BlobReader, u64), BlobError> {
         match self.files.open_read(digest) {
             Err(BlobError::Missing { .. }) => {}
@@ -91,7 +91,7 @@ impl BlobStore {
     /// Writes a blob to `target`, which is the file at `path`, and verifies it. Returns its length.
     ///
     /// # Errors
-    /// `Missing` or `Damaged`; `Full` or `Storage`, for the store or the target.
+    /// `Missing` or `Corrupt`; `Full` or `Storage`, for the store or the target.
     pub fn copy_to(
         &self,
         digest: &Digest,
@@ -173,7 +173,7 @@ impl BlobStore {
         }
     }
 
-    /// Verifies a received chunked blob and commits it. Returns `Damaged` if existing chunks were
+    /// Verifies a received chunked blob and commits it. Returns `Corrupt` if existing chunks were
     /// corrupt, and removes them; returns `Mismatch` if the recipe is wrong.
     pub(crate) fn finish_chunks(
         &self,

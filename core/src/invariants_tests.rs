@@ -164,9 +164,9 @@ fn invariant_3_a_slot_is_idle_again_when_its_unit_is_over() {
     assert_eq!(over(Event::UnitFinished(running, result.clone())), None);
     assert_eq!(over(Event::UnitFailed(running, crate::unit::Failure::TrainerLost)), None);
     assert_eq!(over(Event::SlotLost(slot(1, 0))), None);
-    assert_eq!(over(joined(1, 2, offer(2, [0, 1]))), None, "a new life");
-    assert_eq!(over(joined(1, 1, offer(2, [0, 1]))), Some(3), "the same life");
-    assert_eq!(over(left(1, 2)), Some(3), "another life than the one it is in");
+    assert_eq!(over(joined(1, 2, offer(2, [0, 1]))), None, "a new incarnation");
+    assert_eq!(over(joined(1, 1, offer(2, [0, 1]))), Some(3), "the same incarnation");
+    assert_eq!(over(left(1, 2)), Some(3), "not its current incarnation");
     let foreign = UnitAttempt { fence: fence(1, 2), ..running };
     assert_eq!(over(Event::UnitFinished(foreign, result)), Some(3));
 }

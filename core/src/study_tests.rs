@@ -212,7 +212,7 @@ fn running_time_excludes_pauses_and_the_gaps_between_terms() {
     );
     assert_eq!(apply(9_000, Record::StudyResumed), (300, 307));
     assert_eq!(apply(9_010, proposed(1)), (310, 317));
-    assert_eq!(apply(70_000, term_began(3)), (310, 317), "nobody led in between");
+    assert_eq!(apply(70_000, term_began(3)), (310, 317), "there was no leader in between");
     assert_eq!(apply(70_005, proposed(2)), (315, 322));
     assert_eq!(
         apply(70_001, ended(2, TrialEnd::Completed)),

@@ -69,7 +69,7 @@ fn core_links_no_impure_crate() {
         IMPURE_CRATES.into_iter().filter(|name| linked.contains(*name)).collect();
     assert!(impure.is_empty(), "core links {impure:?}");
     let ours: Vec<&String> = linked.iter().filter(|name| name.starts_with("wallaby")).collect();
-    assert_eq!(ours, ["wallaby-core"], "core depends on no other room");
+    assert_eq!(ours, ["wallaby-core"], "core depends on no other crate");
 }
 
 #[test]

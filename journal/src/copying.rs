@@ -21,7 +21,7 @@ impl Export {
     /// The next batch, which is empty at the end. At most 1 MiB, or one larger record.
     ///
     /// # Errors
-    /// `Storage`, `Damaged` or `Closed`.
+    /// `Storage`, `Corrupt` or `Closed`.
     pub async fn next(&mut self) -> Result<Vec<Record>, JournalError> {
         let part = self.body.part(self.next).await?;
         self.next = part.end;

@@ -34,7 +34,7 @@ impl Header {
     /// Reads the header of a journal's file.
     ///
     /// # Errors
-    /// `Damaged` if the file is empty, too short, or not a redb file.
+    /// `Corrupt` if the file is empty, too short, or not a redb file.
     pub(super) fn read(path: &Path) -> Result<Self, JournalError> {
         let (bytes, actual_bytes) =
             read_start(path).map_err(|error| JournalError::from_storage(path, error))?;

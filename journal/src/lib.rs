@@ -96,7 +96,7 @@ impl Journal {
     /// Opens the journal at `path`, or creates it, and becomes its leader.
     ///
     /// # Errors
-    /// `Damaged` if anything but the latest commit is corrupt, `Newer` if a newer build wrote it,
+    /// `Corrupt` if anything but the latest commit is corrupt, `Newer` if a newer build wrote it,
     /// `InUse` if it is open elsewhere, `Foreign` if it belongs to another node, `Full` if the disk
     /// is full.
     pub async fn open(path: &Path, node: NodeId) -> Result<(Self, Recovery), JournalError> {
@@ -138,7 +138,7 @@ impl Journal {
     /// Handles an RPC that another member sent through its [`Transport`].
     ///
     /// # Errors
-    /// `Undecodable` for a malformed request; `Full`, `Storage`, `Damaged` or `NotLeader` if this
+    /// `Undecodable` for a malformed request; `Full`, `Storage`, `Corrupt` or `NotLeader` if this
     /// member has stopped. Never panics.
     pub async fn handle_rpc(&self, call: Call, body: &[u8]) -> Result<Vec<u8>, JournalError> {
         self.member.handle_rpc(call, body).await
@@ -278,7 +278,7 @@ impl Journal {
     /// leader's lease reject the candidate until they start an election themselves.
     ///
     /// # Errors
-    /// `Full`, `Storage`, `Damaged` or `NotLeader` if this member has stopped.
+    /// `Full`, `Storage`, `Corrupt` or `NotLeader` if this member has stopped.
     pub async fn elect(&self) -> Result<(), JournalError> {
         self.member.elect().await
     }
@@ -305,7 +305,7 @@ impl Journal {
     /// are fsynced and committed.
     ///
     /// # Errors
-    /// `Full`, `Storage` or `Damaged` if they could not be written. They may or may not be in the
+    /// `Full`, `Storage` or `Corrupt` if they could not be written. They may or may not be in the
     /// journal, which accepts no more entries until it is reopened. `Empty` if there is nothing to
     /// append, `Closed` after [`Journal::close`], otherwise as [`Journal::append_in`].
     pub async fn append(&self, entries: Vec<Vec<u8>>) -> Result<Seq, JournalError> {
@@ -327,7 +327,7 @@ impl Journal {
     /// All entries from `from` on that are applied here and were not removed, in order.
     ///
     /// # Errors
-    /// `Damaged` or `Newer`, naming the entry; `Storage`; `Closed` after [`Journal::close`].
+    /// `Corrupt` or `Newer`, naming the entry; `Storage`; `Closed` after [`Journal::close`].
     pub async fn read(&self, from: Seq) -> Result<Vec<Record>, JournalError> {
         blocking(&self.member.store, move |store| store.read(|view| reading::records(view, from)))
             .await

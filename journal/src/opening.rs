@@ -71,7 +71,7 @@ fn publish(temporary: &Path, path: &Path) -> io::Result<()> {
 /// Opens an existing file and verifies the checksum of every page in use.
 ///
 /// # Errors
-/// `Damaged` if more than the latest commit is lost; the file's length is then unchanged.
+/// `Corrupt` if more than the latest commit is lost; the file's length is then unchanged.
 pub(super) fn open(path: &Path) -> Result<Opened, JournalError> {
     let before = read_header_locked(path)?;
     match open_verified(path) {

@@ -184,7 +184,7 @@ async fn new_incarnation_replaces_the_old_at_once() {
     let again = start(args("b", &[a.local_address()])).await;
     let started = Instant::now();
     let seen = changes_until(&mut changes, "the new b joins", has_joined("b")).await;
-    println!("the new life joined after {:?}", started.elapsed());
+    println!("the new incarnation joined after {:?}", started.elapsed());
     let Some([MembershipChange::Left { boot: old, .. }, MembershipChange::Joined(new)]) =
         seen.last_chunk()
     else {
@@ -219,18 +219,18 @@ async fn stalled_member_rejoins_and_suspects_no_peer_when_it_resumes() {
 async fn node_with_another_key_is_rejected_and_counted() {
     let (mut a, b) = pair().await;
     let seeds = [a.local_address(), b.local_address()];
-    let outsider = start(GossipArgs { key: [8; 32], ..args("stranger", &seeds) }).await;
-    wait_until("both refuse the stranger", || {
+    let outsider = start(GossipArgs { key: [8; 32], ..args("outsider", &seeds) }).await;
+    wait_until("both reject the outsider", || {
         a.rejected_datagrams() > 5 && b.rejected_datagrams() > 5
     })
     .await;
     let mut changes = a.changes();
     let third = start(args("c", &seeds)).await;
     let seen = changes_until(&mut changes, "c joins", has_joined("c")).await;
-    assert!(!seen.iter().any(has_joined("stranger")), "{seen:#?}");
+    assert!(!seen.iter().any(has_joined("outsider")), "{seen:#?}");
     wait_until("c knows all", || third.members().len() == 3).await;
     for gossip in [&a, &b, &third] {
-        assert_eq!(liveness(gossip, "stranger"), None);
+        assert_eq!(liveness(gossip, "outsider"), None);
     }
     assert_eq!(outsider.members().len(), 1);
 }

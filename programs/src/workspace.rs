@@ -323,7 +323,7 @@ mod tests {
         workspace.clear();
         let fifo = std::process::Command::new("mkfifo").arg(workspace.output_path()).status();
         assert!(fifo.unwrap().success());
-        assert!(workspace.open_output().is_err(), "nobody waits for a writer");
+        assert!(workspace.open_output().is_err(), "the open must not wait for a writer");
         workspace.clear();
         fs::write(workspace.output_path(), "state").unwrap();
         assert_eq!(

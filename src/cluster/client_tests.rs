@@ -210,7 +210,7 @@ async fn corrupt_replica_is_skipped_and_reported_if_it_is_the_only_one() {
         let without = uri.query().unwrap_or_default().contains("not=node1");
         let has_intact_replica = uri.path().ends_with(&Digest::of(b"whole").to_string());
         match (without, has_intact_replica) {
-            (false, _) => ([(BLOB_FROM_HEADER, "node1")], "damaged").into_response(),
+            (false, _) => ([(BLOB_FROM_HEADER, "node1")], "corrupt").into_response(),
             (true, true) => ([(BLOB_FROM_HEADER, "node2")], "whole").into_response(),
             (true, false) => (Status::NOT_FOUND, error_body("no node has it")).into_response(),
         }

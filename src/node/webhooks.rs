@@ -26,7 +26,7 @@ pub(super) async fn deliver_while_leader(client: Arc<Client>, node: String) {
         let studies = client.studies().await.unwrap_or_default();
         for study in studies.iter().filter(|study| study.untold) {
             if let Err(error) = deliver(&client, study, &mut delivered).await {
-                tracing::debug!(%error, study = study.name, "its webhook is told later");
+                tracing::debug!(%error, study = study.name, "its webhook will be notified later");
             }
         }
     }

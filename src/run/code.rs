@@ -126,7 +126,7 @@ pub(crate) fn pack(file: &StudyFile, private: &[&Path]) -> Result<Option<Packed>
 }
 
 /// Identifies the submitting account on its host. Nodes give its studies one user and one cache.
-pub(crate) fn owner() -> String {
+pub(crate) fn submitter_id() -> String {
     let account =
         (rustix::system::uname().nodename().to_owned(), rustix::process::getuid().as_raw());
     Digest::of(format!("{account:?}").as_bytes()).to_string()

@@ -374,7 +374,7 @@ impl InspectedStudy {
         let archive =
             archive.map(|bytes| part_file(folder.join("code.tar"), &bytes)).transpose()?;
         match archive {
-            Some(_) => facts.owner = Some(code::owner()),
+            Some(_) => facts.owner = Some(code::submitter_id()),
             None => facts.sources = code::sources_of(&file),
         }
         (manifest.code, manifest.problem) = (archive.as_ref().map(blob), facts.to_json());

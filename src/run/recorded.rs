@@ -41,7 +41,7 @@ pub(crate) struct StudyMetadata {
     /// The files that a program which runs in place depends on.
     #[serde(default, skip_serializing_if = "Sources::is_empty")]
     pub(crate) sources: Sources,
-    /// See [`crate::run::code::owner`].
+    /// See [`crate::run::code::submitter_id`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) owner: Option<String>,
     /// The columns of a raw table.

@@ -8,7 +8,7 @@ use crate::run::launch::{Execution, local_execution};
 use crate::run::recorded::{BlobGuard, RecordedStudy};
 use std::sync::Arc;
 use tempfile::TempDir;
-use wallaby_actors::executor::Workbench;
+use wallaby_actors::executor::StudyExecutor;
 use wallaby_blobs::BlobStore;
 use wallaby_core::engine::{Start, UnitAttempt, check_decisions};
 use wallaby_core::ids::{Digest, SlotId, TrialId};
@@ -42,7 +42,7 @@ enum ReplayOutcome {
 pub(crate) struct Verifier {
     entries: Vec<JournalEntry>,
     study: Study,
-    executor: Workbench,
+    executor: StudyExecutor,
     devices: Devices,
     host: Option<PythonHost>,
     _blob_guard: Option<BlobGuard>,

@@ -42,7 +42,7 @@ impl DiagnosticSink {
         });
     }
 
-    /// Adds a mistake about the name of a field, rather than its value.
+    /// Adds a diagnostic about the name of a field, rather than its value.
     pub(super) fn add_about_key(
         &mut self,
         field: &Field<'_>,

@@ -52,15 +52,15 @@ fn flipped_byte_is_detected_or_harmless() {
         // One position in each equal section of the file, from the header to the end.
         let offset = Seed::of_study(section).to_u64() % (length / POSITIONS);
         let at = section * (length / POSITIONS) + offset;
-        sandbox.copy("undisturbed", "damaged");
-        flip_byte(&sandbox.path("damaged/journal.redb"), at as usize);
-        let read = sandbox.wallaby(&["hashes", "damaged"]).finish();
+        sandbox.copy("undisturbed", "corrupt");
+        flip_byte(&sandbox.path("corrupt/journal.redb"), at as usize);
+        let read = sandbox.wallaby(&["hashes", "corrupt"]).finish();
         match read.code() {
             Some(0) => assert_eq!(read.out, expected, "byte {at}"),
             Some(7) => {
                 detected += 1;
                 assert_eq!(read.out, "", "byte {at}: nothing of it is used");
-                read.expect_stderr("damaged/journal.redb is corrupt");
+                read.expect_stderr("corrupt/journal.redb is corrupt");
             }
             _ => panic!("byte {at}: {read:#?}"),
         }

@@ -62,7 +62,7 @@ impl<'a> DevCluster<'a> {
                 return leader;
             }
         }
-        panic!("nobody leads: {:#?}", self.nodes());
+        panic!("there is no leader: {:#?}", self.nodes());
     }
 
     /// Stops the cluster with SIGINT, as Ctrl-C does.

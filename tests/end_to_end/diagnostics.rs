@@ -31,7 +31,7 @@ fn normalise(sandbox: &Sandbox, output: &str) -> String {
 
 /// Replaces leading digits with a fixed number.
 fn without_number(text: &str) -> String {
-    let rest = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
+    let rest = text.trim_start_matches(|c: char| c.is_ascii_digit());
     if rest.len() == text.len() { text.to_owned() } else { format!("4711{rest}") }
 }
 

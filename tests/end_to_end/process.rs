@@ -104,7 +104,8 @@ impl Process {
 
     /// The next line of standard output, or `None` at its end.
     pub(crate) fn next_line(&mut self) -> Option<String> {
-        let line = next(self.out.as_ref().expect("nobody hung up"), Instant::now() + DEADLINE)?;
+        let line =
+            next(self.out.as_ref().expect("stdout is still open"), Instant::now() + DEADLINE)?;
         self.stdout += &line;
         Some(line)
     }
@@ -138,7 +139,7 @@ impl Process {
     /// Reads standard output for `span`, or until it ends.
     pub(crate) fn read_for(&mut self, span: Duration) {
         let until = Instant::now() + span;
-        let lines = self.out.as_ref().expect("nobody hung up");
+        let lines = self.out.as_ref().expect("stdout is still open");
         while let Ok(line) = lines.recv_timeout(until.saturating_duration_since(Instant::now())) {
             self.stdout += &line;
         }

@@ -184,7 +184,7 @@ fn inject(
     let before = cluster.containers();
     let began = now();
     let Some(active) = inject_fault(cluster, step.fault, (&leader, &voters), step.lasts) else {
-        return Err("there was nobody whom it could hit");
+        return Err("no node could be hit");
     };
     let nodes: Vec<String> =
         active.victims.iter().map(|container| container.node.clone()).collect();

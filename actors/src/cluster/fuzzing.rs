@@ -53,5 +53,5 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     ];
     let envelopes = [Envelope::Message(messages[0].encode()), Envelope::Credit(1 << 20)];
     let envelopes = envelopes.iter().map(|envelope| ("envelope", envelope.encode("node1#17")));
-    messages.iter().map(|message| ("letter", message.encode())).chain(envelopes).collect()
+    messages.iter().map(|message| ("message", message.encode())).chain(envelopes).collect()
 }

@@ -205,7 +205,7 @@ async fn read_inbox(
     while is_held.wait_for(|is_held| !is_held).await.is_ok() {
         let Some((from, body)) = inbox.recv().await else { return };
         let number = body.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
-        emit(&format!("letter {from} {} {number}", body.len()));
+        emit(&format!("message {from} {} {number}", body.len()));
     }
 }
 

@@ -34,8 +34,8 @@ fn messages_go_both_ways_in_order() {
     assert_eq!(anna.expect_line("sent"), "sent 500 all");
     assert_eq!(bert.expect_line("sent"), "sent 500 all");
     for number in 0..500 {
-        assert_eq!(bert.expect_line("letter"), format!("letter anna#1 100 {number}"));
-        assert_eq!(anna.expect_line("letter"), format!("letter bert#1 5000 {number}"));
+        assert_eq!(bert.expect_line("message"), format!("message anna#1 100 {number}"));
+        assert_eq!(anna.expect_line("message"), format!("message bert#1 5000 {number}"));
     }
 }
 
@@ -46,8 +46,8 @@ fn largest_message_is_delivered() {
     assert_eq!(anna.expect_line("sent"), "sent 3 all");
     for number in 0..3 {
         assert_eq!(
-            bert.expect_line("letter"),
-            format!("letter anna#1 {MESSAGE_BYTES_MAX} {number}")
+            bert.expect_line("message"),
+            format!("message anna#1 {MESSAGE_BYTES_MAX} {number}")
         );
     }
 }
@@ -61,8 +61,8 @@ fn mutual_connects_give_one_session() {
     }
     anna.command("send bert#1 8 1");
     bert.command("send anna#1 8 1");
-    anna.expect_line("letter");
-    bert.expect_line("letter");
+    anna.expect_line("message");
+    bert.expect_line("message");
     for lines in [anna.drain_lines(), bert.drain_lines()] {
         assert!(!lines.iter().any(|line| line.starts_with("up") || line.starts_with("down")));
     }
@@ -91,7 +91,7 @@ fn killed_node_is_down_at_once_and_its_next_incarnation_comes_up() {
     anna.expect_line("up bert#2");
     next.expect_line("up anna#1");
     anna.command("send bert#2 8 1");
-    next.expect_line("letter anna#1");
+    next.expect_line("message anna#1");
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn a_session_that_breaks_is_dialled_again() {
         bert.expect_line("up anna#1");
     }
     anna.command("send bert#1 8 1");
-    bert.expect_line("letter anna#1");
+    bert.expect_line("message anna#1");
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn a_frozen_node_costs_a_window_is_dropped_and_comes_back() {
     bert.expect_line("up anna#1");
     anna.command("send bert#1 77 1");
     assert_eq!(anna.expect_line("sent"), "sent 1 all");
-    bert.expect_line("letter anna#1 77 0");
+    bert.expect_line("message anna#1 77 0");
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn node_that_reads_nothing_applies_backpressure_and_loses_nothing() {
     assert!(sent * 10_000 <= WINDOW_BYTES && sent * 10_000 > WINDOW_BYTES / 2, "{sent}");
     bert.command("hold off");
     for number in 0..sent {
-        assert_eq!(bert.expect_line("letter"), format!("letter anna#1 10000 {number}"));
+        assert_eq!(bert.expect_line("message"), format!("message anna#1 10000 {number}"));
     }
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
@@ -163,7 +163,7 @@ fn node_that_reads_nothing_applies_backpressure_and_loses_nothing() {
         }
         assert!(Instant::now() < deadline);
     }
-    assert_eq!(bert.expect_line("letter"), "letter anna#1 10000 0");
+    assert_eq!(bert.expect_line("message"), "message anna#1 10000 0");
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn undecodable_bytes_harm_neither_node() {
         anna.command(&format!("wire bert#1 {byte}"));
     }
     anna.command("send bert#1 8 1");
-    bert.expect_line("letter anna#1 8 0");
+    bert.expect_line("message anna#1 8 0");
     assert!(!bert.drain_lines().iter().any(|line| line.starts_with("down")));
 }
 
@@ -202,7 +202,7 @@ fn another_incarnation_at_the_address_is_not_taken_for_the_expected_one() {
     anna.command("drop bert#1");
     anna.command("send bert#2 8 1");
     assert_eq!(anna.expect_line("sent"), "sent 1 all");
-    bert.expect_line("letter anna#1");
+    bert.expect_line("message anna#1");
     assert!(!anna.drain_lines().iter().any(|line| line.starts_with("down")));
 }
 

@@ -73,7 +73,7 @@ impl Summary {
             NodeCommand::Copy { blob, .. }
             | NodeCommand::Download(blob, _)
             | NodeCommand::Remove(blob, _) => summary.blob(*blob),
-            NodeCommand::Send(to, letter) => Self::of_letter(letter).within("Send").peer(to),
+            NodeCommand::Send(to, message) => Self::of_message(message).within("Send").peer(to),
             NodeCommand::List(_) | NodeCommand::Leave => summary,
         }
     }
@@ -99,17 +99,17 @@ impl Summary {
         }
     }
 
-    pub(super) fn of_letter(letter: &Message) -> Self {
-        match letter {
+    pub(super) fn of_message(message: &Message) -> Self {
+        match message {
             Message::Order(term, order) => Self::of_order(order).term(*term),
-            Message::News(term, news) => Self::of_news(news).term(*term),
-            Message::Beat(term, _) => Self::of_variant(letter).term(*term).periodic(),
+            Message::News(term, body) => Self::of_node_message(body).term(*term),
+            Message::Beat(term, _) => Self::of_variant(message).term(*term).periodic(),
         }
     }
 
-    pub(super) fn of_news(news: &NodeMessage) -> Self {
-        let summary = Self::of_variant(news);
-        match news {
+    pub(super) fn of_node_message(body: &NodeMessage) -> Self {
+        let summary = Self::of_variant(body);
+        match body {
             NodeMessage::Report { report, .. } => summary.detail(format_args!(
                 "{} slots, {} blobs, {} units, draining {}",
                 report.slots,
@@ -315,9 +315,9 @@ mod tests {
             fence: Fence { term: Term(3), attempt: 9 },
             input: None,
         };
-        let news = NodeMessage::Told(StudyId(4), Event::UnitFailed(attempt, failure), None);
+        let body = NodeMessage::Told(StudyId(4), Event::UnitFailed(attempt, failure), None);
         let command =
-            NodeCommand::Send(Incarnation::new("leader", 1), Message::News(Term(3), news));
+            NodeCommand::Send(Incarnation::new("leader", 1), Message::News(Term(3), body));
         Summary::of_node_command(&command)
     }
 

@@ -31,27 +31,27 @@ pub(crate) enum LeaderRequest {
     /// A request with its author, for the event log.
     By(Author, Box<LeaderRequest>),
     /// Plan the placement of blobs with these digests and sizes. They are reserved for an hour.
-    Plan { blobs: Vec<(Digest, u64)>, answer: Reply<PlacementPlan> },
+    Plan { blobs: Vec<(Digest, u64)>, reply: Reply<PlacementPlan> },
     /// Start a study whose data is on the nodes in `held`.
-    Submit { creation: Box<Creation>, priority: u32, held: Vec<HeldBlob>, answer: Reply<Submitted> },
+    Submit { creation: Box<Creation>, priority: u32, held: Vec<HeldBlob>, reply: Reply<Submitted> },
     /// Pause, resume, cancel or extend a study.
-    Control { study: StudyId, event: Event, answer: Reply<bool> },
+    Control { study: StudyId, event: Event, reply: Reply<bool> },
     /// What draining a node would do to running studies.
-    DrainWarnings { node: NodeId, answer: Reply<Vec<String>> },
+    DrainWarnings { node: NodeId, reply: Reply<Vec<String>> },
     /// Set a study's priority.
-    Prioritise { study: StudyId, priority: u32, answer: Reply<()> },
+    Prioritise { study: StudyId, priority: u32, reply: Reply<()> },
     /// Change a study's label.
-    Label { study: StudyId, change: LabelChange, answer: Reply<bool> },
+    Label { study: StudyId, change: LabelChange, reply: Reply<bool> },
     /// Record that a study's webhook was notified.
-    WebhookNotified { study: StudyId, told: WebhookNotification, answer: Reply<()> },
+    WebhookNotified { study: StudyId, notification: WebhookNotification, reply: Reply<()> },
     /// Remove a study; replies `false` if it has not ended.
-    Remove { study: StudyId, answer: Reply<bool> },
+    Remove { study: StudyId, reply: Reply<bool> },
     /// Record an operator's membership change.
-    OrderMembers { order: MembershipCommand, answer: Reply<()> },
+    ChangeMembers { order: MembershipCommand, reply: Reply<()> },
     /// Add, replace or remove a dashboard user.
-    SetUser { name: String, user: Option<User>, answer: Reply<()> },
+    SetUser { name: String, user: Option<User>, reply: Reply<()> },
     /// Drain a node.
-    Drain { node: NodeId, answer: Reply<bool> },
+    Drain { node: NodeId, reply: Reply<bool> },
     /// The running units.
     Running(Reply<Vec<(StudyId, UnitAttempt, Timestamp)>>),
     /// How many replicas of each study's data are missing.
@@ -118,7 +118,7 @@ impl SchedulerState {
                 self.handle_request(*request);
                 self.author = None;
             }
-            LeaderRequest::Plan { blobs, answer: reply } => {
+            LeaderRequest::Plan { blobs, reply } => {
                 let sizes: Vec<u64> = blobs.iter().map(|(_, bytes)| *bytes).collect();
                 let placement = self.leader.coordinator().plan(&sizes);
                 let digests: Vec<Digest> = blobs.into_iter().map(|(digest, _)| digest).collect();
@@ -129,17 +129,17 @@ impl SchedulerState {
                 self.handle_event(ClusterEvent::Reserved(digests));
                 let _ = reply.send(PlacementPlan { placement, held });
             }
-            LeaderRequest::Submit { creation, priority, held, answer: reply } => {
+            LeaderRequest::Submit { creation, priority, held, reply } => {
                 self.submit(creation, priority, held, reply);
             }
-            LeaderRequest::Control { study, event, answer: reply } => {
+            LeaderRequest::Control { study, event, reply } => {
                 self.control_study(study, event, reply)
             }
-            LeaderRequest::Prioritise { study, priority, answer: reply } => {
+            LeaderRequest::Prioritise { study, priority, reply } => {
                 self.handle_event(ClusterEvent::Prioritised { study, priority });
                 self.when_durable(move || reply.send(()).unwrap_or_default());
             }
-            LeaderRequest::Label { study, change, answer: reply } => {
+            LeaderRequest::Label { study, change, reply } => {
                 let is_taken = self.leader.coordinator().accepts_label_change(study, &change);
                 if is_taken {
                     self.handle_event(ClusterEvent::Labelled { study, change });
@@ -148,29 +148,29 @@ impl SchedulerState {
             }
             LeaderRequest::WebhookNotified {
                 study,
-                told: WebhookNotification { records, why: reason },
-                answer: reply,
+                notification: WebhookNotification { records, why: reason },
+                reply,
             } => {
                 self.handle_event(ClusterEvent::Told { study, records, why: reason });
                 self.when_durable(move || reply.send(()).unwrap_or_default());
             }
-            LeaderRequest::Remove { study, answer: reply } => {
+            LeaderRequest::Remove { study, reply } => {
                 self.handle_event(ClusterEvent::Removed(study));
                 let removed = self.leader.coordinator().is_removed(study);
                 self.when_durable(move || reply.send(removed).unwrap_or_default());
             }
-            LeaderRequest::OrderMembers { order, answer: reply } => {
+            LeaderRequest::ChangeMembers { order, reply } => {
                 self.handle_event(ClusterEvent::MembersOrdered(order));
                 self.when_durable(move || reply.send(()).unwrap_or_default());
             }
-            LeaderRequest::SetUser { name, user, answer: reply } => {
+            LeaderRequest::SetUser { name, user, reply } => {
                 self.handle_event(ClusterEvent::UserSet { name, user });
                 self.when_durable(move || reply.send(()).unwrap_or_default());
             }
-            LeaderRequest::DrainWarnings { node, answer: reply } => {
+            LeaderRequest::DrainWarnings { node, reply } => {
                 let _ = reply.send(self.leader.coordinator().drain_warnings(node));
             }
-            LeaderRequest::Drain { node, answer: reply } => {
+            LeaderRequest::Drain { node, reply } => {
                 let _ = reply.send(self.drain(node));
             }
             LeaderRequest::Running(reply) => {

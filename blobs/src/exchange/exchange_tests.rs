@@ -173,8 +173,8 @@ async fn error_lists_each_sources_failure() {
     );
     assert!(failures[2].0 == liar && failures[2].1.starts_with(&wrong), "{failed}");
     assert_eq!(failures.len(), 3);
-    let nobody = client.fetch(digest, &[]).await.unwrap_err().to_string();
-    assert_eq!(nobody, format!("blob {digest} cannot be fetched: no node is known to have it"));
+    let error = client.fetch(digest, &[]).await.unwrap_err().to_string();
+    assert_eq!(error, format!("blob {digest} cannot be fetched: no node is known to have it"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 pub use crate::deprecated::cluster_pace::*;
 
-/// The lease without any delay, in milliseconds.
+/// The shortest lease, which applies when the network and the disks add no delay.
 pub const LEASE_MILLIS_MIN: u64 = 600;
 const LEASE_MILLIS_MAX: u64 = 10_000;
 

@@ -1,7 +1,7 @@
 //! The records of a cluster's journal: those of individual studies, and cluster-wide ones.
 
 use super::bootstrap::ClusterId;
-use super::event_log::EventLogEntry as DiaryEntry;
+use super::event_log::EventLogEntry;
 use super::label::Label;
 use super::members::MembershipCommand;
 use super::placement::Placement;
@@ -118,7 +118,7 @@ pub enum ClusterRecord {
     },
     /// An entry of the event log.
     #[n(8)]
-    Noted(#[n(0)] DiaryEntry),
+    Noted(#[n(0)] EventLogEntry),
     /// A dashboard user was added, changed or removed.
     #[n(9)]
     UserSet {
@@ -231,7 +231,7 @@ mod tests {
             },
             ClusterRecord::Told { study: StudyId(1), records: 900 },
             ClusterRecord::Removed { study: StudyId(1) },
-            ClusterRecord::Noted(DiaryEntry {
+            ClusterRecord::Noted(EventLogEntry {
                 number: 7,
                 at: Timestamp(5),
                 what: EventKind::StudyCancelled { study: "digits".to_owned() },

@@ -70,7 +70,7 @@ fn a_node_that_rejoins_as_a_new_incarnation_has_lost_its_units() {
     let commands = leader.send(joined(1, 2, offer(1, [0])));
     assert_eq!(commands, [append(3, 0, [lost(attempt, 1)])]);
     assert_eq!(leader.persist(), [start_fresh(slot(1, 0), train(0, 1, 0), fence(1, 2))]);
-    assert_eq!(leader.send(joined(1, 1, offer(0, []))), [], "news of its earlier life");
+    assert_eq!(leader.send(joined(1, 1, offer(0, []))), [], "a report of its earlier incarnation");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn a_lost_node_costs_only_the_unit_in_flight_if_its_input_survives() {
     let (mut leader, attempt) = after(1);
     let commands = leader.send(left(2, 1));
     assert_eq!(commands, [append(4, 0, [lost(attempt, 1)])]);
-    assert_eq!(leader.persist(), [], "nobody else has partition 1");
+    assert_eq!(leader.persist(), [], "no other node has partition 1");
     let again = closing(start_from(slot(2, 0), train(0, 1, 1), fence(1, 3), state(0, 1, 1), 1));
     assert_eq!(leader.send(joined(2, 2, offer(1, [1]))), [again]);
 }

@@ -90,7 +90,7 @@ fn a_completed_trial_keeps_its_last_checkpoint_while_there_is_space() {
     let next = leader.advance(attempts[0], 3, 0.5);
     let next = leader.advance(next, 3, 0.75);
     assert!(kept(&leader).contains(&state(1, 1, 2)) && !kept(&leader).contains(&state(1, 1, 1)));
-    let full = Failure::StorageFull("no room".to_owned());
+    let full = Failure::StorageFull("no space".to_owned());
     let commands = leader.send(Event::UnitFailed(next, full));
     assert_eq!(released(&commands), [state(1, 1, 2)]);
     assert_eq!(kept(&leader), [state(0, 1, 2)]);

@@ -100,7 +100,7 @@ impl World {
         let from = from.clone();
         let to = to.clone();
         let message = Box::new(message);
-        let delivered = SimulationEvent::Delivered { from, to, session, letter: message };
+        let delivered = SimulationEvent::Delivered { from, to, session, message };
         let delay = arrives_at.millis_since(now);
         if twice {
             self.stats.duplicates += 1;

@@ -9,7 +9,9 @@ use crate::record::Conclusion;
 use crate::study::{Phase, Study};
 
 pub(super) fn check_final_state(world: &World) -> Result<(), String> {
-    let Some(leader) = world.leader() else { return Err("nobody leads at the end".to_owned()) };
+    let Some(leader) = world.leader() else {
+        return Err("there is no leader at the end".to_owned());
+    };
     for (id, listed) in world.catalog.studies() {
         let known = leader.leader.coordinator().studies().find(|(study, _)| *study == id);
         if known.is_none_or(|(_, study)| *study != listed.study) {
@@ -25,7 +27,7 @@ pub(super) fn check_final_state(world: &World) -> Result<(), String> {
 /// Checks the result of an ended study.
 pub(super) fn check_study(world: &World, id: StudyId, listed: &CatalogEntry) -> Result<(), String> {
     let study = &listed.study;
-    let plan = world.plan_of(id).ok_or("nobody submitted it")?;
+    let plan = world.plan_of(id).ok_or("it was never submitted")?;
     let journal = world.journals.get(&id).map(Vec::as_slice).unwrap_or_default();
     let replayed =
         Study::replay(journal).map_err(|(index, why)| format!("record {index}: {why}"))?;
@@ -35,7 +37,7 @@ pub(super) fn check_study(world: &World, id: StudyId, listed: &CatalogEntry) -> 
     check_checkpoint_chain(journal, Some(plan.untrained()))?;
     if study.phase == Phase::Ended(Conclusion::Cancelled) {
         let cancelled = world.users.cancelled.contains(&study.creation.spec.name);
-        return cancelled.then_some(()).ok_or("nobody cancelled it".to_owned());
+        return cancelled.then_some(()).ok_or("it was never cancelled".to_owned());
     }
     if study.phase != Phase::Ended(Conclusion::TrialsSpent) {
         return Err(format!("ended as {:?}", study.phase));
@@ -60,7 +62,10 @@ fn check_disks(world: &World) -> Result<(), String> {
         }
         for blob in machine.disk.blobs() {
             if !is_retained(&world.catalog, blob) && !is_data_of(world, machine.id, blob) {
-                return Err(format!("{} keeps {blob}, which nobody needs", machine.incarnation()));
+                return Err(format!(
+                    "{} keeps {blob}, which no study needs",
+                    machine.incarnation()
+                ));
             }
         }
     }
@@ -108,7 +113,7 @@ pub(super) fn describe_unfinished(world: &World) -> String {
 /// A trace line for a simulation event.
 pub(super) fn describe_event(scheduled: &SimulationEvent) -> String {
     match scheduled {
-        SimulationEvent::Delivered { from, to, letter: message, .. } => {
+        SimulationEvent::Delivered { from, to, message, .. } => {
             format!("{from} to {to}: {}", describe_message(message))
         }
         SimulationEvent::FaultInjected(fault) => format!("fault: {fault:?}"),

@@ -26,7 +26,7 @@ const QUIET_MILLIS: u64 = 300_000;
 #[derive(Debug, Clone)]
 pub(super) enum SimulationEvent {
     /// A message arrives, if its session is still open.
-    Delivered { from: Incarnation, to: Incarnation, session: u64, letter: Box<Message> },
+    Delivered { from: Incarnation, to: Incarnation, session: u64, message: Box<Message> },
     /// The next batch of a leader's records becomes durable.
     Committed(Term),
     /// A leader learns that its records are durable.
@@ -248,7 +248,7 @@ impl World {
             return self.schedule(until.millis_since(self.now), scheduled);
         }
         match scheduled {
-            SimulationEvent::Delivered { from, to, session, letter: message } => {
+            SimulationEvent::Delivered { from, to, session, message } => {
                 self.delivered(&from, &to, session, *message);
             }
             SimulationEvent::Committed(term) => self.commit(term),
@@ -280,7 +280,7 @@ impl World {
 
     /// Whether an event belongs in the trace. Heartbeats and repeated results do not.
     fn should_trace(&mut self, scheduled: &SimulationEvent) -> bool {
-        let SimulationEvent::Delivered { letter: message, .. } = scheduled else {
+        let SimulationEvent::Delivered { message, .. } = scheduled else {
             use SimulationEvent::{Booted, Computed, FaultInjected, Gone, SessionLost, Thawed};
             return matches!(
                 scheduled,

@@ -83,7 +83,7 @@ pub(crate) fn infer_schema(spec: &DataSpec, scan: &Scan) -> Result<InferredSchem
     if !diagnostics.is_empty() {
         return Err(DataError::Mistakes(Diagnostics(diagnostics)));
     }
-    let task = task.expect("without a task there is a mistake");
+    let task = task.expect("without a task there is a diagnostic");
     let has_images = kinds.iter().any(|kind| matches!(kind, InferredKind::Image(_)));
     if spec.task.is_none() && task.task == TaskKind::Classification && !has_images {
         warnings.extend(ambiguous_task_warning(target, scan));
@@ -219,7 +219,7 @@ fn categorical_setting(stats: &ColumnStats) -> String {
 
 /// Formats a name as a TOML key, quoted if necessary.
 pub(crate) fn toml_key(name: &str) -> String {
-    let is_bare = |letter: char| letter.is_ascii_alphanumeric() || letter == '_' || letter == '-';
+    let is_bare = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
     match !name.is_empty() && name.chars().all(is_bare) {
         true => name.to_owned(),
         false => format!("{name:?}"),

@@ -6,7 +6,7 @@ use crate::run::launch::{InspectedStudy, THIS_NODE, local_execution};
 use crate::run::recorded::metadata_of;
 use crate::system::scratch::ScratchDir;
 use std::sync::Arc;
-use wallaby_actors::executor::Workbench;
+use wallaby_actors::executor::StudyExecutor;
 use wallaby_blobs::BlobStore;
 use wallaby_core::engine::{Start, UnitAttempt, first_config};
 use wallaby_core::ids::{Fence, SlotId, Term, Timestamp, TrialId};
@@ -74,7 +74,7 @@ fn record(study: &mut Study, record: Record) {
         .expect("one trial's records are in order");
 }
 
-fn train(study: &mut Study, executor: &Workbench) -> Result<(), Failure> {
+fn train(study: &mut Study, executor: &StudyExecutor) -> Result<(), Failure> {
     let epochs = study.creation.spec.budget.epochs;
     let slot = SlotId { node: THIS_NODE, index: 0 };
     let fence = Fence { term: Term(0), attempt: 0 };

@@ -62,7 +62,7 @@ impl ClusterPin {
 mod tests {
     use super::*;
 
-    fn answer(cluster: &str) -> PeerResponse {
+    fn response(cluster: &str) -> PeerResponse {
         let mut headers = http::HeaderMap::new();
         headers.insert(CLUSTER_HEADER, cluster.parse().unwrap());
         PeerResponse { status: http::StatusCode::OK, headers, body: bytes::Bytes::new() }
@@ -73,16 +73,16 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let secret = folder.path().join("cluster.secret");
         let pin = ClusterPin::of(&secret);
-        pin.check("a:1", &answer("01")).unwrap();
-        let other = pin.check("b:1", &answer("02")).unwrap_err().to_string();
+        pin.check("a:1", &response("01")).unwrap();
+        let other = pin.check("b:1", &response("02")).unwrap_err().to_string();
         assert!(other.starts_with("b:1 belongs to cluster 02, expected 01"), "{other}");
         assert!(other.ends_with("cluster.id"), "{other}");
-        ClusterPin::of(&secret).check("b:1", &answer("02")).unwrap_err();
-        let mut successor = answer("03");
+        ClusterPin::of(&secret).check("b:1", &response("02")).unwrap_err();
+        let mut successor = response("03");
         successor.headers.insert(AFTER_HEADER, "01".parse().unwrap());
         pin.check("c:1", &successor).unwrap();
-        pin.check("a:1", &answer("01")).unwrap_err();
+        pin.check("a:1", &response("01")).unwrap_err();
         std::fs::remove_file(folder.path().join("cluster.id")).unwrap();
-        ClusterPin::of(&secret).check("b:1", &answer("02")).unwrap();
+        ClusterPin::of(&secret).check("b:1", &response("02")).unwrap();
     }
 }

@@ -230,7 +230,7 @@ mod tests {
         let terminal = SharedTerminal(Arc::new(Mutex::new(Screen::new(term, false))));
         let size = TerminalSize { columns: 20, rows: 6 };
         let lines = ["one", "two"].map(|text| StyledLine::new(text, LineStyle::Plain, 19));
-        terminal.lock().draw(&["news".to_owned()], &lines, size);
+        terminal.lock().draw(&["notice".to_owned()], &lines, size);
 
         let message = Mutex::new(File::options().append(true).open(file.path()).unwrap());
         let ours = |panic: &std::panic::PanicHookInfo| panic.payload_as_str() == Some("of a test");
@@ -248,7 +248,7 @@ mod tests {
         let length = |characters: usize| NonZero::new(characters as u16).unwrap();
         let mut terminal = vt100::Parser::new(length(size.rows), length(size.columns), 0);
         terminal.process(written.as_bytes());
-        assert_eq!(terminal.screen().contents(), "news\nmessage");
+        assert_eq!(terminal.screen().contents(), "notice\nmessage");
         assert!(!terminal.screen().hide_cursor());
     }
 }

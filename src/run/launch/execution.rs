@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use wallaby_actors::executor::Workbench;
+use wallaby_actors::executor::StudyExecutor;
 use wallaby_actors::fault::Faults;
 use wallaby_blobs::BlobStore;
 use wallaby_core::workload::ProgramKind;
@@ -30,7 +30,7 @@ pub(crate) struct Execution {
 
 impl Execution {
     /// The study's executor, with what a trainer needs besides.
-    pub(crate) fn executor(&self) -> Workbench {
+    pub(crate) fn executor(&self) -> StudyExecutor {
         let hosting = self.hosting.clone();
         let executor: Box<dyn Executor> = match self.program {
             None => Box::new(self.family_executor(hosting)),
@@ -39,7 +39,7 @@ impl Execution {
             }
             Some(kind) => Box::new(self.worker_executor(kind, hosting)),
         };
-        Workbench {
+        StudyExecutor {
             executor,
             blobs: Arc::clone(&self.blobs),
             manifest: self.data.manifest.clone(),

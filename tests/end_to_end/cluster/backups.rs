@@ -75,8 +75,8 @@ fn corrupt_backup_is_rejected_and_leaves_no_node_state() {
     flipped[middle] ^= 1;
     let config = configuration("node1");
     for bytes in [&flipped[..], &intact[..intact.len() / 2], &intact[..0], b"no backup"] {
-        cluster.sandbox.write("damaged.tar", bytes);
-        let restore = ["restore", "damaged.tar", "--config", &config];
+        cluster.sandbox.write("corrupt.tar", bytes);
+        let restore = ["restore", "corrupt.tar", "--config", &config];
         let rejected = cluster.sandbox.wallaby(&restore).finish();
         assert!(rejected.code().is_some_and(|code| code > 0), "{rejected:?}");
         assert!(!cluster.node("node1").data().join("node.json").exists());

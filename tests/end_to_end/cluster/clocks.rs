@@ -53,7 +53,7 @@ fn clock_jumps_on_leader_and_follower_do_not_affect_results() {
     cluster.sandbox.write(&format!("{leader}/clock"), "+5h");
     cluster.sandbox.write(&format!("{follower}/clock"), "-7h");
     cluster.await_units(test_study.name, before + 20);
-    assert_eq!(cluster.leader(), leader, "nobody was taken for dead");
+    assert_eq!(cluster.leader(), leader, "no node was taken for dead");
     // Restart a node, so that its new incarnation starts in the past.
     let before = cluster.state_seen_by(&leader, &follower).unwrap();
     cluster.kill(&follower);

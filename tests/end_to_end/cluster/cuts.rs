@@ -32,7 +32,7 @@ fn voter(cluster: &Cluster) -> String {
 
 fn node_id(cluster: &Cluster, name: &str) -> Result<NodeId, String> {
     let known = cluster.query(Api::nodes)?.into_iter().find(|node| node.name == name);
-    known.map(|node| NodeId(node.id)).ok_or_else(|| format!("nobody knows {name}"))
+    known.map(|node| NodeId(node.id)).ok_or_else(|| format!("no node knows {name}"))
 }
 
 /// Returns the number of a node's committed units, and its failed or lost units.
@@ -103,7 +103,7 @@ fn cut_from_the_leader(victim: impl Fn(&Cluster) -> String, cut: impl Fn(&Networ
     });
     let (_, lost) = commits_and_losses(&cluster, test_study.name, &victim).unwrap();
     assert_eq!(lost.len(), 1, "{victim} has one slot, and was out of reach once: {lost:?}");
-    assert_eq!(cluster.leader(), leader, "nobody else was elected");
+    assert_eq!(cluster.leader(), leader, "no other node was elected");
     let healed = Instant::now();
     network.heal();
     cluster.set_trusted(&victim, true);

@@ -30,7 +30,7 @@ const STUDY: TestStudy = TestStudy { name: "digits", trials: 10, epochs: 3, part
 /// Starts a cluster running that study. Also returns the number of units committed so far.
 fn busy_cluster() -> (Cluster, u64) {
     let mut cluster = ClusterLayout::voters(3, "delay:150").set_up();
-    // These tests check that the default filter keeps strangers from flooding the log.
+    // These tests check that the default filter keeps unauthenticated peers from flooding the log.
     cluster.use_default_log_filter();
     cluster.start_all();
     cluster.submit(&WARM_UP, &[]);
@@ -92,7 +92,7 @@ fn unauthenticated_and_replayed_datagrams_are_rejected_on_every_udp_port() {
         let ports = udp_ports(node.pid().unwrap());
         assert!(ports.contains(&node.address.port()), "{ports:?}");
         // The gossip codec has two more sockets on the loopback interface.
-        assert_eq!(ports.len(), 3, "a node listens on ports that nobody knows of: {ports:?}");
+        assert_eq!(ports.len(), 3, "a node listens on undocumented ports: {ports:?}");
         for port in ports {
             datagrams::garbage((Ipv4Addr::LOCALHOST, port).into(), 3000);
         }
@@ -107,7 +107,7 @@ fn unauthenticated_and_replayed_datagrams_are_rejected_on_every_udp_port() {
     }
     let after = infos(&cluster);
     let names = |nodes: &[NodeInfo]| nodes.iter().map(|n| (n.id, n.boot)).collect::<Vec<_>>();
-    assert_eq!(names(&initial), names(&after), "nobody came and nobody went");
+    assert_eq!(names(&initial), names(&after), "no node joined or left");
     // One log line per source port.
     for node in watched.iter() {
         node.assert_growth_at_most(&cluster, 128 * MIB, 12);

@@ -92,7 +92,7 @@ fn study_resumes_after_all_nodes_are_killed_and_restarted() {
         cluster.start(name);
     }
     cluster.leader();
-    print_duration("all were killed and started: somebody leads", restarted.elapsed());
+    print_duration("all were killed and restarted: a leader is elected", restarted.elapsed());
     await_progress(&cluster, test_study.name, before, restarted);
     let units = u64::from(test_study.trials * test_study.epochs * (test_study.partitions + 1));
     assert!(before < units, "they were killed in mid-study");

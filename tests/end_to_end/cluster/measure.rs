@@ -1,6 +1,6 @@
 //! Failure detection and recovery times, printed with `--nocapture`.
 
-#![allow(clippy::print_stdout, reason = "figures for whoever asks for them")]
+#![allow(clippy::print_stdout, reason = "prints its measurements")]
 
 use super::api::Api;
 use super::harness::Cluster;

@@ -68,7 +68,7 @@ fn study_larger_than_memory_streams_from_disk_to_the_same_result() {
     cluster.run_ok(&["submit", "wide.toml"]);
     cluster.await_phase("wide", StudyPhase::Ended, DEADLINE);
     let node = cluster.node_mut("node1");
-    assert!(node.try_wait().is_none(), "it lives on");
+    assert!(node.try_wait().is_none(), "the node is still running");
     let status = fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap().trim();
     let kibibytes: usize = peak.strip_suffix(" kB").unwrap().parse().unwrap();

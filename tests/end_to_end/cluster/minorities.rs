@@ -109,7 +109,7 @@ fn isolated_follower_commits_nothing_and_then_catches_up() {
     cluster.await_state(&leader, &isolated, &[NodeState::Suspected, NodeState::Left]);
     print_duration("a node is known to be gone", cut.elapsed());
     assert_records_nothing(&cluster, &isolated, &test_study, cut);
-    assert_eq!(cluster.leader(), leader, "nobody else was elected");
+    assert_eq!(cluster.leader(), leader, "no other node was elected");
     heal_and_converge(&mut cluster, &network, &isolated, &test_study);
     cluster.finish_and_check(&test_study);
 }

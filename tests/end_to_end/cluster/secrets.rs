@@ -22,10 +22,10 @@ fn node_with_another_secret_is_rejected_and_both_sides_log_it() {
     let output = cluster.node("node4").log();
     assert!(output.contains("has another cluster secret"), "{output}");
     assert_eq!(code, Some(14), "{output}");
-    poll_until("a node of the cluster says that it refused a stranger", DEADLINE, || {
+    poll_until("a node of the cluster logs the rejected peer", DEADLINE, || {
         let has_rejection = |log: String| log.contains("it has another cluster secret, or none");
         let logged = cluster.nodes().iter().take(3).any(|node| has_rejection(node.log()));
-        ensure(logged, || "nobody says so".to_owned())
+        ensure(logged, || "no node logs it".to_owned())
     });
     let nodes = cluster.seen_by("node1").unwrap();
     assert!(nodes.iter().all(|node| node.name != "node4"), "{nodes:?}");

@@ -88,7 +88,7 @@ fn failed_or_panicking_read_releases_its_memory() {
     let fails = |_| Err::<Box<dyn PartitionRows>, _>("no such file");
     assert_eq!(memory.rows(blob(1, all), fails).map(drop), Err("no such file"));
     let panics = std::panic::AssertUnwindSafe(|| {
-        let _ = memory.rows(blob(1, all), |_| -> Result<_, ()> { panic!("damaged") });
+        let _ = memory.rows(blob(1, all), |_| -> Result<_, ()> { panic!("corrupt") });
     });
     assert!(std::panic::catch_unwind(panics).is_err());
     assert_eq!(memory.held().units.bytes(), 0);

@@ -83,9 +83,8 @@ async fn send_event(
     caller: Caller,
     conflict_message: String,
 ) -> Result<StatusCode, ApiRejection> {
-    let event = |reply| {
-        caller.attribute(LeaderRequest::Control { study, event: event.clone(), answer: reply })
-    };
+    let event =
+        |reply| caller.attribute(LeaderRequest::Control { study, event: event.clone(), reply });
     if context.mutate(event).await? {
         return Ok(StatusCode::NO_CONTENT);
     }
@@ -186,10 +185,7 @@ pub(super) async fn remove(
     caller: Caller,
 ) -> Result<StatusCode, ApiRejection> {
     let study = study_named(&context, &name)?;
-    if context
-        .mutate(|reply| caller.attribute(LeaderRequest::Remove { study, answer: reply }))
-        .await?
-    {
+    if context.mutate(|reply| caller.attribute(LeaderRequest::Remove { study, reply })).await? {
         return Ok(StatusCode::NO_CONTENT);
     }
     let error = format!("study {name:?} is running: cancel it first");
@@ -204,8 +200,7 @@ pub(super) async fn prioritise(
 ) -> Result<StatusCode, ApiRejection> {
     let priority = checked_priority(request.priority)?;
     let study = study_named(&context, &name)?;
-    let request =
-        |reply| caller.attribute(LeaderRequest::Prioritise { study, priority, answer: reply });
+    let request = |reply| caller.attribute(LeaderRequest::Prioritise { study, priority, reply });
     context.mutate(request).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -21,7 +21,7 @@ pub(super) async fn label(
     JsonBody(change): JsonBody<LabelChange>,
 ) -> Result<StatusCode, ApiRejection> {
     let study = study_named(&context, &name)?;
-    let request = |reply| caller.attribute(LeaderRequest::Label { study, change, answer: reply });
+    let request = |reply| caller.attribute(LeaderRequest::Label { study, change, reply });
     match context.mutate(request).await? {
         true => Ok(StatusCode::NO_CONTENT),
         false => {
@@ -35,10 +35,10 @@ pub(super) async fn label(
 pub(super) async fn record_notification(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    JsonBody(mut told): JsonBody<WebhookNotification>,
+    JsonBody(mut notification): JsonBody<WebhookNotification>,
 ) -> Result<StatusCode, ApiRejection> {
-    told.why = told.why.map(|why| why.chars().take(ERROR_CHARS_MAX).collect());
+    notification.why = notification.why.map(|why| why.chars().take(ERROR_CHARS_MAX).collect());
     let study = study_named(&context, &name)?;
-    context.mutate(|reply| LeaderRequest::WebhookNotified { study, told, answer: reply }).await?;
+    context.mutate(|reply| LeaderRequest::WebhookNotified { study, notification, reply }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -131,7 +131,7 @@ pub(super) async fn remove(
     let node = find(&context, &members, &leadership, &name)?;
     if is_online(&context, node) {
         require_quorum_without(&context, node)?;
-        context.query(|answer| LeaderRequest::Drain { node, answer }).await?;
+        context.query(|reply| LeaderRequest::Drain { node, reply }).await?;
     }
     change_membership(&context, MembershipCommand::Removed(node)).await
 }
@@ -177,6 +177,6 @@ async fn change_membership(
     context: &ApiContext,
     order: MembershipCommand,
 ) -> Result<StatusCode, ApiRejection> {
-    context.mutate(|reply| LeaderRequest::OrderMembers { order, answer: reply }).await?;
+    context.mutate(|reply| LeaderRequest::ChangeMembers { order, reply }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -113,7 +113,7 @@ pub(super) async fn drain_warnings(
     let Some(node) = context.directory().by_name(&name).and_then(|listing| listing.id()) else {
         return Ok(Json(Vec::new()));
     };
-    Ok(Json(context.query(|reply| LeaderRequest::DrainWarnings { node, answer: reply }).await?))
+    Ok(Json(context.query(|reply| LeaderRequest::DrainWarnings { node, reply }).await?))
 }
 
 pub(super) async fn drain(
@@ -132,8 +132,7 @@ pub(super) async fn drain(
     };
     let node = node.ok_or_else(unknown)?;
     require_quorum_without(&context, node)?;
-    let known = context
-        .query(|reply| caller.attribute(LeaderRequest::Drain { node, answer: reply }))
-        .await?;
+    let known =
+        context.query(|reply| caller.attribute(LeaderRequest::Drain { node, reply })).await?;
     if known { Ok(StatusCode::NO_CONTENT) } else { Err(unknown()) }
 }

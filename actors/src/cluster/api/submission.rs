@@ -41,7 +41,7 @@ pub(super) async fn plan(
     if study.is_some_and(|known| known != fingerprint) {
         return Err(name_taken(&request.name));
     }
-    let planned = context.query(|reply| LeaderRequest::Plan { blobs, answer: reply }).await?;
+    let planned = context.query(|reply| LeaderRequest::Plan { blobs, reply }).await?;
     let holder = |id: &NodeId| {
         let listing = context.directory().by_id(*id)?;
         Some(Holder { name: listing.member.name, api: listing.member.address })
@@ -90,7 +90,7 @@ pub(super) async fn submit(
     let held = find_data(&context, &creation).await?;
     let creation = Box::new(creation);
     let request =
-        |reply| caller.attribute(LeaderRequest::Submit { creation, priority, held, answer: reply });
+        |reply| caller.attribute(LeaderRequest::Submit { creation, priority, held, reply });
     let (status, id) = match context.mutate(request).await? {
         Submitted::Created(id) => (StatusCode::CREATED, id),
         Submitted::Existing(id) => (StatusCode::OK, id),
@@ -111,7 +111,7 @@ async fn find_data(
     let blobs: Vec<(Digest, u64)> =
         creation.manifest.blobs().map(|blob| (blob.digest, blob.bytes)).collect();
     let digests: Vec<Digest> = blobs.iter().map(|(digest, _)| *digest).collect();
-    let planned = context.query(|reply| LeaderRequest::Plan { blobs, answer: reply }).await?;
+    let planned = context.query(|reply| LeaderRequest::Plan { blobs, reply }).await?;
     if creation.manifest.is_in_place() {
         return Ok(super::shards::find_all(context, digests.into_iter().collect()).await);
     }

@@ -49,9 +49,8 @@ async fn change(
     user: Option<User>,
     caller: Caller,
 ) -> Result<StatusCode, ApiRejection> {
-    let request = |reply| {
-        caller.attribute(LeaderRequest::SetUser { name: name.clone(), user, answer: reply })
-    };
+    let request =
+        |reply| caller.attribute(LeaderRequest::SetUser { name: name.clone(), user, reply });
     context.mutate(request).await?;
     Ok(StatusCode::NO_CONTENT)
 }

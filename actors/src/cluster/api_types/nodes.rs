@@ -18,7 +18,7 @@ pub struct Hello {
     pub name: String,
     /// Its number.
     pub id: u64,
-    /// Its life: nanoseconds since the epoch at its start.
+    /// Its incarnation: its start time in nanoseconds since the Unix epoch.
     pub boot: u64,
     pub uptime_millis: u64,
     /// Its cluster, once it has one.
@@ -174,7 +174,7 @@ pub struct NodeInfo {
     pub api: String,
     /// How it is doing.
     pub state: NodeState,
-    /// Its life: nanoseconds since the epoch at its start.
+    /// Its incarnation: its start time in nanoseconds since the Unix epoch.
     pub boot: u64,
     /// Its version. Releases before 0.4 all report 0.1.0.
     pub version: String,

@@ -235,7 +235,7 @@ impl IdentityConflicts {
 
     /// Asks the node at an address for its identity. Gossip reports a conflict only once, so a
     /// timeout is retried.
-    async fn hello_at(&self, address: &str) -> Option<Hello> {
+    async fn request_identity(&self, address: &str) -> Option<Hello> {
         let path = operations::hello().path;
         for _ in 0..CONFLICT_ATTEMPTS {
             let method = http::Method::GET;
@@ -251,7 +251,7 @@ impl IdentityConflicts {
     /// Stops this node if the other one is alive and started earlier. Compares uptimes, because
     /// clocks may differ.
     async fn resolve(self, other: Member) {
-        let Some(hello) = self.hello_at(&other.address).await else { return };
+        let Some(hello) = self.request_identity(&other.address).await else { return };
         if hello.boot != other.boot {
             return;
         }

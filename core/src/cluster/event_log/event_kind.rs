@@ -49,7 +49,7 @@ pub enum EventKind {
         /// Its number.
         #[n(0)]
         node: NodeId,
-        /// Which of its lives.
+        /// The node's incarnation.
         #[n(1)]
         boot: u64,
         /// Its name.
@@ -62,7 +62,7 @@ pub enum EventKind {
         /// Its number.
         #[n(0)]
         node: NodeId,
-        /// Which of its lives.
+        /// The node's incarnation.
         #[n(1)]
         boot: u64,
         /// Its name.

@@ -22,7 +22,7 @@ pub(super) enum Kernels {
     Categorical { count: f64, any: f64, own: Vec<f64> },
 }
 
-/// A truncated normal kernel. Its log density at x is `height` − ((x − `middle`) × `slope`)².
+/// A truncated normal kernel. Its log density at x is `log_peak` − ((x − `mean`) × `inverse_scale`)².
 pub(super) struct Kernel {
     mean: f64,
     inverse_scale: f64,

@@ -62,21 +62,21 @@ fn a_frame_replaces_the_one_before_also_if_it_is_shorter() {
 #[test]
 fn notices_remain_when_the_view_is_erased() {
     let mut harness = Harness::new(false);
-    harness.draw(&["news"], &["view"]);
-    harness.draw(&["more news"], &["view", "view"]);
-    assert_eq!(harness.shown(), "news\nmore news\nview\nview");
+    harness.draw(&["notice"], &["view"]);
+    harness.draw(&["more notice"], &["view", "view"]);
+    assert_eq!(harness.shown(), "notice\nmore notice\nview\nview");
     harness.screen.erase(SIZE);
     assert!(harness.screen.is_blank());
-    assert_eq!(harness.shown(), "news\nmore news");
+    assert_eq!(harness.shown(), "notice\nmore notice");
 }
 
 #[test]
 fn old_notices_scroll_off_the_top() {
     let mut harness = Harness::new(false);
     for number in 0..9 {
-        harness.draw(&[&format!("news {number}")], &["view", "view"]);
+        harness.draw(&[&format!("notice {number}")], &["view", "view"]);
     }
-    assert_eq!(harness.shown(), "news 6\nnews 7\nnews 8\nview\nview");
+    assert_eq!(harness.shown(), "notice 6\nnews 7\nnews 8\nview\nview");
 }
 
 #[test]

@@ -113,7 +113,7 @@ impl Insider {
                 // A leader message with an absurd list length.
                 _ => [&[1, 0, 1, 1][..], &[0xff; 9]].concat(),
             };
-            poll_until("a letter goes", DEADLINE, || {
+            poll_until("a message is sent", DEADLINE, || {
                 match self.transport.send(&session, bytes.clone()) {
                     Ok(()) => Ok(()),
                     Err(error @ (MessengerError::NoSession | MessengerError::Backlogged)) => {

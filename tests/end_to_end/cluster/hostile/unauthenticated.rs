@@ -58,10 +58,14 @@ pub(super) fn assert_all_closed(streams: Vec<TcpStream>) {
                     error.kind(),
                     std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut
                 ),
-                "a connection of a stranger is still open after {CLOSE_TIMEOUT:?}"
+                "an unauthenticated connection is still open after {CLOSE_TIMEOUT:?}"
             ),
         }
-        assert!(received.len() < 100, "the node said {} bytes to a stranger", received.len());
+        assert!(
+            received.len() < 100,
+            "the node sent {} bytes to an unauthenticated peer",
+            received.len()
+        );
     }
 }
 
