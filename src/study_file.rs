@@ -283,7 +283,9 @@ fn check(
     search.prunes_by_front =
         (objective.metrics.len() > 1 && search.policy != PolicyKind::None).then_some(true);
     let mut program = program_sections::check(root, model.program(), report);
-    if let Some(program) = program.as_mut().filter(|_| is_dynamic) {
+    if let Some(program) = program.as_mut()
+        && is_dynamic
+    {
         let directions = objective.objectives().iter().map(|goal| goal.direction).collect();
         program.spec.dynamic = Some(Dynamic { chooses_sampler: sampler.is_none(), directions });
     }

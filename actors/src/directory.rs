@@ -208,7 +208,9 @@ impl Directory {
         let before = before.filter(|before| before.member.address == member.address);
         let mut dead = self.dead.write().unwrap_or_else(PoisonError::into_inner);
         dead.extend(before.and_then(DirectoryEntry::id));
-        id(member).iter().for_each(|id| _ = dead.remove(id));
+        if let Some(id) = id(member) {
+            dead.remove(&id);
+        }
     }
 
     /// Records that a node's process has exited.

@@ -304,8 +304,8 @@ mod tests {
                 prop_assert!(units.bytes() <= 100);
             }
             // Once everything is released, all memory is available.
-            tickets.into_iter().for_each(|ticket| units.leave(ticket));
-            (0..6).for_each(|number| (0..60).for_each(|_| units.release(&rows(number))));
+            for ticket in tickets { units.leave(ticket); }
+            for number in 0..6 { for _ in 0..60 { units.release(&rows(number)); } }
             let all = units.enqueue(100).unwrap();
             prop_assert!(units.admit(all).is_some());
         }

@@ -163,8 +163,8 @@ impl Source {
             places.push(chunk.locations);
         }
         let RowOrder { row_metadata, empty_rows, .. } = order;
-        if let Some(problem) =
-            row_metadata.suspects.swallowed(NO_QUOTING).filter(|_| self.quoting.is_none())
+        if let Some(problem) = row_metadata.suspects.swallowed(NO_QUOTING)
+            && self.quoting.is_none()
         {
             return Err(DataError::Key {
                 key: "quoting",

@@ -324,6 +324,8 @@ fn not_leader(store: &Store, error: &dyn Display) -> JournalError {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        self.election_timer.iter().chain(&self.heartbeats).for_each(AbortHandle::abort);
+        for task in self.election_timer.iter().chain(&self.heartbeats) {
+            task.abort();
+        }
     }
 }

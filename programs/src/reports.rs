@@ -124,7 +124,9 @@ impl Reports {
 
     /// The program has exited successfully.
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
-        self.printed.iter_mut().chain(&mut self.caseless).for_each(MetricReader::finish);
+        for reader in [&mut self.printed, &mut self.caseless].into_iter().flatten() {
+            reader.finish();
+        }
         let mut is_late = std::mem::take(&mut self.expects_channel);
         if let Some(caseless) =
             self.caseless.take().filter(|reader| reader.has_found_all() || reader.error.is_some())

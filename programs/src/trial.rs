@@ -77,7 +77,9 @@ pub(crate) fn run_epoch_after(
     let before = previous.map(|previous| previous.header.clone()).unwrap_or_default();
     let mut output =
         ProgramOutput { holds_slot: true, resumable: job.resumes(), ..ProgramOutput::default() };
-    if let Some(previous) = previous.filter(|_| before.has_ended) {
+    if let Some(previous) = previous
+        && before.has_ended
+    {
         output.exit = Some(Exit { early: true, ..Exit::default() });
         return Ok(((previous.load)()?, output));
     }

@@ -112,7 +112,9 @@ impl Frontend for Terminal {
                 "{verb} {name} in {path}: {trials} trials × {epochs} epochs over {partitions} on {slots}\n"
             ));
         }
-        self.stage.iter().for_each(SharedTerminal::install_panic_hook);
+        if let Some(terminal) = &self.stage {
+            terminal.install_panic_hook();
+        }
     }
 
     fn progress(

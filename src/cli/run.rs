@@ -77,7 +77,9 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
     }
     let page = args.open.then(|| open_dashboard(runnable.folder.path(), registry)).transpose()?;
     let outcome = foreground(runnable, None, args.output_mode, registry);
-    page.into_iter().for_each(Server::finish);
+    if let Some(server) = page {
+        server.finish();
+    }
     outcome
 }
 

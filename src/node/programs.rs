@@ -44,7 +44,9 @@ impl ProgramHost {
         let own = geteuid().as_raw();
         let is_root = geteuid().is_root();
         let user = config.user.or(is_root.then_some(DEFAULT_BASE_UID)).filter(|user| *user != own);
-        if let Some(user) = user.filter(|_| !is_root) {
+        if let Some(user) = user
+            && !is_root
+        {
             return Err(Error::Usage(format!(
                 "node.user = {user}: only root can start programs as another user, expected {own} or nothing"
             )));

@@ -197,7 +197,9 @@ pub(crate) fn inspect_with_shards(
 ) -> Result<InspectedStudy, Error> {
     let source = &file.data.spec;
     let custom_problem = Problem::new(Vec::new(), Task::Own);
-    if let Some(uploads) = source.source.confined_to.as_ref().filter(|_| !file.data.is_absent()) {
+    if let Some(uploads) = source.source.confined_to.as_ref()
+        && !file.data.is_absent()
+    {
         require_uploaded_files(source, uploads)?;
     }
     let (problem, warnings, data) = match &file.data.layout {

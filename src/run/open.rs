@@ -274,7 +274,9 @@ impl OpenRun {
         let mut file = study_file(&study, registry)?;
         let facts = decode_metadata(&folder, &study)?;
         file.run.slots = slots.or(file.run.slots.filter(|_| !is_restated));
-        if let Some(project) = code::folder_of(&file.models).filter(|_| entries.is_empty()) {
+        if let Some(project) = code::folder_of(&file.models)
+            && entries.is_empty()
+        {
             let originals = folder.join(code::ORIGINALS);
             facts
                 .sources

@@ -169,7 +169,9 @@ fn write_results(
     let ended = matches!(study.phase, Phase::Ended(_));
     write_tables(folder, study, &facts)?;
     let best = study.best().map(|(_, best)| best.state);
-    if let Some(best) = best.filter(|_| !options.computed) {
+    if let Some(best) = best
+        && !options.computed
+    {
         let blobs = BlobStore::open(&folder.blobs())?;
         match blobs.is_intact(&best)? {
             true => write_best(folder, study, &facts, best, &blobs)?,

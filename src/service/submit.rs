@@ -56,7 +56,8 @@ impl Service {
         let client = self.client(Operation::BeginStudy)?;
         // Before the data is read, which takes longer than noticing that there is no cluster.
         let nodes = block_on(nodes_after_startup(client))?;
-        if let Some(program) = file.program.as_ref().filter(|_| self.caller.confinement().is_none())
+        if let Some(program) = file.program.as_ref()
+            && self.caller.confinement().is_none()
         {
             check_program_nodes(&nodes, &program.spec.resources, &*self.warnings)?;
         }
@@ -96,7 +97,9 @@ impl Service {
             [&*client.config().secret_file, Path::new("/dev/stdout"), Path::new("/dev/stderr")];
         let mut inspection = inspection.with_snapshot(&private)?;
         let current = Study::replay(&stored).ok();
-        if let Some(study) = current.as_ref().filter(|_| !options.restores) {
+        if let Some(study) = current.as_ref()
+            && !options.restores
+        {
             self.keep_snapshot(&mut inspection.archive, study)?;
         }
         // Whatever device computes there, this much is in the node's memory.

@@ -56,7 +56,9 @@ pub(super) fn check(
     let raw = section.get("raw").map_or(multi_target.clone(), |field| {
         (field.boolean(report) == Some(true)).then_some(field)
     });
-    if let Some(field) = files.as_ref().or(raw.as_ref()).filter(|_| !is_class) {
+    if let Some(field) = files.as_ref().or(raw.as_ref())
+        && !is_class
+    {
         field.reject("expected it only with model.class or model.worker", report);
     }
     let mut reject = |is_rejected: &dyn Fn(&str) -> bool, problem: &str| {

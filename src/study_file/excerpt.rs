@@ -29,7 +29,7 @@ fn value_span(line: &str, start: usize) -> Range<usize> {
         match (quote, character) {
             _ if std::mem::take(&mut is_escaped) => {}
             (Some('"'), '\\') => is_escaped = true,
-            (Some(open), _) => quote = Some(open).filter(|_| character != open),
+            (Some(open), _) => quote = (character != open).then_some(open),
             (None, '"' | '\'') => quote = Some(character),
             (None, '[' | '{') => depth += 1,
             (None, ']' | '}') if depth > 0 => depth -= 1,

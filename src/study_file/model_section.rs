@@ -136,7 +136,9 @@ fn check_program<'a>(
     let parameter = model.parameters.iter().flatten().find(|parameter| parameter.name == program);
     let help = parameter.map_or("", |parameter| parameter.help);
     section.require(program, &format!("{}{}", help[..1].to_lowercase(), &help[1..]), report);
-    if let Some(field) = named.filter(|_| model.families.len() > 1) {
+    if let Some(field) = named
+        && model.families.len() > 1
+    {
         let problem = format!("expected {program} alone: it has parameters of its own");
         field.reject(problem, report);
     }

@@ -96,7 +96,9 @@ impl ObjectiveSection {
     /// The objectives when user code computes all metrics. Defaults to `loss`.
     fn resolve_custom(&self, report: &mut DiagnosticSink) -> Vec<Objective> {
         let unknown = self.metrics.iter().find(|name| usual_direction(name).is_none());
-        if let Some(name) = unknown.filter(|_| self.directions.is_empty()) {
+        if let Some(name) = unknown
+            && self.directions.is_empty()
+        {
             let problem = format!(
                 "missing, expected maximize or minimize: the direction cannot be inferred from {name:?}"
             );
@@ -196,8 +198,8 @@ pub(super) fn check(
     if is_program {
         section.require("metric", expected, report);
         let is_unknown = |name: &&String| usual_direction(name).is_none();
-        if let Some(name) =
-            objective.metrics.iter().find(is_unknown).filter(|_| direction.is_none())
+        if let Some(name) = objective.metrics.iter().find(is_unknown)
+            && direction.is_none()
         {
             let expected =
                 format!("maximize or minimize: the direction cannot be inferred from {name:?}");
@@ -226,12 +228,17 @@ fn check_lengths(
     if let (Some(field), Some((_, name))) = (metric, duplicate) {
         field.reject_key(format!("lists {name} twice, expected different metrics"), report);
     }
-    if let Some(field) = metric.filter(|_| metrics.len() > OBJECTIVES_MAX as usize) {
+    if let Some(field) = metric
+        && metrics.len() > OBJECTIVES_MAX as usize
+    {
         field.reject_key(format!("expected at most {OBJECTIVES_MAX} metrics"), report);
     }
     let actual = objective.directions.len();
     let expected = metrics.len().max(1);
-    if let Some(field) = direction.filter(|_| actual > 0 && actual != expected) {
+    if let Some(field) = direction
+        && actual > 0
+        && actual != expected
+    {
         let problem = format!("{actual} directions, expected {expected}, one for each metric");
         field.reject_key(problem, report);
     }

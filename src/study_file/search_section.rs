@@ -54,7 +54,9 @@ pub(super) fn check(
         Some(field) => domains::check(&field, model, sampler, report),
         None => suggested_space(model),
     };
-    if let Some(field) = section.get("constraints").filter(|_| !is_dynamic) {
+    if let Some(field) = section.get("constraints")
+        && !is_dynamic
+    {
         let names = model.parameters.iter().flatten().map(|parameter| parameter.name);
         // A program's parameters are undeclared, so they come from the space.
         let names = names.chain(space.domains.keys().map(String::as_str));

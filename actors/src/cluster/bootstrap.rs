@@ -37,8 +37,8 @@ pub(super) async fn join_or_bootstrap(
             return Ok(cluster);
         }
         let others = peer_statuses(&keeper.directory, me);
-        if let Some(cluster) =
-            keeper.folder.identity().cluster.filter(|_| keeper.journal().is_some())
+        if let Some(cluster) = keeper.folder.identity().cluster
+            && keeper.journal().is_some()
         {
             wait.check_still_viable(keeper, cluster, &others)?;
         } else {

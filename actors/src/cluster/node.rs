@@ -398,7 +398,9 @@ async fn find_cluster(
     links: &Links,
 ) -> Result<ClusterId, ClusterNodeError> {
     let me = keeper.folder.identity();
-    if let Some(cluster) = me.cluster.filter(|_| me.journal) {
+    if let Some(cluster) = me.cluster
+        && me.journal
+    {
         keeper.open(cluster).await?;
     }
     tokio::spawn(Arc::clone(keeper).accept_invitation());

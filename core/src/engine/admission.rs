@@ -225,7 +225,7 @@ impl Engine {
     /// The cause for a pause if every node's storage is full, so that waiting is pointless.
     fn pause_if_all_full(&self) -> Option<Pause> {
         let open = self.view.nodes().any(|(_, node)| node.takes_units());
-        self.full_nodes.last_error.clone().filter(|_| !open)
+        if open { None } else { self.full_nodes.last_error.clone() }
     }
 
     fn rest_if_idle(&mut self) {

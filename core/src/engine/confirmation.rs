@@ -94,7 +94,9 @@ impl Engine {
                     continue;
                 }
             }
-            if let Some(slot) = idle(self).filter(|_| self.slots_held() < self.bounds.units_max) {
+            if let Some(slot) = idle(self)
+                && self.slots_held() < self.bounds.units_max
+            {
                 self.confirmations.ready.remove(&id);
                 self.planner.occupy(slot, self.costs.millis_on(id, slot.node), self.now);
                 self.start(Assignment { slot, trial: id, step: unit.step });

@@ -43,8 +43,8 @@ impl Space {
                     (values.len(), Condition { parameter: (*parent).clone(), values: allowed })
                 })
             });
-            if let Some((_, condition)) =
-                explained.min_by_key(|candidate| candidate.0).filter(|_| !with.is_empty())
+            if let Some((_, condition)) = explained.min_by_key(|candidate| candidate.0)
+                && !with.is_empty()
             {
                 conditions.insert(name.clone(), vec![condition]);
             }

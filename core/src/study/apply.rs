@@ -316,7 +316,9 @@ impl Study {
     fn advance_clock(&mut self, entry: &JournalEntry) {
         let restarts_clock =
             matches!(entry.record, Record::TermBegan { .. } | Record::StudyResumed);
-        if let Some(last) = self.clock.filter(|_| !restarts_clock) {
+        if let Some(last) = self.clock
+            && !restarts_clock
+        {
             let elapsed = entry.at.millis_since(last);
             self.active_millis = self.active_millis.saturating_add(elapsed);
         }

@@ -164,7 +164,9 @@ impl Parser {
                 parsed.resolve(shared.orders.iter().copied().chain(self.spelling.date_order));
             return (time.map_or(CellValue::Text, date), Detail::Date(parsed));
         }
-        if let Some(seconds) = clock::duration(text).filter(|_| !shared.legacy) {
+        if let Some(seconds) = clock::duration(text)
+            && !shared.legacy
+        {
             return (
                 CellValue::Number(seconds),
                 Detail::Number { mark: MarkEvidence::None, unit: "" },

@@ -119,10 +119,9 @@ pub(crate) fn ambiguity_warnings(
     let decimal = parser.decimal();
     let dates = &stats.date_evidence;
     let mut warnings = Vec::new();
-    if let Some(example) = stats
-        .first_ambiguous
-        .as_ref()
-        .filter(|_| stats.is_mostly_numbers() && !parser.spelling.verbatim)
+    if let Some(example) = stats.first_ambiguous.as_ref()
+        && stats.is_mostly_numbers()
+        && !parser.spelling.verbatim
     {
         let is_guess = stats.marks.certain().or(file.for_file(files, spec.decimal)).is_none()
             && (files.delimiter() == Some(';') || example.cell.contains(','));
@@ -171,8 +170,8 @@ pub(crate) fn ambiguity_warnings(
     }
     let has_short_years = dates.has_short_years
         || dates.configured_format.as_ref().is_some_and(|format| format.contains("%y"));
-    if let Some(format) =
-        dates.format(parser.spelling.date_order).filter(|_| stats.is_mostly_dates())
+    if let Some(format) = dates.format(parser.spelling.date_order)
+        && stats.is_mostly_dates()
     {
         let others = dates.candidates().into_iter().filter_map(|order| dates.format(Some(order)));
         let others = others

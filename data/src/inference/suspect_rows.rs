@@ -47,8 +47,9 @@ impl SuspectRows {
             chunk.columns.iter().enumerate().take_while(|_| files.header().is_some())
         {
             let Cells::Texts(texts) = cells else { continue };
-            if let Some(delimiter) =
-                files.delimiter().filter(|_| width > 1 && texts.has_line_breaks())
+            if let Some(delimiter) = files.delimiter()
+                && width > 1
+                && texts.has_line_breaks()
             {
                 for (row, text) in texts.iter().enumerate() {
                     if let Some(rows) = swallowed_rows(text, delimiter, column, width) {

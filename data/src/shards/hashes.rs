@@ -26,7 +26,9 @@ pub(super) fn cache_get(key: &str) -> Option<[u8; 32]> {
 pub(super) fn cache_put(key: &str, digest: [u8; 32], persists: bool) {
     CACHE.lock().unwrap_or_else(PoisonError::into_inner).insert(key.to_owned(), digest);
     let path = cache_file(key);
-    if let Some(folder) = path.parent().filter(|_| persists) {
+    if let Some(folder) = path.parent()
+        && persists
+    {
         // Without a writable cache, the next process reads the file again.
         let _ = fs::create_dir_all(folder).and_then(|()| fs::write(&path, digest));
     }

@@ -58,7 +58,9 @@ pub fn list(pattern: &str, roots: Option<&[String]>) -> Result<Listing, String> 
     let whole = Path::new(pattern);
     if whole.is_dir() {
         walk.visit(whole, "", &["**", "*"])?;
-    } else if let Some(name) = whole.file_name().filter(|_| whole.exists()) {
+    } else if let Some(name) = whole.file_name()
+        && whole.exists()
+    {
         walk.visit(whole, &name.to_string_lossy(), &[])?;
     } else {
         let (folder, rest) = split(pattern);

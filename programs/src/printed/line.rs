@@ -263,7 +263,9 @@ impl Pair<'_> {
         let mut front =
             self.before.get(..self.before.len().saturating_sub(length)).unwrap_or_default();
         let mut found = Vec::new();
-        while let Some(rest) = front.strip_suffix(' ').filter(|_| found.len() < 4) {
+        while let Some(rest) = front.strip_suffix(' ')
+            && found.len() < 4
+        {
             let rest = rest.trim_end();
             front = rest.trim_end_matches(|character| is_name_part(character) || character == '\'');
             let word = rest[front.len()..].trim_matches('\'');

@@ -78,7 +78,9 @@ impl Selection {
                 "code.exclude"
             } else if extension(&path) == "secret" {
                 "cluster secret"
-            } else if let Some(reason) = by_default.filter(|_| !rules.reaches_into(&name)) {
+            } else if let Some(reason) = by_default
+                && !rules.reaches_into(&name)
+            {
                 reason
             } else if path.is_dir() && name.matches('/').count() < DEPTH_MAX {
                 let selected = self.files.len();
@@ -131,8 +133,8 @@ impl Selection {
 
     /// The archive; fails above [`BYTES_MAX`].
     pub fn pack(&self, folder: &Path) -> Result<Vec<u8>, String> {
-        if let Some((name, size)) =
-            self.files.iter().max_by_key(|(_, size)| **size).filter(|_| self.bytes() > BYTES_MAX)
+        if let Some((name, size)) = self.files.iter().max_by_key(|(_, size)| **size)
+            && self.bytes() > BYTES_MAX
         {
             let [total, limit, size] =
                 [self.bytes(), BYTES_MAX, *size].map(|bytes| bytes.div_ceil(1_000_000));

@@ -208,7 +208,9 @@ impl Coordinator {
 
     /// Logs a user's action, if it had an effect.
     pub(super) fn log_action(&mut self, action: UserAction) {
-        if let Some((what, by)) = action.filter(|_| !self.unflushed_records.is_empty()) {
+        if let Some((what, by)) = action
+            && !self.unflushed_records.is_empty()
+        {
             self.log_event(what, Some(by));
         }
     }

@@ -232,7 +232,9 @@ mod tests {
         let mut hosts = Hosts::default();
         for (node, held) in [(1, &["a", "b"][..]), (2, &["b"]), (3, &[])] {
             assert!(!hosts.upsert(NodeId(node), host(1)));
-            held.iter().for_each(|name| _ = hosts.add_blob(NodeId(node), blob(name), Stamp(1)));
+            for name in held.iter() {
+                hosts.add_blob(NodeId(node), blob(name), Stamp(1));
+            }
         }
         let sources =
             |hosts: &Hosts, name| hosts.sources(&blob(name)).iter().map(|n| n.0).collect();

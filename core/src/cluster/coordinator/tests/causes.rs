@@ -12,7 +12,9 @@ const LONG_MILLIS: u64 = 60_000;
 fn running_study(nodes: u64) -> (TestCluster, StudyId) {
     let mut cluster = TestCluster::new(nodes);
     let study = cluster.submit("study", 6, 4, DEFAULT_PRIORITY);
-    (0..8).for_each(|_| _ = cluster.step());
+    for _ in 0..8 {
+        cluster.step();
+    }
     (cluster, study)
 }
 

@@ -9,7 +9,9 @@ impl TestCluster {
     fn halfway(nodes: u64) -> Self {
         let mut cluster = TestCluster::new(nodes);
         cluster.submit("study", 6, 4, DEFAULT_PRIORITY);
-        (0..20).for_each(|_| _ = cluster.step());
+        for _ in 0..20 {
+            cluster.step();
+        }
         cluster
     }
 
@@ -61,7 +63,9 @@ fn nodes_that_change_class_one_by_one_lose_no_work() {
             cluster.start_in_other_class(node);
             cluster.now += 1_000;
             cluster.send(ClusterEvent::Ticked);
-            (0..6).for_each(|_| _ = cluster.step());
+            for _ in 0..6 {
+                cluster.step();
+            }
         }
         cluster.assert_ends_without_repeating_a_unit();
     }

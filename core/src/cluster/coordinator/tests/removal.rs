@@ -128,7 +128,9 @@ fn ended_study_resumes_when_its_budget_is_raised() {
 fn cancelling_a_paused_study_releases_its_checkpoints() {
     let mut cluster = TestCluster::new(2);
     let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
-    (0..8).for_each(|_| _ = cluster.step());
+    for _ in 0..8 {
+        cluster.step();
+    }
     cluster.send(ClusterEvent::Study { study, event: Event::PauseRequested });
     while cluster.step() {}
     let needed = |cluster: &TestCluster| cluster.catalog.study(study).unwrap().study.blobs();
