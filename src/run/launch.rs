@@ -1,11 +1,15 @@
 //! Turns a study file into a runnable study: inspects and partitions the data, and sets up the
 //! executor.
 
+mod confinement;
 mod execution;
 mod host;
+mod reading;
 
+pub(crate) use confinement::confine;
 pub(crate) use execution::Execution;
 pub(crate) use host::{ExecutionHost, local_execution};
+pub(crate) use reading::{parse_study, read_study};
 
 use crate::error::Error;
 use crate::run::recorded::{StudyMetadata, metadata_of};
@@ -13,7 +17,7 @@ use crate::run::shards::StudyShards;
 use crate::run::{code, warm_start};
 use crate::study_file::{DataLayout, StudyFile};
 use crate::system::scratch::ScratchDir;
-use std::io::ErrorKind;
+use confinement::require_uploaded_files;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_actors::executor::RestoreBlob;
@@ -24,8 +28,8 @@ use wallaby_core::record::{Blob, Creation, Manifest, Shard, Shards};
 use wallaby_core::spec::Spec;
 use wallaby_data::raw::RawPlan;
 use wallaby_data::{
-    DataError, DataPlan, DataSpec, Holdout, Partition, PartitionFile, PartitionFiles, Problem,
-    ProgressCallback, Target, Task, Transform,
+    DataError, DataPlan, Partition, PartitionFile, PartitionFiles, Problem, ProgressCallback,
+    Target, Task, Transform,
 };
 use wallaby_train::Registry;
 
@@ -75,109 +79,6 @@ pub(crate) struct PreparedStudy {
     /// drop. Empty for data reused from another study.
     pub(crate) parts: Vec<PartitionFile>,
     folder: ScratchDir,
-}
-
-/// The name of standard input on a command line.
-const STANDARD_INPUT: &str = "-";
-
-/// Restricts an untrusted study to built-in models and the files in `uploads`.
-pub(crate) fn confine(file: &mut StudyFile, uploads: PathBuf) -> Result<(), Error> {
-    if let Some(run) = file.known.first() {
-        reject_untrusted(&format!("search.known = {run:?}: not available here"))?;
-    }
-    if let Some(program) = program_family(file) {
-        reject_untrusted(&format!("model.{program}: expected a built-in model family here"))?;
-    }
-    file.data.confine(Some(uploads));
-    Ok(())
-}
-
-/// Rejects a setting that would give an untrusted study access to this machine.
-fn reject_untrusted(what: &str) -> Result<(), Error> {
-    let help = "`wallaby submit` starts such a study where its files are";
-    Err(Error::Unfit(format!("{what}: {help}")))
-}
-
-/// The name of the model's family, if that is user code.
-fn program_family(file: &StudyFile) -> Option<&str> {
-    file.models.families().next().filter(|_| file.workload().is_user_code())
-}
-
-fn require_uploaded_files(data: &DataSpec, uploads: &Path) -> Result<(), Error> {
-    let holdouts = [("validation", &data.validation), ("test", &data.test)];
-    let holdouts = holdouts.into_iter().filter_map(|(key, rows)| match rows {
-        Holdout::File(source) => Some((key, source)),
-        Holdout::Share(_) => None,
-    });
-    let uploads = uploads.canonicalize().map_err(|source| Error::file(uploads, source))?;
-    for (key, source) in std::iter::once(("path", &data.source)).chain(holdouts) {
-        let path = &source.path;
-        let part =
-            || source.folder.join(path.rsplit_once('#').map_or(path.as_str(), |split| split.0));
-        let whole = source.folder.join(path);
-        // Resolves symlinks and `..`.
-        let resolved = if whole.exists() { whole } else { part() }.canonicalize();
-        if !resolved.is_ok_and(|resolved| resolved.is_file() && resolved.starts_with(&uploads)) {
-            let expected = "expected a file that was uploaded here";
-            return reject_untrusted(&format!("data.{key} = {path:?}: {expected}"));
-        }
-    }
-    Ok(())
-}
-
-/// Parses a study file's text, TOML or JSON. Its paths are relative to the working directory.
-pub(crate) fn parse_study(
-    text: &str,
-    overrides: &[String],
-    registry: &Registry,
-) -> Result<StudyFile, Error> {
-    let name = if text.trim_start().starts_with('{') { "study.json" } else { "study.toml" };
-    StudyFile::parse(text, name, overrides, &registry.declared()).map_err(Error::Mistakes)
-}
-
-/// Reads and validates a study file. `-` is standard input.
-pub(crate) fn read_study(
-    path: &Path,
-    overrides: &[String],
-    registry: &Registry,
-) -> Result<StudyFile, Error> {
-    let unreadable = |source| no_study_file(path, source);
-    let families = registry.declared();
-    if path == Path::new(STANDARD_INPUT) {
-        let text = std::io::read_to_string(std::io::stdin()).map_err(unreadable)?;
-        return parse_study(&text, overrides, registry);
-    }
-    let kind = std::fs::metadata(path).map_err(unreadable)?.file_type();
-    // Reading a pipe could block forever.
-    if !kind.is_file() && !kind.is_dir() {
-        let path = path.display();
-        let problem = format!("{path}: is a pipe or a device, expected a study file, TOML or JSON");
-        return Err(Error::Usage(problem));
-    }
-    let bytes = std::fs::read(path).map_err(unreadable)?;
-    let name = path.to_string_lossy();
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let line =
-            error.as_bytes()[..error.utf8_error().valid_up_to()].split(|b| *b == b'\n').count();
-        Error::NotUtf8 { path: path.to_owned(), line }
-    })?;
-    let file = StudyFile::parse(&text, &name, overrides, &families);
-    Ok(file
-        .map_err(|diagnostics| Error::Mistakes(diagnostics.with_source(&text)))?
-        .with_source(text))
-}
-
-fn no_study_file(path: &Path, source: std::io::Error) -> Error {
-    let path = path.display();
-    let expected = "expected a study file, TOML or JSON";
-    match source.kind() {
-        ErrorKind::NotFound => Error::Usage(format!("{path}: no such file, {expected}")),
-        ErrorKind::IsADirectory => Error::Usage(format!("{path}: is a folder, {expected}")),
-        ErrorKind::PermissionDenied => {
-            Error::Usage(format!("{path}: permission denied, {expected} that may be read"))
-        }
-        _ => Error::file(Path::new(&path.to_string()), source),
-    }
 }
 
 /// Scans a study's data, and infers the task and the preprocessing. `on_progress` receives the progress of

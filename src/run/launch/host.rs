@@ -1,7 +1,8 @@
 //! The resources that this machine gives a study's units: devices, memory, and a folder for user
 //! code.
 
-use super::{Execution, blob_restorer, program_family};
+use super::confinement::program_family;
+use super::{Execution, blob_restorer};
 use crate::error::Error;
 use crate::run::code::{self, resources};
 use crate::run::recorded::StudyMetadata;
