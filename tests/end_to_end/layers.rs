@@ -1,4 +1,4 @@
-//! The modules of `src/` depend on each other in one direction, as `ARCHITECTURE.md` lists them.
+//! The crates, and the modules of `src/`, depend on each other in one direction, as `ARCHITECTURE.md` lists them.
 
 use std::path::Path;
 
@@ -43,5 +43,29 @@ fn modules_use_only_lower_layers() {
             let layer = LAYERS.iter().position(|layer| *layer == module).expect(module);
             check(&path, &LAYERS[..=layer]);
         }
+    }
+}
+
+#[test]
+fn crates_have_the_documented_dependencies() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let read = |path: &str| std::fs::read_to_string(root.join(path)).unwrap();
+    let architecture = read("ARCHITECTURE.md");
+    let workspace: toml::Table = read("Cargo.toml").parse().unwrap();
+    for member in workspace["workspace"]["members"].as_array().unwrap() {
+        let name = member.as_str().unwrap();
+        if name == "fuzz" {
+            continue;
+        }
+        let manifest: toml::Table = read(&format!("{name}/Cargo.toml")).parse().unwrap();
+        let dependencies = manifest["dependencies"].as_table().unwrap().keys();
+        let mut actual: Vec<_> =
+            dependencies.filter_map(|key| key.strip_prefix("wallaby-")).collect();
+        actual.sort_unstable();
+
+        let row = architecture.lines().find(|line| line.starts_with(&format!("| `{name}/` |")));
+        let last_cell = row.expect(name).rsplit('|').nth(1).unwrap();
+        let documented: Vec<_> = last_cell.split('`').skip(1).step_by(2).collect();
+        assert_eq!(actual, documented, "{name}");
     }
 }
