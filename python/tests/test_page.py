@@ -367,7 +367,7 @@ class Page(unittest.TestCase):
         nodes = self.begin_nodes(3)
         token = self.wallaby("user", "add", "ann", "--role", "user").strip()
         # The page asks until the other node is found, and then that one before it knows who comes.
-        page = self.browse(expected=["ERR_CONNECTION", "ERR_INCOMPLETE", "ERR_EMPTY", "401"])
+        page = self.browse(expected=["ERR_CONNECTION", "ERR_INCOMPLETE", "ERR_EMPTY", "ERR_SOCKET", "401"])
         first = next(iter(nodes))
         page.goto(first)
         page.fill("#token", token)

@@ -76,7 +76,7 @@ fn old_notices_scroll_off_the_top() {
     for number in 0..9 {
         harness.draw(&[&format!("notice {number}")], &["view", "view"]);
     }
-    assert_eq!(harness.shown(), "notice 6\nnews 7\nnews 8\nview\nview");
+    assert_eq!(harness.shown(), "notice 6\nnotice 7\nnotice 8\nview\nview");
 }
 
 #[test]
