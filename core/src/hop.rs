@@ -266,7 +266,8 @@ impl Planner {
         self.slots.wake_at()
     }
 
-    /// Gives the incoming trials their homes, longest waiting first.
+    /// Chooses for each newly ready trial the node in whose queue it waits (its home), longest
+    /// waiting first.
     fn queue_incoming(&mut self, situation: &Situation<'_>) {
         let mut incoming: Vec<Candidate> =
             std::mem::take(&mut self.incoming).into_values().collect();

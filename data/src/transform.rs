@@ -79,7 +79,7 @@ pub struct Column {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "becomes", rename_all = "lowercase")]
 pub enum ColumnEncoding {
-    /// A scaled number, 0 if it is missing. If `gaps` is set, a missing indicator follows.
+    /// A scaled number, imputed as 0 if missing. If `gaps` is set, a missing indicator follows.
     Number {
         scale: Scale,
         /// Whether there is a missing indicator.

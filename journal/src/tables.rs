@@ -155,7 +155,7 @@ impl WriteView<'_> {
         Ok(())
     }
 
-    /// The first payloads of a range, like [`ReadView::batch`].
+    /// Reads entries from the start of `range`: as many as fit in `bytes_max`, but at least one.
     pub(super) fn batch(
         &self,
         table: &NumberedTable,

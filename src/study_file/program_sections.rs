@@ -10,6 +10,7 @@ use super::tree::{NodeValue, Table};
 use serde_json::{Map, Value as Json, json};
 use wallaby_core::program::ProgramSpec;
 use wallaby_core::resources::{Request, WHOLE_GPU};
+use wallaby_core::workload::ProgramKind;
 use wallaby_programs::printed::Pattern;
 use wallaby_programs::project::Rules;
 
@@ -35,7 +36,8 @@ pub(super) fn check(
     for name in ["resources", "code"] {
         Section::of(root, name, report).reject_unknown_keys(report);
     }
-    let keeps_slots = matches!(kind, Some("command" | "function"));
+    let keeps_slots =
+        kind.and_then(ProgramKind::of_family).is_some_and(ProgramKind::is_process_per_trial);
     let for_user_code = (kind.is_some(), "model.command, function, class or worker");
     let mut keys = KeyReader { root, report };
     let resources = Request {

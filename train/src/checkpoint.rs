@@ -15,7 +15,7 @@ mod error;
 
 pub use error::CheckpointError;
 
-/// The one metadata key.
+/// The safetensors metadata key that holds everything except the tensors.
 const KEY: &str = "wallaby";
 
 /// The format of this version.

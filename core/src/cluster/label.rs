@@ -24,7 +24,7 @@ pub struct Label {
     /// Tags to search by.
     #[n(2)]
     pub tags: Vec<String>,
-    /// Whether it is hidden from lists.
+    /// Whether the study is hidden from lists of studies.
     #[n(3)]
     pub archived: bool,
     /// Notes on individual trials.

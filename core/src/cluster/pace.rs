@@ -75,8 +75,8 @@ impl AdaptiveTimeouts {
         2 * self.lease(peer, now) + 4 * self.stall(now) + bytes as u64 / BYTES_PER_MILLI_MIN
     }
 
-    /// How much longer than on a fast network a round of votes takes: new connections, and fsyncs
-    /// on both sides.
+    /// The extra milliseconds that a Raft election needs here, compared with a fast network: it
+    /// opens new connections, and both sides fsync.
     pub fn election_delay(&self, now: Timestamp) -> u64 {
         let slowest = self.round_trips.keys().map(|peer| self.round_trip(*peer, now)).max();
         4 * (slowest.unwrap_or(0).min(DELAY_MILLIS_MAX) + self.stall(now))

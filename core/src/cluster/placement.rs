@@ -220,8 +220,9 @@ impl Shares {
         })
     }
 
-    /// The replicas that other nodes could give to `receiver`: primaries when balancing the first
-    /// rank, otherwise those at later ranks.
+    /// The replicas that nodes above their share could give to `receiver`. A replica's rank is its
+    /// position among the partition's holders. Only primaries (rank 0) move if `self.ranks` is 1,
+    /// and otherwise only the other replicas.
     fn movable_replicas(&self, placement: &Placement, receiver: NodeId) -> Vec<MovableReplica> {
         let first = usize::from(self.ranks > 1);
         let mut places = Vec::new();

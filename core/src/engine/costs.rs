@@ -32,7 +32,7 @@ const STALL_MILLIS_MIN: u64 = 10_000;
 /// The assumed duration before any observation.
 const DEFAULT_MILLIS: f64 = 1000.0;
 
-/// Units whose durations can be compared.
+/// A class of units. Durations are comparable only within one class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum UnitKind {
     /// Training that includes start-up: a new process, or a slot's first unit.

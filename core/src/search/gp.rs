@@ -1,5 +1,6 @@
-//! Bayesian optimisation: a Gaussian process (GP) models the results, and the next trial maximises
-//! the LogEI acquisition function. It needs few results, but each proposal takes milliseconds.
+//! Bayesian optimisation: a Gaussian process (GP) is the surrogate model of the results, and the
+//! next trial maximises the LogEI acquisition function. It needs few results, but each proposal
+//! takes milliseconds.
 
 mod acquisition;
 mod candidates;

@@ -163,6 +163,7 @@ fn voters_of(membership: &openraft::Membership<u64, openraft::BasicNode>) -> u32
 
 /// A log entry whose records are not converted yet.
 fn log_entry(bytes: &[u8]) -> postcard::Result<Entry> {
+    // The serialised variant index of a Raft entry that carries records.
     const NORMAL: u32 = 1;
     let ((log_id, variant), group): ((LogId, u32), _) = take_from_bytes(bytes)?;
     if variant != NORMAL {

@@ -33,7 +33,7 @@ pub struct TrialExecutor {
 }
 
 impl TrialExecutor {
-    /// For a study of this `kind` and `seed`.
+    /// Creates the executor of a study whose user code is a command or a Python function.
     pub fn new(kind: ProgramKind, seed: u64, hosting: Hosting) -> Self {
         Self { kind, seed, hosting, headers: Mutex::default() }
     }

@@ -64,7 +64,7 @@ struct Call<'a> {
 type Action<T> = fn(&Workers, &Job<'_>, &WorkerUnit<'_>) -> Result<T, Error>;
 
 impl WorkerExecutor {
-    /// For a study of this `kind` and `seed`.
+    /// Creates the executor of a study whose user code is a Python class or a worker program.
     pub fn new(kind: ProgramKind, seed: u64, hosting: Hosting, dataset: Arc<dyn Dataset>) -> Self {
         Self { workers: Workers::new(kind), seed, hosting, dataset }
     }

@@ -21,6 +21,7 @@ pub(crate) struct SuggestRequest {
     values: Values,
 }
 
+/// The domain that a `suggest_*` call samples from.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Values {

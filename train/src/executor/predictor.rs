@@ -38,7 +38,7 @@ impl From<Failure> for PredictError {
     }
 }
 
-/// Turns the scores of a class or worker into predictions.
+/// Turns the scores that a user's Python class or worker program returns into predictions.
 pub struct WorkerPredictor {
     /// Computes the scores.
     pub executor: WorkerExecutor,

@@ -7,7 +7,7 @@ use super::vector::{add, sum_of, vectorized};
 use burn::nn::LayerNorm;
 use burn::tensor::Tensor;
 
-/// The default of burn's layer, which does not expose it.
+/// The default epsilon of burn's `LayerNorm`, which does not expose it.
 const EPSILON: f32 = 1e-5;
 
 /// `norm`, which must have the default epsilon.

@@ -30,7 +30,7 @@ pub(crate) struct Optimizer {
     /// Steps taken since the trial began.
     pub(crate) steps: u64,
     state: OptimizerState,
-    /// Replaces `kept` while training on a GPU.
+    /// Replaces `state` while training on a GPU.
     on_gpu: Option<GpuOptimizerState>,
     average: Option<f64>,
     clip: Option<f64>,

@@ -1,5 +1,5 @@
-//! Supplies the mini-batches of a partition on a device. On the CPU they are gathered batch by
-//! batch; a GPU selects them from its cached rows.
+//! The data loader: supplies the mini-batches of a partition on a device. On the CPU they are
+//! gathered batch by batch; a GPU selects them from its cached rows.
 
 use crate::networks::batch::HostBatch;
 use crate::{Batch, Unit, UnitError};

@@ -11,7 +11,7 @@
 use super::training_data::TrainingData;
 use crate::space::{Domain, Space};
 
-/// The distance measure of one parameter.
+/// How the kernel measures distance along one dimension of the search space.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Axis {
     /// A numeric parameter that is always active.

@@ -17,7 +17,7 @@ const FRONT_MAX: usize = GOOD_MAX;
 /// The minimum weight of a good result with several objectives.
 const WEIGHT_MIN: f64 = 0.1;
 
-/// The weight of a pending trial among the bad ones: it may yet turn out good.
+/// The weight of a pending trial among the bad ones (constant liar): it may yet turn out good.
 const PENDING_WEIGHT: f64 = 0.3;
 
 /// Points and their weights, which are around 1.
