@@ -36,6 +36,13 @@ pub struct ProgramSpec {
     /// Set if the function defines the search space as it runs.
     #[n(4)]
     pub dynamic: Option<Dynamic>,
+    /// A printed metric must come from one series of lines. Studies stored by 0.3 lack this, and keep
+    /// its rule, under which the last of several similar lines wins.
+    #[n(5)]
+    pub single_source: Option<bool>,
+    /// Each trial gets a working directory of its own.
+    #[n(6)]
+    pub private_directory: Option<bool>,
 }
 
 /// The settings of a define-by-run study.
@@ -106,6 +113,9 @@ pub struct ProgramOutput {
     /// The unit has failed; this output only carries its annotations.
     #[n(6)]
     pub failure: Option<Failure>,
+    /// The printed line that this epoch's objective was read from.
+    #[n(7)]
+    pub source_line: Option<String>,
 }
 
 /// How a program finished.

@@ -48,6 +48,8 @@ pub fn own_name(name: &str) -> &str {
 pub struct Hosting {
     /// The metrics that make an epoch; the first one ranks.
     pub metrics: Vec<String>,
+    /// The names of the searched hyperparameters, including those that are inactive in this trial.
+    pub parameters: Vec<String>,
     /// Where output is appended.
     pub log: Option<PathBuf>,
     /// The node's slots; 0 if unknown.
@@ -120,6 +122,7 @@ impl Hosting {
     /// The defaults.
     pub const NONE: &'static Self = &Self {
         metrics: Vec::new(),
+        parameters: Vec::new(),
         log: None,
         slots: 0,
         rows: None,
@@ -168,6 +171,11 @@ impl Hosting {
 
     pub(crate) fn check_code(&self) -> Result<(), Error> {
         self.project.as_ref().map_or(Ok(()), |project| project.check())
+    }
+
+    /// A warning if the code has changed while this process ran.
+    pub(crate) fn edit_warning(&self) -> Option<String> {
+        self.project.as_ref()?.edit_warning()
     }
 }
 

@@ -79,10 +79,10 @@ impl Project {
         })
     }
 
-    /// Fails if a source file has changed.
-    pub fn check(&self) -> Result<(), Error> {
-        let Location::InPlace { sources, originals, verified } = &self.location else {
-            return Ok(());
+    /// The source files that have changed.
+    fn changed(&self) -> Vec<&str> {
+        let Location::InPlace { sources, verified, .. } = &self.location else {
+            return Vec::new();
         };
         let stamp = |path| {
             fs::metadata(self.folder.join(path))
@@ -91,20 +91,42 @@ impl Project {
         };
         let stamps: Vec<FileStamp> = sources.paths().map(stamp).collect();
         if *locked(verified) == stamps {
-            return Ok(());
+            return Vec::new();
         }
         let changed = sources.changed(&self.folder);
         if changed.is_empty() {
             *locked(verified) = stamps;
+        }
+        changed
+    }
+
+    /// Fails if a source file has changed, so that a new process would run other code.
+    pub fn check(&self) -> Result<(), Error> {
+        let Location::InPlace { originals, .. } = &self.location else { return Ok(()) };
+        let changed = self.changed();
+        if changed.is_empty() {
             return Ok(());
         }
         Err(Error::CodeChanged(format!(
-            "the code in {} has changed since the study started: {}\nto continue, restore it from {}; to use the new \
-             code, start a new run; if the program writes that file itself, list it in code.exclude",
+            "the code in {} has changed since the study started: {}\nto continue with the new code, resume with \
+             `--accept-changes`; for the old code, restore it from {}; if the program writes that file itself, list it \
+             in code.exclude",
             self.folder.display(),
             changed.join(", "),
             originals.display(),
         )))
+    }
+
+    /// A process keeps the code that it has loaded, but which files those are is not known.
+    pub(crate) fn edit_warning(&self) -> Option<String> {
+        let changed = self.changed();
+        (!changed.is_empty()).then(|| {
+            format!(
+                "{} changed while trials were running: they went on with the code that they had loaded, but \
+                 any file that they read after the edit was the new version",
+                changed.join(", ")
+            )
+        })
     }
 
     /// The working directory.

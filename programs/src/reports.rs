@@ -27,6 +27,7 @@ pub(crate) struct Reports {
     epochs_left: u32,
     /// The program's own number for the epoch that was taken last.
     pub(crate) number: Option<u32>,
+    source_line: Option<String>,
     returned: Option<Metrics>,
     pub(crate) is_pruned: bool,
     warnings: BTreeSet<String>,
@@ -58,6 +59,7 @@ impl Reports {
             returns_as_epoch: hosting.spec.is_none(),
             epochs_left: epochs,
             number: None,
+            source_line: None,
             returned: None,
             is_pruned: false,
             warnings: BTreeSet::new(),
@@ -182,6 +184,11 @@ impl Reports {
         Err(Error::Failed(format!(
             "the program exited without reporting {missing:?}; metrics found: {found}{hint}"
         )))
+    }
+
+    /// The printed line that gave the objective of the last epoch or only result.
+    pub(crate) fn take_source_line(&mut self) -> Option<String> {
+        self.source_line.take()
     }
 
     /// A function's return value, if it has the objective.

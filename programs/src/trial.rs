@@ -87,9 +87,14 @@ pub(crate) fn run_epoch_after(
     let resident = resident.filter(|it| it.belongs_to(hosting) && it.epoch == before.reports);
     let started = resident.as_ref().map_or_else(Instant::now, |it| it.started);
     let trained = (|| {
-        hosting.check_code().and(machine.check_terminating(Duration::ZERO))?;
-        let mut trial =
-            resident.map_or_else(|| TrialProcess::start(job, kind, previous, epochs), Ok)?;
+        machine.check_terminating(Duration::ZERO)?;
+        let mut trial = match resident {
+            Some(resident) => resident,
+            None => {
+                hosting.check_code()?;
+                TrialProcess::start(job, kind, previous, epochs)?
+            }
+        };
         let checkpoint = trial.train(job, before, epochs, &mut output);
         output.annotations = trial.annotator.take();
         if hosting.is_dynamic() && (checkpoint.is_err() || output.exit.is_some()) {
@@ -102,8 +107,10 @@ pub(crate) fn run_epoch_after(
     let is_expected = trained.is_ok() && output.exit.as_ref().is_none_or(is_announced);
     let delay = (started.elapsed() / 5).clamp(SIGNAL_DELAY, SIGNAL_DELAY_MAX);
     machine.check_terminating(if is_expected { Duration::ZERO } else { delay })?;
-    // It may have loaded the changed file.
-    hosting.check_code()?;
+    if trained.is_err() {
+        // It may have loaded a half-finished edit, which is not the trial's failure.
+        hosting.check_code()?;
+    }
     // An `Error` cannot carry the hyperparameters that led to it, so the failure goes in the
     // output.
     output.failure = match &trained {
@@ -118,6 +125,9 @@ pub(crate) fn run_epoch_after(
         return Ok((Checkpoint::default().encode()?, output));
     }
     let (checkpoint, mut trial) = trained?;
+    if let Some(warning) = hosting.edit_warning() {
+        trial.reports.warn(warning);
+    }
     output.warnings = trial.reports.take_warnings();
     for warning in &output.warnings {
         trial.process.output.log(format!("wallaby: {warning}\n").as_bytes());
@@ -227,6 +237,7 @@ impl TrialProcess {
                 Checkpoint { reports: 1, has_ended: true, metrics, ..Checkpoint::default() }
             }
         };
+        output.source_line = self.reports.take_source_line();
         if !checkpoint.has_ended && checkpoint.reports >= epochs {
             checkpoint.has_ended = self.await_exit(job, epochs)?;
             if !checkpoint.has_ended && job.hosting.is_dynamic() {

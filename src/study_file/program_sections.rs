@@ -1,7 +1,7 @@
 //! The keys for users' own code: `[resources]`, `[code]`, `objective.pattern` and `budget.grace_period`.
 
 use super::budget_section::duration;
-use super::field::Field;
+use super::field::{EnumNames, Field, enum_name};
 use super::memory_size::memory_bytes;
 use super::overrides::table_at;
 use super::section::Section;
@@ -16,6 +16,9 @@ use wallaby_programs::project::Rules;
 
 const COUNT_MAX: u32 = 4096;
 const GRACE_SECONDS_MAX: u64 = 3600;
+
+/// The values of `code.working_directory`.
+const DIRECTORIES: &EnumNames<bool> = &[("shared", false), ("private", true)];
 
 /// How a study's program runs.
 #[derive(Debug, Clone, PartialEq)]
@@ -63,14 +66,19 @@ pub(super) fn check(
             texts(field, "a regular expression", |text| Pattern::new(text).map(drop), report)
         },
     );
-    let grace_seconds =
-        keys.read("budget.grace_period", (keeps_slots, "model.command or function"), grace_seconds);
+    let for_processes = (keeps_slots, "model.command or function");
+    let grace_seconds = keys.read("budget.grace_period", for_processes, grace_seconds);
+    let private_directory = keys.read("code.working_directory", for_processes, |field, report| {
+        field.enum_value(DIRECTORIES, report)
+    });
     let spec = ProgramSpec {
         resources,
         patterns: patterns.unwrap_or_default(),
         grace_seconds,
         keeps_slots,
         dynamic: None,
+        single_source: (kind == Some("command")).then_some(true),
+        private_directory: private_directory.filter(|is_private| *is_private),
     };
     Some(ProgramSections { kind: kind?, spec, rules: Rules { include, exclude }, snapshot })
 }
@@ -142,11 +150,14 @@ impl ProgramSections {
     pub(super) fn canonical(&self) -> [Map<String, Json>; 2] {
         let Request { milligpus, cpus, memory } = self.spec.resources;
         let gpus = milligpus.map(|milligpus| f64::from(milligpus) / f64::from(WHOLE_GPU));
-        let resources = [("gpus", json!(gpus)), ("cpus", json!(cpus)), ("memory", json!(memory))];
-        let code = [
+        let directory = self.spec.private_directory.map(|value| enum_name(DIRECTORIES, &value));
+        let resources =
+            vec![("gpus", json!(gpus)), ("cpus", json!(cpus)), ("memory", json!(memory))];
+        let code = vec![
             ("include", json!(self.rules.include)),
             ("exclude", json!(self.rules.exclude)),
             ("snapshot", json!(self.snapshot)),
+            ("working_directory", json!(directory)),
         ];
         [resources, code].map(|keys| {
             let stated = keys

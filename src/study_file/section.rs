@@ -228,6 +228,10 @@ pub const SECTIONS: Sections = &[
                 "snapshot",
                 "Run locally from a copy of the project, as on a cluster, so that it can be edited meanwhile",
             ),
+            (
+                "working_directory",
+                "Whether trials share the project folder, or each writes to a private view of it",
+            ),
         ],
     ),
     (

@@ -75,6 +75,7 @@ impl ExecutionHost {
         };
         let hosting = Hosting {
             metrics: required_metrics(spec),
+            parameters: spec.search.space.domains.keys().cloned().collect(),
             slots: self.slots,
             project: code::project(creation, facts, &blobs, &source, self.projects.clone())
                 .map(Arc::new),
