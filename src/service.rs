@@ -19,6 +19,7 @@ pub(crate) mod job;
 mod local;
 mod models;
 mod queries;
+mod revise;
 mod shards;
 mod slot_activity;
 mod start;
@@ -66,6 +67,8 @@ pub(crate) struct Service {
     cache: Arc<Cache>,
     caller: Caller,
     idempotency_key: Option<String>,
+    /// Edited code or ranges become a revision of the study.
+    accepts_changes: bool,
     warnings: Arc<dyn Fn(&str) + Send + Sync>,
 }
 
@@ -80,6 +83,7 @@ impl Service {
             cache: Arc::default(),
             caller: Caller::Owner,
             idempotency_key: None,
+            accepts_changes: false,
             warnings: Arc::new(report),
         }
     }
@@ -100,6 +104,10 @@ impl Service {
     /// A change that is repeated with the same key is applied once.
     pub(crate) fn with_idempotency_key(self, idempotency_key: Option<String>) -> Self {
         Self { idempotency_key, ..self }
+    }
+
+    pub(crate) fn accepting_changes(self, accepts_changes: bool) -> Self {
+        Self { accepts_changes, ..self }
     }
 
     pub(crate) fn with_warnings(self, sink: impl Fn(&str) + Send + Sync + 'static) -> Self {

@@ -93,6 +93,8 @@ pub struct StudyFile {
     pub(crate) program: Option<ProgramSections>,
     /// The dotted keys that the file or an override sets.
     pub(crate) stated: BTreeSet<String>,
+    /// `None` unless it was read from a file.
+    pub(crate) origin: Option<FileOrigin>,
     /// The file's name, for errors that are found after the data is read.
     file: String,
     /// The source positions of the `[data]` keys, for the same errors.
@@ -101,6 +103,13 @@ pub struct StudyFile {
     source: Option<String>,
     /// Set until `model.family = "auto"` has been resolved from the data.
     auto: Option<auto::PendingAuto>,
+}
+
+/// The absolute path of a study file, and the overrides that it was read with.
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct FileOrigin {
+    pub(crate) path: std::path::PathBuf,
+    pub(crate) overrides: Vec<String>,
 }
 
 impl StudyFile {
@@ -305,6 +314,7 @@ fn check(
         file: file.to_owned(),
         data_origins: data_section::key_origins(root),
         source: None,
+        origin: None,
     }
 }
 

@@ -21,5 +21,9 @@ use wallaby_core::encoding::Format;
 
 /// The format of records and messages in a protocol version.
 pub fn format_of(version: u32) -> Format {
-    if version < 2 { Format::V2 } else { Format::V3 }
+    match version {
+        ..=1 => Format::V2,
+        2 | 3 => Format::V3,
+        _ => Format::V4,
+    }
 }

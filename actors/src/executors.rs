@@ -1,4 +1,4 @@
-//! A node's cache of executors, one per study. Each is created from the study's creation record
+//! A node's cache of executors, one per study and revision. Each is created from the study's definition
 //! when its first unit arrives.
 
 use crate::directory::Directory;
@@ -40,6 +40,9 @@ pub type MakeExecutor = dyn Fn(&Creation, Arc<BlobStore>, Box<RestoreBlob>) -> R
     + Send
     + Sync;
 
+/// A study, and the number of one of its revisions.
+type StudyRevision = (StudyId, u32);
+
 /// A shared handle to a node's executors.
 #[derive(Clone)]
 pub(crate) struct Executors {
@@ -51,16 +54,20 @@ pub(crate) struct Executors {
     pub(crate) directory: Directory,
     /// The state replayed from this node's journal, if it has one.
     pub(crate) history: Arc<OnceLock<History>>,
-    pub(crate) cache: Arc<Mutex<BTreeMap<StudyId, Arc<StudyExecutor>>>>,
+    pub(crate) cache: Arc<Mutex<BTreeMap<StudyRevision, Arc<StudyExecutor>>>>,
 }
 
 impl Executors {
     /// The executor of a study, created on first use.
-    pub(crate) async fn get_or_create(&self, study: StudyId) -> Result<Arc<StudyExecutor>, String> {
-        if let Some(executor) = self.cached(study) {
+    pub(crate) async fn get_or_create(
+        &self,
+        study: StudyId,
+        revision: u32,
+    ) -> Result<Arc<StudyExecutor>, String> {
+        if let Some(executor) = self.cached((study, revision)) {
             return Ok(executor);
         }
-        let creation = self.find_creation(study).await?;
+        let creation = self.find_creation(study, revision).await?;
         let make = Arc::clone(&self.make);
         let blobs = Arc::clone(&self.blobs);
         let source = self.source();
@@ -79,14 +86,17 @@ impl Executors {
                 executors.remove(&oldest);
             }
         }
-        Ok(Arc::clone(executors.entry(study).or_insert(executor)))
+        Ok(Arc::clone(executors.entry((study, revision)).or_insert(executor)))
     }
 
     /// How many partitions of the cached studies are stored on this node.
     pub(crate) fn partitions(&self) -> usize {
         let executors: Vec<Arc<StudyExecutor>> = {
             let executors = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-            executors.values().cloned().collect()
+            // The revisions of a study share its data.
+            let by_study: BTreeMap<_, _> =
+                executors.iter().map(|(key, executor)| (key.0, executor)).collect();
+            by_study.into_values().cloned().collect()
         };
         let count_stored = |manifest: &Manifest| {
             let is_here = |index: &usize| {
@@ -97,20 +107,20 @@ impl Executors {
         executors.iter().map(|executor| count_stored(&executor.manifest)).sum()
     }
 
-    fn cached(&self, study: StudyId) -> Option<Arc<StudyExecutor>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&study).cloned()
+    fn cached(&self, key: StudyRevision) -> Option<Arc<StudyExecutor>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&key).cloned()
     }
 
     /// A study's creation record, from this node's journal or from any node that responds.
-    async fn find_creation(&self, study: StudyId) -> Result<Creation, String> {
+    async fn find_creation(&self, study: StudyId, revision: u32) -> Result<Creation, String> {
         let mut backoff = Backoff::constant(RETRY_DELAY).with_timeout(LOOKUP_TIMEOUT);
         loop {
             let recorded = self.history.get().and_then(|history| {
-                history.read(|catalog| Some(catalog.study(study)?.study.creation.clone()))
+                history.read(|catalog| catalog.study(study)?.study.definition(revision).cloned())
             });
             let found = match recorded {
                 Some(creation) => Ok(creation),
-                None => self.fetch_creation(study).await,
+                None => self.fetch_creation(study, revision).await,
             };
             // Retry: an election may be in progress, and followers may not have the study yet.
             match backoff.try_next_delay() {
@@ -121,19 +131,23 @@ impl Executors {
     }
 
     /// Queries all live nodes concurrently, so that a node that has just died causes no delay.
-    async fn fetch_creation(&self, study: StudyId) -> Result<Creation, String> {
+    async fn fetch_creation(&self, study: StudyId, revision: u32) -> Result<Creation, String> {
         let mut requests = JoinSet::new();
         for (address, peers) in
             self.directory.live_addresses().into_iter().zip(self.peers.iter().cycle())
         {
             let peers = peers.clone();
-            let path = format!("/v1/creations/{}?format={FORMAT}", study.0);
+            let path = format!("/v1/creations/{}?format={FORMAT}&revision={revision}", study.0);
             requests.spawn(async move {
                 let request =
                     peers.request(&address, Method::GET, &path, Bytes::new(), REQUEST_TIMEOUT);
                 let response = request.await.map_err(|error| error.to_string())?;
                 match JournalEntry::decode(&response.body).map(|entry| entry.record) {
-                    Ok(Record::StudyCreated(creation)) => Ok(*creation),
+                    Ok(Record::StudyCreated(creation))
+                        if creation.revision_number() == revision =>
+                    {
+                        Ok(*creation)
+                    }
                     Ok(_) => Err(format!("{address} sent an unexpected record")),
                     Err(error) => Err(format!("{address}: {error}")),
                 }

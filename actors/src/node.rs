@@ -205,7 +205,9 @@ impl Studies {
         self.catch_up().await;
         match submitted {
             Submitted::Created(id) | Submitted::Existing(id) => Ok(id),
-            Submitted::NameTaken => Err(NodeError::NameTaken(name)),
+            Submitted::NameTaken | Submitted::RevisionRejected(_) => {
+                Err(NodeError::NameTaken(name))
+            }
             Submitted::DataMissing(parts) => Err(NodeError::DataMissing(parts)),
         }
     }

@@ -254,8 +254,8 @@ impl SupervisorState {
         while let Some(command) = self.node.poll() {
             self.log.node_command(&command);
             match command {
-                NodeCommand::Prepare { study, attempt, sources } => {
-                    self.prepare(myself.clone(), study, attempt, &sources);
+                NodeCommand::Prepare { study, attempt, sources, revision } => {
+                    self.prepare(myself.clone(), study, attempt, &sources, revision);
                 }
                 NodeCommand::Run(study, start) => self.run(study, start)?,
                 NodeCommand::Stop(slot) => {
@@ -299,13 +299,15 @@ impl SupervisorState {
         study: StudyId,
         attempt: UnitAttempt,
         sources: &[NodeId],
+        revision: u32,
     ) {
         let sources = self.args.directory.addresses(sources);
         let executors = self.args.executors.clone();
         let exchange = self.args.exchange.clone();
         let blobs = Arc::clone(&self.args.blobs);
         tokio::spawn(async move {
-            let executor = executors.get_or_create(study).await.map_err(Failure::StorageBroken);
+            let executor =
+                executors.get_or_create(study, revision).await.map_err(Failure::StorageBroken);
             let input = if executor.is_ok() { attempt.input } else { None };
             let outcome = match input {
                 None => executor,

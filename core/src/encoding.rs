@@ -4,13 +4,16 @@
 //! skip unknown fields and read absent ones as `None`, so an added optional field needs no
 //! migration. Any other change needs a new format: see `docs/compatibility.md`. Do not use
 //! `#[cbor(flat)]`: its unit variants cannot gain fields.
+//!
+//! Format 4 adds the revisions of a study. Only the values that need it carry its number, so a study
+//! without revisions stays readable for nodes and clients of format 3.
 
 mod format2;
 mod layouts;
 
-use crate::cluster::{ClusterRecord, Message, StudyId};
+use crate::cluster::{ClusterRecord, LeaderMessage, Message, StudyId};
 use crate::engine::{Event, UnitAttempt};
-use crate::record::{Creation, DecodeError, JournalEntry};
+use crate::record::{Creation, DecodeError, JournalEntry, Record};
 use crate::unit::Metrics;
 use crate::value::Config;
 use format2::Layout;
@@ -24,15 +27,21 @@ pub enum Format {
     V2 = 2,
     /// Tagged CBOR.
     V3 = 3,
+    /// Format 3 with revisions.
+    V4 = 4,
 }
 
 impl Format {
-    /// The format of everything new.
-    pub const NEWEST: Self = Self::V3;
+    /// The newest format.
+    pub const NEWEST: Self = Self::V4;
 
     /// The newest format that a reader of formats up to `number` understands.
     pub fn at_most(number: u16) -> Self {
-        if number >= Self::V3 as u16 { Self::V3 } else { Self::V2 }
+        match number {
+            ..=2 => Self::V2,
+            3 => Self::V3,
+            _ => Self::V4,
+        }
     }
 }
 
@@ -89,40 +98,56 @@ pub trait Versioned: Encode<()> + for<'a> Decode<'a, ()> {
     /// Its layout in format 2.
     #[doc(hidden)]
     const FORMAT_2: &'static Layout;
+
+    /// Whether it is about a revision, which older formats cannot express.
+    #[doc(hidden)]
+    fn needs_format_4(&self) -> bool {
+        false
+    }
 }
 
 macro_rules! versioned {
-    ($($type:ty: $prefix:ident, $layout:ident;)*) => {$(
+    ($($type:ty: $prefix:ident, $layout:ident, $needs_format_4:expr;)*) => {$(
         impl Versioned for $type {
             const PREFIX: Prefix = Prefix::$prefix;
             const FORMAT_2: &'static Layout = &layouts::$layout;
+
+            fn needs_format_4(&self) -> bool {
+                let needs_format_4: fn(&Self) -> bool = $needs_format_4;
+                needs_format_4(self)
+            }
         }
     )*};
 }
 
 versioned! {
-    JournalEntry: Record, ENTRY;
-    ClusterRecord: Record, CLUSTER_RECORD;
-    Message: Message, MESSAGE;
-    Creation: Magic, CREATION;
-    Config: Magic, CONFIG;
-    Event: Magic, EVENT;
-    (StudyId, UnitAttempt): Magic, UNIT_NOTE;
+    JournalEntry: Record, ENTRY, |entry| match &entry.record {
+        Record::StudyCreated(creation) => creation.needs_format_4(),
+        record => matches!(record, Record::StudyRevised(_) | Record::TrialRevised { .. }),
+    };
+    ClusterRecord: Record, CLUSTER_RECORD, |record| {
+        matches!(record, ClusterRecord::Study { entry, .. } if entry.needs_format_4())
+    };
+    Message: Message, MESSAGE, |message| {
+        matches!(message, Message::Order(_, LeaderMessage::Start { start, .. }) if start.revision.is_some())
+    };
+    Creation: Magic, CREATION, |creation| creation.revision.is_some();
+    Config: Magic, CONFIG, |_| false;
+    Event: Magic, EVENT, |event| matches!(event.bare(), Event::RevisionWanted(_));
+    (StudyId, UnitAttempt): Magic, UNIT_NOTE, |_| false;
 }
 
 /// Encodes `value` for a reader of `format`. Optional fields that the format lacks are dropped. A
-/// variant that it lacks is written in the newest format, which that reader reports as newer.
+/// variant that it lacks is written in a format that has it, which that reader reports as newer.
 pub fn encode<T: Versioned>(value: &T, format: Format) -> Vec<u8> {
-    let mut bytes = T::PREFIX.write(Format::NEWEST);
+    let needs_format_4 = value.needs_format_4();
+    let mut bytes = T::PREFIX.write(if needs_format_4 { Format::V4 } else { Format::V3 });
     let body = bytes.len();
     minicbor::encode(value, &mut bytes).expect("writing to memory cannot fail");
-    match format {
-        Format::V3 => bytes,
-        Format::V2 => {
-            let older = format2::from_cbor(T::FORMAT_2, &bytes[body..], T::PREFIX.write(format));
-            older.unwrap_or(bytes)
-        }
+    if format > Format::V2 || needs_format_4 {
+        return bytes;
     }
+    format2::from_cbor(T::FORMAT_2, &bytes[body..], T::PREFIX.write(format)).unwrap_or(bytes)
 }
 
 /// The format of an encoded `T`, and the bytes after its prefix.
@@ -134,6 +159,7 @@ pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError>
         (found @ (0 | 1), _) => Err(malformed(format!("format {found}"))),
         (2, body) => Ok((Format::V2, body)),
         (3, body) => Ok((Format::V3, body)),
+        (4, body) => Ok((Format::V4, body)),
         (found, _) => Err(DecodeError::Newer { found }),
     }
 }
@@ -145,7 +171,7 @@ pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError>
 pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match split::<T>(bytes)? {
         (Format::V2, body) => from_cbor(&format2::to_cbor(T::FORMAT_2, body).map_err(malformed)?),
-        (Format::V3, body) => from_cbor(body),
+        (Format::V3 | Format::V4, body) => from_cbor(body),
     }
 }
 

@@ -70,10 +70,10 @@ fn fields_of_a_later_release_are_skipped_in_structs_and_variants() {
 
 #[test]
 fn a_newer_format_is_reported_as_newer_behind_every_prefix() {
-    let newer = Some(DecodeError::Newer { found: 4 });
-    assert_eq!(decode::<JournalEntry>(&[4, 0, 1]).err(), newer);
-    assert_eq!(decode::<Message>(&[5, 1]).err(), newer);
-    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 4, 0, 1]).err(), newer);
+    let newer = Some(DecodeError::Newer { found: 5 });
+    assert_eq!(decode::<JournalEntry>(&[5, 0, 1]).err(), newer);
+    assert_eq!(decode::<Message>(&[6, 1]).err(), newer);
+    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 5, 0, 1]).err(), newer);
 }
 
 #[test]

@@ -30,6 +30,7 @@ mod records;
 mod residents;
 mod results;
 mod retention;
+mod revisions;
 mod running;
 mod suggestions;
 mod timeouts;
@@ -121,6 +122,8 @@ pub struct Engine {
     pending_pause: Option<Pause>,
     /// When the pending pause stops waiting for running units.
     pause_deadline: Option<Timestamp>,
+    /// Why no new process may start: the code has changed in place.
+    unaccepted_edit: Option<String>,
     /// Cancellation has been requested.
     cancelled: bool,
     /// The limits that the coordinator sets, because other studies share the cluster.
@@ -172,6 +175,7 @@ impl Engine {
             awaits_results: false,
             pending_pause: None,
             pause_deadline: None,
+            unaccepted_edit: None,
             cancelled: false,
             bounds: Bounds::default(),
             stalled_since: None,
@@ -216,7 +220,7 @@ impl Engine {
             self.pause_deadline,
             self.timeouts.next(),
         ];
-        let open = self.accepts_units().then(|| {
+        let open = (self.accepts_units() && self.unaccepted_edit.is_none()).then(|| {
             let has_nodes = !self.view.is_empty();
             let missing = if has_nodes { self.active_trials.next_missing() } else { None };
             [
@@ -296,6 +300,7 @@ impl Engine {
                 event => self.apply_event(event),
             },
             Event::RetryWanted(trials) => self.retry(&trials),
+            Event::RevisionWanted(revised) => self.revise(revised),
             Event::Ticked => {
                 self.stop_overdue_units();
                 self.expire_leases();
@@ -320,6 +325,7 @@ impl Engine {
 
     fn resume(&mut self) {
         (self.pending_pause, self.pause_deadline) = (None, None);
+        self.unaccepted_edit = None;
         self.resting = false;
         self.stalled_since = None;
         self.last_progress = self.now;
@@ -353,6 +359,8 @@ impl Engine {
                 | Record::TrialEnded { .. }
                 | Record::TrialRolledBack { .. }
                 | Record::TrialRetried { .. }
+                | Record::TrialRevised { .. }
+                | Record::StudyRevised(_)
                 | Record::BudgetChanged { .. }
         );
         if changes_results {
@@ -362,9 +370,9 @@ impl Engine {
             Record::UnitCommitted(commit) => (Some(commit.unit.trial), false),
             Record::TrialEnded { trial, .. }
             | Record::TrialProposed { trial, from: Some(_), .. } => (Some(*trial), false),
-            Record::TrialRolledBack { trial, .. } | Record::TrialRetried { trial } => {
-                (Some(*trial), true)
-            }
+            Record::TrialRolledBack { trial, .. }
+            | Record::TrialRetried { trial }
+            | Record::TrialRevised { trial, .. } => (Some(*trial), true),
             _ => (None, false),
         };
         if let Some(trial) = trial {
@@ -374,6 +382,8 @@ impl Engine {
             entry.record,
             Record::BudgetChanged { .. }
                 | Record::TrialRetried { .. }
+                | Record::TrialRevised { .. }
+                | Record::StudyRevised(_)
                 | Record::TrialProposed { from: Some(_), .. }
         );
         let seq = self.records.push(entry);

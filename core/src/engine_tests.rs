@@ -11,12 +11,18 @@ mod leader;
 mod losses;
 #[path = "engine_tests/pauses.rs"]
 mod pauses;
+#[path = "engine_tests/processes.rs"]
+mod processes;
 #[path = "engine_tests/programs.rs"]
 mod programs;
+#[path = "engine_tests/restarts.rs"]
+mod restarts;
 #[path = "engine_tests/results.rs"]
 mod results;
 #[path = "engine_tests/retention.rs"]
 mod retention;
+#[path = "engine_tests/revisions.rs"]
+mod revisions;
 #[path = "engine_tests/same_trials.rs"]
 mod same_trials;
 #[path = "engine_tests/storage.rs"]
@@ -59,7 +65,15 @@ fn start_from(slot: SlotId, unit: Unit, fence: Fence, input: Digest, source: u64
 fn start_command(attempt: UnitAttempt, source: Option<NodeId>) -> Command {
     let config = Default::default();
     let closes_epoch = false;
-    Command::StartUnit(Start { attempt, source, config, closes_epoch, epochs: None, history: None })
+    Command::StartUnit(Start {
+        attempt,
+        source,
+        config,
+        closes_epoch,
+        epochs: None,
+        history: None,
+        revision: None,
+    })
 }
 
 /// The same command, for the last partition of an epoch.

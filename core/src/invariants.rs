@@ -153,7 +153,8 @@ impl Auditor {
                     Ok(())
                 })?;
             }
-            Record::TrialEnded { trial, .. } => {
+            // A revised trial's account is opened again from the study.
+            Record::TrialEnded { trial, .. } | Record::TrialRevised { trial, .. } => {
                 self.accounts.close(*trial);
             }
             Record::StudyPaused { .. } | Record::StudyEnded { .. } => {

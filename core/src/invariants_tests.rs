@@ -59,7 +59,15 @@ impl Harness {
         let source = from.map(|(_, node)| NodeId(node));
         let config = Default::default();
         let closes_epoch = false;
-        let start = Start { attempt, source, config, closes_epoch, epochs: None, history: None };
+        let start = Start {
+            attempt,
+            source,
+            config,
+            closes_epoch,
+            epochs: None,
+            history: None,
+            revision: None,
+        };
         let outcome = self.auditor.observe_command(&Command::StartUnit(start));
         self.note(outcome)
     }

@@ -160,6 +160,18 @@ pub enum Record {
         #[n(0)]
         trial: TrialId,
     },
+    /// A user accepted changed code or another search space. Format 4.
+    #[n(14)]
+    StudyRevised(#[n(0)] Box<Creation>),
+    /// An unfinished trial moved to the current code. Format 4.
+    #[n(15)]
+    TrialRevised {
+        #[n(0)]
+        trial: TrialId,
+        /// Attempts up to this one ran the earlier code, and no longer count.
+        #[n(1)]
+        fence: Fence,
+    },
 }
 
 /// The definition of a study.
@@ -174,13 +186,38 @@ pub struct Creation {
     /// The whole study file in canonical form, opaque to core.
     #[n(2)]
     pub document: String,
-    /// Digest of everything that determines the result.
+    /// Digest of everything that determines the result. A revision keeps that of the first.
     #[n(3)]
     pub fingerprint: Digest,
     /// The dotted keys that the user set; the rest of `document` are defaults. `None` before format 3.
     #[n(4)]
     #[serde(skip)]
     pub stated: Option<BTreeSet<String>>,
+    /// `None` in the study's first definition.
+    #[n(5)]
+    #[serde(skip)]
+    pub revision: Option<Revision>,
+}
+
+/// How a study's definition differs from the one before.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Revision {
+    /// From 2.
+    #[n(0)]
+    pub number: u32,
+    /// Whether trials run other code, or get other fixed settings.
+    #[n(1)]
+    pub changes_code: bool,
+    /// The changed files and keys, for users.
+    #[n(2)]
+    pub changes: Vec<String>,
+}
+
+impl Creation {
+    /// The number of this revision, from 1.
+    pub fn revision_number(&self) -> u32 {
+        self.revision.as_ref().map_or(1, |revision| revision.number)
+    }
 }
 
 /// The accepted result of a unit.

@@ -100,6 +100,7 @@ fn creation(spec: Spec) -> Creation {
         document: String::new(),
         fingerprint: Digest::of(b"replay"),
         stated: None,
+        revision: None,
     }
 }
 

@@ -5,6 +5,7 @@ mod apply;
 mod ensemble;
 mod health;
 mod outcomes;
+mod revisions;
 pub mod standings;
 mod summary;
 
@@ -14,11 +15,12 @@ pub use health::Health;
 use crate::hop;
 use crate::ids::{Digest, Epoch, NodeId, Term, Timestamp, TrialId};
 use crate::program::History;
-use crate::record::{Conclusion, Creation, JournalEntry, Pause, Record};
-use crate::spec::Spec;
+use crate::record::{Blob, Conclusion, Creation, JournalEntry, Pause, Record};
+use crate::spec::{Budget, Spec};
 use crate::trial::{Best, Trial};
 use crate::unit::UnitStep;
 use crate::value::Config;
+use revisions::Revisions;
 use standings::Standings;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -52,7 +54,7 @@ const LOSSES_MAX: usize = 32;
 /// The state of a study.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Study {
-    /// Its definition.
+    /// Its current definition.
     pub creation: Creation,
     /// All trials, by number.
     pub trials: Vec<Trial>,
@@ -104,6 +106,7 @@ pub struct Study {
     /// How many trials the last proposal before a change of the lag could see. Later proposals
     /// never see fewer.
     visible_trials_min: u32,
+    revisions: Revisions,
 }
 
 impl Study {
@@ -138,6 +141,7 @@ impl Study {
             losses: VecDeque::new(),
             best: None,
             clock: None,
+            revisions: Revisions::default(),
         }
     }
 
@@ -159,8 +163,22 @@ impl Study {
 
     /// The current maximum number of trials. Enqueued configurations come on top of a grid.
     pub fn trials_max(&self) -> u64 {
-        let enqueued = u64::from(self.wanted) + self.enqueued.len() as u64;
-        self.creation.spec.trials_max_besides(enqueued)
+        self.creation.spec.trials_max_besides(self.trials_besides_grid())
+    }
+
+    /// [`Study::trials_max`] under another budget.
+    pub fn trials_max_under(&self, budget: Budget) -> u64 {
+        let spec = Spec { budget, ..self.creation.spec.clone() };
+        spec.trials_max_besides(self.trials_besides_grid())
+    }
+
+    fn trials_besides_grid(&self) -> u64 {
+        u64::from(self.wanted) + self.enqueued.len() as u64 + self.revisions.off_grid
+    }
+
+    /// The code snapshots of all revisions.
+    pub fn snapshots(&self) -> impl Iterator<Item = &Blob> {
+        self.definitions().filter_map(|creation| creation.manifest.code.as_ref())
     }
 
     /// Whether it was migrated from format 1.
@@ -220,7 +238,7 @@ impl Study {
     /// Every blob that the study may still need: its data, the best checkpoint, and those from
     /// which trials may resume.
     pub fn blobs(&self) -> BTreeSet<Digest> {
-        let data = self.creation.manifest.blobs().map(|blob| blob.digest);
+        let data = self.creation.manifest.data().chain(self.snapshots()).map(|blob| blob.digest);
         let lasting = self.trials.iter().flat_map(Trial::lasting);
         let states = self.active().flat_map(|trial| &trial.checkpoints).chain(lasting);
         let states = states.map(|checkpoint| checkpoint.state);

@@ -31,6 +31,7 @@ pub(crate) fn creation(trials: u32, epochs: u32, partitions: u32) -> Creation {
         document: String::new(),
         fingerprint: Digest::of(b"test"),
         stated: None,
+        revision: None,
     }
 }
 

@@ -56,6 +56,8 @@ pub struct EpochResult {
     pub state: Digest,
     /// What the trial is compared by, if it has the study's objective.
     pub standing: Option<Standing>,
+    /// The printed line that the objective was read from.
+    pub source_line: Option<String>,
 }
 
 /// A trial.
@@ -105,6 +107,13 @@ pub struct Trial {
     pub compute_millis: u64,
     /// What its function has stored besides metrics, each value as JSON.
     pub attributes: BTreeMap<String, String>,
+    /// The revision of the study that it runs with.
+    pub revision: u32,
+    /// The revision that it started with: lower than `revision` if it continued from a checkpoint
+    /// of earlier code.
+    pub first_revision: u32,
+    /// The [`EpochResult::source_line`] of the epoch that is to be validated.
+    source_line: Option<String>,
     /// Set in a dynamic space.
     pub(crate) definition: Option<Box<Definition>>,
     /// Its best epoch, whatever ranks it.
@@ -145,6 +154,9 @@ impl Trial {
             exit: None,
             compute_millis: 0,
             attributes: BTreeMap::new(),
+            revision: 1,
+            first_revision: 1,
+            source_line: None,
             definition: None,
             peak: None,
             kept_best: None,
@@ -244,6 +256,7 @@ impl Trial {
         let metric = |name: &str| commit.output.metrics.get(name).copied().unwrap_or(0.0);
         if let Some(program) = &commit.output.program {
             (self.exit, self.resumable) = (program.exit.clone(), program.resumable);
+            self.source_line.clone_from(&program.source_line);
         }
         self.visited.push(partition);
         self.losses.push((metric("loss"), metric("rows")));
@@ -266,7 +279,8 @@ impl Trial {
         let is_feasible = ranking::is_within_limits(&metrics, spec);
         let state = commit.output.state;
         let standing = self.standing(&metrics, is_feasible, &spec.objective);
-        self.results.push(EpochResult { epoch: self.epoch, metrics, state, standing });
+        let source_line = self.source_line.take();
+        self.results.push(EpochResult { epoch: self.epoch, metrics, state, standing, source_line });
         self.best_override.take_if(|undone| self.results.last() == Some(undone));
         self.undecided = true;
         self.rank_epoch(spec, loss_breaks_ties);
@@ -323,11 +337,21 @@ impl Trial {
             self.compute_millis = 0;
             self.reopen();
         } else {
-            let config = std::mem::take(&mut self.config);
-            let definition = self.definition.take();
-            *self = Self { failed: self.failed, definition, ..Self::new(self.id, config) };
-            self.update_config();
+            self.restart();
         }
+    }
+
+    /// Discards all its progress and results.
+    pub(crate) fn restart(&mut self) {
+        let config = std::mem::take(&mut self.config);
+        *self = Self {
+            failed: self.failed,
+            definition: self.definition.take(),
+            revision: self.revision,
+            first_revision: self.revision,
+            ..Self::new(self.id, config)
+        };
+        self.update_config();
     }
 
     /// The values that policies compare after one more epoch. An infeasible result is worse than

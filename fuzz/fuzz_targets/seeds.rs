@@ -85,6 +85,7 @@ fn creation(sampler: SamplerKind) -> Creation {
         document: "{}".to_owned(),
         fingerprint: Digest::of(b"study"),
         stated: None,
+        revision: None,
     }
 }
 

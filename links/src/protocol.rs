@@ -1,8 +1,9 @@
 //! The protocol versions that a node or client speaks, and how two peers agree on one.
 //!
-//! Protocol 1 carries format 2, protocol 2 carries format 3, and protocol 3 adds shards and the
-//! epoch's context for user code. Peers announce a range and use the
-//! newest version that both speak, so a cluster can be upgraded one node at a time.
+//! Protocol 1 carries format 2, and protocol 2 format 3. Protocol 3 adds shards and the epoch's context
+//! for user code. Protocol 4 carries format 4, and adds the one-source rule for printed metrics and
+//! private working directories. Peers announce a range and use the newest version that both speak, so
+//! a cluster can be upgraded one node at a time.
 
 use http::HeaderMap;
 use std::fmt;
@@ -27,7 +28,7 @@ pub struct Protocols {
 
 impl Protocols {
     /// What this build implements.
-    pub const SUPPORTED: Self = Self { oldest: 1, newest: 3 };
+    pub const SUPPORTED: Self = Self { oldest: 1, newest: 4 };
 
     /// What this process announces.
     pub fn own() -> Self {

@@ -1,15 +1,17 @@
-//! Ties a study to its code. In place, its [`sources`] are checked around every unit; elsewhere it
+//! Ties a study to its code. In place, its [`sources`] are checked before a process starts; elsewhere it
 //! runs from an [`archive`].
 
 pub mod archive;
+mod comments;
 mod rules;
 pub mod sources;
 
 pub use rules::Rules;
 
-use crate::{Error, interrupted, locked, workspace};
+use crate::{Error, interrupted, is_inside, locked, workspace};
 use sources::Sources;
-use std::os::unix::fs::MetadataExt;
+use std::collections::BTreeSet;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -79,6 +81,29 @@ impl Project {
         })
     }
 
+    /// For an earlier revision of a study that runs in place: a temporary view of the project in which
+    /// the changed sources are the saved ones. `None` if none has changed, or they cannot be restored.
+    pub fn restored(&self) -> Option<Self> {
+        let Location::InPlace { sources, originals, .. } = &self.location else { return None };
+        let changed = sources.changed(&self.folder);
+        let lost = sources.changed(originals);
+        if changed.is_empty() || changed.iter().any(|path| !is_inside(path) || lost.contains(path))
+        {
+            return None;
+        }
+        let stale = changed.iter().map(|path| self.folder.join(path)).collect();
+        // Python resolves a linked script to its real folder, so unchanged sources are copied too.
+        let inside = sources.paths().filter(|path| is_inside(path));
+        let source_of =
+            |path| if changed.contains(&path) { originals } else { &self.folder }.join(path);
+        let files: Vec<_> = inside.map(|path| (path.to_owned(), source_of(path))).collect();
+        let project = self.folder.clone();
+        let unpack = move |target: &Path| {
+            overlay(&project, &files, target).map_err(|error| error.to_string())
+        };
+        Some(Self { stale, ..Self::packed(std::env::temp_dir(), Box::new(unpack)) })
+    }
+
     /// The source files that have changed.
     fn changed(&self) -> Vec<&str> {
         let Location::InPlace { sources, verified, .. } = &self.location else {
@@ -145,6 +170,28 @@ impl Project {
             .map_err(interrupted)?;
         Ok(unpacked.insert(folder).path().to_owned())
     }
+}
+
+/// Fills `target` with copies of `files`, by relative path, and links to everything else in `project`.
+fn overlay(project: &Path, files: &[(String, PathBuf)], target: &Path) -> std::io::Result<()> {
+    for (name, source) in files {
+        let copy = target.join(name);
+        workspace::write(&copy, &fs::read(source)?)?;
+        let permissions = fs::metadata(project.join(name)).map(|metadata| metadata.permissions());
+        permissions.map_or(Ok(()), |permissions| fs::set_permissions(&copy, permissions))?;
+    }
+    let folders = files.iter().flat_map(|(name, _)| Path::new(name).ancestors().skip(1));
+    for folder in folders.collect::<BTreeSet<_>>() {
+        for entry in fs::read_dir(project.join(folder)).into_iter().flatten() {
+            let name = entry?.file_name();
+            let link = target.join(folder).join(&name);
+            // Cached bytecode may be that of the new code.
+            if name != "__pycache__" && !link.exists() {
+                symlink(project.join(folder).join(&name), link)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

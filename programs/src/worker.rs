@@ -77,9 +77,13 @@ fn run(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
             fitting.filter_map(|(at, (.., worker))| Some((worker.affinity_rank(job)?, at))).min();
         best.map(|(_, at)| workers.remove(at))
     };
+    let is_new = idle.is_none();
     let worker = idle.map_or_else(|| Worker::start(job, work.kind), |(.., worker)| Ok(worker));
     let done = worker.and_then(|mut worker| Ok((worker.work(job, work)?, worker)));
-    hosting.check_code()?;
+    if is_new || done.is_err() {
+        // It may have loaded the changed file.
+        hosting.check_code()?;
+    }
     let (result, worker) =
         done.or_else(|error| machine.check_terminating(SIGNAL_DELAY).and(Err(error)))?;
     locked(&machine.workers).push((Instant::now(), key, worker));

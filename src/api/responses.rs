@@ -44,6 +44,10 @@ pub(crate) struct Submitted {
     pub(crate) bytes: u64,
     /// The replicas of its data that are still missing; null without a leader.
     pub(crate) data_lacking: Option<u64>,
+    /// The cluster had this study already.
+    pub(crate) existed: bool,
+    /// And had finished it.
+    pub(crate) finished: bool,
 }
 
 /// A file that an export has written.
@@ -205,6 +209,12 @@ pub(crate) struct BestTrial {
     pub(crate) weights_blake3: Option<String>,
     /// The hash of its checkpoint.
     pub(crate) state_blake3: String,
+    /// The revision that it ran with, if the study has several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) revision: Option<u32>,
+    /// The printed line that `objective` was read from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source_line: Option<String>,
 }
 
 /// How a best validation score was selected.

@@ -80,9 +80,12 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
     let path = folder.path().display();
     let front =
         selection(study, folder).unwrap_or_default() + &ensemble(study) + &front(study, folder);
+    let best_result = study.best().and_then(|(id, _)| results::best_result(study.trial(id)?));
+    let source = best_result.and_then(|result| result.source_line.as_ref());
+    let source = source.map_or(String::new(), |line| format!("read from the line: {line}\n"));
     let model = if study.best().is_some() { "best/, " } else { "" };
     format!(
-        "{best}; {} units in {took}\n{front}results in {path}: {model}report.html, trials.csv, metrics.csv\n",
+        "{best}; {} units in {took}\n{source}{front}results in {path}: {model}report.html, trials.csv, metrics.csv\n",
         study.commits
     )
 }

@@ -29,6 +29,7 @@ pub(super) struct ExtendArgs {
 
 pub(super) fn extend(args: &ExtendArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
+    let service = service.accepting_changes(args.continuation.changes.accept_changes);
     let service = service.with_idempotency_key(args.idempotency.idempotency_key.clone());
     args.continuation.finish(service.extend(&study, &args.request)?, registry)
 }

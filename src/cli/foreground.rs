@@ -8,12 +8,14 @@ use crate::report::progress::{
     SlotActivity, event_now,
 };
 use crate::run::code::python_host::{PythonHost, resume_advice};
+use crate::run::inbox;
 use crate::run::open::OpenRun;
 use crate::service::Accepted;
 use crate::service::training::{Frontend, Runnable, restart_if_hung, train};
 use clap::Args;
 use std::io::{stderr, stdout};
 use std::sync::Arc;
+use wallaby_core::engine::Event;
 use wallaby_core::study::Study;
 use wallaby_data::diagnostic::counted;
 use wallaby_train::Registry;
@@ -25,7 +27,16 @@ pub(super) struct ContinueArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(super) slots: Option<u32>,
     #[command(flatten)]
+    pub(super) changes: AcceptChanges,
+    #[command(flatten)]
     output_mode: OutputMode,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct AcceptChanges {
+    /// Continue with edited code or changed ranges, as a new revision of the study; finished trials stay
+    #[arg(long)]
+    pub(super) accept_changes: bool,
 }
 
 impl ContinueArgs {
@@ -92,6 +103,14 @@ impl Terminal {
     }
 }
 
+/// What may have changed unnoticed since a study started.
+fn not_compared(study: &Study) -> &'static str {
+    match study.creation.spec.workload().is_user_code() {
+        true => " (not compared: installed packages, and data files that the code opens itself)",
+        false => "",
+    }
+}
+
 impl Frontend for Terminal {
     fn started(&self, run: &OpenRun, trials: u64, epochs: u32) {
         let path = run.folder.path().display();
@@ -99,21 +118,49 @@ impl Frontend for Terminal {
         let resumed = run.record_count > 1;
         let partitions = run.study.partitions();
         let slots = run.host.slots;
+        let is_extended = inbox::pending(&run.folder)
+            .into_iter()
+            .flatten()
+            .any(|request| matches!(request.event.bare(), Event::BudgetWanted(_)));
+        let (start, verb) = match (resumed, is_extended) {
+            (false, _) => ("new", "new study"),
+            (true, false) => ("resumed", "resuming"),
+            (true, true) => ("extended", "extending"),
+        };
+        let revision = match run.study.revision() {
+            1 => String::new(),
+            number => format!(", revision {number}"),
+        };
+        let caveat = if resumed { not_compared(&run.study) } else { "" };
         if self.output_mode.json {
+            report(&format!("{verb} {name} in {path}{revision}{caveat}"));
             show(&event_now(serde_json::json!({
-                "event": if resumed { "run_resumed" } else { "run_started" }, "run": path.to_string(),
+                "event": if resumed { "run_resumed" } else { "run_started" }, "run": path.to_string(), "start": start,
                 "study": name, "trials": trials, "epochs": epochs, "partitions": partitions, "slots": slots,
             })));
         } else if !self.output_mode.quiet {
-            let verb = if resumed { "resuming" } else { "running" };
             let partitions = counted(partitions.into(), "partition", "partitions");
             let slots = counted(slots.into(), "slot", "slots");
             show(&format!(
-                "{verb} {name} in {path}: {trials} trials × {epochs} epochs over {partitions} on {slots}\n"
+                "{verb} {name} in {path}{revision}: {trials} trials × {epochs} epochs over {partitions} on \
+                 {slots}{caveat}\n"
             ));
         }
         if let Some(terminal) = &self.stage {
             terminal.install_panic_hook();
+        }
+    }
+
+    fn already_finished(&self, run: &OpenRun) {
+        let name = &run.study.creation.spec.name;
+        let path = run.folder.path().display();
+        let caveat = not_compared(&run.study);
+        let line =
+            format!("{name} in {path} is already finished: these are its stored results{caveat}");
+        if self.output_mode.json {
+            report(&line);
+        } else if !self.output_mode.quiet {
+            show(&format!("{line}\n"));
         }
     }
 

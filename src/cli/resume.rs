@@ -21,6 +21,7 @@ pub(super) struct ResumeArgs {
 
 pub(super) fn resume(args: &ResumeArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
+    let service = service.accepting_changes(args.continuation.changes.accept_changes);
     if args.continuation.slots.is_some() && service.has_cluster() {
         let why = "--slots is for a run folder: the nodes of a cluster have their own";
         return Err(Error::Usage(why.to_owned()));

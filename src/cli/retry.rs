@@ -13,8 +13,8 @@ Example:
   wallaby retry runs/train-1
   wallaby retry train 3 7 --cluster my-cluster
 
-A trial keeps its number, hyperparameters and code. With model.resumes it continues from its last \
-checkpoint; otherwise it starts from scratch.")]
+A trial keeps its number and hyperparameters, and its code unless --accept-changes takes a fix. With \
+model.resumes it continues from its last checkpoint; otherwise it starts from scratch.")]
 pub(super) struct RetryArgs {
     #[command(flatten)]
     path: RunPath,
@@ -26,5 +26,6 @@ pub(super) struct RetryArgs {
 
 pub(super) fn retry(args: &RetryArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
+    let service = service.accepting_changes(args.continuation.changes.accept_changes);
     args.continuation.finish(service.retry(&study, &args.request)?, registry)
 }

@@ -1,11 +1,13 @@
 //! `wallaby run FILE`.
 
-use super::foreground::foreground;
+use super::foreground::{AcceptChanges, foreground};
 use super::read_progress::progress_callback;
 use super::ui::parent_folder;
 use super::{CommandResult, OutputMode, Overrides, report, show};
 use crate::api::requests::StudyRef;
 use crate::error::Error;
+use crate::run::choose::candidates;
+use crate::run::folder::RUNS;
 use crate::run::launch::read_study;
 use crate::service::{Ensured, RunPlacement, Service};
 use crate::web::Server;
@@ -35,8 +37,10 @@ pub(super) struct RunArgs {
     #[arg(long, value_name = "DIR", conflicts_with = "run")]
     dir: Option<PathBuf>,
     /// Start a new run even if an unfinished one exists
-    #[arg(long)]
+    #[arg(long, conflicts_with = "accept_changes")]
     new: bool,
+    #[command(flatten)]
+    changes: AcceptChanges,
     /// For `wallaby.run`: start, resume or extend the study at --run, whose name identifies its
     /// code
     #[arg(long, hide = true, requires = "run", conflicts_with = "new")]
@@ -50,31 +54,45 @@ pub(super) struct RunArgs {
 
 pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
-    let service = Service::new(args.dir.clone(), None, registry);
+    let service = Service::new(args.dir.clone(), None, registry)
+        .accepting_changes(args.changes.accept_changes);
     let mut run = args.run.clone();
-    if args.ensure
-        && let Some(first) = run.clone()
-    {
-        match service.ensure(&file, &StudyRef::Local(first))? {
-            Ensured::Start(study) | Ensured::Restore(study) => run = Some(study.to_string().into()),
-            Ensured::Exists(_, Some(runnable)) => {
-                return foreground(runnable, file.run.slots, args.output_mode, registry);
-            }
-            Ensured::Exists(study, None) => {
-                return Err(Error::Usage(format!(
-                    "{study} is extended, but another process runs it"
-                )));
+    let ensured = match run.clone() {
+        Some(first) if args.ensure => Some(service.ensure(&file, &StudyRef::Local(first))?),
+        _ if args.changes.accept_changes => {
+            let runs = args.dir.as_deref().unwrap_or(Path::new(RUNS));
+            match candidates(&file.name, run.as_deref(), runs)?.first() {
+                Some(newest) => {
+                    service.continue_with(&file, &StudyRef::Local(newest.path().to_owned()))?
+                }
+                None => None,
             }
         }
-    }
-    let placement = RunPlacement { run: run.as_deref(), new: args.new };
-    let (runnable, table) = service.start(file, &placement, progress_callback())?;
-    if let Some(table) = table
-        && !args.output_mode.quiet
-        && !args.output_mode.json
-    {
-        show(&(table + "\n"));
-    }
+        _ => None,
+    };
+    let runnable = match ensured {
+        Some(Ensured::Exists(_, Some(mut runnable))) => {
+            runnable.slots = file.run.slots;
+            runnable
+        }
+        Some(Ensured::Exists(study, None)) => {
+            return Err(Error::Usage(format!("{study} is extended, but another process runs it")));
+        }
+        other => {
+            if let Some(Ensured::Start(study) | Ensured::Restore(study)) = other {
+                run = Some(study.to_string().into());
+            }
+            let placement = RunPlacement { run: run.as_deref(), new: args.new };
+            let (runnable, table) = service.start(file, &placement, progress_callback())?;
+            if let Some(table) = table
+                && !args.output_mode.quiet
+                && !args.output_mode.json
+            {
+                show(&(table + "\n"));
+            }
+            runnable
+        }
+    };
     let page = args.open.then(|| open_dashboard(runnable.folder.path(), registry)).transpose()?;
     let outcome = foreground(runnable, None, args.output_mode, registry);
     if let Some(server) = page {

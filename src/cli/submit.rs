@@ -1,5 +1,6 @@
 //! `wallaby submit FILE`.
 
+use super::foreground::AcceptChanges;
 use super::read_progress::progress_callback;
 use super::{CommandResult, Overrides, connect, report, show};
 use crate::api::requests::StudyRef;
@@ -43,10 +44,12 @@ pub(super) struct SubmitArgs {
     #[arg(long, hide = true, requires_all = ["name", "json"])]
     ensure: bool,
     #[command(flatten)]
+    changes: AcceptChanges,
+    #[command(flatten)]
     overrides: Overrides,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Print a JSON object: study, id, blobs, bytes, data_lacking
+    /// Print a JSON object: study, id, blobs, bytes, data_lacking, existed, finished
     #[arg(long)]
     json: bool,
 }
@@ -58,20 +61,25 @@ fn study_name(text: &str) -> Result<String, String> {
 }
 
 pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
-    let service = connect(&args.cluster, registry)?;
+    let service = connect(&args.cluster, registry)?.accepting_changes(args.changes.accept_changes);
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
     let mut name = args.name.clone();
     let mut restores = false;
-    if args.ensure
-        && let Some(first) = name.clone()
-    {
-        match service.ensure(&file, &StudyRef::Cluster(first))? {
-            Ensured::Start(study) => name = Some(study.name()),
-            Ensured::Restore(study) => (name, restores) = (Some(study.name()), true),
-            Ensured::Exists(study, _) => {
+    let study = StudyRef::Cluster(name.clone().unwrap_or_else(|| file.name.clone()));
+    let ensured = match args.changes.accept_changes {
+        _ if args.ensure => Some(service.ensure(&file, &study)?),
+        true => service.continue_with(&file, &study)?,
+        false => None,
+    };
+    match ensured {
+        None => {}
+        Some(Ensured::Start(study)) => name = Some(study.name()),
+        Some(Ensured::Restore(study)) => (name, restores) = (Some(study.name()), true),
+        Some(Ensured::Exists(study, _)) => {
+            if args.json {
                 show(&json::text(serde_json::json!({"study": study.name()})));
-                return Ok(Code::Done);
             }
+            return Ok(Code::Done);
         }
     }
     let options =
@@ -79,10 +87,16 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
     let submitted = service.submit(file, options, progress_callback(), show_upload);
     update_line("");
     let submitted = submitted?;
+    let name = &submitted.study;
+    match (submitted.existed, submitted.finished) {
+        _ if restores => {}
+        (false, _) => report(&format!("new study {name} in the cluster")),
+        (true, false) => report(&format!("{name} is already in the cluster, and not finished")),
+        (true, true) => report(&format!("{name} in the cluster is already finished")),
+    }
     if args.json {
-        show(&json::text(submitted));
+        show(&json::text(&submitted));
     } else {
-        let name = &submitted.study;
         let bytes = bytes_text(submitted.bytes);
         show(&format!("{name}: {} blobs, {bytes} sent\n", submitted.blobs));
         report(&format!("`wallaby watch {name}` shows it, `wallaby fetch {name} DIR` fetches it"));

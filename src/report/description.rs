@@ -231,7 +231,12 @@ impl<'a> Description<'a> {
             trials_by_end: self.trial_counts_by_end(),
             grid_points: search.space.grid_len().filter(|_| search.sampler == SamplerKind::Grid),
             failures: FailureGroup::all_of(study),
-            warnings: study.warnings.keys().cloned().collect(),
+            warnings: study
+                .warnings
+                .keys()
+                .cloned()
+                .chain(crate::report::ranking::mixed_revisions(study))
+                .collect(),
             repeated_epochs: study.repeated_epochs,
             best: recorded.best_trial(weights),
             importance: study.importance().map(|shares| shares.into_iter().map(owned).collect()),

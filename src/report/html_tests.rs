@@ -33,6 +33,7 @@ fn creation() -> Creation {
         document: document.to_owned(),
         fingerprint: Digest::of(b"test"),
         stated: None,
+        revision: None,
     }
 }
 
@@ -149,6 +150,7 @@ fn data() -> StudyMetadata {
         code: Default::default(),
         owner: None,
         epochs: None,
+        origin: None,
         table: None,
         sources: Default::default(),
     }

@@ -3,7 +3,7 @@
 use crate::api::responses::Selection;
 use crate::format::data_frame::{DataFrame, FrameCell};
 use crate::format::table::{aligned, columns_that_fit};
-use crate::format::text::{end_name, number};
+use crate::format::text::{end_name, number, truncated_list};
 use crate::run::results::{attributes, best_result};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::Value as Json;
@@ -28,13 +28,19 @@ pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     let searched: Vec<&str> =
         study.creation.spec.search.space.domains.keys().map(String::as_str).collect();
     let mut header = vec!["rank", "trial", objective.metric.as_str(), "epoch", "end"];
+    let is_revised = study.revision() > 1;
+    header.extend(is_revised.then_some("revision"));
     header.extend(searched.iter().map(|name| own_name(name)));
     let ranking = study.ranking();
     let over_limits = |trial: &&Trial| trial.best.is_none() && !trial.results.is_empty();
     let is_any_over = ranking.iter().take(ROWS_MAX).any(over_limits);
     let mut rows = vec![header.into_iter().map(str::to_owned).collect::<Vec<String>>()];
     for (rank, trial) in ranking.iter().take(ROWS_MAX).enumerate() {
-        rows.push(row(rank + 1, trial, &objective.metric, &searched));
+        let mut row = row(rank + 1, trial, &objective.metric, &searched);
+        if is_revised {
+            row.insert(COLUMNS_MIN, revisions_of(trial));
+        }
+        rows.push(row);
     }
     let columns = rows[0].len();
     let shown = width.map_or(columns, |width| columns_that_fit(&rows, width).max(COLUMNS_MIN));
@@ -70,6 +76,37 @@ fn row(rank: usize, trial: &Trial, metric: &str, searched: &[&str]) -> Vec<Strin
     row
 }
 
+/// `2`, or `1-2` for a trial that continued from a checkpoint of earlier code.
+fn revisions_of(trial: &Trial) -> String {
+    match trial.first_revision {
+        first if first == trial.revision => first.to_string(),
+        first => format!("{first}-{}", trial.revision),
+    }
+}
+
+/// A note if the ranked trials ran with different revisions, with what changed between them.
+pub(crate) fn mixed_revisions(study: &Study) -> Option<String> {
+    let ranked = || study.trials.iter().filter(|trial| trial.best.is_some());
+    let oldest = ranked().map(|trial| trial.first_revision).min()?;
+    let newest = ranked().map(|trial| trial.revision).max()?;
+    let revisions: Vec<_> = (oldest + 1..=newest)
+        .filter_map(|number| study.definition(number)?.revision.as_ref())
+        .collect();
+    if revisions.is_empty() {
+        return None;
+    }
+    let changes: BTreeSet<&String> =
+        revisions.iter().flat_map(|revision| &revision.changes).collect();
+    let caveat = match revisions.iter().any(|revision| revision.changes_code) {
+        true => "; their values may not be comparable",
+        false => "",
+    };
+    Some(format!(
+        "the ranking mixes revisions {oldest} to {newest}, which differ in {}{caveat}",
+        truncated_list(changes)
+    ))
+}
+
 /// A value short enough for a table.
 pub(crate) fn short_value(value: &Value) -> String {
     match value {
@@ -95,10 +132,18 @@ pub(crate) fn trials(study: &Study, metrics: &[&str]) -> DataFrame {
         study.trials.iter().flat_map(|trial| trial.attributes.keys()).collect();
     columns.extend(attribute_names.iter().map(|name| format!("attribute.{name}")));
     columns.extend(["state", "failure"].map(str::to_owned));
-    let ranking = study.ranking().into_iter().enumerate();
-    let rows = ranking
-        .map(|(index, trial)| cells(index + 1, trial, &metrics, [&names, &attribute_names]))
-        .collect();
+    let is_revised = study.revision() > 1;
+    if is_revised {
+        columns.extend(["revision", "first_revision"].map(str::to_owned));
+    }
+    let mut rows = Vec::new();
+    for (index, trial) in study.ranking().into_iter().enumerate() {
+        let mut row = cells(index + 1, trial, &metrics, [&names, &attribute_names]);
+        if is_revised {
+            row.extend([int_cell(trial.revision), int_cell(trial.first_revision)]);
+        }
+        rows.push(row);
+    }
     DataFrame { columns, rows }
 }
 
@@ -118,6 +163,8 @@ pub(crate) fn trials_schema(_: &mut SchemaGenerator) -> Schema {
             "best_epoch": {"type": ["integer", "null"]},
             "state": {"type": ["string", "null"], "description": "The hash of its last checkpoint"},
             "failure": {"type": ["string", "null"]},
+            "revision": {"type": "integer", "description": "In a revised study: the revision that it ran with"},
+            "first_revision": {"type": "integer", "description": "Lower if it continued from a checkpoint of earlier code"},
         },
         "required": ["rank", "trial", "from", "end", "epochs", "objective", "best_epoch", "state", "failure"],
     }})

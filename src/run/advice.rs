@@ -15,6 +15,7 @@ pub(crate) fn study_warnings(inspection: &InspectedStudy) -> Vec<String> {
         .cloned()
         .chain(reversed_direction(inspection))
         .chain(empty_space(inspection))
+        .chain(unit_interval_of_integers(inspection))
         .chain(unused_parameters(inspection))
         .chain(ineffective_policy(inspection))
         .chain(restarts(inspection))
@@ -34,6 +35,22 @@ fn empty_space(inspection: &InspectedStudy) -> Option<String> {
              random numbers alone"
         )
     })
+}
+
+/// `low = 0, high = 1` is usually meant as the unit interval. Built-in models know their types.
+fn unit_interval_of_integers(inspection: &InspectedStudy) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (name, domain) in &inspection.spec.search.space.domains {
+        if matches!(domain, Domain::Int { low: 0, high: 1, .. })
+            && inspection.spec.workload().is_user_code()
+        {
+            warnings.push(format!(
+                "search.space.{name}: low = 0, high = 1 is an integer range of two values; write 0.0 and 1.0 for \
+                 real numbers, or the list [0, 1] for these two"
+            ));
+        }
+    }
+    warnings
 }
 
 /// A policy that cannot stop anything, because trials have one epoch.

@@ -87,7 +87,7 @@ fn retrain(
     lost: BlobError,
 ) -> Result<Digest, Error> {
     let best = study.trial(trial).and_then(|trial| trial.best).expect("the trial has a best epoch");
-    let verifier = Verifier::new(entries, study.clone(), execution);
+    let verifier = Verifier::new(entries, study.clone(), execution)?;
     match verifier.restore(trial, best.state)? {
         Ok(()) => Ok(best.state),
         Err(why) => Err(Error::BestStateLost { trial, lost, why }),

@@ -1,10 +1,8 @@
-//! Diffs a study file against the one that a run started with, and explains the user's options.
+//! Diffs a study file against the one that a run started with.
 
-use crate::run::folder::resume_command;
 use crate::study_file::StudyFile;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
-use std::path::Path;
 use wallaby_core::study::Study;
 
 /// Keys that do not affect results, and so may change at any time.
@@ -73,30 +71,15 @@ pub(crate) fn with_current_budget(study: &Study, file: &StudyFile) -> String {
     old.to_string()
 }
 
-/// Explains how the study differs from the unfinished run in `run`, and lists the user's options.
-pub(crate) fn explain_changes(run: &Path, old: &str, new: &str) -> String {
-    let path = run.display();
-    let changes = changes(old, new);
-    let mut text = format!("{path} is not finished, and its study has changed since:\n");
-    let describe =
+/// A change in words.
+pub(crate) fn describe((key, old, new): &Change) -> String {
+    let text =
         |value: &Option<Json>| value.as_ref().map_or("not given".to_owned(), Json::to_string);
-    for (key, old, new) in &changes {
-        text += &format!("  {key} was {}, now {}\n", describe(old), describe(new));
-    }
-    if changes.is_empty() {
-        text += "  the data has changed\n";
-    }
-    if let Some(flags) = budget_flags(&changes) {
-        text += &format!("`wallaby extend {path}{flags}` continues it with the new budget\n");
-    }
-    let resume = resume_command(run);
-    text + &format!(
-        "`{resume}` resumes it unchanged\n`--new` starts another run, and leaves this one"
-    )
+    format!("{key} was {}, now {}", text(old), text(new))
 }
 
 /// The `wallaby extend` flags for the new budget. `None` if anything else has changed.
-fn budget_flags(changes: &[Change]) -> Option<String> {
+pub(crate) fn budget_flags(changes: &[Change]) -> Option<String> {
     let flag = |(key, _, new): &Change| {
         let (_, flag) = BUDGET_FLAGS.iter().find(|(name, _)| name == key)?;
         let value = match new {
@@ -117,26 +100,18 @@ mod tests {
     const ORIGINAL: &str = r#"{"budget": {"trials": 16, "epochs": 3}, "run": {"slots": 2}}"#;
 
     #[test]
-    fn budget_change_suggests_extend() {
+    fn a_budget_change_becomes_flags_of_extend() {
         let new = r#"{"budget": {"trials": 32, "epochs": 3, "wall_clock": "3600s"}, "run": {}}"#;
-        let text = explain_changes(Path::new("runs/a-1"), ORIGINAL, new);
-        assert!(text.contains("budget.trials was 16, now 32"), "{text}");
-        assert!(
-            text.contains("`wallaby extend runs/a-1 --trials 32 --wall-clock 3600s`"),
-            "{text}"
-        );
-        assert!(!text.contains("slots"), "{text}");
+        let changes = changes(ORIGINAL, new);
+        assert_eq!(describe(&changes[0]), "budget.trials was 16, now 32");
+        assert_eq!(budget_flags(&changes).unwrap(), " --trials 32 --wall-clock 3600s");
     }
 
     #[test]
-    fn search_change_suggests_a_new_run() {
+    fn a_search_change_is_no_extension() {
         let new = r#"{"budget": {"trials": 32, "epochs": 3}, "search": {"sampler": "tpe"}}"#;
-        let text = explain_changes(Path::new("runs/a-1"), ORIGINAL, new);
-        assert!(text.contains("search.sampler was not given, now \"tpe\""), "{text}");
-        assert!(!text.contains("wallaby extend") && text.contains("--new"), "{text}");
-        assert!(
-            explain_changes(Path::new("runs/a-1"), ORIGINAL, ORIGINAL)
-                .contains("the data has changed")
-        );
+        let changes = changes(ORIGINAL, new);
+        assert_eq!(describe(&changes[1]), "search.sampler was not given, now \"tpe\"");
+        assert_eq!(budget_flags(&changes), None);
     }
 }

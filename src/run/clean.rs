@@ -2,7 +2,7 @@
 //! run in use or a file that is not Wallaby's, and deleting blobs keeps the best model.
 
 use crate::error::Error;
-use crate::run::code::ORIGINALS;
+use crate::run::code::{ORIGINALS, REVISIONS};
 use crate::run::folder::{LABEL, LOGS, Lock, RunFolder, TENSORBOARD, disk_usage};
 use crate::run::inbox::{self, is_request_file};
 use crate::run::recorded::RecordedStudy;
@@ -18,8 +18,18 @@ use wallaby_journal::format1::ORIGINAL;
 use wallaby_util::atomic_file::temporary_path;
 
 /// The subfolders that Wallaby creates in a run folder. They may also hold the user's files.
-const FOLDERS: [&str; 9] =
-    ["blobs", "running", inbox::FOLDER, "best", "export", TENSORBOARD, LOGS, ORIGINAL, ORIGINALS];
+const FOLDERS: [&str; 10] = [
+    "blobs",
+    "running",
+    inbox::FOLDER,
+    "best",
+    "export",
+    TENSORBOARD,
+    LOGS,
+    ORIGINAL,
+    ORIGINALS,
+    REVISIONS,
+];
 
 /// The files that Wallaby writes, apart from `blobs/` and `running/`. `run.json` is deleted last,
 /// just before the lock, so that an interrupted removal can be repeated.
@@ -195,7 +205,7 @@ fn wallaby_files(folder: &RunFolder) -> Vec<PathBuf> {
         .map(|name| folder.join(name))
         .into_iter()
         .flat_map(|path| [temporary_path(&path), path]);
-    let model_files = [results::FILES, results::FINAL, results::CODE, ORIGINALS]
+    let model_files = [results::FILES, results::FINAL, results::CODE, ORIGINALS, REVISIONS]
         .into_iter()
         .flat_map(|name| walk(&folder.join(name)));
     let events = walk(&folder.join(TENSORBOARD))

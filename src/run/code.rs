@@ -31,6 +31,17 @@ use wallaby_programs::{FOLDER, is_inside};
 /// Where a run folder keeps copies of the tracked sources.
 pub(crate) const ORIGINALS: &str = "code";
 
+/// Where it keeps those of later revisions, each in a folder named by its number.
+pub(crate) const REVISIONS: &str = "revisions";
+
+/// The subfolder of a run with the tracked sources of this revision.
+pub(crate) fn originals(creation: &Creation) -> String {
+    match &creation.revision {
+        Some(revision) => format!("{REVISIONS}/{}", revision.number),
+        None => ORIGINALS.to_owned(),
+    }
+}
+
 /// The code of a format 2 cluster study, which is part of its first record: texts by path.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "BTreeMap<String, String>")]
@@ -157,7 +168,7 @@ pub(crate) fn project(
         None if inline.is_empty() => Project::in_place(
             folder,
             facts.sources.clone(),
-            blobs.folder().with_file_name(ORIGINALS),
+            blobs.folder().with_file_name(originals(creation)),
         ),
         None => Project::packed(
             parent,

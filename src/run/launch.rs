@@ -36,6 +36,9 @@ use wallaby_train::Registry;
 /// The only node of a run on one machine.
 pub(crate) const THIS_NODE: NodeId = NodeId(1);
 
+/// The name of the code snapshot among a prepared study's files.
+const SNAPSHOT: &str = "code.tar";
+
 /// A study whose data has been inspected, but not yet partitioned.
 pub(crate) struct InspectedStudy {
     pub(crate) file: StudyFile,
@@ -273,9 +276,9 @@ impl InspectedStudy {
                 (Vec::new(), other.0)
             }
         };
+        facts.origin.clone_from(&file.origin);
         facts.epochs = spec.workload().uses_workers().then_some(spec.budget.epochs);
-        let archive =
-            archive.map(|bytes| part_file(folder.join("code.tar"), &bytes)).transpose()?;
+        let archive = archive.map(|bytes| part_file(folder.join(SNAPSHOT), &bytes)).transpose()?;
         match archive {
             Some(_) => facts.owner = Some(code::submitter_id()),
             None => facts.sources = code::sources_of(&file),
@@ -296,7 +299,7 @@ impl InspectedStudy {
         let document = file.canonical();
         let fingerprint = Digest::of(&hash_input);
         let stated = Some(file.stated.clone());
-        let creation = Creation { spec, manifest, document, fingerprint, stated };
+        let creation = Creation { spec, manifest, document, fingerprint, stated, revision: None };
         creation.check().map_err(|error| Error::Unfit(format!("{}: {error}", file.file_name())))?;
         Ok(PreparedStudy { file, creation, parts, folder })
     }
@@ -312,6 +315,11 @@ impl PreparedStudy {
             }
         }
         Ok(())
+    }
+
+    /// The archive of its code, if it has one.
+    pub(crate) fn snapshot(&self) -> Option<Vec<u8>> {
+        std::fs::read(self.folder.join(SNAPSHOT)).ok()
     }
 
     /// The user's shards are linked, not copied.

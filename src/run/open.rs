@@ -1,22 +1,17 @@
 //! Opens a run folder to run its study. The folder is the data folder of a single-node cluster.
-//! Chooses the folder, checks that it belongs to this study, and recovers from an earlier process.
+//! Stores a new study's data, or recovers from an earlier process.
 
 use crate::error::Error;
-use crate::format::text::truncated_list;
-use crate::run::changes::{explain_changes, with_current_budget};
 use crate::run::code;
-use crate::run::folder::{FolderError, LOGS, Lock, RunFolder, RunMetadata, resume_command};
+use crate::run::folder::{LOGS, Lock, RunFolder, RunMetadata};
 use crate::run::launch::{
     Execution, ExecutionHost, PreparedStudy, THIS_NODE, blob_restorer, inspect, read_study,
     restore_data,
 };
 use crate::run::recorded::{
-    RecordedStudy, StudyMetadata, decode_metadata, metadata_of, migrate, replay, study_file,
+    StudyMetadata, decode_metadata, metadata_of, migrate, replay, study_file,
 };
-use crate::run::same_study::adopt;
-use crate::run::shards;
 use crate::study_file::{DataLayout, StudyFile};
-use std::path::Path;
 use std::sync::Arc;
 use wallaby_actors::MakeExecutor;
 use wallaby_actors::history::entries_of;
@@ -30,187 +25,6 @@ use wallaby_train::Registry;
 
 /// The id of the only study in a run folder.
 pub(crate) const LOCAL_STUDY: StudyId = StudyId(0);
-
-/// Chooses and locks the run folder: `run` if given, else an unfinished run of the same study in
-/// `runs`, else a new one.
-pub(crate) fn choose_folder(
-    prepared: &mut PreparedStudy,
-    run: Option<&Path>,
-    runs: &Path,
-    new: bool,
-) -> Result<(RunFolder, Lock), Error> {
-    if !new {
-        adopt_resumable_study(prepared, run, runs)?;
-    }
-    let study = &prepared.creation.spec.name;
-    let fingerprint = prepared.creation.fingerprint.to_string();
-    if let Some(path) = run {
-        let folder = RunFolder::at(path);
-        // Check before locking, so that no lock file is created in an unrelated folder. Check again
-        // afterwards, because another process may have claimed the folder in between.
-        require_same_study(&folder, &fingerprint, new)?;
-        let lock = folder.lock()?;
-        require_same_study(&folder, &fingerprint, new)?;
-        return Ok((folder, lock));
-    }
-    let existing = RunFolder::runs_of(runs, study)?;
-    let last = existing.last().map_or(0, |(number, _)| *number);
-    let newest = existing.last().map(|(_, folder)| folder.clone());
-    for (_, folder) in existing.into_iter().rev().filter(|_| !new) {
-        if is_unfinished(&folder, &fingerprint) {
-            let lock = folder.lock()?;
-            if is_unfinished(&folder, &fingerprint) {
-                return Ok((folder, lock));
-            }
-        }
-    }
-    if let Some(run) = newest.filter(|run| !new && is_idle_and_unfinished(run)) {
-        let lock = run.lock()?;
-        let document = &prepared.creation.document;
-        let stored_document = match RecordedStudy::read_locked(run.clone(), &lock) {
-            Ok(RecordedStudy { study, .. }) => with_current_budget(&study, &prepared.file),
-            Err(_) => std::fs::read_to_string(run.join("study.json")).unwrap_or_default(),
-        };
-        let choices = explain_changes(run.path(), &stored_document, document);
-        return Err(FolderError::Changed { choices }.into());
-    }
-    new_folder(runs, study, last)
-}
-
-/// Replaces the study in `prepared` with that of a resumable run, if they differ only in defaults
-/// or in a budget that was extended since.
-fn adopt_resumable_study(
-    prepared: &mut PreparedStudy,
-    run: Option<&Path>,
-    runs: &Path,
-) -> Result<(), Error> {
-    let folders = match run {
-        Some(path) => vec![(0, RunFolder::at(path))],
-        None => RunFolder::runs_of(runs, &prepared.creation.spec.name)?,
-    };
-    let fingerprint = prepared.creation.fingerprint.to_string();
-    for (age, (_, folder)) in folders.into_iter().rev().enumerate() {
-        match folder.metadata() {
-            Ok(Some(metadata)) if metadata.ended && run.is_none() => continue,
-            Ok(Some(metadata)) if metadata.fingerprint == fingerprint => break,
-            _ => {}
-        }
-        let Ok(RecordedStudy { entries, study, folder, .. }) = RecordedStudy::read_snapshot(folder)
-        else {
-            continue;
-        };
-        if adopt(prepared, &entries, Some(&study)) {
-            break;
-        }
-        if age == 0 && (run.is_some() || is_idle_and_unfinished(&folder)) {
-            require_unchanged_code(prepared, &study, &folder, run.is_some())?;
-            if let Some(differences) =
-                shards::differences(&study.creation.manifest, &prepared.creation.manifest)
-            {
-                let path = folder.path().display();
-                let other = if run.is_some() { "another `--run`" } else { "`--new`" };
-                let choices = format!(
-                    "the shards differ from those that {path} started with ({differences})\nrestore them to \
-                     resume it; {other} starts a run with these"
-                );
-                return Err(FolderError::Changed { choices }.into());
-            }
-        }
-        if age == 0 && study.began_in_format_1() {
-            let path = folder.path().display();
-            let resume = resume_command(folder.path());
-            let other = if run.is_some() { "another `--run`" } else { "`--new`" };
-            let choices = format!(
-                "{path} was started in format 1, so its data cannot be compared with this study's\n\
-                 `{resume}` resumes it with its stored data and settings\n{other} starts a new run"
-            );
-            return Err(FolderError::Changed { choices }.into());
-        }
-    }
-    Ok(())
-}
-
-fn require_unchanged_code(
-    prepared: &PreparedStudy,
-    study: &Study,
-    folder: &RunFolder,
-    is_named: bool,
-) -> Result<(), Error> {
-    let stored = &study.creation;
-    let new = &prepared.creation;
-    let Some(project) =
-        code::folder_of(&new.spec.models).filter(|_| stored.spec.name == new.spec.name)
-    else {
-        return Ok(());
-    };
-    let facts = metadata_of(stored)?;
-    let path = folder.path().display();
-    let changed = code::changed(&facts, project);
-    let resume = resume_command(folder.path());
-    let detail = match stored.manifest.code {
-        Some(snapshot) if Some(snapshot) != new.manifest.code => {
-            format!("\n`{resume}` resumes it from its snapshot")
-        }
-        _ if changed.is_empty() => return Ok(()),
-        _ => format!(
-            ": {}\nto resume it, restore that from {path}/{}",
-            truncated_list(changed),
-            code::ORIGINALS
-        ),
-    };
-    let other = if is_named { "another `--run`" } else { "`--new`" };
-    let choices = format!(
-        "the code has changed since {path} started{detail}\n{other} starts a run with the new code"
-    );
-    Err(FolderError::Changed { choices }.into())
-}
-
-/// Fails if the folder belongs to another study, or to any study when a `new` run is requested.
-pub(crate) fn require_same_study(
-    folder: &RunFolder,
-    fingerprint: &str,
-    new: bool,
-) -> Result<(), FolderError> {
-    let path = || folder.path().to_owned();
-    match folder.metadata()? {
-        Some(_) if new => Err(FolderError::Taken { path: path() }),
-        Some(metadata) if metadata.fingerprint != fingerprint => {
-            Err(FolderError::OtherStudy { path: path(), found: metadata.study })
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Whether the folder holds an unfinished run of this study. An unreadable or unrelated folder does
-/// not, so it never blocks a new run.
-fn is_unfinished(folder: &RunFolder, fingerprint: &str) -> bool {
-    matches!(folder.metadata(), Ok(Some(metadata)) if metadata.fingerprint == fingerprint && !metadata.ended)
-}
-
-/// Whether a run has started but not ended, and no process is running it.
-fn is_idle_and_unfinished(run: &RunFolder) -> bool {
-    let is_open = matches!(run.metadata(), Ok(Some(metadata)) if !metadata.ended);
-    is_open && run.journal().exists() && run.lock().is_ok()
-}
-
-/// Claims the first unused folder numbered above `last`.
-fn new_folder(runs: &Path, study: &str, last: u64) -> Result<(RunFolder, Lock), Error> {
-    let mut number = last;
-    loop {
-        let used_up = || {
-            let path = RunFolder::numbered(runs, study, number).path().to_owned();
-            FolderError::NoNumber { path }
-        };
-        number = number.checked_add(1).ok_or_else(used_up)?;
-        let folder = RunFolder::numbered(runs, study, number);
-        // Two processes may race for a number; the lock decides.
-        match folder.lock() {
-            Ok(lock) if folder.metadata()?.is_none() => return Ok((folder, lock)),
-            Ok(_) | Err(FolderError::InUse { .. }) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-}
 
 /// A locked run folder, ready to start or resume its study.
 pub(crate) struct OpenRun {

@@ -124,6 +124,7 @@ pub(crate) fn predict(
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
         let execution = local_execution(&recorded.study.creation, &file, &facts, blobs, registry)?;
         let members = recorded_best_checkpoints(recorded, &execution, &warn)?;
+        let execution = execution.of_best_trial(&recorded.study)?;
         BestModel { study: &recorded.study, execution: &execution, members }.predict(rows, table)
     };
     if let Some(schema) = &facts.table {

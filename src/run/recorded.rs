@@ -7,7 +7,7 @@ use crate::run::code::InlineCode;
 use crate::run::folder::{FolderError, Lock, RunFolder};
 use crate::run::open::LOCAL_STUDY;
 use crate::run::results::best_trial;
-use crate::study_file::StudyFile;
+use crate::study_file::{FileOrigin, StudyFile};
 use crate::system::scratch::ScratchDir;
 use crate::system::stderr::report;
 use serde::{Deserialize, Serialize};
@@ -51,6 +51,9 @@ pub(crate) struct StudyMetadata {
     /// receives only what it received then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) epochs: Option<u32>,
+    /// Where `--accept-changes` looks for the study file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<FileOrigin>,
 }
 
 impl StudyMetadata {
@@ -64,6 +67,7 @@ impl StudyMetadata {
             owner: None,
             table: None,
             epochs: None,
+            origin: None,
         }
     }
 
@@ -362,7 +366,7 @@ impl RecordedStudy {
     /// retrained.
     pub(crate) fn fetch_best(&self) -> Result<(), Error> {
         let best = self.study.ensemble().into_iter().map(|(_, best)| best.state);
-        self.fetch_blobs(best.chain(self.study.creation.manifest.code.map(|blob| blob.digest)))
+        self.fetch_blobs(best.chain(self.study.snapshots().map(|blob| blob.digest)))
     }
 
     /// Downloads a cluster study's data.
@@ -371,7 +375,14 @@ impl RecordedStudy {
     /// The cluster does not respond. Data that no node has is not an error: it can be read from its
     /// source.
     pub(crate) fn fetch_data(&self) -> Result<(), Error> {
-        self.fetch_blobs(self.study.creation.manifest.blobs().map(|blob| blob.digest))
+        self.fetch_blobs(
+            self.study
+                .creation
+                .manifest
+                .data()
+                .chain(self.study.snapshots())
+                .map(|blob| blob.digest),
+        )
     }
 
     /// Downloads blobs of a cluster study. Does nothing for a local run.

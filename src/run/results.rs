@@ -79,7 +79,7 @@ pub(crate) fn write_best(
         }
     }
     let code = folder.join(CODE);
-    let snapshot = study.creation.manifest.code;
+    let snapshot = study.best_definition().manifest.code;
     let unpacked = match snapshot.and_then(|blob| blobs.get(&blob.digest).ok()) {
         Some(bytes) => archive::unpack(&bytes, &code),
         None => facts.code.unpack(&code),
@@ -101,7 +101,7 @@ pub(crate) fn final_checkpoint(study: &Study) -> Option<Digest> {
 
 /// The blobs besides the best checkpoint that cannot be rebuilt: top trials' files, and the code.
 pub(crate) fn irreplaceable(study: &Study) -> impl Iterator<Item = Digest> {
-    let code = study.creation.manifest.code.map(|blob| blob.digest);
+    let code = study.snapshots().map(|blob| blob.digest);
     study
         .top_states()
         .chain(final_checkpoint(study))
@@ -136,6 +136,8 @@ pub(crate) fn best_trial(
         ensemble: study.ensemble().iter().map(|(id, _)| id.0).collect(),
         weights: model_file(folder).map(|path| path.display().to_string()),
         weights_blake3: weights.map(|digest| digest.to_string()),
+        revision: (study.revision() > 1).then_some(trial.revision),
+        source_line: best_result(trial).and_then(|result| result.source_line.clone()),
         state_blake3: best.state.to_string(),
     })
 }
@@ -183,13 +185,15 @@ fn model_description(
     best["transform"] = json!(facts.transform);
     if let (Some(class), Some(folder)) = (config.get("class"), config.get(FOLDER)) {
         // A snapshot is unpacked next to this file.
-        let folder = if facts.code.is_empty() && study.creation.manifest.code.is_none() {
+        let definition = study.best_definition();
+        let folder = if facts.code.is_empty() && definition.manifest.code.is_none() {
             json::value(folder)
         } else {
             json!("code")
         };
         let data = described_with(&facts.problem, facts.dataset(&study.creation.manifest).as_ref());
-        best["python"] = json!({"class": json::value(class), "folder": folder, "data": data});
+        best["python"] = json!({"class": json::value(class), "folder": folder, "data": data,
+            "originals": crate::run::code::originals(definition)});
     }
     Some(best)
 }

@@ -27,6 +27,8 @@ pub(crate) fn adopt(
     let Some(Record::StudyCreated(stored)) = entries.first().map(|entry| &entry.record) else {
         return false;
     };
+    let stored =
+        current.filter(|study| study.revision() > 1).map_or(&**stored, |study| &study.creation);
     let new = &prepared.creation;
     let extended = current.map(|study| with_current_budget(study, &prepared.file));
     let documents = std::iter::once(&stored.document).chain(&extended);
@@ -44,7 +46,7 @@ pub(crate) fn adopt(
             report(&format!("this study keeps {key} = {then}; the default is now {now}"));
         }
     }
-    prepared.creation = (**stored).clone();
+    prepared.creation = stored.clone();
     true
 }
 
@@ -97,7 +99,11 @@ pub(crate) fn match_data(prepared: &mut PreparedStudy, stored: &Creation) -> boo
     true
 }
 
-fn is_changed_default((key, then, _): &Change, stored: &Creation, new: &Creation) -> bool {
+pub(crate) fn is_changed_default(
+    (key, then, _): &Change,
+    stored: &Creation,
+    new: &Creation,
+) -> bool {
     let was_default = match &stored.stated {
         Some(stated) => !is_stated(key, stated),
         None => was_default_in_format_2(key, then.as_ref(), &stored.spec),

@@ -42,7 +42,9 @@ enum ReplayOutcome {
 pub(crate) struct Verifier {
     entries: Vec<JournalEntry>,
     study: Study,
-    executor: StudyExecutor,
+    blobs: Arc<BlobStore>,
+    /// The executor of each revision, from the first.
+    executors: Vec<StudyExecutor>,
     devices: Devices,
     host: Option<PythonHost>,
     _blob_guard: Option<BlobGuard>,
@@ -50,11 +52,20 @@ pub(crate) struct Verifier {
 
 impl Verifier {
     /// `study` is the result of replaying `entries`.
-    pub(crate) fn new(entries: Vec<JournalEntry>, study: Study, execution: &Execution) -> Self {
-        let executor = execution.executor();
+    pub(crate) fn new(
+        entries: Vec<JournalEntry>,
+        study: Study,
+        execution: &Execution,
+    ) -> Result<Self, Error> {
+        let mut executors = Vec::new();
+        for earlier in study.definitions().take(study.revision() as usize - 1) {
+            executors.push(execution.of_earlier_revision(earlier)?.executor());
+        }
+        executors.push(execution.executor());
+        let blobs = Arc::clone(&execution.blobs);
         let devices = execution.devices.clone();
-        let host = PythonHost::for_study(&study.creation, executor.blobs.folder());
-        Self { entries, study, executor, devices, host, _blob_guard: None }
+        let host = PythonHost::for_study(&study.creation, blobs.folder());
+        Ok(Self { entries, study, blobs, executors, devices, host, _blob_guard: None })
     }
 
     /// A verifier for a loaded study. Downloads a cluster study's data.
@@ -65,7 +76,7 @@ impl Verifier {
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
         let execution = local_execution(&recorded.study.creation, &file, &facts, blobs, registry)?;
         let guard = recorded.take_blob_guard();
-        let verifier = Self::new(recorded.entries, recorded.study, &execution);
+        let verifier = Self::new(recorded.entries, recorded.study, &execution)?;
         Ok(Self { _blob_guard: Some(guard), ..verifier })
     }
 
@@ -103,7 +114,7 @@ impl Verifier {
 
     /// A store for intermediate checkpoints, on the run's disk if that is writable.
     fn scratch(&self) -> Result<(TempDir, Arc<BlobStore>), Error> {
-        let folder = self.executor.blobs.scratch().or_else(|_| TempDir::new());
+        let folder = self.blobs.scratch().or_else(|_| TempDir::new());
         let folder = folder.map_err(|source| Error::file(&std::env::temp_dir(), source))?;
         let store = BlobStore::open(folder.path())?;
         Ok((folder, Arc::new(store)))
@@ -116,7 +127,7 @@ impl Verifier {
         Ok(match self.replay_trial(id, Some(target), &checkpoints) {
             Ok(ReplayOutcome::ReachedTarget) => {
                 let (state, bytes) = checkpoints.reader(&target, 0)?;
-                Ok(self.executor.blobs.put_checkpoint(state, bytes, true).map(drop)?)
+                Ok(self.blobs.put_checkpoint(state, bytes, true).map(drop)?)
             }
             Ok(ReplayOutcome::Different { unit, class: Some(class), .. })
                 if class != self.local_class()? =>
@@ -213,9 +224,11 @@ impl Verifier {
             closes_epoch: false,
             epochs: Some(study.creation.spec.budget.epochs),
             history: study.history(trial),
+            revision: None,
         };
+        let executor = &self.executors[trial.revision as usize - 1];
         let UnitOutput { state, metrics, program, .. } =
-            match self.executor.execute_in(checkpoints, &start, &Arc::default()) {
+            match executor.execute_in(checkpoints, &start, &Arc::default()) {
                 Ok(computed) => computed,
                 Err(failure) if is_result_difference(&failure) => {
                     return Ok(Some(format!("{unit}: {failure}")));

@@ -92,6 +92,73 @@ pub(super) fn extended_budget(
     Ok(budget)
 }
 
+/// The study's budget, raised to what `file` states. Limits that the file no longer has are lifted.
+pub(super) fn raised_budget(file: &StudyFile, study: &Study) -> Budget {
+    let current = study.creation.spec.budget;
+    let new = file.budget;
+    let is_stated = |key: &str| file.stated.contains(&format!("budget.{key}"));
+    let was_stated = |key: &str| {
+        study
+            .creation
+            .stated
+            .as_ref()
+            .is_some_and(|stated| stated.contains(&format!("budget.{key}")))
+    };
+    let limit = |key: &str, current: Option<u64>, new: Option<u64>| match (current, new) {
+        (Some(current), Some(new)) => Some(current.max(new)),
+        (Some(_), None) if was_stated(key) => None,
+        _ => current,
+    };
+    let direction = study.creation.spec.objective.direction;
+    Budget {
+        trials: match (is_stated("trials"), was_stated("trials") || study.creation.stated.is_none())
+        {
+            (false, _) => current.trials,
+            (true, true) => current.trials.max(new.trials),
+            // The user's number replaces a default.
+            (true, false) => new.trials.max(Some(study.trials.len() as u32)),
+        },
+        epochs: if is_stated("epochs") { current.epochs.max(new.epochs) } else { current.epochs },
+        wall_clock_seconds: limit("wall_clock", current.wall_clock_seconds, new.wall_clock_seconds),
+        compute_seconds: limit("compute", current.compute_seconds, new.compute_seconds),
+        trial_timeout_seconds: limit(
+            "trial_timeout",
+            current.trial_timeout_seconds,
+            new.trial_timeout_seconds,
+        ),
+        stall_seconds: if is_stated("stall") {
+            current.stall_seconds.max(new.stall_seconds)
+        } else {
+            current.stall_seconds
+        },
+        target: match (current.target, new.target) {
+            (Some(current), Some(new)) if direction.better(new, current) => Some(new),
+            (Some(_), None) if was_stated("target") => None,
+            _ => current.target,
+        },
+        ..current
+    }
+}
+
+/// The limits that `file` states, and that are tighter than those of `budget`.
+pub(super) fn tighter_limits(file: &StudyFile, budget: &Budget) -> Vec<&'static str> {
+    let new = file.budget;
+    let limits = [
+        (
+            "wall_clock",
+            new.wall_clock_seconds.is_some() && new.wall_clock_seconds != budget.wall_clock_seconds,
+        ),
+        ("compute", new.compute_seconds.is_some() && new.compute_seconds != budget.compute_seconds),
+        (
+            "trial_timeout",
+            new.trial_timeout_seconds.is_some()
+                && new.trial_timeout_seconds != budget.trial_timeout_seconds,
+        ),
+        ("target", new.target.is_some() && new.target != budget.target),
+    ];
+    limits.into_iter().filter_map(|(key, is_tighter)| is_tighter.then_some(key)).collect()
+}
+
 pub(super) fn check_extension(
     recorded: &RecordedStudy,
     budget: &Budget,
@@ -226,13 +293,11 @@ fn has_reached_target(study: &Study, budget: &Budget) -> bool {
 
 /// Whether an ended study has work to do under `budget`.
 fn has_remaining_work(study: &Study, budget: &Budget) -> bool {
-    let mut spec = study.creation.spec.clone();
-    spec.budget = *budget;
     let can_continue = |trial: &wallaby_core::trial::Trial| trial.can_extend(budget.epochs);
     // Enqueued configurations come on top of a grid.
     let has_enqueued = !study.enqueued.is_empty()
         && budget.trials.is_none_or(|trials| trials as usize > study.trials.len());
     has_enqueued
-        || spec.trials_max() > study.trials.len() as u64
+        || study.trials_max_under(*budget) > study.trials.len() as u64
         || study.trials.iter().any(can_continue)
 }

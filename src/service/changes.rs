@@ -45,6 +45,10 @@ impl Service {
 
     pub(crate) fn resume(&self, study: &StudyRef) -> Result<Accepted, Error> {
         let handle = self.open(Operation::ResumeStudy, study)?;
+        if self.accepts_changes {
+            let revision = self.plan_current_revision(&*handle, &mut handle.read()?)?;
+            self.record_revision(&*handle, revision.as_ref())?;
+        }
         let delivery = handle.send(Event::ResumeRequested)?;
         Ok(self.accept(&*handle, study, delivery, format!("{study} resumes, unless it has ended")))
     }
@@ -55,10 +59,12 @@ impl Service {
         request: &ExtendRequest,
     ) -> Result<Accepted, Error> {
         let handle = self.open(Operation::ExtendStudy, study)?;
-        self.apply_once(&*handle, study, request, |recorded, key| {
+        self.apply_once(&*handle, study, request, |mut recorded, key| {
+            let revision = self.plan_current_revision(&*handle, &mut recorded)?;
             let budget = extended_budget(request, &recorded, &self.registry)?;
             check_extension(&recorded, &budget, |warning| self.warn(warning))?;
             drop(recorded);
+            self.record_revision(&*handle, revision.as_ref())?;
             let delivery = handle.send(Event::BudgetWanted(budget).once(key))?;
             Ok(self.accept(&*handle, study, delivery, format!("{study} has its new budget")))
         })
@@ -101,19 +107,24 @@ impl Service {
         request: &RetryRequest,
     ) -> Result<Accepted, Error> {
         let handle = self.open(Operation::RetryTrials, study)?;
-        let recorded = handle.read()?;
+        let mut recorded = handle.read()?;
         let trials = failed_trials(&recorded.study, &request.trials)?;
         if trials.is_empty() {
             self.warn(&format!("{study} has no failed trial to retry"));
             return Ok(Ack::of(study, String::new()).into());
         }
         require_remaining_work(&recorded, &recorded.study.creation.spec.budget, true)?;
+        let revision = self.plan_current_revision(&*handle, &mut recorded)?;
+        if !self.accepts_changes && recorded.study.creation.manifest.code.is_some() {
+            self.warn("they run from the study's snapshot of the code; --accept-changes takes the code as it is now");
+        }
         drop(recorded);
+        self.record_revision(&*handle, revision.as_ref())?;
         let message = format!("queued again: {}", truncated_list(&trials));
         Ok(self.accept(&*handle, study, handle.send(Event::RetryWanted(trials))?, message))
     }
 
-    fn accept(
+    pub(super) fn accept(
         &self,
         handle: &dyn StudyHandle,
         study: &StudyRef,

@@ -5,10 +5,11 @@ use super::fetch::{FetchOptions, Fetched, fetch};
 use super::handle::{ChangeOutcome, StudyHandle, VersionFuture};
 use super::local::LOG_POLL;
 use super::training::Runnable;
-use super::{Service, StudyWatcher};
+use super::{Service, StudyWatcher, Submission};
 use crate::cluster::{Client, ClusterError, RemoteStudy, block_on};
 use crate::error::Error;
 use crate::run::code::python_host::PythonHost;
+use crate::run::launch::{InspectedStudy, PreparedStudy};
 use crate::run::recorded::RecordedStudy;
 use crate::run::results::{final_checkpoint, is_opaque, write_best};
 use crate::run::shards::StudyShards;
@@ -35,6 +36,19 @@ pub(super) fn require_protocol(client: &Client, feature: &str, protocol: u32) ->
         Some(why) => Err(Error::Usage(why)),
         None => Ok(()),
     }
+}
+
+/// Packs the project for a cluster, without its secret.
+pub(super) fn with_snapshot(
+    inspection: InspectedStudy,
+    client: &Client,
+) -> Result<InspectedStudy, Error> {
+    // A log of this very command would differ each time.
+    inspection.with_snapshot(&[
+        &client.config().secret_file,
+        Path::new("/dev/stdout"),
+        Path::new("/dev/stderr"),
+    ])
 }
 
 pub(super) struct ClusterStudy {
@@ -176,6 +190,25 @@ impl StudyHandle for ClusterStudy {
             }
         }
         Ok(ChangeOutcome::Applied)
+    }
+
+    fn with_code(&self, inspection: InspectedStudy) -> Result<InspectedStudy, Error> {
+        with_snapshot(inspection, &self.client)
+    }
+
+    fn revise(&self, prepared: &PreparedStudy) -> Result<(), Error> {
+        require_protocol(&self.client, "--accept-changes", 4)?;
+        let creation = &prepared.creation;
+        if creation.spec.workload().is_user_code() && creation.manifest.code.is_none() {
+            return Err(Error::Unfit(format!(
+                "{} was stored by a release that cannot revise it",
+                self.name
+            )));
+        }
+        block_on(
+            Submission::new(prepared, Some(self.name.clone()), None).send(&self.client, |_| ()),
+        )
+        .map(drop)
     }
 
     /// The cluster runs it, and a paused study stays paused.

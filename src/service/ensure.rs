@@ -5,19 +5,22 @@
 //! Whether the data is the same is decided here, by its contents.
 
 use super::Service;
+use super::budget::{check_extension, raised_budget, tighter_limits};
 use super::handle::StudyHandle;
 use super::training::Runnable;
-use crate::api::requests::{ExtendRequest, StudyRef};
+use crate::api::requests::StudyRef;
 use crate::api::roles::Operation;
 use crate::error::{ClusterError, Error};
+use crate::run::advice::study_warnings;
 use crate::run::code::python_host;
 use crate::run::folder::FolderError;
 use crate::run::launch::{PreparedStudy, inspect_with_shards};
+use crate::run::recorded::RecordedStudy;
 use crate::run::same_study::match_data;
 use crate::study_file::StudyFile;
 use std::sync::Arc;
-use wallaby_core::spec::SamplerKind;
-use wallaby_core::study::{Phase, Study};
+use wallaby_core::engine::Event;
+use wallaby_core::study::Phase;
 use wallaby_journal::JournalError;
 
 pub(crate) enum Ensured {
@@ -38,7 +41,7 @@ impl Service {
         for number in 1_u64.. {
             let name = numbered(first, number);
             let handle = self.open(Operation::BeginStudy, &name)?;
-            let study = match handle.read() {
+            let recorded = match handle.read() {
                 Err(error) if has_not_started(&error) => {
                     if let Some(old) = outdated {
                         self.warn(&format!(
@@ -47,16 +50,30 @@ impl Service {
                     }
                     return Ok(Ensured::Start(name));
                 }
-                recorded => recorded?.study,
+                recorded => recorded?,
             };
+            let study = &recorded.study;
             if matches!(study.phase, Phase::Ended(_)) && study.best().is_none() {
                 // Whatever made every trial fail may have been fixed.
                 self.delete(&name)?;
+                self.warn(&format!("{name} had ended without a result, and starts over"));
                 return Ok(Ensured::Start(name));
             }
             let data = data.get_or_insert_with(|| self.current_data(file, &*handle));
             if data.as_mut().is_none_or(|data| match_data(data, &study.creation)) {
-                return self.proceed(file, &*handle, name, &study);
+                if self.accepts_changes
+                    && let Some(ensured) = self.continue_with(file, &name)?
+                {
+                    return Ok(ensured);
+                }
+                return self.proceed(file, &*handle, name, &recorded);
+            }
+            if self.accepts_changes
+                && self.open(Operation::BeginStudy, &numbered(first, number + 1))?.read().is_err()
+            {
+                return Err(Error::Unfit(format!(
+                    "{name} cannot continue with these changes, and is left as it was: the data has changed"
+                )));
             }
             outdated = Some(name);
         }
@@ -74,23 +91,66 @@ impl Service {
         prepared.map_err(unreadable).ok()
     }
 
-    fn proceed(
+    /// Continues an existing study with the budget of `file`, where that is larger.
+    pub(super) fn proceed(
         &self,
         file: &StudyFile,
         handle: &dyn StudyHandle,
         name: StudyRef,
-        study: &Study,
+        recorded: &RecordedStudy,
     ) -> Result<Ensured, Error> {
-        let larger = larger_budget(file, study);
-        let continues = larger.is_some() || !matches!(study.phase, Phase::Ended(_));
-        let runnable = match larger {
-            Some(request) => self.extend(&name, &request)?.runnable,
-            None => handle.claim()?,
+        let study = &recorded.study;
+        let budget = raised_budget(file, study);
+        let tighter = tighter_limits(file, &budget);
+        if !tighter.is_empty() {
+            self.warn(&format!(
+                "{name} keeps its larger budget.{}: only `wallaby extend` lowers a budget",
+                tighter.join(" and budget.")
+            ));
+        }
+        let is_finished = matches!(study.phase, Phase::Ended(_));
+        let extends = budget != study.creation.spec.budget
+            && check_extension(recorded, &budget, |warning| self.warn(warning)).is_ok();
+        let runnable = if extends {
+            let outcome = handle.send(Event::BudgetWanted(budget))?;
+            self.accept(handle, &name, outcome, String::new()).runnable
+        } else {
+            handle.claim()?
         };
-        if handle.restores_data_on_submit() && continues && !file.data.is_absent() {
+        if recorded.run_folder().is_none() {
+            self.warn(&match (extends, is_finished) {
+                (true, _) => format!("extending {name} in the cluster"),
+                (false, true) => format!("{name} in the cluster is already finished"),
+                (false, false) => format!("{name} is already in the cluster, and not finished"),
+            });
+        }
+        if handle.restores_data_on_submit() && (extends || !is_finished) && !file.data.is_absent() {
             return Ok(Ensured::Restore(name));
         }
         Ok(Ensured::Exists(name, runnable))
+    }
+
+    /// Continues the study `name` with the code, space and budget of `file`. `None` if it has not started.
+    pub(crate) fn continue_with(
+        &self,
+        file: &StudyFile,
+        name: &StudyRef,
+    ) -> Result<Option<Ensured>, Error> {
+        let handle = self.open(Operation::BeginStudy, name)?;
+        let mut recorded = match handle.read() {
+            Err(error) if has_not_started(&error) => return Ok(None),
+            recorded => recorded?,
+        };
+        let find_shards = |file: &StudyFile| handle.find_shards(self, file);
+        let inspection = self.analyse(file.clone(), None, Arc::new(|_| ()), &find_shards)?;
+        for warning in study_warnings(&inspection) {
+            self.warn(&warning);
+        }
+        let mut prepared = self.prepare_revision(&*handle, inspection)?;
+        if self.plan_revision(&*handle, &mut recorded, &mut prepared)? {
+            self.record_revision(&*handle, Some(&prepared))?;
+        }
+        self.proceed(file, &*handle, name.clone(), &recorded).map(Some)
     }
 }
 
@@ -109,24 +169,4 @@ fn has_not_started(error: &Error) -> bool {
             | Error::Journal(JournalError::Missing { .. })
             | Error::Cluster(ClusterError::Refused { status: 404, .. })
     )
-}
-
-/// The trials and epochs that `file` states beyond those of the study.
-fn larger_budget(file: &StudyFile, study: &Study) -> Option<ExtendRequest> {
-    let spec = &study.creation.spec;
-    let trials = study.trials_max().max(study.trials.len() as u64);
-    let grid = spec.search.space.grid_len().filter(|_| spec.search.sampler == SamplerKind::Grid);
-    let larger = |key: &str, requested: Option<u32>, current: u64| {
-        let requested =
-            requested.filter(|count| file.stated.contains(key) && u64::from(*count) > current);
-        requested.map(|count| count.to_string())
-    };
-    let request = ExtendRequest {
-        // A grid may have fewer points than the budget has trials.
-        trials: larger("budget.trials", file.budget.trials, trials)
-            .filter(|_| grid.is_none_or(|points| trials < points)),
-        epochs: larger("budget.epochs", Some(file.budget.epochs), spec.budget.epochs.into()),
-        ..ExtendRequest::default()
-    };
-    (request.trials.is_some() || request.epochs.is_some()).then_some(request)
 }

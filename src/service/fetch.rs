@@ -8,9 +8,10 @@ use crate::error::Error;
 use crate::report::files::{write_report, write_tables};
 use crate::run::best_checkpoint::recorded_best_checkpoints;
 use crate::run::best_model::BestModel;
+use crate::run::choose::require_same_study;
 use crate::run::folder::{FolderError, Lock, RunFolder, RunMetadata};
 use crate::run::launch::{THIS_NODE, local_execution};
-use crate::run::open::{LOCAL_STUDY, require_same_study};
+use crate::run::open::LOCAL_STUDY;
 use crate::run::recorded::{RecordedStudy, migrate};
 use crate::run::results::{irreplaceable, write_best};
 use std::path::Path;
@@ -184,6 +185,7 @@ fn write_results(
         let members = recorded_best_checkpoints(&recorded, &execution, &warn)?;
         let checkpoint = members[0].1;
         if ended {
+            let execution = execution.clone().of_best_trial(study)?;
             let model = BestModel { study, execution: &execution, members };
             model.save_scores(folder).unwrap_or_else(|error| warn(&error.to_string()));
         }

@@ -7,6 +7,7 @@ use super::training::Runnable;
 use super::{Service, StudyWatcher};
 use crate::error::Error;
 use crate::run::code::python_host::PythonHost;
+use crate::run::launch::{InspectedStudy, PreparedStudy};
 use crate::run::recorded::RecordedStudy;
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
@@ -78,6 +79,12 @@ pub(super) trait StudyHandle: Send + Sync {
 
     /// Applies a user's change. One that would count twice if repeated carries an idempotency key.
     fn send(&self, event: Event) -> Result<ChangeOutcome, Error>;
+
+    /// Adds the snapshot of its code that a study needs here, if any.
+    fn with_code(&self, inspection: InspectedStudy) -> Result<InspectedStudy, Error>;
+
+    /// Records the revision in `prepared`, and stores its code.
+    fn revise(&self, prepared: &PreparedStudy) -> Result<(), Error>;
 
     /// Locks the study so that the caller can run it. `None` if something else runs it.
     fn claim(&self) -> Result<Option<Runnable>, Error>;

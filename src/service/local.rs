@@ -5,23 +5,33 @@ use super::fetch::{self, Fetched};
 use super::handle::{ChangeOutcome, StudyHandle, VersionFuture};
 use super::training::Runnable;
 use super::{Service, StudyWatcher};
+use crate::cluster::block_on;
 use crate::error::Error;
+use crate::format::text::truncated_list;
 use crate::run::clean::{CleanPlan, CleanScope, SkipReason};
+use crate::run::code;
 use crate::run::code::python_host::{Purpose, PythonHost};
-use crate::run::folder::{LOGS, RunFolder};
+use crate::run::folder::{FolderError, LOGS, RunFolder};
 use crate::run::inbox::{self, Delivery};
-use crate::run::recorded::{RecordedStudy, report_recovery};
+use crate::run::launch::{InspectedStudy, PreparedStudy, THIS_NODE};
+use crate::run::open::LOCAL_STUDY;
+use crate::run::recorded::{RecordedStudy, metadata_of, report_recovery};
 use crate::run::results::weights_digest;
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use wallaby_blobs::BlobStore;
+use wallaby_core::cluster::ClusterRecord;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
+use wallaby_core::record::{JournalEntry, Record};
+use wallaby_core::study::Phase;
+use wallaby_journal::Journal;
 use wallaby_train::Registry;
 
 pub(super) const LOG_POLL: Duration = Duration::from_millis(250);
@@ -29,10 +39,9 @@ pub(super) const LOG_POLL: Duration = Duration::from_millis(250);
 pub(super) struct LocalStudy(pub(super) RunFolder);
 
 impl LocalStudy {
-    /// The Python process that must run the study for this change to take effect, unless it has
-    /// started this one.
-    fn missing_host(&self, event: &Event) -> Option<PythonHost> {
-        let needs_code = match event.bare() {
+    /// Whether trials must run for this change to take effect.
+    fn needs_code(&self, event: &Event) -> bool {
+        match event.bare() {
             // An ended study only writes its results again.
             Event::ResumeRequested => {
                 let has_ended = matches!(self.0.metadata(), Ok(Some(metadata)) if metadata.ended);
@@ -41,11 +50,31 @@ impl LocalStudy {
             // The configuration waits for the next process that runs the study.
             Event::ConfigWanted(_) => false,
             other => other.may_reopen_study(),
-        };
-        if !needs_code {
-            return None;
         }
-        self.python_host().filter(|host| !host.is_attached())
+    }
+
+    /// Fails if the study is idle and its code, which runs in place, has changed.
+    fn require_unchanged_code(&self) -> Result<(), Error> {
+        let folder = &self.0;
+        if !folder.join(code::ORIGINALS).exists() && !folder.join(code::REVISIONS).exists() {
+            return Ok(());
+        }
+        // Opening the run reports a journal that cannot be read.
+        let Ok(RecordedStudy { study, in_use: None, .. }) = self.read() else { return Ok(()) };
+        let Some(project) = code::folder_of(&study.creation.spec.models) else { return Ok(()) };
+        let facts = metadata_of(&study.creation)?;
+        let changed = facts.sources.changed(project);
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let path = folder.path().display();
+        let choices = format!(
+            "the code has changed since {path} started: {}; nothing was changed\n`--accept-changes` continues it \
+             with the new code, and keeps its finished trials\nto continue with the old code, restore it from {path}/{}",
+            truncated_list(changed),
+            code::originals(&study.creation)
+        );
+        Err(FolderError::Changed { choices }.into())
     }
 
     fn needs_host(&self, host: &PythonHost) -> Error {
@@ -147,12 +176,17 @@ impl StudyHandle for LocalStudy {
     fn send(&self, event: Event) -> Result<ChangeOutcome, Error> {
         let folder = &self.0;
         folder.require()?;
-        let missing_host = self.missing_host(&event);
+        let needs_code = self.needs_code(&event);
+        let host = if needs_code { self.python_host() } else { None };
+        let missing_host = host.filter(|host| !host.is_attached());
         // A host that is running the study picks up the request itself.
         if let Some(host) = &missing_host
             && folder.lock_shared().is_ok()
         {
             return Err(self.needs_host(host));
+        }
+        if needs_code {
+            self.require_unchanged_code()?;
         }
         let idle = |lock| ChangeOutcome::Idle(Runnable::new(folder.clone(), lock));
         if matches!(event, Event::ResumeRequested) {
@@ -176,6 +210,42 @@ impl StudyHandle for LocalStudy {
             Delivery::Idle(lock) => Ok(idle(lock)),
             Delivery::Pending(process) => Ok(ChangeOutcome::Blocked(process)),
         }
+    }
+
+    fn with_code(&self, inspection: InspectedStudy) -> Result<InspectedStudy, Error> {
+        inspection.for_local_run()
+    }
+
+    /// Appends the record itself, so that the node starts with the new code. It comes last, because it
+    /// commits the revision.
+    fn revise(&self, prepared: &PreparedStudy) -> Result<(), Error> {
+        let folder = &self.0;
+        let creation = &prepared.creation;
+        let lock = folder.lock()?;
+        let mut recorded = RecordedStudy::read_locked(folder.clone(), &lock)?;
+        // The time while no process ran the study must not count.
+        let at = recorded.entries.last().map(|entry| entry.at).unwrap_or_default();
+        let entry = JournalEntry { at, record: Record::StudyRevised(creation.clone().into()) };
+        recorded.apply(entry.clone())?;
+
+        let originals = folder.join(&code::originals(creation));
+        let unwritable = |source| Error::file(&originals, source);
+        std::fs::create_dir_all(&originals).map_err(unwritable)?;
+        if let Some(project) = code::folder_of(&creation.spec.models) {
+            metadata_of(creation)?.sources.save(project, &originals).map_err(unwritable)?;
+        }
+        prepared.store(&Arc::new(BlobStore::open(&folder.blobs())?))?;
+        let mut metadata = folder.require()?;
+        metadata.ended &= recorded.study.phase != Phase::Running;
+        folder.set_metadata(&metadata)?;
+        block_on(async {
+            let (journal, _) = Journal::open(&folder.journal(), THIS_NODE).await?;
+            journal
+                .append(vec![ClusterRecord::Study { study: LOCAL_STUDY, entry }.encode()])
+                .await?;
+            journal.close().await
+        })?;
+        Ok(folder.write("study.json", creation.document.as_bytes())?)
     }
 
     fn claim(&self) -> Result<Option<Runnable>, Error> {

@@ -110,6 +110,9 @@ impl Service {
             self.view(Operation::ListTrials, study, |snapshot| {
                 let study = &snapshot.recorded.study;
                 let facts = snapshot.recorded.facts()?;
+                if let Some(note) = ranking::mixed_revisions(study) {
+                    self.warn(&note);
+                }
                 let rows = if request.pareto { ranking::pareto_front } else { ranking::trials };
                 let frame = rows(study, &facts.metrics(study));
                 Ok(TrialsTable { sheet: frame, spec: study.creation.spec.clone() })
@@ -135,6 +138,9 @@ impl Service {
     pub(crate) fn best(&self, study: &StudyRef) -> Result<BestTrial, Error> {
         let handle = self.open(Operation::ShowBest, study)?;
         self.view(Operation::ShowBest, study, |snapshot| {
+            if let Some(note) = ranking::mixed_revisions(&snapshot.recorded.study) {
+                self.warn(&note);
+            }
             let best = snapshot.recorded.best_trial(handle.best_weights(&snapshot.recorded)?);
             best.ok_or_else(|| Error::NoResult {
                 run: study.to_string().into(),

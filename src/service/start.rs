@@ -7,13 +7,13 @@ use crate::cluster::block_on;
 use crate::error::Error;
 use crate::report::data_table::data_table;
 use crate::run::advice::study_warnings;
+use crate::run::choose::choose_folder;
 use crate::run::code::python_host;
 use crate::run::folder::RUNS;
 use crate::run::launch::{
     ExecutionHost, InspectedStudy, confine, inspect_reusing, inspect_with_shards,
 };
 use crate::run::memory_check::first_oversized_trial;
-use crate::run::open::choose_folder;
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use std::path::Path;
@@ -109,7 +109,8 @@ impl Service {
         let runs = self.runs().unwrap_or(Path::new(RUNS));
         let mut prepared =
             inspection.prepare(placement.run.and_then(Path::parent).unwrap_or(runs))?;
-        let (folder, lock) = choose_folder(&mut prepared, placement.run, runs, placement.new)?;
+        let (folder, lock) =
+            choose_folder(&mut prepared, placement.run, runs, placement.new, &*self.warnings)?;
         let table = (!folder.journal().exists()).then_some(table);
         let slots = prepared.file.run.slots;
         Ok((Runnable { folder, lock, prepared: Some(Box::new(prepared)), slots }, table))

@@ -50,17 +50,17 @@ pub(crate) struct SubmissionOutcome {
 }
 
 /// A prepared study to submit.
-pub(crate) struct Submission {
+pub(crate) struct Submission<'a> {
     name: String,
     priority: Option<u32>,
-    prepared: PreparedStudy,
+    prepared: &'a PreparedStudy,
     blobs: Vec<BlobUpload>,
 }
 
-impl Submission {
+impl<'a> Submission<'a> {
     /// `name` defaults to the one in the study file.
     pub(crate) fn new(
-        prepared: PreparedStudy,
+        prepared: &'a PreparedStudy,
         name: Option<String>,
         priority: Option<u32>,
     ) -> Self {

@@ -1,20 +1,20 @@
 //! Submits a study file to a cluster, after checking that its nodes can run it.
 
-use super::cluster_study::require_protocol;
+use super::cluster_study::{require_protocol, with_snapshot};
 use super::eligibility::{check_nodes, idle_slots, live_slots};
 use super::{Service, Submission, UploadProgress};
 use crate::api::responses::Submitted;
 use crate::api::roles::Operation;
 use crate::cluster::{Client, ClusterError, block_on};
 use crate::error::Error;
-use crate::format::text::truncated_list;
 use crate::run::advice::study_warnings;
 use crate::run::code::resources;
+use crate::run::launch::PreparedStudy;
 use crate::run::memory_check::first_oversized_trial;
+use crate::run::revision::Differences;
 use crate::run::same_study::{adopt, match_data};
 use crate::run::shards;
 use crate::study_file::StudyFile;
-use std::path::Path;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState};
 use wallaby_core::ids::Digest;
@@ -64,7 +64,12 @@ impl Service {
         let device = check_nodes(&file, &nodes, &*self.warnings)?;
         let name = options.name.clone().unwrap_or_else(|| file.name.clone());
         // Usually there is no such study. Any other error recurs below.
-        let stored = block_on(client.records(&name, 0, Duration::ZERO)).unwrap_or_default();
+        let mut stored = Vec::new();
+        while let Ok(page) = block_on(client.records(&name, stored.len() as u64, Duration::ZERO))
+            && !page.is_empty()
+        {
+            stored.extend(page);
+        }
         let is_population = matches!(file.search.policy, PolicyKind::Population { .. });
         let is_new_kind =
             file.workload().uses_workers() || is_population && file.workload().is_user_code();
@@ -92,10 +97,12 @@ impl Service {
                            budget.trial_timeout";
             require_protocol(client, feature, 2)?;
         }
-        // A log of this very command would differ each time.
-        let private =
-            [&*client.config().secret_file, Path::new("/dev/stdout"), Path::new("/dev/stderr")];
-        let mut inspection = inspection.with_snapshot(&private)?;
+        if spec.program.as_ref().is_some_and(|program| program.private_directory.is_some())
+            && stored.is_empty()
+        {
+            require_protocol(client, "code.working_directory", 4)?;
+        }
+        let mut inspection = with_snapshot(inspection, client)?;
         let current = Study::replay(&stored).ok();
         if let Some(study) = current.as_ref()
             && !options.restores
@@ -127,26 +134,32 @@ impl Service {
             self.warn(&format!("{why}; this study gets a fixed lag and the earlier sampler"));
             search.adaptation = None;
         }
-        let original = stored.first().and_then(|entry| match &entry.record {
-            Record::StudyCreated(creation) => Some(&**creation),
+        if let Some(program) = &mut prepared.creation.spec.program
+            && program.single_source.is_some()
+            && stored.is_empty()
+            && let Some(why) = block_on(
+                client.missing_upgrade("the check that a printed metric has one source", 4),
+            )?
+        {
+            self.warn(&format!("{why}; in this study, the last of several similar lines counts"));
+            program.single_source = None;
+        }
+        let original = match (&current, stored.first().map(|entry| &entry.record)) {
+            (Some(study), _) if study.revision() > 1 => Some(&study.creation),
+            (_, Some(Record::StudyCreated(creation))) => Some(&**creation),
             _ => None,
-        });
+        };
         if let Some(original) =
             original.filter(|original| options.restores && match_data(&mut prepared, original))
         {
             prepared.creation = original.clone();
-        } else if let Some(original) = original
-            && !adopt(&mut prepared, &stored, current.as_ref())
-            && let Some(differences) =
-                shards::differences(&original.manifest, &prepared.creation.manifest)
+        } else if let Some(study) = &current
+            && !adopt(&mut prepared, &stored, Some(study))
         {
-            return Err(Error::Unfit(format!(
-                "the shards differ from those that {name:?} started with ({differences}); restore them, or \
-                 choose another name with --name"
-            )));
+            self.explain_rejection(&name, study, &mut prepared)?;
         }
         let sent = block_on(
-            Submission::new(prepared, options.name, options.priority).send(client, progress),
+            Submission::new(&prepared, options.name, options.priority).send(client, progress),
         )?;
         if sent.missing_replicas != Some(0) {
             let copies =
@@ -176,12 +189,52 @@ impl Service {
             blobs,
             bytes,
             data_lacking: sent.missing_replicas,
+            existed: current.is_some(),
+            finished: current.is_some_and(|study| matches!(study.phase, Phase::Ended(_))),
         })
     }
 }
 
 impl Service {
-    /// Keeps a study's original snapshot if files were only added since, such as its own output.
+    /// Says how a study differs from the one that has its name. The cluster then rejects it, unless
+    /// it is an earlier revision, which has the same fingerprint.
+    fn explain_rejection(
+        &self,
+        name: &str,
+        study: &Study,
+        prepared: &mut PreparedStudy,
+    ) -> Result<(), Error> {
+        if let Some(shards) =
+            shards::differences(&study.creation.manifest, &prepared.creation.manifest)
+        {
+            return Err(Error::Unfit(format!(
+                "the shards differ from those that {name:?} started with ({shards}); restore them, or choose \
+                 another name with --name"
+            )));
+        }
+        let client = self.client(Operation::BeginStudy)?;
+        let snapshot =
+            study.creation.manifest.code.and_then(|code| block_on(client.blob(code.digest)).ok());
+        let differences = Differences::of(study, prepared, snapshot.as_deref());
+        if differences.is_empty() {
+            return Ok(());
+        }
+        let mut text = format!(
+            "{name} has changed since it was submitted:\n  {}",
+            differences.lines().join("\n  ")
+        );
+        if let Some(remedy) = differences.remedy(study, name, "") {
+            text += &format!("\n{remedy}");
+        }
+        if prepared.creation.fingerprint == study.creation.fingerprint {
+            return Err(Error::Unfit(text));
+        }
+        self.warn(&text);
+        Ok(())
+    }
+
+    /// Keeps a study's original snapshot if only comments have changed since, or files were added, such
+    /// as its own output.
     fn keep_snapshot(&self, snapshot: &mut Option<Vec<u8>>, study: &Study) -> Result<(), Error> {
         let name = &study.creation.spec.name;
         let code = study.creation.manifest.code;
@@ -198,18 +251,13 @@ impl Service {
         else {
             return Ok(());
         };
-        let changed: Vec<&String> =
-            old_files.keys().filter(|file| new_files.get(*file) != old_files.get(*file)).collect();
-        if changed.is_empty() {
-            self.warn(&format!(
-                "{name} keeps the code snapshot that it started with, without the new files"
-            ));
+        if old_files.iter().all(|(file, digest)| new_files.get(file) == Some(digest)) {
+            if new_files.len() > old_files.len() {
+                self.warn(&format!(
+                    "{name} keeps the code snapshot that it started with, without the new files"
+                ));
+            }
             *snapshot = Some(old);
-        } else {
-            self.warn(&format!(
-                "changed or removed since {name} started: {}",
-                truncated_list(changed)
-            ));
         }
         Ok(())
     }

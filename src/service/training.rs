@@ -63,6 +63,9 @@ pub(crate) trait Frontend: Send + Sync {
     /// Called before the first unit, with the budget. Not at all if there is nothing to do.
     fn started(&self, run: &OpenRun, trials: u64, epochs: u32);
 
+    /// Called instead if the study has ended already.
+    fn already_finished(&self, _: &OpenRun) {}
+
     fn progress(&self, _: &Study, _slots: u32, _: SlotActivity) -> Box<dyn ProgressReporter> {
         Box::new(CompositeReporter(Vec::new()))
     }
@@ -171,6 +174,8 @@ async fn run_until_stopped(run: &OpenRun, view: Arc<dyn Frontend>) -> Result<Stu
         listeners.push(Box::new(TailWriter::new(&run.folder, run.record_count.max(1) as u64)));
         mlflow = tracker;
         study = run_node(run, slots, numerics, view, listeners).await?;
+    } else {
+        view.already_finished(run);
     }
     finalize(run, &study).await?;
     if let Some(mlflow) = mlflow {
@@ -232,7 +237,8 @@ async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
     let members = best_checkpoints(run, study, report).await?;
     if let Some(&(_, checkpoint)) = members.first() {
         if matches!(study.phase, Phase::Ended(_)) {
-            let model = BestModel { study, execution: &run.execution()?, members };
+            let execution = run.execution()?.of_best_trial(study)?;
+            let model = BestModel { study, execution: &execution, members };
             model.save_scores(&run.folder).unwrap_or_else(|error| report(&error.to_string()));
         }
         results::write_best(&run.folder, study, &run.facts, checkpoint, &run.blobs)?;
@@ -399,7 +405,7 @@ fn announce(run: &OpenRun, numerics: Digest, view: &dyn Frontend) {
             spec.budget = budget;
         }
     }
-    let trials = spec.trials_max();
+    let trials = study.trials_max_under(spec.budget);
     let epochs = spec.budget.epochs;
     let ended = study.trials.iter().filter(|trial| trial.end.is_some()).count() as u64;
     let limit =

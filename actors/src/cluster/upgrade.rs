@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// How many nodes the message names.
 const NAMES_MAX: usize = 10;
 
-/// Says that `feature` needs `protocol`, which came with release 0.3, and names the nodes that lack
+/// Says that `feature` needs `protocol`, and names the nodes that lack
 /// it. `outdated` has the newest protocol of each node that is behind this build.
 pub fn upgrade_required(feature: &str, protocol: u32, outdated: &BTreeMap<String, u32>) -> String {
     let mut names = Vec::new();
@@ -21,7 +21,12 @@ pub fn upgrade_required(feature: &str, protocol: u32, outdated: &BTreeMap<String
     if names.is_empty() {
         nodes += "the nodes that `wallaby nodes` shows with an older version";
     }
-    format!("{feature} needs Wallaby 0.3 or later on every node: upgrade {nodes}")
+    let release = if protocol <= 3 {
+        "Wallaby 0.3 or later".to_owned()
+    } else {
+        format!("a release with protocol {protocol}")
+    };
+    format!("{feature} needs {release} on every node: upgrade {nodes}")
 }
 
 #[cfg(test)]

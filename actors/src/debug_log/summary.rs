@@ -171,9 +171,9 @@ impl Summary {
     fn of_study_record(record: &Record) -> Self {
         let summary = Self::of_variant(record);
         match record {
-            Record::TrialProposed { trial, .. } | Record::TrialRetried { trial } => {
-                summary.trial(*trial)
-            }
+            Record::TrialProposed { trial, .. }
+            | Record::TrialRetried { trial }
+            | Record::TrialRevised { trial, .. } => summary.trial(*trial),
             Record::UnitCommitted(commit) => {
                 summary.unit(commit.unit, commit.slot, commit.fence).blob(commit.output.state)
             }

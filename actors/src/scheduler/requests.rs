@@ -101,6 +101,8 @@ pub(crate) enum Submitted {
     Existing(StudyId),
     /// A different study has this name.
     NameTaken,
+    /// It is a revision that does not fit the study, for this reason.
+    RevisionRejected(String),
     /// This many parts of its data are on no node.
     DataMissing(usize),
 }
@@ -222,9 +224,14 @@ impl SchedulerState {
             for (node, blob, stamp) in held {
                 self.handle_event(ClusterEvent::Arrived { node, blob, stamp });
             }
+            let result =
+                if same { self.revise_if_new(study, creation) } else { Submitted::NameTaken };
             // The existing study may not be durable yet.
-            let result = if same { Submitted::Existing(study) } else { Submitted::NameTaken };
             return self.when_durable(move || drop(reply.send(result)));
+        }
+        if creation.revision.is_some() {
+            let _ = reply.send(Submitted::RevisionRejected("it does not exist".to_owned()));
+            return;
         }
         for (node, blob, stamp) in held {
             self.handle_event(ClusterEvent::Arrived { node, blob, stamp });
@@ -239,6 +246,32 @@ impl SchedulerState {
         let study = self.leader.coordinator().next_study();
         self.handle_event(ClusterEvent::Created { creation, placement, priority });
         self.when_durable(move || drop(reply.send(Submitted::Created(study))));
+    }
+
+    /// Records `submitted` as the study's next revision, unless it is one that the study has already.
+    fn revise_if_new(&mut self, id: StudyId, submitted: Box<Creation>) -> Submitted {
+        let coordinator = self.leader.coordinator();
+        let Some((_, study)) = coordinator.studies().find(|(other, _)| *other == id) else {
+            return Submitted::NameTaken;
+        };
+        let is_known = study.definition(submitted.revision_number()).is_some_and(|known| {
+            (&known.document, &known.manifest) == (&submitted.document, &submitted.manifest)
+        });
+        if submitted.revision.is_none() || is_known {
+            return Submitted::Existing(id);
+        }
+        if let Err(why) = study.check_revision(&submitted) {
+            return Submitted::RevisionRejected(why);
+        }
+        if submitted.manifest.code.is_some_and(|code| coordinator.holders(&code.digest).is_empty())
+        {
+            return Submitted::DataMissing(1);
+        }
+        self.handle_event(ClusterEvent::Study {
+            study: id,
+            event: Event::RevisionWanted(submitted),
+        });
+        Submitted::Existing(id)
     }
 
     /// Starts draining a node. Returns `false` if there is no such node.

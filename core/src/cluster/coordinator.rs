@@ -376,6 +376,9 @@ impl Coordinator {
         if let Some(wanted) = DesiredState::requested_by(&event) {
             return self.set_desired_state(id, wanted, event);
         }
+        if let Event::RevisionWanted(revised) = &event {
+            return self.revise_study(id, revised.clone());
+        }
         if event.may_reopen_study() {
             self.reopen(id);
         }

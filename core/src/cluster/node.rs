@@ -81,6 +81,8 @@ pub enum NodeCommand {
         attempt: UnitAttempt,
         /// The holders of the input checkpoint.
         sources: Vec<NodeId>,
+        /// The revision of the study that the unit runs with.
+        revision: u32,
     },
     /// Run a prepared unit on its slot's idle trainer.
     Run(StudyId, Box<Start>),
@@ -214,9 +216,15 @@ impl Node {
             LeaderMessage::Report => self.commands.push_back(NodeCommand::List(term)),
             LeaderMessage::Start { study, start, sources, patience_millis: timeout_millis } => {
                 let attempt = start.attempt;
+                let revision = start.revision.unwrap_or(1);
                 let unit = QueuedUnit { study, start, timeout_millis, ready: false };
                 if self.slot(attempt.slot).is_some_and(|slot| slot.enqueue(unit)) {
-                    self.commands.push_back(NodeCommand::Prepare { study, attempt, sources });
+                    self.commands.push_back(NodeCommand::Prepare {
+                        study,
+                        attempt,
+                        sources,
+                        revision,
+                    });
                 }
             }
             LeaderMessage::Stop(study, attempt) => self.stop(now, study, attempt),

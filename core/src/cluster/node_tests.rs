@@ -77,6 +77,7 @@ fn start(attempt: UnitAttempt) -> Start {
         closes_epoch: false,
         epochs: None,
         history: None,
+        revision: None,
     }
 }
 
@@ -87,7 +88,7 @@ fn unit(number: u32) -> UnitAttempt {
 }
 
 fn prepare(attempt: UnitAttempt) -> NodeCommand {
-    NodeCommand::Prepare { study: STUDY, attempt, sources: vec![NodeId(2)] }
+    NodeCommand::Prepare { study: STUDY, attempt, sources: vec![NodeId(2)], revision: 1 }
 }
 
 fn run(attempt: UnitAttempt) -> NodeCommand {

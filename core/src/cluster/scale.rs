@@ -335,5 +335,6 @@ fn creation(case: &Case) -> Creation {
         document: String::new(),
         fingerprint: Digest::of(b"scale"),
         stated: None,
+        revision: None,
     }
 }

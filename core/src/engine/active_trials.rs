@@ -58,6 +58,12 @@ impl ActiveTrials {
         &self.undecided
     }
 
+    /// Whether the trial waits for a policy, or for a record to become durable.
+    pub(super) fn is_waiting(&self, trial: TrialId) -> bool {
+        let is_pending = |readiness: &Readiness| self.pending.contains(&(readiness.after, trial));
+        self.undecided.contains(&trial) || self.trials.get(&trial).is_some_and(is_pending)
+    }
+
     /// How many trials need a slot, or will as soon as a record is durable.
     pub(super) fn runnable_len(&self) -> usize {
         self.trials.len() - self.undecided.len()

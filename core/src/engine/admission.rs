@@ -21,7 +21,10 @@ impl Engine {
         self.review_exclusions();
         self.review_backups();
         self.queue_ready_trials();
-        if self.accepts_units() {
+        self.drain_after_edit();
+        if self.accepts_units() && self.unaccepted_edit.is_some() {
+            self.stalled_since = None;
+        } else if self.accepts_units() {
             for _ in 0..PROPOSAL_BATCH_MAX {
                 if !self.should_propose() || !self.propose() {
                     break;
@@ -172,7 +175,7 @@ impl Engine {
         }
     }
 
-    fn admit_reopened_trials(&mut self) {
+    pub(super) fn admit_reopened_trials(&mut self) {
         (self.exhausted, self.resting) = (false, false);
         self.exclusions.probe_now(None);
         // Reopened trials will produce new results, so the sampler's history is rebuilt.

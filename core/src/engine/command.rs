@@ -53,4 +53,8 @@ pub struct Start {
     #[n(5)]
     #[serde(skip)]
     pub history: Option<History>,
+    /// The revision of the study that the trial runs with; `None` for the first.
+    #[n(6)]
+    #[serde(skip)]
+    pub revision: Option<u32>,
 }

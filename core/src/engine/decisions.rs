@@ -54,9 +54,7 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
     let mut study = Study::new((**creation).clone());
     let mut suggestions = Suggestions::of(&study);
     let policy = policy(&creation.spec.search);
-    let proposals =
-        journal.iter().filter(|entry| matches!(entry.record, Record::TrialProposed { .. }));
-    let proposals = proposals.count();
+    let mut proposals = proposals_until_revision(journal);
     let mut decisions = 0;
     for (index, entry) in journal.iter().enumerate().skip(1) {
         match &entry.record {
@@ -103,9 +101,24 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
             _ => {}
         }
         study.apply(entry).map_err(|_| DecisionMismatch::Record(index))?;
-        if matches!(entry.record, Record::BudgetChanged { .. } | Record::TrialRetried { .. }) {
-            suggestions = Suggestions::of(&study);
+        match entry.record {
+            Record::BudgetChanged { .. }
+            | Record::TrialRetried { .. }
+            | Record::TrialRevised { .. } => {
+                suggestions = Suggestions::of(&study);
+            }
+            Record::StudyRevised(_) => {
+                suggestions = Suggestions::of(&study);
+                proposals += proposals_until_revision(&journal[index + 1..]);
+            }
+            _ => {}
         }
     }
     Ok(decisions)
+}
+
+fn proposals_until_revision(entries: &[JournalEntry]) -> usize {
+    let records = entries.iter().map(|entry| &entry.record);
+    let records = records.take_while(|record| !matches!(record, Record::StudyRevised(_)));
+    records.filter(|record| matches!(record, Record::TrialProposed { .. })).count()
 }

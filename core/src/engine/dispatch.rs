@@ -64,6 +64,11 @@ impl Engine {
         }
         let copies = newest.and_then(|newest| self.checkpoints.copies.get(&newest.state));
         let since = self.active_trials.queue_position(id).expect("only trials running get in line");
+        let since = if self.starts_in_order() && !self.is_suspect(id) {
+            u64::from(id.0) + 1
+        } else {
+            since
+        };
         let cost = self.costs.trial_millis(id);
         let candidate = Candidate {
             trial: id,
@@ -110,6 +115,7 @@ impl Engine {
         if self.awaits_residents() {
             return;
         }
+        self.revise_idle_trials();
         self.start_confirmations();
         let keeps_slots = self.study.creation.spec.workload().keeps_slots();
         // A hopping unit is a small part of its trial, which falls behind while it waits. A program's
@@ -117,7 +123,7 @@ impl Engine {
         if !keeps_slots {
             self.start_backups();
         }
-        while self.slots_held() < self.bounds.units_max {
+        while self.slots_held() < self.bounds.units_max && !self.next_process_must_wait() {
             let next =
                 self.with_planner(if keeps_slots { Planner::next_in_line } else { Planner::next });
             match next {
@@ -157,6 +163,7 @@ impl Engine {
         };
         let config = trial.config.clone();
         let history = self.study.history(trial);
+        let revision = Some(trial.revision).filter(|revision| *revision > 1);
         let closes_epoch = trial.visited.len() + 1 == self.study.partitions() as usize;
         self.orphans.remove(&planned.trial);
         self.running.insert(attempt, kind, self.is_suspect(planned.trial), self.now);
@@ -166,7 +173,7 @@ impl Engine {
             self.watch_unit(attempt.slot);
         }
         let epochs = Some(self.study.creation.spec.budget.epochs);
-        let start = Start { attempt, source, config, closes_epoch, epochs, history };
+        let start = Start { attempt, source, config, closes_epoch, epochs, history, revision };
         self.commands.push_back(Command::StartUnit(start));
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::ids::{Digest, Fence, NodeId, Seq, SlotId, TrialId};
 use crate::membership::Offer;
+use crate::record::Creation;
 use crate::spec::Budget;
 use crate::unit::{Failure, Unit, UnitOutput};
 use crate::value::Config;
@@ -105,6 +106,9 @@ pub enum Event {
     /// sent: files and requests carry the key beside the event.
     #[n(18)]
     Once(#[n(0)] Digest, #[n(1)] Box<Event>),
+    /// A user has accepted changed code or another search space.
+    #[n(19)]
+    RevisionWanted(#[n(0)] Box<Creation>),
 }
 
 impl Event {
@@ -126,7 +130,10 @@ impl Event {
     pub fn may_reopen_study(&self) -> bool {
         matches!(
             self.bare(),
-            Event::BudgetWanted(_) | Event::ConfigWanted(_) | Event::RetryWanted(_)
+            Event::BudgetWanted(_)
+                | Event::ConfigWanted(_)
+                | Event::RetryWanted(_)
+                | Event::RevisionWanted(_)
         )
     }
 

@@ -45,6 +45,10 @@ impl Residents {
         self.trials.contains_key(&trial)
     }
 
+    pub(super) fn all(&self) -> impl Iterator<Item = TrialId> {
+        self.trials.keys().copied()
+    }
+
     pub(super) fn on(&self, slot: SlotId) -> Option<TrialId> {
         self.slots.get(&slot).copied()
     }
@@ -74,6 +78,27 @@ impl Engine {
     /// The number of slots that this study holds.
     pub fn slots_held(&self) -> usize {
         self.running.len() + self.residents.len()
+    }
+
+    /// Whether a unit of the trial is running, or its process waits in a slot.
+    pub(super) fn has_process(&self, trial: TrialId) -> bool {
+        self.running.slot_of(trial).is_some() || self.residents.contains(trial)
+    }
+
+    /// Under the median rule a trial waits at every epoch for all earlier ones. If it took a slot
+    /// before them, it would have to be parked for them, so processes start in the trials' order.
+    pub(super) fn starts_in_order(&self) -> bool {
+        let spec = &self.study.creation.spec;
+        spec.workload().keeps_slots() && matches!(spec.search.policy, PolicyKind::Median { .. })
+    }
+
+    /// Whether the trial that is next in that order is not ready yet.
+    pub(super) fn next_process_must_wait(&self) -> bool {
+        if !self.starts_in_order() {
+            return false;
+        }
+        let next = self.active_trials.trials().find(|trial| !self.has_process(*trial));
+        next.is_some_and(|trial| self.active_trials.is_waiting(trial))
     }
 
     /// Keeps the slot of a finished unit for its trial, if it is free.
@@ -183,7 +208,7 @@ impl Engine {
     ) -> bool {
         // The median rule waits at every epoch, and only for earlier trials. Parking for a later one
         // would restart every trial at every epoch.
-        let is_median = matches!(self.study.creation.spec.search.policy, PolicyKind::Median { .. });
+        let is_median = self.starts_in_order();
         let waiting = self.residents.trials.iter().filter(|(trial, last)| {
             is_suitable(last.slot.node)
                 && self.active_trials.undecided().contains(trial)

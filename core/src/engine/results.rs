@@ -211,8 +211,7 @@ impl Engine {
             }
             Failure::Stopped => return self.reschedule(trial),
             Failure::CodeChanged(files) => {
-                (self.pending_pause, self.pause_deadline) =
-                    (Some(Pause::CodeChanged(files.clone())), Some(self.now));
+                self.unaccepted_edit = Some(files.clone());
                 return self.reschedule(trial);
             }
             Failure::DataUnusable(reason) => {

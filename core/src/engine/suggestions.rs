@@ -10,6 +10,7 @@ use crate::ids::{Epoch, TrialId};
 use crate::policy::{Halving, Population, Successor};
 use crate::record::TrialEnd;
 use crate::search::{Ask, History, Measurement, Sampler, TrialOutcome, sampler};
+use crate::space::Space;
 use crate::spec::{Inputs, PolicyKind, Ranking, SamplerKind, Spec};
 use crate::study::Study;
 use crate::trial::{EpochResult, Trial};
@@ -24,8 +25,10 @@ pub(super) struct Suggestions {
     sampler: Box<dyn Sampler>,
     halving: Option<Halving>,
     history: History,
-    /// How many history entries come from earlier studies (warm start).
-    warm_start_len: usize,
+    /// Each trial's index in the history; `None` if a revision has put it outside the space.
+    positions: Vec<Option<usize>>,
+    /// In a revised grid, the points before this one have been tried.
+    grid_cursor: u32,
     /// The outcomes of this many first trials are final.
     settled: u32,
 }
@@ -57,7 +60,7 @@ impl Suggestions {
         }
         let halving = Halving::of(search.policy);
         let sampler = sampler(search.sampler);
-        Self { sampler, halving, warm_start_len: history.len(), history, settled: 0 }
+        Self { sampler, halving, positions: Vec::new(), grid_cursor: 0, history, settled: 0 }
     }
 
     /// Whether the sampler's proposals depend on results.
@@ -80,12 +83,13 @@ impl Suggestions {
         if let Some(dynamic) = spec.dynamic() {
             return self.next_in_dynamic_space(study, trial, dynamic.chooses_sampler);
         }
-        for index in self.history.len() - self.warm_start_len..study.trials.len() {
-            self.history.push(
-                &spec.search.space,
-                &study.trials[index].config,
-                TrialOutcome::Pending,
-            );
+        let space = &spec.search.space;
+        for earlier in &study.trials[self.positions.len()..] {
+            let is_outside =
+                study.is_from_earlier_space(earlier.id) && is_outside(space, &earlier.config);
+            let position = (!is_outside)
+                .then(|| self.history.push(space, &earlier.config, TrialOutcome::Pending));
+            self.positions.push(position);
         }
         if self.is_adaptive()
             && !self.history.is_in_initial_design()
@@ -96,12 +100,25 @@ impl Suggestions {
         self.ask(study, trial)
     }
 
-    fn ask(&self, study: &Study, trial: u32) -> Proposal {
+    fn ask(&mut self, study: &Study, trial: u32) -> Proposal {
         let Spec { search, seed, models, .. } = &study.creation.spec;
         let planned = u32::try_from(study.trials_max()).unwrap_or(u32::MAX);
         let history = &self.history;
         let ask = Ask { space: &search.space, models, history, seed: *seed, trial, planned };
         let config = match study.enqueued.front() {
+            None if search.sampler == SamplerKind::Grid
+                && study.is_from_earlier_space(TrialId(0)) =>
+            {
+                loop {
+                    let config = self.sampler.propose(&Ask { trial: self.grid_cursor, ..ask });
+                    match &config {
+                        Some(point) if history.has(&search.space.point_of(point)) => {
+                            self.grid_cursor += 1
+                        }
+                        _ => break config,
+                    }
+                }
+            }
             // Enqueued trials do not consume grid points.
             None if search.sampler == SamplerKind::Grid => {
                 self.sampler.propose(&Ask { trial: trial - study.wanted, ..ask })
@@ -138,7 +155,9 @@ impl Suggestions {
         let through = visible_trials(study, trial);
         for other in self.settled..through {
             let Some((epoch, outcome)) = self.result(study, other, through) else { return false };
-            self.history.set(self.warm_start_len + other as usize, outcome);
+            if let Some(position) = self.positions[other as usize] {
+                self.history.set(position, outcome);
+            }
             if is_settled(&study.trials[other as usize], epoch) && other == self.settled {
                 self.settled += 1;
             }
@@ -172,6 +191,13 @@ impl Suggestions {
         }
         Epoch(rung.min(u32::MAX.into()) as u32)
     }
+}
+
+/// Whether a configuration has a value that the space does not allow.
+fn is_outside(space: &Space, config: &Config) -> bool {
+    let mut values =
+        space.domains.iter().filter_map(|(name, domain)| Some((domain, config.get(name)?)));
+    values.any(|(domain, value)| domain.unit_of(value).is_none())
 }
 
 /// How many of the first trials the proposal of `trial` depends on.

@@ -64,7 +64,7 @@ impl World {
     fn apply_node_command(&mut self, machine_index: usize, command: NodeCommand) {
         let machine = &mut self.machines[machine_index];
         match command {
-            NodeCommand::Prepare { study, attempt, sources } => match attempt.input {
+            NodeCommand::Prepare { study, attempt, sources, .. } => match attempt.input {
                 None => {
                     self.send_to_node(machine_index, NodeEvent::Prepared(study, attempt, Ok(())))
                 }

@@ -158,7 +158,14 @@ impl StudyPlan {
             code: None,
             shards: None,
         };
-        Creation { spec, manifest, document: String::new(), fingerprint, stated: None }
+        Creation {
+            spec,
+            manifest,
+            document: String::new(),
+            fingerprint,
+            stated: None,
+            revision: None,
+        }
     }
 }
 

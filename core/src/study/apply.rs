@@ -61,6 +61,7 @@ impl Study {
                 | Record::BudgetChanged { .. }
                 | Record::ConfigEnqueued { .. }
                 | Record::TrialRetried { .. }
+                | Record::StudyRevised(_)
         );
         if matches!(self.phase, Phase::Ended(_)) && !is_allowed_after_end {
             return Err(Contradiction::Ended);
@@ -121,6 +122,8 @@ impl Study {
                 self.fails_always = self.has_only_one_error();
             }
             Record::TrialRetried { trial } => self.retry(*trial)?,
+            Record::StudyRevised(revised) => self.revise(revised)?,
+            Record::TrialRevised { trial, fence } => self.revise_trial(*trial, *fence)?,
             Record::StudyPaused { cause } => self.phase = Phase::Paused(cause.clone()),
             Record::StudyResumed => self.phase = Phase::Running,
             Record::StudyEnded { cause } => {
@@ -161,6 +164,7 @@ impl Study {
                 Trial::from_donor(id, config.clone(), donor, state)
             }
         };
+        (trial.first_revision, trial.revision) = (self.revision(), self.revision());
         if self.creation.spec.dynamic().is_some() {
             let mut proposed = config.clone();
             proposed.retain(|name, _| {

@@ -106,7 +106,7 @@ impl Creation {
         };
         let document = format!("{document:#}");
         let fingerprint = self.fingerprint;
-        Ok(record::Creation { spec, manifest, document, fingerprint, stated: None })
+        Ok(record::Creation { spec, manifest, document, fingerprint, stated: None, revision: None })
     }
 }
 

@@ -111,8 +111,15 @@ fn run(
     };
     let settings = [("command", COMMAND), ("folder", ".")];
     let config: Config = settings.map(|(name, value)| (name.to_owned(), value.into())).into();
-    let start =
-        Start { attempt, source: None, config, closes_epoch: true, epochs: Some(2), history: None };
+    let start = Start {
+        attempt,
+        source: None,
+        config,
+        closes_epoch: true,
+        epochs: Some(2),
+        history: None,
+        revision: None,
+    };
     let checkpoints: Arc<dyn Store> = store.clone();
     let progress = Arc::default();
     executor.run(&UnitContext {

@@ -193,7 +193,11 @@ pub fn digests(archive: &[u8]) -> io::Result<BTreeMap<String, Digest>> {
         let mut bytes = Vec::new();
         if entry.header().entry_type().is_file() {
             entry.read_to_end(&mut bytes)?;
-            files.insert(entry.path()?.to_string_lossy().into_owned(), Digest::of(&bytes));
+            let path = entry.path()?;
+            files.insert(
+                path.to_string_lossy().into_owned(),
+                super::comments::code_digest(&path, &bytes),
+            );
         }
     }
     Ok(files)

@@ -2,6 +2,7 @@
 //! and whatever these import or name in turn. Other files may change while a study runs.
 
 use super::Rules;
+use super::comments::{code_digest, identity};
 use super::rules::{extension, is_config, is_source, non_project_reason};
 use crate::{is_inside, workspace};
 use serde::{Deserialize, Serialize};
@@ -11,12 +12,24 @@ use std::path::{Component, Path, PathBuf};
 use std::{env, fs, io};
 use wallaby_core::ids::Digest;
 
-/// Content hashes by path: relative inside the project, absolute outside.
+/// Hashes of the code, without comments, by path: relative inside the project, absolute outside.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sources(BTreeMap<String, String>);
 
 fn hash(path: &Path) -> Option<String> {
-    fs::read(path).ok().map(|bytes| Digest::of(&bytes).to_string())
+    let bytes = fs::read(path).ok()?;
+    let digest = match identity(path, &String::from_utf8_lossy(&bytes)) {
+        Some(statement) => Digest::of(statement.as_bytes()),
+        None => code_digest(path, &bytes),
+    };
+    Some(digest.to_string())
+}
+
+/// Whether a file still has the content that `expected` stands for. Studies stored by 0.3 hashed
+/// comments too.
+fn matches(path: &Path, expected: &str) -> bool {
+    hash(path).is_some_and(|found| found == expected)
+        || fs::read(path).is_ok_and(|bytes| Digest::of(&bytes).to_string() == expected)
 }
 
 impl Sources {
@@ -43,8 +56,9 @@ impl Sources {
         search.run_to_fixpoint();
         let entry = |path: &PathBuf| {
             let name = path.strip_prefix(&folder).unwrap_or(path).to_str()?.to_owned();
-            // `wallaby.run` writes this entry point again on each call.
-            let is_generated = path.parent().is_some_and(|parent| extension(parent) == "study");
+            // `wallaby.run` writes these files again on each call. Only its identity statement counts.
+            let is_generated = path.parent().is_some_and(|parent| extension(parent) == "study")
+                && !fs::read_to_string(path).is_ok_and(|text| identity(path, &text).is_some());
             (!is_generated && !rules.excludes(&name)).then(|| Some((name, hash(path)?)))?
         };
         Self(search.files.iter().filter_map(entry).collect())
@@ -67,7 +81,7 @@ impl Sources {
 
     /// Those that differ or are missing in `folder`.
     pub fn changed(&self, folder: &Path) -> Vec<&str> {
-        self.paths().filter(|path| hash(&folder.join(path)).as_ref() != self.0.get(*path)).collect()
+        self.paths().filter(|path| !matches(&folder.join(path), &self.0[*path])).collect()
     }
 
     /// Copies them to `target`; those from outside the project go under `_outside`.

@@ -87,6 +87,7 @@ fn train(study: &mut Study, executor: &StudyExecutor) -> Result<(), Failure> {
         let config = trial.config.clone();
         let history = study.history(trial);
         let start = Start {
+            revision: None,
             attempt,
             source: None,
             config,

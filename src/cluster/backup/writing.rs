@@ -85,7 +85,7 @@ fn blobs_to_back_up(replay: &CatalogReplay, checkpoints: bool) -> BTreeSet<Diges
     let study_blobs = |study: &Study| -> BTreeSet<Digest> {
         // Shards in place are their owner's to back up.
         let manifest = &study.creation.manifest;
-        let data = manifest.data().filter(|_| !manifest.is_in_place()).chain(&manifest.code);
+        let data = manifest.data().filter(|_| !manifest.is_in_place()).chain(study.snapshots());
         let data = data.map(|blob| blob.digest);
         let best = study.best().map(|(_, best)| best.state);
         // Only the newest checkpoint is needed; older ones may already be deleted.

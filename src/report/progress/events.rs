@@ -81,6 +81,10 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
             json!({"event": "study_paused", "cause": pause_reason(cause)})
         }
         Record::TrialRetried { trial } => json!({"event": "trial_retried", "trial": trial.0}),
+        Record::StudyRevised(creation) => {
+            json!({"event": "study_revised", "revision": creation.revision_number()})
+        }
+        Record::TrialRevised { trial, .. } => json!({"event": "trial_revised", "trial": trial.0}),
         Record::StudyResumed => json!({"event": "study_resumed"}),
         Record::StudyEnded { cause } => {
             let cause = match cause {

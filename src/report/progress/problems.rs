@@ -3,6 +3,7 @@
 use crate::format::text::truncated_list;
 use crate::run::code::python_host::{HostKind, PythonHost};
 use wallaby_actors::cluster::api_types::FailureGroup;
+use wallaby_core::policy::Population;
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::unit::RejectionKind;
@@ -60,6 +61,8 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
             study.trials_max()
         ));
     }
+    lines.extend(exhausted_space(study));
+    lines.extend(crate::report::ranking::mixed_revisions(study));
     for (_, error) in study.health.quarantined() {
         lines.push(format!("a node was quarantined, see `wallaby status`: {error}"));
     }
@@ -76,4 +79,19 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
         ));
     }
     lines
+}
+
+/// A study that had fewer configurations to try than the user asked for.
+fn exhausted_space(study: &Study) -> Option<String> {
+    let creation = &study.creation;
+    let budget = creation.spec.budget.trials?;
+    let is_stated = creation.stated.as_ref().is_some_and(|stated| stated.contains("budget.trials"));
+    let tried = study.trials.len();
+    let is_exhausted = study.phase == Phase::Ended(Conclusion::TrialsSpent)
+        && tried < budget as usize
+        && !study.gave_up()
+        && Population::of(&creation.spec).is_none();
+    (is_stated && is_exhausted).then(|| {
+        format!("the study ended after {tried} of {budget} trials: search.space has no other configuration")
+    })
 }

@@ -1,10 +1,15 @@
 //! Chooses a study's executor from its workload.
 
+use crate::error::Error;
+use crate::run::code;
+use crate::run::recorded::metadata_of;
 use std::path::PathBuf;
 use std::sync::Arc;
 use wallaby_actors::executor::StudyExecutor;
 use wallaby_actors::fault::Faults;
 use wallaby_blobs::BlobStore;
+use wallaby_core::record::Creation;
+use wallaby_core::study::Study;
 use wallaby_core::workload::ProgramKind;
 use wallaby_executor::Executor;
 use wallaby_programs::Hosting;
@@ -13,6 +18,7 @@ use wallaby_train::executor::{FamilyExecutor, Predictor, StudyData, WorkerPredic
 use wallaby_train::{Devices, Registry};
 
 /// Everything that an executor of one study is built from on this machine.
+#[derive(Clone)]
 pub(crate) struct Execution {
     /// `None` if the units run through a model family.
     pub(crate) program: Option<ProgramKind>,
@@ -29,6 +35,29 @@ pub(crate) struct Execution {
 }
 
 impl Execution {
+    /// The same with the code of an earlier revision of the study.
+    pub(crate) fn of_earlier_revision(&self, creation: &Creation) -> Result<Self, Error> {
+        let facts = metadata_of(creation)?;
+        let project =
+            code::project(creation, &facts, &self.blobs, &self.data.source, std::env::temp_dir());
+        let hosting = Hosting {
+            project: project.map(|project| Arc::new(project.restored().unwrap_or(project))),
+            spec: creation.spec.program.clone(),
+            parameters: creation.spec.search.space.domains.keys().cloned().collect(),
+            ..self.hosting.clone()
+        };
+        Ok(Self { hosting, ..self.clone() })
+    }
+
+    /// The same with the code that the best trial ran with.
+    pub(crate) fn of_best_trial(self, study: &Study) -> Result<Self, Error> {
+        let creation = study.best_definition();
+        if creation.revision_number() == study.revision() {
+            return Ok(self);
+        }
+        self.of_earlier_revision(creation)
+    }
+
     /// The study's executor, with what a trainer needs besides.
     pub(crate) fn executor(&self) -> StudyExecutor {
         let hosting = self.hosting.clone();

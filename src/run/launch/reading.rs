@@ -1,7 +1,7 @@
 //! Reads a study file from a path, standard input or text.
 
 use crate::error::Error;
-use crate::study_file::StudyFile;
+use crate::study_file::{FileOrigin, StudyFile};
 use std::io::ErrorKind;
 use std::path::Path;
 use wallaby_train::Registry;
@@ -46,9 +46,11 @@ pub(crate) fn read_study(
         Error::NotUtf8 { path: path.to_owned(), line }
     })?;
     let file = StudyFile::parse(&text, &name, overrides, &families);
-    Ok(file
-        .map_err(|diagnostics| Error::Mistakes(diagnostics.with_source(&text)))?
-        .with_source(text))
+    let mut file = file.map_err(|diagnostics| Error::Mistakes(diagnostics.with_source(&text)))?;
+    // It is stored as JSON, which cannot hold other paths.
+    let path = std::path::absolute(path).ok().filter(|path| path.to_str().is_some());
+    file.origin = path.map(|path| FileOrigin { path, overrides: overrides.to_vec() });
+    Ok(file.with_source(text))
 }
 
 fn no_study_file(path: &Path, source: std::io::Error) -> Error {

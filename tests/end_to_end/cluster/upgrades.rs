@@ -32,7 +32,7 @@ fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
         |range| cluster.wallaby(&["trials", test_study.name]).env(PROTOCOLS, range).finish();
     client("1-1").expect(0);
     client("2-3").expect(0);
-    client("4-5").expect(14).expect_stderr("protocol 1 to 3");
+    client("5-6").expect(14).expect_stderr("protocol 1 to 3");
     cluster.run_ok(&["label", test_study.name, "--note", "upgraded"]);
     let journal = cluster.node(&cluster.leader()).data().join("journal.redb");
     cluster.finish_and_check(&test_study);
@@ -63,6 +63,15 @@ fn a_feature_that_needs_an_upgrade_names_the_outdated_nodes() {
         rejects(&format!("submit study.toml --set {key}"), "node2");
     }
     rejects("extend digits --trials +1 --trial-timeout 1h", "node2");
+    let revise = [
+        "submit",
+        "study.toml",
+        "--accept-changes",
+        "--set",
+        "search.space.weight_decay=[0.0,0.1]",
+    ];
+    let rejected = cluster.wallaby(&revise).finish();
+    rejected.expect_stderr("needs a release with protocol 4 on every node: upgrade node2, node3\n");
 }
 
 #[test]

@@ -6,6 +6,7 @@ use super::{
 use crate::raw_data::python;
 use crate::sandbox::Sandbox;
 use std::collections::BTreeSet;
+use wallaby_core::record::FORMAT;
 use wallaby_journal::read_journal;
 
 fn reads_resumes_and_extends(format: u16, study: &str) {
@@ -120,13 +121,29 @@ fn unreadable_command_file_is_reported_and_kept() {
     }
 }
 
+fn record_formats(sandbox: &Sandbox, run: &str) -> BTreeSet<u16> {
+    let (records, _) = read_journal(&sandbox.path(run).join("journal.redb")).unwrap();
+    records.iter().map(|(_, bytes)| bytes[0].into()).collect()
+}
+
+/// A new format without a fixture fails this test.
 #[test]
-fn a_new_run_and_the_newest_fixture_have_records_of_the_newest_format() {
-    let sandbox = unpack(*FORMATS.end());
+fn only_a_revised_run_has_records_of_the_newest_format() {
+    let sandbox = unpack(FORMAT);
     sandbox.run("new", &[]);
-    for run in ["new", "runs/network-1"] {
-        let (records, _) = read_journal(&sandbox.path(run).join("journal.redb")).unwrap();
-        let formats: BTreeSet<u16> = records.iter().map(|(_, bytes)| bytes[0].into()).collect();
-        assert_eq!(formats, [*FORMATS.end()].into(), "{run}");
+    assert_eq!(record_formats(&sandbox, "new"), [3].into());
+    assert_eq!(record_formats(&sandbox, "runs/revised-1"), [3, FORMAT].into());
+}
+
+#[test]
+fn revised_runs_are_read_verified_and_revised_again() {
+    let sandbox = unpack(4);
+    for run in ["revised-1", "snapshot-1"] {
+        assert_matches_fixture(&sandbox, run, &format!("runs/{run}"));
+        succeed(&sandbox, &format!("verify runs/{run}"));
     }
+    sandbox.write("train.sh", "echo \"loss: 0.0$1\"\n");
+    succeed(&sandbox, "run revised.json --accept-changes --set search.space.x=[1,2,3,4,5]");
+    let best = json(&succeed(&sandbox, "best runs/revised-1 --json").out);
+    assert_eq!((&best["objective"], &best["revision"]), (&0.05.into(), &3.into()));
 }

@@ -10,7 +10,8 @@ use serde::Deserialize;
 use std::time::Duration;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::encoding::{Format, encode};
-use wallaby_core::record::JournalEntry;
+use wallaby_core::ids::Timestamp;
+use wallaby_core::record::{JournalEntry, Record};
 
 /// How long a reader may wait for the next record.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -29,13 +30,15 @@ pub(super) struct Reading {
     /// headers.
     #[serde(default)]
     format: u16,
+    /// For a study's definition: which revision of it. Default: the first.
+    revision: Option<u32>,
 }
 
 impl Reading {
     /// Re-encodes an entry of the history in the client's format.
     fn convert(&self, entry: &[u8]) -> Vec<u8> {
         match Format::at_most(self.format) {
-            Format::NEWEST => entry.to_vec(),
+            Format::V3 | Format::V4 => entry.to_vec(),
             older => encode(&JournalEntry::decode(entry).expect("the history encoded it"), older),
         }
     }
@@ -72,6 +75,13 @@ pub(super) async fn creation(
 ) -> Result<Response, ApiRejection> {
     let none = || ApiRejection::new(StatusCode::NOT_FOUND, "this node does not know the study");
     let voter = context.voter().ok_or_else(none)?;
+    if let Some(revision) = query.revision.filter(|revision| *revision > 1) {
+        let definition = voter
+            .history
+            .read(|catalog| catalog.study(StudyId(id))?.study.definition(revision).cloned());
+        let record = Record::StudyCreated(Box::new(definition.ok_or_else(none)?));
+        return Ok(JournalEntry { at: Timestamp(0), record }.encode().into_response());
+    }
     let first = voter.history.entries(StudyId(id), 0, 1).into_iter().next().ok_or_else(none)?;
     Ok(query.convert(&first).into_response())
 }

@@ -1,4 +1,5 @@
 //! Submitting a study: the leader plans where its data goes, and creates it once the data is there.
+//! A revision is submitted in the same way.
 
 use super::super::api_types::{Created, Holder, PlanRequest, PlanResponse};
 use super::binding::JsonBody;
@@ -8,6 +9,7 @@ use super::context::ApiContext;
 use super::operations;
 use super::rejection::ApiRejection;
 use super::studies::{history, read_digest};
+use crate::cluster::upgrade::upgrade_required;
 use crate::scheduler::{HeldBlob, LeaderRequest, Submitted};
 use axum::extract::{Query, State};
 use axum::http::{Method, StatusCode};
@@ -86,6 +88,11 @@ pub(super) async fn submit(
             "a study with a program, objective.epoch, objective.keep or budget.trial_timeout",
         )?;
     }
+    let protocol = context.directory().common_protocol();
+    if creation.revision.is_some() && protocol < 4 {
+        let error = upgrade_required("--accept-changes", 4, &context.directory().outdated());
+        return Err(ApiRejection::new(StatusCode::CONFLICT, error));
+    }
     let priority = checked_priority(submission.priority.unwrap_or(DEFAULT_PRIORITY))?;
     let held = find_data(&context, &creation).await?;
     let creation = Box::new(creation);
@@ -95,6 +102,9 @@ pub(super) async fn submit(
         Submitted::Created(id) => (StatusCode::CREATED, id),
         Submitted::Existing(id) => (StatusCode::OK, id),
         Submitted::NameTaken => return Err(name_taken(&name)),
+        Submitted::RevisionRejected(why) => {
+            return Err(bad(format!("{name:?} cannot be revised: {why}")));
+        }
         Submitted::DataMissing(blobs) => {
             let error = format!("{blobs} partitions of {name:?} are on no node: send them first");
             return Err(ApiRejection::new(StatusCode::CONFLICT, error));

@@ -188,6 +188,7 @@ impl Coordinator {
                     Event::ConfigWanted(..) | Event::RetryWanted(_) => {
                         EventKind::StudyEnqueued { study }
                     }
+                    Event::RevisionWanted(_) => EventKind::StudySubmitted { study },
                     Event::BudgetWanted(..) => EventKind::StudyExtended { study },
                     _ => return None,
                 }

@@ -54,7 +54,7 @@ impl ManagedStudy {
                 data.entry(blob.digest).or_insert((blob.bytes, Vec::new())).1.push(index);
             }
         }
-        for blob in manifest.shared() {
+        for blob in manifest.shared().chain(study.snapshots()) {
             data.entry(blob.digest).or_insert((blob.bytes, Vec::new()));
         }
         let class = Digest([0; 32]);
@@ -75,6 +75,11 @@ impl ManagedStudy {
             data,
             reopened: false,
         }
+    }
+
+    /// Adds the code snapshot of a new revision to its data.
+    pub(super) fn add_snapshot(&mut self, blob: Blob) {
+        self.data.entry(blob.digest).or_insert((blob.bytes, Vec::new()));
     }
 
     /// Lets an ended study be activated again.
@@ -241,8 +246,11 @@ impl ManagedStudy {
         // The placeholder for a program's data cannot be recreated from any source.
         let placeholder =
             study.creation.spec.workload().keeps_slots().then_some(&manifest.validation);
-        let data =
-            manifest.test_blobs().chain(&manifest.code).chain(placeholder).map(|blob| blob.digest);
+        let data = manifest
+            .test_blobs()
+            .chain(study.snapshots())
+            .chain(placeholder)
+            .map(|blob| blob.digest);
         self.best().into_iter().chain(data).chain(study.top_states())
     }
 

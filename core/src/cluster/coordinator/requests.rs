@@ -41,6 +41,18 @@ impl Coordinator {
         self.request_placement_review();
     }
 
+    /// The submitter has uploaded the revision's code snapshot, which is now replicated like data.
+    pub(super) fn revise_study(&mut self, id: StudyId, revised: Box<Creation>) {
+        let Some(study) = self.studies.get_mut(id) else { return };
+        if let Some(snapshot) = revised.manifest.code {
+            study.add_snapshot(snapshot);
+            self.reserved.remove(&snapshot.digest);
+        }
+        self.reopen(id);
+        self.send_to_engine(id, Event::RevisionWanted(revised));
+        self.queue_data_copies(id);
+    }
+
     pub(super) fn set_priority(&mut self, study: StudyId, priority: u32) {
         let managed = self.studies.get_mut(study).filter(|study| study.priority != priority);
         if let Some(managed) = managed {

@@ -134,7 +134,7 @@ impl LocalCluster {
     ) -> Result<(), Error> {
         let file = synthetic.write(&self.path(synthetic.name))?;
         let prepared = prepare_quietly(read_study(&file, &[], registry)?)?;
-        Submission::new(prepared, None, None).send(&self.client, |_| ()).await?;
+        Submission::new(&prepared, None, None).send(&self.client, |_| ()).await?;
         Ok(())
     }
 

@@ -19,7 +19,14 @@ fn creation() -> Creation {
         code: None,
         shards: None,
     };
-    Creation { spec, manifest, document: String::new(), fingerprint: Digest([0; 32]), stated: None }
+    Creation {
+        spec,
+        manifest,
+        document: String::new(),
+        fingerprint: Digest([0; 32]),
+        stated: None,
+        revision: None,
+    }
 }
 
 fn unit(trial: u32, step: UnitStep) -> Unit {

@@ -202,6 +202,7 @@ fn creation() -> Creation {
         document: String::new(),
         fingerprint: Digest::of(b"nonsense"),
         stated: None,
+        revision: None,
     }
 }
 

@@ -1,0 +1,182 @@
+//! Revisions: a study's code or search space changes while its trials stay.
+//!
+//! A revision touches no trial. An unfinished trial moves to new code by a record of its own, when it
+//! next needs a new process, so a running process always finishes with the code that it has loaded.
+
+use super::{Contradiction, Phase, Study};
+use crate::ids::{Epoch, Fence, TrialId};
+use crate::record::{Conclusion, Creation};
+use crate::space::Space;
+use crate::spec::Spec;
+use crate::trial::Trial;
+use crate::value::Config;
+
+/// What a study remembers of its revisions.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Revisions {
+    /// The definitions before the current one, oldest first.
+    earlier: Vec<Creation>,
+    /// The newest revision that changed the code; 0 if none did.
+    code_changed_in: u32,
+    /// How many trials were proposed before the search space last changed.
+    trials_before_space: usize,
+    /// How many of those are no points of the current grid.
+    pub(super) off_grid: u64,
+}
+
+impl Study {
+    /// The number of its current revision, from 1.
+    pub fn revision(&self) -> u32 {
+        self.creation.revision_number()
+    }
+
+    /// Its definitions, from the first revision to the current one.
+    pub fn definitions(&self) -> impl Iterator<Item = &Creation> {
+        self.revisions.earlier.iter().chain([&self.creation])
+    }
+
+    /// Its definition in a revision.
+    pub fn definition(&self, revision: u32) -> Option<&Creation> {
+        self.definitions().nth(revision.checked_sub(1)? as usize)
+    }
+
+    /// The definition that the best trial ran with, or else the current one.
+    pub fn best_definition(&self) -> &Creation {
+        let best = self.best().and_then(|(id, _)| self.trial(id));
+        best.and_then(|trial| self.definition(trial.revision)).unwrap_or(&self.creation)
+    }
+
+    /// Whether `revised` can be its next revision.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    pub fn check_revision(&self, revised: &Creation) -> Result<(), String> {
+        let current = &self.creation;
+        match self.phase {
+            Phase::Ended(Conclusion::Cancelled) => return Err("it was cancelled".to_owned()),
+            Phase::Ended(Conclusion::Misread) => {
+                return Err("it was stopped without results".to_owned());
+            }
+            _ => {}
+        }
+        if revised.revision_number() != self.revision() + 1 {
+            return Err(format!("it is at revision {} by now", self.revision()));
+        }
+        if revised.fingerprint != current.fingerprint
+            || !revised.manifest.data().eq(current.manifest.data())
+        {
+            return Err("its data is different".to_owned());
+        }
+        let spec = current.spec.revised_by(&revised.spec);
+        if spec.workload() != current.spec.workload()
+            || spec.dynamic().is_some() != current.spec.dynamic().is_some()
+        {
+            return Err("it runs another kind of model or code".to_owned());
+        }
+        spec.check().map_err(|error| error.to_string())
+    }
+
+    /// Whether a trial's code has been replaced since it started.
+    pub(crate) fn is_outdated(&self, trial: &Trial) -> bool {
+        trial.revision < self.revisions.code_changed_in
+    }
+
+    /// Whether the trial was proposed from an earlier search space.
+    pub(crate) fn is_from_earlier_space(&self, id: TrialId) -> bool {
+        (id.0 as usize) < self.revisions.trials_before_space
+    }
+
+    pub(super) fn revise(&mut self, revised: &Creation) -> Result<(), Contradiction> {
+        self.check_revision(revised).map_err(|why| Contradiction::Progress {
+            what: format!("revision {}", revised.revision_number()),
+            why,
+        })?;
+        let spec = self.creation.spec.revised_by(&revised.spec);
+        let space = &spec.search.space;
+        if *space != self.creation.spec.search.space {
+            self.revisions.trials_before_space = self.trials.len();
+            let off_grid = self.trials.iter().filter(|trial| !is_on_grid(space, &trial.config));
+            self.revisions.off_grid = off_grid.count() as u64;
+        }
+        if revised.revision.as_ref().is_some_and(|revision| revision.changes_code) {
+            self.revisions.code_changed_in = revised.revision_number();
+        }
+        let earlier = std::mem::replace(&mut self.creation, Creation { spec, ..revised.clone() });
+        self.revisions.earlier.push(earlier);
+        // Earlier failures say nothing about the new code.
+        (self.ended_with, self.fails_always) = (self.trials.len(), false);
+        let has_trials_left = (self.trials.len() as u64) < self.trials_max();
+        if self.phase == Phase::Ended(Conclusion::TrialsSpent) && has_trials_left {
+            self.phase = Phase::Running;
+        }
+        Ok(())
+    }
+
+    /// Moves an unfinished trial to the current code. A program that cannot resume would repeat its
+    /// epochs anyway, so it drops the results of the old code too.
+    pub(super) fn revise_trial(&mut self, id: TrialId, fence: Fence) -> Result<(), Contradiction> {
+        let trial = self.trial(id).ok_or(Contradiction::UnknownTrial(id))?;
+        if trial.end.is_some() || !self.is_outdated(trial) {
+            let why = "it has ended, or has the current code".to_owned();
+            return Err(Contradiction::Progress { what: format!("revision of {id}"), why });
+        }
+        let config = self.revised_config(trial);
+        let is_in_lineage = trial.from.is_some() || !trial.pinned.is_empty();
+        if self.creation.spec.workload().keeps_slots() && !trial.resumable && !is_in_lineage {
+            self.repeated_epochs += trial.results.len() as u64;
+            self.remove_standings(id, Epoch(1));
+            self.trials[id.0 as usize].restart();
+            self.update_best(id);
+        }
+        let revision = self.revision();
+        let trial = &mut self.trials[id.0 as usize];
+        (trial.config, trial.revision) = (config, revision);
+        if trial.last_state.is_none() {
+            trial.first_revision = revision;
+        }
+        (trial.failed, trial.lost) = (trial.failed.max(Some(fence)), None);
+        Ok(())
+    }
+
+    /// A trial's sampled values with the current fixed settings. A hyperparameter that is new in the
+    /// space gets the middle of its range.
+    fn revised_config(&self, trial: &Trial) -> Config {
+        let spec = &self.creation.spec;
+        let before = &self.definition(trial.revision).unwrap_or(&self.creation).spec;
+        let space = &spec.search.space;
+        let was_fixed =
+            |name: &String| before.models.0.iter().any(|fixed| fixed.contains_key(name));
+        let mut values = trial.config.clone();
+        values.retain(|name, _| !was_fixed(name) || space.domains.contains_key(name));
+        if spec.dynamic().is_none() {
+            for (name, domain) in &space.domains {
+                values.entry(name.clone()).or_insert_with(|| domain.at(0.5));
+            }
+            space.remove_inactive(&mut values);
+        }
+        spec.models.complete(values)
+    }
+}
+
+impl Spec {
+    /// This specification with those parts of `revised` that a revision may change.
+    fn revised_by(&self, revised: &Spec) -> Spec {
+        let mut spec = self.clone();
+        spec.models = revised.models.clone();
+        spec.program = revised.program.clone();
+        // A dynamic space is what the trials have asked for.
+        if self.dynamic().is_none() {
+            spec.search.space = revised.search.space.clone();
+            spec.search.shaping = revised.search.shaping.clone();
+            spec.search.sampler = revised.search.sampler;
+        }
+        spec
+    }
+}
+
+fn is_on_grid(space: &Space, config: &Config) -> bool {
+    space.domains.iter().all(|(name, domain)| match config.get(name) {
+        Some(value) => domain.grid().is_ok_and(|values| values.contains(value)),
+        None => space.conditions.contains_key(name),
+    })
+}

@@ -1,0 +1,232 @@
+//! Compares a study as it is stated now with a stored one, explains the difference, and builds the
+//! revision that accepts it.
+
+use crate::error::Error;
+use crate::format::text::truncated_list;
+use crate::run::changes::{Change, budget_flags, changes, describe, with_current_budget};
+use crate::run::code;
+use crate::run::launch::PreparedStudy;
+use crate::run::recorded::{StudyMetadata, metadata_of};
+use crate::run::same_study::{is_changed_default, match_data};
+use crate::study_file::StudyFile;
+use serde_json::Value as Json;
+use wallaby_core::program::ProgramSpec;
+use wallaby_core::record::{Conclusion, Creation, Manifest, Revision};
+use wallaby_core::study::{Phase, Study};
+use wallaby_programs::project::archive;
+use wallaby_train::Registry;
+
+/// The keys and sections that say what a trial runs.
+const CODE_KEYS: [&str; 5] =
+    ["model", "resources", "code", "objective.pattern", "budget.grace_period"];
+/// Those that say which trials there are.
+const SPACE_KEYS: [&str; 3] = ["search.space", "search.constraints", "search.mutable"];
+
+fn is_under(key: &str, parents: &[&str]) -> bool {
+    let is_child = |parent| key.strip_prefix(parent).is_some_and(|rest| rest.starts_with('.'));
+    parents.iter().any(|&parent| key == parent || is_child(parent))
+}
+
+fn is_revisable(key: &str) -> bool {
+    is_under(key, &CODE_KEYS) || is_under(key, &SPACE_KEYS)
+}
+
+/// How a study differs from a stored one.
+#[derive(Debug, Default)]
+pub(crate) struct Differences {
+    /// The changed code files.
+    pub(crate) files: Vec<String>,
+    /// The changed keys that a revision can take.
+    revisable: Vec<Change>,
+    budget: Vec<Change>,
+    /// The changed keys that make it another study.
+    others: Vec<Change>,
+    has_other_data: bool,
+}
+
+impl Differences {
+    /// `snapshot` is the stored study's archive of code, if it has one that can be read.
+    pub(crate) fn of(study: &Study, prepared: &mut PreparedStudy, snapshot: Option<&[u8]>) -> Self {
+        let stored = &study.creation;
+        let mut differences =
+            Self { files: changed_files(stored, prepared, snapshot), ..Self::default() };
+        let new = &prepared.creation;
+        let since_start = changes(&stored.document, &new.document);
+        for change in changes(&with_current_budget(study, &prepared.file), &new.document) {
+            // A file that still has the budget from before an extension has not changed.
+            let is_unchanged = since_start.iter().all(|other| other.0 != change.0);
+            match change.0.as_str() {
+                _ if is_unchanged || is_changed_default(&change, stored, new) => {}
+                key if is_revisable(key) => differences.revisable.push(change),
+                key if is_under(key, &["budget"]) => differences.budget.push(change),
+                _ => differences.others.push(change),
+            }
+        }
+        let has_data_keys = differences.others.iter().any(|change| is_under(&change.0, &["data"]));
+        differences.has_other_data = !has_data_keys && !match_data(prepared, stored);
+        differences
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.lines().is_empty()
+    }
+
+    pub(crate) fn needs_revision(&self) -> bool {
+        !self.files.is_empty() || !self.revisable.is_empty()
+    }
+
+    /// Whether `study` can continue with all of them.
+    pub(crate) fn can_be_accepted(&self, study: &Study) -> bool {
+        self.others.is_empty() && !self.has_other_data && can_continue(study)
+    }
+
+    /// One line for each difference.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if !self.files.is_empty() {
+            lines.push(format!("the code has changed: {}", truncated_list(&self.files)));
+        }
+        lines.extend(self.revisable.iter().chain(&self.budget).map(describe));
+        lines.extend(self.obstacles());
+        lines
+    }
+
+    /// The differences that no revision can take.
+    fn obstacles(&self) -> impl Iterator<Item = String> {
+        let data = self.has_other_data.then(|| "the data has changed".to_owned());
+        self.others.iter().map(describe).chain(data)
+    }
+
+    /// How to continue the stored study with these differences. `flags` select it on the command line.
+    pub(crate) fn remedy(&self, study: &Study, title: &str, flags: &str) -> Option<String> {
+        if !self.can_be_accepted(study) {
+            None
+        } else if self.needs_revision() {
+            Some(format!(
+                "`{flags}--accept-changes` continues {title} with these changes, and keeps its finished trials"
+            ))
+        } else {
+            let flags = budget_flags(&self.budget)?;
+            Some(format!("`wallaby extend {title}{flags}` continues it with the new budget"))
+        }
+    }
+
+    /// Fails unless `study` can continue with all of them.
+    pub(crate) fn require_acceptable(&self, study: &Study, title: &str) -> Result<(), Error> {
+        if self.can_be_accepted(study) {
+            return Ok(());
+        }
+        let mut reasons: Vec<String> = self.obstacles().collect();
+        if !can_continue(study) {
+            reasons.push(
+                "it was cancelled, stopped without results, or started in format 1".to_owned(),
+            );
+        }
+        Err(Error::Unfit(format!(
+            "{title} cannot continue with these changes, and is left as it was:\n  {}\n--accept-changes takes \
+             other code, [model], search.space, search.constraints, [resources], [code] and objective.pattern; for \
+             the rest, start a new study, which can learn from this one through search.known",
+            reasons.join("\n  ")
+        )))
+    }
+
+    /// The next revision of `study`: its definition, with the code and the revisable keys of `prepared`.
+    pub(crate) fn revision(
+        &self,
+        study: &Study,
+        prepared: &PreparedStudy,
+        registry: &Registry,
+    ) -> Result<Creation, Error> {
+        let stored = &study.creation;
+        let new = &prepared.creation;
+        let has_key_under =
+            |parents| self.revisable.iter().any(|change| is_under(&change.0, parents));
+        let mut keys = vec!["model.folder"];
+        if !self.revisable.is_empty() {
+            keys.extend(CODE_KEYS.into_iter().chain(SPACE_KEYS));
+        }
+        // The default sampler may not suit the new space.
+        if has_key_under(&SPACE_KEYS) {
+            keys.push("search.sampler");
+        }
+        let document = with_keys_of(&stored.document, &new.document, &keys);
+        let stored_facts = metadata_of(stored)?;
+        let mut spec = StudyFile::parse(&document, "study.json", &[], &registry.declared())
+            .and_then(|file| file.spec(&stored_facts.problem))
+            .map_err(Error::Mistakes)?;
+        spec.name.clone_from(&stored.spec.name);
+        // A study keeps its rule for printed metrics, so that its values stay comparable.
+        let single_source = stored.spec.program.as_ref().and_then(|program| program.single_source);
+        spec.program = spec.program.map(|program| ProgramSpec { single_source, ..program });
+
+        let StudyMetadata { sources, owner, origin, .. } = metadata_of(new)?;
+        let facts = StudyMetadata { sources, owner, origin, ..stored_facts };
+        let manifest = Manifest {
+            code: new.manifest.code,
+            problem: facts.to_json(),
+            ..stored.manifest.clone()
+        };
+        let mut stated = stored.stated.clone();
+        if let (Some(stated), Some(now)) = (&mut stated, &new.stated) {
+            stated.retain(|key| !is_revisable(key));
+            stated.extend(now.iter().filter(|key| is_revisable(key)).cloned());
+        }
+        let changed_keys = self.revisable.iter().map(|change| change.0.clone());
+        let revision = Revision {
+            number: study.revision() + 1,
+            changes_code: spec.workload().is_user_code()
+                && (!self.files.is_empty() || has_key_under(&CODE_KEYS)),
+            changes: self.files.iter().cloned().chain(changed_keys).collect(),
+        };
+        let fingerprint = stored.fingerprint;
+        Ok(Creation { spec, manifest, document, fingerprint, stated, revision: Some(revision) })
+    }
+}
+
+fn can_continue(study: &Study) -> bool {
+    let is_final = matches!(study.phase, Phase::Ended(Conclusion::Cancelled | Conclusion::Misread));
+    !is_final && !study.began_in_format_1()
+}
+
+/// The code files of `prepared` that differ from the stored ones. Comments do not count.
+pub(crate) fn changed_files(
+    stored: &Creation,
+    prepared: &PreparedStudy,
+    snapshot: Option<&[u8]>,
+) -> Vec<String> {
+    let new = &prepared.creation;
+    let Some(folder) = code::folder_of(&new.spec.models) else { return Vec::new() };
+    if stored.manifest.code.is_none() {
+        let Ok(facts) = metadata_of(stored) else { return Vec::new() };
+        return code::changed(&facts, folder).into_iter().map(str::to_owned).collect();
+    }
+    if stored.manifest.code == new.manifest.code {
+        return Vec::new();
+    }
+    let digests = |bytes: Option<&[u8]>| archive::digests(bytes?).ok();
+    let (Some(old), Some(new)) = (digests(snapshot), digests(prepared.snapshot().as_deref()))
+    else {
+        return vec!["the snapshot".to_owned()];
+    };
+    let changed = old.keys().filter(|name| new.get(*name) != old.get(*name));
+    changed.chain(new.keys().filter(|name| !old.contains_key(*name))).cloned().collect()
+}
+
+/// The canonical `document` with these keys or sections as they are in `other`.
+fn with_keys_of(document: &str, other: &str, keys: &[&str]) -> String {
+    let parse = |text| serde_json::from_str::<Json>(text).unwrap_or_default();
+    let mut document = parse(document);
+    let other = parse(other);
+    for key in keys {
+        let (table, source, name) = match key.split_once('.') {
+            Some((section, name)) => (document.get_mut(section), &other[section], name),
+            None => (Some(&mut document), &other, *key),
+        };
+        let Some(table) = table.and_then(Json::as_object_mut) else { continue };
+        match source.get(name) {
+            Some(value) => table.insert(name.to_owned(), value.clone()),
+            None => table.remove(name),
+        };
+    }
+    format!("{document:#}")
+}
