@@ -17,12 +17,15 @@ from wallaby.process import program
 
 UNUSABLE_RUN_FOLDER = 6
 
-# Trial 0 fails until the file `fixed` exists, and trial 2 waits for the file `go`.
+# Trial 0 fails until the file `fixed` exists, and trial 2 waits for the file `go`. An open file cannot be stored.
 FUNCTION = """
 import os, pathlib, sys, time, wallaby
 
+log = open(os.devnull, "w")
+
 def objective(trial):
     x = trial.suggest_float("x", -5, 5)
+    print(x, file=log)
     pathlib.Path(f"began-{trial.number}").touch()
     if trial.number == 0 and not os.path.exists("fixed"):
         raise ValueError("not fixed")
@@ -113,6 +116,7 @@ class PythonHost(Project):
     def test_commands_change_nothing_after_ctrl_c_and_the_same_call_continues(self) -> None:
         run = self.interrupt_function()
         self.assertIn("repeating the `wallaby.run` call resumes it", self.printed())
+        self.assertIn("the command line cannot resume it: objective uses log", self.printed())
         self.assertNotRegex(self.printed() + self.wallaby("show", run), "wallaby (resume|retry|extend)")
         self.assert_rejected(
             "repeat that call",

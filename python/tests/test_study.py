@@ -165,18 +165,18 @@ class Sources(unittest.TestCase):
         script.write_text(
             "import math, array\n"
             "from collections import OrderedDict as Ordered\n"
-            "from wallaby import source\n"
+            "from wallaby import source\nfrom wallaby.script import script_of\n"
             "WIDTH = 3\nnumbers = array.array('d', [1.0])\nunused = open(__file__, 'a')\n"
             "def helper(x):\n    return math.sqrt(x) + WIDTH\n"
             "class Base:\n    def half(self):\n        return helper(4) / 2\n"
             "class Model(Base):\n    def build(self, config, data):\n"
             "        unused = Ordered(a=numbers)\n        return unused\n"
-            "text, files = source.script_of(Model)\n"
-            "assert set(files) == {'numbers.pickle'}, files\n"
+            "text = script_of(Model, {}).body\n"
+            "assert 'numbers = _values.load()' in text, text\n"
             "assert 'WIDTH = 3' in text and 'class Base' in text and 'import math' in text, text\n"
             "assert 'unused = open' not in text\n"
             "def lazy(config):\n    return unused.read()\n"
-            "try:\n    source.script_of(lazy)\nexcept source.NotMovable as error:\n    print(error)\n"
+            "try:\n    script_of(lazy, {})\nexcept source.NotMovable as error:\n    print(error)\n"
         )
         done = subprocess.run([sys.executable, script], capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, done.stderr)

@@ -1,243 +1,239 @@
-"""A hash of what a function or class does: its code, the values it uses, and the project modules it reaches.
+"""What a function or class depends on, hashed name by name: its code, the values it uses, and project files.
 
-Comments, line numbers and unrelated imports do not change it. Installed packages count by name only.
+Comments, line numbers and unrelated imports do not count. Installed packages count by name only.
 """
 
-import argparse
-import ast
+import bisect
+import collections
 import dataclasses
-import datetime
-import decimal
 import dis
-import enum
 import functools
 import hashlib
-import importlib.machinery
-import importlib.util
-import numbers
-import os
-import pathlib
-import pkgutil
+import json
 import re
 import sys
-import sysconfig
 import types
-from collections.abc import Mapping
 from typing import Any, Optional
 
-_BY_REPR = (
-    type(None), numbers.Number, str, bytes, bytearray, range, slice, enum.Enum, pathlib.PurePath, re.Pattern,
-    datetime.date, datetime.timedelta, decimal.Decimal,
-)  # fmt: skip
+from .fingerprint import Fingerprint
+from .inputs import Inputs
+from .project_code import ProjectCode, import_path, is_project_file, is_project_module, nested_code
+from .source import name_of
 
-# Attributes that describe where or when something was defined, or that Python fills in later.
-_INCIDENTAL = re.compile(r"__\w+__|_abc_impl")
+# Class attributes that say where a class was defined, or that are derived from the others.
+_INCIDENTAL = re.compile(
+    r"__(module|qualname|dict|weakref|doc|firstlineno|static_attributes|slotnames|signature|annotat\w+"
+    r"|pydantic_(?!fields_)\w+|pydantic_fields_\w+_|attrs_\w+)__"
+)
 
-# Objects of these packages are settings or data, and count by their attributes.
-_BY_ATTRIBUTES = ("torch.utils.data", "torchvision.transforms", "scipy.sparse", "sklearn.model_selection")
+# Instructions that depend on the layout of the source, or on the notebook cell that imported a module.
+_LAYOUT = ("NOP", "EXTENDED_ARG", "PUSH_NULL")
+
+_LOOKUPS = frozenset({"globals", "eval", "exec"})
 
 
 def identity(thing: Any) -> str:
-    """Changes whenever calling `thing` may do something else."""
-    return Walk(thing).hash.hexdigest()
+    """Changes whenever the code or values of `thing` are seen to change."""
+    return Identity(thing).hexdigest()
 
 
-def is_project_file(path: Any) -> bool:
-    """Whether a module's file is the user's, rather than Python's or an installed package's."""
-    own = os.path.dirname(os.path.abspath(__file__))
-    foreign = tuple(folder + os.sep for folder in (own, sysconfig.get_path("stdlib")))
-    return (
-        isinstance(path, str) and "-packages" not in path and not path.startswith(foreign) and os.path.isfile(path)
-    )
+class Identity(Fingerprint):
+    """The dependencies of a callable, by labels such as `global LOGS`.
 
+    Attributes:
+        parts: Hashes. If one differs, the callable is another.
+        watched: Hashes of what an unchanged script may not reproduce: weights, random state, data files.
+        uncompared: What has no hash.
+        object_labels: The parts that contain objects other than plain data, arrays and code.
+        function_names: The names of the project's functions that were reached.
+        dynamic_lookups: The uses of `globals()` and `eval`, which are among `uncompared`.
+    """
 
-def _is_project_module(name: Optional[str]) -> bool:
-    module = sys.modules.get(name or "__main__")
-    return name in (None, "__main__") or module is None or is_project_file(getattr(module, "__file__", None))
+    def __init__(self, thing: Any, others: Optional[dict[str, Any]] = None, follows_globals: bool = True):
+        super().__init__()
+        self.parts: dict[str, str] = {}
+        self.watched: dict[str, str] = {}
+        self.uncompared: set[str] = set()
+        self.object_labels: set[str] = set()
+        self.function_names: set[str] = set()
+        self.dynamic_lookups: set[str] = set()
+        self.code, self.inputs = ProjectCode(), Inputs()
+        self._follows_globals = follows_globals
+        self._label = f"{'class' if isinstance(thing, type) else 'function'} {name_of(thing)}"
+        self._queue = collections.deque([(self._label, thing), *(others or {}).items()])
+        self._queued: dict[tuple[int, str], Any] = {}
+        while self._queue:
+            self._label, value = self._queue.popleft()
+            _extend(self.parts, self._label, self.digest(value))
+        for path, digest in sorted(self.code.digests.items()):
+            _extend(self.parts, f"file {import_path(path)}", digest.encode())
+        self.watched.update(self.inputs.stamps)
+        self.uncompared.update(self.inputs.uncompared, self.dynamic_lookups)
+        self._digests.clear()
 
+    def hexdigest(self) -> str:
+        return hashlib.sha256(json.dumps(self.parts, sort_keys=True).encode()).hexdigest()
 
-class Walk:
-    """Visits everything that a value refers to. `files` are the project files that it imports lazily."""
+    def is_project_class(self, kind: type) -> bool:
+        return is_project_module(kind.__module__)
 
-    def __init__(self, thing: Any):
-        self.hash = hashlib.sha256()
-        self.files: set[str] = set()
-        self._read: set[str] = set()
-        # Holding the objects keeps their ids from being reused.
-        self._seen: dict[int, tuple[int, Any]] = {}
-        self._todo = [thing]
-        while self._todo:
-            self._visit(self._todo.pop())
+    def on_object(self) -> None:
+        self.object_labels.add(self._label)
 
-    def _add(self, *parts: Any) -> None:
-        self.hash.update(repr(parts).encode(errors="backslashreplace"))
+    def on_uncompared(self, kind: str) -> None:
+        self.uncompared.add(f"{self._label} ({kind.removeprefix('builtins.')})")
 
-    def _visit(self, value: Any) -> None:
-        if isinstance(value, _BY_REPR):
-            return self._add(value)
-        # Whether equal constants are one object is up to the compiler.
-        if not isinstance(value, (tuple, frozenset, types.CodeType)):
-            if id(value) in self._seen:
-                return self._add(self._seen[id(value)][0])
-            self._seen[id(value)] = (len(self._seen), value)
-        parts = self._parts(value)
-        self._add(type(value).__name__, len(parts))
-        self._todo += parts
+    def on_volatile(self, aspect: str, digest: bytes) -> None:
+        _extend(self.watched, f"{aspect} of {self._label}", digest)
 
-    def _parts(self, value: Any) -> list[Any]:
-        if isinstance(value, (list, tuple)):
-            return list(value)
-        if isinstance(value, (set, frozenset)):
-            return sorted(value, key=repr)
-        if isinstance(value, Mapping) and value is not os.environ:
-            return list(value.items())
+    def on_text(self, text: str) -> None:
+        if self._follows_globals:
+            self.inputs.add_text(text)
+
+    def code_parts(self, value: Any) -> Optional[list[Any]]:
         if isinstance(value, types.CodeType):
-            names = [value.co_names, value.co_varnames, value.co_freevars]
-            return [value.co_code, value.co_consts, getattr(value, "co_exceptiontable", b""), *names]
-        if isinstance(value, types.FunctionType):
-            return self._function(value)
+            return _instructions(value)
         if isinstance(value, types.ModuleType):
             return self._module(value)
         if isinstance(value, type):
-            own = [value.__bases__, *_members(value)] if _is_project_module(value.__module__) else []
-            return [value.__module__, value.__qualname__, *own]
-        if isinstance(value, functools.partial):
-            return [value.func, value.args, value.keywords]
+            return self._class(value)
+        if isinstance(value, types.FunctionType):
+            return self._function(value)
         if isinstance(value, (types.MethodType, staticmethod, classmethod)):
             return [value.__func__, getattr(value, "__self__", None)]
         if isinstance(value, property):
             return [value.fget, value.fset]
         if isinstance(value, functools.cached_property):
             return [value.func]
-        return [type(value), *_state(value)]
+        if not callable(value) or self.is_project_class(type(value)):
+            return None
+        if _is_library_member(value):
+            return [f"{value.__module__}.{value.__name__}".encode()]
+        # The rest of a cached or compiled function is its cache.
+        wrapped = getattr(value, "__dict__", {}).get("__wrapped__")
+        return [type(value), wrapped] if wrapped and not isinstance(value, functools.partial) else None
+
+    def _enqueue(self, owner: Any, name: str, label: str, value: Any) -> None:
+        if (id(owner), name) not in self._queued:
+            self._queued[id(owner), name] = owner
+            self._queue.append((label, value))
+
+    def _add_global(self, scope: dict[str, Any], name: str) -> None:
+        value, module = scope[name], scope.get("__name__")
+        # `__file__` and the like say where the code is.
+        if self._follows_globals and name not in ("__file__", "__builtins__", "__spec__", "__loader__"):
+            kinds = {types.FunctionType: "function", type: "class", types.ModuleType: "module"}
+            kind = next((word for base, word in kinds.items() if issubclass(type(value), base)), "global")
+            self._enqueue(scope, name, f"{kind} {name if module == '__main__' else f'{module}.{name}'}", value)
 
     def _function(self, function: types.FunctionType) -> list[Any]:
-        scope, wrapped = function.__globals__, getattr(function, "__wrapped__", None)
-        if not _is_project_module(scope.get("__name__")):
-            return [function.__module__, function.__qualname__, wrapped]
-        used = []
-        for code in _nested(function.__code__):
-            self._imports(code, scope.get("__package__"))
-            loads = [it.argval for it in dis.get_instructions(code) if it.opname in ("LOAD_GLOBAL", "LOAD_NAME")]
-            used += [(name, scope[name]) for name in loads if name in scope]
-            if {"globals", "eval"} & set(loads):
-                used += [(name, it) for name, it in sorted(scope.items()) if _is_defined_in(it, scope)]
-            self._named_files(code, [scope.get(name) for name in loads if name != "__file__"])
-        cells = [cell.cell_contents for cell in function.__closure__ or () if "empty>" not in repr(cell)]
-        if scope.get("__name__") != "__main__":
-            self._file(scope.get("__file__"))
-        return [function.__code__, function.__defaults__, function.__kwdefaults__, wrapped, *cells, *used]
+        scope, cells = function.__globals__, closure_of(function)
+        defaults = [function.__defaults__, function.__kwdefaults__]
+        if not is_project_module(scope.get("__name__")):
+            name = f"{function.__module__}.{function.__qualname__}".encode()
+            # A library may have built it from the user's arguments.
+            return [name] if _is_library_member(function) else [name, defaults, cells, vars(function)]
+        self.function_names.add(function.__code__.co_name)
+        for variable, value in cells.items():
+            self._enqueue(function, variable, f"variable {variable}", value)
+        if self._follows_globals:
+            for code in nested_code(function.__code__):
+                self._add_references(code, scope)
+            if scope.get("__name__") != "__main__":
+                self.code.add(scope.get("__file__"))
+        return [function.__code__, defaults, vars(function)]
+
+    def _add_references(self, code: types.CodeType, scope: dict[str, Any]) -> None:
+        loads = [it.argval for it in dis.get_instructions(code) if it.opname in ("LOAD_GLOBAL", "LOAD_NAME")]
+        texts = [constant for constant in code.co_consts if isinstance(constant, str)]
+        if lookups := _LOOKUPS.intersection(loads):
+            loads += looked_up_names(code, scope)
+            self.dynamic_lookups.add(f"what {code.co_name} looks up with {min(lookups)}()")
+        for name in loads:
+            if name in scope:
+                self._add_global(scope, name)
+        if {"environ", "getenv"}.intersection(code.co_names):
+            for text in texts + [scope[name] for name in loads if type(scope.get(name)) is str]:
+                self.inputs.add_variable(text)
+        self.code.add_imports(code, scope.get("__package__"))
+        self.code.add_named(code, [scope.get(name) for name in loads if name != "__file__"])
 
     def _module(self, module: types.ModuleType) -> list[Any]:
-        path = vars(module).get("__file__")
-        folders = [] if path else vars(module).get("__path__", [])
-        if not is_project_file(path) and all("-packages" in folder for folder in folders):
-            return [module.__name__]
-        self._file(path)
-        return [module.__name__, *_members(module)]
+        scope = vars(module)
+        path = scope.get("__file__")
+        # A namespace package has no file, and a module made at run time has no spec either.
+        is_own_namespace = not path and any("-packages" not in folder for folder in scope.get("__path__", []))
+        is_made = not path and sys.modules.get(module.__name__) is not module
+        if self._follows_globals and (is_project_file(path) or is_own_namespace or is_made):
+            self.code.add(path)
+            for name in sorted(scope):
+                if not name.startswith("__"):
+                    self._add_global(scope, name)
+        return [module.__name__.encode()]
 
-    def _file(self, path: Any) -> Optional[types.CodeType]:
-        """A new process imports what is on disk, which may be newer than what is in memory."""
-        if not is_project_file(path) or path in self._read:
-            return None
-        self._read.add(path)
-        content = pathlib.Path(path).read_bytes()
+    def _class(self, kind: type) -> list[Any]:
+        name = f"{kind.__module__}.{kind.__name__}".encode()
+        is_generated = "<locals>" in kind.__qualname__ or dataclasses.is_dataclass(kind)
+        if not self.is_project_class(kind) and (not is_generated or _is_library_member(kind)):
+            return [name]
+        members = [(key.encode(), it) for key, it in sorted(vars(kind).items()) if not _INCIDENTAL.fullmatch(key)]
+        return [name, type(kind), kind.__bases__, members]
+
+
+def closure_of(function: types.FunctionType) -> dict[str, Any]:
+    """The variables of enclosing functions that have a value."""
+    values = {}
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or ()):
         try:
-            self._add(ast.dump(ast.parse(content)))
-            return compile(content, path, "exec")
-        except (SyntaxError, ValueError):
-            self._add(content)
-            return None
+            values[name] = cell.cell_contents
+        except ValueError:
+            continue
+    return values
 
-    def _imports(self, code: types.CodeType, package: Optional[str]) -> None:
-        """Follows the `import` statements inside a function, without running them."""
-        steps = [step for step in dis.get_instructions(code) if step.opname != "EXTENDED_ARG"]
-        names = [it for it in code.co_consts if isinstance(it, str)] if "import_module" in code.co_names else []
-        for level, members, step in zip(steps, steps[1:], steps[2:]):
-            if step.opname == "IMPORT_NAME" and (package or not level.argval):
-                name = importlib.util.resolve_name("." * level.argval + step.argval, package)
-                names += [name, *(f"{name}.{member}" for member in members.argval or ())]
-        # `import_module(f"models.{name}")` may be any module of that package.
-        for prefix in [name for name in names if name.endswith(".") and name[0] != "."]:
-            folders = [os.path.join(folder, *prefix.split(".")) for folder in sys.path]
-            names += [module.name for module in pkgutil.iter_modules(folders, prefix)]
-        for spec in (spec for name in names for spec in _specs(name)):
-            self._follow(spec.origin, spec.parent)
 
-    def _follow(self, path: Optional[str], package: Optional[str]) -> None:
-        module = self._file(path)
-        for inner in _nested(module) if module else ():
-            self.files.add(inner.co_filename)
-            self._imports(inner, package)
+def looked_up_names(code: types.CodeType, scope: dict[str, Any]) -> list[str]:
+    """The globals that code is likely to reach through `globals()` or `eval`: definitions, and those it quotes."""
+    if not any(it.opname == "LOAD_GLOBAL" and it.argval in _LOOKUPS for it in dis.get_instructions(code)):
+        return []
+    texts = [constant for constant in code.co_consts if isinstance(constant, str)]
+    return [name for name in sorted(scope) if _is_defined_in(scope[name], scope) or name in texts]
 
-    def _named_files(self, code: types.CodeType, values: list[Any]) -> None:
-        """Scripts that a function may start, and configuration that it may read."""
-        writes = "w" in code.co_consts or {"write_text", "to_yaml"} & set(code.co_names)
-        kinds = "py|sh" if writes else "py|sh|ya?ml|toml"
-        texts = [str(it) for it in (*code.co_consts, *values) if isinstance(it, (str, tuple, pathlib.PurePath))]
-        for word in re.findall(r"[\w./-]+", " ".join(text[:4096] for text in texts)):
-            if re.search(rf"\.({kinds})$", word) and os.path.abspath(word) != os.path.abspath(code.co_filename):
-                self._follow(os.path.abspath(word), None)
+
+def _extend(hashes: dict[str, str], label: str, digest: bytes) -> None:
+    hashes[label] = hashlib.sha256(hashes.get(label, "").encode() + digest).hexdigest()
+
+
+def _is_library_member(value: Any) -> bool:
+    """Whether an installed package defines `value` under its name."""
+    module, name = getattr(value, "__module__", None), getattr(value, "__name__", None)
+    if not isinstance(module, str) or not isinstance(name, str) or is_project_module(module):
+        return False
+    is_plain_function = isinstance(value, types.FunctionType) and "<" not in value.__qualname__
+    if is_plain_function and not hasattr(value, "__wrapped__"):
+        return True
+    return getattr(sys.modules[module], name, None) is value
 
 
 def _is_defined_in(value: Any, scope: dict[str, Any]) -> bool:
     return isinstance(value, (type, types.FunctionType)) and value.__module__ == scope.get("__name__")
 
 
-def _nested(code: types.CodeType) -> list[types.CodeType]:
-    return [code, *(each for it in code.co_consts if isinstance(it, types.CodeType) for each in _nested(it))]
-
-
-def _specs(name: str) -> list[importlib.machinery.ModuleSpec]:
-    """Where a module and its parent packages are."""
-    found: list[importlib.machinery.ModuleSpec] = []
-    folders = sys.path
-    for part in name.split("."):
-        spec = importlib.machinery.PathFinder.find_spec(part, folders) if part.isidentifier() else None
-        if spec is None:
-            break
-        places = [os.path.join(folder, part) for folder in folders]
-        folders = [place for place in places if os.path.isdir(place)]
-        spec.name = ".".join(name.split(".")[: len(found) + 1])
-        found.append(spec)
-    return found
-
-
-def _members(owner: Any) -> list[Any]:
-    is_code = (types.FunctionType, staticmethod, classmethod)
-    members = sorted(vars(owner).items())
-    return [(name, it) for name, it in members if not _INCIDENTAL.fullmatch(name) or isinstance(it, is_code)]
-
-
-def _state(value: Any) -> list[Any]:
-    """What distinguishes an object from others of its class. Loggers, files and the like have nothing."""
-    kind = type(value)
-    module = kind.__module__ or ""
-    if any(base.__module__ == "torch.nn.modules.module" for base in kind.__mro__):
-        # Not its weights, which differ with each unseeded construction.
-        return [item for item in vars(value).items() if not item[0].startswith("_") or item[0] == "_modules"]
-    if hasattr(kind, "get_params"):
-        return [value.get_params()]
-    if hasattr(kind, "__array__"):
-        return [_array(value), [str(name) for name in getattr(value, "columns", ())]]
-    is_record = dataclasses.is_dataclass(value) or isinstance(value, (argparse.Namespace, types.SimpleNamespace))
-    if is_record or _is_project_module(module) or module.startswith(_BY_ATTRIBUTES):
-        slots = [getattr(value, name, None) for name in getattr(kind, "__slots__", ())]
-        return [getattr(value, "__dict__", None), *slots]
-    if module == "torch" and kind.__name__ in ("dtype", "device"):
-        return [repr(value)]
-    names = ("__module__", "__name__", "__wrapped__") if callable(value) else ("_fingerprint", "name_or_path")
-    return [getattr(value, name, None) for name in names]
-
-
-def _array(value: Any) -> Any:
-    numpy = importlib.import_module("numpy")
-    try:
-        if hasattr(value, "detach"):
-            value = value.detach().cpu()
-            value = value.float() if "bfloat" in str(value.dtype) else value
-        array = numpy.asarray(value)
-    except (TypeError, ValueError, RuntimeError):
-        return repr(value)
-    content = repr(array.tolist()).encode() if array.dtype == object else array.tobytes()
-    return array.shape, str(array.dtype), hashlib.sha256(content).digest()
+def _instructions(code: types.CodeType) -> list[Any]:
+    """The bytecode, with jump targets as instruction numbers, and its signature."""
+    bytecode = dis.Bytecode(code)
+    steps = [step for step in bytecode if step.opname not in _LAYOUT]
+    number = functools.partial(bisect.bisect_left, [step.offset for step in steps])
+    listing, constants = [], []
+    for step in steps:
+        argument = step.argval
+        if step.opcode in dis.hasconst:
+            # `dis` does not resolve the constant of every instruction.
+            constants.append(code.co_consts[step.arg or 0])
+            argument = None
+        elif step.opcode in dis.hasjrel or step.opcode in dis.hasjabs:
+            argument = number(argument)
+        listing.append((step.opname.replace("LOAD_METHOD", "LOAD_ATTR"), argument))
+    entries = getattr(bytecode, "exception_entries", ())
+    handlers = [(number(entry.start), number(entry.end), number(entry.target)) for entry in entries]
+    signature = (code.co_varnames, code.co_argcount, code.co_kwonlyargcount, code.co_flags & 0x0C)
+    return [ascii((listing, handlers, signature)).encode(), *constants]

@@ -4,9 +4,11 @@ import contextlib
 import json
 import os
 import pathlib
+import select
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 import weakref
@@ -16,6 +18,7 @@ from typing import Any, Optional, Union
 from . import programs
 from .plan import Plan
 from .process import Program, StudyFailed, words_of
+from .start import Start
 from .study import Study
 
 # How often it is looked whether the study still goes on.
@@ -50,6 +53,7 @@ class Loop:
         name: str = "loop",
         settings: Optional[dict[str, Any]] = None,
         folder: Union[str, os.PathLike] = "runs",
+        accept_changes: bool = False,
     ):
         keys = {
             "objective.metric": metric,
@@ -64,14 +68,17 @@ class Loop:
             "search.lag": slots - 1,
         }
         plan = Plan(name, space, {**keys, **(settings or {})})
-        plan.set_code("function", "pass_on", "from wallaby.loop import pass_on\n")
+        plan.set_script("pass_on", "from wallaby.loop import pass_on\n")
         self.metric, self.slots, self.trials = metric, slots, trials
         place = os.path.abspath(folder)
         earlier = _LOOPS.get(place + name)
         if earlier is not None:
             earlier.close()
-        run, arguments = plan.prepare(pathlib.Path(folder))
-        self.study = Study(run)
+        start = Start(plan, pathlib.Path(folder))
+        start.prepare(accept_changes)
+        self.study, arguments = Study(start.path), start.arguments
+        self.study._attach(start)
+        self._notes, self._relayed = start.notes, 0
         self._open: list[Trial] = []
         # A path of a socket must be short.
         self._place = tempfile.TemporaryDirectory(prefix="wallaby-", dir="/tmp")
@@ -81,10 +88,29 @@ class Loop:
         self._socket.bind(path)
         self._socket.listen()
         self._socket.settimeout(_LOOK)
-        self._program = Program([*arguments, "--quiet"], subprocess.DEVNULL, self._errors, {"WALLABY_LOOP": path})
+        self._program = Program([*arguments, "--json"], subprocess.DEVNULL, self._errors, {"WALLABY_LOOP": path})
         # Before the socket closes: trials would take its end for an answer.
         self._finalize = weakref.finalize(self, _end, self._program)
         _LOOPS[place + name] = self
+        if start.is_revision:
+            self._await_revision(start)
+
+    def _await_revision(self, start: Start) -> None:
+        """The revision is recorded once a trial has started, or the study has ended without an error."""
+        while not select.select([self._socket], [], [], _SOON)[0] and self._program.poll() is None:
+            pass
+        if self._program.returncode:
+            start.abort()
+            self._ended()
+        start.confirm()
+
+    def _relay(self) -> None:
+        """Prints the new lines of the binary. The caller knows which trials have failed."""
+        lines = self._said().split("\n")[:-1]
+        new, self._relayed = lines[self._relayed :], len(lines)
+        for line in [*self._notes, *(words_of(line) for line in new if " failed: " not in line)]:
+            print(line, file=sys.stderr)
+        self._notes = []
 
     def ask(self) -> "Optional[Trial]":
         """The next trial, or None when the budget is used up. RuntimeError if `slots` trials are open."""
@@ -105,7 +131,9 @@ class Loop:
                     return None
                 continue
             wire.settimeout(None)
-            trial = Trial(json.loads(wire.makefile().readline()), self.metric, wire)
+            self._relay()
+            config = self.study._choices().decode(json.loads(wire.makefile().readline()))
+            trial = Trial(config, self.metric, wire)
             self._open.append(trial)
             return trial
 
@@ -116,14 +144,17 @@ class Loop:
 
     def _ended(self):
         said, code = self._said(), self._program.returncode
+        if not code:
+            self._relay()
         self._tidy()
         if code:
             raise StudyFailed(words_of(said))
         return None
 
     def _said(self):
-        self._errors.seek(0)
-        return self._errors.read()
+        # Seeking would move the position at which the binary writes.
+        file = self._errors.fileno()
+        return os.pread(file, os.fstat(file).st_size, 0).decode(errors="replace")
 
     def _tidy(self):
         self._finalize()

@@ -1,4 +1,4 @@
-"""Turns the arguments of `run` into a study file, and writes it with the code and data that it needs."""
+"""Turns the arguments of `run` into a study file, the files that it needs, and what identifies the study."""
 
 import hashlib
 import importlib
@@ -7,133 +7,125 @@ import json
 import os
 import pathlib
 import re
-import sys
 import tempfile
 from typing import Any, Callable, Optional, Union
 
 from . import source
-from .identity import Walk
-from .process import can_copy, output_of
+from .choices import Choices, plain
+from .manifest import EPOCH_MODE, document_parts
+from .process import output_of
+from .project_code import import_path, source_digest
+from .stored_code import SCRIPT, StoredCode
 
 Space = dict[str, Any]
 Model = Union[Callable[..., Any], str, list[str]]
 
-# The script with the code of a study. A name that hides no other module.
-_SCRIPT = "study_code.py"
-
 # Keys of [model] that say what runs. A hyperparameter of such a name is stored in backticks.
 _RESERVED = ("command", "function", "class", "worker", "family", "folder")
 
-# What stands there if only the process that has started the study has the code. The binary recognises
-# stored runs by the first line, so that never changes: see src/run/code/python_host.rs.
-_ELSEWHERE = '''"""The code of this study lives in the script or notebook that has started it."""
-
-
-def {name}(*_):
-    raise RuntimeError("make the same call of wallaby.run again: only that process has the code of this study")
-'''
-
 
 class Plan:
-    """A study file, and the files that it needs."""
+    """A study file, and the files that it needs. `start.Start` writes them."""
 
-    def __init__(self, name: str, space: Space, keys: dict[str, Any], is_code: bool = True):
+    def __init__(
+        self, name: str, space: Space, keys: dict[str, Any], is_code: bool = True, is_python: bool = True
+    ):
+        """Only Python code can be given choices that are not JSON."""
         self.name = name
         self.files: dict[str, bytes] = {}
-        # What runs in copies of this process.
-        self.copied: Optional[Callable[..., Any]] = None
-        # Of what the study file does not say, and what makes it another study.
-        self.marks: list[Any] = []
-        # The same of the code, and how format 2 identified it.
-        self.code_marks: list[Any] = []
-        self.format_2_marks: list[Any] = []
-        # Where code is, which is the same code elsewhere.
-        self.places: dict[str, Any] = {}
+        self.code: Optional[StoredCode] = None
+        self.choices = Choices()
+        # With the choices of earlier revisions.
+        self.result_choices = Choices()
         self.document: dict[str, Any] = {}
+        # What identifies the study besides its document: by label, and in the order that its title hashes.
+        self._parts: dict[str, str] = {}
+        self._marks: list[Any] = []
+        self._code_marks: list[Any] = []
+        # How formats 2 and 3 identified the code.
+        self._legacy_marks: Optional[tuple[list[Any], list[Any]]] = None
+        # Where code is, which is the same code elsewhere.
+        self._places: dict[str, str] = {}
+        encode = self.choices.encode_space if is_python else plain
         for key, value in keys.items():
             if value is not None:
+                is_space = key == "search.space" and isinstance(value, dict)
                 section, _, key = key.partition(".")
-                self._table(section)[key] = value
-        for parameter, values in space.items():
-            values = plain(values)
+                self._table(section)[key] = encode(value) if is_space else value
+        for parameter, values in encode(space).items():
             if is_code and parameter in _RESERVED:
                 parameter = f"`{parameter}`"
             if isinstance(values, (dict, list)):
                 self._table("search").setdefault("space", {})[parameter] = values
             else:
                 self._table("model")[parameter] = values
+        self._table("study")["name"] = name
+        self.result_choices.table = {path: list(pairs) for path, pairs in self.choices.table.items()}
 
     def _table(self, section: str) -> Any:
         return self.document.setdefault(section, {})
 
-    def set_code(self, kind: str, name: str, text: str) -> None:
-        """Sets the script that defines the study's function or class."""
-        self.files[_SCRIPT] = text.encode()
-        self.places[kind] = f"{_SCRIPT}:{name}"
+    def has_epochs(self) -> bool:
+        return bool(self.document.get("budget", {}).get("epochs", 1) > 1)
+
+    def set_script(self, function: str, text: str) -> None:
+        """Sets a fixed script that defines the study's function."""
+        self.files[SCRIPT] = text.encode()
+        self._places["function"] = f"{SCRIPT}:{function}"
 
     def set_model(self, model: Model, is_sent: bool = False) -> None:
         """`is_sent` is true if the code is submitted to a cluster."""
         if callable(model):
             self._set_callable(model, is_sent)
         elif isinstance(model, str) and not model.isidentifier():
-            self._table("model")["command"] = model
-            self.places["folder"] = os.getcwd()
-            self.code_marks = self._sources_of_command()
-            self.format_2_marks = [_stamp(word) for word in model.split() if os.path.isfile(word)]
+            self._set_command(model)
         else:
             self._table("model")["family"] = model
 
-    def _sources_of_command(self) -> list[Any]:
+    def _set_command(self, command: str) -> None:
+        self._table("model")["command"] = command
+        self._places["folder"] = os.getcwd()
+        paths = self._sources_of_command()
+        self._parts.update({f"file {path}": source_digest(path) for path in paths}, **{"the model": "command"})
+        self._code_marks = [(path, hashlib.sha256(pathlib.Path(path).read_bytes()).hexdigest()) for path in paths]
+        self._legacy_marks = [_stamp(word) for word in command.split() if os.path.isfile(word)], self._code_marks
+
+    def _sources_of_command(self) -> list[str]:
         # Only the model counts here; a cluster may have resources that this machine lacks.
-        document = {**self.document, "resources": {}, "model": {**self.document["model"], **self.places}}
+        document = {**self.document, "resources": {}, "model": {**self.document["model"], **self._places}}
         document["search"] = {**document.get("search", {}), "known": []}
         with tempfile.TemporaryDirectory() as folder:
             file = pathlib.Path(folder, "study.json")
             file.write_text(json.dumps(document, default=plain))
-            paths = json.loads(output_of(["check", str(file), "--json"]))["code"]
-        return [(path, hashlib.sha256(pathlib.Path(path).read_bytes()).hexdigest()) for path in paths]
+            return list(json.loads(output_of(["check", str(file), "--json"]))["code"])
 
     def _set_callable(self, model: Callable[..., Any], is_sent: bool) -> None:
-        kind, name = ("class" if isinstance(model, type) else "function"), source.name_of(model)
-        walk = Walk(model)
-        self.code_marks, self.format_2_marks = [walk.hash.hexdigest()], [source.format_2_identity(model)]
-        self.marks.append(kind)
-        # Naming these files makes the study track them.
-        imported = f"\n_IMPORTED = {sorted(walk.files)}\n"
-        # A fork is limited to one thread.
-        wants_threads = self.document.get("resources", {}).get("cpus", 1) != 1
-        if kind == "function":
-            # What one epoch is, is another thing if there are several.
-            self.marks.append(self.document.get("budget", {}).get("epochs", 1) > 1)
-        if not is_sent and not wants_threads and can_copy():
-            self.copied = model
-        try:
-            # Functions of this process need no script: nobody asks them for anything later.
-            if self.copied and kind == "function":
-                return self.set_code(kind, name, _ELSEWHERE.format(name=name) + imported)
-            text, files = source.script_of(model)
-        except source.NotMovable:
-            if not self.copied:
-                raise
-            return self.set_code(kind, name, _ELSEWHERE.format(name=name) + imported)
-        if not is_sent:
-            places = [os.path.abspath(place) for place in sys.path]
-            text = f"import sys\n\nsys.path += [it for it in {places} if it not in sys.path]\n\n{text}"
-            self.places["folder"] = os.getcwd()
+        cpus = self.document.get("resources", {}).get("cpus", 1)
+        code = self.code = StoredCode(model, self.choices.table, is_sent, cpus)
+        self._parts.update(code.identity.parts, **{"the model": code.kind})
+        # A cluster study has another script than a local one, and so another folder.
+        self._code_marks = [code.identity.hexdigest(), is_sent]
+        self._marks.append(code.kind)
+        if code.kind == "function":
+            self._marks.append(self.has_epochs())
+            self._parts[EPOCH_MODE] = str(self.has_epochs())
+        self._places[code.kind] = f"{SCRIPT}:{code.entry}"
+        if is_sent:
+            self._add_project_files(code)
         else:
-            for module, code in source.local_modules().values():
-                place = module.__name__.replace(".", "/") + ("/__init__" if hasattr(module, "__path__") else "")
-                self.files[f"{place}.py"] = code.encode()
-            for file in map(pathlib.Path, walk.files):
-                roots = [os.path.abspath(it) for it in sys.path if file.is_relative_to(os.path.abspath(it))]
-                self.files[os.path.relpath(file, max(roots, key=len))] = file.read_bytes()
-            for pattern in _listed(self.document.get("code", {}).get("include", [])):
-                found = pathlib.Path().glob(pattern if "/" in pattern.rstrip("/") else f"**/{pattern}")
-                for file in (each for path in found for each in (path, *path.rglob("*"))):
-                    if file.is_file() and not any(it.suffix == ".study" for it in file.parents):
-                        self.files[str(file)] = file.read_bytes()
-        self.files |= files
-        self.set_code(kind, name, text)
+            self._places["folder"] = os.getcwd()
+
+    def _add_project_files(self, code: StoredCode) -> None:
+        for module, text in source.local_modules().values():
+            place = module.__name__.replace(".", "/") + ("/__init__" if hasattr(module, "__path__") else "")
+            self.files[f"{place}.py"] = text.encode()
+        for path in code.identity.code.lazy_files:
+            self.files[import_path(path)] = pathlib.Path(path).read_bytes()
+        for pattern in _listed(self.document.get("code", {}).get("include", [])):
+            found = pathlib.Path().glob(pattern if "/" in pattern.rstrip("/") else f"**/{pattern}")
+            for file in (each for path in found for each in (path, *path.rglob("*"))):
+                if file.is_file() and not any(it.suffix == ".study" for it in file.parents):
+                    self.files[str(file)] = file.read_bytes()
 
     def set_data(self, data: Any, target: Union[str, int, list[str], None]) -> None:
         if data is not None:
@@ -149,57 +141,62 @@ class Plan:
             path = os.fspath(data)
             if re.match(r"\w+://", path):
                 return path
-            self.marks.append(_stamp(path))
+            self._parts["data"] = _stamp(path)
+            self._marks.append(self._parts["data"])
             return os.path.abspath(path)
         name, content = file_of(data)
         self.files[name] = content
+        self._parts["data"] = hashlib.sha256(content).hexdigest()
         return name
 
-    def _title(self, code_marks: list[Any]) -> str:
-        """The study's name. Stored studies are found by it, so its formula never changes."""
-        budget = self.document.get("budget", {})
+    def parts(self) -> dict[str, str]:
+        """Hashes of everything that makes this another study, by label."""
+        parts = document_parts(self.document)
+        return {**parts, **{label: parts.get(label, "") + digest for label, digest in self._parts.items()}}
+
+    def watched(self) -> dict[str, str]:
+        """Hashes of what may change the results, but also differs between runs of an unchanged script."""
+        if not self.code:
+            return {}
+        statements = [*self.code.state.lost, *(f"`{text}`" for _, text in self.code.state.settings)]
+        return {**self.code.identity.watched, **dict.fromkeys(statements, "")}
+
+    def title(self, attempt: int = 0) -> str:
+        """The name for a new study; `attempt` gives alternatives."""
+        return self._title(self._code_marks + [attempt] * bool(attempt), {})
+
+    def legacy_titles(self, budget: dict[str, Any]) -> tuple[str, str]:
+        """The names that formats 2 and 3 gave this study, if it had that budget."""
+        if self._legacy_marks is None and self.code:
+            from .legacy_identity import Walk
+
+            model = self.code.model
+            self._legacy_marks = [source.format_2_identity(model)], [Walk(model).hash.hexdigest()]
+        format_2, format_3 = self._legacy_marks or ([], [])
+        return self._title(format_2, budget), self._title(format_3, budget)
+
+    def _title(self, code_marks: list[Any], budget: dict[str, Any]) -> str:
+        """Stored studies are found by this formula, so it never changes."""
         others = {key: value for key, value in budget.items() if key not in ("trials", "epochs")}
-        same = [{**self.document, "budget": others, "run": None}, code_marks + self.marks]
+        same = [{**self.document, "budget": others, "run": None}, code_marks + self._marks]
         whole = hashlib.sha256(json.dumps(same, sort_keys=True, default=plain).encode())
         for name, content in sorted(self.files.items()):
             if name.startswith("data.") and name != "data.pickle":
                 whole.update(hashlib.sha256(content).digest())
         return f"{self.name}-{whole.hexdigest()[:8]}"
 
-    def _stored_title(self, folder: pathlib.Path) -> str:
-        """A study of format 2 belongs to the first code that asks for it; after that, changes are noticed."""
-        title, old = self._title(self.code_marks), self._title(self.format_2_marks)
-        claim = folder / f"{old}.study" / ".identity"
-        if title == old or not claim.parent.is_dir():
-            return title
-        if not claim.exists():
-            claim.write_text(title)
-            warning = "is from an older release, which missed some code changes; another name= starts afresh"
-            print(f"{old} {warning}", file=sys.stderr)
-        return old if claim.read_text() == title else title
+    def places_in(self, study_folder: pathlib.Path) -> dict[str, str]:
+        """The keys of [model] that say where the code is."""
+        if "folder" not in self._places:
+            return self._places
+        return {key: str(study_folder.resolve() / place) for key, place in self._places.items()}
 
-    def prepare(self, folder: pathlib.Path, cluster: Optional[str] = None) -> tuple[pathlib.Path, list[str]]:
-        """Writes the study's files; returns its path and the arguments that start, resume or extend it."""
-        self._table("study")["name"] = self.name
-        title = self._stored_title(folder)
-        given = folder / f"{title}.study"
-        given.mkdir(parents=True, exist_ok=True)
-        for name, content in self.files.items():
-            (given / name).parent.mkdir(parents=True, exist_ok=True)
-            (given / name).write_bytes(content)
-        for key, place in self.places.items():
-            inside = key != "folder" and "folder" in self.places
-            self._table("model")[key] = str(given.resolve() / place) if inside else place
-        document = dict(self.document)
+    def study_file(self, study_folder: pathlib.Path, places: dict[str, str]) -> bytes:
+        document = {**self.document, "model": {**self.document.get("model", {}), **places}}
         for section, key in [("search", "known"), ("data", "validation"), ("data", "test")]:
             if key in document.get(section, {}):
-                document[section] = {**document[section], key: _from_caller(document[section][key], given)}
-        file = given / "study.json"
-        file.write_text(json.dumps(document, indent=2, default=plain) + "\n")
-        if cluster:
-            submit = ["submit", str(file), "--ensure", "--name", title, "--cluster", cluster]
-            return pathlib.Path(title), submit
-        return folder / title, ["run", str(file), "--ensure", "--run", str(folder / title)]
+                document[section] = {**document[section], key: _from_caller(document[section][key], study_folder)}
+        return (json.dumps(document, indent=2, default=plain) + "\n").encode()
 
 
 def _from_caller(value: Any, given: pathlib.Path) -> Any:
@@ -216,19 +213,6 @@ def _from_caller(value: Any, given: pathlib.Path) -> Any:
 
 def _listed(value: Union[str, list[str]]) -> list[str]:
     return [value] if isinstance(value, str) else value
-
-
-def plain(value: Any) -> Any:
-    """Converts NumPy values, ranges and tuples to JSON types."""
-    if hasattr(value, "tolist"):
-        return value.tolist()
-    if isinstance(value, (list, tuple, range)):
-        return [plain(inner) for inner in value]
-    if isinstance(value, dict):
-        return {key: plain(inner) for key, inner in value.items()}
-    if value is None or isinstance(value, (bool, int, float, str)):
-        return value
-    raise TypeError(f"{value!r} is a {type(value).__name__}, expected a number, a string or a list of them")
 
 
 def _stamp(path: Union[str, pathlib.Path]) -> str:

@@ -3,6 +3,7 @@
 import json
 import sys
 import time
+from collections.abc import Sequence
 from typing import Any, Optional
 
 # Of more failures only the number is shown.
@@ -10,22 +11,21 @@ _FAILURES_MAX = 3
 
 
 class Progress:
-    def __init__(self, name: str):
+    def __init__(self, name: str, notes: Sequence[str] = ()):
         self.name, self.text = name, ""
         self.began: Optional[tuple[float, float]] = None
         self.best: Optional[dict[str, Any]] = None
         self.failed = 0
         # What is said before the study begins: if it does not, the error has all of it.
         self.held: Optional[list[str]] = []
+        self.notes = list(notes)
         self.cell = _cell(name)
 
     def take(self, line: str) -> None:
         """Handles one line of `wallaby run --json`."""
         event = json.loads(line) if line.startswith('{"') else {}
         kind, self.name = event.get("event"), event.get("run", self.name)
-        held, self.held = self.held or [], None
-        for remark in held:
-            self.warn(remark)
+        self.release()
         if kind == "trial_ended" and event["end"] == "failed":
             self.failed += 1
             if self.failed <= _FAILURES_MAX:
@@ -35,6 +35,14 @@ class Progress:
             self._renew(event["done"])
         if kind == "study_ended":
             self._renew(1.0)
+
+    def release(self) -> None:
+        """Prints the notes and the lines that were held back until the study began."""
+        notes, held, self.notes, self.held = self.notes, self.held or [], [], None
+        for note in notes:
+            self._say(note)
+        for remark in held:
+            self.warn(remark)
 
     def warn(self, line: str) -> None:
         """Handles one line of stderr. Trial failures are skipped: `take` has printed them."""

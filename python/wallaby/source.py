@@ -1,17 +1,11 @@
-"""Extracts the source of a function or class, so that other processes can load it."""
+"""Loads a study's function or class from its script, and finds the project's modules."""
 
-import ast
-import builtins
 import functools
 import hashlib
 import importlib.util
 import inspect
-import linecache
 import os
 import pathlib
-import pickle
-import re
-import symtable
 import sys
 import sysconfig
 import types
@@ -174,32 +168,6 @@ def _bytes_of(value):
 # ---- how other processes get it -------------------------------------------------------------
 
 
-def script_of(thing: Callable) -> tuple[str, dict[str, bytes]]:
-    """A script that defines `thing` under its name, and the files that it reads from its own folder."""
-    name = name_of(thing)
-    script = _Script(vars(sys.modules["__main__"]), name)
-    try:
-        script.add(name, thing)
-    except NotMovable as error:
-        return _cloudpickled(name, thing, error)
-    if script.files:
-        script.imports.add("import pathlib, pickle")
-    parts = ["\n".join(sorted(script.imports, key=lambda line: ("__future__" not in line, line))), *script.parts]
-    return "\n\n".join(parts) + "\n", script.files
-
-
-def _cloudpickled(name: str, thing: Callable, why: NotMovable) -> tuple[str, dict[str, bytes]]:
-    """The fallback for closures and lambdas, whose source cannot stand alone."""
-    if not importlib.util.find_spec("cloudpickle"):
-        raise NotMovable(f"{why}; or `pip install cloudpickle`") from None
-    try:
-        content = importlib.import_module("cloudpickle").dumps(thing)
-    except Exception:
-        raise why from None
-    read = f'pickle.loads(pathlib.Path(__file__).with_name("{name}.pickle").read_bytes())'
-    return f"import pathlib, pickle\n\n{name} = {read}\n", {f"{name}.pickle": content}
-
-
 def refuse_stale(paths: list[str]) -> None:
     """Fails if one of these files, which have changed since the study started, was imported."""
     files = (getattr(module, "__dict__", {}).get("__file__") for module in list(sys.modules.values()))
@@ -207,116 +175,6 @@ def refuse_stale(paths: list[str]) -> None:
     for file in files if stale else ():
         if isinstance(file, str) and os.path.realpath(file) in stale:
             raise ImportError(f"{file} has changed since the study started; the run's code/ has the original")
-
-
-class _Script:
-    def __init__(self, world, wanted):
-        self.world, self.wanted = world, wanted
-        self.imports, self.parts, self.files, self.known = set(), [], {}, set()
-        for name in ("annotations",):
-            if getattr(world.get(name), "__module__", None) == "__future__":
-                self.imports.add(f"from __future__ import {name}")
-
-    def add(self, name: str, value: Any) -> None:
-        if name in self.known:
-            return
-        self.known.add(name)
-        module = getattr(value, "__module__", None)
-        if isinstance(value, types.ModuleType):
-            self.imports.add(f"import {_renamed(value.__name__, name)}")
-        elif isinstance(value, functools.partial):
-            self._partial(name, value)
-        elif isinstance(value, (type, types.FunctionType)) and module == "__main__":
-            self._defined(name, inspect.unwrap(value))
-        elif _is_importable(value):
-            self.imports.add(f"from {module} import {_renamed(value.__qualname__, name)}")
-        elif _is_plain(value):
-            self.parts.append(f"{name} = {_written(value)}")
-        else:
-            self.files[f"{name}.pickle"] = self._pickled(name, value)
-            read = f'pickle.loads(pathlib.Path(__file__).with_name("{name}.pickle").read_bytes())'
-            self.parts.append(f"{name} = {read}")
-
-    def _defined(self, name, value):
-        if "<locals>" in value.__qualname__:
-            raise NotMovable(f"{self.wanted} needs {value.__qualname__}: define it outside of other functions")
-        text = self._text_of(value)
-        for other in _globals_in(text):
-            if other in self.world:
-                self.add(other, self.world[other])
-                self._add_submodules(other, text)
-        self.parts.append(text)
-        if value.__name__ != name:
-            self.parts.append(f"{name} = {value.__name__}")
-
-    def _add_submodules(self, name, text):
-        """`import xml.dom` makes the name `xml` only, but what is used below it has to be imported too."""
-        module = self.world[name]
-        if isinstance(module, types.ModuleType):
-            for chain in re.findall(rf"\b{name}((?:\.\w+)+)", text):
-                place = module.__name__
-                for part in chain.split(".")[1:]:
-                    place += f".{part}"
-                    if place in sys.modules:
-                        self.imports.add(f"import {place}")
-
-    def _partial(self, name, value):
-        inner = f"{name}_whole"
-        self.add(inner, value.func)
-        given = [(f"{name}_{at}", argument, "") for at, argument in enumerate(value.args)]
-        given += [(f"{name}_{key}", argument, f"{key}=") for key, argument in value.keywords.items()]
-        for place, argument, _ in given:
-            self.add(place, argument)
-        arguments = "".join(f", {key}{place}" for place, _, key in given)
-        self.imports.add("import functools")
-        self.parts.append(f"{name} = functools.partial({inner}{arguments})")
-
-    def _pickled(self, name, value):
-        try:
-            data = pickle.dumps(value, protocol=4)
-        except Exception as error:
-            raise NotMovable(self._refusal(name, value, str(error))) from None
-        if b"__main__" in data:
-            raise NotMovable(self._refusal(name, value, "its class is defined in this notebook or script"))
-        return data
-
-    def _refusal(self, name, value, why):
-        return (
-            f"{self.wanted} uses {name}, a {type(value).__name__} that other processes cannot load ({why}): "
-            f"create it inside {self.wanted}, or in a module that you import"
-        )
-
-    def _text_of(self, thing):
-        """The source of a class or function, from its file or notebook cell."""
-        codes = [getattr(thing, "__code__", None)]
-        if isinstance(thing, type):
-            # Classes of a notebook do not know their cell, their methods do.
-            methods = [value for value in vars(thing).values() if isinstance(value, types.FunctionType)]
-            codes = [method.__code__ for method in methods]
-        files = [code.co_filename for code in codes if code]
-        # The newest cells last.
-        cells = [name for name in linecache.cache if "ipykernel" in name or name.startswith("<ipython")]
-        files += [self.world.get("__file__"), *reversed(cells)]
-        kinds = (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
-        for file in filter(None, files):
-            lines = linecache.getlines(file)
-            text = "".join("\n" if line.lstrip().startswith(("%", "!")) else line for line in lines)
-            try:
-                nodes = ast.parse(text).body
-            except SyntaxError:
-                continue
-            for node in reversed(nodes):
-                if isinstance(node, kinds) and node.name == thing.__name__:
-                    first = min([node.lineno, *(decorator.lineno for decorator in node.decorator_list)])
-                    return "".join(lines[first - 1 : node.end_lineno]).rstrip()
-        raise NotMovable(
-            f"{self.wanted} needs {thing.__qualname__}, whose source is unavailable: define it with a name, "
-            "outside of other functions, or in a module that you import"
-        )
-
-
-def _renamed(name, new):
-    return name if name == new else f"{name} as {new}"
 
 
 def _is_plain(value):
@@ -331,26 +189,3 @@ def _is_plain(value):
 def _written(value):
     """A deterministic `repr` of a plain value."""
     return "{" + ", ".join(sorted(map(repr, value))) + "}" if type(value) is set and value else repr(value)
-
-
-def _is_importable(value):
-    module, name = getattr(value, "__module__", None), getattr(value, "__qualname__", None)
-    if not module or not name or module == "__main__":
-        return False
-    return getattr(sys.modules.get(module), name, None) is value
-
-
-def _globals_in(text):
-    """The global names that a definition uses, in order."""
-    names = []
-
-    def walk(table):
-        for symbol in table.get_symbols():
-            inner = table.get_type() != "module"
-            if symbol.is_referenced() and (symbol.is_global() if inner else not symbol.is_assigned()):
-                names.append(symbol.get_name())
-        for child in table.get_children():
-            walk(child)
-
-    walk(symtable.symtable(text, "script", "exec"))
-    return [name for name in dict.fromkeys(names) if not hasattr(builtins, name)]

@@ -9,17 +9,22 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import sys
 import tempfile
 from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
 from . import dynamic, source
-from .identity import identity
+from .choices import Choices, study_file_syntax
+from .manifest import Manifest
 from .models import Rows, TorchModel
 from .partitions import Table
-from .plan import Model, Plan, Space, file_of, plain
+from .plan import Model, Plan, Space, file_of
 from .process import StudyFailed, can_copy, follow, output_of
 from .progress import Progress
+from .runtime import with_choices
+from .start import Start
+from .stored_code import identify
 
 if TYPE_CHECKING:
     from .launch import Cluster
@@ -44,11 +49,12 @@ def run(
     folder: Union[str, os.PathLike] = "runs",
     cluster: "Union[str, Cluster, None]" = None,
     resources: Optional[dict[str, Any]] = None,
+    accept_changes: bool = False,
 ) -> "Study":
     """Runs a hyperparameter search to its end and returns the study.
 
-    Repeating the call resumes the study, or extends it if `trials` or `epochs` has grown. A change to the code,
-    data, space or seed starts a new one.
+    Repeating the call resumes the study, or extends it if a budget has grown. A change to the code, data, space
+    or seed starts a new one, and says what differs.
 
     Args:
         model: A function of the configuration that returns the objective, a class such as a `TorchModel`, a shell
@@ -75,6 +81,7 @@ def run(
         cluster: The folder or configuration file of a cluster to run on, or a `wallaby.ray.cluster` or
             `wallaby.spark.cluster`. The latter two leave a run folder.
         resources: What each trial reserves, such as `{"gpus": 0.5, "cpus": 2, "memory": "8GB"}`.
+        accept_changes: If the code or space has changed, continue the last study of this name as a new revision.
 
     Raises:
         StudyFailed: The study is invalid or cannot run, or no trial has a result.
@@ -97,16 +104,22 @@ def run(
     if not isinstance(cluster, (str, os.PathLike, type(None))):
         launched, cluster = cluster, str(cluster.path)
         data = launched.stage(data, keys, as_shards=isinstance(model, type) and target is None)
-    plan = Plan(name, space or {}, keys, _is_code(model))
-    plan.set_model(model, is_sent=cluster is not None)
-    plan.set_data(data, target)
-    path, arguments = plan.prepare(pathlib.Path(folder), cluster)
-    study = Study(path, cluster or None)
-    if callable(model):
-        study._code, study._forked, study._identity = model, plan.copied, plan.code_marks[0]
-    progress = Progress(str(study.path))
+
+    def prepare(model: Model) -> Start:
+        plan = Plan(name, space or {}, keys, _is_code(model), callable(model))
+        plan.set_model(model, is_sent=cluster is not None)
+        plan.set_data(data, target)
+        return Start(plan, pathlib.Path(folder), cluster, is_up=launched is None)
+
+    start = prepare(model)
+    start.prepare(accept_changes)
+    study, arguments = Study(start.path, cluster or None), start.arguments
+    study._attach(start)
+    study._model, study._prepare, forked = model, prepare, study._forked
+    progress = Progress(str(study.path), start.notes)
 
     def take(line: str) -> None:
+        start.confirm()
         progress.take(line)
         study.path = pathlib.Path(progress.name)
 
@@ -116,20 +129,36 @@ def run(
             if cluster:
                 printed: list[str] = []
                 follow([*arguments, "--json"], printed.append, progress.warn)
+                start.confirm()
+                progress.release()
                 progress.name = json.loads("".join(printed))["study"]
                 study.path, arguments = pathlib.Path(progress.name), ["watch", progress.name, "--cluster", cluster]
             with launched.fetching(study, folder, submit) if launched else contextlib.nullcontext():
-                follow([*arguments, "--json"], take, progress.warn, plan.copied)
+                follow([*arguments, "--json"], take, progress.warn, forked)
     except KeyboardInterrupt:
         results = "" if launched else f", or see results with wallaby.Study({str(study.path)!r})"
-        progress.end(f"paused; repeat the call to resume{results}")
+        progress.release()
+        progress.end(f"paused; repeat the call to resume{results}{_outside_advice(start, study)}")
         raise
     except StudyFailed as error:
+        start.abort()
         progress.end()
         error.study = study
         raise
+    start.confirm()
+    progress.release()
     progress.end()
     return study
+
+
+def _outside_advice(start: Start, study: "Study") -> str:
+    """Whether the command line can resume a local study of a function or class."""
+    code = start.plan.code
+    if not code or study.cluster:
+        return ""
+    if start.is_stored():
+        return f"\n`wallaby resume {shlex.quote(str(study.path))}` also resumes it"
+    return f"\nthe command line cannot resume it: {code.not_stored or f'the {code.kind} was not stored'}"
 
 
 def _direction(direction: Any) -> Any:
@@ -168,6 +197,13 @@ def _usual_name(model, data):
     return re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-").lower()[:48] or "study"
 
 
+def _redefined(model: Any) -> Any:
+    """What the name of a function or class now refers to, as after its notebook cell was run again."""
+    module = sys.modules.get(getattr(model, "__module__", ""))
+    current = getattr(module, getattr(model, "__qualname__", ""), None)
+    return current if callable(current) and not inspect.ismethod(model) else model
+
+
 class Study:
     """A local run, `Study("runs/digits-1")`, or a study on a cluster, `Study("digits", cluster="my-cluster")`."""
 
@@ -176,23 +212,50 @@ class Study:
         self.cluster = cluster
         self._code: Optional[Callable] = None
         self._forked: Optional[Callable] = None
-        self._identity = ""
+        self._start: Optional[Start] = None
+        # The model of the call that returned this study, and a function that repeats the call's preparation.
+        self._model: Any = None
+        self._prepare: Optional[Callable[[Model], Start]] = None
         # For the copy of a launched cluster's study: runs a command on the original.
         self._change: Optional[Callable[..., None]] = None
 
+    def _attach(self, start: Start) -> None:
+        self._start = start
+        if start.plan.code:
+            self._code, self._forked = start.plan.code.model, start.plan.code.forked
+
+    def _choices(self) -> Choices:
+        if self._start:
+            return self._start.plan.result_choices
+        parent = pathlib.Path("runs") if self.cluster else self.path.parent
+        title = re.sub(r"(-[0-9a-f]{8})-\w+$", r"\1", self.path.name)
+        choices = Choices()
+        for is_cluster in (bool(self.cluster), not self.cluster):
+            manifest = Manifest.read(parent / f"{title}.study", is_cluster)
+            choices.add_literals(manifest.choices if manifest else [])
+        return choices
+
     def _unchanged_code(self) -> Optional[Callable]:
         """The function or class in this process, unless something that it uses has been redefined."""
-        return self._code if self._code and identity(self._code) == self._identity else None
+        if not self._start or not (code := self._start.plan.code):
+            return None
+        is_same = identify(code.model, self._start.plan.choices.table).parts == code.identity.parts
+        return code.model if is_same else None
 
     def _ask(self, command, *more):
         cluster = ["--cluster", self.cluster] if self.cluster else []
         code = self._unchanged_code() if command == "predict" and can_copy() else None
+        if code and self._start and self._start.plan.choices.table:
+            code = with_choices(code, self._start.plan.choices.table)
         return output_of([command, str(self.path), *cluster, *more], code)
 
     @property
     def trials(self) -> Any:
         """One row per trial, best first: a DataFrame, or a list of dicts without pandas."""
-        rows = json.loads(self._ask("trials", "--json"))
+        rows, choices = json.loads(self._ask("trials", "--json")), self._choices()
+        for row in rows:
+            for name in (name for name in row if name.startswith("config.")):
+                row[name] = choices.decode_value(name.removeprefix("config."), row[name])
         names = {name: name.removeprefix("config.") for row in rows for name in row if name != "state"}
         # A parameter may have the name of a metric.
         clash = {new for name, new in names.items() if name != new and new in names}
@@ -213,21 +276,53 @@ class Study:
 
     def enqueue(self, **config: Any) -> None:
         """Queues a configuration as the next trial. Omitted hyperparameters are sampled."""
-        (self._change or self._ask)(
-            "enqueue", *(f"{name}={json.dumps(plain(value))}" for name, value in config.items())
-        )
+        choices = self._choices()
+        values = (f"{name}={study_file_syntax(choices.encode_value(name, it))}" for name, it in config.items())
+        (self._change or self._ask)("enqueue", *values)
 
-    def retry(self, *trials: int) -> None:
-        """Reruns failed trials, all of them by default, and waits for the study."""
+    def retry(self, *trials: int, accept_changes: bool = False) -> None:
+        """Reruns failed trials, all of them by default, and waits for the study.
+
+        With `accept_changes` they run the current code, which is recorded as a revision.
+        """
+        numbers = list(map(str, trials))
+        if accept_changes and self._prepare:
+            return self._retry_revised(self._prepare(_redefined(self._model)), numbers)
+        numbers += ["--accept-changes"] * accept_changes
         if self._change:
-            self._change("retry", *map(str, trials))
+            self._change("retry", *numbers)
         elif self.cluster:
-            self._ask("retry", *map(str, trials))
+            self._ask("retry", *numbers)
             self._ask("wait")
         elif self._forked and not self._unchanged_code():
-            raise StudyFailed(f"the code has changed since {self.path} started; wallaby.run starts a new study")
+            raise StudyFailed(f"the code has changed since {self.path} started; use retry(accept_changes=True)")
         else:
-            output_of(["retry", str(self.path), *map(str, trials)], self._forked)
+            output_of(["retry", str(self.path), *numbers], self._forked)
+
+    def _retry_revised(self, start: Start, numbers: list[str]) -> None:
+        assert self._start is not None
+        if self._change:
+            raise StudyFailed("on Ray or Spark, repeat the call with accept_changes=True, then use retry()")
+        start.prepare_study(self._start.title)
+        progress = Progress(str(self.path), start.notes)
+
+        def take(line: str) -> None:
+            start.confirm()
+            self._attach(start)
+            progress.take(line)
+
+        retry = ["retry", str(self.path), *numbers, "--accept-changes"]
+        forked = start.plan.code.forked if start.plan.code else None
+        try:
+            follow([*(start.arguments if self.cluster else retry), "--json"], take, progress.warn, forked)
+        except StudyFailed:
+            start.abort()
+            raise
+        finally:
+            progress.end()
+        take("")
+        if self.cluster:
+            self.retry(*map(int, numbers))
 
     def log(self, trial: int) -> str:
         """The captured output of a trial."""
@@ -266,6 +361,8 @@ class Best:
         selection: For built-in models `value` is an optimistic selection score: the best of `candidates` on
             `rows` rows, with a `standard_error`. None for your own code.
         ensemble: The trials whose average `predict` and `test` use, this one first.
+        revision: The revision of the code and space that it ran with, or None if the study was never revised.
+        source_line: The printed line that `value` was read from, or None.
     """
 
     def __init__(self, study: Study, about: dict[str, Any]):
@@ -276,10 +373,12 @@ class Best:
         self.value: float = about["objective"]
         self.metrics: dict[str, float] = about["metrics"]
         self.test: Optional[dict[str, float]] = about["test"]
-        self.config: dict[str, Any] = about["config"]
+        self.config: dict[str, Any] = study._choices().decode(about["config"])
         self.attributes: dict[str, Any] = about.get("attributes", {})
         self.selection: Optional[dict[str, Any]] = about.get("selection")
         self.ensemble: list[int] = about.get("ensemble", [self.trial])
+        self.revision: Optional[int] = about.get("revision")
+        self.source_line: Optional[str] = about.get("source_line")
 
     @property
     def folder(self) -> pathlib.Path:

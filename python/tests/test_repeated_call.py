@@ -1,0 +1,137 @@
+"""A repeated call finds its study or says why not, and the advice that it gives works."""
+
+import json
+import re
+import shutil
+
+from scripts import Scripts
+
+
+def script(k: int = 1, head: str = "", use: str = "0", high: float = 1.0, **arguments: object) -> str:
+    arguments = {"space": {"x": dict(low=0.0, high=high)}, "metric": "loss", "trials": 1, **arguments}
+    return f"{head}\nK = {k}\ndef f(config):\n    {use}\n    return K\nshow(wallaby.run(f, **{arguments}))\n"
+
+
+# Stores the study as release 0.4 did: under its title, with a placeholder and without a manifest.
+AS_RELEASE_0_4 = """
+from wallaby.plan import Plan
+from wallaby.stored_code import PLACEHOLDER_HEADER, StoredCode
+for owner, name, value in [
+    (Plan, "title", lambda plan, attempt=0: plan.legacy_titles(plan.document["budget"])[1]),
+    (Plan, "places_in", lambda plan, folder: {"function": "study_code.py:f"}),
+    (StoredCode, "files", lambda code, entry: {"study_code.py": (PLACEHOLDER_HEADER + "\\nf = 0\\n").encode()}),
+]:
+    setattr(owner, name, value)
+"""
+
+LOOP = """
+with wallaby.Loop({{"x": dict(low=0.0, high={high})}}, "loss", trials={trials}, accept_changes={accept}) as loop:
+    for trial in loop:
+        trial.tell(1)
+show(loop.study)
+"""
+
+
+class RepeatedCall(Scripts):
+    def test_a_new_study_names_what_differs(self) -> None:
+        first = self.run_script(script())
+        self.assertIn(f"new study in {first.path}", first.stderr)
+        second = self.run_script(script(k=2, high=2.0, seed=1))
+        self.assertIn(f"differs from {first.path} in seed, space.x, global K, so", second.stderr)
+        self.assertIn("undo the change", second.stderr)
+        again = self.run_script(script())
+        self.assertEqual(again.path, first.path)
+        self.assertIn("already finished", again.stderr)
+        self.assertNotIn("compared", again.stderr)
+
+    def test_going_to_several_epochs_is_explained(self) -> None:
+        self.run_script(script())
+        self.assertIn("with more each report is an epoch", self.run_script(script(epochs=2)).stderr)
+
+    def test_budgets_do_not_decide_the_study(self) -> None:
+        first = self.run_script(script(settings={"budget.wall_clock": "1h", "budget.stall": "10m"}))
+        second = self.run_script(script(trials=2, settings={"budget.wall_clock": "2h"}))
+        self.assertEqual((second.path, second.trials), (first.path, 2))
+        self.assertIn("keeps its budget.stall", second.stderr)
+
+    def test_what_was_not_compared_or_may_have_changed_is_named(self) -> None:
+        options = {"head": "rows = (i for i in [1])", "use": "rows, open('data.txt').close()"}
+        self.write("data.txt", "a")
+        first = self.run_script(script(**options))
+        self.assertNotIn("compared", first.stderr)
+        self.write("data.txt", "b")
+        second = self.run_script(script(**options))
+        self.assertIn(f"not compared with {first.path}: global rows (generator)", second.stderr)
+        self.assertIn(f"changed since {first.path} started: file data.txt", second.stderr)
+        self.assertNotEqual(self.run_script(script(name="other", **options)).path, first.path)
+
+    def test_a_study_of_release_0_4_is_continued_and_later_changes_are_noticed(self) -> None:
+        def call(size: int, old: str = "", **arguments: object) -> str:
+            head = f"import collections\nrows = collections.deque([{size}])\n{old}"
+            return script(head=head, use="rows, open('data.txt').close()", **arguments)
+
+        self.write("data.txt", "a")
+        first = self.run_script(call(1, AS_RELEASE_0_4, settings={"budget.wall_clock": "1h"}))
+        (self.project / f"{first.path}.study/.manifest.json").unlink()
+        before = self.study_files(first.path)["study_code.py"]
+        second = self.run_script(call(1, trials=2, settings={"budget.wall_clock": "2h"}))
+        self.assertEqual((second.path, second.trials), (first.path, 2))
+        self.assertRegex(second.stderr, "not compared with .*global rows")
+        self.assertEqual(self.study_files(first.path)["study_code.py"], before)
+        third = self.run_script(call(1, trials=3), forks=False)
+        self.assertEqual(third.path, first.path)
+        self.assertEqual([row["end"] for row in self.json("trials", first.path)], ["completed"] * 3)
+        self.assertIn(f"differs from {first.path} in global rows", self.run_script(call(2)).stderr)
+
+
+class Revisions(Scripts):
+    def test_the_advice_continues_the_earlier_study_which_then_belongs_to_the_new_code(self) -> None:
+        first = self.run_script(script(k=2))
+        beside = self.run_script(script(high=2.0, trials=2))
+        (folder,) = re.findall(r"delete (\S+) and repeat the call with accept_changes=True", beside.stderr)
+        shutil.rmtree(self.project / folder)
+        revised = self.run_script(script(high=2.0, trials=2, accept_changes=True))
+        self.assertEqual(revised[:3], (first.path, 1, 2))
+        self.assertEqual(len({row["revision"] for row in self.json("trials", first.path)}), 2)
+        self.assertEqual(self.run_script(script(high=2.0, trials=2))[:3], revised[:3])
+        old = self.run_script(script(k=2))
+        self.assertEqual((old.best, old.trials), (2, 1))
+        self.assertIn(f"differs from {first.path}", old.stderr)
+
+    def test_a_rejected_revision_changes_nothing(self) -> None:
+        first = self.run_script(script())
+        before = self.study_files(first.path)
+        self.assertIn("a change of seed", self.error_of(script(k=2, seed=1, accept_changes=True)))
+        self.assertIn("space.x", self.error_of(script(k=2, high=-1.0, accept_changes=True)))
+        self.assertEqual(self.study_files(first.path), before)
+
+    def test_an_interrupted_revision_belongs_to_no_code_until_it_is_repeated(self) -> None:
+        first = self.run_script(script())
+        path = self.project / f"{first.path}.study/.manifest.json"
+        path.write_text(json.dumps({**json.loads(path.read_text()), "is_revising": True}))
+        beside = self.run_script(script())
+        self.assertIn("interrupted revision", beside.stderr)
+        shutil.rmtree(self.project / beside.path)
+        self.assertEqual(self.run_script(script(accept_changes=True)).path, first.path)
+
+    def test_retry_runs_the_fixed_function(self) -> None:
+        done = self.run_script(
+            "K = 0\ndef f(config): return 1 / (K + config['x'])\n"
+            "arguments = dict(space={'x': [0, 1]}, metric='loss', direction='maximize', sampler='grid')\n"
+            "study = wallaby.run(f, **arguments)\nK = 0.5\n"
+            "try:\n    study.retry()\nexcept wallaby.StudyFailed as error:\n    print(error, file=sys.stderr)\n"
+            "def f(config): return 2 / (K + config['x'])\n"
+            "study.retry(accept_changes=True)\n"
+            "assert study.best.revision, study.best.revision\n"
+            "assert wallaby.run(f, **arguments).path == study.path\nshow(study)"
+        )
+        self.assertIn("retry(accept_changes=True)", done.stderr)
+        self.assertEqual((done.best, done.trials), (4, 2))
+
+    def test_a_loop_continues_with_a_wider_range(self) -> None:
+        first = self.run_script(LOOP.format(high=1.0, trials=1, accept=False))
+        self.assertIn(f"new study in {first.path}", first.stderr)
+        self.assertIn("space.x", self.error_of(LOOP.format(high=-1.0, trials=2, accept=True)))
+        second = self.run_script(LOOP.format(high=2.0, trials=2, accept=True))
+        self.assertEqual((second.path, second.trials), (first.path, 2))
+        self.assertEqual(self.run_script(LOOP.format(high=2.0, trials=2, accept=False)).path, first.path)

@@ -1,0 +1,103 @@
+"""Finds the stored study of a call among those of the same name, or else the one that is most like it."""
+
+import dataclasses
+import itertools
+import json
+import pathlib
+import re
+from typing import TYPE_CHECKING, Any, Optional
+
+from .manifest import EPOCH_MODE, Manifest, differences, document_parts, is_revisable
+
+if TYPE_CHECKING:
+    from .plan import Plan
+
+# A stored study file has these as absolute paths, and the call may not.
+_PATH_KEYS = ("search.known", "data.validation", "data.test")
+
+
+@dataclasses.dataclass
+class Entry:
+    title: str
+    # The `.study` folder, which may not exist.
+    folder: pathlib.Path
+    # None for a study of an earlier release.
+    manifest: Optional[Manifest]
+
+    def document(self) -> dict[str, Any]:
+        """The study file of the last call, or else the one that the run started with."""
+        files = (self.folder / "study.json", self.folder.with_name(self.title) / "study.json")
+        return next((json.loads(file.read_text(encoding="utf-8")) for file in files if file.exists()), {})
+
+    def last_used(self) -> float:
+        file = self.folder / "study.json"
+        return file.stat().st_mtime if file.exists() else 0.0
+
+    def differences(self, plan: "Plan") -> list[str]:
+        if self.manifest:
+            found = differences(self.manifest.parts, plan.parts())
+            return found or ["the code or space of an interrupted revision"]
+        document = self.document()
+        found = differences(document_parts(document), document_parts(plan.document))
+        has_epochs = document.get("budget", {}).get("epochs", 1) > 1
+        if "function" in document.get("model", {}) and plan.has_epochs() != has_epochs:
+            found.append(EPOCH_MODE)
+        return [label for label in found if label not in _PATH_KEYS] or ["the code or data"]
+
+
+class Catalog:
+    """The studies of one name: in `folder`, or with `cluster_titles` on a cluster."""
+
+    def __init__(self, folder: pathlib.Path, name: str, cluster_titles: Optional[list[str]]):
+        self._folder, self._is_cluster = folder, cluster_titles is not None
+        pattern = re.compile(rf"({re.escape(name)}-[0-9a-f]{{8}})(-\d+|\.study)?")
+        local = {path.parent.name for path in folder.glob("*/run.json")}
+        names = local
+        if cluster_titles is not None:
+            submitted = {path.name for path in folder.glob("*.study") if self._was_submitted(path, local)}
+            names = submitted.union(cluster_titles)
+        titles = sorted({match[1] for match in map(pattern.fullmatch, names) if match})
+        entries = [self.named(title) for title in titles]
+        self._entries = sorted(entries, key=Entry.last_used, reverse=True)
+
+    @staticmethod
+    def _was_submitted(study_folder: pathlib.Path, local: set[str]) -> bool:
+        is_local = study_folder.stem in local or Manifest.path(study_folder, False).exists()
+        return Manifest.path(study_folder, True).exists() or not is_local
+
+    def named(self, title: str) -> Entry:
+        folder = self._folder / f"{title}.study"
+        return Entry(title, folder, Manifest.read(folder, self._is_cluster))
+
+    def exact(self, plan: "Plan") -> Optional[Entry]:
+        parts = plan.parts()
+        for entry in self._entries:
+            if entry.manifest and entry.manifest.parts == parts and not entry.manifest.is_revising:
+                return entry
+        unclaimed = [entry for entry in self._entries if entry.manifest is None]
+        own = next((entry for entry in unclaimed if entry.title == plan.title()), None)
+        return own or next((entry for entry in unclaimed if self._has_legacy_title(entry, plan)), None)
+
+    @staticmethod
+    def _has_legacy_title(entry: Entry, plan: "Plan") -> bool:
+        # Those titles depend on the budget, which may have grown since.
+        for budget in (entry.document().get("budget", {}), plan.document.get("budget", {})):
+            format_2, format_3 = plan.legacy_titles(budget)
+            # A study of format 2 belongs to the first code that asked for it.
+            claim = entry.folder / ".identity"
+            is_ours = not claim.exists() or claim.read_text() == format_3
+            if entry.title == format_3 or entry.title == format_2 and is_ours:
+                return True
+        return False
+
+    def nearest(self, plan: "Plan") -> Optional[tuple[Entry, list[str]]]:
+        """The last used study, preferably one that a revision can turn into `plan`; and how it differs."""
+        compared = [(entry, entry.differences(plan)) for entry in self._entries]
+        revisable = [(entry, labels) for entry, labels in compared if all(map(is_revisable, labels))]
+        return next(iter(revisable or compared), None)
+
+    def new_entry(self, plan: "Plan") -> Entry:
+        """A revised study keeps its title, so the title of its original code may be taken."""
+        taken = {entry.title for entry in self._entries}
+        title = next(title for title in map(plan.title, itertools.count()) if title not in taken)
+        return Entry(title, self._folder / f"{title}.study", None)

@@ -1,0 +1,123 @@
+"""What a stored study's script needs in a new process: its values, its choices and the caller's settings.
+
+A copy of this file is stored beside the script, so that any release can run the study. It imports only the
+standard library.
+"""
+
+import functools
+import importlib
+import json
+import os
+import pathlib
+import pickle
+import sys
+from typing import Any, Callable
+
+VALUES_FILE = "study_values.pickle"
+PROCESS_FILE = "study_process.json"
+
+# For each hyperparameter, by its path in the configuration: pairs of a recorded value and the user's choice.
+ChoiceTable = dict[tuple[str, ...], list[tuple[Any, Any]]]
+
+
+def choice_key(recorded: Any) -> str:
+    """Equal for a value before and after the study has recorded it."""
+    if isinstance(recorded, list):
+        return f"[{','.join(map(choice_key, recorded))}]"
+    return f"{recorded:.14g}" if isinstance(recorded, float) else repr(recorded)
+
+
+def decode_choice(pairs: list[tuple[Any, Any]], value: Any) -> Any:
+    key = choice_key(value)
+    return next((_copy(choice) for recorded, choice in pairs if choice_key(recorded) == key), value)
+
+
+def decode_config(table: ChoiceTable, config: dict[str, Any]) -> dict[str, Any]:
+    """Replaces recorded values by the user's choices, in place."""
+    for path, pairs in table.items():
+        group: Any = config
+        for name in path[:-1]:
+            group = group.get(name) if isinstance(group, dict) else None
+        if isinstance(group, dict) and path[-1] in group:
+            group[path[-1]] = decode_choice(pairs, group[path[-1]])
+    return config
+
+
+def _copy(value: Any) -> Any:
+    if type(value) is dict:
+        return {key: _copy(item) for key, item in value.items()}
+    return type(value)(map(_copy, value)) if type(value) in (list, tuple) else value
+
+
+def with_choices(model: Callable[..., Any], table: ChoiceTable) -> Callable[..., Any]:
+    """The function or class, but it gets decoded configurations."""
+    if isinstance(model, type):
+        set_attribute: Any = model.__setattr__
+
+        # A trial's `config` is set before `build` or `reconfigure` is called with the same dict.
+        def decoding_setattr(self: Any, name: str, value: Any) -> None:
+            is_config = name == "config" and type(value) is dict
+            set_attribute(self, name, decode_config(table, value) if is_config else value)
+
+        return type(model.__name__, (model,), {"__setattr__": decoding_setattr, "__module__": model.__module__})
+
+    @functools.wraps(model, updated=())
+    def decoding(config: dict[str, Any]) -> Any:
+        return model(decode_config(table, config))
+
+    return decoding
+
+
+class Values(pickle.Unpickler):
+    """Loads the script's values one after another. They may share objects, and refer to its definitions."""
+
+    def __init__(self, scope: dict[str, Any]):
+        self._scope, self._file = scope, pathlib.Path(scope["__file__"]).with_name(VALUES_FILE).open("rb")
+        super().__init__(self._file)
+
+    def persistent_load(self, name: str) -> Any:
+        return self._scope[name]
+
+    def load_into(self, shared: Any) -> Any:
+        """Gives an object that other modules refer to the state that it had in the caller."""
+        stored = self.load()
+        if stored is shared:
+            return shared
+        if type(shared) is not type(stored):
+            return stored
+        if isinstance(shared, list):
+            shared[:] = stored
+        elif isinstance(shared, dict):
+            shared.clear()
+            shared.update(stored)
+        if hasattr(shared, "__dict__"):
+            vars(shared).update(vars(stored))
+        return shared
+
+    def close(self) -> None:
+        self._file.close()
+
+
+def restore_process(script: str, entry: str) -> None:
+    """In a trial's process, restores the interpreter, environment and library settings of the caller."""
+    worker = pathlib.Path(getattr(sys.modules["__main__"], "__file__", None) or "")
+    if worker.parts[-2:] != ("wallaby", "worker.py"):
+        return
+    state = json.loads(pathlib.Path(script).with_name(PROCESS_FILE).read_text(encoding="utf-8"))
+    python = state.get("python", sys.executable)
+    if python != sys.executable and "WALLABY_PYTHON" not in os.environ and os.path.exists(python):
+        os.environ["WALLABY_PYTHON"] = python
+        os.execv(python, [python, "-u", str(worker), f"{script}:{entry}"])
+    # Studies of earlier releases have recorded the script's folder as their working directory.
+    if "directory" in state and os.path.samefile(".", os.path.dirname(script)):
+        os.chdir(state["directory"])
+    sys.argv = state.get("arguments", sys.argv)
+    for name, value in state.get("variables", {}).items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value
+    for module in state.get("imports", []):
+        importlib.import_module(module)
+    for module, statement in state["settings"]:
+        exec(statement, {module: importlib.import_module(module)})

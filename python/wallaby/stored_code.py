@@ -1,0 +1,132 @@
+"""The files that let other processes run a study's function or class, or the placeholder that says they cannot."""
+
+import json
+import os
+import pathlib
+import sys
+import sysconfig
+from typing import Any, Callable, Optional
+
+from . import process, runtime
+from .caller_state import CallerState
+from .identity import Identity
+from .script import Limit, script_of
+from .source import NotMovable, name_of
+
+# The script with the code of a study. A name that hides no other module.
+SCRIPT = "study_code.py"
+
+# The binary recognises a placeholder by this first line, so it never changes: see src/run/code/python_host.rs.
+PLACEHOLDER_HEADER = '"""The code of this study lives in the script or notebook that has started it."""'
+
+_PLACEHOLDER_BODY = """
+
+def {name}(*_):
+    raise RuntimeError("make the same call of wallaby.run again: only that process has the code of this study")
+"""
+
+# Forks do not need the script, so storing a function must stay cheap.
+_OPTIONAL_LIMIT = Limit(size_bytes=100e6, seconds=10)
+
+
+class StoredCode:
+    """A function or class of this process, and where its trials run.
+
+    Attributes:
+        forked: What the forks of this process call; None if trials run in new processes.
+        entry: The name that the script gives it.
+        not_stored: Why `files` returned a placeholder, if it did.
+    """
+
+    def __init__(self, model: Callable[..., Any], choices: runtime.ChoiceTable, is_sent: bool, cpus: Any):
+        self.model, self._choices, self._is_sent = model, choices, is_sent
+        self.identity = identify(model, choices)
+        self.state = CallerState(self.identity)
+        self._why_not_fork = _why_not_fork(is_sent, cpus)
+        self.forked: Optional[Callable[..., Any]] = None
+        if self._why_not_fork is None:
+            self.forked = runtime.with_choices(model, choices) if choices else model
+        self.kind = "class" if isinstance(model, type) else "function"
+        self.entry = name_of(model)
+        # The script needs that name for something else, such as the function of a `functools.partial`.
+        if vars(sys.modules["__main__"]).get(self.entry, model) is not model:
+            self.entry += "_entry"
+        self.not_stored: Optional[str] = None
+
+    def warnings(self) -> list[str]:
+        if self.forked or not self.state.lost:
+            return []
+        return [
+            f"trials run in new processes ({self._why_not_fork}), which do not repeat {listed(self.state.lost)}; "
+            f"if {name_of(self.model)} depends on that, move it into the {self.kind}"
+        ]
+
+    def process_file(self) -> dict[str, bytes]:
+        return {runtime.PROCESS_FILE: json.dumps(self.state.to_json(self._is_sent), indent=2).encode()}
+
+    def files(self, entry: str) -> dict[str, bytes]:
+        """The script, which defines `entry`, and what it reads."""
+        try:
+            return self._script_files(entry)
+        except NotMovable as error:
+            if not self.forked:
+                raise NotMovable(
+                    f"{error}\ntrials cannot be forks of this process: {self._why_not_fork}"
+                ) from None
+            self.not_stored = str(error)
+            text = f"{PLACEHOLDER_HEADER}\n{_PLACEHOLDER_BODY.format(name=entry)}\n\n{self._tracking()}"
+            return {SCRIPT: text.encode()}
+
+    def _tracking(self) -> str:
+        """The binary tracks the files that a script names, and notices a new identity as changed code."""
+        files = [] if self._is_sent else sorted(self.identity.code.lazy_files)
+        return f'_IDENTITY = "{self.identity.hexdigest()}"\n_IMPORTED = {files}\n'
+
+    def _script_files(self, entry: str) -> dict[str, bytes]:
+        # `predict` and `verify` need a class after this process has ended.
+        is_optional = self.forked is not None and self.kind == "function"
+        if self.forked and self.state.lost:
+            raise NotMovable(f"a new process would not repeat {listed(self.state.lost)}")
+        if is_optional and self.state.credentials:
+            raise NotMovable(f"the script sets {listed(self.state.credentials)}, and credentials are not stored")
+        limit = _OPTIONAL_LIMIT if is_optional else None
+        script = script_of(self.model, self._choices, limit, may_fork=self.forked is not None)
+        text = (
+            f"{script.future}import sys\n\nimport study_runtime\n\n{self._tracking()}\n"
+            f"{'' if self._is_sent else _path_statements()}"
+            f"study_runtime.restore_process(__file__, {entry!r})\n"
+            f"_values = study_runtime.Values(globals())\n\n{script.body}_values.close()\n"
+            f"{entry} = {'study_runtime.with_choices(_ENTRY, _CHOICES)' if self._choices else '_ENTRY'}\n"
+        )
+        helper = pathlib.Path(runtime.__file__).read_bytes()
+        files = {"study_runtime.py": helper, runtime.VALUES_FILE: script.values, **self.process_file()}
+        return {**files, SCRIPT: text.encode()}
+
+
+def identify(model: Callable[..., Any], choices: runtime.ChoiceTable) -> Identity:
+    """Choices count as values that the model uses."""
+    return Identity(model, {f"space.{'.'.join(path)}": pairs for path, pairs in choices.items()})
+
+
+def listed(names: list[str], count_max: int = 8) -> str:
+    rest = f" and {len(names) - count_max} more" if len(names) > count_max else ""
+    return ", ".join(names[:count_max]) + rest
+
+
+def _why_not_fork(is_sent: bool, cpus: Any) -> Optional[str]:
+    if is_sent:
+        return "they run on a cluster"
+    if cpus != 1:
+        return "a fork has one thread, and resources.cpus is not 1"
+    if process.can_copy():
+        return None
+    return getattr(process, "why_not_fork", lambda: None)() or "this process is not safe to fork"
+
+
+def _path_statements() -> str:
+    """The project's folders come first, as in the caller."""
+    folders = list(dict.fromkeys(map(os.path.abspath, sys.path)))
+    python = os.path.dirname(sysconfig.get_path("stdlib"))
+    installed = [it for it in folders if "-packages" in it or it.startswith(python)]
+    project = [it for it in folders if it not in installed]
+    return f"sys.path[:0] = {project}\nsys.path += [it for it in {installed} if it not in sys.path]\n"
