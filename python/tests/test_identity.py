@@ -1,5 +1,6 @@
 """Changed code never returns an old study, and an unchanged call always does."""
 
+import json
 import os
 import pathlib
 import subprocess
@@ -24,6 +25,36 @@ CHANGES = [
     ("def g(): return @\ndef f(c): return globals()['g']()", "1", "2", ""),
     ("import net\nf = net.make(@)", "1", "2", "def make(k): return lambda c: k"),
 ]
+
+# Definitions of a global `G` that the function uses. `@` is 1 or 2.
+NEW_STUDY = [
+    "import collections; G = collections.deque([@])",
+    "G = {frozenset('abc'), ('x', @), 'y', 'z'}",
+    "import pandas; G = pandas.DataFrame({'a': ['x']}, index=[@])",
+    "import numpy; G = numpy.random.default_rng(@)",
+    "import scipy.stats; G = scipy.stats.norm(@)",
+    "import xgboost; G = xgboost.DMatrix([[1.0]], [@])",
+    "from sklearn.metrics import fbeta_score, make_scorer; G = make_scorer(fbeta_score, beta=@)",
+    "from sklearn.tree import DecisionTreeRegressor as Tree; G = Tree(random_state=0).fit([[0], [1]], [0, @])",
+    "from sklearn.feature_extraction.text import TfidfVectorizer as T; G = T(stop_words=['aa']).fit(['x@'])",
+    "import logging, random, threading; G = [logging.getLogger(), threading.Lock(), random.random, @]",
+]
+REPORTED = [
+    "import random; G = random.Random(@)",
+    "import torch; torch.manual_seed(@); G = torch.nn.Linear(2, 2)",
+    "G = 'data.txt'; open(G, 'w').write('@')",
+]
+NOT_COMPARED = ["G = (i for i in [@])", "import sqlite3; G = {'db': sqlite3.connect(':memory:'), 'k': 0}"]
+
+DESCRIBE = """import json
+from wallaby.identity import Identity
+found = []
+for definition in {definitions}:
+    scope = dict(__name__='__main__')
+    exec(definition.replace('@', '{value}') + '\\ndef f(c): return G', scope)
+    it = Identity(scope['f'])
+    found.append([it.parts, it.watched, sorted(it.uncompared)])
+print(json.dumps(found))"""
 
 SPOILS_FORKS = """import os, types
 checked = []
@@ -58,6 +89,19 @@ class Identity(unittest.TestCase):
             )
             self.assertEqual(before, same, script)
             self.assertNotEqual(before, after, script)
+
+    def test_a_changed_object_is_noticed_or_named_and_an_unchanged_one_is_the_same_in_each_process(self):
+        definitions = NEW_STUDY + REPORTED + NOT_COMPARED
+        before, same, after = (
+            json.loads(self.output(DESCRIBE.format(definitions=definitions, value=value))) for value in "112"
+        )
+        self.assertEqual(before, same)
+        for definition, old, (parts, watched, uncompared) in zip(definitions, before, after):
+            changed = [label for label in parts if parts[label] != old[0][label]]
+            self.assertEqual(changed, ["global G"] * (definition in NEW_STUDY), definition)
+            self.assertEqual(bool(uncompared), definition in NOT_COMPARED, definition)
+            if definition in REPORTED:
+                self.assertNotEqual(watched, old[1], definition)
 
     def test_a_command_is_tied_to_its_modules_and_a_small_grid_can_be_repeated(self):
         script = (

@@ -172,7 +172,7 @@ class Sources(unittest.TestCase):
             "class Model(Base):\n    def build(self, config, data):\n"
             "        unused = Ordered(a=numbers)\n        return unused\n"
             "text = script_of(Model, {}).body\n"
-            "assert 'numbers = _values.load()' in text, text\n"
+            "assert 'numbers = _study_values.load()' in text, text\n"
             "assert 'WIDTH = 3' in text and 'class Base' in text and 'import math' in text, text\n"
             "assert 'unused = open' not in text\n"
             "def lazy(config):\n    return unused.read()\n"

@@ -18,25 +18,30 @@ from typing import Any, Callable, Optional
 from .identity import Identity
 from .project_code import is_project_file
 
-# Calls and assignments whose effect is captured, is replaced in each trial, or cannot change a result.
-_HARMLESS = re.compile(
+# Calls whose effect is captured, is replaced in each trial, or cannot change a result.
+_HARMLESS_CALLS = re.compile(
     r"""
     (wallaby|logging|warnings|time|json|pickle|csv|shutil|subprocess|pathlib|pprint|gc|signal|atexit|random|urllib
       |matplotlib|seaborn|plotly|IPython|tqdm|rich|loguru|dotenv|joblib\.dump|optuna\.(logging|visualization)
       |os\.(environ|chdir|makedirs|mkdir|remove|system|path|listdir)|sys\.(path|argv|exit|stdout|stderr)
-      |numpy\.(random|save\w*|set_printoptions|testing)|pandas\.(DataFrame|Series|options\.display)
+      |numpy\.(random|save\w*|set_printoptions|testing)|pandas\.(DataFrame|Series)
       |torch\.(save|set_num_threads|set_printoptions|nn\.init|cuda\.(is_available|empty_cache|synchronize)
-        |set_default_dtype|set_float32_matmul_precision|use_deterministic_algorithms
-        |backends\.(cudnn\.(benchmark|deterministic|allow_tf32)|cuda\.matmul\.allow_tf32))
+        |set_default_dtype|set_float32_matmul_precision|use_deterministic_algorithms)
       |sklearn\.set_config|[\w.]*\.(manual_seed(_all)?|seed_everything|set_seed|set_random_seed)
     )(\..*)?
     """,
     re.VERBOSE,
 )
 
+_HARMLESS_ASSIGNMENTS = re.compile(
+    r"(os\.environ|sys\.(path|argv|stdout|stderr)|matplotlib|pandas\.options\.display"
+    r"|torch\.backends\.(cudnn\.(benchmark|deterministic|allow_tf32)|cuda\.matmul\.allow_tf32))(\..*)?"
+)
+
 # The study sets these for each trial.
 _TRIAL_VARIABLES = re.compile(r"WALLABY_.*|.*_VISIBLE_DEVICES|.*_NUM_THREADS|PYTHONPATH|SLURM_.*|TMPDIR")
-_CREDENTIAL = re.compile(r"KEY|TOKEN(?!IZER)|SECRET|PASS|CREDENTIAL|AUTH|://[^/]*@", re.IGNORECASE)
+_CREDENTIAL = re.compile(r"KEY|TOKEN(?!IZER)|SECRET|PASS|CREDENTIAL|AUTH", re.IGNORECASE)
+_LOGIN = re.compile(r"://[^/]*@")
 
 _VARIABLES_AT_IMPORT = dict(os.environ)
 
@@ -78,7 +83,6 @@ class CallerState:
     def __init__(self, identity: Identity):
         self.settings = library_settings()
         self.lost = sorted(identity.dynamic_lookups)
-        self._imports: list[str] = []
         trees = _caller_sources()
         imported = {name: origin for tree in trees for name, origin in _imported_names(tree)}
         for tree in trees:
@@ -86,12 +90,14 @@ class CallerState:
         self.lost = list(dict.fromkeys([*self.lost, *_unreproducible_modules(identity)]))
         # An import whose name is never used is there for its effect.
         used = {node.id for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Name)}
-        self._imports = [it for name, it in imported.items() if name not in used and it in sys.modules]
+        unused = [it for name, it in imported.items() if name not in used and it in sys.modules]
+        self._imports = [module for module in unused if module.partition(".")[0] != "wallaby"]
 
         original = _original_variables()
         changed = {name for name in {*os.environ, *original} if os.environ.get(name) != original.get(name)}
-        names = sorted(it for it in changed | identity.inputs.variables if not _TRIAL_VARIABLES.fullmatch(it))
-        secret = [name for name in names if _CREDENTIAL.search(f"{name}={os.environ.get(name)}")]
+        named = identity.inputs.variables.intersection(os.environ)
+        names = sorted(it for it in changed | named if not _TRIAL_VARIABLES.fullmatch(it))
+        secret = [name for name in names if _CREDENTIAL.search(name) or _LOGIN.search(os.environ.get(name, ""))]
         self._variables = {name: os.environ.get(name) for name in names if name not in secret}
         # They are never written to disk. The trials of this call inherit them.
         self.credentials = [name for name in secret if name in changed]
@@ -99,7 +105,7 @@ class CallerState:
     def to_json(self, is_sent: bool) -> dict[str, Any]:
         if is_sent:
             return {"settings": self.settings}
-        places = {"python": sys.executable, "directory": os.getcwd(), "arguments": sys.argv}
+        places = {"python": sys.executable, "directory": os.getcwd(), "arguments": sys.argv[1:]}
         return {"settings": self.settings, "variables": self._variables, "imports": self._imports, **places}
 
 
@@ -141,15 +147,17 @@ def _module_changes(node: ast.AST, imported: dict[str, str], in_trials: set[str]
     if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) and node.name in in_trials:
         return
     targets: list[ast.expr] = []
+    harmless = _HARMLESS_ASSIGNMENTS
     if isinstance(node, ast.Expr) and isinstance(node.value, ast.Call):
         is_setattr = isinstance(node.value.func, ast.Name) and node.value.func.id == "setattr"
         targets = node.value.args[:1] if is_setattr else [node.value.func]
+        harmless = harmless if is_setattr else _HARMLESS_CALLS
     elif isinstance(node, (ast.Assign, ast.AugAssign, ast.AnnAssign)):
         targets = [
             it for it in getattr(node, "targets", None) or [vars(node)["target"]] if type(it) is not ast.Name
         ]
     origins = filter(None, (_origin(target, imported) for target in targets))
-    if any(not _HARMLESS.fullmatch(origin) for origin in origins):
+    if any(not harmless.fullmatch(origin) for origin in origins):
         text = ast.unparse(node)
         if not re.search(r"""jax_enable_x64|set_option\('display\.""", text):
             yield f"`{text if len(text) <= 80 else text[:79] + '…'}`"

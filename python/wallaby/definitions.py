@@ -5,7 +5,7 @@ import linecache
 import sys
 import types
 from collections.abc import Iterator
-from typing import Optional, Union
+from typing import Any, Optional, Union
 
 Function = Union[ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda]
 
@@ -18,7 +18,7 @@ def function_node(function: types.FunctionType) -> Optional[Function]:
         for node in _nodes(code.co_filename)
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda))
         and getattr(node, "name", "<lambda>") == code.co_name
-        and min(it.lineno for it in [node, *getattr(node, "decorator_list", [])]) == code.co_firstlineno
+        and _first_line(node) == code.co_firstlineno
     ]
     return found[0] if len(found) == 1 else None
 
@@ -37,6 +37,15 @@ def class_node(kind: type) -> Optional[ast.ClassDef]:
     return None
 
 
+def source_of(node: ast.AST) -> str:
+    """As written if it is not indented: generated source may need the newest Python."""
+    return str(vars(node).get("source") or ast.unparse(node))
+
+
+def _first_line(node: Any) -> int:
+    return int(min(it.lineno for it in [node, *getattr(node, "decorator_list", [])]))
+
+
 def _classes(file: str, name: str) -> list[ast.ClassDef]:
     return [node for node in _nodes(file) if isinstance(node, ast.ClassDef) and node.name == name]
 
@@ -46,7 +55,10 @@ def _nodes(file: str) -> Iterator[ast.AST]:
     without_magics = ("\n" if line.lstrip().startswith(("%", "!")) else line for line in lines)
     for text in map("".join, (lines, without_magics)):
         try:
-            return ast.walk(ast.parse(text))
+            tree = ast.parse(text)
         except SyntaxError:
             continue
+        for node in tree.body:
+            vars(node)["source"] = "".join(lines[_first_line(node) - 1 : node.end_lineno]).rstrip()
+        return ast.walk(tree)
     return iter(())

@@ -76,7 +76,7 @@ class Loop:
             earlier.close()
         start = Start(plan, pathlib.Path(folder))
         start.prepare(accept_changes)
-        self.study, arguments = Study(start.path), start.arguments
+        self.study = Study(start.path)
         self.study._attach(start)
         self._notes, self._relayed = start.notes, 0
         self._open: list[Trial] = []
@@ -88,7 +88,8 @@ class Loop:
         self._socket.bind(path)
         self._socket.listen()
         self._socket.settimeout(_LOOK)
-        self._program = Program([*arguments, "--json"], subprocess.DEVNULL, self._errors, {"WALLABY_LOOP": path})
+        arguments = [*start.arguments, "--json"]
+        self._program = Program(arguments, subprocess.DEVNULL, self._errors, {"WALLABY_LOOP": path})
         # Before the socket closes: trials would take its end for an answer.
         self._finalize = weakref.finalize(self, _end, self._program)
         _LOOPS[place + name] = self

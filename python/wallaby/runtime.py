@@ -105,13 +105,15 @@ def restore_process(script: str, entry: str) -> None:
         return
     state = json.loads(pathlib.Path(script).with_name(PROCESS_FILE).read_text(encoding="utf-8"))
     python = state.get("python", sys.executable)
-    if python != sys.executable and "WALLABY_PYTHON" not in os.environ and os.path.exists(python):
+    if "WALLABY_PYTHON" in os.environ or not os.path.exists(python):
+        python = sys.executable
+    # Studies of earlier releases have recorded the script's folder as their working directory.
+    is_misplaced = "directory" in state and os.path.samefile(".", os.path.dirname(script))
+    if is_misplaced or python != sys.executable:
+        os.chdir(state["directory"] if is_misplaced else ".")
         os.environ["WALLABY_PYTHON"] = python
         os.execv(python, [python, "-u", str(worker), f"{script}:{entry}"])
-    # Studies of earlier releases have recorded the script's folder as their working directory.
-    if "directory" in state and os.path.samefile(".", os.path.dirname(script)):
-        os.chdir(state["directory"])
-    sys.argv = state.get("arguments", sys.argv)
+    sys.argv[1:] = state.get("arguments", [])
     for name, value in state.get("variables", {}).items():
         if value is None:
             os.environ.pop(name, None)

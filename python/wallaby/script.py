@@ -23,7 +23,7 @@ import warnings
 from collections.abc import Iterator
 from typing import Any, Callable, NamedTuple, Optional
 
-from .definitions import class_node, function_node
+from .definitions import class_node, function_node, source_of
 from .identity import Identity, closure_of, looked_up_names
 from .project_code import is_project_file, nested_code
 from .runtime import ChoiceTable
@@ -43,7 +43,7 @@ class Limit(NamedTuple):
 
 
 class Script(NamedTuple):
-    """`body` reads `values` through `_values`, a `runtime.Values`. `future` must precede all other statements."""
+    """`body` reads `values` through `_study_values`, a `runtime.Values`. `future` must come first."""
 
     future: str
     body: str
@@ -75,7 +75,7 @@ def script_of(
             raise
         except Exception:
             raise error from None
-        return Script("", "_ENTRY, _CHOICES = _values.load()\n", file.getvalue())
+        return Script("", "_ENTRY, _CHOICES = _study_values.load()\n", file.getvalue())
 
 
 class _BoundedFile(io.BytesIO):
@@ -142,7 +142,7 @@ class _Writer:
         """Executes the script on the live values. Says where it differs from the live code, if anywhere."""
         values = iter(self._pickled)
         live = types.SimpleNamespace(load=lambda: next(values), load_into=lambda _: next(values))
-        scope = {"__name__": "__main__", "_values": live}
+        scope = {"__name__": "__main__", "_study_values": live}
         try:
             exec(compile(self._future + self._body(), "<study>", "exec", dont_inherit=True), scope)
         except Exception as error:
@@ -189,7 +189,10 @@ class _Writer:
             raise NotMovable(f"{self._wanted} needs {definition.__qualname__}, {why}: {advice}")
         if not is_global and definition is value and not isinstance(node, ast.Lambda):
             node.decorator_list = []
-        text, cells = ast.unparse(node), {} if is_class else closure_of(definition)
+        text, cells = (
+            source_of(node) if is_global else ast.unparse(node),
+            {} if is_class else closure_of(definition),
+        )
         if not is_global or cells:
             text = self._factory(name, own, text, cells)
         self._add_globals_of(text)
@@ -234,9 +237,11 @@ class _Writer:
                 f"{self._wanted} uses {_shown(name, value)}, a {type(value).__name__} that other processes cannot "
                 f"load ({error}): create it inside {self._wanted}, or in a module that you import"
             ) from None
-        statement = f"{name} = _values.load()"
+        statement = f"{name} = _study_values.load()"
         if owner and (isinstance(value, (dict, list)) or hasattr(value, "__dict__")):
-            statement = f"from {owner[0]} import {_renamed(owner[1], name)}\n{name} = _values.load_into({name})"
+            statement = (
+                f"from {owner[0]} import {_renamed(owner[1], name)}\n{name} = _study_values.load_into({name})"
+            )
         if self._unfinished.intersection([self.variable_for(definition) for definition in needed]):
             self._deferred.append((name, statement))
         else:

@@ -54,10 +54,13 @@ class StoredCode:
         self.not_stored: Optional[str] = None
 
     def warnings(self) -> list[str]:
-        if self.forked or not self.state.lost:
+        if not self.state.lost or self.forked and self.kind == "function":
             return []
+        subject = f"trials run in new processes ({self._why_not_fork})"
+        if self.forked:
+            subject = "commands such as `wallaby predict` and `resume` run the class in new processes"
         return [
-            f"trials run in new processes ({self._why_not_fork}), which do not repeat {listed(self.state.lost)}; "
+            f"{subject}, which do not repeat {listed(self.state.lost)}; "
             f"if {name_of(self.model)} depends on that, move it into the {self.kind}"
         ]
 
@@ -85,17 +88,19 @@ class StoredCode:
     def _script_files(self, entry: str) -> dict[str, bytes]:
         # `predict` and `verify` need a class after this process has ended.
         is_optional = self.forked is not None and self.kind == "function"
-        if self.forked and self.state.lost:
+        if is_optional and self.state.lost:
             raise NotMovable(f"a new process would not repeat {listed(self.state.lost)}")
         if is_optional and self.state.credentials:
             raise NotMovable(f"the script sets {listed(self.state.credentials)}, and credentials are not stored")
         limit = _OPTIONAL_LIMIT if is_optional else None
         script = script_of(self.model, self._choices, limit, may_fork=self.forked is not None)
         text = (
-            f"{script.future}import sys\n\nimport study_runtime\n\n{self._tracking()}\n"
+            f"{script.future}import sys\n\nimport study_runtime\n\n"
+            # Each study has its own copy, and it is not one of the project's modules.
+            f"del sys.modules['study_runtime']\n{self._tracking()}\n"
             f"{'' if self._is_sent else _path_statements()}"
             f"study_runtime.restore_process(__file__, {entry!r})\n"
-            f"_values = study_runtime.Values(globals())\n\n{script.body}_values.close()\n"
+            f"_study_values = study_runtime.Values(globals())\n\n{script.body}_study_values.close()\n"
             f"{entry} = {'study_runtime.with_choices(_ENTRY, _CHOICES)' if self._choices else '_ENTRY'}\n"
         )
         helper = pathlib.Path(runtime.__file__).read_bytes()
