@@ -20,7 +20,7 @@ class Start:
         plan: The call.
         path: The run folder, or the study's name on the cluster.
         notes: Lines for the user.
-        is_revision: Whether `arguments` ask for a revision.
+        is_revision: Whether the folder of an existing study was rewritten.
     """
 
     def __init__(self, plan: Plan, folder: pathlib.Path, cluster: Optional[str] = None, is_up: bool = True):
@@ -31,12 +31,14 @@ class Start:
         self._manifest = Manifest(plan.parts(), plan.watched(), choices=plan.choices.literals())
         self._manifest.budget_keys = sorted(plan.document.get("budget", {}))
         self._replaced: dict[pathlib.Path, Optional[bytes]] = {}
-        self._is_open = True
+        self._is_open, self._accepts_changes = True, False
         self.notes = plan.code.warnings() if plan.code else []
         self.is_revision = False
 
     def prepare(self, accept_changes: bool) -> None:
         if entry := self._catalog.exact(self.plan):
+            # The binary tracks some files that the identity does not.
+            self._accepts_changes = accept_changes
             return self._continue(entry)
         nearest = self._catalog.nearest(self.plan)
         if nearest and accept_changes:
@@ -69,7 +71,9 @@ class Start:
 
     @property
     def arguments(self) -> list[str]:
-        flags = [str(self._entry.folder / "study.json"), "--ensure", *["--accept-changes"] * self.is_revision]
+        flags = [str(self._entry.folder / "study.json"), "--ensure"]
+        if self.is_revision or self._accepts_changes:
+            flags.append("--accept-changes")
         if self._cluster:
             return ["submit", *flags, "--name", self.title, "--cluster", self._cluster]
         return ["run", *flags, "--run", str(self.path)]
@@ -100,7 +104,7 @@ class Start:
         new = self._entry.folder if self._cluster else self.path
         advice = f"delete {new} and repeat the call with accept_changes=True"
         if self._cluster:
-            advice = f"delete the study {self.title} and the folder {new}, and pass accept_changes=True"
+            advice = f"cancel and delete the study {self.title}, delete {new}, and pass accept_changes=True"
         self.notes += [
             f"this call differs from {self._path_of(similar)} in {listed(labels)}, so it starts a new study",
             f"to continue that one instead, {'undo the change' if fixed else advice}",
@@ -124,18 +128,15 @@ class Start:
             self._update_code(script.read_bytes(), model[plan.code.kind].rpartition(":")[2])
             self._write_files(plan.files)
             self._write_document({key: model[key] for key in PLACE_KEYS if key in model})
-        if not self.is_revision:
-            self.confirm()
+        self.confirm()
 
     def _update_code(self, stored: bytes, entry: str) -> None:
-        """The binary takes a rewritten script for changed code, so it is replaced only if it cannot run."""
+        """A study keeps the script and values that it started with, unless they cannot run."""
         code = self.plan.code
         assert code is not None
         if not stored.startswith(PLACEHOLDER_HEADER.encode()):
             self._write_files(code.process_file())
         elif not code.forked:
-            # The scripts of earlier releases have no identity, and are not tracked.
-            self.is_revision = b"\n_IDENTITY = " in stored
             self._write_files(code.files(entry))
 
     def _revise(self, entry: Entry, labels: list[str]) -> None:
