@@ -44,7 +44,11 @@ REPORTED = [
     "import torch; torch.manual_seed(@); G = torch.nn.Linear(2, 2)",
     "G = 'data.txt'; open(G, 'w').write('@')",
 ]
-NOT_COMPARED = ["G = (i for i in [@])", "import sqlite3; G = {'db': sqlite3.connect(':memory:'), 'k': 0}"]
+NOT_COMPARED = [
+    "import tempfile; G = tempfile.TemporaryDirectory()",
+    "G = (i for i in [@])",
+    "import sqlite3; G = {'db': sqlite3.connect(':memory:'), 'k': 0}",
+]
 
 DESCRIBE = """import json
 from wallaby.identity import Identity

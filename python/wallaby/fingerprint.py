@@ -29,6 +29,14 @@ _IRRELEVANT = frozenset(
     """.split()
 )
 
+# Handles of data that lies elsewhere. Their own state says nothing about it.
+_EXTERNAL = frozenset(
+    """
+    sqlalchemy.Engine sqlalchemy.Connection sqlalchemy.Session botocore.BaseClient fsspec.AbstractFileSystem
+    pyspark.DataFrame ray.Dataset tempfile.TemporaryDirectory
+    """.split()
+)
+
 _RANDOM_GENERATORS = frozenset(
     "random.Random numpy.RandomState numpy.Generator numpy.BitGenerator torch.Generator".split()
 )
@@ -119,6 +127,9 @@ class Fingerprint(abc.ABC):
             return []
         if not hasattr(kind, "__array__"):
             self.on_object()
+        if names & _EXTERNAL:
+            self.on_uncompared(_class_name(kind))
+            return [kind, getattr(value, "url", None) if "sqlalchemy.Engine" in names else None]
         if names & _RANDOM_GENERATORS:
             return self._random_generator(value)
         if "torch.Module" in names and "torch._Loss" not in names and hasattr(value, "_buffers"):

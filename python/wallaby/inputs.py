@@ -38,7 +38,7 @@ class Inputs:
         if not is_new or len(self._checked) > _LOOKUPS_MAX or not text.isprintable():
             return
         self._checked.add(text)
-        if url := re.match(r"([a-z][\w+]*://)(?:[^/\s]*@)?([^\s/?#]*)", text):
+        if url := re.match(r"([a-z][\w+]*://)(?:[^/\s]*@)?([^\s/?#]+)", text):
             self.uncompared.add(f"data at {url[1]}{url[2]}")
             return
         path = os.path.expanduser(text)
