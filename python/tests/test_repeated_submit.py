@@ -1,6 +1,7 @@
 """A repeated call with `cluster=` finds, explains and revises its study as a local one does."""
 
 import os
+import re
 import shutil
 
 from scripts import Scripts
@@ -18,6 +19,10 @@ show(wallaby.run(f, space=space, metric="loss", trials={trials}, cluster={cluste
 class RepeatedSubmit(Scripts):
     def test_a_cluster_study_is_extended_and_revised(self) -> None:
         self.start_cluster(3, lambda name: ["--user", os.geteuid()])
+        # An explicit `cluster` takes its seeds from the file alone.
+        config = self.root / "cluster/cluster.toml"
+        seeds = f"seeds = {list(self.addresses.values())}"
+        config.write_text(re.sub(r"(?m)^seeds = .*", seeds, config.read_text()))
 
         def script(k: int, trials: int, accept: bool = False) -> str:
             return SCRIPT.format(k=k, trials=trials, accept=accept, cluster=self.environment["WALLABY_CLUSTER"])
