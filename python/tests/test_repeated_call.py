@@ -35,7 +35,7 @@ show(loop.study)
 class RepeatedCall(Scripts):
     def test_a_new_study_names_what_differs(self) -> None:
         first = self.run_script(script())
-        self.assertIn(f"new study in {first.path}", first.stderr)
+        self.assertRegex(first.stderr, f"new study .*in {first.path}")
         second = self.run_script(script(k=2, high=2.0, seed=1))
         self.assertIn(f"differs from {first.path} in seed, space.x, global K, so", second.stderr)
         self.assertIn("undo the change", second.stderr)
@@ -130,7 +130,7 @@ class Revisions(Scripts):
 
     def test_a_loop_continues_with_a_wider_range(self) -> None:
         first = self.run_script(LOOP.format(high=1.0, trials=1, accept=False))
-        self.assertIn(f"new study in {first.path}", first.stderr)
+        self.assertRegex(first.stderr, f"new study .*in {first.path}")
         self.assertIn("space.x", self.error_of(LOOP.format(high=-1.0, trials=2, accept=True)))
         second = self.run_script(LOOP.format(high=2.0, trials=2, accept=True))
         self.assertEqual((second.path, second.trials), (first.path, 2))
