@@ -42,7 +42,7 @@ class RepeatedCall(Scripts):
         again = self.run_script(script())
         self.assertEqual(again.path, first.path)
         self.assertIn("already finished", again.stderr)
-        self.assertNotIn("compared", again.stderr)
+        self.assertNotIn("not compared with", again.stderr)
 
     def test_going_to_several_epochs_is_explained(self) -> None:
         self.run_script(script())
@@ -58,7 +58,7 @@ class RepeatedCall(Scripts):
         options = {"head": "rows = (i for i in [1])", "use": "rows, open('data.txt').close()"}
         self.write("data.txt", "a")
         first = self.run_script(script(**options))
-        self.assertNotIn("compared", first.stderr)
+        self.assertNotIn("not compared with", first.stderr)
         self.write("data.txt", "b")
         second = self.run_script(script(**options))
         self.assertIn(f"not compared with {first.path}: global rows (generator)", second.stderr)
@@ -127,6 +127,14 @@ class Revisions(Scripts):
         )
         self.assertIn("retry(accept_changes=True)", done.stderr)
         self.assertEqual((done.best, done.trials), (4, 2))
+
+    def test_a_retry_of_nothing_does_not_give_the_study_to_the_new_code(self) -> None:
+        call = "wallaby.run(f, space={'x': [0]}, metric='loss')"
+        done = self.run_script(
+            f"K = 1\ndef f(config): return K\nstudy = {call}\nK = 2\n"
+            f"study.retry(accept_changes=True)\nshow({call})"
+        )
+        self.assertEqual(done.best, 2)
 
     def test_a_loop_continues_with_a_wider_range(self) -> None:
         first = self.run_script(LOOP.format(high=1.0, trials=1, accept=False))

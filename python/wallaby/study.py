@@ -303,6 +303,10 @@ class Study:
         assert self._start is not None
         if self._change:
             raise StudyFailed("on Ray or Spark, repeat the call with accept_changes=True, then use retry()")
+        if all(row["end"] != "failed" for row in json.loads(self._ask("trials", "--json"))):
+            # The binary would record no revision.
+            print(f"{self.path} has no failed trial to retry; nothing was changed", file=sys.stderr)
+            return
         start.prepare_study(self._start.title)
         progress = Progress(str(self.path), start.notes)
 
