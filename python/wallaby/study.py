@@ -407,7 +407,10 @@ class Best:
     def model(self) -> Any:
         """The trained instance of the study's class; `rows` prepares its input. TypeError for other models."""
         folder, python = self._about()
-        make = self.study._unchanged_code() or _load_class(folder, folder / python["folder"], python["class"])
+        # The class in this process is that of the newest revision.
+        live = self.study._unchanged_code() if python.get("is_newest_revision", True) else None
+        originals = folder.resolve().parent / python.get("originals", "code")
+        make = live or _load_class(originals, folder / python["folder"], python["class"])
         model = make()
         model.config = self.config
         model.build(self.config, python["data"])
@@ -466,9 +469,8 @@ class Best:
         return f"{self.metric} {self.value:.4g}{note} by trial {self.trial} with {self.config}"
 
 
-def _load_class(best: pathlib.Path, project: pathlib.Path, place: str) -> Any:
+def _load_class(originals: pathlib.Path, project: pathlib.Path, place: str) -> Any:
     """From the project, or from the run's copy of it if the project has changed."""
-    originals = best.resolve().with_name("code")
     stale = []
     for original in originals.rglob("*.py"):
         current = project / str(original.relative_to(originals)).removeprefix("_outside")

@@ -77,7 +77,7 @@ fn row(rank: usize, trial: &Trial, metric: &str, searched: &[&str]) -> Vec<Strin
 }
 
 /// `2`, or `1-2` for a trial that continued from a checkpoint of earlier code.
-fn revisions_of(trial: &Trial) -> String {
+pub(crate) fn revisions_of(trial: &Trial) -> String {
     match trial.first_revision {
         first if first == trial.revision => first.to_string(),
         first => format!("{first}-{}", trial.revision),

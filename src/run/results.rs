@@ -193,7 +193,8 @@ fn model_description(
         };
         let data = described_with(&facts.problem, facts.dataset(&study.creation.manifest).as_ref());
         best["python"] = json!({"class": json::value(class), "folder": folder, "data": data,
-            "originals": crate::run::code::originals(definition)});
+            "originals": crate::run::code::originals(definition),
+            "is_newest_revision": definition.revision_number() == study.revision()});
     }
     Some(best)
 }

@@ -4,6 +4,7 @@ use super::numbers::{delta_encode, round_significant};
 use super::timeline::Timeline;
 use super::viewport::Viewport;
 use crate::format::text::end_name;
+use crate::report::ranking::{mixed_revisions, revisions_of};
 use crate::run::results::best_result;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -24,6 +25,12 @@ pub(super) struct Trials {
     from: BTreeMap<u32, (u32, u32)>,
     /// The failure reason of each failed trial.
     failures: BTreeMap<u32, String>,
+    /// In a revised study: the revision of each, such as `2` or `1-2`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revisions: Option<Vec<String>>,
+    /// Says which revisions the ranking mixes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mixed_revisions: Option<String>,
     objective: Vec<Option<f64>>,
     best_epoch: Vec<Option<u32>>,
     /// How many epochs of each were validated.
@@ -64,6 +71,8 @@ impl Trials {
             ends: trials.iter().map(|trial| end_name(trial.end.as_ref())).collect(),
             from: trials.iter().filter_map(from).collect(),
             failures: trials.iter().filter_map(failure).collect(),
+            revisions: (study.revision() > 1).then(|| trials.iter().map(revisions_of).collect()),
+            mixed_revisions: mixed_revisions(study),
             objective: trials.iter().map(|trial| round_significant(best(trial)?.value)).collect(),
             best_epoch: trials.iter().map(|trial| Some(best(trial)?.epoch.0)).collect(),
             epochs: trials.iter().map(|trial| trial.results.len()).collect(),

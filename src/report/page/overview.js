@@ -92,6 +92,7 @@ function showBest() {
     return [parameter.name, exact.checked ? text : roundedParameter(parameter, text), text];
   }));
   place.replaceChildren(headlineValue(number(best.value), objective.metric), element("p", "note", where), list);
+  if (trials.mixed_revisions) place.append(element("p", "note", `Note: ${trials.mixed_revisions}.`));
   if (content.selection && objective.metric === content.metric) {
     place.append(element("p", "note", `An optimistic selection score: ${content.selection}. Set data.test for an unbiased one.`));
   }

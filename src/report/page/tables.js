@@ -27,6 +27,7 @@ function columns() {
     plain("best epoch", trial => trials.best_epoch[trial]),
     plain("epochs", trial => born(trial) + trials.epochs[trial]),
     { head: "state", id: "end", text: endInWords, key: trial => trials.ends[trial] },
+    ...(trials.revisions ? [{ head: "revision", text: trial => trials.revisions[trial], key: trial => parseInt(trials.revisions[trial]) }] : []),
     ...parameters.map(parameter => ({
       head: parameter.name,
       text: trial => valueOf(parameter, trial),
