@@ -1,20 +1,20 @@
-//! Reads metrics from what a command prints. `docs/programs.md` states the rules.
+//! Reads metrics from what a command prints. `docs/metrics.md` states the rules.
+//!
+//! [`single_source`] is the rule of new studies, and [`frozen_rule`] that of older ones. This file
+//! holds what they share.
 
+pub(crate) mod frozen_rule;
 mod headings;
 mod line;
 mod number;
 mod pattern;
-mod series;
+pub(crate) mod single_source;
 
 pub(crate) use line::without_escapes;
 pub use pattern::Pattern;
 
 use crate::reports::Epochs;
-use headings::Headings;
-use line::{Pair, ParsedLine, cells, split_after_bar, split_of, words};
-use series::{PrintedValue, Series, SourceKind, Verdict, ambiguous};
 use std::collections::BTreeSet;
-use wallaby_core::unit::Metrics;
 
 /// Lines are quoted up to this many characters.
 const QUOTED_MAX: usize = 240;
@@ -26,303 +26,124 @@ pub(crate) struct Options {
     pub(crate) epochs: u32,
     pub(crate) single_epoch: bool,
     pub(crate) resumes: bool,
+    /// Only the frozen rule ever tells names apart by their case.
     pub(crate) ignore_case: bool,
+    /// Text that differs between trials, which a suggested pattern must not rely on.
+    pub(crate) searched_words: Vec<String>,
     pub(crate) trace: Option<fn(&str)>,
 }
 
-/// A metric that the study needs.
-#[derive(Debug)]
-struct TrackedMetric {
-    name: String,
-    pattern: Option<Pattern>,
-    series: Series,
-    /// The last line that contains its name.
-    mention: Option<String>,
+/// A rule that turns printed lines into epochs.
+pub(crate) trait Reader: std::fmt::Debug + Send {
+    fn add_line(&mut self, text: &str);
+
+    /// The program has exited successfully.
+    fn finish(&mut self);
+
+    /// Whether every metric of the study has appeared.
+    fn has_found_all(&self) -> bool;
+
+    fn findings(&self) -> &Findings;
+
+    fn findings_mut(&mut self) -> &mut Findings;
+
+    /// The end of the message for a metric that was never found.
+    fn hint(&self, metric: &str) -> String;
 }
 
+/// How far a value can be trusted to be an epoch's result, in ascending order; only the best kind
+/// seen so far counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum SourceKind {
+    /// `best loss: 0.2` repeats an earlier epoch.
+    Best,
+    Bar,
+    Batch,
+    Plain,
+}
+
+/// What a [`Reader`] has found so far.
 #[derive(Debug)]
-pub(crate) struct MetricReader {
-    options: Options,
-    tracked: Vec<TrackedMetric>,
-    /// The last table header that contains a tracked metric.
-    header: Vec<String>,
-    headings: Headings,
-    /// It reads progress bars or per-batch lines, so an epoch is only recognised once the next one
-    /// starts.
-    pub(crate) lags: bool,
-    trace: Vec<String>,
+pub(crate) struct Findings {
     pub(crate) epochs: Epochs,
     pub(crate) warnings: BTreeSet<String>,
     /// The first ambiguity; nothing is read after it.
     pub(crate) error: Option<String>,
+    /// It reads progress bars or per-batch lines, so an epoch is only recognised once the next one
+    /// starts.
+    pub(crate) lags: bool,
+    objective: Option<String>,
+    trace: Option<fn(&str)>,
+    notes: Vec<String>,
+}
+
+impl Findings {
+    fn new(options: &Options) -> Self {
+        Self {
+            epochs: Epochs::new(options),
+            warnings: BTreeSet::new(),
+            error: None,
+            lags: false,
+            objective: options.metrics.first().cloned(),
+            trace: options.trace,
+            notes: Vec::new(),
+        }
+    }
+
+    /// Records where a value comes from, before it is added to `epochs`.
+    fn accept(&mut self, name: &str, value: f64, kind: SourceKind, epoch: Option<f64>, line: &str) {
+        let source = match kind {
+            SourceKind::Bar => Some("progress bars, which round it and may show one batch"),
+            SourceKind::Batch => Some("the last per-batch line of each epoch"),
+            SourceKind::Best | SourceKind::Plain => None,
+        };
+        if let Some(source) = source {
+            self.lags = true;
+            self.warnings.insert(format!(
+                "{name:?} was read from {source}; print it once per epoch, or call `wallaby.report`"
+            ));
+        }
+        self.epochs.number = epoch;
+        if self.objective.as_deref() == Some(name) {
+            self.epochs.line = Some(quoted(line));
+        }
+        self.note(format!("{name} = {value}"), line);
+    }
+
+    fn note(&mut self, meaning: String, line: &str) {
+        if self.trace.is_some() {
+            self.notes.push(format!("{meaning}  <-  {}", quoted(line)));
+        }
+    }
+
+    pub(crate) fn flush_trace(&mut self) {
+        if let Some(trace) = self.trace {
+            for line in self.notes.drain(..) {
+                trace(&line);
+            }
+        }
+    }
 }
 
 fn quoted(text: &str) -> String {
     text.chars().take(QUOTED_MAX).collect()
 }
 
-impl MetricReader {
-    pub(crate) fn new(options: Options) -> Result<Self, String> {
-        let patterns = options
-            .patterns
-            .iter()
-            .map(|pattern| Pattern::new(pattern))
-            .collect::<Result<Vec<_>, _>>()?;
-        let tracked = options.metrics.iter().enumerate().map(|(at, name)| {
-            let pattern = patterns
-                .iter()
-                .find(|pattern| pattern.has_group(name))
-                .or(patterns.get(at))
-                .cloned();
-            TrackedMetric { name: name.clone(), pattern, series: Series::default(), mention: None }
-        });
-        let tracked = tracked.collect();
-        let epochs = Epochs::new(&options);
-        Ok(Self {
-            options,
-            tracked,
-            header: Vec::new(),
-            headings: Headings::default(),
-            lags: false,
-            trace: Vec::new(),
-            epochs,
-            warnings: BTreeSet::new(),
-            error: None,
-        })
-    }
-
-    pub(crate) fn has_found_all(&self) -> bool {
-        self.tracked.iter().all(|tracked| !tracked.series.is_empty())
-    }
-
-    pub(crate) fn add_line(&mut self, text: &str) {
-        if self.error.is_none() {
-            self.error = self.read(text).err();
-        }
-    }
-
-    fn read(&mut self, text: &str) -> Result<(), String> {
-        if let Some((bar, rest)) = split_after_bar(text) {
-            self.read_part(&format!("{bar}\r"))?;
-            return self.read_part(rest);
-        }
-        self.read_part(text)
-    }
-
-    fn read_part(&mut self, text: &str) -> Result<(), String> {
-        let row = self.as_named_row(text.trim());
-        let mut line = ParsedLine::parse(row.as_deref().unwrap_or(text.trim()));
-        line.text = text.trim();
-        line.is_bar |= text.ends_with('\r');
-        // `Val: [3/10]` counts epochs if the study has ten.
-        line.position
-            .take_if(|(_, total)| !line.is_batch && *total == f64::from(self.options.epochs));
-        line.is_batch |= line.position.is_some();
-        if self.headings.apply(&mut line) && !self.options.single_epoch && self.has_found_all() {
-            self.note("ignored (repeats the best value)".to_owned(), line.text);
-            return Ok(());
-        }
-        let mut values = Metrics::new();
-        let mut is_result = !line.is_bar && !line.is_batch;
-        for at in 0..self.tracked.len() {
-            let tracked = &mut self.tracked[at];
-            let Some(reading) = tracked.find(&line, self.options.ignore_case)? else { continue };
-            let is_plain = reading.kind == SourceKind::Plain;
-            is_result = false;
-            match tracked.series.add(&tracked.name, reading, &self.options)? {
-                Verdict::Counts(reading) => {
-                    is_result = is_plain;
-                    values.extend([self.accept(at, &reading)]);
-                }
-                Verdict::Ignored(reason) if is_plain => {
-                    self.note(format!("ignored ({reason})"), line.text)
-                }
-                Verdict::Ignored(_) | Verdict::Deferred => {}
-            }
-        }
-        if is_result {
-            let others = line.pairs.iter().filter(|pair| self.is_other_metric(pair));
-            let others =
-                others.filter_map(|pair| Some((pair.full_name(), pair.value.clone().ok()?)));
-            values.extend(others.filter(|(name, _)| !self.options.metrics.contains(name)));
-        }
-        self.epochs.add(values);
-        Ok(())
-    }
-
-    fn is_other_metric(&self, pair: &Pair<'_>) -> bool {
-        let is_tracked = self
-            .tracked
-            .iter()
-            .any(|metric| pair.matches(&metric.name, self.options.ignore_case).is_some());
-        // `train.py:12:` is a source location in a warning.
-        let is_name = pair.key.starts_with(char::is_alphabetic) && !pair.key.ends_with(".py");
-        pair.is_explicit
-            && is_name
-            && !is_tracked
-            && !["epoch", "trial", "rank"].contains(&&*pair.key.to_lowercase())
-    }
-
-    fn accept(&mut self, at: usize, reading: &PrintedValue) -> (String, f64) {
-        let name = self.tracked[at].name.clone();
-        let source = match reading.kind {
-            SourceKind::Bar => Some("progress bars, which round it and may show one batch"),
-            SourceKind::Batch => Some("the last per-batch line of each epoch"),
-            SourceKind::Best | SourceKind::Plain => None,
-        };
-        self.lags |= source.is_some();
-        self.epochs.number = reading.epoch;
-        self.warnings.extend(source.map(|source| {
-            format!(
-                "{name:?} was read from {source}; print it once per epoch, or call `wallaby.report`"
-            )
-        }));
-        self.note(format!("{name} = {}", reading.value), &reading.line);
-        (name, reading.value)
-    }
-
-    /// Rewrites a row of a table as `name: value` pairs, and remembers headers.
-    fn as_named_row(&mut self, text: &str) -> Option<String> {
-        // Ultralytics prints its header as the label of a progress bar.
-        let row = cells(text.split("%|").next().unwrap_or(text));
-        let numbers = row.iter().filter(|cell| number::float(cell).is_some()).count();
-        let is_tracked =
-            |cell: &&str| self.tracked.iter().any(|metric| metric.name.eq_ignore_ascii_case(cell));
-        if numbers == 0 && row.len() > 1 && row.iter().any(is_tracked) {
-            self.header = row.iter().map(|cell| (*cell).to_owned()).collect();
-        }
-        let pairs = self.header.iter().zip(&row).map(|(name, cell)| format!("{name}: {cell}; "));
-        (row.len() == self.header.len() && 2 * numbers > row.len()).then(|| pairs.collect())
-    }
-
-    pub(crate) fn finish(&mut self) {
-        let values = (0..self.tracked.len()).filter_map(|at| {
-            let reading = self.tracked[at].series.finish()?;
-            let reading = reading.map_err(|error| self.error.get_or_insert(error)).ok()?;
-            Some(self.accept(at, &reading))
-        });
-        let values = values.collect();
-        self.epochs.add(values);
-    }
-
-    fn note(&mut self, meaning: String, line: &str) {
-        if self.options.trace.is_some() {
-            self.trace.push(format!("{meaning}  <-  {}", quoted(line)));
-        }
-    }
-
-    pub(crate) fn flush_trace(&mut self) {
-        if let Some(trace) = self.options.trace {
-            for line in self.trace.drain(..) {
-                trace(&line);
-            }
-        }
-    }
-
-    /// The end of the message for a metric that was never found.
-    pub(crate) fn hint(&self, metric: &str) -> String {
-        match self.tracked.iter().find(|it| it.name == metric) {
-            Some(TrackedMetric { pattern: Some(_), .. }) => {
-                "; objective.pattern matched no line".to_owned()
-            }
-            Some(TrackedMetric { mention: Some(line), .. }) => {
-                format!(
-                    "; the name appears in {line:?}: use the full name, or set objective.pattern"
-                )
-            }
-            _ => String::new(),
-        }
-    }
+fn unreadable(metric: &str, token: &str, line: &str) -> String {
+    format!(
+        "{token:?} cannot be fully parsed as the value of {metric:?} in:\n  {}\nprint a plain number, \
+         or set objective.pattern so that its group covers exactly the number",
+        quoted(line)
+    )
 }
 
-impl TrackedMetric {
-    fn find(
-        &mut self,
-        line: &ParsedLine<'_>,
-        ignore_case: bool,
-    ) -> Result<Option<PrintedValue>, String> {
-        let name = self.name.as_str();
-        let reading = |value: Result<f64, String>| match value {
-            Ok(value) => Ok(PrintedValue {
-                value,
-                kind: if line.is_bar { SourceKind::Bar } else { SourceKind::Plain },
-                label: Vec::new(),
-                epoch: line.epoch,
-                has_step: line.is_batch,
-                batch: line.position.map(|(batch, _)| batch),
-                is_explicit: true,
-                name: name.to_owned(),
-                line: quoted(line.text),
-            }),
-            Err(token) => Err(format!(
-                "{token:?} cannot be fully parsed as the value of {name:?} in:\n  {}\nprint a \
-                 plain number, or set objective.pattern so that its group covers exactly the \
-                 number",
-                quoted(line.text)
-            )),
-        };
-        if let Some(pattern) = &self.pattern {
-            // The user has chosen these lines, so each one counts.
-            let epoch = line.epoch.filter(|_| line.is_bar);
-            return pattern
-                .find(name, line.text)
-                .map(|value| Ok(PrintedValue { epoch, ..reading(value)? }))
-                .transpose();
+/// `mention` is the last line that contains the metric's name.
+fn missing_hint(has_pattern: bool, mention: Option<&str>) -> String {
+    match mention {
+        _ if has_pattern => "; objective.pattern matched no line".to_owned(),
+        Some(line) => {
+            format!("; the name appears in {line:?}: use the full name, or set objective.pattern")
         }
-        let mut found: Vec<_> = line
-            .pairs
-            .iter()
-            .filter_map(|pair| Some((pair, pair.matches(name, ignore_case)?)))
-            .collect();
-        let has_literal = found.iter().any(|(_, (is_literal, _))| *is_literal);
-        found.retain(|(pair, (is_literal, _))| {
-            *is_literal == has_literal && (pair.value.is_ok() || !line.is_bar)
-        });
-        let mut best: Option<PrintedValue> = None;
-        for (pair, (_, label)) in found {
-            if label.iter().any(|word| word.starts_with("std")) {
-                continue;
-            }
-            let average = pair.average.filter(|_| line.position.is_some());
-            let kind = kind_of(name, &label, line);
-            let is_explicit = pair.is_explicit;
-            let new = PrintedValue {
-                kind,
-                label,
-                is_explicit,
-                name: pair.full_name(),
-                ..reading(average.map_or(pair.value.clone(), Ok))?
-            };
-            match &best {
-                Some(old) if old.kind == SourceKind::Plain && kind == SourceKind::Plain => {
-                    return Err(ambiguous(name, old, &new));
-                }
-                Some(old) if old.kind >= kind => {}
-                _ => best = Some(new),
-            }
-        }
-        if self.series.is_empty() && line.text.to_lowercase().contains(&name.to_lowercase()) {
-            self.mention = Some(quoted(line.text));
-        }
-        Ok(best)
+        None => String::new(),
     }
 }
-
-fn kind_of(name: &str, label: &[String], line: &ParsedLine<'_>) -> SourceKind {
-    let mut all = words(name).chain(label.iter().map(String::as_str));
-    let is_evaluation = all.any(|word| split_of(word).is_some_and(|split| split != "train"));
-    let has = |words: &[&str]| label.iter().any(|word| words.contains(&word.as_str()));
-    if has(&["best", "max", "min", "lowest", "highest", "previous"]) {
-        SourceKind::Best
-    } else if line.is_bar {
-        SourceKind::Bar
-    } else if line.is_batch && (!is_evaluation || line.is_evaluation_batch()) || has(&["batch"]) {
-        SourceKind::Batch
-    } else {
-        SourceKind::Plain
-    }
-}
-
-#[cfg(test)]
-#[path = "printed_tests.rs"]
-mod tests;

@@ -1,12 +1,14 @@
 //! Decides which source of metrics counts: `wallaby.report` if it is used, else printed lines.
 
 mod epochs;
+mod returned;
 
 pub(crate) use epochs::Epochs;
 
 use crate::channel::{Numbers, ProgramMessage};
-use crate::printed::{MetricReader, Options};
+use crate::printed::{Options, Reader, frozen_rule, single_source};
 use crate::{Error, Job};
+use returned::ReportedValues;
 use std::collections::BTreeSet;
 use wallaby_core::unit::Metrics;
 
@@ -15,9 +17,9 @@ pub(crate) struct Reports {
     options: Options,
     channel: Epochs,
     /// `None` for functions, and from the first report on.
-    printed: Option<MetricReader>,
-    /// The same, ignoring case. It counts only if the exact name never appears.
-    caseless: Option<MetricReader>,
+    printed: Option<Box<dyn Reader>>,
+    /// Under the frozen rule: the same, ignoring case. It counts only if the exact name never appears.
+    caseless: Option<frozen_rule::MetricReader>,
     /// Prints count only if the program exits without having used `wallaby.report`.
     expects_channel: bool,
     has_printed_epochs: bool,
@@ -29,6 +31,8 @@ pub(crate) struct Reports {
     pub(crate) number: Option<u32>,
     source_line: Option<String>,
     returned: Option<Metrics>,
+    /// `None` for define-by-run functions, whose reports need not be the quantity that they return.
+    reported: Option<ReportedValues>,
     pub(crate) is_pruned: bool,
     warnings: BTreeSet<String>,
     warned: BTreeSet<String>,
@@ -44,15 +48,25 @@ impl Reports {
             single_epoch: epochs <= 1,
             resumes: job.resumes(),
             ignore_case: false,
+            searched_words: searched_words(job),
             trace: hosting.trace,
         };
-        let reader = |options| {
-            reads_output.then(|| MetricReader::new(options)).transpose().map_err(Error::Misread)
-        };
+        let is_single_source =
+            hosting.spec.as_ref().is_some_and(|spec| spec.single_source == Some(true));
+        let mut printed: Option<Box<dyn Reader>> = None;
+        let mut caseless = None;
+        if reads_output && is_single_source {
+            let reader = single_source::MetricReader::new(options.clone());
+            printed = Some(Box::new(reader.map_err(Error::Misread)?));
+        } else if reads_output {
+            let reader = |options| frozen_rule::MetricReader::new(options).map_err(Error::Misread);
+            printed = Some(Box::new(reader(options.clone())?));
+            caseless = Some(reader(Options { ignore_case: true, ..options.clone() })?);
+        }
         Ok(Self {
             channel: Epochs::new(&options),
-            printed: reader(options.clone())?,
-            caseless: reader(Options { ignore_case: true, ..options.clone() })?,
+            printed,
+            caseless,
             options,
             expects_channel: false,
             has_printed_epochs: false,
@@ -61,6 +75,7 @@ impl Reports {
             number: None,
             source_line: None,
             returned: None,
+            reported: (!hosting.is_dynamic()).then(ReportedValues::default),
             is_pruned: false,
             warnings: BTreeSet::new(),
             warned: BTreeSet::new(),
@@ -72,10 +87,13 @@ impl Reports {
     }
 
     pub(crate) fn add_line(&mut self, line: &str) -> Result<(), Error> {
-        for reader in self.printed.iter_mut().chain(&mut self.caseless) {
+        if let Some(reader) = &mut self.printed {
             reader.add_line(line);
         }
-        if self.printed.as_ref().is_some_and(MetricReader::has_found_all) {
+        if let Some(reader) = &mut self.caseless {
+            reader.add_line(line);
+        }
+        if self.printed.as_ref().is_some_and(|reader| reader.has_found_all()) {
             self.caseless = None;
         }
         self.check_printed()
@@ -85,8 +103,8 @@ impl Reports {
         let Some(reader) = self.printed.as_mut().filter(|_| !self.expects_channel) else {
             return Ok(());
         };
-        reader.flush_trace();
-        reader.error.clone().map_or(Ok(()), |error| Err(Error::Misread(error)))
+        reader.findings_mut().flush_trace();
+        reader.findings().error.clone().map_or(Ok(()), |error| Err(Error::Misread(error)))
     }
 
     /// Returns a line for the log.
@@ -110,9 +128,15 @@ impl Reports {
             ProgramMessage::Report(Numbers(metrics)) => {
                 (self.printed, self.caseless) = (None, None);
                 self.channel.add(metrics.clone());
+                if let Some(reported) = &mut self.reported {
+                    reported.add(&metrics, &self.options);
+                }
                 ("wallaby.report", metrics)
             }
             ProgramMessage::Returned(Numbers(metrics)) => {
+                if let Some(reported) = &self.reported {
+                    self.warnings.extend(reported.contradiction(&metrics, &self.options));
+                }
                 if self.returns_as_epoch && self.epochs_left > 0 && self.channel.count > 0 {
                     self.channel.add(metrics.clone());
                 }
@@ -126,16 +150,24 @@ impl Reports {
 
     /// The program has exited successfully.
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
-        for reader in [&mut self.printed, &mut self.caseless].into_iter().flatten() {
+        if let Some(reader) = &mut self.printed {
+            reader.finish();
+        }
+        if let Some(reader) = &mut self.caseless {
             reader.finish();
         }
         let mut is_late = std::mem::take(&mut self.expects_channel);
-        if let Some(caseless) =
-            self.caseless.take().filter(|reader| reader.has_found_all() || reader.error.is_some())
+        if let Some(caseless) = self
+            .caseless
+            .take()
+            .filter(|reader| reader.has_found_all() || reader.findings().error.is_some())
         {
-            (self.printed, is_late) = (Some(caseless), true);
+            self.printed = Some(Box::new(caseless));
+            is_late = true;
         }
-        if is_late && self.printed.as_ref().is_some_and(|reader| reader.epochs.ready.len() > 1) {
+        if is_late
+            && self.printed.as_ref().is_some_and(|reader| reader.findings().epochs.ready.len() > 1)
+        {
             self.warn(
                 "epochs were read only after the program exited, so none could be pruned: spell \
                  objective.metric in the case that is printed, or call `wallaby.report`"
@@ -147,14 +179,14 @@ impl Reports {
 
     fn source(&mut self) -> &mut Epochs {
         match &mut self.printed {
-            Some(reader) if !self.expects_channel => &mut reader.epochs,
+            Some(reader) if !self.expects_channel => &mut reader.findings_mut().epochs,
             _ => &mut self.channel,
         }
     }
 
     /// Whether an epoch is only known to be over once the next has started.
     pub(crate) fn lags(&self) -> bool {
-        self.printed.as_ref().is_some_and(|reader| reader.lags)
+        self.printed.as_ref().is_some_and(|reader| reader.findings().lags)
     }
 
     pub(crate) fn has_next(&mut self) -> bool {
@@ -165,6 +197,7 @@ impl Reports {
     pub(crate) fn next(&mut self) -> Option<Metrics> {
         let metrics = self.source().ready.pop_front()?;
         self.number = self.source().numbers.pop_front().flatten();
+        self.source_line = self.source().lines.pop_front().flatten();
         self.has_printed_epochs |= !self.uses_channel();
         self.epochs_left = self.epochs_left.saturating_sub(1);
         Some(metrics)
@@ -173,6 +206,7 @@ impl Reports {
     /// The last value of each metric, for a program that has exited without an epoch.
     pub(crate) fn only_result(&mut self) -> Result<Metrics, Error> {
         let mut metrics = std::mem::take(&mut self.source().current);
+        self.source_line = self.source().line.take();
         metrics.extend(self.returned.clone().unwrap_or_default());
         let Some(missing) = self.options.metrics.iter().find(|name| !metrics.contains_key(*name))
         else {
@@ -221,7 +255,7 @@ impl Reports {
                  to an epoch; pass both to one `wallaby.report`"
             ));
         }
-        let printed = self.printed.iter().flat_map(|reader| &reader.warnings);
+        let printed = self.printed.iter().flat_map(|reader| &reader.findings().warnings);
         self.warnings
             .iter()
             .chain(printed)
@@ -229,4 +263,15 @@ impl Reports {
             .cloned()
             .collect()
     }
+}
+
+/// The searched values that are text. A line that shows one reads differently in the next trial.
+fn searched_words(job: &Job<'_>) -> Vec<String> {
+    let mut words = Vec::new();
+    for name in &job.hosting.parameters {
+        let Some(value) = job.config.get(name) else { continue };
+        words.push(value.to_string().trim_matches('"').to_owned());
+    }
+    words.retain(|word| word.contains(char::is_alphabetic));
+    words
 }

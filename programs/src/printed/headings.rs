@@ -5,7 +5,7 @@ use super::line::{ParsedLine, split_of, words};
 #[derive(Debug, Default)]
 pub(super) struct Headings {
     /// From `Validation results`, for the values directly below.
-    split: Option<&'static str>,
+    pub(super) split: Option<&'static str>,
     /// From Keras's `Epoch 2/5`, and whether that epoch's line has come.
     keras: Option<(f64, bool)>,
     /// After LightGBM's `best iteration is:`.

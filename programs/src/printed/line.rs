@@ -1,6 +1,8 @@
 //! Splits one line into named values, and classifies the line. Stateless.
+//! Both rules use it, so a change here must leave what `frozen_rule` reads as it is.
 
 use super::number;
+use std::ops::Range;
 
 const NAME_BYTES_MAX: usize = 64;
 
@@ -39,6 +41,8 @@ pub(super) struct Pair<'a> {
     pub(super) key: &'a str,
     /// The error holds a token that is only partly a number.
     pub(super) value: Result<f64, String>,
+    /// Where the value is in the line, with any wrapper such as `tensor(`.
+    pub(super) span: Range<usize>,
     /// The second number of `0.3 (0.25)`, as running-average meters print it.
     pub(super) average: Option<f64>,
     /// Whether `:`, `=` or a table connects them, not just a space.
@@ -123,7 +127,13 @@ impl<'a> ParsedLine<'a> {
                     && let Some((value, length)) = number::read(more)
                     && let split @ Some(_) = split_after(&more[length..])
                 {
-                    line.pairs.push(Pair { value, split, ..pair.clone() });
+                    let start = text.len() - more.len();
+                    line.pairs.push(Pair {
+                        value,
+                        split,
+                        span: start..start + length,
+                        ..pair.clone()
+                    });
                     rest = &more[length..];
                 }
             } else if split_of(key).is_some()
@@ -253,8 +263,9 @@ fn pair_at<'a>(text: &'a str, key: &'a str, after: &'a str) -> Option<(Pair<'a>,
         .strip_prefix('(')
         .and_then(|fragment| number::float(fragment.trim_start()));
     let average = enclosed.filter(|(_, after)| after.starts_with(')')).map(|(average, _)| average);
+    let span = text.len() - start.len()..text.len() - rest.len();
     (is_explicit || value.is_ok())
-        .then_some((Pair { before, key, value, average, is_explicit, split: None }, rest))
+        .then_some((Pair { before, key, value, span, average, is_explicit, split: None }, rest))
 }
 
 impl Pair<'_> {

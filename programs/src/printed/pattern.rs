@@ -2,6 +2,7 @@
 
 use super::number;
 use regex_lite::Regex;
+use std::ops::Range;
 
 /// A validated pattern.
 #[derive(Debug, Clone)]
@@ -25,6 +26,15 @@ impl Pattern {
     /// The group named like the metric, or `value`, or else the first. The error is the token, if the
     /// group is not a number or only part of one.
     pub(super) fn find(&self, metric: &str, line: &str) -> Option<Result<f64, String>> {
+        self.locate(metric, line).map(|(_, value)| value)
+    }
+
+    /// [`Pattern::find`], with the place of the group.
+    pub(super) fn locate(
+        &self,
+        metric: &str,
+        line: &str,
+    ) -> Option<(Range<usize>, Result<f64, String>)> {
         let groups = self.0.captures(line)?;
         let group = match [metric, "value"].into_iter().find(|name| self.has_group(name)) {
             Some(name) => groups.name(name)?,
@@ -51,6 +61,6 @@ impl Pattern {
                 .collect()
         };
         let value = number::read(text).filter(|_| !continues && !starts_late);
-        Some(value.and_then(|(value, _)| value.ok()).ok_or_else(token))
+        Some((group.range(), value.and_then(|(value, _)| value.ok()).ok_or_else(token)))
     }
 }

@@ -19,6 +19,9 @@ pub(crate) struct Epochs {
     /// The program's own epoch number for `current`, and for each of `ready`.
     pub(crate) number: Option<f64>,
     pub(crate) numbers: VecDeque<Option<u32>>,
+    /// The printed line that gave the objective of `current`, and of each of `ready`.
+    pub(crate) line: Option<String>,
+    pub(crate) lines: VecDeque<Option<String>>,
     pub(crate) count: u32,
     /// The first metric that came between two epochs, and may belong to either.
     pub(crate) dropped: Option<String>,
@@ -58,6 +61,7 @@ impl Epochs {
                     .filter(|value| value.fract() == 0.0 && *value >= 0.0)
                     .map(|value| value as u32),
             );
+            self.lines.push_back(self.line.take());
             self.ready.push_back(std::mem::take(&mut self.current));
         }
     }

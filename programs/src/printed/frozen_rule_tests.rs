@@ -1,6 +1,7 @@
 //! Logs as libraries and people print them, each with its expected values.
 
 use super::*;
+use crate::printed::without_escapes;
 use proptest::prelude::*;
 
 fn reader(metric: &str, patterns: &[&str], log: &str) -> MetricReader {
@@ -20,9 +21,10 @@ fn reader(metric: &str, patterns: &[&str], log: &str) -> MetricReader {
 
 fn values_with(metric: &str, patterns: &[&str], log: &str) -> Result<Vec<f64>, String> {
     let reader = reader(metric, patterns, log);
-    reader
-        .error
-        .map_or(Ok(reader.epochs.ready.iter().map(|metrics| metrics[metric]).collect()), Err)
+    reader.findings.error.map_or(
+        Ok(reader.findings.epochs.ready.iter().map(|metrics| metrics[metric]).collect()),
+        Err,
+    )
 }
 
 fn values(metric: &str, log: &str) -> Result<Vec<f64>, String> {
@@ -207,7 +209,7 @@ fn batches_bars_and_summaries_are_not_epochs() {
         ),
     ] {
         assert_eq!(values("loss", log), Ok(vec![1.0, 2.0]), "{log}");
-        assert_eq!(reader("loss", &[], log).warnings.len(), usize::from(warns), "{log}");
+        assert_eq!(reader("loss", &[], log).findings.warnings.len(), usize::from(warns), "{log}");
     }
 }
 
@@ -216,7 +218,10 @@ fn other_metrics_never_move_to_another_epoch() {
     let log = "train loss: 1\nval loss: 1 acc: 1\nf1: 1\ntrain loss: 2\nval loss: 2 acc: 2\nf1: 2";
     let epoch =
         |value| ["train loss", "val loss", "val acc"].map(|name| (name.to_owned(), value)).into();
-    assert_eq!(reader("val loss", &[], log).epochs.ready, [1.0, 2.0].map::<_, Metrics>(epoch));
+    assert_eq!(
+        reader("val loss", &[], log).findings.epochs.ready,
+        [1.0, 2.0].map::<_, Metrics>(epoch)
+    );
 }
 
 proptest! {
@@ -228,7 +233,7 @@ proptest! {
     #[test]
     fn no_log_panics(log in r"(val|loss|epoch|é|−|│|±|[ :=,.%/()\[\]'\n\r01e-]){0,40}") {
         for patterns in [&[][..], &[r"loss(.{0,3})"]] {
-            prop_assert!(reader("val loss", patterns, &log).epochs.ready.len() <= log.len());
+            prop_assert!(reader("val loss", patterns, &log).findings.epochs.ready.len() <= log.len());
         }
     }
 }

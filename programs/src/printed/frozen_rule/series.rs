@@ -1,18 +1,7 @@
 //! The printed values of one metric: which of them are epochs, and when that is ambiguous.
 
-use super::Options;
-use super::line::{split_of, words};
-
-/// How far a value can be trusted to be an epoch's result, in ascending order; only the best kind
-/// seen so far counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum SourceKind {
-    /// `best loss: 0.2` repeats an earlier epoch.
-    Best,
-    Bar,
-    Batch,
-    Plain,
-}
+use crate::printed::line::{split_of, words};
+use crate::printed::{Options, SourceKind};
 
 #[derive(Debug, Clone)]
 pub(super) struct PrintedValue {

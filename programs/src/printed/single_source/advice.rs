@@ -1,0 +1,169 @@
+//! The message for an ambiguous metric: the candidates, each with a setting that selects it.
+
+use super::history::History;
+use super::search::Search;
+use super::selector::{group_name, place_of};
+use super::series::{Series, Value};
+use crate::printed::Options;
+
+/// Of more candidates, the first and the last half of this many are shown.
+const SHOWN_MAX: usize = 12;
+
+pub(super) struct Advice<'a> {
+    pub(super) metric: &'a str,
+    pub(super) history: &'a History,
+    pub(super) options: &'a Options,
+}
+
+fn toml_string(text: &str) -> String {
+    if text.contains(|character: char| character == '\'' || character.is_control()) {
+        return serde_json::json!(text).to_string();
+    }
+    format!("'{text}'")
+}
+
+impl Advice<'_> {
+    pub(super) fn ambiguity(&self, candidates: &[&Series]) -> String {
+        let metric = self.metric;
+        let subject = match self.own_pattern() {
+            Some(_) => format!("objective.pattern is ambiguous for {metric:?}"),
+            None => format!("the metric {metric:?} is ambiguous"),
+        };
+        let mut lines = vec![format!(
+            "{subject}: it could be any of these values; set one objective.pattern, by pasting its line under [objective]"
+        )];
+        let hidden = SHOWN_MAX / 2..candidates.len().saturating_sub(SHOWN_MAX / 2);
+        for (at, series) in candidates.iter().enumerate() {
+            if !hidden.contains(&at) {
+                lines.extend(self.candidate(series, candidates));
+            } else if at == hidden.start {
+                lines.push("  (more are left out)".to_owned());
+            }
+        }
+        lines.extend(self.as_one_series(candidates).into_iter().flatten());
+        lines.join("\n")
+    }
+
+    /// The warning for equal lines of which the last is taken on trust.
+    pub(super) fn unnumbered(&self, series: &Series) -> String {
+        let group = self.group();
+        let pattern =
+            self.search(series, series.values.clone(), group.as_deref()).last_of_its_form();
+        let confirm =
+            pattern.map(|pattern| format!(", or confirm it with {}", self.setting(pattern)));
+        format!(
+            "{:?} was printed several times without an epoch number, and the last value counts, which is \
+             wrong for folds or data sets; print the epoch with it{}",
+            self.metric,
+            confirm.unwrap_or_default()
+        )
+    }
+
+    fn candidate(&self, series: &Series, all: &[&Series]) -> Vec<String> {
+        let last = &series.last;
+        let group = self.group();
+        let search = self.search(series, series.values.clone(), group.as_deref());
+        let mut lines = vec![format!("  {} in: {}", last.value.number, last.text)];
+        match search.pattern(&labels(series, all)) {
+            Some(pattern) => lines.push(format!("    {}", self.setting(pattern))),
+            None => {
+                lines.push("    no pattern selects it; print it under a name of its own".to_owned())
+            }
+        }
+        if let Some(name) = &last.name
+            && self.options.metrics.len() == 1
+            && !name.eq_ignore_ascii_case(self.metric)
+            && !self.options.searched_words.iter().any(|word| name.contains(&word.to_lowercase()))
+            && all.iter().filter(|other| other.last.name == last.name).count() == 1
+            && search.gives_the_values(name, None)
+        {
+            lines.push(format!("    or metric = {name:?}"));
+        }
+        lines
+    }
+
+    /// For lines that may be a progression whose counter is not recognised.
+    fn as_one_series(&self, candidates: &[&Series]) -> Option<[String; 2]> {
+        let newest = candidates.iter().max_by_key(|series| series.last.value.line_number)?;
+        let is_alike = |series: &&Series| {
+            (&series.last.form, series.last.split) == (&newest.last.form, newest.last.split)
+        };
+        if !candidates.iter().all(is_alike) {
+            return None;
+        }
+        let mut values: Vec<_> =
+            candidates.iter().flat_map(|series| series.values.clone()).collect();
+        values.sort_by_key(|value| value.line_number);
+        let group = self.group();
+        let search = self.search(newest, values, group.as_deref());
+        let (meaning, pattern) = if self.options.single_epoch {
+            ("whichever of these lines comes last", search.last_of_its_form()?)
+        } else {
+            ("each of these lines as an epoch", search.every_line()?)
+        };
+        Some([format!("  {meaning}"), format!("    {}", self.setting(pattern))])
+    }
+
+    fn search<'a>(
+        &'a self,
+        series: &'a Series,
+        mut values: Vec<Value>,
+        group: Option<&'a str>,
+    ) -> Search<'a> {
+        values.retain(|value| self.history.place_of(value.line_number).is_some());
+        Search {
+            metric: self.metric,
+            group,
+            history: self.history,
+            options: self.options,
+            series,
+            values,
+        }
+    }
+
+    fn group(&self) -> Option<String> {
+        (self.options.metrics.len() > 1).then(|| group_name(self.metric))
+    }
+
+    fn own_pattern(&self) -> Option<usize> {
+        place_of(self.metric, &self.options.metrics, &self.options.patterns)
+    }
+
+    /// The line for the study file, which keeps the patterns of other metrics.
+    fn setting(&self, pattern: String) -> String {
+        let Options { metrics, patterns, .. } = self.options;
+        let mut all = patterns.clone();
+        let is_shared = |at| {
+            metrics.iter().filter(|metric| place_of(metric, metrics, patterns) == Some(at)).count()
+                > 1
+        };
+        match self.own_pattern() {
+            Some(at) if is_shared(at) => all.insert(at, pattern),
+            Some(at) => all[at] = pattern,
+            None => all.push(pattern),
+        }
+        let strings: Vec<_> = all.iter().map(|pattern| toml_string(pattern)).collect();
+        match strings.as_slice() {
+            [only] => format!("pattern = {only}"),
+            _ => format!("pattern = [{}]", strings.join(", ")),
+        }
+    }
+}
+
+/// The integers that number a series' row: another row has the one before or after in their place.
+/// Any other integer may be a count that changes with the trial.
+fn labels<'a>(series: &'a Series, all: &[&Series]) -> Vec<&'a str> {
+    let number = |series: &Series, at: usize| series.last.indices.get(at)?.text.parse::<i64>().ok();
+    let mut labels = Vec::new();
+    for (at, index) in series.last.indices.iter().enumerate() {
+        let is_neighbour = |other: &&Series| {
+            let numbers = number(series, at).zip(number(other, at));
+            other.last.form == series.last.form
+                && numbers.is_some_and(|(own, other)| own.abs_diff(other) == 1)
+        };
+        if all.iter().any(is_neighbour) {
+            labels.push(index.text.as_str());
+        }
+    }
+    labels
+}
