@@ -22,7 +22,7 @@ use advice::Advice;
 use context::{Context, Line};
 use history::History;
 use mentions::Mention;
-use selector::Selector;
+use selector::{Selector, Takes};
 use series::Reading;
 use source::{Harmless, Source};
 use tokens::is_one_of;
@@ -128,7 +128,7 @@ impl MetricReader {
             }
         }
         if !has_metric {
-            self.context.take_heading(&line);
+            self.context.take_heading(&line, &self.options);
         }
         if is_result || !has_metric && !line.parsed.is_bar && !line.parsed.is_batch {
             values.extend(other_metrics(&line, &self.options.metrics));
@@ -238,7 +238,7 @@ impl Reader for MetricReader {
 
 impl TrackedMetric {
     fn add(&mut self, readings: Vec<Reading>, options: &Options) -> Option<Reading> {
-        if self.selector.as_ref().is_some_and(|selector| selector.takes_last) {
+        if self.selector.as_ref().is_some_and(|selector| selector.takes == Takes::Last) {
             self.source = Source::default();
             return self
                 .source
@@ -270,6 +270,7 @@ impl TrackedMetric {
                 // The user has chosen these lines, so only known labels still tell them apart.
                 reading.indices.retain(|index| index.is_label);
                 reading.may_repeat = line.parsed.is_batch;
+                reading.is_confirmed = selector.takes == Takes::All;
                 if !options.single_epoch || selector.has_steps() {
                     reading.heading.text.clear();
                 }

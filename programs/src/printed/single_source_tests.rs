@@ -99,6 +99,8 @@ fn a_progression_needs_no_pattern_and_no_warning() {
         "step 100 correct 41 loss 0.5\nstep 200 correct 57 loss 0.25",
         "epoch 1 loss 0.5\nepoch 2 loss 0.25 * written to model_2.pt",
         "[0]\tloss:0.5\n[1]\tloss:0.25",
+        "INFO: [100] loss=0.5\nINFO: [200] loss=0.25",
+        "lr_step=1\nEpoch 1\nloss: 0.5\nEpoch 2\nloss: 0.25",
         "epoch 1 batch 0 loss: 9\nepoch 1 val loss: 0.5\nepoch 2 batch 0 loss: 9\nepoch 2 val loss: 0.25",
         "Train Epoch: 1 [0/64]\tLoss: 9\nTest loss: 0.5\nTrain Epoch: 2 [0/64]\tLoss: 9\nTest loss: 0.25",
         "epoch 1 loss: 0.5\nsaving with loss 0.5\nepoch 2 loss: 0.25\nbest loss: 0.25\nfinal loss: 0.25",
@@ -118,6 +120,7 @@ fn a_progression_needs_no_pattern_and_no_warning() {
 #[test]
 fn bars_and_batches_count_with_a_warning_if_nothing_else_has_the_metric() {
     for log in [
+        "Epoch: 1 8/16 loss: 9\nEpoch: 1 16/16 loss: 1\nEpoch: 2 8/16 loss: 2",
         "[1,  10] loss: 9\n[1,  20] loss: 1\n[2,  10] loss: 2",
         "Test: [0/5] loss: 9 (9)\nTest: [5/5] loss: 9 ( 1)\nTest: [0/5] loss: 9\nTest: [5/5] loss: 9 (2)",
         "Epoch 0: 100%|#| [loss=1]\rEpoch 1: 0%| | [loss=1]\rEpoch 1: 100%|#| [lr=1, loss=2]\n│ loss │ 2 │",
@@ -136,6 +139,10 @@ fn each_of_two_candidates_gets_a_pattern() {
         "train, test acc: 0.5, 0.25",
         "train/test acc: 0.5/0.25",
         "acc: 0.5 (0.25)",
+        "acc 0.5 val 0.25",
+        "acc was 0.5, now 0.25",
+        "acc: train=0.5 test=0.25",
+        "stopped at epoch 7, acc 0.5 on wiki\nstopped at epoch 9, acc 0.25 on news",
         "| acc | 0.5 | 0.25 |",
         "train acc: 0.5\nval acc: 0.25",
         "acc: 0.5\nTest Acc: 0.25",
@@ -153,6 +160,7 @@ fn each_of_two_candidates_gets_a_pattern() {
     ] {
         assert_eq!(choices("acc", 1, log), [[0.5], [0.25]], "{log}");
     }
+    assert_eq!(choices("acc", 1, "acc: 20 of 80 = 0.25"), [[20.0], [0.25]]);
     assert_eq!(choices("acc", 1, "0.25 acc 0.5 loss"), [[0.5], [0.25]]);
     assert_eq!(choices("acc", 1, "acc: 0.5\nacc 95% CI: [0.25, 0.75]")[0], [0.5]);
 }
@@ -161,6 +169,8 @@ fn each_of_two_candidates_gets_a_pattern() {
 fn equal_lines_are_told_apart_by_index_heading_or_position() {
     for log in [
         "class 1 acc: 0.5\nclass 10 acc: 0.25",
+        "acc=0.5 (h=1)\nacc=0.25 (h=24)",
+        "Subject: 1\nacc: 0.5\nSubject: 2\nacc: 0.25",
         "horizon=1 acc=0.5\nhorizon=2 acc=0.25",
         "Fold 1\nloss: 1.5\nacc: 0.5\nFold 2\nloss: 1.5\nacc: 0.25",
         "== wiki ==\nacc: 0.5\n== news ==\nacc: 0.25",
@@ -190,8 +200,11 @@ fn with_several_epochs_each_pattern_reads_a_whole_series() {
 
 #[test]
 fn an_unknown_counter_can_be_confirmed() {
-    let log = "Durchlauf 1 acc: 0.5\nDurchlauf 2 acc: 0.25";
-    assert_eq!(choices("acc", 2, log).last().unwrap(), &[0.5, 0.25]);
+    for log in
+        ["Durchlauf 1 acc: 0.5\nDurchlauf 2 acc: 0.25", "epoch 1 acc: 0.5\nepoch 1 acc: 0.25"]
+    {
+        assert_eq!(choices("acc", 2, log).last().unwrap(), &[0.5, 0.25]);
+    }
 }
 
 #[test]
@@ -297,9 +310,10 @@ fn each_epoch_has_its_line_and_its_other_metrics() {
 
 #[test]
 fn of_very_many_rows_the_first_and_the_last_can_be_chosen() {
+    const SHOWN: usize = 12;
     let rows: String = (0..200).map(|class| format!("class {class} acc: 0.1\n")).collect();
     let found = choices("acc", 1, &format!("micro acc: 0.5\n{rows}macro acc: 0.25"));
-    assert_eq!((found[0][0], found[found.len() - 1][0]), (0.5, 0.25));
+    assert_eq!((found[0][0], found[SHOWN - 1][0]), (0.5, 0.25));
 }
 
 /// `N` is a row's name, `I` its index, `V` its value and `T` a number that changes.

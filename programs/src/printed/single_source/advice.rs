@@ -84,24 +84,28 @@ impl Advice<'_> {
 
     /// For lines that may be a progression whose counter is not recognised.
     fn as_one_series(&self, candidates: &[&Series]) -> Option<[String; 2]> {
-        let newest = candidates.iter().max_by_key(|series| series.last.value.line_number)?;
-        let is_alike = |series: &&Series| {
-            (&series.last.form, series.last.split) == (&newest.last.form, newest.last.split)
+        let alike = |series: &&Series| {
+            let is_alike = |other: &&Series| {
+                (&other.last.form, other.last.split) == (&series.last.form, series.last.split)
+            };
+            candidates.iter().copied().filter(is_alike).collect::<Vec<_>>()
         };
-        if !candidates.iter().all(is_alike) {
-            return None;
-        }
+        let candidates = candidates.iter().map(alike).find(|group| group.len() > 1)?;
+        let newest = candidates.iter().max_by_key(|series| series.last.value.line_number)?;
         let mut values: Vec<_> =
             candidates.iter().flat_map(|series| series.values.clone()).collect();
         values.sort_by_key(|value| value.line_number);
         let group = self.group();
         let search = self.search(newest, values, group.as_deref());
         let (meaning, pattern) = if self.options.single_epoch {
-            ("whichever of these lines comes last", search.last_of_its_form()?)
+            ("the last of all lines like", search.last_of_its_form()?)
         } else {
-            ("each of these lines as an epoch", search.every_line()?)
+            ("as an epoch, each line like", search.every_line()?)
         };
-        Some([format!("  {meaning}"), format!("    {}", self.setting(pattern))])
+        Some([
+            format!("  {meaning}: {}", newest.last.text),
+            format!("    {}", self.setting(pattern)),
+        ])
     }
 
     fn search<'a>(

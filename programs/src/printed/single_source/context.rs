@@ -1,7 +1,9 @@
 //! What the lines before say about a line: its epoch or step, its heading and its table.
 
 use super::table::{Cell, Table};
-use super::tokens::{Class, Token, counter_class, has_label_word, is_label_word, tokenize};
+use super::tokens::{
+    Class, Token, counter_class, has_label_word, is_label_word, mark_batch, tokenize,
+};
 use crate::printed::Options;
 use crate::printed::headings::Headings;
 use crate::printed::line::ParsedLine;
@@ -132,6 +134,7 @@ impl Context {
         let indent = raw.chars().take_while(|character| *character == ' ').count();
         let cells = self.table.read(text, indent, &options.metrics);
         let mut tokens = tokenize(text);
+        parsed.is_batch |= mark_batch(text, &mut tokens);
         self.mark_unnamed_counters(text, &mut tokens, &cells, options);
         let progress = self.advance(&parsed, &tokens, !cells.is_empty());
         let heading = self.heading.clone();
@@ -140,7 +143,7 @@ impl Context {
     }
 
     /// Offers a line that held no metric as the heading of the next ones.
-    pub(super) fn take_heading(&mut self, line: &Line<'_>) {
+    pub(super) fn take_heading(&mut self, line: &Line<'_>, options: &Options) {
         let words = line.tokens.iter().filter(|token| token.class == Class::Word).count();
         let is_result_or_remark =
             |token: &Token<'_>| token.class == Class::Decimal || token.is_one_of(&REMARKS);
@@ -148,7 +151,8 @@ impl Context {
             || line.parsed.is_batch
             || !(1..=HEADING_WORDS_MAX).contains(&words)
             || line.tokens.iter().any(is_result_or_remark)
-            || line.parsed.pairs.iter().any(|pair| pair.is_explicit && !is_label_word(pair.key))
+            || !options.single_epoch
+                && line.parsed.pairs.iter().any(|pair| pair.is_explicit && !is_label_word(pair.key))
         {
             return;
         }
@@ -183,6 +187,18 @@ impl Context {
         }
         let has_counter =
             tokens.iter().any(|token| matches!(token.class, Class::Epoch | Class::Step));
+        // `[500] loss=0.2`. Indices of classes and ranks would have started below 10.
+        let is_bracketed = |token: &&mut Token<'_>| {
+            token.class == Class::Integer
+                && token.text.len() > 1
+                && !token.text.starts_with('0')
+                && text[..token.span.start].ends_with('[')
+                && text[token.span.end..].starts_with("] ")
+        };
+        if !has_counter && let Some(step) = tokens.iter_mut().find(is_bracketed) {
+            step.class = Class::Step;
+            return;
+        }
         let Some(first) = tokens.iter_mut().find(|token| token.class != Class::Measure) else {
             return;
         };

@@ -2,7 +2,7 @@
 //! them.
 
 use super::context::Line;
-use super::tokens::{Class, Token, is_one_of};
+use super::tokens::{Class, Token, counter_class, is_one_of};
 use crate::printed::line::{Pair, split_of, words};
 use crate::printed::{SourceKind, number};
 use std::ops::Range;
@@ -12,7 +12,11 @@ const BEST_WORDS: [&str; 8] =
     ["best", "max", "min", "lowest", "highest", "previous", "saving", "saved"];
 
 /// Words after a name that go on describing it, as in `accuracy on the test set: 0.9`.
-const LINKS: [&str; 10] = ["on", "of", "for", "at", "after", "in", "over", "score", "value", "was"];
+const LINKS: [&str; 11] =
+    ["from", "on", "of", "for", "at", "after", "in", "over", "score", "value", "was"];
+
+/// Words between two numbers that do not name the second, as in `0.5, now 0.8`.
+const JOINING_WORDS: [&str; 9] = ["and", "or", "vs", "to", "now", "then", "of", "out", "correct"];
 
 #[derive(Debug, Clone)]
 pub(super) struct Mention {
@@ -94,7 +98,7 @@ fn of_pair(metric: &str, pair: &Pair<'_>, label: Vec<String>, line: &Line<'_>) -
     let mut others = Vec::new();
     if mention.value.is_ok() {
         let is_list = is_two || last_words().any(|word| word == "and");
-        others = unnamed_after(&mention, is_list, line);
+        others = unnamed_after(metric, &mention, is_list, line);
         if !pair.is_explicit {
             others.extend(other_readings_of_spaced_pair(first, line));
         }
@@ -114,39 +118,56 @@ fn of_pair(metric: &str, pair: &Pair<'_>, label: Vec<String>, line: &Line<'_>) -
 
 /// The numbers that follow a value without a name of their own, but for those that are known to be
 /// something else: a count, a time, a deviation, or the same value as a percentage.
-fn unnamed_after<'a>(mention: &Mention, is_list: bool, line: &'a Line<'_>) -> Vec<&'a Token<'a>> {
+fn unnamed_after<'a>(
+    metric: &str,
+    mention: &Mention,
+    is_list: bool,
+    line: &'a Line<'_>,
+) -> Vec<&'a Token<'a>> {
     let text = line.parsed.text;
     let is_integer = number::digits(&text[mention.span.clone()]) == mention.span.len();
+    // In `loss 0.1, val 0.5` both are losses; CatBoost's `learn` names a split itself.
+    let names_split = words(metric).any(|word| split_of(word).is_some() || word == "learn");
     let mut found = Vec::new();
     let mut end = mention.span.end;
+    let mut is_joined = false;
     for (index, token) in line.tokens.iter().enumerate() {
         if token.span.start < end {
             continue;
         }
+        if token.is_one_of(&JOINING_WORDS) || !names_split && split_of(token.text).is_some() {
+            is_joined = true;
+            continue;
+        }
         let gap = &text[end..token.span.start];
-        let after = &text[token.span.end..];
-        let has_word = line.tokens.get(index + 1).is_some_and(|next| next.class == Class::Word);
-        let is_count = token.class == Class::Integer
-            && !is_list
-            && (!is_integer || has_word || gap.contains(['(', '[']));
-        let is_percentage = token.text.ends_with('%') && gap.contains(['(', '=']) && {
-            let share = number::read(token.text).and_then(|(share, _)| share.ok());
-            share
-                .zip(mention.value.clone().ok())
-                .is_some_and(|(share, value)| (share - value).abs() <= 0.01)
-        };
+        let is_bar =
+            text[token.span.clone()].ends_with('%') && text[token.span.end..].starts_with('|');
         if !token.is_value()
-            || is_count
-            || is_percentage
+            || is_bar
             || gap.contains(['±', '+'])
-            || after.starts_with("|") && token.text.ends_with('%')
+            || is_percentage_of(mention, token, gap)
         {
             break;
         }
-        found.push(token);
+        let has_word = line.tokens.get(index + 1).is_some_and(|next| next.class == Class::Word);
+        let is_count = token.class == Class::Integer
+            && !is_list
+            && (!is_integer || has_word || is_joined || gap.contains(['(', '[']));
+        if !is_count {
+            found.push(token);
+        } else if !is_integer {
+            break;
+        }
         end = token.span.end;
     }
     found
+}
+
+fn is_percentage_of(mention: &Mention, token: &Token<'_>, gap: &str) -> bool {
+    let (Some((Ok(share), _)), Ok(value)) = (number::read(token.text), &mention.value) else {
+        return false;
+    };
+    token.text.ends_with('%') && gap.contains(['(', '=']) && (share - value).abs() <= 0.01
 }
 
 /// Where only a space joins name and number, the number may belong to a word after it.
@@ -211,7 +232,7 @@ fn described(metric: &str, line: &Line<'_>) -> Vec<Mention> {
             && let Some(mention) =
                 at(span, metric, label, line).filter(|mention| mention.value.is_ok())
         {
-            for other in unnamed_after(&mention, false, line) {
+            for other in unnamed_after(metric, &mention, false, line) {
                 found.extend(at(other.span.clone(), metric, mention.label.clone(), line));
             }
             found.push(mention);
@@ -230,14 +251,18 @@ fn value_after_phrase<'a>(name_end: usize, line: &'a Line<'_>) -> Option<&'a Tok
     if first.class == Class::Decimal && !gap.contains([',', ';']) {
         return Some(first);
     }
-    let is_link = first.is_one_of(&LINKS) && rest.starts_with(first.text);
+    let is_qualifier = split_of(first.text).is_some() || counter_class(first.text).is_some();
+    let is_link =
+        (first.is_one_of(&LINKS) || is_qualifier) && gap.trim_start_matches(':').trim().is_empty();
     if !is_link && !rest.starts_with(['(', '[']) {
         return None;
     }
     let value = following.find(|token| {
         let front = text[..token.span.start].trim_end();
         let is_decimal = token.class == Class::Decimal || text[token.span.end..].starts_with(" %");
-        is_decimal && [":", "=", ")", " is", " was", " of"].iter().any(|end| front.ends_with(end))
+        is_decimal
+            && ([":", "=", ")", " is", " was", " of"].iter().any(|end| front.ends_with(end))
+                || is_qualifier && front.len() == first.span.end)
     })?;
     // The phrase must not run into the next field.
     let phrase = &text[name_end..value.span.start];

@@ -3,7 +3,7 @@
 
 use super::history::History;
 use super::replay;
-use super::selector::{END, NEXT_LINE, START, Selector};
+use super::selector::{END, NEXT_LINE, START, Selector, Takes};
 use super::series::{Series, Value};
 use super::template::{Keep, LinePattern, Template};
 use crate::printed::Options;
@@ -55,10 +55,11 @@ impl Search<'_> {
         )
     }
 
-    /// A pattern without context that selects all the values.
+    /// A pattern under which each line like the series' is an epoch.
     pub(super) fn every_line(&self) -> Option<String> {
+        let lines = self.lines(Keep::Nothing);
         self.first_that_works(
-            self.lines(Keep::Nothing).iter().map(|line| line.with_group(self.group)),
+            lines.iter().map(|line| [START, &line.with_group(self.group), END].join(NEXT_LINE)),
         )
     }
 
@@ -86,7 +87,9 @@ impl Search<'_> {
             let Some((span, _)) = selector.select(entry.text()) else { continue };
             let is_own =
                 self.values.binary_search_by_key(&entry.number, |value| value.line_number).is_ok();
-            if !is_own && !selector.takes_last && !(last.is_provisional() && entry.batch.is_some())
+            if !is_own
+                && selector.takes != Takes::Last
+                && !(last.is_provisional() && entry.batch.is_some())
             {
                 return false;
             }

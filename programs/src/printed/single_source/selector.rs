@@ -13,6 +13,16 @@ pub(super) const START: &str = r"\A";
 /// As the last step: the end of the output, so that only the last value counts.
 pub(super) const END: &str = r"\z";
 
+/// Which of the matching lines count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Takes {
+    /// They must be one series.
+    Series,
+    Last,
+    /// From [`START`] to [`END`].
+    All,
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Selector {
     steps: Vec<Regex>,
@@ -21,7 +31,7 @@ pub(super) struct Selector {
     pattern: Pattern,
     group: String,
     runs_once: bool,
-    pub(super) takes_last: bool,
+    pub(super) takes: Takes,
     /// The steps that have matched in this round.
     matched: usize,
 }
@@ -97,8 +107,13 @@ impl Selector {
         let group = group_in(&whole, metric).unwrap_or_else(|| "value".to_owned());
         let flags = leading_flags(text);
         let mut parts = split_steps(&text[flags.len()..]);
-        let runs_once = parts.first() == Some(&START);
-        let takes_last = parts.last() == Some(&END);
+        let (runs_once, takes) = match parts.as_slice() {
+            [START, _, END] => (false, Takes::All),
+            [START, .., END] => (true, Takes::Last),
+            [START, ..] => (true, Takes::Series),
+            [.., END] => (false, Takes::Last),
+            _ => (false, Takes::Series),
+        };
         parts.retain(|part| ![START, END].contains(part));
         let mut steps = Vec::new();
         for part in parts {
@@ -111,7 +126,7 @@ impl Selector {
             steps.iter().position(is_named).or_else(|| steps.iter().rposition(has_group));
         let value_step = value_step.ok_or("expected a group around the number")?;
         let pattern = Pattern::new(steps[value_step].as_str())?;
-        Ok(Self { steps, value_step, pattern, group, runs_once, takes_last, matched: 0 })
+        Ok(Self { steps, value_step, pattern, group, runs_once, takes, matched: 0 })
     }
 
     /// Whether it chooses lines by the lines around them.

@@ -64,6 +64,8 @@ pub(super) struct Reading {
     pub(super) may_repeat: bool,
     /// It is the announced result of the series before it.
     pub(super) concludes: bool,
+    /// The user has said that all lines of the pattern are one series.
+    pub(super) is_confirmed: bool,
 }
 
 /// Fewer than two decimals are taken as exact.
@@ -109,6 +111,7 @@ impl Reading {
             batch: line.parsed.position.map(|(batch, _)| batch),
             may_repeat: false,
             concludes: false,
+            is_confirmed: false,
         }
     }
 
@@ -142,7 +145,9 @@ fn describe(line: &Line<'_>, span: &Range<usize>) -> (Form, Vec<Index>) {
 
         let may_label =
             matches!(token.class, Class::Integer | Class::Suffix) && token.text.len() <= 3;
-        if is_label || may_label && is_front {
+        let is_assigned =
+            token.class == Class::Suffix || line.parsed.text[..token.span.start].ends_with('=');
+        if is_label || may_label && (is_front || is_assigned) {
             indices.push(Index { text: token.text.to_owned(), is_label });
         }
     }
@@ -152,7 +157,7 @@ fn describe(line: &Line<'_>, span: &Range<usize>) -> (Form, Vec<Index>) {
 /// How well a reading continues a series, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fit {
-    /// The counter has advanced, and the words after the value differ.
+    /// The counter has advanced, and words after the value have come or gone.
     Reworded,
     /// The counter has advanced, and other integers differ.
     Advanced,
@@ -185,6 +190,9 @@ impl Series {
     /// `None` unless the reading is known to be this series' next value.
     pub(super) fn fit(&mut self, new: &Reading) -> Option<Fit> {
         let last = &self.last;
+        if new.is_confirmed && new.kind == last.kind {
+            return Some(Fit::Exact);
+        }
         if self.is_closed
             || last.value.line_number == new.value.line_number
             || (last.kind, last.split, last.form.offset) != (new.kind, new.split, new.form.offset)
@@ -204,7 +212,12 @@ impl Series {
             _ if new.concludes && is_same_form => Some(Fit::Exact),
             Some(Ordering::Greater) if is_same_row => Some(Fit::Exact),
             Some(Ordering::Greater) if is_same_form => Some(Fit::Advanced),
-            Some(Ordering::Greater) => new.progress.is_own.then_some(Fit::Reworded),
+            Some(Ordering::Greater) => {
+                let includes = |a: &Form, b: &Form| b.back.iter().all(|word| a.back.contains(word));
+                let is_extended =
+                    includes(&new.form, &last.form) || includes(&last.form, &new.form);
+                (new.progress.is_own && is_extended).then_some(Fit::Reworded)
+            }
             Some(Ordering::Equal) => (new.may_repeat && is_same_form).then_some(Fit::Advanced),
             Some(Ordering::Less) if new.may_repeat && new.progress.own_epoch.is_none() => {
                 Some(Fit::Advanced)
@@ -228,7 +241,7 @@ impl Series {
             if !is_next_epoch {
                 self.values.pop();
             }
-        } else if new.progress.since(&last.progress).is_none() {
+        } else if new.progress.since(&last.progress).is_none() && !new.is_confirmed {
             self.is_unnumbered |= !new.value.agrees_with(&last.value);
         }
         self.values.push(new.value);

@@ -109,9 +109,9 @@ impl<'a> Template<'a> {
     fn is_kept(&self, at: usize, keep: Keep<'_>) -> bool {
         let token = &self.tokens[at];
         match (token.class, keep) {
-            (Class::Word | Class::Suffix, _) | (Class::Integer | Class::Step, Keep::Integers) => {
-                true
-            }
+            // Four digits after a letter are a date or an id.
+            (Class::Suffix, _) => token.text.len() < 4,
+            (Class::Word, _) | (Class::Integer | Class::Step, Keep::Integers) => true,
             (Class::Integer | Class::Step | Class::Epoch, Keep::Everything) => true,
             (Class::Integer, Keep::Labels(more)) => {
                 has_label_word(&self.tokens, at) || more.contains(&token.text)

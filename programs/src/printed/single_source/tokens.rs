@@ -20,21 +20,12 @@ const STEP_WORDS: [&str; 12] = [
     "generation",
 ];
 
-/// In `best epoch 3` and `max_iter=100`, the number is not the program's progress.
-const NOT_PROGRESS: [&str; 12] = [
-    "best",
-    "max",
-    "from",
-    "per",
-    "every",
-    "warmup",
-    "save",
-    "logging",
-    "accumulation",
-    "n",
-    "start",
-    "last",
-];
+/// In `best epoch 3`, the number is not the program's progress.
+const NOT_PROGRESS: [&str; 8] =
+    ["best", "max", "from", "per", "every", "warmup", "accumulation", "start"];
+
+/// `global_step` is a counter, whereas `lr_step` is a setting.
+const COUNTER_PREFIXES: [&str; 5] = ["global", "total", "num", "current", "train"];
 
 /// Words whose number tells rows apart even if the epoch advances as well.
 const LABEL_WORDS: [&str; 13] = [
@@ -172,13 +163,34 @@ fn number(front: &str, rest: &str) -> Option<(Class, usize)> {
     Some((if is_integer { Class::Integer } else { Class::Decimal }, literal.len()))
 }
 
+/// Marks the batch in `Epoch: 1 16/700`, and returns whether there is one.
+pub(super) fn mark_batch(text: &str, tokens: &mut [Token<'_>]) -> bool {
+    let Some(at) = tokens.iter().position(|token| token.class == Class::Epoch) else {
+        return false;
+    };
+    let [epoch, batch, total, ..] = &mut tokens[at..] else { return false };
+    let is_batch = (batch.class, total.class) == (Class::Integer, Class::Integer)
+        && text[epoch.span.end..batch.span.start].trim_start_matches(':').trim().is_empty()
+        && text[batch.span.end..total.span.start].trim() == "/";
+    if is_batch {
+        batch.class = Class::Step;
+    }
+    is_batch
+}
+
 /// Marks the first epoch number and the first step number.
 fn mark_counters(text: &str, tokens: &mut [Token<'_>]) {
     for at in 0..tokens.len() {
-        let Some(class) = counter_class(tokens[at].text) else { continue };
+        let is_plural = at == 0 && tokens[at].is_one_of(&["epochs"]);
+        let Some(class) = counter_class(tokens[at].text).or(is_plural.then_some(Class::Epoch))
+        else {
+            continue;
+        };
         let is_qualified = at > 0
-            && tokens[at - 1].is_one_of(&NOT_PROGRESS)
-            && tokens[at].span.start - tokens[at - 1].span.end <= 2;
+            && match &text[tokens[at - 1].span.end..tokens[at].span.start] {
+                "_" => !tokens[at - 1].is_one_of(&COUNTER_PREFIXES),
+                gap => gap.len() <= 2 && tokens[at - 1].is_one_of(&NOT_PROGRESS),
+            };
         // `Epoch(val) [3]`
         let next = at + 1 + usize::from(text[tokens[at].span.end..].starts_with('('));
         let Some(number) = tokens.get(next) else { continue };
