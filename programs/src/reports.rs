@@ -275,3 +275,60 @@ fn searched_words(job: &Job<'_>) -> Vec<String> {
     words.retain(|word| word.contains(char::is_alphabetic));
     words
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Hosting;
+    use wallaby_core::program::ProgramSpec;
+    use wallaby_core::seed::Seed;
+    use wallaby_core::value::Config;
+
+    fn reports_after(
+        log: &str,
+        single_source: Option<bool>,
+        epochs: u32,
+    ) -> Result<Reports, Error> {
+        let spec = Some(ProgramSpec { single_source, ..ProgramSpec::default() });
+        let hosting = Hosting { metrics: vec!["loss".to_owned()], spec, ..Hosting::default() };
+        let job = Job {
+            config: &Config::default(),
+            seed: Seed::of_study(1),
+            hosting: &hosting,
+            heartbeat: &|_| true,
+        };
+        let mut reports = Reports::new(&job, true, epochs)?;
+        for line in log.lines() {
+            reports.add_line(line)?;
+        }
+        reports.finish().map(|()| reports)
+    }
+
+    #[test]
+    fn a_stored_study_keeps_its_rule() {
+        let log = "all: loss: 2\ndog: loss: 1";
+        assert_eq!(reports_after(log, None, 1).unwrap().only_result().unwrap()["loss"], 1.0);
+        assert!(matches!(reports_after(log, Some(true), 1), Err(Error::Misread(_))));
+    }
+
+    #[test]
+    fn a_printed_result_comes_with_its_line_and_a_reported_one_does_not() {
+        let log = "epoch 1 loss: 2\nepoch 2 loss: 1\nbye";
+        for single_source in [None, Some(true)] {
+            let mut reports = reports_after(log, single_source, 2).unwrap();
+            for line in log.lines().take(2) {
+                reports.next().unwrap();
+                assert_eq!(reports.take_source_line().unwrap(), line);
+            }
+            let mut reports = reports_after(log, single_source, 1).unwrap();
+            reports.only_result().unwrap();
+            assert_eq!(reports.take_source_line().unwrap(), "epoch 2 loss: 1");
+
+            let mut reports = reports_after(log, single_source, 1).unwrap();
+            let report = Numbers([("loss".to_owned(), 3.0)].into());
+            reports.add_message(ProgramMessage::Report(report)).unwrap();
+            assert_eq!(reports.only_result().unwrap()["loss"], 3.0);
+            assert_eq!(reports.take_source_line(), None);
+        }
+    }
+}

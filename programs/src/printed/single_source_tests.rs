@@ -140,6 +140,7 @@ fn each_of_two_candidates_gets_a_pattern() {
         "train/test acc: 0.5/0.25",
         "acc: 0.5 (0.25)",
         "acc 0.5 val 0.25",
+        "acc 0.5 avg 0.25",
         "acc was 0.5, now 0.25",
         "acc: train=0.5 test=0.25",
         "stopped at epoch 7, acc 0.5 on wiki\nstopped at epoch 9, acc 0.25 on news",
@@ -170,6 +171,8 @@ fn equal_lines_are_told_apart_by_index_heading_or_position() {
     for log in [
         "class 1 acc: 0.5\nclass 10 acc: 0.25",
         "acc=0.5 (h=1)\nacc=0.25 (h=24)",
+        "year 2019 acc 0.5\nyear 2020 acc 0.25",
+        "Task A\nstep 10 acc 0.5\nTask B\nstep 20 acc 0.25",
         "Subject: 1\nacc: 0.5\nSubject: 2\nacc: 0.25",
         "horizon=1 acc=0.5\nhorizon=2 acc=0.25",
         "Fold 1\nloss: 1.5\nacc: 0.5\nFold 2\nloss: 1.5\nacc: 0.25",

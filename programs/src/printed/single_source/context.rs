@@ -86,6 +86,12 @@ pub(super) struct Heading {
     pub(super) label: String,
 }
 
+impl Heading {
+    pub(super) fn contradicts(&self, other: &Self) -> bool {
+        !self.label.is_empty() && !other.label.is_empty() && self.label != other.label
+    }
+}
+
 /// A line in its context.
 #[derive(Debug)]
 pub(super) struct Line<'a> {
@@ -157,11 +163,12 @@ impl Context {
             return;
         }
         self.heading = Heading::default();
+        let starts_with_label = line.tokens.first().is_some_and(|first| is_label_word(first.text));
         for (at, token) in line.tokens.iter().enumerate() {
             if matches!(token.class, Class::Word | Class::Suffix | Class::Integer) {
                 self.heading.text.extend([token.text, " "]);
             }
-            if has_label_word(&line.tokens, at) {
+            if has_label_word(&line.tokens, at) || starts_with_label && at == 1 {
                 self.heading.label.extend([token.text, " "]);
             }
         }

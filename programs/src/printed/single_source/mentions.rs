@@ -12,11 +12,13 @@ const BEST_WORDS: [&str; 8] =
     ["best", "max", "min", "lowest", "highest", "previous", "saving", "saved"];
 
 /// Words after a name that go on describing it, as in `accuracy on the test set: 0.9`.
-const LINKS: [&str; 11] =
-    ["from", "on", "of", "for", "at", "after", "in", "over", "score", "value", "was"];
+const LINKS: [&str; 13] = [
+    "mean", "with", "from", "on", "of", "for", "at", "after", "in", "over", "score", "value", "was",
+];
 
 /// Words between two numbers that do not name the second, as in `0.5, now 0.8`.
-const JOINING_WORDS: [&str; 9] = ["and", "or", "vs", "to", "now", "then", "of", "out", "correct"];
+const JOINING_WORDS: [&str; 12] =
+    ["avg", "average", "mean", "and", "or", "vs", "to", "now", "then", "of", "out", "correct"];
 
 #[derive(Debug, Clone)]
 pub(super) struct Mention {

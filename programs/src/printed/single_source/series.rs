@@ -144,7 +144,7 @@ fn describe(line: &Line<'_>, span: &Range<usize>) -> (Form, Vec<Index>) {
         let is_label = has_label_word(&line.tokens, at);
 
         let may_label =
-            matches!(token.class, Class::Integer | Class::Suffix) && token.text.len() <= 3;
+            token.class == Class::Integer || token.class == Class::Suffix && token.text.len() <= 3;
         let is_assigned =
             token.class == Class::Suffix || line.parsed.text[..token.span.start].ends_with('=');
         if is_label || may_label && (is_front || is_assigned) {
@@ -198,6 +198,7 @@ impl Series {
             || (last.kind, last.split, last.form.offset) != (new.kind, new.split, new.form.offset)
             || last.form.front != new.form.front
             || !last.labels().eq(new.labels())
+            || last.heading.contradicts(&new.heading)
         {
             return None;
         }
