@@ -51,7 +51,7 @@ class MetricSource(Project):
     def offered_patterns(self):
         said, winner = self.run_study()
         self.assertIsNone(winner, said)
-        return list(dict.fromkeys(re.findall(r"(?m)^\s*(pattern = .*)$", said)))
+        return list(dict.fromkeys(re.findall(r"(?m)  (pattern = .*)$", said)))
 
     def test_each_offered_pattern_ranks_by_its_row(self):
         for form, code in ROWS.items():
@@ -99,3 +99,10 @@ class MetricSource(Project):
                 self.assertEqual(found, winner)
                 self.assertEqual("returned" in said, warning is not None, said)
                 self.assertIn(warning or "", said)
+
+    def test_the_returned_metric_can_be_made_the_objective(self):
+        self.write("train.py", FUNCTION.format("loss"))
+        self.study("function = 'train.py:train'", "metric = 'loss'", epochs=2)
+        said, winner = self.run_study()
+        self.assertEqual(winner, ("bad", 2.0))
+        self.assertNotIn("returned", said)

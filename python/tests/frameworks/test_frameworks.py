@@ -67,12 +67,14 @@ class Frameworks(unittest.TestCase):
         pathlib.Path("app.py").write_text(
             "import hydra, json, omegaconf, os, yaml\n@hydra.main(version_base=None)\ndef main(config):\n"
             "    found = [omegaconf.OmegaConf.to_object(config)['x'], yaml.safe_load(os.environ['Y'])['x']]\n"
-            "    print('loss: 1', json.dumps(found))\nmain()"
+            "    print('loss: 1, got', json.dumps(found))\nmain()"
         )
         values = [1e-7, 2.0, 3, True, None, "4", "a, b", [1, "c"]]
         command = f"Y='x: {{x:json}}' {sys.executable} app.py +x={{x:json}}"
         study = wallaby.run(command, space={"x": values}, metric="loss")
-        self.assertEqual([study.log(at) for at in range(8)], [f"loss: 1 {json.dumps([it, it])}" for it in values])
+        self.assertEqual(
+            [study.log(at) for at in range(8)], [f"loss: 1, got {json.dumps([it, it])}" for it in values]
+        )
 
     def test_a_torch_model_trains_and_is_moved_with_its_optimizer(self):
         import numpy

@@ -15,7 +15,7 @@ fn an_ambiguous_metric_stops_the_study_and_the_suggested_name_works() {
     let sandbox = project(COMMAND, &["search.space.x = [1, 2]", "budget.epochs = 2"], script);
     run(&sandbox, "wrong", &[])
         .expect(9)
-        .expect_stderr("epoch 1 train loss")
+        .expect_stderr("epoch 2 train loss")
         .expect_stderr("metric = \"val loss\"");
     assert_eq!(shown(&sandbox, "wrong")["best"], Json::Null);
     for (name, fix) in
