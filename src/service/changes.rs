@@ -47,7 +47,7 @@ impl Service {
         let handle = self.open(Operation::ResumeStudy, study)?;
         if self.accepts_changes {
             let revision = self.plan_current_revision(&*handle, &mut handle.read()?)?;
-            self.record_revision(&*handle, revision.as_ref())?;
+            self.record_revision(&*handle, revision.as_ref(), None)?;
         }
         let delivery = handle.send(Event::ResumeRequested)?;
         Ok(self.accept(&*handle, study, delivery, format!("{study} resumes, unless it has ended")))
@@ -64,7 +64,7 @@ impl Service {
             let budget = extended_budget(request, &recorded, &self.registry)?;
             check_extension(&recorded, &budget, |warning| self.warn(warning))?;
             drop(recorded);
-            self.record_revision(&*handle, revision.as_ref())?;
+            self.record_revision(&*handle, revision.as_ref(), None)?;
             let delivery = handle.send(Event::BudgetWanted(budget).once(key))?;
             Ok(self.accept(&*handle, study, delivery, format!("{study} has its new budget")))
         })
@@ -119,7 +119,7 @@ impl Service {
             self.warn("they run from the study's snapshot of the code; --accept-changes takes the code as it is now");
         }
         drop(recorded);
-        self.record_revision(&*handle, revision.as_ref())?;
+        self.record_revision(&*handle, revision.as_ref(), None)?;
         let message = format!("queued again: {}", truncated_list(&trials));
         Ok(self.accept(&*handle, study, handle.send(Event::RetryWanted(trials))?, message))
     }

@@ -24,6 +24,7 @@ use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
+use wallaby_core::spec::Budget;
 use wallaby_train::Registry;
 use wallaby_train::exported;
 
@@ -196,7 +197,7 @@ impl StudyHandle for ClusterStudy {
         with_snapshot(inspection, &self.client)
     }
 
-    fn revise(&self, prepared: &PreparedStudy) -> Result<(), Error> {
+    fn revise(&self, prepared: &PreparedStudy, lowered: Option<Budget>) -> Result<(), Error> {
         require_protocol(&self.client, "--accept-changes", 4)?;
         let creation = &prepared.creation;
         if creation.spec.workload().is_user_code() && creation.manifest.code.is_none() {
@@ -204,6 +205,9 @@ impl StudyHandle for ClusterStudy {
                 "{} was stored by a release that cannot revise it",
                 self.name
             )));
+        }
+        if let Some(budget) = lowered {
+            self.send(Event::BudgetWanted(budget))?;
         }
         block_on(
             Submission::new(prepared, Some(self.name.clone()), None).send(&self.client, |_| ()),

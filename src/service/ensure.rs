@@ -20,6 +20,7 @@ use crate::run::same_study::match_data;
 use crate::study_file::StudyFile;
 use std::sync::Arc;
 use wallaby_core::engine::Event;
+use wallaby_core::spec::Budget;
 use wallaby_core::study::Phase;
 use wallaby_journal::JournalError;
 
@@ -148,7 +149,11 @@ impl Service {
         }
         let mut prepared = self.prepare_revision(&*handle, inspection)?;
         if self.plan_revision(&*handle, &mut recorded, &mut prepared)? {
-            self.record_revision(&*handle, Some(&prepared))?;
+            let current = recorded.study.creation.spec.budget;
+            let trials = raised_budget(file, &recorded.study).trials;
+            let lowered = (trials < current.trials).then_some(Budget { trials, ..current });
+            self.record_revision(&*handle, Some(&prepared), lowered)?;
+            recorded = handle.read()?;
         }
         self.proceed(file, &*handle, name.clone(), &recorded).map(Some)
     }

@@ -16,6 +16,7 @@ use std::pin::Pin;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
+use wallaby_core::spec::Budget;
 use wallaby_train::Registry;
 
 pub(super) enum ChangeOutcome {
@@ -83,8 +84,9 @@ pub(super) trait StudyHandle: Send + Sync {
     /// Adds the snapshot of its code that a study needs here, if any.
     fn with_code(&self, inspection: InspectedStudy) -> Result<InspectedStudy, Error>;
 
-    /// Records the revision in `prepared`, and stores its code.
-    fn revise(&self, prepared: &PreparedStudy) -> Result<(), Error>;
+    /// Records the revision in `prepared`, and stores its code. A `lowered` budget is recorded first,
+    /// since the revision may reopen the study.
+    fn revise(&self, prepared: &PreparedStudy, lowered: Option<Budget>) -> Result<(), Error>;
 
     /// Locks the study so that the caller can run it. `None` if something else runs it.
     fn claim(&self) -> Result<Option<Runnable>, Error>;

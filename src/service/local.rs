@@ -30,6 +30,7 @@ use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{JournalEntry, Record};
+use wallaby_core::spec::Budget;
 use wallaby_core::study::Phase;
 use wallaby_journal::Journal;
 use wallaby_train::Registry;
@@ -218,15 +219,20 @@ impl StudyHandle for LocalStudy {
 
     /// Appends the record itself, so that the node starts with the new code. It comes last, because it
     /// commits the revision.
-    fn revise(&self, prepared: &PreparedStudy) -> Result<(), Error> {
+    fn revise(&self, prepared: &PreparedStudy, lowered: Option<Budget>) -> Result<(), Error> {
         let folder = &self.0;
         let creation = &prepared.creation;
         let lock = folder.lock()?;
         let mut recorded = RecordedStudy::read_locked(folder.clone(), &lock)?;
         // The time while no process ran the study must not count.
         let at = recorded.entries.last().map(|entry| entry.at).unwrap_or_default();
-        let entry = JournalEntry { at, record: Record::StudyRevised(creation.clone().into()) };
-        recorded.apply(entry.clone())?;
+        let budget = lowered.map(|budget| Record::BudgetChanged { budget, key: None });
+        let mut records = Vec::new();
+        for record in budget.into_iter().chain([Record::StudyRevised(creation.clone().into())]) {
+            let entry = JournalEntry { at, record };
+            recorded.apply(entry.clone())?;
+            records.push(ClusterRecord::Study { study: LOCAL_STUDY, entry }.encode());
+        }
 
         let originals = folder.join(&code::originals(creation));
         let unwritable = |source| Error::file(&originals, source);
@@ -240,9 +246,7 @@ impl StudyHandle for LocalStudy {
         folder.set_metadata(&metadata)?;
         block_on(async {
             let (journal, _) = Journal::open(&folder.journal(), THIS_NODE).await?;
-            journal
-                .append(vec![ClusterRecord::Study { study: LOCAL_STUDY, entry }.encode()])
-                .await?;
+            journal.append(records).await?;
             journal.close().await
         })?;
         Ok(folder.write("study.json", creation.document.as_bytes())?)

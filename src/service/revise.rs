@@ -11,6 +11,7 @@ use crate::run::revision::Differences;
 use crate::study_file::StudyFile;
 use std::sync::Arc;
 use wallaby_core::record::{JournalEntry, Record};
+use wallaby_core::spec::Budget;
 
 impl Service {
     /// The revision that gives a study the code and the study file as they are now, if the caller
@@ -111,9 +112,10 @@ impl Service {
         &self,
         handle: &dyn StudyHandle,
         planned: Option<&PreparedStudy>,
+        lowered: Option<Budget>,
     ) -> Result<(), Error> {
         let Some(prepared) = planned else { return Ok(()) };
-        handle.revise(prepared)?;
+        handle.revise(prepared, lowered)?;
         if let Some(revision) = &prepared.creation.revision {
             let changes = truncated_list(&revision.changes);
             self.warn(&format!("revision {} is recorded: {changes}", revision.number));

@@ -8,6 +8,8 @@ pub(crate) fn report(text: &str) {
     use std::io::Write;
     let mut out = std::io::stderr().lock();
     for line in text.lines() {
-        let _ = writeln!(out, "{PREFIX}{line}");
+        // A line for the study file can be copied whole.
+        let prefix = if line.trim_start().starts_with("pattern = ") { "" } else { PREFIX };
+        let _ = writeln!(out, "{prefix}{line}");
     }
 }

@@ -191,9 +191,15 @@ impl MetricReader {
                  count; to rank by that one, set budget.epochs = 1 and choose its line"
             ));
         }
+        if source.has_contradicting_evaluation() {
+            return Some(format!(
+                "{name:?} was read from a line that names no split, and not from an evaluation's progress \
+                 bar or batches with other values; set objective.pattern to choose"
+            ));
+        }
         let series = source
             .main_series()
-            .filter(|series| series.is_unnumbered && self.options.single_epoch)?;
+            .filter(|series| series.may_be_folds() && self.options.single_epoch)?;
         Some(self.advice(at)?.unnumbered(series))
     }
 }

@@ -384,3 +384,20 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn iterations_that_may_be_folds_and_a_contradicting_evaluation_are_said() {
+    let warnings = |pattern, log| findings(options("acc", pattern, 1), log).warnings;
+    let folds = "Iteration 1 acc 0.81\nIteration 2 acc 0.61\nIteration 3 acc 0.71\n";
+    let warning = warnings(None, folds).pop_first().unwrap();
+    assert!(warning.contains("wrong for folds"), "{warning}");
+    let confirmed = patterns(&warning)[0];
+    assert_eq!(read("acc", Some(confirmed), 1, folds), Ok(vec![0.71]));
+    assert!(warnings(Some(confirmed), folds).is_empty());
+    let as_epochs = folds.replace("Iteration", "Epoch");
+    assert!(warnings(None, &as_epochs).is_empty());
+
+    let bar = "eval: 100%|##| 5/5 [00:01<00:00, 4.1it/s, acc=0.81]\nacc: 0.99\n";
+    assert!(warnings(None, bar).pop_first().unwrap().contains("names no split"));
+    assert!(warnings(Some(r"^acc: (\S+)"), bar).is_empty());
+}

@@ -12,6 +12,9 @@ use std::cmp::Ordering;
 
 const HEADING_WORDS_MAX: usize = 12;
 
+/// Cross-validation rarely has more folds.
+const FOLDS_MAX: f64 = 10.0;
+
 /// Words of remarks that come with some epochs and not with others.
 pub(super) const REMARKS: [&str; 12] = [
     "new",
@@ -42,6 +45,11 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    /// Whether its counter is a small number that is no epoch.
+    pub(super) fn may_count_folds(&self) -> bool {
+        self.epoch.is_none() && self.step.is_some_and(|step| step <= FOLDS_MAX)
+    }
+
     /// `None` if no counter tells.
     pub(super) fn since(&self, earlier: &Self) -> Option<Ordering> {
         self.epoch.or(self.step)?;

@@ -249,6 +249,14 @@ impl Series {
         self.last = new;
     }
 
+    /// Whether its values may be folds or data sets: they differ, and are unnumbered, or few and
+    /// numbered by something other than epochs, such as `Iteration 2`.
+    pub(super) fn may_be_folds(&self) -> bool {
+        let differ = self.values.iter().any(|value| !value.agrees_with(&self.last.value));
+        let is_trusted = self.last.is_confirmed || self.last.concludes;
+        self.is_unnumbered || differ && !is_trusted && self.last.progress.may_count_folds()
+    }
+
     pub(super) fn contains(&self, value: &Value) -> bool {
         self.values.iter().rev().any(|own| own.agrees_with(value))
     }

@@ -3,6 +3,7 @@
 
 use super::series::{Reading, Series};
 use super::tokens::is_one_of;
+use crate::printed::line::{split_of, words};
 use crate::printed::{Options, SourceKind};
 
 /// Bounds the memory; more than this many are never one source.
@@ -134,6 +135,20 @@ impl Source {
         let Some(main) = self.main() else { return false };
         (0..self.series.len())
             .any(|at| at != main && self.harmless(at, main, options) == Some(Harmless::Closing))
+    }
+
+    /// Whether an evaluation's bars or batches have a value that the source does not repeat. The source
+    /// may then be about training.
+    pub(super) fn has_contradicting_evaluation(&self) -> bool {
+        let Some(Series { last: source, .. }) = self.main_series() else { return false };
+        if source.split.is_some() || source.is_provisional() {
+            return false;
+        }
+        self.series.iter().any(|other| {
+            other.last.is_provisional()
+                && words(&other.last.text).find_map(split_of).is_some_and(|split| split != "train")
+                && !other.last.value.agrees_with(&source.value)
+        })
     }
 
     fn harmless(&self, at: usize, main: usize, options: &Options) -> Option<Harmless> {
