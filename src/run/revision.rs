@@ -62,7 +62,9 @@ impl Differences {
                 _ => differences.others.push(change),
             }
         }
-        let has_data_keys = differences.others.iter().any(|change| is_under(&change.0, &["data"]));
+        // These keys change the partitions, whatever the data is.
+        let has_data_keys =
+            differences.others.iter().any(|change| is_under(&change.0, &["data", "study.seed"]));
         differences.has_other_data = !has_data_keys && !match_data(prepared, stored);
         differences
     }

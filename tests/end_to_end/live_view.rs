@@ -77,7 +77,7 @@ fn the_view_shows_slots_and_leaves_only_the_results() {
     assert!(finished.out.contains("\x1b[1mbest  accuracy "), "{finished:#?}");
     let screen = last_screen(&finished);
     assert_no_leftovers(&screen);
-    assert!(screen.contains("\nrunning small in run: "), "{screen}");
+    assert!(screen.contains("\nnew study small in run: "), "{screen}");
     assert_eq!(screen.matches("\ntrial 3 failed; the study continues\n").count(), 1, "{screen}");
     assert!(screen.contains("\nresults in run: best/"), "{screen}");
     let label = "\na selection score: the best of 15 on 39 validation rows, standard error 0.0";

@@ -141,8 +141,12 @@ fn folder_of_another_study_is_rejected() {
     sandbox.baseline_hashes(&[]);
     for change in ["study.seed=2", "budget.trials=7", "model.hidden=[9]", "data.partitions=3"] {
         let rejected = sandbox.study("undisturbed", &["--set", change]).finish().expect(6);
-        rejected.expect_stderr("undisturbed holds another study (small)");
+        let key = change.split('=').next().unwrap();
+        assert!(!rejected.err.contains("the data has changed"), "{}", rejected.err);
+        rejected.expect_stderr("undisturbed is finished").expect_stderr(&format!("{key} was"));
     }
+    let renamed = sandbox.study("undisturbed", &["--set", "study.name=other"]).finish().expect(6);
+    renamed.expect_stderr("undisturbed holds another study (small)");
     sandbox.run("undisturbed", &["--slots", "3"]);
 }
 

@@ -13,8 +13,8 @@ fn an_edited_module_pauses_the_study_unless_it_runs_from_a_snapshot() {
     };
     sandbox.write("net.py", "SCALE = 100");
     edited(&["run"]).expect(12).expect_stderr("started: net.py");
-    run(&sandbox, "run", &[]).expect_stderr("started: net.py");
-    sandbox.wallaby(&["resume", "run"]).finish().expect(12).expect_stderr("started: net.py");
+    run(&sandbox, "run", &[]).expect(6).expect_stderr("the code has changed: net.py");
+    sandbox.wallaby(&["resume", "run"]).finish().expect(6).expect_stderr("started: net.py");
     sandbox.write("net.py", sandbox.read("run/code/net.py"));
     run(&sandbox, "run", &[]).expect(0);
     edited(&["snapshot", "--set", "code.snapshot=true"]).expect(0);

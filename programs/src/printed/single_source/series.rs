@@ -253,7 +253,9 @@ impl Series {
     /// numbered by something other than epochs, such as `Iteration 2`.
     pub(super) fn may_be_folds(&self) -> bool {
         let differ = self.values.iter().any(|value| !value.agrees_with(&self.last.value));
-        let is_trusted = self.last.is_confirmed || self.last.concludes;
+        // Boosting libraries number their rounds as `[3]`.
+        let is_trusted =
+            self.last.is_confirmed || self.last.concludes || self.last.text.starts_with('[');
         self.is_unnumbered || differ && !is_trusted && self.last.progress.may_count_folds()
     }
 
