@@ -26,6 +26,21 @@ pub(crate) enum ProgramMessage {
     Pruned {},
     Suggest(SuggestRequest),
     Attributes(BTreeMap<String, Json>),
+    Note(Note),
+}
+
+/// What the Python package has noticed about a function.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Note {
+    Warning(String),
+    /// It has returned something that is no metric. This is its error, unless it has reported.
+    UnusableResult(String),
+}
+
+impl Note {
+    /// Longer texts are cut, since they go to the journal.
+    pub(crate) const CHARS_MAX: usize = 1000;
 }
 
 /// Metrics as JSON numbers or strings, since JSON has no NaN.

@@ -6,7 +6,8 @@ use crate::workspace::Workspace;
 use crate::{Hosting, Job, package};
 use std::collections::BTreeMap;
 use std::env;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 
 pub(crate) type Variables = BTreeMap<OsString, OsString>;
@@ -33,13 +34,46 @@ const ALWAYS_PASSED: [&str; 15] = [
     "CURL_CA_BUNDLE",
 ];
 
+/// These describe Wallaby's own place in a job. A trial that saw them would take itself for one of
+/// that job's ranks, and Lightning would start no ranks of its own.
+const SLURM_TASK: [&str; 4] = ["SLURM_NTASKS", "SLURM_PROCID", "SLURM_LOCALID", "SLURM_NODEID"];
+const TORCH_RANK: [&str; 7] = [
+    "RANK",
+    "LOCAL_RANK",
+    "NODE_RANK",
+    "GROUP_RANK",
+    "WORLD_SIZE",
+    "LOCAL_WORLD_SIZE",
+    "TORCHELASTIC_RUN_ID",
+];
+
+/// The variables that no trial inherits.
+pub(crate) fn withheld() -> Vec<&'static str> {
+    // On its own, `RANK` may be the user's.
+    let is_rank = ["WORLD_SIZE", "LOCAL_RANK"].iter().any(|name| env::var_os(name).is_some());
+    SLURM_TASK.into_iter().chain(TORCH_RANK.into_iter().filter(|_| is_rank)).collect()
+}
+
+/// A free port for the ranks of one trial, as PyTorch and `torchrun` read it.
+pub(crate) fn rendezvous_port() -> Variables {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
+    let Ok(address) = listener.and_then(|it| it.local_addr()) else { return Variables::new() };
+    ["MASTER_PORT", "PET_MASTER_PORT"]
+        .map(|name| (name.into(), address.port().to_string().into()))
+        .into()
+}
+
 /// What does not depend on the trial. `threads` overrides the trial's share of the cores.
 pub(crate) fn base(hosting: &Hosting, workspace: &Workspace, threads: Option<u32>) -> Variables {
     let mut all: Variables = env::vars_os().collect();
     if hosting.is_foreign {
         restrict(&mut all, hosting, workspace);
     }
+    for name in withheld() {
+        all.remove(OsStr::new(name));
+    }
     prepend(&mut all, "PYTHONPATH", &package::module_path(workspace.path()));
+    prepend(&mut all, "PYTHONPATH", &package::startup_path(workspace.path()));
     all.insert("PYTHONUNBUFFERED".into(), "1".into());
     all.insert(MARK.into(), workspace.path().into());
     all.entry("USER".into()).or_insert("wallaby".into());

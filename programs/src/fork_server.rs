@@ -1,12 +1,13 @@
 //! Starts Python code. Where possible it is forked from a process that has imported it already,
 //! which takes a hundredth of the time and shares the memory.
 
-use crate::environment::Variables;
+use crate::environment::{self, Variables};
 use crate::process::{POLL, Process};
 use crate::workspace::Workspace;
-use crate::{Error, FOLDER, Job, interrupted, locked, package};
+use crate::{Error, FOLDER, Hosting, Job, interrupted, locked, package};
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use serde_json::{Value as Json, json};
+use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, IoSlice, PipeWriter, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::AsFd;
@@ -27,6 +28,11 @@ pub(crate) struct ForkServer {
     is_used: AtomicBool,
 }
 
+/// The socket of the process that trials are forks of, if that is the caller.
+pub(crate) fn caller(hosting: &Hosting) -> Option<OsString> {
+    std::env::var_os(CALLER).filter(|_| !hosting.is_foreign)
+}
+
 /// Starts `code`, such as `train.py:objective`.
 pub(crate) fn start_python(
     code: &str,
@@ -42,9 +48,10 @@ pub(crate) fn start_python(
         let arguments = [package::interpreter(hosting), "-u".into(), script, code.into()];
         Process::spawn(&arguments, job, workspace, threads, variables)
     };
-    let caller = std::env::var_os(CALLER).filter(|_| !hosting.is_foreign);
-    // Imports may count or initialise the GPUs, so they must see the trial's own.
-    if caller.is_none() && machine.capacity().gpus > 0 {
+    let caller = caller(hosting);
+    // Imports may count or initialise the GPUs, so they must see the trial's own. They may also
+    // write files, or open them for later.
+    if caller.is_none() && (machine.capacity().gpus > 0 || workspace.private.is_some()) {
         return spawn(workspace, variables);
     }
     let key = (hosting.study(), code.to_owned(), job.text(FOLDER).to_owned());
@@ -60,7 +67,7 @@ pub(crate) fn start_python(
             Ok((Some(process), stream))
         }
     })?;
-    Process::fork(server, job, workspace, &variables)
+    Process::fork(server, job, workspace, variables)
 }
 
 impl ForkServer {
@@ -93,7 +100,8 @@ impl ForkServer {
             .iter()
             .map(|(name, value)| (name.to_string_lossy(), value.to_string_lossy()))
             .collect();
-        let response = self.request(&json!({ "variables": variables }), output).ok();
+        let request = json!({ "variables": variables, "unset": environment::withheld() });
+        let response = self.request(&request, output).ok();
         let id = response.and_then(|reply| u32::try_from(reply["process"].as_u64()?).ok());
         id.filter(|id| *id > 1)
             .ok_or_else(|| interrupted("the process that imported the code has died"))

@@ -72,7 +72,7 @@ pub struct Hosting {
     pub spec: Option<ProgramSpec>,
     /// Default: one without GPUs, shared by this process.
     pub machine: Option<Arc<Machine>>,
-    /// How long a trial may go without output or CPU use.
+    /// How long a trial may go without output or progress.
     pub stall: Option<Duration>,
     /// The trial's number.
     pub trial: u32,
@@ -158,6 +158,10 @@ impl Hosting {
 
     pub(crate) fn is_dynamic(&self) -> bool {
         self.spec.as_ref().is_some_and(|spec| spec.dynamic.is_some())
+    }
+
+    pub(crate) fn has_private_directory(&self) -> bool {
+        self.spec.as_ref().is_some_and(|spec| spec.private_directory == Some(true))
     }
 
     pub(crate) fn request(&self) -> Request {

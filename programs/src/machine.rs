@@ -4,10 +4,12 @@
 
 use crate::fork_server::ForkServer;
 use crate::gpus::Gpus;
+use crate::shared_files::SharedFiles;
 use crate::trial::TrialProcess;
 use crate::worker::Worker;
 use crate::{Error, Hosting, Job, locked};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock, Mutex, Weak};
 use std::thread::sleep;
@@ -26,6 +28,9 @@ const RESIDENT_IDLE: Duration = Duration::from_secs(30);
 /// The study, the code and its folder: processes with the same key are interchangeable.
 pub(crate) type CodeKey = (u64, String, String);
 
+/// The study and its working directory.
+type DirectoryKey = (u64, PathBuf);
+
 /// A node's resources for users' programs, and its idle processes.
 #[derive(Debug)]
 pub struct Machine {
@@ -36,6 +41,10 @@ pub struct Machine {
     pub(crate) residents: Mutex<BTreeMap<u32, (Instant, TrialProcess)>>,
     pub(crate) workers: Mutex<Vec<(Instant, CodeKey, Worker)>>,
     pub(crate) fork_servers: Mutex<BTreeMap<CodeKey, Arc<ForkServer>>>,
+    /// With the time at which a trial last used them.
+    pub(crate) shared_files: Mutex<BTreeMap<DirectoryKey, (Instant, Arc<SharedFiles>)>>,
+    /// Whether an overlay can be mounted there.
+    pub(crate) overlays: Mutex<BTreeMap<DirectoryKey, bool>>,
 }
 
 #[derive(Debug, Default)]
@@ -87,6 +96,8 @@ impl Machine {
             residents: Mutex::default(),
             workers: Mutex::default(),
             fork_servers: Mutex::default(),
+            shared_files: Mutex::default(),
+            overlays: Mutex::default(),
         });
         let weak = Arc::downgrade(&machine);
         std::thread::spawn(move || reap_idle(&weak));
@@ -197,6 +208,12 @@ fn reap_idle(machine: &Weak<Machine>) {
         locked(&machine.workers).retain(|(since, ..)| since.elapsed() < WORKER_IDLE);
         locked(&machine.fork_servers)
             .retain(|_, server| server.mark_used(Arc::strong_count(server) > 1));
+        locked(&machine.shared_files).retain(|_, (used, files)| {
+            if Arc::strong_count(files) > 1 {
+                *used = Instant::now();
+            }
+            used.elapsed() < WORKER_IDLE
+        });
     }
 }
 

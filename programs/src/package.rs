@@ -18,8 +18,10 @@ const FILES: &[(&str, &str)] = embedded![
     "checkpoint.py",
     "choices.py",
     "definitions.py",
+    "determinism.py",
     "dynamic.py",
     "fingerprint.py",
+    "fork_safety.py",
     "identity.py",
     "inherit.py",
     "inputs.py",
@@ -28,17 +30,26 @@ const FILES: &[(&str, &str)] = embedded![
     "loop.py",
     "manifest.py",
     "models.py",
+    "new_process.py",
     "optuna.py",
+    "overlay.py",
     "partitions.py",
     "plan.py",
     "process.py",
     "programs.py",
     "progress.py",
     "project_code.py",
+    "rank.py",
     "runtime.py",
     "script.py",
+    "shared_state.py",
     "source.py",
     "start.py",
+    "startup/__init__.py",
+    "startup/imports.py",
+    "startup/path/sitecustomize.py",
+    "startup/ranks.py",
+    "startup/writes.py",
     "stored_code.py",
     "study.py",
     "transformers.py",
@@ -66,13 +77,18 @@ pub(crate) fn module_path(folder: &Path) -> PathBuf {
     folder.join("module")
 }
 
+/// The directory whose `sitecustomize` installs a trial's hooks in every Python process.
+pub(crate) fn startup_path(folder: &Path) -> PathBuf {
+    module_path(folder).join("wallaby/startup/path")
+}
+
 /// Writes the package into a process's folder.
 ///
 /// # Errors
 /// There is no disk space.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {
     let package = module_path(folder).join("wallaby");
-    fs::create_dir_all(&package)?;
+    fs::create_dir_all(startup_path(folder))?;
     FILES.iter().try_for_each(|(name, text)| fs::write(package.join(name), text))
 }
 

@@ -1,7 +1,11 @@
 //! A user's process and all its descendants. Dropping it terminates them; a watchdog kills them if
 //! Wallaby itself is killed. It is polled by the thread that runs its unit.
 
+mod cause;
+mod memory;
 mod output;
+pub(crate) mod procfs;
+mod spin;
 mod tree;
 
 use crate::environment::{self, Variables};
@@ -12,6 +16,7 @@ use crate::{Error, Job, interrupted, package};
 use output::ProcessOutput;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::Signal;
+use spin::SpinDetector;
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -61,6 +66,7 @@ pub(crate) struct Process {
     last_output: Instant,
     last_wait: Instant,
     cpu: (Instant, u64),
+    spin: SpinDetector,
 }
 
 impl Process {
@@ -72,11 +78,18 @@ impl Process {
         variables: Variables,
     ) -> Result<Self, Error> {
         let hosting = job.hosting;
-        let folder = job.folder()?;
+        let private = workspace.private.as_ref();
+        let folder = match private.and_then(|private| private.path()) {
+            Some(path) => path.to_owned(),
+            None => job.folder()?,
+        };
+        let launcher = private.map(|private| private.launcher(job)).unwrap_or_default();
+        let arguments = [&launcher, arguments].concat();
         let (output, [stdout, stderr]) = ProcessOutput::new().map_err(interrupted)?;
         let mut command = Command::new(&arguments[0]);
         command.args(&arguments[1..]).current_dir(&folder).process_group(0);
         command.env_clear().envs(environment::base(hosting, &workspace, threads)).envs(variables);
+        command.envs(private.into_iter().flat_map(|private| private.variables(false)));
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
         package::write(workspace.path()).map_err(interrupted)?;
         workspace.grant_access()?;
@@ -97,11 +110,12 @@ impl Process {
         server: Arc<ForkServer>,
         job: &Job<'_>,
         workspace: Workspace,
-        variables: &Variables,
+        mut variables: Variables,
     ) -> Result<Self, Error> {
+        variables.extend(workspace.private.iter().flat_map(|private| private.variables(true)));
         workspace.grant_access()?;
         let (output, writers) = ProcessOutput::new().map_err(interrupted)?;
-        let id = server.fork(variables, &writers)?;
+        let id = server.fork(&variables, &writers)?;
         Ok(Self::watched(id, Origin::Forked(server), workspace, output, job))
     }
 
@@ -134,18 +148,31 @@ impl Process {
             last_output: now,
             last_wait: now,
             cpu: (now, 0),
+            spin: SpinDetector::new(job.hosting.stall),
         }
     }
 
+    pub(crate) fn id(&self) -> u32 {
+        self.tree.root
+    }
+
+    /// Whether it has done nothing but spin in a wait for `budget.stall`.
+    pub(crate) fn is_spinning(&self) -> bool {
+        self.spin.is_spinning
+    }
+
     /// Waits up to `timeout` for output, the exit or `socket`. Returns whether it has printed or
-    /// used CPU.
+    /// used CPU, other than for spinning.
     pub(crate) fn poll(&mut self, socket: Option<BorrowedFd<'_>>, timeout: Duration) -> bool {
         self.output.lines.clear();
         let was_open = self.has_open_pipes();
         // Closed pipes usually mean that the exit is imminent.
         let soon = self.last_output.elapsed().max(Duration::from_micros(200));
-        self.wait(socket, if was_open { timeout } else { timeout.min(soon) });
+        let has_sent = self.wait(socket, if was_open { timeout } else { timeout.min(soon) });
         let has_printed = self.output.read(false);
+        if has_printed || has_sent {
+            self.spin.reset();
+        }
         if was_open {
             self.last_output = Instant::now();
         }
@@ -163,19 +190,21 @@ impl Process {
             self.output.read(true);
             self.status = Some(status);
         }
-        has_printed | self.has_used_cpu()
+        has_printed | (self.has_used_cpu() && !self.is_spinning())
     }
 
     fn has_open_pipes(&self) -> bool {
         self.output.open_pipes().next().is_some()
     }
 
-    fn wait(&self, socket: Option<BorrowedFd<'_>>, timeout: Duration) {
+    /// Returns whether `socket` is readable.
+    fn wait(&self, socket: Option<BorrowedFd<'_>>, timeout: Duration) -> bool {
         let files = self.output.open_pipes().map(AsFd::as_fd).chain(socket);
         let mut files: Vec<_> =
             files.map(|file| PollFd::from_borrowed_fd(file, PollFlags::IN)).collect();
         // A signal only makes it return early.
         let _ = poll(&mut files, Timespec::try_from(timeout).ok().as_ref());
+        socket.is_some() && files.last().is_some_and(|file| !file.revents().is_empty())
     }
 
     fn try_wait(&mut self) -> Option<ExitStatus> {
@@ -194,6 +223,7 @@ impl Process {
             return false;
         }
         let members = self.tree.members();
+        self.spin.observe(&members);
         let ticks = members.iter().map(|member| member.cpu_ticks).sum();
         // Where the system reports no CPU times, it counts as busy.
         std::mem::replace(&mut self.cpu, (Instant::now(), ticks)).1 != ticks || members.is_empty()
@@ -237,16 +267,24 @@ impl Process {
 
     pub(crate) fn signal(&self, signal: Signal) {
         if self.status.is_none() {
-            self.tree.signal_group(signal);
+            self.tree.signal_known(signal);
         }
     }
 
     /// Classifies an exit. Shells and launchers turn a child's death by signal N into code 128 + N.
     pub(crate) fn failure(&self, status: ExitStatus) -> Error {
-        let cause = self.output.cause().unwrap_or_else(|| "it printed nothing".to_owned());
+        // Lightning kills rank 0 when another rank has raised an exception.
+        let has_failed_rank = self.output.tail.contains("terminated with code 1. Forcefully");
+        let cause = self.output.tail.cause(status.code() == Some(1) || has_failed_rank);
+        let mut cause = cause.unwrap_or_else(|| "it printed nothing".to_owned());
+        if cause.contains("EADDRINUSE") {
+            cause +=
+                "; concurrent trials cannot share a port, and $MASTER_PORT has a free one for each";
+        }
         let from_shell =
             status.code().map(|code| code - 128).filter(|signal| (1..32).contains(signal));
         match status.signal().or(from_shell) {
+            Some(9) if has_failed_rank => Error::Failed(cause),
             Some(9) => interrupted("killed by SIGKILL, perhaps by the OOM killer"),
             Some(signal) => interrupted(format!("{}: {cause}", ExitStatus::from_raw(signal))),
             None if self.output.mentions_kill() => interrupted(cause),
@@ -266,7 +304,7 @@ impl Process {
             return;
         }
         self.tree.signal_all(Signal::TERM);
-        self.tree.signal_group(Signal::CONT);
+        self.tree.signal_known(Signal::CONT);
         while Instant::now() < deadline
             && (self.status.is_none() || !self.tree.members().is_empty())
         {

@@ -110,6 +110,7 @@ impl Reports {
     /// Returns a line for the log.
     pub(crate) fn add_message(&mut self, message: ProgramMessage) -> Result<String, Error> {
         let (source, metrics) = match message {
+            ProgramMessage::Note(_) => return Ok(String::new()),
             ProgramMessage::Announce {} => {
                 self.expects_channel = !self.has_printed_epochs;
                 return Ok(String::new());

@@ -2,6 +2,9 @@
 //! variable, so the shell never parses it as code.
 
 mod context;
+mod inactive;
+
+pub use inactive::check_conditional;
 
 use crate::Job;
 use crate::job::seed_number;
@@ -72,7 +75,18 @@ pub fn names(command: &str, is_known: &dyn Fn(&str) -> bool) -> Vec<String> {
     placeholders(command, is_known).into_iter().map(|(_, name, _)| name).collect()
 }
 
-pub(crate) fn with_builtins(job: &Job<'_>) -> Config {
+/// The command of a trial.
+pub(crate) fn fill_for(job: &Job<'_>) -> Result<FilledCommand, String> {
+    let mut config = with_builtins(job);
+    let inactive = job.hosting.parameters.iter().filter(|name| !job.config.contains_key(*name));
+    let inactive: Vec<&str> = inactive.map(|name| crate::own_name(name)).collect();
+    // The name of an inactive hyperparameter does not stand for a built-in or a setting.
+    config.retain(|name, _| !inactive.contains(&name.as_str()));
+    let is_known = |name: &str| config.contains_key(name) || inactive.contains(&name);
+    Ok(fill(&inactive::without(job.text("command"), &inactive, &is_known)?, &config))
+}
+
+fn with_builtins(job: &Job<'_>) -> Config {
     // NumPy and scikit-learn reject larger seeds.
     let values = [job.hosting.trial, job.hosting.slot, (seed_number(job.seed) % (1 << 31)) as u32];
     let builtins = BUILTINS
@@ -84,7 +98,7 @@ pub(crate) fn with_builtins(job: &Job<'_>) -> Config {
     builtins.chain(job.config.clone()).chain(own).collect()
 }
 
-pub(crate) fn fill(command: &str, config: &Config) -> FilledCommand {
+fn fill(command: &str, config: &Config) -> FilledCommand {
     let mut filled = FilledCommand {
         has_pipe: QuotingContext::at_end_of(command).has_pipe,
         ..FilledCommand::default()

@@ -4,16 +4,15 @@
 pub(crate) mod annotations;
 mod capture;
 mod restart;
+mod start;
 
-use crate::channel::{self, ProgramMessage, Sender};
+use crate::channel::{self, Note, ProgramMessage, Sender};
 use crate::checkpoint::Checkpoint;
-use crate::fork_server::start_python;
 use crate::machine::Lease;
 use crate::process::{POLL, Process};
 use crate::reports::Reports;
-use crate::saves::Saves;
-use crate::workspace::Workspace;
-use crate::{Error, Hosting, Job, environment, interrupted, locked, template};
+use crate::shared_files::TrialWrites;
+use crate::{Error, Hosting, Job, interrupted, locked};
 use annotations::Annotator;
 use capture::SaveHistory;
 use rustix::process::Signal;
@@ -28,18 +27,6 @@ pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
 
 /// Long trials can afford to wait longer.
 const SIGNAL_DELAY_MAX: Duration = Duration::from_secs(2);
-
-/// Runs the command `$0`, and exits with 143 if the group got SIGTERM, even if the command handled it.
-/// A pipeline (`$1`) needs `pipefail`, or `| tee` would hide a crash; SIGPIPE in it is no failure.
-const WRAPPER: &str = r#"trap 'term=1' TERM
-term=
-if [ "$1" = true ] && command -v bash >/dev/null; then
-  bash --posix -o pipefail -c "$0"; code=$?; [ $code != 141 ] || code=0
-else
-  sh -c "$0"; code=$?
-fi
-[ -z "$term" ] || code=143
-exit $code"#;
 
 /// The checkpoint that an epoch starts from. Its files are loaded only if they are needed.
 pub(crate) struct Previous<'a> {
@@ -96,6 +83,7 @@ pub(crate) fn run_epoch_after(
             }
         };
         let checkpoint = trial.train(job, before, epochs, &mut output);
+        let checkpoint = trial.note_shared_files(checkpoint);
         output.annotations = trial.annotator.take();
         if hosting.is_dynamic() && (checkpoint.is_err() || output.exit.is_some()) {
             // It may have asked for nothing.
@@ -151,64 +139,30 @@ pub(crate) struct TrialProcess {
     history: SaveHistory,
     reports: Reports,
     annotator: Annotator,
+    /// The error for a function that has returned no metric, in case it has reported none either.
+    unusable_result: Option<String>,
     listener: UnixListener,
     blocked: Option<Sender>,
+    writes: Option<TrialWrites>,
     process: Process,
     /// Dropped after the process.
     _lease: Lease,
 }
 
 impl TrialProcess {
-    fn start(
-        job: &Job<'_>,
-        kind: &str,
-        previous: Option<&Previous<'_>>,
-        epochs: u32,
-    ) -> Result<Self, Error> {
-        let hosting = job.hosting;
-        let lease = hosting.machine().lease(job)?;
-        let workspace = Workspace::new(hosting)?;
-        let resumed = previous
-            .filter(|_| job.resumes())
-            .map(|previous| Checkpoint::decode(&(previous.load)()?))
-            .transpose()?
-            .filter(|checkpoint| !checkpoint.is_inexact)
-            .unwrap_or_default();
-        workspace.restore(&resumed.files)?;
-        let history = SaveHistory::new(Saves::of(&workspace.files()));
-        let (listener, path) = workspace.socket()?;
-        let mut variables = environment::of_trial(job, &workspace, &lease);
-        variables.insert("WALLABY_REPORT".into(), path.into());
-        variables.insert("WALLABY_EPOCH".into(), resumed.reports.to_string().into());
-        variables
-            .extend(job.donor().map(|donor| ("WALLABY_DONOR".into(), donor.to_string().into())));
-        let reports = Reports::new(job, kind == "command", epochs)?;
-        let mut process = if kind == "command" {
-            let filled = template::fill(job.text(kind), &template::with_builtins(job));
-            variables.extend(
-                filled.variables.into_iter().map(|(name, value)| (name.into(), value.into())),
-            );
-            let arguments = ["sh", "-c", WRAPPER, &filled.command, &filled.has_pipe.to_string()];
-            Process::spawn(&arguments.map(Into::into), job, workspace, None, variables)?
-        } else {
-            start_python(job.text(kind), job, workspace, None, variables)?
-        };
-        process.grace = hosting.grace();
-        let owner = (hosting.study(), hosting.trial);
-        let epoch = resumed.reports;
-        Ok(Self {
-            owner,
-            epoch,
-            is_new: true,
-            started: Instant::now(),
-            history,
-            reports,
-            annotator: Annotator::default(),
-            listener,
-            blocked: None,
-            process,
-            _lease: lease,
-        })
+    /// A file that another trial has overwritten may be why this one has failed.
+    fn note_shared_files(
+        &mut self,
+        trained: Result<Checkpoint, Error>,
+    ) -> Result<Checkpoint, Error> {
+        let warnings = self.writes.as_mut().map(TrialWrites::take_warnings).unwrap_or_default();
+        if let (Err(Error::Failed(reason)), Some(warning)) = (&trained, warnings.first()) {
+            return Err(Error::Failed(format!("{reason}; {warning}")));
+        }
+        for warning in warnings {
+            self.reports.warn(warning);
+        }
+        trained
     }
 
     pub(crate) fn belongs_to(&self, hosting: &Hosting) -> bool {
@@ -233,7 +187,12 @@ impl TrialProcess {
             Some(metrics) => Checkpoint { first_number, ..self.capture(job, metrics)? },
             None if is_early => Checkpoint { has_ended: true, ..before },
             None => {
-                let metrics = self.reports.only_result()?;
+                let metrics = self.reports.only_result().map_err(|error| {
+                    match (error, self.unusable_result.take()) {
+                        (Error::Failed(_), Some(reason)) => Error::Failed(reason),
+                        (error, _) => error,
+                    }
+                })?;
                 Checkpoint { reports: 1, has_ended: true, metrics, ..Checkpoint::default() }
             }
         };
@@ -291,6 +250,11 @@ impl TrialProcess {
             }
             if is_active {
                 last_active = Instant::now();
+            } else if let Some(stall) = job.hosting.stall.filter(|_| self.process.is_spinning()) {
+                return Err(interrupted(format!(
+                    "no output for {stall:?}, and it only spins in a wait; if the wait is intended, print \
+                     during it or raise budget.stall"
+                )));
             } else if let Some(stall) =
                 job.hosting.stall.filter(|limit| last_active.elapsed() > *limit)
             {
@@ -324,6 +288,15 @@ impl TrialProcess {
                 }
                 Ok(String::new())
             }
+            ProgramMessage::Note(Note::Warning(warning)) => {
+                self.reports.warn(warning.chars().take(Note::CHARS_MAX).collect());
+                Ok(String::new())
+            }
+            ProgramMessage::Note(Note::UnusableResult(reason)) => {
+                self.process.note_children();
+                self.unusable_result = Some(reason.chars().take(Note::CHARS_MAX).collect());
+                Ok(String::new())
+            }
             message => {
                 if matches!(message, ProgramMessage::Returned(_) | ProgramMessage::Pruned {}) {
                     self.process.note_children();
@@ -343,6 +316,9 @@ impl TrialProcess {
         let start = Instant::now();
         let is_active = self.process.poll(Some(self.listener.as_fd()), timeout);
         self.history.running += start.elapsed();
+        if let Some(writes) = &mut self.writes {
+            writes.read_journal();
+        }
         for line in &self.process.output.lines {
             self.reports.add_line(line)?;
         }

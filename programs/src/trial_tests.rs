@@ -202,3 +202,40 @@ fn nothing_resumes_from_files_that_were_captured_too_late() {
     trial.hosting.machine().vacate(0);
     assert_eq!((trial.loss(), &*trial.read("start")), (2.0, "0\n"));
 }
+
+#[cfg(target_os = "linux")]
+fn with_stall(script: &str) -> Result<f64, Error> {
+    let mut trial = Trial::python("command", script, 1);
+    trial.hosting.stall = Some(Duration::from_secs(2));
+    trial.epoch().map(|(checkpoint, _)| checkpoint.metrics["loss"])
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_program_that_only_spins_in_a_wait_has_stalled() {
+    for wait in ["time.sleep(0.002)", "done.wait(0.002)", "pass"] {
+        let script = format!(
+            "import threading, time\ndone = threading.Event()\nwhile not done.is_set(): {wait}"
+        );
+        let error = with_stall(&script).unwrap_err();
+        assert!(matches!(&error, Error::Interrupted(it) if it.contains("budget.stall")), "{error}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_program_that_computes_prints_or_waits_for_a_device_has_not_stalled() {
+    for step in [
+        "x = (x * 31 + 7) % 1000003",
+        "x += sum(range(200000)); time.sleep(0.05)",
+        "print('waiting'); time.sleep(0.1)",
+        // Any other device stands in for a GPU.
+        "x = open('/dev/full'); time.sleep(0.002)",
+    ] {
+        let script = format!(
+            "import signal, sys, time\nsignal.signal(signal.SIGALRM, lambda *_: sys.exit(print('loss: 1')))\n\
+             signal.alarm(8)\nx = 1\nwhile True: {step}"
+        );
+        assert_eq!(with_stall(&script), Ok(1.0), "{step}");
+    }
+}

@@ -4,7 +4,7 @@
 //! module/   the package `wallaby`, unless the process is a fork
 //! given/    the checkpoint and the rows that the process reads
 //! files/    what a program keeps from epoch to epoch
-//! made/     the checkpoints and scores that a worker writes
+//! made/     the checkpoints and scores that a worker writes; a trial's private directory and records
 //! home/     whatever else it writes
 //! socket    its control socket
 //! ```
@@ -14,6 +14,7 @@
 //! A process that runs as another user may write only in `files`, `made` and `home`. Their contents
 //! are untrusted: no link is followed, and only regular files are read.
 
+use crate::private_directory::PrivateDirectory;
 use crate::{Error, Hosting, interrupted};
 use rustix::fs::{CWD, Dir, FileType, Mode, OFlags, fstat, openat};
 use std::collections::BTreeMap;
@@ -41,6 +42,8 @@ pub(crate) struct Workspace {
     folder: TempDir,
     scratch: Option<TempDir>,
     user: Option<u32>,
+    /// The working directory of the process, unless that is the project itself.
+    pub(crate) private: Option<PrivateDirectory>,
 }
 
 impl Workspace {
@@ -67,7 +70,7 @@ impl Workspace {
         let is_short = temp_dir.as_os_str().len() <= TEMP_PATH_BYTES_MAX;
         let parent = if is_short { &*temp_dir } else { Path::new("/tmp") };
         let folder = TempDir::with_prefix_in("wallaby-", parent).map_err(interrupted)?;
-        let workspace = Self { folder, scratch, user: hosting.user };
+        let workspace = Self { folder, scratch, user: hosting.user, private: None };
         for name in WRITABLE.iter().chain(&["given"]) {
             fs::create_dir(workspace.join(name)).map_err(interrupted)?;
         }
@@ -97,6 +100,20 @@ impl Workspace {
     /// Where it writes everything else.
     pub(crate) fn home(&self) -> PathBuf {
         self.join("home")
+    }
+
+    /// Where a trial has its private directory.
+    pub(crate) fn made(&self) -> PathBuf {
+        self.join("made")
+    }
+
+    /// An empty file that the process may append to, open for reading, with its path.
+    ///
+    /// # Errors
+    /// There is no disk space.
+    pub(crate) fn append_file(&self, name: &str) -> Result<(File, PathBuf), Error> {
+        let path = self.made().join(name);
+        Ok((File::create_new(&path).map_err(interrupted)?, path))
     }
 
     /// Restores a program's saved files, before it starts.
@@ -256,7 +273,7 @@ pub(crate) fn share(path: &Path, owner: Option<u32>, group: u32) -> io::Result<(
 }
 
 /// Opens a path without following a symbolic link.
-fn open_no_follow(folder: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn open_no_follow(folder: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     Ok(openat(folder, path, flags, Mode::empty())?)
 }

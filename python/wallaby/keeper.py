@@ -131,8 +131,8 @@ def _configure(settings: Settings, scratch: pathlib.Path) -> tuple[pathlib.Path,
         for line in (f"[{name}]", *(f"{key} = {json.dumps(it, ensure_ascii=False)}" for key, it in keys.items()))
     ]
     (scratch / "node.toml").write_text("\n".join(lines) + "\n", encoding="utf-8")
-    # Each trial gets its share of the threads from the node.
-    dropped = ("WALLABY_CLUSTER", "WALLABY_NODE_", "OMP_NUM_THREADS")
+    # Each trial gets its share of the threads from the node, and its ranks meet on the node's own host.
+    dropped = ("WALLABY_CLUSTER", "WALLABY_NODE_", "OMP_NUM_THREADS", "MASTER_ADDR")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(dropped)}
     environment.update({} if gpus else {"CUDA_VISIBLE_DEVICES": ""}, TMPDIR=str(scratch))
     return scratch / "node.toml", environment

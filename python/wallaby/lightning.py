@@ -4,8 +4,10 @@ callback = WallabyCallback()
 Trainer(callbacks=[callback]).fit(model, data, ckpt_path=callback.checkpoint)
 """
 
+import functools
 import importlib
 import importlib.util
+import inspect
 import os
 import sys
 from typing import Any, Optional
@@ -30,11 +32,21 @@ class WallabyCallback(_callbacks.Callback):  # type: ignore[misc]
         """The `ckpt_path` to resume from; None in a new trial."""
         return str(self._path) if programs.context().epoch else None
 
+    def setup(self, trainer: Any, pl_module: Any, stage: str) -> None:
+        """Loads the trial's own checkpoint in full: `weights_only` refuses hyperparameters such as a `Path`."""
+        strategy = trainer.strategy
+        if self.checkpoint and "weights_only" in inspect.signature(strategy.load_checkpoint).parameters:
+            strategy.load_checkpoint = functools.partial(_load, strategy.load_checkpoint, str(self._path))
+
     def on_train_start(self, trainer: Any, pl_module: Any) -> None:
         if self.checkpoint and trainer.global_step == 0:
             raise RuntimeError("this trial resumes: call trainer.fit(..., ckpt_path=callback.checkpoint)")
         if not any(isinstance(callback, _Reporter) for callback in trainer.callbacks):
             trainer.callbacks.append(_Reporter(str(self._path)))
+
+
+def _load(load: Any, own_path: str, path: Any, weights_only: Optional[bool] = None) -> Any:
+    return load(path, weights_only=False if str(path) == own_path else weights_only)
 
 
 class _Reporter(_callbacks.Checkpoint):  # type: ignore[misc]

@@ -13,7 +13,7 @@ import sysconfig
 import tempfile
 from typing import Any, Callable, NoReturn, Optional
 
-from . import worker
+from . import fork_safety, new_process, source, worker
 
 # What ends the program when this process is gone: then the pipe ends that it reads.
 # After SIGTERM to the whole job, it first leaves the trials their default grace period.
@@ -48,10 +48,14 @@ def words_of(errors: str) -> str:
     return "\n".join(line.removeprefix("wallaby: ") for line in errors.strip().splitlines())
 
 
+def why_not_fork() -> Optional[str]:
+    """What makes this process unsafe to fork, such as a thread, a pool or a device; None if it is safe."""
+    return fork_safety.why_not_fork()
+
+
 def can_copy() -> bool:
-    """Whether this process is safe to fork. GPU contexts and JAX or TensorFlow threads do not survive a fork."""
-    has_threads = {"jax", "tensorflow"} & sys.modules.keys()
-    return sys.platform == "linux" and not has_threads and not worker.has_touched_gpu()
+    """Whether this process is known to be safe to fork."""
+    return why_not_fork() is None
 
 
 class Program(subprocess.Popen):
@@ -64,11 +68,13 @@ class Program(subprocess.Popen):
         super().__init__(command, stdout=stdout, stderr=stderr, env=environment, start_new_session=True)
         keeper = ["sh", "-c", _KEEPER, str(self.pid)]
         self.keeper = subprocess.Popen(keeper, stdin=subprocess.PIPE, start_new_session=True)
+        fork_safety.own_children.update((self.pid, self.keeper.pid))
 
     def forget(self) -> None:
         """Stops the watchdog that would kill it."""
         self.keeper.kill()
         self.keeper.communicate()
+        fork_safety.own_children.difference_update((self.pid, self.keeper.pid))
 
 
 def follow(
@@ -78,7 +84,7 @@ def follow(
     code: Optional[Callable] = None,
 ) -> None:
     """Runs the binary to completion, passing stdout lines to `take` and stderr lines to `warn`. Trials run
-    `code` in forks of this process."""
+    `code` in forks of this process, or in new processes if it is no longer safe to fork."""
     with contextlib.ExitStack() as stack:
         watch = stack.enter_context(selectors.DefaultSelector())
         variables, copies = {}, None
@@ -149,6 +155,14 @@ class _Copies:
         self.code, self.watch, self.program = code, watch, None
         # A path of a socket must be short.
         self.place = tempfile.TemporaryDirectory(prefix="wallaby-", dir="/tmp")
+        self.export = new_process.Export(code, self.place.name)
+        self.obstacle = why_not_fork()
+        if self.obstacle:
+            try:
+                self.export.place()
+            except source.NotMovable as error:
+                self.place.cleanup()
+                raise StudyFailed(f"trials need new processes, because {self.obstacle}; but {error}") from None
         self.path = os.path.join(self.place.name, "caller")
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind(self.path)
@@ -183,6 +197,11 @@ class _Copies:
             signal.set_wakeup_fd(-1)
             sys.stdin = open(os.devnull)
             sys.stdout, sys.stderr = (open(printed, "w", buffering=1, closefd=False) for printed in _PRINTED)
+            main = sys.modules["__main__"]
+            origin = [getattr(main.__spec__, "name", None), getattr(main, "__file__", None)]
+            os.environ.pop(worker.CODE, None)
+            os.environ.update({worker.CALLER: self.path, worker.CALLER_MAIN: json.dumps(origin)})
+            worker.enter_trial()
             worker.use_one_thread()
             worker.run(self.code)
             status = 0
@@ -209,12 +228,26 @@ class _Wire:
         order, files = worker.receive(self.wire)
         if order is None:
             return False
+        if "export" in order:
+            self.export()
+            return False
         answer = worker.ended(order) if "ended" in order else self.copy(order, files)
         self.wire.sendall((json.dumps(answer) + "\n").encode())
         return True
 
+    def export(self):
+        """Tells another process of a trial where to load the code from."""
+        try:
+            answer = {"place": self.copies.export.place()}
+        except source.NotMovable as error:
+            answer = {"error": str(error)}
+        # The trial may have been pruned meanwhile.
+        with contextlib.suppress(OSError):
+            self.wire.sendall((json.dumps(answer) + "\n").encode())
+        self.copies.wires.remove(self.wire)
+
     def copy(self, order, files):
-        process = worker.copy()
+        process = self.copies.export.start(order, files) if self.copies.obstacle else worker.copy()
         if process == 0:
             self.copies.become(order, files)
         for file in files:

@@ -9,6 +9,8 @@ import tempfile
 import types
 from typing import Any, NamedTuple, Optional
 
+from .startup import ranks
+
 
 class Context(NamedTuple):
     """The running trial. Outside a study, all numbers are 0."""
@@ -54,6 +56,11 @@ def send(kind: str, metrics: dict[str, float]) -> bool:
     return exchange(kind, {name: repr(value) for name, value in metrics.items()}) is not None
 
 
+def warn(warning: str) -> None:
+    """Adds a warning to the trial. The study shows each text once."""
+    exchange("note", {"warning": warning})
+
+
 def store(attributes: dict[Any, Any]) -> None:
     """Keeps values that are no metrics with the trial."""
     for name, value in attributes.items():
@@ -74,6 +81,9 @@ def exchange(kind: str, content: dict[str, Any]) -> Optional[bytes]:
     path = os.environ.get("WALLABY_REPORT")
     if not path:
         return None
+    # Every rank asks for the same hyperparameters, but only the results of rank 0 count.
+    if kind not in ("suggest", "announce") and _rank() != 0:
+        return b"ok\n"
     with socket.socket(socket.AF_UNIX) as channel:
         channel.settimeout(None)
         channel.connect(path)
@@ -105,11 +115,13 @@ def _mentions(code: types.CodeType, name: str) -> bool:
     return name in code.co_names or any(_mentions(each, name) for each in inner)
 
 
+# By process id. A rank stays what it was after `destroy_process_group`.
+_RANKS: dict[int, int] = {}
+
+
 def _rank() -> int:
-    distributed = sys.modules.get("torch.distributed")
-    if distributed and distributed.is_available() and distributed.is_initialized():
-        return int(distributed.get_rank())
-    return int(os.environ.get("RANK", 0)) if "TORCHELASTIC_RUN_ID" in os.environ else 0
+    _RANKS[os.getpid()] = ranks.rank() or _RANKS.get(os.getpid(), 0)
+    return _RANKS[os.getpid()]
 
 
 def numbers(metrics: dict[Any, Any]) -> dict[str, float]:

@@ -10,7 +10,7 @@ import sys
 import time
 from typing import Any, Callable
 
-from . import inherit, models, programs
+from . import determinism, inherit, models, programs
 from .partitions import Shards, Table
 
 Order = dict[str, Any]
@@ -19,6 +19,9 @@ Metrics = dict[str, Any]
 # So many examples, or batches of a loader, show whether a checkpoint is complete.
 _FEW_ROWS = 64
 _FEW_BATCHES = 2
+
+# A nondeterministic class passes for one that loses state in at most one round of four.
+_CHECK_ROUNDS = 6
 
 # Shards cannot be shortened, so they are used for that check only if a pass takes less than this.
 _QUICK_SECONDS = 2.0
@@ -148,12 +151,15 @@ class Units:
             return repr(metrics if scores is None else scores.tobytes()), _digest(compared), names
 
         try:
-            (whole, whole_bytes, names), (restored, restored_bytes, _) = outcome(False), outcome(True)
-            if whole == restored:
-                return compares and whole_bytes == restored_bytes
-            if outcome(True)[0] != restored:
-                print("training is nondeterministic: the results of this study cannot be reproduced", flush=True)
-                return compares
+            for attempt in range(_CHECK_ROUNDS):
+                (whole, whole_bytes, names), (restored, restored_bytes, _) = outcome(False), outcome(True)
+                if whole == restored and attempt == 0:
+                    return compares and whole_bytes == restored_bytes
+                if whole == restored or outcome(True)[0] != restored:
+                    determinism.warn(
+                        "training is nondeterministic: the results of this study cannot be reproduced"
+                    )
+                    return compares
         finally:
             for path in filter(os.path.exists, (saved, compared)):
                 os.remove(path)

@@ -5,22 +5,38 @@ A function is called once. A class serves units, which arrive as JSON lines on t
 processes that train.
 """
 
+import contextlib
+import fcntl
 import gc
+import importlib.machinery
 import itertools
 import json
 import os
-import pathlib
+import reprlib
 import socket
+import stat
 import sys
 import threading
 import traceback
-import warnings
+from collections.abc import MutableMapping
+from typing import Any
 
 if not __package__:
     # This file was started, not imported.
     sys.path[0] = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
-from wallaby import dynamic, inherit, models, programs, source, units  # noqa: E402
+from wallaby import (  # noqa: E402
+    determinism,
+    dynamic,
+    fork_safety,
+    inherit,
+    models,
+    programs,
+    shared_state,
+    source,
+    startup,
+    units,
+)
 from wallaby.units import StateLost  # noqa: E402, F401
 
 _PROTOCOL = 1
@@ -33,6 +49,12 @@ _PRINTED = (1, 2)
 
 # What a returned dict may hold besides metrics, and arrays.
 _DATA = (str, list, tuple, dict, type(None))
+
+ONE_THREAD = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "MKL_NUM_THREADS": "1"}
+
+# The variables by which `rank.py` finds the trial's function: its place, or else the socket of the process that
+# was forked, with the name and file of its main module.
+CODE, CALLER, CALLER_MAIN = "WALLABY_CODE", "WALLABY_FORKED_FROM", "WALLABY_FORKED_MAIN"
 
 
 def run(code):
@@ -50,8 +72,13 @@ def _call(function):
     if "WALLABY_DONOR" in os.environ:
         if "torch" in sys.modules or any("import torch" in text for _, text in source.local_modules().values()):
             inherit.patch_torch()
+    # Launchers that run the main module again for each rank must arrive at this function.
+    sys.modules["__main__"].__spec__ = importlib.machinery.ModuleSpec("wallaby.rank", None)
+    snapshot = shared_state.Snapshot(function)
     is_dynamic = "WALLABY_OBJECTIVES" in os.environ
     result = dynamic.call(function) if is_dynamic else function(json.loads(os.environ["WALLABY_CONFIG"]))
+    if warning := snapshot.warning():
+        programs.warn(warning)
     returned = programs.numbers(result if isinstance(result, dict) else {os.environ["WALLABY_METRIC"]: result})
     if isinstance(result, dict):
         # A model's repr would be no use, and differs between runs.
@@ -66,9 +93,22 @@ def _call(function):
     if returned:
         programs.send("returned", returned)
     elif result is not None:
-        raise TypeError(
-            f"{source.name_of(function)} returned {result!r}, expected a number: `return accuracy`, or "
-            "call `wallaby.report(accuracy=…)` and return None"
+        _ignore(function, result)
+
+
+def _ignore(function, result):
+    """A result without a metric fails only a trial that has not reported, which only the study knows."""
+    is_plain = isinstance(result, _DATA)
+    shown = reprlib.repr(result) if is_plain else f"a value of type {type(result).__name__}"
+    error = (
+        f"TypeError: {source.name_of(function)} returned {shown}, expected a number: `return accuracy`, or "
+        "call `wallaby.report(accuracy=…)`"
+    )
+    programs.exchange("note", {"unusable_result": error})
+    if isinstance(result, (tuple, list)) and programs.numbers(dict(enumerate(result))):
+        programs.warn(
+            f"the function returns a {type(result).__name__}, which is ignored, so its reports rank the trial; "
+            "to rank by the returned value, return the number alone"
         )
 
 
@@ -82,7 +122,7 @@ def _work(model):
     if "torch" in sys.modules:
         torch = sys.modules["torch"]
         torch.set_num_threads(int(os.environ.get("OMP_NUM_THREADS", "1")))
-        torch.use_deterministic_algorithms(True, warn_only=True)
+    determinism.require()
 
     def tell(**answer):
         wire.sendall((json.dumps(answer) + "\n").encode())
@@ -96,7 +136,7 @@ def _work(model):
             WALLABY_SLOT=str(order["slot"]),
             WALLABY_SEED=str(order["trial_seed"]),
         )
-        response = served.run(order)
+        response = determinism.run(served.run, order)
         source.refuse_stale(os.environ.get("WALLABY_STALE", "").split(os.pathsep))
         tell(**{**response, "metrics": {name: repr(float(it)) for name, it in response["metrics"].items()}})
 
@@ -121,10 +161,7 @@ def ended(order):
 
 def copy():
     """Forks into a new process group; returns 0 in the child."""
-    with warnings.catch_warnings():
-        # That threads are not copied.
-        warnings.simplefilter("ignore")
-        process = os.fork()
+    process = fork_safety.fork()
     try:
         # Both do it: whoever comes first, nobody may see the copy in another group.
         os.setpgid(process, process)
@@ -138,12 +175,42 @@ def take_over(order, files):
     for file, printed in zip(files, _PRINTED):
         os.dup2(file, printed)
         os.close(file)
-    os.environ.update(order["variables"])
+    set_variables(os.environ, order)
+    _own_read_offsets()
+
+
+def set_variables(environment: MutableMapping[str, str], order: dict[str, Any]) -> None:
+    """Makes `environment` that of the trial, in whose subprocesses this package and its hooks are found."""
+    for name in order.get("unset", ()):
+        environment.pop(name, None)
+    environment.update(order["variables"])
+    root = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+    paths = [startup.PATH, "" if root.endswith("-packages") else root]
+    paths += environment.get("PYTHONPATH", "").split(os.pathsep)
+    environment["PYTHONPATH"] = os.pathsep.join(dict.fromkeys(filter(None, paths)))
+
+
+def _own_read_offsets():
+    """Reopens the files that are open for reading, such as an `.npz`: forks would move each other's offset."""
+    for descriptor, _, status in list(fork_safety.open_files()) if sys.platform == "linux" else ():
+        if stat.S_ISREG(status.st_mode) and fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE == os.O_RDONLY:
+            with contextlib.suppress(OSError), open(f"/proc/self/fd/{descriptor}", "rb", buffering=0) as file:
+                file.seek(os.lseek(descriptor, 0, os.SEEK_CUR))
+                os.dup2(file.fileno(), descriptor, os.get_inheritable(descriptor))
+
+
+def enter_trial():
+    """Enters the trial's private working directory, if it has one, and installs its hooks."""
+    if scratch := os.environ.pop("WALLABY_OVERLAY", None):
+        importlib.import_module("wallaby.overlay").mount(scratch)
+    if directory := os.environ.pop("WALLABY_CHDIR", None):
+        os.chdir(directory)
+    startup.install()
 
 
 def use_one_thread():
-    """Limits numeric libraries to one thread: their thread pools do not survive a fork, and would hang."""
-    os.environ.update({"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "MKL_NUM_THREADS": "1"})
+    """Limits numeric libraries to one thread, since they were loaded with one for every core."""
+    os.environ.update(ONE_THREAD)
     if "torch" in sys.modules:
         sys.modules["torch"].set_num_threads(1)
     if "numpy" in sys.modules:
@@ -167,7 +234,7 @@ def _fork(place):
     except (Exception, SystemExit):
         # It may need what only a trial is told. If not, each trial says what is wrong.
         code = None
-    can_copy = code is not None and _is_alone() and not has_touched_gpu() and not _reads_trial_variables()
+    can_copy = code is not None and not _reads_trial_variables() and fork_safety.why_not_fork() is None
     gc.collect()
     gc.freeze()
     wire = socket.socket(socket.AF_UNIX)
@@ -184,6 +251,7 @@ def _fork(place):
                 wire.close()
                 take_over(order, files)
                 if can_copy:
+                    enter_trial()
                     return code
                 os.execv(sys.executable, [sys.executable, "-u", __file__, place])
             for file in files:
@@ -192,32 +260,9 @@ def _fork(place):
         wire.sendall((json.dumps(answer) + "\n").encode())
 
 
-def has_touched_gpu() -> bool:
-    """Whether a GPU driver is initialised, which breaks it in forks. `torch.cuda.is_available()` is enough."""
-    for descriptor in pathlib.Path("/proc/self/fd").glob("*"):
-        if os.path.realpath(descriptor).startswith(("/dev/nvidia", "/dev/kfd", "/dev/dxg")):
-            return True
-    cuda = getattr(sys.modules.get("torch"), "cuda", None)
-    if cuda is None or cuda.is_initialized():
-        return cuda is not None
-    # Only a fork can ask PyTorch whether forks are spoiled.
-    probe = copy()
-    if probe == 0:
-        os._exit(bool(getattr(cuda, "_is_in_bad_fork", bool)()))
-    return os.waitpid(probe, 0)[1] != 0 and bool(cuda.is_available())
-
-
 def _reads_trial_variables() -> bool:
     """Whether the imports may have looked for variables that only a trial has."""
     return any("WALLABY_" in text for _, text in source.local_modules().values())
-
-
-def _is_alone():
-    """Whether this process is single-threaded, native threads included, and so safe to fork."""
-    tasks = pathlib.Path("/proc/self/task")
-    names = [(task / "comm").read_text().strip() for task in tasks.glob("*")] or threading.enumerate()
-    # That of an allocator, which pandas brings along, knows how to be copied.
-    return len([name for name in names if name != "jemalloc_bg_thd"]) == 1
 
 
 def print_error(error):
@@ -231,18 +276,27 @@ def print_error(error):
     traceback.print_exception(type(error), error, trace, limit=len(files) - own_calls or None)
 
 
-def _main():
-    place = sys.argv[1]
-    sys.argv = [place.rpartition(":")[0]]
+def _main(place):
+    enter_trial()
+    # A rank may start in another directory.
+    path, colon, name = place.rpartition(":")
+    os.environ[CODE] = f"{os.path.abspath(path)}{colon}{name}"
     sys.path.insert(1, os.getcwd())
     if "WALLABY_OBJECTIVES" in os.environ:
         dynamic.stand_in_for_optuna()
     run(_fork(place) if "WALLABY_FORKS" in os.environ else source.load(place))
 
 
-if __name__ == "__main__":
+def main(place: str) -> None:
+    """Runs the function or class at `place`, and exits with 1 after an exception."""
     try:
-        _main()
+        _main(place)
     except Exception as error:
         print_error(error)
         sys.exit(1)
+
+
+if __name__ == "__main__":
+    _place = sys.argv[1]
+    sys.argv = [_place.rpartition(":")[0]]
+    main(_place)

@@ -1,9 +1,9 @@
 //! A program's stdout and stderr: split into lines, logged, and searched for the cause of a failure.
 //! Each has its own pipe, so that a progress bar on one cannot end up inside a line of the other.
 
+use super::cause::Tail;
 use crate::printed::without_escapes;
 use rustix::io::ioctl_fionbio;
-use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
 use std::path::Path;
@@ -13,9 +13,6 @@ const LOG_BYTES_MAX: u64 = 16 << 20;
 
 /// Longer lines are logged, but not searched for metrics.
 const LINE_BYTES_MAX: usize = 1 << 20;
-
-const TAIL_LINES: usize = 100;
-const TAIL_CHARS_MAX: usize = 500;
 
 #[derive(Debug)]
 struct Stream {
@@ -28,7 +25,9 @@ struct Stream {
 pub(crate) struct ProcessOutput {
     streams: [Stream; 2],
     log: Option<File>,
-    tail: VecDeque<String>,
+    /// The file in which ranks other than 0 print, and its unfinished line.
+    other_ranks: Option<(File, Vec<u8>)>,
+    pub(super) tail: Tail,
     /// The lines of the last read. One that is about to be overwritten ends in `\r`.
     pub(crate) lines: Vec<String>,
 }
@@ -44,7 +43,13 @@ impl ProcessOutput {
             is_overlong: false,
         });
         Ok((
-            Self { streams, log: None, tail: VecDeque::new(), lines: Vec::new() },
+            Self {
+                streams,
+                log: None,
+                other_ranks: None,
+                tail: Tail::default(),
+                lines: Vec::new(),
+            },
             [out_writer, err_writer],
         ))
     }
@@ -65,6 +70,24 @@ impl ProcessOutput {
         }
     }
 
+    /// What is appended to `file` is logged, but not searched for metrics.
+    pub(crate) fn add_other_ranks(&mut self, file: File) {
+        self.other_ranks = Some((file, Vec::new()));
+    }
+
+    fn read_other_ranks(&mut self) -> bool {
+        let Some((file, pending)) = &mut self.other_ranks else { return false };
+        let count = file.take(LINE_BYTES_MAX as u64).read_to_end(pending).unwrap_or_default();
+        let end = pending.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        let end = if pending.len() > LINE_BYTES_MAX { pending.len() } else { end };
+        let bytes: Vec<u8> = pending.drain(..end).collect();
+        self.log(&bytes);
+        for line in String::from_utf8_lossy(&bytes).lines().filter(|it| !it.trim().is_empty()) {
+            self.tail.push(&without_escapes(line));
+        }
+        count > 0
+    }
+
     pub(super) fn open_pipes(&self) -> impl Iterator<Item = &PipeReader> {
         self.streams.iter().filter_map(|stream| stream.pipe.as_ref())
     }
@@ -72,7 +95,7 @@ impl ProcessOutput {
     /// Reads the available output, and returns whether there was any. `is_last` also takes
     /// unfinished lines.
     pub(super) fn read(&mut self, is_last: bool) -> bool {
-        let mut has_read = false;
+        let mut has_read = self.read_other_ranks();
         for index in 0..self.streams.len() {
             let stream = &mut self.streams[index];
             let Some(pipe) = &stream.pipe else { continue };
@@ -108,8 +131,7 @@ impl ProcessOutput {
         let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n");
         for line in text.split_inclusive(['\r', '\n']).skip(is_cut.into()).map(without_escapes) {
             if line.ends_with('\n') && !line.trim().is_empty() {
-                self.tail.truncate(TAIL_LINES);
-                self.tail.push_front(line.trim().chars().take(TAIL_CHARS_MAX).collect());
+                self.tail.push(&line);
             }
             self.lines.push(line);
         }
@@ -129,31 +151,6 @@ impl ProcessOutput {
             "process pool was terminated abruptly",
             "got signal: 15",
         ];
-        self.tail.iter().any(|line| signs.iter().any(|sign| line.contains(sign)))
-    }
-
-    /// The last Python exception, or else the last line, and the last frame in the user's code.
-    pub(super) fn cause(&self) -> Option<String> {
-        let is_exception = |line: &&String| {
-            let (name, _) = line.split_once(": ").unwrap_or((line, ""));
-            !name.contains(' ') && (name.ends_with("Error") || name.ends_with("Exception"))
-        };
-        let mut after_traceback =
-            self.tail.iter().take(20).take_while(|line| !line.starts_with("File \""));
-        let last = after_traceback.find(is_exception).or(self.tail.front())?;
-        let frame = self.tail.iter().find_map(|line| {
-            let (path, rest) = line.strip_prefix("File \"")?.split_once("\", line ")?;
-            let is_library = ["-packages", "/lib/python", "/module/wallaby/", "<"]
-                .iter()
-                .any(|fragment| path.contains(fragment));
-            // The folder of an unpacked project differs from node to node.
-            let unpacked = path
-                .split_once(crate::project::PREFIX)
-                .and_then(|(_, fragment)| fragment.split_once('/'));
-            let path = unpacked.map_or(path, |(_, fragment)| fragment);
-            let number = rest.split(',').next()?;
-            (!is_library).then(|| format!(" ({path}, line {number})"))
-        });
-        Some(format!("{last}{}", frame.unwrap_or_default()))
+        signs.iter().any(|sign| self.tail.contains(sign))
     }
 }

@@ -25,11 +25,14 @@ pub(super) struct Tree {
 }
 
 pub(super) struct Stat {
-    id: u32,
+    pub(super) id: u32,
     parent: u32,
     group: u32,
     start_time: u64,
     pub(super) cpu_ticks: u64,
+    /// Of the children that it has reaped.
+    pub(super) child_ticks: u64,
+    pub(super) page_faults: u64,
 }
 
 /// `None` for a process that has exited.
@@ -47,10 +50,12 @@ fn stat(id: u32) -> Option<Stat> {
         group,
         start_time: number(19)?,
         cpu_ticks: number(11)? + number(12)?,
+        child_ticks: number(13)? + number(14)?,
+        page_faults: number(7)? + number(9)?,
     })
 }
 
-fn pid(id: u32) -> Option<Pid> {
+pub(super) fn pid(id: u32) -> Option<Pid> {
     i32::try_from(id).ok().and_then(Pid::from_raw)
 }
 
@@ -113,9 +118,20 @@ impl Tree {
         links.flat_map(|link| fs::read_link(link.path()))
     }
 
-    pub(super) fn signal_group(&self, signal: Signal) {
+    fn signal_group(&self, signal: Signal) {
         // It may be empty by now.
         let _ = pid(self.root).map(|group| kill_process_group(group, signal));
+    }
+
+    /// Signals the group, and the members outside it that the last search has found, such as the
+    /// ranks of `torchrun`.
+    pub(super) fn signal_known(&self, signal: Signal) {
+        self.signal_group(signal);
+        for (id, start_time) in self.known.iter().filter(|(id, _)| *id != self.root) {
+            if stat(*id).is_some_and(|it| it.start_time == *start_time && it.group != self.root) {
+                let _ = pid(*id).map(|stray| kill_process(stray, signal));
+            }
+        }
     }
 
     /// Signals every member once. Returns whether there was any.

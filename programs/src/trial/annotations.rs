@@ -5,7 +5,7 @@ use crate::job::json;
 use crate::{Job, stored_name, value_of_json};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wallaby_core::program::{Annotations, Suggestion};
 use wallaby_core::space::{Domain, Scale};
 
@@ -67,7 +67,8 @@ impl Values {
 pub(super) struct Annotator {
     /// The annotations that no unit has reported yet.
     new: Annotations,
-    suggestions: usize,
+    /// Each rank of a distributed trial asks for the same names.
+    suggested: BTreeSet<String>,
     attribute_bytes: BTreeMap<String, usize>,
 }
 
@@ -75,8 +76,9 @@ impl Annotator {
     /// Returns the response and a line for the log. The value is the sampler's if it has proposed
     /// one; otherwise it is derived from the trial's seed and the name.
     pub(super) fn suggest(&mut self, job: &Job<'_>, request: SuggestRequest) -> (Json, String) {
+        let is_new = !self.suggested.contains(&request.name);
         let domain = match request.values.domain() {
-            Ok(_) if self.suggestions >= SUGGESTIONS_MAX => {
+            Ok(_) if is_new && self.suggested.len() >= SUGGESTIONS_MAX => {
                 Err(format!("is one too many, expected at most {SUGGESTIONS_MAX} hyperparameters"))
             }
             domain => domain,
@@ -100,9 +102,11 @@ impl Annotator {
             }
             _ => json!({"value": json(&value)}),
         };
+        if !self.suggested.insert(request.name.clone()) {
+            return (response, String::new());
+        }
         let line = format!("suggest: {} = {value}", request.name);
         job.hosting.trace.inspect(|trace| trace(&line));
-        self.suggestions += 1;
         self.new.suggested.insert(name, Suggestion { domain, value });
         (response, line + "\n")
     }

@@ -1,0 +1,228 @@
+"""Decides from this process's state whether a fork of it can run a trial.
+
+A fork has none of its parent's other threads, and shares its child processes, connections and devices. Whatever
+is not listed here as safe makes the process unsafe.
+"""
+
+import contextlib
+import ctypes
+import os
+import pathlib
+import re
+import stat
+import sys
+import threading
+import time
+import traceback
+import warnings
+from collections.abc import Iterator
+from typing import NamedTuple, Optional
+
+# Packages whose threads serve only the parent: notebook kernels, debuggers, test runners and progress bars.
+_SAFE_PACKAGES = (
+    "ipykernel", "IPython", "google.colab", "spyder_kernels", "debugpy", "pydevd", "_pydevd_bundle",
+    "_pydev_bundle", "execnet", "tqdm",
+)  # fmt: skip
+
+# The allocator's thread, and those behind a kernel's sockets.
+_SAFE_THREAD_NAMES = ("jemalloc_bg_thd", "ZMQbg/")
+
+# Libraries that replace their idle thread pool in a fork.
+_SAFE_POOLS = ("libarrow.so", "libomp", "libiomp5")
+
+# These are on the stack of every thread.
+_RUNTIME = re.compile(r"(libc|libpthread|libstdc\+\+|libgcc_s|ld)[.-]")
+
+_SAFE_DEVICES = re.compile(r"/dev/(null|zero|full|u?random|tty\w*|console|ptmx|pts/\w+)( \(deleted\))?")
+
+# A resource tracker is made to be shared with forks.
+_SAFE_CHILDREN = re.compile(rb"resource_tracker import main")
+
+# How long a pool's threads may take to exit or to fall asleep.
+_SETTLE_SECONDS = 0.5
+
+_OMP_PAUSE_SOFT = 1
+_TCP_ESTABLISHED, _TCP_LISTEN = "01", "0A"
+_WAITING_FRAMES_BYTES = 1024
+
+_SELF = pathlib.Path("/proc/self")
+
+#: The processes that this package has started. No trial uses them.
+own_children: set[int] = set()
+
+
+def why_not_fork() -> Optional[str]:
+    """What makes this process unsafe to fork, as a clause; None if it is known to be safe.
+
+    Idle OpenMP and BLAS pools are shut down on the way. They restart when they are next used.
+    """
+    if sys.platform != "linux":
+        return "only Linux shows the native threads of a process"
+    try:
+        return _python_thread() or _device() or _child() or _connection() or _native_thread() or _cuda()
+    except OSError as error:
+        return f"the state of this process cannot be read ({error})"
+
+
+def fork() -> int:
+    """`os.fork` without the warnings about threads."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        return os.fork()
+
+
+def _python_thread() -> Optional[str]:
+    names = {thread.ident: thread.name for thread in threading.enumerate()}
+    for ident, frame in sys._current_frames().items():
+        if ident == threading.get_ident():
+            continue
+        modules = [str(each.f_globals.get("__name__")) for each, _ in traceback.walk_stack(frame)]
+        owner = next((name for name in reversed(modules) if name != "threading"), "threading")
+        if not any(f"{owner}.".startswith(f"{package}.") for package in _SAFE_PACKAGES):
+            return f"the thread {names.get(ident, ident)!r} of {owner} is running"
+    return None
+
+
+def open_files() -> Iterator[tuple[int, str, os.stat_result]]:
+    """The descriptor, target and status of each open file but the standard streams."""
+    for name in os.listdir(_SELF / "fd"):
+        with contextlib.suppress(OSError):
+            if int(name) > 2:
+                yield int(name), os.readlink(_SELF / "fd" / name), os.fstat(int(name))
+
+
+def _device() -> Optional[str]:
+    for _, target, status in open_files():
+        if stat.S_ISCHR(status.st_mode) and not _SAFE_DEVICES.fullmatch(target):
+            return f"the device {target} is open"
+    return None
+
+
+def _child() -> Optional[str]:
+    for task in (_SELF / "task").iterdir():
+        for child in _read(task / "children").split():
+            # Empty once it has exited.
+            command = _read(pathlib.Path("/proc", child.decode(), "cmdline"))
+            if command and int(child) not in own_children and not _SAFE_CHILDREN.search(command):
+                words = command.replace(b"\0", b" ").decode(errors="replace").strip()
+                return f"the child process {int(child)} is running ({words[:100]})"
+    return None
+
+
+def _connection() -> Optional[str]:
+    """Forks would interleave their requests on it. Accepted connections, like a kernel's, are not theirs."""
+    inodes = {str(status.st_ino) for _, _, status in open_files() if stat.S_ISSOCK(status.st_mode)}
+    if not inodes:
+        return None
+    lines = (_read(_SELF / "net/tcp") + _read(_SELF / "net/tcp6")).decode().splitlines()
+    sockets = [fields for fields in map(str.split, lines) if fields[9] in inodes]
+    listening = {_port(fields[1]) for fields in sockets if fields[3] == _TCP_LISTEN}
+    for _, local, remote, state, *_ in sockets:
+        if state == _TCP_ESTABLISHED and not {_port(local), _port(remote)} & listening:
+            return f"a connection to port {_port(remote)} is open"
+    return None
+
+
+def _port(address: str) -> int:
+    return int(address.rpartition(":")[2], 16)
+
+
+class _Mapping(NamedTuple):
+    start: int
+    end: int
+    is_code: bool
+    path: str
+
+
+def _mappings() -> list[_Mapping]:
+    found = []
+    for line in os.fsdecode((_SELF / "maps").read_bytes()).splitlines():
+        addresses, permissions, _, _, _, *path = line.split(maxsplit=5)
+        start, end = (int(address, 16) for address in addresses.split("-"))
+        found.append(_Mapping(start, end, "x" in permissions, "".join(path)))
+    return found
+
+
+def _native_thread() -> Optional[str]:
+    if not _native_threads():
+        return None
+    mappings = _mappings()
+    _stop_pools(mappings)
+    # Threads of `_thread.start_new_thread` were judged with the Python threads, but their ids are not known.
+    unlisted = len(sys._current_frames().keys() - {thread.ident for thread in threading.enumerate()})
+    deadline = time.monotonic() + _SETTLE_SECONDS
+    while True:
+        owners = {task: _waits_in(task, mappings) for task in _native_threads()}
+        unknown = [(task, owner) for task, owner in owners.items() if not _is_safe_pool(task, owner)]
+        if len(unknown) <= unlisted:
+            return None
+        task, owner = unknown[-1]
+        if all(owners.values()) or time.monotonic() > deadline:
+            name = _read(task / "comm").decode(errors="replace").strip()
+            return f"the native thread {name!r} of {owner or 'an unknown library'} is running"
+        time.sleep(0.01)
+
+
+def _is_safe_pool(task: pathlib.Path, library: str) -> bool:
+    # PyTorch replaces the pool of `set_num_threads` too. It gives names to its other threads.
+    is_unnamed = _read(task / "comm") == _read(_SELF / "comm")
+    return library.startswith(_SAFE_POOLS) or library == "libtorch_cpu.so" and is_unnamed
+
+
+def _native_threads() -> list[pathlib.Path]:
+    """The threads that neither Python nor their name accounts for."""
+    python = {threading.get_native_id(), *(thread.native_id for thread in threading.enumerate())}
+    tasks = (task for task in (_SELF / "task").iterdir() if int(task.name) not in python)
+    return [it for it in tasks if not _read(it / "comm").decode(errors="replace").startswith(_SAFE_THREAD_NAMES)]
+
+
+def _stop_pools(mappings: list[_Mapping]) -> None:
+    """GNU OpenMP would wait forever for its threads in a fork. OpenBLAS stops its own before each fork."""
+    for path in {mapping.path for mapping in mappings if os.path.basename(mapping.path).startswith("libgomp")}:
+        with contextlib.suppress(OSError, AttributeError):
+            ctypes.CDLL(path).omp_pause_resource_all(_OMP_PAUSE_SOFT)
+    probe = fork()
+    if probe == 0:
+        os._exit(0)
+    os.waitpid(probe, 0)
+
+
+def _waits_in(task: pathlib.Path, mappings: list[_Mapping]) -> str:
+    """The library in which a thread sleeps, by the return addresses on its stack; empty if it does not sleep."""
+    call = _read(task / "syscall").split()
+    if len(call) < 9:
+        return ""
+    try:
+        with open(_SELF / "mem", "rb", buffering=0) as memory:
+            memory.seek(int(call[-2], 16))
+            stack = memory.read(_WAITING_FRAMES_BYTES)
+    except OSError:
+        return ""
+    code = [mapping for mapping in mappings if mapping.is_code]
+    for address in memoryview(stack[: len(stack) // 8 * 8]).cast("Q"):
+        library = next((os.path.basename(it.path) for it in code if it.start <= address < it.end), "")
+        if library and not _RUNTIME.match(library):
+            return library
+    return ""
+
+
+def _cuda() -> Optional[str]:
+    """PyTorch refuses CUDA in a fork once the parent has asked for it, even if no device is open any more."""
+    cuda = getattr(sys.modules.get("torch"), "cuda", None)
+    if cuda is None:
+        return None
+    if not cuda.is_initialized():
+        probe = fork()
+        if probe == 0:
+            os._exit(bool(getattr(cuda, "_is_in_bad_fork", bool)()))
+        if os.waitpid(probe, 0)[1] == 0 or not cuda.is_available():
+            return None
+    return "CUDA is initialised"
+
+
+def _read(path: pathlib.Path) -> bytes:
+    """Empty if the thread or process has ended, or the kernel lacks the file."""
+    try:
+        return path.read_bytes()
+    except (FileNotFoundError, ProcessLookupError, PermissionError):
+        return b""
