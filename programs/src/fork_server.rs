@@ -30,7 +30,9 @@ pub(crate) struct ForkServer {
 
 /// The socket of the process that trials are forks of, if that is the caller.
 pub(crate) fn caller(hosting: &Hosting) -> Option<OsString> {
-    std::env::var_os(CALLER).filter(|_| !hosting.is_foreign)
+    // The caller has the newest code, which a project with stale files must not use.
+    let is_restored = hosting.project.as_ref().is_some_and(|project| !project.stale.is_empty());
+    if hosting.is_foreign || is_restored { None } else { std::env::var_os(CALLER) }
 }
 
 /// Starts `code`, such as `train.py:objective`.

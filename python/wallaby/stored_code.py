@@ -123,9 +123,7 @@ def _why_not_fork(is_sent: bool, cpus: Any) -> Optional[str]:
         return "they run on a cluster"
     if cpus != 1:
         return "a fork has one thread, and resources.cpus is not 1"
-    if process.can_copy():
-        return None
-    return getattr(process, "why_not_fork", lambda: None)() or "this process is not safe to fork"
+    return process.why_not_fork()
 
 
 def _path_statements() -> str:

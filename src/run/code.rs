@@ -21,12 +21,13 @@ use wallaby_core::ids::Digest;
 use wallaby_core::models::Models;
 use wallaby_core::record::Creation;
 use wallaby_core::space::Domain;
+use wallaby_core::spec::Spec;
 use wallaby_core::value::Value;
 use wallaby_data::diagnostic::counted;
 use wallaby_programs::project::Project;
 use wallaby_programs::project::archive::{self, Selection};
 use wallaby_programs::project::sources::Sources;
-use wallaby_programs::{FOLDER, is_inside};
+use wallaby_programs::{FOLDER, is_inside, own_name, template};
 
 /// Where a run folder keeps copies of the tracked sources.
 pub(crate) const ORIGINALS: &str = "code";
@@ -78,6 +79,15 @@ impl InlineCode {
 /// The project folder; `None` for built-in models.
 pub(crate) fn folder_of(models: &Models) -> Option<&Path> {
     models.0.first()?.get(FOLDER)?.as_text().map(Path::new)
+}
+
+/// Fails if a command has a conditional hyperparameter where it cannot be left out.
+pub(crate) fn check_conditional_placeholders(spec: &Spec) -> Result<(), Error> {
+    let command = spec.models.0.first().and_then(|model| model.get("command")?.as_text());
+    let Some(command) = command else { return Ok(()) };
+    let names: Vec<&str> = spec.search.space.conditions.keys().map(|name| own_name(name)).collect();
+    template::check_conditional(command, &names)
+        .map_err(|why| Error::Unfit(format!("model.command: {why}")))
 }
 
 /// The files that a study's program depends on.

@@ -163,6 +163,7 @@ impl InspectedStudy {
         if let Some(why) = code::missing_entry_point(&self.spec.models) {
             return Err(Error::Unfit(why));
         }
+        code::check_conditional_placeholders(&self.spec)?;
         if self.file.data.layout != DataLayout::Preprocessed {
             return Ok(self);
         }
