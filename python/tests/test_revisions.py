@@ -110,7 +110,9 @@ class Local(Edits):
 
         said = self.said("retry", "run", "--accept-changes")
         self.assertIn("the ranking mixes revisions 1 to 2, which differ in train.py", said)
-        self.assertEqual(self.rows(), [(1, "completed", 0.5, 1), (2, "completed", 0.4, 1), (3, "completed", 0.3, 2)])
+        self.assertEqual(
+            self.rows(), [(1, "completed", 0.5, 1), (2, "completed", 0.4, 1), (3, "completed", 0.3, 2)]
+        )
         self.assertEqual(self.json("best", "run")["revision"], 2)
         # Trial 1 gives another loss with today's code.
         for trial in (1, 2):
@@ -196,7 +198,9 @@ class Local(Edits):
 
     def test_a_small_space_is_said(self):
         self.write("train.py", "import sys\nprint('loss:', float(sys.argv[1]))")
-        self.write("study.toml", STUDY.replace('sampler = "grid"', "").replace("[1, 2, 3]", "{ low = 0, high = 1 }"))
+        self.write(
+            "study.toml", STUDY.replace('sampler = "grid"', "").replace("[1, 2, 3]", "{ low = 0, high = 1 }")
+        )
         said = self.said("run", "study.toml", "--set", "budget.trials=5")
         self.assertIn("integer range of two values; write 0.0 and 1.0", said)
         self.assertIn("ended after 2 of 5 trials", said)
