@@ -58,6 +58,8 @@ pub struct EpochResult {
     pub standing: Option<Standing>,
     /// The printed line that the objective was read from.
     pub source_line: Option<String>,
+    /// The revision of the study that it was validated with.
+    pub revision: u32,
 }
 
 /// A trial.
@@ -280,7 +282,14 @@ impl Trial {
         let state = commit.output.state;
         let standing = self.standing(&metrics, is_feasible, &spec.objective);
         let source_line = self.source_line.take();
-        self.results.push(EpochResult { epoch: self.epoch, metrics, state, standing, source_line });
+        self.results.push(EpochResult {
+            epoch: self.epoch,
+            metrics,
+            state,
+            standing,
+            source_line,
+            revision: self.revision,
+        });
         self.best_override.take_if(|undone| self.results.last() == Some(undone));
         self.undecided = true;
         self.rank_epoch(spec, loss_breaks_ties);

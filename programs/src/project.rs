@@ -15,8 +15,10 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::SystemTime;
 use std::{fmt, fs};
 use tempfile::TempDir;
+use wallaby_core::ids::Digest;
 
 /// The name prefix of the folder that a project is unpacked into.
 pub(crate) const PREFIX: &str = "wallaby-project-";
@@ -27,8 +29,18 @@ pub type Unpack = dyn Fn(&Path) -> Result<(), String> + Send + Sync;
 /// Size and change time: while these are the same, a file need not be hashed again.
 type FileStamp = Option<(u64, i64, i64)>;
 
+/// What the sources were like when they were last found unchanged.
+#[derive(Default)]
+struct Verified {
+    stamps: Vec<FileStamp>,
+    /// Each one's modification time, and the digest of all its bytes.
+    versions: Vec<Option<(SystemTime, Digest)>>,
+    /// Those that were written again with the same bytes, which may have been others in between.
+    rewritten: BTreeSet<String>,
+}
+
 enum Location {
-    InPlace { sources: Sources, originals: PathBuf, verified: Mutex<Vec<FileStamp>> },
+    InPlace { sources: Sources, originals: PathBuf, verified: Mutex<Verified> },
     Packed { unpack: Box<Unpack>, unpacked: Mutex<Option<TempDir>> },
 }
 
@@ -115,14 +127,31 @@ impl Project {
                 .map(|metadata| (metadata.len(), metadata.ctime(), metadata.ctime_nsec()))
         };
         let stamps: Vec<FileStamp> = sources.paths().map(stamp).collect();
-        if *locked(verified) == stamps {
+        let mut verified = locked(verified);
+        if verified.stamps == stamps {
             return Vec::new();
         }
         let changed = sources.changed(&self.folder);
-        if changed.is_empty() {
-            *locked(verified) = stamps;
+        if !changed.is_empty() {
+            // A restored file will count as rewritten.
+            return changed;
         }
-        changed
+        let version = |path| {
+            let path = self.folder.join(path);
+            Some((fs::metadata(&path).ok()?.modified().ok()?, Digest::of(&fs::read(path).ok()?)))
+        };
+        let versions: Vec<_> = sources.paths().map(version).collect();
+        let before = std::mem::replace(&mut verified.versions, versions.clone());
+        for (path, pair) in sources.paths().zip(before.into_iter().zip(versions)) {
+            if let (Some((then, old)), Some((now, new))) = pair
+                && then != now
+                && old == new
+            {
+                verified.rewritten.insert(path.to_owned());
+            }
+        }
+        verified.stamps = stamps;
+        Vec::new()
     }
 
     /// Fails if a source file has changed, so that a new process would run other code.
@@ -144,12 +173,19 @@ impl Project {
 
     /// A process keeps the code that it has loaded, but which files those are is not known.
     pub(crate) fn edit_warning(&self) -> Option<String> {
-        let changed = self.changed();
-        (!changed.is_empty()).then(|| {
+        let Location::InPlace { verified, .. } = &self.location else { return None };
+        let changed = self.changed().join(", ");
+        if !changed.is_empty() {
+            return Some(format!(
+                "{changed} changed while trials were running: they went on with the code that they had loaded, but \
+                 any file that they read after the edit was the new version"
+            ));
+        }
+        let rewritten = Vec::from_iter(std::mem::take(&mut locked(verified).rewritten)).join(", ");
+        (!rewritten.is_empty()).then(|| {
             format!(
-                "{} changed while trials were running: they went on with the code that they had loaded, but \
-                 any file that they read after the edit was the new version",
-                changed.join(", ")
+                "{rewritten} was written while trials were running, and is as before; if it was different in \
+                 between, a trial may have read that version"
             )
         })
     }

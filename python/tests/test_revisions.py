@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 
@@ -42,6 +43,15 @@ WAITING = """
             while not os.path.exists("go"):
                 time.sleep(0.02)
         print("epoch", epoch, "loss:", 10 + int(sys.argv[1]) + 1 / epoch)
+"""
+
+CLASS = """
+    class Line:
+        def build(self, config, data): pass
+        def train(self, rows): pass
+        def scores(self, rows): return [[x[0]] for x in rows.x]
+        def save(self, path): open(path, "w").write("line")
+        def load(self, path): pass
 """
 
 
@@ -185,6 +195,64 @@ class Local(Edits):
         said = self.said("run", "study.toml", "--run", "run", "--accept-changes")
         self.assertEqual([(int(row[2]), row[3]) for row in self.rows()], [(21, 2), (22, 2), (23, 2)])
         self.assertNotIn("mixes", said)
+
+    def test_an_edit_that_is_undone_is_said(self):
+        run = self.start_waiting()
+        self.write("train.py", WAITING.replace("10 +", "20 +"))
+        self.write("train.py", WAITING)
+        self.write("go", "")
+        self.assertIn("train.py was written while trials were running", run.communicate()[0])
+
+    def test_more_epochs_with_new_code_erase_no_completed_trial(self):
+        self.write(
+            "train.py", "import sys\nfor e in range(1, 9): print('epoch', e, 'loss:', int(sys.argv[1]) / e)"
+        )
+        self.said("run", "study.toml", "--run", "run", "--set", "budget.epochs=2", "--set", "budget.trials=2")
+        before = self.rows()
+        self.write("train.py", "raise ValueError")
+        said = self.said("extend", "run", "--epochs", 3, "--trials", 3, "--accept-changes")
+        self.assertIn("2 completed trials of an earlier revision cannot resume", said)
+        self.assertEqual([row[:3] for row in self.rows()[:2]], [row[:3] for row in before])
+
+    def test_a_retried_trial_moves_into_the_new_space(self):
+        for edit in ("space.x = [1, 2]", "space.y = [0]"):
+            self.write("study.toml", STUDY)
+            self.said("run", "study.toml", "--run", edit[6])
+            study = STUDY.replace("space.x = [1, 2, 3]", edit)
+            self.write("study.toml", study.replace("[model]", "[model]\nx = 2") if "y" in edit else study)
+            said = self.said("retry", edit[6], "--accept-changes")
+            self.assertEqual(self.rows(edit[6])[2], (2, "completed", 0.4, 2))
+            self.assertRegex(said, r"revision +x")
+
+    def test_a_moved_or_copied_project_is_said_and_can_continue(self):
+        self.said("run", "study.toml", "--run", "run")
+        original, self.project = self.project, shutil.copytree(self.project, self.root / "copy")
+        self.write("train.py", FIXED)
+        said = self.said("retry", "run", "--accept-changes")
+        self.assertIn(f"no change to accept in {original}", said)
+        self.assertIn(f"code in {original}", said)
+
+        shutil.rmtree(original)
+        for flags in ([], ["--accept-changes"]):
+            advice = re.search(r"`wallaby (run FILE .*?)`", self.refusal("retry", "run", *flags))[1]
+        self.said(*shlex.split(advice.replace("FILE", "study.toml")))
+        self.said("retry", "run")
+        self.assertEqual(self.rows()[2], (3, "completed", 0.3, 2))
+
+    def test_the_best_epoch_predicts_with_its_own_code(self):
+        self.write("rows.csv", "a,y\n" + "".join(f"{n % 7},{n % 7}\n" for n in range(80)))
+        self.write("model.py", CLASS)
+        study = '[data]\npath = "rows.csv"\ntarget = "y"\ntask = "regression"\n[model]\nclass = "model.py:Line"\n'
+        self.write("study.toml", study + "[budget]\nepochs = 1\ntrials = 1\n")
+        self.said("run", "study.toml", "--run", "run")
+        before = self.wallaby("predict", "run", "--data", "rows.csv")
+        self.write("model.py", CLASS.replace("[x[0]]", "[-x[0]]"))
+        self.said("extend", "run", "--epochs", 2, "--accept-changes")
+        self.assertEqual(
+            [(row["first_revision"], row["revision"]) for row in self.json("trials", "run")], [(1, 2)]
+        )
+        self.assertEqual(self.json("best", "run")["revision"], 1)
+        self.assertEqual(self.wallaby("predict", "run", "--data", "rows.csv"), before)
 
     def test_a_built_in_model_continues_in_a_wider_range(self):
         self.write("rows.csv", "a,b,label\n" + "".join(f"{n % 7},{n % 5},{'xy'[n % 7 > 3]}\n" for n in range(80)))

@@ -209,7 +209,7 @@ pub(crate) struct BestTrial {
     pub(crate) weights_blake3: Option<String>,
     /// The hash of its checkpoint.
     pub(crate) state_blake3: String,
-    /// The revision that it ran with, if the study has several.
+    /// The revision that its best epoch ran with, if the study has several.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) revision: Option<u32>,
     /// The printed line that `objective` was read from.

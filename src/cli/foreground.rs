@@ -8,12 +8,13 @@ use crate::report::progress::{
     SlotActivity, event_now,
 };
 use crate::run::code::python_host::{PythonHost, resume_advice};
-use crate::run::inbox;
 use crate::run::open::OpenRun;
+use crate::run::{code, inbox};
 use crate::service::Accepted;
 use crate::service::training::{Frontend, Runnable, restart_if_hung, train};
 use clap::Args;
 use std::io::{stderr, stdout};
+use std::path::PathBuf;
 use std::sync::Arc;
 use wallaby_core::engine::Event;
 use wallaby_core::study::Study;
@@ -103,12 +104,18 @@ impl Terminal {
     }
 }
 
-/// What may have changed unnoticed since a study started.
-fn not_compared(study: &Study) -> &'static str {
-    match study.creation.spec.workload().is_user_code() {
-        true => " (not compared: installed packages, and data files that the code opens itself)",
-        false => "",
-    }
+/// What may have changed unnoticed since a study started, and where its code is if that is not here.
+fn not_compared(study: &Study) -> String {
+    let creation = &study.creation;
+    let Some(project) = code::folder_of(&creation.spec.models) else { return String::new() };
+    let is_here =
+        |project: PathBuf| std::env::current_dir().is_ok_and(|here| project.starts_with(here));
+    let place = match creation.manifest.code {
+        Some(_) => "code from its snapshot; ".to_owned(),
+        None if project.canonicalize().is_ok_and(is_here) => String::new(),
+        None => format!("code in {}; ", project.display()),
+    };
+    format!(" ({place}not compared: installed packages, and data files that the code opens itself)")
 }
 
 impl Frontend for Terminal {
@@ -131,7 +138,7 @@ impl Frontend for Terminal {
             1 => String::new(),
             number => format!(", revision {number}"),
         };
-        let caveat = if resumed { not_compared(&run.study) } else { "" };
+        let caveat = if resumed { not_compared(&run.study) } else { String::new() };
         if self.output_mode.json {
             report(&format!("{verb} {name} in {path}{revision}{caveat}"));
             show(&event_now(serde_json::json!({

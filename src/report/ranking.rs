@@ -25,8 +25,8 @@ const COLUMNS_MIN: usize = 5;
 /// The best trials, one per line, with as many searched parameters as fit in `width` characters.
 pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     let objective = &study.creation.spec.objective;
-    let searched: Vec<&str> =
-        study.creation.spec.search.space.domains.keys().map(String::as_str).collect();
+    let space = study.overall_space();
+    let searched: Vec<&str> = space.domains.keys().map(String::as_str).collect();
     let mut header = vec!["rank", "trial", objective.metric.as_str(), "epoch", "end"];
     let is_revised = study.revision() > 1;
     header.extend(is_revised.then_some("revision"));

@@ -8,6 +8,7 @@ pub(crate) use entry_point::missing_entry_point;
 
 use crate::error::Error;
 use crate::format::text::{bytes_text, truncated_list};
+use crate::run::folder::FolderError;
 use crate::run::recorded::StudyMetadata;
 use crate::study_file::StudyFile;
 use serde::{Deserialize, Serialize};
@@ -79,6 +80,28 @@ impl InlineCode {
 /// The project folder; `None` for built-in models.
 pub(crate) fn folder_of(models: &Models) -> Option<&Path> {
     models.0.first()?.get(FOLDER)?.as_text().map(Path::new)
+}
+
+/// Fails if the folder that the study `title` has its code from is gone.
+pub(crate) fn require_project_folder(
+    creation: &Creation,
+    title: &str,
+    is_local: bool,
+) -> Result<(), Error> {
+    let Some(project) = folder_of(&creation.spec.models).filter(|folder| !folder.is_dir()) else {
+        return Ok(());
+    };
+    let command = if is_local {
+        format!("run FILE --run {title}")
+    } else {
+        format!("submit FILE --name {title}")
+    };
+    let choices = format!(
+        "the code of {title} was in {}, which no longer exists; nothing was changed\nif the project has moved, \
+         `wallaby {command} --accept-changes` continues it with the study file in its new place",
+        project.display()
+    );
+    Err(FolderError::Changed { choices }.into())
 }
 
 /// Fails if a command has a conditional hyperparameter where it cannot be left out.

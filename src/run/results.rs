@@ -136,7 +136,7 @@ pub(crate) fn best_trial(
         ensemble: study.ensemble().iter().map(|(id, _)| id.0).collect(),
         weights: model_file(folder).map(|path| path.display().to_string()),
         weights_blake3: weights.map(|digest| digest.to_string()),
-        revision: (study.revision() > 1).then_some(trial.revision),
+        revision: (study.revision() > 1).then_some(study.best_definition().revision_number()),
         source_line: best_result(trial).and_then(|result| result.source_line.clone()),
         state_blake3: best.state.to_string(),
     })

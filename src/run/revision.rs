@@ -10,6 +10,7 @@ use crate::run::recorded::{StudyMetadata, metadata_of};
 use crate::run::same_study::{is_changed_default, match_data};
 use crate::study_file::StudyFile;
 use serde_json::Value as Json;
+use std::path::Path;
 use wallaby_core::program::ProgramSpec;
 use wallaby_core::record::{Conclusion, Creation, Manifest, Revision};
 use wallaby_core::study::{Phase, Study};
@@ -69,6 +70,18 @@ impl Differences {
         differences
     }
 
+    /// Also counts another project folder as a change. Elsewhere it is none, so that a study is
+    /// recognised wherever its file is.
+    pub(crate) fn with_folder_change(mut self, stored: &Creation, new: &Creation) -> Self {
+        let [old, now] = [stored, new].map(|creation| code::folder_of(&creation.spec.models));
+        let resolved = |folder: Option<&Path>| folder?.canonicalize().ok();
+        if new.manifest.code.is_none() && old != now && resolved(old) != resolved(now) {
+            let text = |folder: Option<&Path>| Some(Json::from(folder?.to_str()?));
+            self.revisable.push(("model.folder".to_owned(), text(old), text(now)));
+        }
+        self
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.lines().is_empty()
     }
@@ -120,9 +133,7 @@ impl Differences {
         }
         let mut reasons: Vec<String> = self.obstacles().collect();
         if !can_continue(study) {
-            reasons.push(
-                "it was cancelled, stopped without results, or started in format 1".to_owned(),
-            );
+            reasons.push("it was cancelled, or started in format 1".to_owned());
         }
         Err(Error::Unfit(format!(
             "{title} cannot continue with these changes, and is left as it was:\n  {}\n--accept-changes takes \

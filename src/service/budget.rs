@@ -12,6 +12,7 @@ use wallaby_core::policy::Population;
 use wallaby_core::record::Conclusion;
 use wallaby_core::spec::{Budget, LAGS};
 use wallaby_core::study::{Phase, Study};
+use wallaby_core::trial::Trial;
 use wallaby_train::Registry;
 
 /// The whole new budget.
@@ -182,6 +183,15 @@ pub(super) fn check_extension(
             study.trials.len()
         ));
     }
+    let is_final =
+        |trial: &&Trial| trial.can_extend(budget.epochs) && !study.can_extend(trial, budget.epochs);
+    let final_trials = study.trials.iter().filter(is_final).count();
+    if final_trials > 0 {
+        warn(&format!(
+            "{final_trials} completed trials of an earlier revision cannot resume: they keep their results, and get \
+             no more epochs"
+        ));
+    }
     if study.began_in_format_1() {
         check_migrated(recorded, budget, warn)?;
     }
@@ -277,6 +287,12 @@ pub(super) fn require_remaining_work(
                      more --epochs"
                 ));
             }
+            if budget.trials.is_some_and(|wanted| wanted as usize > trials) {
+                return reject(format!(
+                    "has tried all {trials} configurations of its grid; widen search.space in its study file, and \
+                     add --accept-changes"
+                ));
+            }
             reject(format!(
                 "has had its {trials} trials of {epochs} epochs, expected more of either"
             ))
@@ -293,7 +309,7 @@ fn has_reached_target(study: &Study, budget: &Budget) -> bool {
 
 /// Whether an ended study has work to do under `budget`.
 fn has_remaining_work(study: &Study, budget: &Budget) -> bool {
-    let can_continue = |trial: &wallaby_core::trial::Trial| trial.can_extend(budget.epochs);
+    let can_continue = |trial: &Trial| study.can_extend(trial, budget.epochs);
     // Enqueued configurations come on top of a grid.
     let has_enqueued = !study.enqueued.is_empty()
         && budget.trials.is_none_or(|trials| trials as usize > study.trials.len());

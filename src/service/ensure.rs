@@ -20,6 +20,7 @@ use crate::run::same_study::match_data;
 use crate::study_file::StudyFile;
 use std::sync::Arc;
 use wallaby_core::engine::Event;
+use wallaby_core::record::Conclusion;
 use wallaby_core::spec::Budget;
 use wallaby_core::study::Phase;
 use wallaby_journal::JournalError;
@@ -142,6 +143,10 @@ impl Service {
             Err(error) if has_not_started(&error) => return Ok(None),
             recorded => recorded?,
         };
+        // It has no results to keep.
+        if recorded.study.phase == Phase::Ended(Conclusion::Misread) {
+            return Ok(None);
+        }
         let find_shards = |file: &StudyFile| handle.find_shards(self, file);
         let inspection = self.analyse(file.clone(), None, Arc::new(|_| ()), &find_shards)?;
         for warning in study_warnings(&inspection) {

@@ -69,6 +69,7 @@ impl LocalStudy {
             return Ok(());
         }
         let path = folder.path().display();
+        code::require_project_folder(&study.creation, &path.to_string(), true)?;
         let choices = format!(
             "the code has changed since {path} started: {}; nothing was changed\n`--accept-changes` continues it \
              with the new code, and keeps its finished trials\nto continue with the old code, restore it from {path}/{}",

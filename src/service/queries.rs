@@ -115,7 +115,9 @@ impl Service {
                 }
                 let rows = if request.pareto { ranking::pareto_front } else { ranking::trials };
                 let frame = rows(study, &facts.metrics(study));
-                Ok(TrialsTable { sheet: frame, spec: study.creation.spec.clone() })
+                let mut spec = study.creation.spec.clone();
+                spec.search.space = study.overall_space().clone();
+                Ok(TrialsTable { sheet: frame, spec })
             })?;
         let parse = |text: &String| {
             Filter::parse(text, &frame)

@@ -9,6 +9,7 @@ use crate::run::launch::{InspectedStudy, PreparedStudy, inspect, inspect_reusing
 use crate::run::recorded::{RecordedStudy, StudyMetadata};
 use crate::run::revision::Differences;
 use crate::study_file::StudyFile;
+use std::path::Path;
 use std::sync::Arc;
 use wallaby_core::record::{JournalEntry, Record};
 use wallaby_core::spec::Budget;
@@ -36,14 +37,20 @@ impl Service {
                 recorded.title()
             )));
         }
+        code::require_project_folder(creation, &recorded.title(), recorded.run_folder().is_some())?;
         let file = self.current_file(recorded, &facts)?;
+        let unchanged = unchanged_note(&file);
         python_host::require_for_file(&file)?;
         let inspection = match file.data.is_absent() {
             true => inspect(file, Arc::new(|_| ()))?,
             false => inspect_reusing(file, creation, &self.registry)?,
         };
         let mut prepared = self.prepare_revision(handle, inspection)?;
-        Ok(self.plan_revision(handle, recorded, &mut prepared)?.then_some(prepared))
+        if self.plan_revision(handle, recorded, &mut prepared)? {
+            return Ok(Some(prepared));
+        }
+        self.warn(&unchanged);
+        Ok(None)
     }
 
     /// The study file that a study was started from, as it is now; or else the stored one.
@@ -88,7 +95,8 @@ impl Service {
         let title = recorded.title();
         let snapshot =
             study.creation.manifest.code.map(|blob| handle.blob(blob.digest)).transpose()?;
-        let differences = Differences::of(study, prepared, snapshot.flatten().as_deref());
+        let differences = Differences::of(study, prepared, snapshot.flatten().as_deref())
+            .with_folder_change(&study.creation, &prepared.creation);
         differences.require_acceptable(study, &title)?;
         if !differences.needs_revision() {
             return Ok(false);
@@ -122,4 +130,25 @@ impl Service {
         }
         Ok(())
     }
+}
+
+/// Says where no change was found, since the user may have edited another copy.
+fn unchanged_note(file: &StudyFile) -> String {
+    let origin = file.origin.as_ref().map(|origin| &*origin.path);
+    if origin
+        .and_then(Path::parent)
+        .and_then(Path::extension)
+        .is_some_and(|extension| extension == "study")
+    {
+        return "there is no change to accept: this study runs the copy of its code that `wallaby.run` has stored; \
+                for an edit in your script or notebook, pass accept_changes=True there"
+            .to_owned();
+    }
+    let places = origin.into_iter().chain(code::folder_of(&file.models));
+    let places: Vec<String> = places.map(|path| path.display().to_string()).collect();
+    format!(
+        "there is no change to accept in {}; for a copy of the project, pass its study file to `run` or `submit` \
+         with --accept-changes",
+        if places.is_empty() { "the study".to_owned() } else { places.join(" or ") }
+    )
 }

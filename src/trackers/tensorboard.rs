@@ -124,7 +124,7 @@ impl ProgressReporter for TensorBoard {
     fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
         match &entry.record {
             Record::TrialProposed { trial, config, .. } => {
-                let searched = &study.creation.spec.search.space.domains;
+                let searched = &study.overall_space().domains;
                 let searched = config.iter().filter_map(|(name, value)| {
                     Some((name, value, column_type(searched.get(name)?)))
                 });
@@ -192,7 +192,7 @@ fn hparams_summary(name: &str, content: ProtoMessage) -> ProtoMessage {
 
 /// The HParams experiment: the searched parameters and the metrics.
 fn experiment_info(study: &Study, metrics: &[&str]) -> ProtoMessage {
-    let parameters = study.creation.spec.search.space.domains.iter();
+    let parameters = study.overall_space().domains.iter();
     let parameters = parameters.fold(ProtoMessage::default(), |experiment, (name, domain)| {
         experiment
             .message(4, ProtoMessage::default().string(1, name).uint64(4, column_type(domain)))

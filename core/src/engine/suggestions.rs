@@ -10,7 +10,6 @@ use crate::ids::{Epoch, TrialId};
 use crate::policy::{Halving, Population, Successor};
 use crate::record::TrialEnd;
 use crate::search::{Ask, History, Measurement, Sampler, TrialOutcome, sampler};
-use crate::space::Space;
 use crate::spec::{Inputs, PolicyKind, Ranking, SamplerKind, Spec};
 use crate::study::Study;
 use crate::trial::{EpochResult, Trial};
@@ -85,8 +84,7 @@ impl Suggestions {
         }
         let space = &spec.search.space;
         for earlier in &study.trials[self.positions.len()..] {
-            let is_outside =
-                study.is_from_earlier_space(earlier.id) && is_outside(space, &earlier.config);
+            let is_outside = study.is_outside_space(earlier);
             let position = (!is_outside)
                 .then(|| self.history.push(space, &earlier.config, TrialOutcome::Pending));
             self.positions.push(position);
@@ -191,13 +189,6 @@ impl Suggestions {
         }
         Epoch(rung.min(u32::MAX.into()) as u32)
     }
-}
-
-/// Whether a configuration has a value that the space does not allow.
-fn is_outside(space: &Space, config: &Config) -> bool {
-    let mut values =
-        space.domains.iter().filter_map(|(name, domain)| Some((domain, config.get(name)?)));
-    values.any(|(domain, value)| domain.unit_of(value).is_none())
 }
 
 /// How many of the first trials the proposal of `trial` depends on.

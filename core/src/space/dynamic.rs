@@ -12,9 +12,14 @@ const BRANCHES_MAX: u64 = 32;
 impl Space {
     /// Widens the space so that it has what a trial has asked for.
     pub(crate) fn include(&mut self, name: &str, suggestion: &Suggestion) {
+        self.widen(name, &suggestion.domain);
+    }
+
+    /// Adds a parameter, or widens its domain so that it covers `other` too.
+    pub(crate) fn widen(&mut self, name: &str, other: &Domain) {
         match self.domains.get_mut(name) {
-            Some(domain) => domain.widen(&suggestion.domain),
-            None => drop(self.domains.insert(name.to_owned(), suggestion.domain.clone())),
+            Some(domain) => domain.widen(other),
+            None => drop(self.domains.insert(name.to_owned(), other.clone())),
         }
     }
 

@@ -201,7 +201,11 @@ impl Study {
         }
         self.creation.spec.budget = budget;
         let population = Population::of(&self.creation.spec);
-        for trial in &mut self.trials {
+        for index in 0..self.trials.len() {
+            if !self.can_extend(&self.trials[index], budget.epochs) {
+                continue;
+            }
+            let trial = &mut self.trials[index];
             let is_pinned = population.is_some_and(|population| population.pins(trial.epoch));
             if trial.extend(budget.epochs) && trial.undecided && is_pinned {
                 trial.pin();

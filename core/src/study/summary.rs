@@ -78,7 +78,7 @@ impl Study {
     /// results are uninformative. See [`importance`].
     pub fn importance(&self) -> Option<BTreeMap<&str, f64>> {
         let spec = &self.creation.spec;
-        let space = &spec.search.space;
+        let space = self.overall_space();
         let result = |trial: &Trial| {
             let cost = spec.objective.direction.cost(trial.best?.value);
             Some((space.point_of(&trial.config), cost))

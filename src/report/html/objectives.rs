@@ -38,7 +38,7 @@ impl ObjectiveResults {
             let by_cost = cost(a).unwrap_or(0.0).total_cmp(&cost(b).unwrap_or(0.0));
             group(a).cmp(&group(b)).then(by_cost)
         });
-        let space = &study.creation.spec.search.space;
+        let space = study.overall_space();
         let result = |trial: &Trial| Some((space.point_of(&trial.config), cost(trial)?));
         let results: Vec<_> = study.trials.iter().filter_map(result).collect();
         let shares = importance(space, &results);

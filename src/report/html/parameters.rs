@@ -29,15 +29,7 @@ enum Range {
 
 /// An axis for each searched parameter, by name.
 pub(super) fn axes(study: &Study) -> Vec<Axis> {
-    study
-        .creation
-        .spec
-        .search
-        .space
-        .domains
-        .iter()
-        .map(|(name, domain)| axis(study, name, domain))
-        .collect()
+    study.overall_space().domains.iter().map(|(name, domain)| axis(study, name, domain)).collect()
 }
 
 fn axis(study: &Study, name: &str, domain: &Domain) -> Axis {
