@@ -30,9 +30,11 @@ pub(crate) struct ForkServer {
 
 /// The socket of the process that trials are forks of, if that is the caller.
 pub(crate) fn caller(hosting: &Hosting) -> Option<OsString> {
-    // The caller has the newest code, which a project with stale files must not use.
+    // The caller has the newest code, which neither an earlier revision nor a project with stale
+    // files may use.
     let is_restored = hosting.project.as_ref().is_some_and(|project| !project.stale.is_empty());
-    if hosting.is_foreign || is_restored { None } else { std::env::var_os(CALLER) }
+    let has_other_code = hosting.is_foreign || hosting.is_earlier_revision || is_restored;
+    if has_other_code { None } else { std::env::var_os(CALLER) }
 }
 
 /// Starts `code`, such as `train.py:objective`.
@@ -44,6 +46,7 @@ pub(crate) fn start_python(
     variables: Variables,
 ) -> Result<Process, Error> {
     let hosting = job.hosting;
+    let code = hosting.entry_point.as_deref().unwrap_or(code);
     let machine = job.hosting.machine();
     let spawn = |workspace: Workspace, variables| {
         let script = package::worker(workspace.path()).into();

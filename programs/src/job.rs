@@ -58,6 +58,10 @@ pub struct Hosting {
     pub rows: Option<PathBuf>,
     /// The study's code. Processes are reused only within one project.
     pub project: Option<Arc<Project>>,
+    /// The code is that of an earlier revision of the study.
+    pub is_earlier_revision: bool,
+    /// Overrides the function or class that the trial's configuration names.
+    pub entry_point: Option<String>,
     /// Overrides the Python interpreter.
     pub interpreter: Option<PathBuf>,
     /// The user and group id to run as.
@@ -127,6 +131,8 @@ impl Hosting {
         slots: 0,
         rows: None,
         project: None,
+        is_earlier_revision: false,
+        entry_point: None,
         interpreter: None,
         user: None,
         is_foreign: false,

@@ -42,6 +42,9 @@ impl Execution {
             code::project(creation, &facts, &self.blobs, &self.data.source, std::env::temp_dir());
         let hosting = Hosting {
             project: project.map(|project| Arc::new(project.restored().unwrap_or(project))),
+            is_earlier_revision: true,
+            // A trial that has continued in a later revision names the code of that one.
+            entry_point: entry_point(creation),
             spec: creation.spec.program.clone(),
             parameters: creation.spec.search.space.domains.keys().cloned().collect(),
             ..self.hosting.clone()
@@ -98,4 +101,10 @@ impl Execution {
     fn worker_executor(&self, kind: ProgramKind, hosting: Hosting) -> WorkerExecutor {
         WorkerExecutor::new(kind, self.seed, hosting, self.data.clone())
     }
+}
+
+/// The function or class of a revision, if all its trials have the same.
+fn entry_point(creation: &Creation) -> Option<String> {
+    let [model] = creation.spec.models.0.as_slice() else { return None };
+    model.get("function").or(model.get("class"))?.as_text().map(str::to_owned)
 }
