@@ -40,6 +40,7 @@ const FILES: &[(&str, &str)] = embedded![
     "progress.py",
     "project_code.py",
     "rank.py",
+    "recorded_class.py",
     "runtime.py",
     "script.py",
     "shared_state.py",

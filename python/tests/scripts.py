@@ -18,7 +18,7 @@ def show(study):
     print(json.dumps([str(study.path), study.best.value, len(study.trials)]))
 """
 
-WITHOUT_FORKS = "vars(sys.modules['wallaby.process']).update(can_copy=lambda: False)\n"
+WITHOUT_FORKS = "vars(sys.modules['wallaby.process']).update(why_not_fork=lambda: 'a test')\n"
 
 
 class Outcome(NamedTuple):
@@ -50,6 +50,5 @@ class Scripts(Project):
         return done.stderr
 
     def study_files(self, run: str) -> dict[str, bytes]:
-        return {
-            path.name: path.read_bytes() for path in (self.project / f"{run}.study").iterdir() if path.is_file()
-        }
+        folder = self.project / f"{run}.study"
+        return {str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob("*") if path.is_file()}

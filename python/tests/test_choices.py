@@ -1,5 +1,6 @@
 """Tuples, dicts and other objects reach the code as they were given, and come back so."""
 
+import functools
 import pathlib
 import tempfile
 import unittest
@@ -50,6 +51,21 @@ assert type(study.best.model()) is Model
 show(study)
 """
 
+OBJECTS = """
+class Aug:
+    def __init__(self, k): self.k = k
+    def loss(self): return {loss}
+
+def f(config): return config["aug"].loss()
+
+study = wallaby.run(f, space={{"aug": [Aug(k) for k in {ks}]}}, metric="loss", accept_changes=True)
+study.retry()
+rows = [row for row in study.trials.to_dict("records") if row["end"] == "completed"]
+found = sorted((row["loss"], getattr(row["aug"], "k", None)) for row in rows)
+assert found == {expected}, found
+show(study)
+"""
+
 
 class InTrials(Scripts):
     def test_a_function_gets_its_choices_in_a_fork(self) -> None:
@@ -65,6 +81,30 @@ class InTrials(Scripts):
         self.assertEqual(first.best, 7)
         self.wallaby("extend", first.path, "--epochs", 2)
         self.assertEqual([row["end"] for row in self.json("trials", first.path)], ["completed"])
+
+    def test_objects_keep_their_records_across_revisions(self) -> None:
+        for ks, expected in [
+            ([1], [(1, 1)]),
+            ([2], [(1, None), (2, 2)]),
+            ([50, 1, 2], [(1, 1), (2, 2), (50, 50)]),
+        ]:
+            self.run_script(OBJECTS.format(loss="self.k", ks=ks, expected=expected))
+
+    def test_a_fix_in_the_class_of_a_choice_keeps_the_choice(self) -> None:
+        self.run_script(OBJECTS.format(loss="1 / self.k", ks=[0, 1], expected=[(1, 1)]))
+        self.run_script(OBJECTS.format(loss="self.k", ks=[0, 1], expected=[(0, 0), (1, 1)]))
+
+    def test_a_retried_trial_says_that_its_choice_was_removed(self) -> None:
+        self.run_script(OBJECTS.format(loss="1 / self.k", ks=[0, 1], expected=[(1, 1)]))
+        done = self.run_script(OBJECTS.format(loss="1 / self.k", ks=[1], expected=[(1, 1)]))
+        self.assertIn("is no longer a choice of aug", self.wallaby("show", done.path))
+
+    def test_a_name_is_not_given_to_the_function_of_another_module(self) -> None:
+        text = "import cmath, functools, math\ndef f(config): return abs(config['g'](4))\n"
+        text += "show(wallaby.run(f, space={{'g': [{}]}}, metric='loss', accept_changes=True))"
+        first = self.run_script(text.format("math.sqrt"))
+        self.assertIn("wrap the new one in functools.partial", self.error_of(text.format("cmath.sqrt")))
+        self.assertEqual(self.run_script(text.format("functools.partial(cmath.sqrt)"))[:3], (first.path, 2, 2))
 
 
 class InThisProcess(unittest.TestCase):
@@ -93,3 +133,19 @@ class InThisProcess(unittest.TestCase):
         choices, functions = Choices(), [lambda: 1, lambda: 2]
         labels = choices.encode_space({"f": functions})["f"]
         self.assertEqual([choices.decode({"f": label})["f"] for label in labels], functions)
+
+    def test_a_label_does_not_depend_on_the_position(self) -> None:
+        for pair in [[lambda: 1, lambda: 2], [functools.partial(max, k) for k in (1, 2)], [abs, "abs"]]:
+            forward, backward = (Choices().encode_space({"f": it})["f"] for it in (pair, pair[::-1]))
+            self.assertEqual(forward, backward[::-1])
+            self.assertEqual(len(set(forward)), 2)
+
+    def test_objects_that_cannot_be_compared_stay_apart(self) -> None:
+        choices, generators = Choices(), [(i for i in [k]) for k in (1, 2)]
+        labels = choices.encode_space({"g": generators})["g"]
+        self.assertEqual([choices.decode({"g": label})["g"] for label in labels], generators)
+
+    def test_a_label_by_position_is_not_decoded(self) -> None:
+        choices = Choices()
+        choices.encode_space({"f": [lambda: 1, lambda: 2]})
+        self.assertEqual(choices.decode({"f": "<lambda> #0"}), {"f": "<lambda> #0"})

@@ -1,5 +1,6 @@
 """A repeated call finds its study or says why not, and the advice that it gives works."""
 
+import itertools
 import json
 import re
 import shutil
@@ -52,7 +53,58 @@ class RepeatedCall(Scripts):
         first = self.run_script(script(settings={"budget.wall_clock": "1h", "budget.stall": "10m"}))
         second = self.run_script(script(trials=2, settings={"budget.wall_clock": "2h"}))
         self.assertEqual((second.path, second.trials), (first.path, 2))
-        self.assertIn("keeps its budget.stall", second.stderr)
+
+    def test_a_limit_that_the_call_no_longer_states_is_lifted(self) -> None:
+        first = self.run_script(script(trials=5, slots=1, settings={"budget.target": 2}))
+        self.assertLess(first.trials, 5)
+        second = self.run_script(script(trials=5, slots=1))
+        self.assertEqual((second.path, second.trials), (first.path, 5))
+        self.assertNotIn("keeps its", second.stderr)
+
+    def test_arguments_are_named_only_if_the_function_reads_them(self) -> None:
+        self.write("options.py", "import sys\nK = sys.argv[1]")
+        parse = "parser = argparse.ArgumentParser(); parser.add_argument('k'); parser.parse_args()"
+        for use, is_named in [("sys.argv[1]", True), (parse, True), ("import options", True), ("0", False)]:
+            with self.subTest(use):
+                first, second = (
+                    self.run_script(script(head=f"import argparse\nsys.argv[1:] = ['{k}']", use=use))
+                    for k in (1, 50)
+                )
+                self.assertEqual(second.path, first.path)
+                self.assertEqual("started: command-line arguments" in second.stderr, is_named, second.stderr)
+
+    def test_values_of_a_thread_or_context_are_named(self) -> None:
+        head = "import contextvars, threading\nlocal, variable = threading.local(), contextvars.ContextVar('v')"
+        self.run_script(script(head=head, use="local, variable"))
+        again = self.run_script(script(head=head, use="local, variable"))
+        self.assertRegex(again.stderr, "not compared with .*global local .*global variable")
+
+    def test_a_value_that_is_read_from_the_main_module_is_compared(self) -> None:
+        for use in ["sys.modules['__main__'].J", "sys.modules[__name__].J", "from __main__ import J"]:
+            with self.subTest(use):
+                first, second, third = (self.run_script(script(head=f"J = {j}", use=use)) for j in (1, 2, 2))
+                self.assertIn(f"differs from {first.path} in global J", second.stderr)
+                self.assertRegex(third.stderr, "not compared with .*in the module __main__")
+
+    def test_a_study_continues_with_and_without_forks(self) -> None:
+        thread = "import threading\nthreading.Thread(target=threading.Event().wait, daemon=True).start()\n"
+        # With the patch, a function that can run in forks is not stored.
+        for patch, heads in itertools.product(["", "import math\nmath.k = 1\n"], [("", thread), (thread, "")]):
+            with self.subTest(patch=patch, heads=heads):
+                name = f"f{len(patch)}-{len(heads[0])}"
+                first = self.run_script(script(head=patch + heads[0], name=name))
+                second = self.run_script(script(head=patch + heads[1], name=name, trials=2))
+                self.assertEqual(second.path, first.path)
+                self.assertEqual([row["end"] for row in self.json("trials", first.path)], ["completed"] * 2)
+
+    def test_retry_uses_new_processes_once_forks_are_unsafe(self) -> None:
+        done = self.run_script(
+            "import os, threading\nos.mkdir('a')\n"
+            "def f(config): return len(os.listdir(config['x'][0])) + config['x'][1]\n"
+            "study = wallaby.run(f, space={'x': [('a', 2), ('b', 1)]}, metric='loss')\nos.mkdir('b')\n"
+            "threading.Thread(target=threading.Event().wait, daemon=True).start()\nstudy.retry()\nshow(study)"
+        )
+        self.assertEqual(done.best, 1)
 
     def test_what_was_not_compared_or_may_have_changed_is_named(self) -> None:
         options = {"head": "rows = (i for i in [1])", "use": "rows, open('data.txt').close()"}
@@ -127,6 +179,32 @@ class Revisions(Scripts):
         )
         self.assertIn("retry(accept_changes=True)", done.stderr)
         self.assertEqual((done.best, done.trials), (4, 2))
+
+    def test_the_advice_after_a_failed_trial_works_in_a_script(self) -> None:
+        text = "def f(config): return 1 / ({} + config['x'])\n"
+        text += (
+            "study = wallaby.run(f, space={{'x': [0, 1]}}, metric='loss', direction='maximize'{})\n{}show(study)"
+        )
+        first = self.run_script(text.format(0, "", ""))
+        self.assertIn("repeat the call with `accept_changes=True` before `study.retry()`", first.stderr)
+        self.assertNotIn("wallaby retry", first.stderr)
+        fixed = self.run_script(text.format(0.5, ", accept_changes=True", "study.retry()\n"))
+        self.assertEqual(fixed[:3], (first.path, 2, 2))
+
+    def test_the_old_code_does_not_get_a_study_that_the_command_line_has_revised(self) -> None:
+        def call(**arguments: object) -> str:
+            return script(head="import lib", use="return lib.K", high=1.0, **arguments)
+
+        self.write("lib.py", "K = 100")
+        first = self.run_script(call())
+        self.write("lib.py", "K = 2000")
+        self.wallaby("extend", first.path, "--trials", "+1", "--accept-changes")
+        self.write("lib.py", "K = 100")
+        for trials in (1, 3):
+            error = self.error_of(call(trials=trials))
+            self.assertIn("`accept_changes=True` continues", error)
+            self.assertNotIn("--accept-changes", error)
+        self.assertEqual(self.run_script(call(trials=3, accept_changes=True))[:3], (first.path, 100, 3))
 
     def test_a_retry_of_nothing_does_not_give_the_study_to_the_new_code(self) -> None:
         call = "wallaby.run(f, space={'x': [0]}, metric='loss')"

@@ -29,6 +29,13 @@ class Entry:
         files = (self.folder / "study.json", self.folder.with_name(self.title) / "study.json")
         return next((json.loads(file.read_text(encoding="utf-8")) for file in files if file.exists()), {})
 
+    def code_folder(self) -> pathlib.Path:
+        """The subfolder with the script of the newest revision; "." for the first."""
+        model = self.document().get("model", {})
+        script = pathlib.Path(str(model.get("function", model.get("class", ""))).rpartition(":")[0])
+        is_revised = re.fullmatch(r"code-\d+\.study", script.parent.name) and script.parents[1].suffix == ".study"
+        return pathlib.Path(script.parent.name if is_revised else "")
+
     def last_used(self) -> float:
         file = self.folder / "study.json"
         return file.stat().st_mtime if file.exists() else 0.0

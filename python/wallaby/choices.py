@@ -1,12 +1,17 @@
 """Choices that a study cannot record as they are: tuples become lists, and dicts and other objects labels."""
 
 import ast
+import enum
+import hashlib
 import json
 import math
 import re
+import sys
+import types
 from typing import Any
 
-from .runtime import ChoiceTable, choice_key, decode_choice, decode_config
+from .identity import Identity
+from .runtime import LABEL_DIGITS, ChoiceTable, choice_key, decode_choice, decode_config
 
 _DOMAIN_KEYS = {"low", "high", "values"}
 
@@ -50,10 +55,15 @@ class Choices:
         choices = [_without_numpy(choice) for choice in choices]
         recorded = [_recorded(choice) for choice in choices]
         special = [at for at, choice in enumerate(choices) if not _arrives_unchanged(choice)]
-        for at in special:
-            # Such as a list and a tuple of the same items, or two lambdas.
-            if list(map(choice_key, recorded)).count(choice_key(recorded[at])) > 1:
-                recorded[at] = f"{_label(choices[at])} #{at}"
+        keys = list(map(choice_key, recorded))
+        # A label must mean the same choice in every revision, wherever that is in the list.
+        ambiguous = [at for at in special if keys.count(keys[at]) > 1 or not _is_self_describing(choices[at])]
+        digests = [_Content(choices[at]).hexdigest() for at in ambiguous]
+        for number, (at, digest) in enumerate(zip(ambiguous, digests)):
+            if digests.count(digest) > 1:
+                # Only its position tells it apart, and only in this list.
+                digest = hashlib.sha256(repr((digests, number)).encode()).hexdigest()
+            recorded[at] = f"{_label(choices[at])} #{digest[:LABEL_DIGITS]}"
         if special:
             self.table[path] = [(recorded[at], choices[at]) for at in special]
         return recorded
@@ -90,6 +100,11 @@ class Choices:
     def decode(self, config: dict[str, Any]) -> dict[str, Any]:
         return decode_config(self.table, config)
 
+    def modules(self) -> dict[str, str]:
+        """The module of each choice that is recorded by its name."""
+        entries = ((".".join(path), *pair) for path, pairs in self.table.items() for pair in pairs)
+        return {f"{label} in space.{name}": _module_of(it) for name, label, it in entries if _is_named(it)}
+
     def literals(self) -> list[Any]:
         """The entries that can be stored as text, for `add_literals`."""
         entries = ((path, *pair) for path, pairs in self.table.items() for pair in pairs)
@@ -101,6 +116,18 @@ class Choices:
             pairs = self.table.setdefault(tuple(path), [])
             if all(choice_key(known) != choice_key(recorded) for known, _ in pairs):
                 pairs.append((recorded, ast.literal_eval(text)))
+
+
+class _Content(Identity):
+    """The state of a choice. Named functions and classes count by name, so that fixing them keeps the label."""
+
+    def __init__(self, choice: Any):
+        super().__init__([choice], follows_globals=False)
+
+    def code_parts(self, value: Any) -> Any:
+        if isinstance(value, (type, types.FunctionType)) and _is_named(value):
+            return [f"{value.__module__}.{value.__qualname__}".encode()]
+        return super().code_parts(value)
 
 
 def study_file_syntax(recorded: Any) -> str:
@@ -148,6 +175,30 @@ def _label(choice: Any) -> str:
         return "{" + ", ".join(sorted(map(_label, choice))) + "}"
     name = getattr(choice, "__name__", None)
     return name if isinstance(name, str) else " ".join(re.sub(r" at 0x[0-9a-f]+", "", repr(choice)).split())
+
+
+def _module_of(choice: Any) -> str:
+    return str(getattr(choice, "__module__", None) or type(choice).__module__)
+
+
+def _is_named(choice: Any) -> bool:
+    """Whether its module has it under its name."""
+    name = getattr(choice, "__name__", None)
+    return isinstance(name, str) and getattr(sys.modules.get(_module_of(choice)), name, None) is choice
+
+
+def _is_self_describing(choice: Any) -> bool:
+    """Whether its name or `repr` is known to say all about it."""
+    if type(choice) is dict:
+        return all(map(_is_self_describing, choice.items()))
+    if type(choice) in (list, tuple, set, frozenset):
+        return all(map(_is_self_describing, choice))
+    return (
+        isinstance(choice, (enum.Enum, float))
+        or _is_recordable(choice)
+        or _is_named(choice)
+        or _is_literal(choice)
+    )
 
 
 def _is_same(choice: Any, value: Any) -> bool:

@@ -46,7 +46,7 @@ class Identity(Fingerprint):
         uncompared: What has no hash.
         object_labels: The parts that contain objects other than plain data, arrays and code.
         function_names: The names of the project's functions that were reached.
-        dynamic_lookups: The uses of `globals()` and `eval`, which are among `uncompared`.
+        dynamic_lookups: The uses of `globals()`, `eval` and the module `__main__`, which are among `uncompared`.
     """
 
     def __init__(self, thing: Any, others: Optional[dict[str, Any]] = None, follows_globals: bool = True):
@@ -67,6 +67,8 @@ class Identity(Fingerprint):
             _extend(self.parts, self._label, self.digest(value))
         for path, digest in sorted(self.code.digests.items()):
             _extend(self.parts, f"file {import_path(path)}", digest.encode())
+        if self.code.reads_arguments:
+            _extend(self.watched, "command-line arguments", ascii(sys.argv[1:]).encode())
         self.watched.update(self.inputs.stamps)
         self.uncompared.update(self.inputs.uncompared, self.dynamic_lookups)
         self._digests.clear()
@@ -149,14 +151,28 @@ class Identity(Fingerprint):
         if lookups := _LOOKUPS.intersection(loads):
             loads += looked_up_names(code, scope)
             self.dynamic_lookups.add(f"what {code.co_name} looks up with {min(lookups)}()")
+        if self._reaches_main(code, scope, loads):
+            main = vars(sys.modules["__main__"])
+            self.dynamic_lookups.add(f"what {code.co_name} looks up in the module __main__")
+            for name in (*code.co_names, *texts):
+                if name in main and not name.startswith("__"):
+                    self._add_global(main, name)
         for name in loads:
             if name in scope:
                 self._add_global(scope, name)
         if {"environ", "getenv"}.intersection(code.co_names):
             for text in texts + [scope[name] for name in loads if type(scope.get(name)) is str]:
                 self.inputs.add_variable(text)
-        self.code.add_imports(code, scope.get("__package__"))
+        self.code.add_code(code, scope.get("__package__"))
         self.code.add_named(code, [scope.get(name) for name in loads if name != "__file__"])
+
+    @staticmethod
+    def _reaches_main(code: types.CodeType, scope: dict[str, Any], loads: list[str]) -> bool:
+        """Whether code gets the script as a module: through an import, `sys.modules` or a global."""
+        main = sys.modules["__main__"]
+        is_named = "__main__" in code.co_consts or "__name__" in loads and scope.get("__name__") == "__main__"
+        is_looked_up = is_named and not {"modules", "import_module", "__import__"}.isdisjoint(code.co_names)
+        return is_looked_up or "__main__" in code.co_names or any(scope.get(name) is main for name in loads)
 
     def _module(self, module: types.ModuleType) -> list[Any]:
         scope = vars(module)

@@ -31,7 +31,8 @@ class Manifest:
     unverified: list[str] = dataclasses.field(default_factory=list)
     # From `Choices.literals`, of all revisions.
     choices: list[Any] = dataclasses.field(default_factory=list)
-    budget_keys: list[str] = dataclasses.field(default_factory=list)
+    # From `Choices.modules`, of all revisions.
+    choice_modules: dict[str, str] = dataclasses.field(default_factory=dict)
     # A revision was requested, and it is not known whether the study has recorded it.
     is_revising: bool = False
 

@@ -5,7 +5,7 @@ import pathlib
 import sys
 from typing import Any, Callable, Optional
 
-from . import source, worker
+from . import runtime, worker
 
 
 class Export:
@@ -14,21 +14,19 @@ class Export:
     def __init__(self, code: Callable[..., Any], folder: str):
         self._code, self._folder = code, pathlib.Path(folder)
         self._place: Optional[str] = None
+        # What the script does not reproduce.
+        self.warnings: list[str] = []
 
-    def place(self) -> str:
+    def place(self, reason: str = "a trial has several processes") -> str:
         """The script and the name in it. Raises `source.NotMovable` if the code cannot leave this process."""
         if self._place is None:
-            text, files = source.script_of(self._code)
-            paths = [os.path.abspath(path) for path in sys.path]
-            script = self._folder / "study_code.py"
-            # A `__future__` import must come first.
-            lines = text.splitlines(keepends=True)
-            first = sum(line.startswith("from __future__") for line in lines)
-            lines.insert(first, f"import sys\nsys.path += [it for it in {paths} if it not in sys.path]\n")
-            script.write_text("".join(lines), encoding="utf-8")
-            for name, content in files.items():
+            # That module imports this one.
+            from .stored_code import SCRIPT, StoredCode
+
+            stored = StoredCode(*runtime.without_choices(self._code), False, reason)
+            for name, content in stored.files(stored.entry).items():
                 (self._folder / name).write_bytes(content)
-            self._place = f"{script}:{source.name_of(self._code)}"
+            self._place, self.warnings = f"{self._folder / SCRIPT}:{stored.entry}", stored.warnings()
         return self._place
 
     def start(self, order: dict[str, Any], files: list[int]) -> int:

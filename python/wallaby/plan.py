@@ -15,7 +15,7 @@ from .choices import Choices, plain
 from .manifest import EPOCH_MODE, document_parts
 from .process import output_of
 from .project_code import import_path, source_digest
-from .stored_code import SCRIPT, StoredCode
+from .stored_code import SCRIPT, StoredCode, fork_obstacle
 
 Space = dict[str, Any]
 Model = Union[Callable[..., Any], str, list[str]]
@@ -101,7 +101,7 @@ class Plan:
 
     def _set_callable(self, model: Callable[..., Any], is_sent: bool) -> None:
         cpus = self.document.get("resources", {}).get("cpus", 1)
-        code = self.code = StoredCode(model, self.choices.table, is_sent, cpus)
+        code = self.code = StoredCode(model, self.choices.table, is_sent, fork_obstacle(is_sent, cpus))
         self._parts.update(code.identity.parts, **{"the model": code.kind})
         # A cluster study has another script than a local one, and so another folder.
         self._code_marks = [code.identity.hexdigest(), is_sent]

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import selectors
 import shutil
 import signal
@@ -21,6 +22,11 @@ _KEEPER = """trap 'left=120' TERM; left=0; read -r _
 while [ $left -gt 0 ]; do kill -0 "$0" 2>/dev/null || exit; sleep 0.1; left=$((left - 1)); done
 kill -KILL "$0"
 """
+
+_RETRY_ADVICE = (
+    "`study.retry()` runs failed trials again; after a fix, use `study.retry(accept_changes=True)`, "
+    "or repeat the call with `accept_changes=True` before `study.retry()`"
+)
 
 _PRINTED = (1, 2)
 
@@ -45,7 +51,13 @@ def program() -> str:
 
 def words_of(errors: str) -> str:
     """The binary's stderr without its `wallaby: ` prefixes."""
-    return "\n".join(line.removeprefix("wallaby: ") for line in errors.strip().splitlines())
+    return "\n".join(for_python(line.removeprefix("wallaby: ")) for line in errors.strip().splitlines())
+
+
+def for_python(line: str) -> str:
+    """Replaces advice for the command line, which would run the stored copy of the code, by that for Python."""
+    line = re.sub(r"; (`wallaby retry .*`|`retry\(\)` of .*) runs failed trials again", f"; {_RETRY_ADVICE}", line)
+    return line.replace("`--accept-changes`", "`accept_changes=True`")
 
 
 def why_not_fork() -> Optional[str]:
@@ -159,10 +171,12 @@ class _Copies:
         self.obstacle = why_not_fork()
         if self.obstacle:
             try:
-                self.export.place()
+                self.export.place(self.obstacle)
             except source.NotMovable as error:
                 self.place.cleanup()
                 raise StudyFailed(f"trials need new processes, because {self.obstacle}; but {error}") from None
+            for warning in self.export.warnings:
+                print(warning, file=sys.stderr)
         self.path = os.path.join(self.place.name, "caller")
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind(self.path)

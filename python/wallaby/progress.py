@@ -6,6 +6,8 @@ import time
 from collections.abc import Sequence
 from typing import Any, Optional
 
+from .process import for_python
+
 # Of more failures only the number is shown.
 _FAILURES_MAX = 3
 
@@ -49,7 +51,7 @@ class Progress:
         if self.held is not None:
             self.held.append(line)
         elif " failed: " not in line and "no trial of" not in line:
-            self._say(line.removeprefix("wallaby: "))
+            self._say(for_python(line.removeprefix("wallaby: ")))
 
     def _renew(self, done):
         now = time.monotonic()

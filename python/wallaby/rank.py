@@ -9,6 +9,7 @@ import json
 import os
 import runpy
 import socket
+import sys
 from typing import Any
 
 from wallaby import source, worker
@@ -40,7 +41,10 @@ def _main_definitions() -> dict[str, Any]:
         if is_guarded:
             return runpy.run_path(path, run_name="__mp_main__")
     try:
-        return runpy.run_path(_place().rpartition(":")[0], run_name="__mp_main__")
+        exported = _place().rpartition(":")[0]
+        # It imports a helper from its folder.
+        sys.path.append(os.path.dirname(exported))
+        return runpy.run_path(exported, run_name="__mp_main__")
     except source.NotMovable:
         # The process may need nothing from the main module.
         return {}

@@ -10,11 +10,17 @@ import json
 import os
 import pathlib
 import pickle
+import re
 import sys
 from typing import Any, Callable
 
 VALUES_FILE = "study_values.pickle"
 PROCESS_FILE = "study_process.json"
+
+_UNDECODED = "_wallaby_undecoded"
+
+# The length of the hash that ends the label of an object.
+LABEL_DIGITS = 8
 
 # For each hyperparameter, by its path in the configuration: pairs of a recorded value and the user's choice.
 ChoiceTable = dict[tuple[str, ...], list[tuple[Any, Any]]]
@@ -43,6 +49,18 @@ def decode_config(table: ChoiceTable, config: dict[str, Any]) -> dict[str, Any]:
     return config
 
 
+def _decode_for_trial(table: ChoiceTable, config: dict[str, Any]) -> dict[str, Any]:
+    """A trial that runs again keeps its values, also those that a revision has removed."""
+    decode_config(table, config)
+    for path in table:
+        value: Any = config
+        for name in path:
+            value = value.get(name) if isinstance(value, dict) else None
+        if isinstance(value, str) and re.search(rf" #[0-9a-f]{{{LABEL_DIGITS}}}$", value):
+            raise LookupError(f"{value} is no longer a choice of {'.'.join(path)}")
+    return config
+
+
 def _copy(value: Any) -> Any:
     if type(value) is dict:
         return {key: _copy(item) for key, item in value.items()}
@@ -57,15 +75,29 @@ def with_choices(model: Callable[..., Any], table: ChoiceTable) -> Callable[...,
         # A trial's `config` is set before `build` or `reconfigure` is called with the same dict.
         def decoding_setattr(self: Any, name: str, value: Any) -> None:
             is_config = name == "config" and type(value) is dict
-            set_attribute(self, name, decode_config(table, value) if is_config else value)
+            set_attribute(self, name, _decode_for_trial(table, value) if is_config else value)
 
-        return type(model.__name__, (model,), {"__setattr__": decoding_setattr, "__module__": model.__module__})
+        members = {"__setattr__": decoding_setattr, "__module__": model.__module__, _UNDECODED: (model, table)}
+        return type(model.__name__, (model,), members)
 
     @functools.wraps(model, updated=())
     def decoding(config: dict[str, Any]) -> Any:
-        return model(decode_config(table, config))
+        return model(_decode_for_trial(table, config))
 
+    vars(decoding)[_UNDECODED] = (model, table)
     return decoding
+
+
+def without_choices(code: Callable[..., Any]) -> tuple[Callable[..., Any], ChoiceTable]:
+    """Undoes `with_choices`."""
+    model, table = getattr(code, "__dict__", {}).get(_UNDECODED, (code, {}))
+    return model, table
+
+
+def project_folders(folders: list[str], project: str) -> list[str]:
+    """For `sys.path`. If modules have changed, the working directory is a copy of `project` with the old ones."""
+    inside = [it for it in folders if "WALLABY_STALE" in os.environ and pathlib.Path(it).is_relative_to(project)]
+    return [os.path.abspath(os.path.relpath(it, project)) for it in inside] + folders
 
 
 class Values(pickle.Unpickler):
@@ -113,13 +145,22 @@ def restore_process(script: str, entry: str) -> None:
         os.chdir(state["directory"] if is_misplaced else ".")
         os.environ["WALLABY_PYTHON"] = python
         os.execv(python, [python, "-u", str(worker), f"{script}:{entry}"])
+    # A checkpoint that a fork has pickled refers to the script's classes as those of `__main__`.
+    if module := sys.modules.get(pathlib.Path(script).stem):
+        vars(sys.modules["__main__"])["__getattr__"] = functools.partial(_definition_in, module)
     sys.argv[1:] = state.get("arguments", [])
     for name, value in state.get("variables", {}).items():
         if value is None:
             os.environ.pop(name, None)
         else:
             os.environ[name] = value
-    for module in state.get("imports", []):
-        importlib.import_module(module)
-    for module, statement in state["settings"]:
-        exec(statement, {module: importlib.import_module(module)})
+    for name in state.get("imports", []):
+        importlib.import_module(name)
+    for name, statement in state["settings"]:
+        exec(statement, {name: importlib.import_module(name)})
+
+
+def _definition_in(module: Any, name: str) -> Any:
+    if name.startswith("__"):
+        raise AttributeError(name)
+    return getattr(module, name)

@@ -1,6 +1,7 @@
 """Decides whether a call starts, continues or revises a study, and writes that study's `.study` folder."""
 
 import dataclasses
+import itertools
 import json
 import pathlib
 from typing import Optional
@@ -10,7 +11,7 @@ from .manifest import PLACE_KEYS, Manifest, is_revisable, write_atomically
 from .plan import Plan
 from .process import StudyFailed, output_of
 from .runtime import PROCESS_FILE
-from .stored_code import PLACEHOLDER_HEADER, SCRIPT, listed
+from .stored_code import PLACEHOLDER_HEADER, SCRIPT, identity_in, listed
 
 
 class Start:
@@ -29,8 +30,10 @@ class Start:
         titles = None if cluster is None else _titles_on(cluster) if is_up else []
         self._catalog = Catalog(folder, plan.name, titles)
         self._manifest = Manifest(plan.parts(), plan.watched(), choices=plan.choices.literals())
-        self._manifest.budget_keys = sorted(plan.document.get("budget", {}))
+        self._manifest.choice_modules = plan.choices.modules()
         self._replaced: dict[pathlib.Path, Optional[bytes]] = {}
+        # Where the script of the newest revision is, relative to the `.study` folder.
+        self._code_folder = pathlib.Path()
         self._is_open, self._accepts_changes = True, False
         self.notes = plan.code.warnings() if plan.code else []
         self.is_revision = False
@@ -80,8 +83,13 @@ class Start:
 
     def is_stored(self) -> bool:
         """Whether the study can run without this process."""
-        script = self._entry.folder / SCRIPT
+        script = self._entry.folder / self._code_folder / SCRIPT
         return not self.plan.code or not script.read_text(encoding="utf-8").startswith(PLACEHOLDER_HEADER)
+
+    def is_superseded(self) -> bool:
+        """Whether a later call has revised the study."""
+        stored = Manifest.read(self._entry.folder, bool(self._cluster))
+        return stored is not None and stored.parts != self._manifest.parts
 
     def confirm(self) -> None:
         if self._is_open:
@@ -97,6 +105,9 @@ class Start:
                     path.unlink(missing_ok=True)
                 else:
                     _write(path, content)
+            folder = self._entry.folder / self._code_folder
+            if folder.is_dir() and not any(folder.iterdir()):
+                folder.rmdir()
         self._is_open = False
 
     def _note_similar(self, similar: Entry, labels: list[str]) -> None:
@@ -121,7 +132,8 @@ class Start:
                 f"{self.path} is from an older release, which missed some changes; another name= starts afresh"
             )
         self._note_unknowns(entry.manifest)
-        script, model = entry.folder / SCRIPT, entry.document().get("model", {})
+        self._code_folder = entry.code_folder()
+        script, model = entry.folder / self._code_folder / SCRIPT, entry.document().get("model", {})
         if not plan.code or not script.exists() or plan.code.kind not in model:
             self._write_all()
         else:
@@ -135,9 +147,9 @@ class Start:
         code = self.plan.code
         assert code is not None
         if not stored.startswith(PLACEHOLDER_HEADER.encode()):
-            self._write_files(code.process_file())
+            self._write_code(code.process_file())
         elif not code.forked:
-            self._write_files(code.files(entry))
+            self._write_code(code.files(entry))
 
     def _revise(self, entry: Entry, labels: list[str]) -> None:
         self._entry = entry
@@ -149,24 +161,41 @@ class Start:
         self.is_revision = True
         self.notes.append(f"accepting changes to {self.path}: {listed(labels)}")
         previous = entry.manifest or Manifest({})
+        self._require_same_choices(previous)
         self._inherit(previous)
         self._note_unknowns(entry.manifest)
         files = self._code_files()
+        self._code_folder = self._revised_code_folder()
         # If this process dies now, neither the old nor the new code may take the study for its own.
         path = Manifest.path(entry.folder, bool(self._cluster))
         self._replaced[path] = path.read_bytes() if path.exists() else None
         dataclasses.replace(self._manifest, is_revising=True).write(entry.folder, bool(self._cluster))
         self._write_all(files)
 
+    def _revised_code_folder(self) -> pathlib.Path:
+        """Changed code gets a new folder, because earlier revisions need theirs. A cluster keeps snapshots."""
+        code, folder, current = self.plan.code, self._entry.folder, self._entry.code_folder()
+        if not code or self._cluster or identity_in(folder / current / SCRIPT) == code.identity.hexdigest():
+            return current
+        # The binary recognises generated files by the suffix of their folder.
+        names = (f"code-{number}.study" for number in itertools.count(2))
+        return pathlib.Path(next(name for name in names if not (folder / name).exists()))
+
+    def _require_same_choices(self, stored: Manifest) -> None:
+        """Moving a definition between the script and a module is only a change of code."""
+        for choice, new in self._manifest.choice_modules.items():
+            old = stored.choice_modules.get(choice, new)
+            if old != new and "__main__" not in (old, new):
+                raise StudyFailed(
+                    f"{self.path} has recorded the choice {choice} for that of {old}, not of {new}; nothing was "
+                    "changed\nwrap the new one in functools.partial, or start a new study without accept_changes"
+                )
+
     def _inherit(self, stored: Manifest) -> None:
         choices = self.plan.result_choices
         choices.add_literals(stored.choices)
         self._manifest.choices, self._manifest.unverified = choices.literals(), stored.unverified
-        dropped = set(stored.budget_keys) - {*self._manifest.budget_keys, "trials", "epochs"}
-        if dropped:
-            keys = listed([f"budget.{key}" for key in sorted(dropped)])
-            self.notes.append(f"{self.path} keeps its {keys}: to lift a limit, pass a larger value")
-        self._manifest.budget_keys = sorted({*stored.budget_keys, *self._manifest.budget_keys})
+        self._manifest.choice_modules = {**stored.choice_modules, **self._manifest.choice_modules}
 
     def _note_unknowns(self, stored: Optional[Manifest]) -> None:
         code, now = self.plan.code, self.plan.watched()
@@ -191,8 +220,13 @@ class Start:
         return code.files(code.entry) if code else {}
 
     def _write_all(self, code_files: Optional[dict[str, bytes]] = None) -> None:
-        self._write_files({**self.plan.files, **(code_files or self._code_files())})
-        self._write_document(self.plan.places_in(self._entry.folder))
+        code_files = code_files or self._code_files()
+        self._write_files(self.plan.files)
+        self._write_code(code_files)
+        self._write_document(self.plan.places_in(self._entry.folder / self._code_folder))
+
+    def _write_code(self, files: dict[str, bytes]) -> None:
+        self._write_files({str(self._code_folder / name): content for name, content in files.items()})
 
     def _write_document(self, places: dict[str, str]) -> None:
         self._write_files({"study.json": self.plan.study_file(self._entry.folder, places)})

@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import re
 import sys
 import sysconfig
 from typing import Any, Callable, Optional
@@ -38,11 +39,13 @@ class StoredCode:
         not_stored: Why `files` returned a placeholder, if it did.
     """
 
-    def __init__(self, model: Callable[..., Any], choices: runtime.ChoiceTable, is_sent: bool, cpus: Any):
+    def __init__(
+        self, model: Callable[..., Any], choices: runtime.ChoiceTable, is_sent: bool, why_not_fork: Optional[str]
+    ):
         self.model, self._choices, self._is_sent = model, choices, is_sent
         self.identity = identify(model, choices)
         self.state = CallerState(self.identity)
-        self._why_not_fork = _why_not_fork(is_sent, cpus)
+        self._why_not_fork = why_not_fork
         self.forked: Optional[Callable[..., Any]] = None
         if self._why_not_fork is None:
             self.forked = runtime.with_choices(model, choices) if choices else model
@@ -113,12 +116,19 @@ def identify(model: Callable[..., Any], choices: runtime.ChoiceTable) -> Identit
     return Identity(model, {f"space.{'.'.join(path)}": pairs for path, pairs in choices.items()})
 
 
+def identity_in(script: pathlib.Path) -> Optional[str]:
+    """The identity of the code that a script was generated for, if it exists and has one."""
+    text = script.read_text(encoding="utf-8") if script.is_file() else ""
+    found = re.search(r'^_IDENTITY = "(\w+)"$', text, re.MULTILINE)
+    return found[1] if found else None
+
+
 def listed(names: list[str], count_max: int = 8) -> str:
     rest = f" and {len(names) - count_max} more" if len(names) > count_max else ""
     return ", ".join(names[:count_max]) + rest
 
 
-def _why_not_fork(is_sent: bool, cpus: Any) -> Optional[str]:
+def fork_obstacle(is_sent: bool, cpus: Any) -> Optional[str]:
     if is_sent:
         return "they run on a cluster"
     if cpus != 1:
@@ -132,4 +142,7 @@ def _path_statements() -> str:
     python = os.path.dirname(sysconfig.get_path("stdlib"))
     installed = [it for it in folders if "-packages" in it or it.startswith(python)]
     project = [it for it in folders if it not in installed]
-    return f"sys.path[:0] = {project}\nsys.path += [it for it in {installed} if it not in sys.path]\n"
+    return (
+        f"sys.path[:0] = study_runtime.project_folders({project}, {os.getcwd()!r})\n"
+        f"sys.path += [it for it in {installed} if it not in sys.path]\n"
+    )

@@ -1,6 +1,7 @@
 """Starts studies from a script or notebook, and returns their results as tables and models."""
 
 import contextlib
+import copy
 import csv
 import importlib
 import inspect
@@ -14,7 +15,7 @@ import sys
 import tempfile
 from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
-from . import dynamic, source
+from . import dynamic, recorded_class, source
 from .choices import Choices, study_file_syntax
 from .manifest import Manifest
 from .models import Rows, TorchModel
@@ -240,7 +241,7 @@ class Study:
         if not self._start or not (code := self._start.plan.code):
             return None
         is_same = identify(code.model, self._start.plan.choices.table).parts == code.identity.parts
-        return code.model if is_same else None
+        return code.model if is_same and not self._start.is_superseded() else None
 
     def _ask(self, command, *more):
         cluster = ["--cluster", self.cluster] if self.cluster else []
@@ -377,6 +378,7 @@ class Best:
         self.value: float = about["objective"]
         self.metrics: dict[str, float] = about["metrics"]
         self.test: Optional[dict[str, float]] = about["test"]
+        self._recorded_config: dict[str, Any] = copy.deepcopy(about["config"])
         self.config: dict[str, Any] = study._choices().decode(about["config"])
         self.attributes: dict[str, Any] = about.get("attributes", {})
         self.selection: Optional[dict[str, Any]] = about.get("selection")
@@ -408,13 +410,16 @@ class Best:
         """The trained instance of the study's class; `rows` prepares its input. TypeError for other models."""
         folder, python = self._about()
         # The class in this process is that of the newest revision.
-        live = self.study._unchanged_code() if python.get("is_newest_revision", True) else None
+        is_newest = python.get("is_newest_revision", True)
+        live = self.study._unchanged_code() if is_newest else None
         originals = folder.resolve().parent / python.get("originals", "code")
-        make = live or _load_class(originals, folder / python["folder"], python["class"])
-        model = make()
-        model.config = self.config
-        model.build(self.config, python["data"])
-        model.load(str(folder / "model.state"))
+        stored = recorded_class.loaded(originals, folder / python["folder"], python["class"], is_newest)
+        with contextlib.nullcontext(live) if live else stored as make:
+            model = make()
+            # A stored class decodes the choices of its own revision, in place.
+            config = model.config = self.config if live else copy.deepcopy(self._recorded_config)
+            model.build(config, python["data"])
+            model.load(str(folder / "model.state"))
         return model.answering() if isinstance(model, TorchModel) else model
 
     def rows(self, data: Any) -> Union[Rows, Table]:
@@ -467,20 +472,6 @@ class Best:
             else ""
         )
         return f"{self.metric} {self.value:.4g}{note} by trial {self.trial} with {self.config}"
-
-
-def _load_class(originals: pathlib.Path, project: pathlib.Path, place: str) -> Any:
-    """From the project, or from the run's copy of it if the project has changed."""
-    stale = []
-    for original in originals.rglob("*.py"):
-        current = project / str(original.relative_to(originals)).removeprefix("_outside")
-        if not current.is_file() or current.read_bytes() != original.read_bytes():
-            stale.append(str(current))
-    root = originals if stale else project
-    sys.path.insert(0, str(root))
-    found = source.load(os.path.join(root, place))
-    source.refuse_stale(stale)
-    return found
 
 
 class _as_file:
