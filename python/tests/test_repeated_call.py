@@ -205,6 +205,7 @@ class Revisions(Scripts):
             self.assertIn("`accept_changes=True` continues", error)
             self.assertNotIn("--accept-changes", error)
         self.assertEqual(self.run_script(call(trials=3, accept_changes=True))[:3], (first.path, 100, 3))
+        self.assertEqual(self.run_script(call(trials=3)).path, first.path)
 
     def test_a_retry_of_nothing_does_not_give_the_study_to_the_new_code(self) -> None:
         call = "wallaby.run(f, space={'x': [0]}, metric='loss')"

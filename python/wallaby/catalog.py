@@ -3,11 +3,13 @@
 import dataclasses
 import itertools
 import json
+import os
 import pathlib
 import re
 from typing import TYPE_CHECKING, Any, Optional
 
 from .manifest import EPOCH_MODE, Manifest, differences, document_parts, is_revisable
+from .project_code import source_digest
 
 if TYPE_CHECKING:
     from .plan import Plan
@@ -35,6 +37,21 @@ class Entry:
         script = pathlib.Path(str(model.get("function", model.get("class", ""))).rpartition(":")[0])
         is_revised = re.fullmatch(r"code-\d+\.study", script.parent.name) and script.parents[1].suffix == ".study"
         return pathlib.Path(script.parent.name if is_revised else "")
+
+    def revised_sources(self, plan: "Plan") -> list[str]:
+        """The files of `plan` that differ in the run's newest revision, as after `--accept-changes`."""
+        revisions = [it for it in self.folder.with_name(self.title).glob("revisions/*") if it.name.isdigit()]
+        project = self.document().get("model", {}).get("folder")
+        if not revisions or not project:
+            return []
+        newest, found = max(revisions, key=lambda folder: int(folder.name)), []
+        for path, digest in plan.sources.items():
+            file = pathlib.Path(os.path.abspath(path))
+            name = str(file.relative_to(project) if file.is_relative_to(project) else file)
+            copy = newest / (f"_outside{name}" if os.path.isabs(name) else name)
+            if copy.is_file() and source_digest(str(copy)) != digest:
+                found.append(name)
+        return found
 
     def last_used(self) -> float:
         file = self.folder / "study.json"

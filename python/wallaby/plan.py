@@ -34,6 +34,8 @@ class Plan:
         self.name = name
         self.files: dict[str, bytes] = {}
         self.code: Optional[StoredCode] = None
+        # The project files that identify the study, each with its `source_digest`.
+        self.sources: dict[str, str] = {}
         self.choices = Choices()
         # With the choices of earlier revisions.
         self.result_choices = Choices()
@@ -86,7 +88,8 @@ class Plan:
         self._table("model")["command"] = command
         self._places["folder"] = os.getcwd()
         paths = self._sources_of_command()
-        self._parts.update({f"file {path}": source_digest(path) for path in paths}, **{"the model": "command"})
+        self.sources = {path: source_digest(path) for path in paths}
+        self._parts.update({f"file {path}": it for path, it in self.sources.items()}, **{"the model": "command"})
         self._code_marks = [(path, hashlib.sha256(pathlib.Path(path).read_bytes()).hexdigest()) for path in paths]
         self._legacy_marks = [_stamp(word) for word in command.split() if os.path.isfile(word)], self._code_marks
 
@@ -102,6 +105,7 @@ class Plan:
     def _set_callable(self, model: Callable[..., Any], is_sent: bool) -> None:
         cpus = self.document.get("resources", {}).get("cpus", 1)
         code = self.code = StoredCode(model, self.choices.table, is_sent, fork_obstacle(is_sent, cpus))
+        self.sources = code.identity.code.digests
         self._parts.update(code.identity.parts, **{"the model": code.kind})
         # A cluster study has another script than a local one, and so another folder.
         self._code_marks = [code.identity.hexdigest(), is_sent]

@@ -40,6 +40,12 @@ class Start:
 
     def prepare(self, accept_changes: bool) -> None:
         if entry := self._catalog.exact(self.plan):
+            if not accept_changes and not self._cluster and (files := entry.revised_sources(self.plan)):
+                raise StudyFailed(
+                    f"{self._path_of(entry)} was revised from the command line, with another {listed(files)}; "
+                    "nothing was changed\n`accept_changes=True` continues it with this code, and keeps its "
+                    "finished trials; another name= starts a new study"
+                )
             # The binary tracks some files that the identity does not.
             self._accepts_changes = accept_changes
             return self._continue(entry)
