@@ -224,7 +224,7 @@ impl Process {
         }
         let members = self.tree.members();
         self.spin.observe(&members);
-        let ticks = members.iter().map(|member| member.cpu_ticks).sum();
+        let ticks = members.iter().map(|member| member.cpu_ticks + member.child_ticks).sum();
         // Where the system reports no CPU times, it counts as busy.
         std::mem::replace(&mut self.cpu, (Instant::now(), ticks)).1 != ticks || members.is_empty()
     }

@@ -229,6 +229,8 @@ fn a_program_that_computes_prints_or_waits_for_a_device_has_not_stalled() {
         "x = (x * 31 + 7) % 1000003",
         "x += sum(range(200000)); time.sleep(0.05)",
         "print('waiting'); time.sleep(0.1)",
+        // The children are too short-lived to be seen running.
+        "__import__('os').system('i=0; while [ $i -lt 5000 ]; do i=$((i+1)); done')",
         // Any other device stands in for a GPU.
         "x = open('/dev/full'); time.sleep(0.002)",
     ] {
