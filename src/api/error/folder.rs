@@ -74,12 +74,6 @@ pub enum FolderError {
         /// The differences, and the user's options.
         choices: String,
     },
-    /// Only the Python process that started the study has its code.
-    #[error("{message}")]
-    NeedsPython {
-        /// What cannot be done, and what to do instead.
-        message: String,
-    },
     /// `--new` on a folder that has a run already.
     #[error("{path} holds a run already, and --new starts another: choose another --run", path = path.display())]
     Taken { path: PathBuf },
@@ -92,6 +86,12 @@ pub enum FolderError {
     /// An I/O error.
     #[error("{path}: {words}", path = path.display(), words = describe_with_advice(source))]
     File { path: PathBuf, source: io::Error },
+    /// Only the Python process that started the study has its code.
+    #[error("{message}")]
+    NeedsPython {
+        /// What cannot be done, and what to do instead.
+        message: String,
+    },
 }
 
 impl FolderError {

@@ -140,15 +140,6 @@ pub enum ClusterCommand {
         /// The study that needs it; the first, if there are several.
         study: StudyId,
     },
-    /// Have a node download a shard that no live node holds.
-    Download {
-        /// The node that downloads it.
-        node: NodeId,
-        /// The hash that the object must have.
-        blob: Digest,
-        /// The object.
-        origin: Origin,
-    },
     /// Request a report from a node, which may have missed a command.
     Ask { node: NodeId },
     /// Remove a blob from a node, unless it has arrived again since.
@@ -157,5 +148,14 @@ pub enum ClusterCommand {
         blob: Digest,
         /// The blob's latest known stamp. A copy with a newer one is kept.
         stamp: Stamp,
+    },
+    /// Have a node download a shard that no live node holds.
+    Download {
+        /// The node that downloads it.
+        node: NodeId,
+        /// The hash that the object must have.
+        blob: Digest,
+        /// The object.
+        origin: Origin,
     },
 }
