@@ -31,6 +31,7 @@ const FILES: &[(&str, &str)] = embedded![
     "manifest.py",
     "models.py",
     "new_process.py",
+    "open_writers.py",
     "optuna.py",
     "overlay.py",
     "partitions.py",

@@ -31,6 +31,10 @@ class Changes(unittest.TestCase):
             ("ids", "import itertools\nids = itertools.count()\ndef f(): next(ids)"),
             ("scores", "import numpy\nscores = numpy.zeros(9)\ndef f(): scores[3] = 1"),
             ("self", "class Objective:\n def __call__(self): self.best = 1\nf = Objective()"),
+            ("rng", "import numpy\nrng = numpy.random.default_rng(0)\ndef f(): rng.random()"),
+            ("state", "import numpy\nstate = numpy.random.RandomState(0)\ndef f(): state.rand()"),
+            ("dice", "import random\ndice = random.Random(0)\ndef f(): dice.random()"),
+            ("done", "import queue\ndone = queue.Queue()\ndef f(): done.put(1)"),
             ("Stats", "class Stats: calls = 0\ndef f(): Stats.calls += 1"),
         ]:
             with self.subTest(name):
@@ -45,7 +49,7 @@ def f():
     import json
     log.info(nan)
     results = list(data)
-    results.append(rng.random() + random.random())
+    results.append((rng, random.random()))
 """
         self.assertEqual(changed(definitions), [])
 
@@ -71,6 +75,35 @@ class Functions(UserProject):
         said = self.script(script)
         self.assertEqual(said.count("the function changes `results`"), 1, said)
         self.assertIn("{'results': [1]} model 1", said)
+
+    def test_a_global_generator_is_said_and_the_advice_works(self) -> None:
+        script = """
+        import numpy, os, wallaby
+        rng = numpy.random.default_rng(0)
+        own = lambda _: numpy.random.default_rng(int(os.environ["WALLABY_SEED"])).random()
+        for name, objective in [("shared", lambda _: rng.random()), ("own", own)]:
+            study = wallaby.run(objective, space={"x": [1, 2, 3]}, metric="loss", name=name)
+            print(name, len(set(study.trials["objective"])))
+        """
+        said = self.script(script)
+        self.assertEqual(said.count("the function draws from `rng`"), 1, said)
+        self.assertRegex(said, "shared 1(.|\n)*own 3")
+
+    def test_rows_written_to_a_file_that_the_script_opened_arrive_once(self) -> None:
+        script = """
+        import csv, wallaby
+
+        def objective(config):
+            writer.writerow([config["x"], config["weights"][1]])
+            return config["x"]
+
+        with open("results.csv", "w") as file:
+            writer = csv.writer(file)
+            writer.writerow(["x"])
+            wallaby.run(objective, space={"x": [1, 2, 3], "weights": {0: 1, 1: 5}}, metric="loss")
+        print(sorted(open("results.csv").read().split()))
+        """
+        self.assertIn("['1,5', '2,5', '3,5', 'x']", self.script(script))
 
     def test_a_returned_object_fails_only_a_trial_that_has_not_reported(self) -> None:
         code = """

@@ -61,17 +61,17 @@ class RepeatedCall(Scripts):
         self.assertEqual((second.path, second.trials), (first.path, 5))
         self.assertNotIn("keeps its", second.stderr)
 
-    def test_arguments_are_named_only_if_the_function_reads_them(self) -> None:
+    def test_changed_arguments_are_named_whatever_reads_them(self) -> None:
         self.write("options.py", "import sys\nK = sys.argv[1]")
         parse = "parser = argparse.ArgumentParser(); parser.add_argument('k'); parser.parse_args()"
-        for use, is_named in [("sys.argv[1]", True), (parse, True), ("import options", True), ("0", False)]:
+        for use in ["sys.argv[1]", parse, "import options", "0"]:
             with self.subTest(use):
                 first, second = (
                     self.run_script(script(head=f"import argparse\nsys.argv[1:] = ['{k}']", use=use))
                     for k in (1, 50)
                 )
                 self.assertEqual(second.path, first.path)
-                self.assertEqual("started: command-line arguments" in second.stderr, is_named, second.stderr)
+                self.assertIn("started: command-line arguments", second.stderr)
 
     def test_values_of_a_thread_or_context_are_named(self) -> None:
         head = "import contextvars, threading\nlocal, variable = threading.local(), contextvars.ContextVar('v')"

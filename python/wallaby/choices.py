@@ -46,6 +46,9 @@ class Choices:
             return self._encode_choices(path, values)
         if not isinstance(values, dict):
             return plain(values)
+        if not all(isinstance(key, str) for key in values):
+            # Not a group of hyperparameters, but one value, such as class weights.
+            return self._encode_choices(path, [values])
         if _DOMAIN_KEYS.isdisjoint(values):
             return {name: self._encode((*path, name), member) for name, member in values.items()}
         encoded = {key: None if key in ("values", "when") else plain(value) for key, value in values.items()}
@@ -70,7 +73,7 @@ class Choices:
 
     def _encode_conditions(self, given: dict[str, Any], encoded: dict[str, Any]) -> None:
         for name, values in given.items():
-            if not isinstance(values, dict):
+            if not isinstance(encoded[name], dict):
                 continue
             if _DOMAIN_KEYS.isdisjoint(values):
                 self._encode_conditions(values, encoded[name])

@@ -67,7 +67,8 @@ class Identity(Fingerprint):
             _extend(self.parts, self._label, self.digest(value))
         for path, digest in sorted(self.code.digests.items()):
             _extend(self.parts, f"file {import_path(path)}", digest.encode())
-        if self.code.reads_arguments:
+        # Any library may read them. Those of a notebook only name its kernel.
+        if "ipykernel" not in sys.modules:
             _extend(self.watched, "command-line arguments", ascii(sys.argv[1:]).encode())
         self.watched.update(self.inputs.stamps)
         self.uncompared.update(self.inputs.uncompared, self.dynamic_lookups)

@@ -15,6 +15,7 @@ import tempfile
 from typing import Any, Callable, NoReturn, Optional
 
 from . import fork_safety, new_process, source, worker
+from .open_writers import OpenWriters
 
 # What ends the program when this process is gone: then the pipe ends that it reads.
 # After SIGTERM to the whole job, it first leaves the trials their default grace period.
@@ -183,6 +184,7 @@ class _Copies:
         self.listener.listen()
         watch.register(self.listener, selectors.EVENT_READ, self)
         self.wires: list[socket.socket] = []
+        self.writers = OpenWriters()
 
     def __enter__(self):
         return self
@@ -229,6 +231,7 @@ class _Copies:
             with contextlib.suppress(Exception):
                 sys.stdout.flush()
                 sys.stderr.flush()
+                self.writers.flush()
             os._exit(status)
 
 

@@ -17,9 +17,6 @@ from typing import Any, Optional
 
 _NOT_PROJECT = (os.path.dirname(os.path.abspath(__file__)) + os.sep, sysconfig.get_path("stdlib") + os.sep)
 
-# `sys.argv`, and the functions of argparse, Transformers, OmegaConf, tyro, Lightning and others that read it.
-_ARGUMENT_READERS = re.compile(r"(orig_)?argv|parse_(\w+_)?args(_\w+)?|(from_)?cli|\w*CLI|docopt|Fire|FLAGS")
-
 
 def is_project_file(path: Any) -> bool:
     """Whether a file is the user's, rather than Python's or an installed package's."""
@@ -71,8 +68,6 @@ class ProjectCode:
         self.digests: dict[str, str] = {}
         # The files that a trial reads from disk even in a fork.
         self.lazy_files: set[str] = set()
-        # Whether any of the code may read the command line.
-        self.reads_arguments = False
 
     def add(self, path: Any) -> None:
         """A new process imports what is on disk, which may be newer than what is in memory."""
@@ -80,12 +75,7 @@ class ProjectCode:
             self.digests[path] = source_digest(path)
 
     def add_code(self, code: types.CodeType, package: Optional[str]) -> None:
-        """Adds code that a trial may run."""
-        self.reads_arguments |= any(map(_ARGUMENT_READERS.fullmatch, code.co_names))
-        self._add_imports(code, package)
-
-    def _add_imports(self, code: types.CodeType, package: Optional[str]) -> None:
-        """Follows the `import` statements inside a function."""
+        """Follows the `import` statements of code that a trial may run."""
         steps = [step for step in dis.get_instructions(code) if step.opname != "EXTENDED_ARG"]
         names = [it for it in code.co_consts if isinstance(it, str)] if "import_module" in code.co_names else []
         for level, members, step in zip(steps, steps[1:], steps[2:]):

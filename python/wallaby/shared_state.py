@@ -1,7 +1,7 @@
 """Notices that a function has changed a global or a closure, which no other trial will see.
 
 It compares what the function can reach before and after the call. Large values are sampled, and objects of
-installed packages count by identity, except arrays and tables.
+installed packages count by identity, except arrays, tables, queues and random generators.
 """
 
 import collections
@@ -9,6 +9,9 @@ import contextlib
 import functools
 import itertools
 import os
+import pickle
+import queue
+import random
 import sys
 import types
 from collections.abc import Iterator, Mapping
@@ -48,15 +51,22 @@ class Snapshot:
 
     def warning(self) -> Optional[str]:
         """Names the variables that have changed since; None if there are none."""
-        changed = sorted({name for name, read, before in self._variables if self._fingerprint(read) != before})
-        if not changed:
-            return None
-        names = ", ".join(f"`{name}`" for name in changed[:_NAMES_MAX])
-        return (
-            f"the function changes {names}, but each trial is a process of its own, so neither other trials nor "
-            "your script see the change; return values in a dictionary with the objective, and save models in "
-            "`wallaby.folder()`"
-        )
+        changed = {name: read() for name, read, before in self._variables if self._fingerprint(read) != before}
+        generators = [name for name, value in changed.items() if _generator_state(value)]
+        warnings = []
+        if others := [name for name in changed if name not in generators]:
+            warnings.append(
+                f"the function changes {_listed(others)}, but each trial is a process of its own, so neither "
+                "other trials nor your script see the change; return values in a dictionary with the objective, "
+                "and save models in `wallaby.folder()`"
+            )
+        if generators:
+            warnings.append(
+                f"the function draws from {_listed(generators)}, but each trial is a process of its own, so all "
+                "draw the same numbers; for different ones, seed a generator in the function with "
+                '`int(os.environ["WALLABY_SEED"])`'
+            )
+        return "; ".join(warnings) or None
 
     def _reachable(self, value: Any, name: str) -> Iterator[_Variable]:
         if id(value) in self._seen:
@@ -131,6 +141,10 @@ class Snapshot:
             return value.cache_info().currsize
         if kind is itertools.count:
             return repr(value)
+        if state := _generator_state(value):
+            return state
+        if issubclass(kind, queue.Queue):
+            return value.qsize()
         if kind.__name__ == "ndarray":
             return value.tobytes() if value.nbytes <= _ARRAY_BYTES_MAX else value.shape
         if kind.__name__ in ("DataFrame", "Series"):
@@ -140,6 +154,22 @@ class Snapshot:
             attributes: Mapping[str, Any] = getattr(value, "__dict__", {})
             return self._summary({key: it for key, it in attributes.items() if not key.startswith("__")}, depth)
         return None
+
+
+def _listed(names: list[str]) -> str:
+    return ", ".join(f"`{name}`" for name in sorted(names)[:_NAMES_MAX])
+
+
+def _generator_state(value: Any) -> Optional[str]:
+    """The state of a random generator of Python, NumPy or PyTorch; None for any other value."""
+    kind = type(value)
+    if kind is random.Random:
+        return repr(value.getstate())
+    if str(kind.__module__).startswith("numpy.random") and kind.__name__ in ("Generator", "RandomState"):
+        return pickle.dumps(value).hex()
+    if str(kind.__module__).startswith("torch") and kind.__name__ == "Generator":
+        return repr(value.get_state().tolist())
+    return None
 
 
 def _contents(cell: Any) -> Any:

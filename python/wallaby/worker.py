@@ -37,6 +37,7 @@ from wallaby import (  # noqa: E402
     startup,
     units,
 )
+from wallaby.open_writers import OpenWriters  # noqa: E402
 from wallaby.units import StateLost  # noqa: E402, F401
 
 _PROTOCOL = 1
@@ -235,6 +236,7 @@ def _fork(place):
         # It may need what only a trial is told. If not, each trial says what is wrong.
         code = None
     can_copy = code is not None and not _reads_trial_variables() and fork_safety.why_not_fork() is None
+    OpenWriters()
     gc.collect()
     gc.freeze()
     wire = socket.socket(socket.AF_UNIX)
