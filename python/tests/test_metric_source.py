@@ -64,6 +64,12 @@ class MetricSource(Project):
                     winners.append(self.run_study()[1])
                 self.assertEqual(winners, [("good", 0.8), ("good", 0.9), ("bad", 0.95)])
 
+    def test_a_metric_that_is_not_found_comes_with_a_pattern(self):
+        self.write("train.py", SCORES + "print('f1 rose to', scores['all'])")
+        self.command()
+        self.command(self.offered_patterns()[0])
+        self.assertEqual(self.run_study()[1], ("good", 0.8))
+
     def test_a_pattern_that_is_too_wide_is_refined_over_several_epochs(self):
         code = "for epoch in (1, 2, 3):\n    for f1 in scores.values(): print(f'epoch {epoch} got {f1 / epoch}')"
         self.write("train.py", SCORES + code)

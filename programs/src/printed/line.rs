@@ -7,7 +7,7 @@ use std::ops::Range;
 const NAME_BYTES_MAX: usize = 64;
 
 /// Words in front of a name that do not make it another metric.
-const NEUTRAL: [&str; 22] = [
+pub(super) const NEUTRAL: [&str; 22] = [
     "a",
     "and",
     "at",

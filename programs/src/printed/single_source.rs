@@ -2,7 +2,8 @@
 //!
 //! Each line gets its [`context`]. [`mentions`], or a user's pattern in [`selector`], finds the numbers
 //! that could be the metric. [`series`] groups them, and [`source`] decides whether one series stands
-//! alone. If not, [`advice`] shows them all, with the patterns that [`search`] has tried.
+//! alone. [`wording`] doubts all but the known ways to print a value, and [`unread`] keeps the other
+//! numbers beside the name. If there is a choice, [`advice`] shows them all, with the patterns that [`search`] has tried.
 
 mod advice;
 mod context;
@@ -15,6 +16,8 @@ mod source;
 mod table;
 mod template;
 mod tokens;
+mod unread;
+mod wording;
 
 use super::line::{split_after_bar, split_of};
 use super::{Findings, Options, Reader, SourceKind, missing_hint, number, quoted, unreadable};
@@ -23,10 +26,12 @@ use context::{Context, Line};
 use history::History;
 use mentions::Mention;
 use selector::{Selector, Takes};
-use series::Reading;
+use series::{Reading, Series};
 use source::{Harmless, Source};
 use tokens::is_one_of;
+use unread::Unread;
 use wallaby_core::unit::Metrics;
+use wording::{Doubt, Wording};
 
 const NOT_METRICS: [&str; 3] = ["epoch", "trial", "rank"];
 
@@ -38,6 +43,13 @@ struct TrackedMetric {
     source: Source,
     /// The last line that contains its name, while it has no value.
     mention: Option<String>,
+    /// Numbers beside its name on lines that gave no value.
+    rivals: Unread,
+    /// Numbers on lines like `mention`.
+    suggestions: Unread,
+    /// How many of its values have counted.
+    accepted: usize,
+    has_warned_of_wording: bool,
 }
 
 #[derive(Debug)]
@@ -83,6 +95,10 @@ impl MetricReader {
                 selector,
                 source: Source::default(),
                 mention: None,
+                rivals: Unread::default(),
+                suggestions: Unread::default(),
+                accepted: 0,
+                has_warned_of_wording: false,
             });
         }
         let findings = Findings::new(&options);
@@ -103,8 +119,9 @@ impl MetricReader {
         let mut has_metric = false;
         let mut is_result = false;
         for at in 0..self.tracked.len() {
+            let readings = self.tracked[at].readings(&line, &self.options);
+            let readings = readings.map_err(|error| error + &self.suggestions(at))?;
             let tracked = &mut self.tracked[at];
-            let readings = tracked.readings(&line, &self.options)?;
             if readings.is_empty() {
                 continue;
             }
@@ -119,6 +136,10 @@ impl MetricReader {
             self.check(at)?;
             if let Some(reading) = counted {
                 values.extend([self.accept(at, &reading)?]);
+                // A program that is stopped never finishes, and two epochs show all its lines.
+                if self.tracked[at].accepted == 2 {
+                    self.check_unread(at, reading.value.line_number)?;
+                }
             } else if let Some(reason) = ignored.filter(|_| is_plain) {
                 let reason = match reason {
                     Harmless::Closing => "comes after the epochs",
@@ -154,7 +175,47 @@ impl MetricReader {
         }
     }
 
+    /// Numbers up to `line_number` that were not read and repeat no value give a warning, or an error
+    /// if the source is in doubt itself.
+    fn check_unread(&mut self, at: usize, line_number: usize) -> Result<(), String> {
+        let TrackedMetric { source, rivals, .. } = &self.tracked[at];
+        let (Some(main), Some(advice)) = (source.main_series(), self.advice(at)) else {
+            return Ok(());
+        };
+        let differs = |series: &&Series| {
+            let value = series.values.iter().rfind(|value| value.line_number <= line_number);
+            value.is_some_and(|value| !value.number.is_infinite() && !source.has_had(value))
+        };
+        let rivals: Vec<_> = rivals.series.iter().filter(differs).collect();
+        let Some(last) = rivals.last() else { return Ok(()) };
+        if main.last.doubt.is_some() {
+            return Err(advice.ambiguity(&[&[main], rivals.as_slice()].concat()));
+        }
+        let warning = advice.unread(main, last);
+        self.findings.warnings.insert(warning);
+        Ok(())
+    }
+
+    fn check_wording(&mut self, at: usize, reading: &Reading) {
+        let tracked = &self.tracked[at];
+        if !tracked.has_warned_of_wording
+            && let Some(doubt) = &reading.doubt
+            && let Some((series, advice)) = tracked.source.main_series().zip(self.advice(at))
+        {
+            let warning = advice.doubtful(series, doubt);
+            self.findings.warnings.insert(warning);
+            self.tracked[at].has_warned_of_wording = true;
+        }
+    }
+
+    fn suggestions(&self, at: usize) -> String {
+        let all: Vec<_> = self.tracked[at].suggestions.series.iter().collect();
+        self.advice(at).map(|advice| advice.suggestions(&all)).unwrap_or_default()
+    }
+
     fn accept(&mut self, at: usize, reading: &Reading) -> Result<(String, f64), String> {
+        self.check_wording(at, reading);
+        self.tracked[at].accepted += 1;
         let name = &self.tracked[at].name;
         if reading.is_provisional() && self.options.resumes && !self.options.single_epoch {
             return Err(format!(
@@ -176,6 +237,7 @@ impl MetricReader {
             if let Some(reading) = last {
                 values.extend([self.accept(at, &reading)?]);
             }
+            self.check_unread(at, self.line_count)?;
             self.findings.warnings.extend(self.doubt(at));
         }
         self.findings.epochs.add(values);
@@ -235,10 +297,11 @@ impl Reader for MetricReader {
     }
 
     fn hint(&self, metric: &str) -> String {
-        let tracked = self.tracked.iter().find(|tracked| tracked.name == metric);
-        tracked
-            .map(|tracked| missing_hint(tracked.selector.is_some(), tracked.mention.as_deref()))
-            .unwrap_or_default()
+        let Some(at) = self.tracked.iter().position(|tracked| tracked.name == metric) else {
+            return String::new();
+        };
+        let TrackedMetric { selector, mention, .. } = &self.tracked[at];
+        missing_hint(selector.is_some(), mention.as_deref()) + &self.suggestions(at)
     }
 }
 
@@ -262,6 +325,9 @@ impl TrackedMetric {
         if self.source.is_empty() && text.to_lowercase().contains(&self.name.to_lowercase()) {
             self.mention = Some(quoted(text));
         }
+        if self.selector.is_none() {
+            self.note_unread(&mentions, line);
+        }
         let mut readings: Vec<Reading> = Vec::new();
         for mention in mentions {
             let number =
@@ -280,10 +346,40 @@ impl TrackedMetric {
                 if !options.single_epoch || selector.has_steps() {
                     reading.heading.text.clear();
                 }
+            } else if !reading.is_provisional() {
+                let wording = Wording { metric: &self.name, line, span: reading.span.clone() };
+                reading.doubt = wording.doubt(&options.searched_words);
+                self.check_unit(&reading)?;
             }
             readings.push(reading);
         }
         Ok(readings)
+    }
+
+    fn note_unread(&mut self, mentions: &[Mention], line: &Line<'_>) {
+        if mentions.is_empty() {
+            self.rivals.add_rivals(&self.name, line);
+        } else {
+            self.rivals.follows_name = false;
+        }
+        let is_unreadable = mentions.iter().any(|mention| mention.value.is_err());
+        if is_unreadable || self.source.is_empty() && mentions.is_empty() {
+            self.suggestions.add_suggestions(&self.name, line);
+        }
+    }
+
+    fn check_unit(&self, new: &Reading) -> Result<(), String> {
+        if let Some(Series { last, .. }) = self.source.main_series()
+            && let (Some(Doubt::Unit(old)), Some(Doubt::Unit(unit))) = (&last.doubt, &new.doubt)
+            && old != unit
+            && last.form.front == new.form.front
+        {
+            return Err(format!(
+                "{:?} changes its unit from {old:?} to {unit:?} in:\n  {}\nprint it in one unit",
+                self.name, new.text
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -333,3 +429,7 @@ fn other_metrics(line: &Line<'_>, tracked: &[String]) -> Metrics {
 #[cfg(test)]
 #[path = "single_source_tests.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "single_source_wording_tests.rs"]
+mod wording_tests;

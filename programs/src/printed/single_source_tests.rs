@@ -4,7 +4,7 @@ use super::*;
 use crate::printed::without_escapes;
 use proptest::prelude::*;
 
-fn options(metric: &str, pattern: Option<&str>, epochs: u32) -> Options {
+pub(super) fn options(metric: &str, pattern: Option<&str>, epochs: u32) -> Options {
     Options {
         metrics: vec![metric.to_owned()],
         patterns: pattern.map(str::to_owned).into_iter().collect(),
@@ -14,7 +14,7 @@ fn options(metric: &str, pattern: Option<&str>, epochs: u32) -> Options {
     }
 }
 
-fn findings(options: Options, log: &str) -> Findings {
+pub(super) fn findings(options: Options, log: &str) -> Findings {
     let mut reader = MetricReader::new(options).unwrap();
     for line in log.split_inclusive(['\r', '\n']) {
         reader.add_line(&without_escapes(line));
@@ -23,14 +23,19 @@ fn findings(options: Options, log: &str) -> Findings {
     reader.findings
 }
 
-fn read(metric: &str, pattern: Option<&str>, epochs: u32, log: &str) -> Result<Vec<f64>, String> {
+pub(super) fn read(
+    metric: &str,
+    pattern: Option<&str>,
+    epochs: u32,
+    log: &str,
+) -> Result<Vec<f64>, String> {
     let Findings { epochs, error, .. } = findings(options(metric, pattern, epochs), log);
     let all = epochs.ready.iter().chain([&epochs.current]);
     error.map_or(Ok(all.filter_map(|metrics| metrics.get(metric).copied()).collect()), Err)
 }
 
 /// The patterns in a message. Each must be a literal string of TOML.
-fn patterns(message: &str) -> Vec<&str> {
+pub(super) fn patterns(message: &str) -> Vec<&str> {
     let mut found = Vec::new();
     for line in message.lines() {
         if let Some((_, rest)) = line.split_once("pattern = '") {
@@ -50,7 +55,7 @@ fn choices_for(metric: &str, epochs: u32, log: &str, later: &str) -> Vec<Vec<f64
     patterns(&message).into_iter().map(apply).collect()
 }
 
-fn choices(metric: &str, epochs: u32, log: &str) -> Vec<Vec<f64>> {
+pub(super) fn choices(metric: &str, epochs: u32, log: &str) -> Vec<Vec<f64>> {
     choices_for(metric, epochs, log, log)
 }
 

@@ -1,9 +1,12 @@
-//! The message for an ambiguous metric: the candidates, each with a setting that selects it.
+//! The messages for a metric that is ambiguous, in doubt or missing: the candidates, each with a
+//! setting that selects it.
 
 use super::history::History;
 use super::search::Search;
 use super::selector::{group_name, place_of};
 use super::series::{Series, Value};
+use super::template::Template;
+use super::wording::Doubt;
 use crate::printed::Options;
 
 /// Of more candidates, the first and the last half of this many are shown.
@@ -59,12 +62,72 @@ impl Advice<'_> {
         )
     }
 
+    /// The warning for a value whose wording is not known to be safe.
+    pub(super) fn doubtful(&self, series: &Series, doubt: &Doubt) -> String {
+        let reason = match doubt {
+            Doubt::Qualifier(word) => format!("{word:?} may make it another quantity"),
+            Doubt::Link(word) => format!("{word:?} stands between the name and the number"),
+            Doubt::Trailer(word) => format!("{word:?} after the number is ignored"),
+            Doubt::Unit(unit) => format!("the unit {unit:?} is ignored, and must never change"),
+        };
+        format!(
+            "{:?} was read from {:?}, where {reason}; print a plain name and number{}",
+            self.metric,
+            self.outline(series),
+            self.offer(series, ", or confirm it with")
+        )
+    }
+
+    /// The warning for a number beside the name that was not read.
+    pub(super) fn unread(&self, source: &Series, other: &Series) -> String {
+        format!(
+            "{:?} was read from {:?}, and not from {:?}, which has another value{}{}",
+            self.metric,
+            self.outline(source),
+            self.outline(other),
+            self.offer(source, "\n  confirm it with"),
+            self.offer(other, "\n  or read the other with")
+        )
+    }
+
+    /// The end of the message for a metric without a value. It is empty if no pattern reads one.
+    pub(super) fn suggestions(&self, all: &[&Series]) -> String {
+        let mut lines = String::new();
+        for series in all {
+            if let Some(pattern) = self.pattern(series, all) {
+                let (last, setting) = (&series.last, self.setting(pattern));
+                lines += &format!("\n  {} in: {}\n    {setting}", last.value.number, last.text);
+            }
+        }
+        if lines.is_empty() {
+            return lines;
+        }
+        format!("\nif it is one of these values, paste its pattern under [objective]{lines}")
+    }
+
+    /// A study shows each distinct warning, so a warning's text must be the same in all trials.
+    fn outline(&self, series: &Series) -> String {
+        Template::new(&series.last.text, &self.options.searched_words).outline()
+    }
+
+    fn offer(&self, series: &Series, introduction: &str) -> String {
+        let pattern = self.pattern(series, &[]);
+        pattern
+            .map(|pattern| format!("{introduction} {}", self.setting(pattern)))
+            .unwrap_or_default()
+    }
+
+    fn pattern(&self, series: &Series, all: &[&Series]) -> Option<String> {
+        let group = self.group();
+        self.search(series, series.values.clone(), group.as_deref()).pattern(&labels(series, all))
+    }
+
     fn candidate(&self, series: &Series, all: &[&Series]) -> Vec<String> {
         let last = &series.last;
         let group = self.group();
         let search = self.search(series, series.values.clone(), group.as_deref());
         let mut lines = vec![format!("  {} in: {}", last.value.number, last.text)];
-        match search.pattern(&labels(series, all)) {
+        match self.pattern(series, all) {
             Some(pattern) => lines.push(format!("    {}", self.setting(pattern))),
             None => {
                 lines.push("    no pattern selects it; print it under a name of its own".to_owned())

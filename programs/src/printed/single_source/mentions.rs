@@ -3,6 +3,7 @@
 
 use super::context::Line;
 use super::tokens::{Class, Token, counter_class, is_one_of};
+use super::wording::{Doubt, Wording, expression};
 use crate::printed::line::{Pair, split_of, words};
 use crate::printed::{SourceKind, number};
 use std::ops::Range;
@@ -56,8 +57,32 @@ pub(super) fn find(metric: &str, line: &Line<'_>) -> Vec<Mention> {
             found.push(mention);
         }
     }
+    for mention in &mut found {
+        if let Some(expression) = expression(line.parsed.text, &mention.span) {
+            mention.value = Err(expression.to_owned());
+        }
+    }
+    if let [only] = found.as_slice() {
+        found.extend(alternatives(metric, only, line));
+    }
     found.retain(|mention| mention.value.is_ok() || mention.kind != SourceKind::Bar);
     found
+}
+
+/// The other numbers of the line, if it is in doubt which one belongs to the name.
+fn alternatives(metric: &str, mention: &Mention, line: &Line<'_>) -> Vec<Mention> {
+    let wording = Wording { metric, line, span: mention.span.clone() };
+    let is_in_doubt = mention.kind == SourceKind::Plain
+        && mention.value.is_ok()
+        && match wording.doubt(&[]) {
+            Some(Doubt::Link(_) | Doubt::Trailer(_)) => true,
+            // The confidence level in `AUC 95% CI 0.8-0.9`.
+            Some(Doubt::Unit(_)) => line.parsed.text[mention.span.clone()].ends_with('%'),
+            Some(Doubt::Qualifier(_)) | None => false,
+        };
+    let tokens = if is_in_doubt { wording.alternatives() } else { Vec::new() };
+    let of_token = |token: &Token<'_>| at(token.span.clone(), metric, mention.label.clone(), line);
+    tokens.into_iter().filter_map(of_token).filter(|other| other.value.is_ok()).collect()
 }
 
 /// The number that starts at `span`, and may end with it.

@@ -4,6 +4,7 @@
 use super::context::{Heading, Line, Progress, REMARKS};
 use super::mentions::Mention;
 use super::tokens::{Class, has_label_word};
+use super::wording::Doubt;
 use crate::printed::line::{split_of, words};
 use crate::printed::{SourceKind, number, quoted};
 use std::cmp::Ordering;
@@ -66,6 +67,7 @@ pub(super) struct Reading {
     pub(super) concludes: bool,
     /// The user has said that all lines of the pattern are one series.
     pub(super) is_confirmed: bool,
+    pub(super) doubt: Option<Doubt>,
 }
 
 /// Fewer than two decimals are taken as exact.
@@ -112,6 +114,7 @@ impl Reading {
             may_repeat: false,
             concludes: false,
             is_confirmed: false,
+            doubt: None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Decides whether one series is the only source of a metric. Every other series is a rival, unless
 //! it is known to be harmless.
 
-use super::series::{Reading, Series};
+use super::series::{Reading, Series, Value};
 use super::tokens::is_one_of;
 use crate::printed::line::{split_of, words};
 use crate::printed::{Options, SourceKind};
@@ -112,6 +112,17 @@ impl Source {
 
     pub(super) fn main_series(&self) -> Option<&Series> {
         self.main().map(|main| &self.series[main])
+    }
+
+    /// Whether any series has had this value, as a fraction or as a percentage.
+    pub(super) fn has_had(&self, value: &Value) -> bool {
+        let scaled = |factor: f64| Value {
+            number: value.number * factor,
+            rounding: (value.rounding * factor).max(f64::EPSILON * 100.0),
+            ..*value
+        };
+        let spellings = [*value, scaled(100.0), scaled(0.01)];
+        self.series.iter().any(|series| spellings.iter().any(|value| series.contains(value)))
     }
 
     fn rivals(&self, options: &Options) -> Vec<usize> {

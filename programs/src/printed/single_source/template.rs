@@ -1,7 +1,7 @@
 //! Turns a printed line into regular expressions that match it in other epochs and trials too. None
 //! contains `'`, so each fits a literal string of TOML.
 
-use super::tokens::{Class, Token, has_label_word, tokenize};
+use super::tokens::{Class, Token, has_label_word, tokenize, unit_after};
 use std::ops::Range;
 
 const ANYTHING: &str = ".*?";
@@ -147,6 +147,20 @@ impl<'a> Template<'a> {
         regex
     }
 
+    /// The line with `#` for all that differs between trials.
+    pub(super) fn outline(&self) -> String {
+        let mut outline = String::new();
+        let mut end = 0;
+        for (at, token) in self.tokens.iter().enumerate() {
+            let is_fixed = self.is_kept(at, Keep::Nothing) && !self.is_searched(token);
+            outline += &self.text[end..token.span.start];
+            outline += if is_fixed { token.text } else { "#" };
+            end = token.span.end;
+        }
+        outline += &self.text[end..];
+        outline.split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
     /// An expression for the start of the line, up to its first result.
     pub(super) fn heading(&self, keep: Keep<'_>) -> Option<String> {
         let tokens = self
@@ -180,7 +194,9 @@ impl<'a> Template<'a> {
             if prefers_anchor && anchored.len() <= 100 { 0 } else { fronts.len() },
             anchored,
         );
-        let mut backs = vec![String::new()];
+        // A value in another unit must not match.
+        let unit = unit_after(self.text, span.end).filter(|unit| unit.is_ascii());
+        let mut backs = vec![unit.map(|unit| format!(r"\s*{unit}\b")).unwrap_or_default()];
         let next_word = self
             .tokens
             .iter()

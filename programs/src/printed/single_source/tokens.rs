@@ -36,6 +36,10 @@ const LABEL_WORDS: [&str; 13] = [
 const TIME_UNITS: [&str; 10] =
     ["s", "ms", "us", "sec", "secs", "seconds", "m", "min", "minutes", "h"];
 
+/// Words that belong to the number before them, even if another number follows.
+const OTHER_UNITS: &str = "ns µs μs hours hrs days KB kB MB GB TB KiB MiB GiB bytes k K M B G \
+    thousand million billion percent pct pp CI";
+
 const DATE_WORDS: &str =
     "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec AM PM";
 
@@ -92,6 +96,16 @@ pub(super) fn has_label_word(tokens: &[Token<'_>], at: usize) -> bool {
     matches!(tokens[at].class, Class::Integer | Class::Suffix)
         && at > 0
         && tokens[at - 1].is_one_of(&LABEL_WORDS)
+}
+
+/// The unit of the number that ends at `end`: letters that touch it, or a known word.
+pub(super) fn unit_after(text: &str, end: usize) -> Option<&str> {
+    let rest = text[end..].strip_prefix(' ').unwrap_or(&text[end..]);
+    let (word, after) = rest.split_at(letters(rest));
+    let is_known = TIME_UNITS.contains(&word) || OTHER_UNITS.split(' ').any(|unit| unit == word);
+    let is_name = after.trim_start().starts_with([':', '=']) || after.starts_with(['_', '@']);
+    let touches = !word.is_empty() && text[end..].starts_with(word);
+    (touches || is_known && !is_name).then_some(word)
 }
 
 pub(super) fn tokenize(text: &str) -> Vec<Token<'_>> {
