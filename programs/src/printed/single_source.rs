@@ -188,7 +188,7 @@ impl MetricReader {
         };
         let rivals: Vec<_> = rivals.series.iter().filter(differs).collect();
         let Some(last) = rivals.last() else { return Ok(()) };
-        if main.last.doubt.is_some() {
+        if main.last.doubt_in_series().is_some() {
             return Err(advice.ambiguity(&[&[main], rivals.as_slice()].concat()));
         }
         let warning = advice.unread(main, last);
@@ -196,13 +196,13 @@ impl MetricReader {
         Ok(())
     }
 
-    fn check_wording(&mut self, at: usize, reading: &Reading) {
+    fn check_wording(&mut self, at: usize, doubt: Option<Doubt>) {
         let tracked = &self.tracked[at];
         if !tracked.has_warned_of_wording
-            && let Some(doubt) = &reading.doubt
+            && let Some(doubt) = doubt
             && let Some((series, advice)) = tracked.source.main_series().zip(self.advice(at))
         {
-            let warning = advice.doubtful(series, doubt);
+            let warning = advice.doubtful(series, &doubt);
             self.findings.warnings.insert(warning);
             self.tracked[at].has_warned_of_wording = true;
         }
@@ -214,7 +214,7 @@ impl MetricReader {
     }
 
     fn accept(&mut self, at: usize, reading: &Reading) -> Result<(String, f64), String> {
-        self.check_wording(at, reading);
+        self.check_wording(at, reading.doubt_in_series().cloned());
         self.tracked[at].accepted += 1;
         let name = &self.tracked[at].name;
         if reading.is_provisional() && self.options.resumes && !self.options.single_epoch {
@@ -238,6 +238,8 @@ impl MetricReader {
                 values.extend([self.accept(at, &reading)?]);
             }
             self.check_unread(at, self.line_count)?;
+            let series = self.tracked[at].source.main_series();
+            self.check_wording(at, series.and_then(Series::doubt_of_lone_value).cloned());
             self.findings.warnings.extend(self.doubt(at));
         }
         self.findings.epochs.add(values);
@@ -247,6 +249,9 @@ impl MetricReader {
     /// A warning for what was taken on trust.
     fn doubt(&self, at: usize) -> Option<String> {
         let TrackedMetric { name, source, .. } = &self.tracked[at];
+        if let Some(line) = &self.tracked[at].rivals.blank {
+            return Some(self.advice(at)?.blank(line));
+        }
         if source.has_closing_evaluation(&self.options) {
             return Some(format!(
                 "{name:?} was printed again after its last epoch, with another value, which does not \
@@ -359,8 +364,11 @@ impl TrackedMetric {
     fn note_unread(&mut self, mentions: &[Mention], line: &Line<'_>) {
         if mentions.is_empty() {
             self.rivals.add_rivals(&self.name, line);
+            if let Some(series) = self.source.main_series() {
+                self.rivals.note_blank(&self.name, &series.last, line);
+            }
         } else {
-            self.rivals.follows_name = false;
+            self.rivals.note_value();
         }
         let is_unreadable = mentions.iter().any(|mention| mention.value.is_err());
         if is_unreadable || self.source.is_empty() && mentions.is_empty() {

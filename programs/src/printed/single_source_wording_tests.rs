@@ -36,6 +36,9 @@ fn known_wording_gives_no_warning() {
         "final test acc: 0.75",
         "acc 0.75 loss 0.5",
         "acc=0.75 data=wiki",
+        "model=tree acc=0.75",
+        "INFO:root:acc: 0.75",
+        "[worker] epoch 1 acc - 0.75",
         "acc: 0.75 on the test set",
         "acc: 0.75, writing results",
         "acc: 0.75 after 3 epochs",
@@ -59,6 +62,8 @@ fn unknown_wording_beside_another_number_stops() {
         "0.25 acc with a spread of 0.5",
         "acc 0.5 untuned, 0.25 tuned",
         "acc: 0.5, down to 0.25",
+        "acc = 0.5 + 0.25",
+        "acc: 0.5 (train), held-out: 0.25",
         "naive acc: 0.5\nour ACC is roughly 0.25",
     ] {
         for epochs in [1, 3] {
@@ -66,6 +71,7 @@ fn unknown_wording_beside_another_number_stops() {
         }
     }
     assert_eq!(choices("acc", 1, "acc: 20 of 80"), [[20.0], [80.0]]);
+    assert_eq!(choices("acc", 1, "acc 5 way 0.25"), [[5.0], [0.25]]);
 }
 
 #[test]
@@ -74,23 +80,49 @@ fn unknown_wording_around_the_only_number_is_said() {
         ("setup: teacher acc 0.5", "teacher"),
         ("acc of the teacher: 0.5", "teacher"),
         ("acc: 0.5 (teacher)", "teacher"),
+        ("[setup] acc: 0.5", "setup"),
+        ("epoch 1 exp(acc) = 0.5", "exp("),
+        ("100 - acc: 0.5", "100 -"),
+        ("acc: - 0.5", ": -"),
+        ("acc > 0.5", ">"),
+        ("acc: (0.5)", ": ("),
+        ("acc: 0.5 volts loss 0.1", "volts"),
         ("acc: 0.5 ms", "ms"),
         ("acc: 0.5 MB time: 3", "MB"),
     ] {
         assert!(warnings("acc", None, 1, log)[0].contains(&format!("{word:?}")), "{log}");
         assert_eq!(choices_of_warning("acc", 1, log), [[0.5]], "{log}");
     }
-    assert_eq!(warnings("teacher acc", None, 1, "setup: teacher acc 0.5"), [""; 0]);
+    assert_eq!(warnings("teacher acc", None, 1, "teacher acc 0.5"), [""; 0]);
 }
 
 #[test]
 fn a_number_beside_the_name_on_another_line_is_said() {
-    for other in ["acc climbed to 0.25", "acc, once tuned, is near 0.25", "Tuned acc:\n0.25"] {
+    for other in [
+        "acc climbed to 0.25",
+        "acc, once tuned, is near 0.25",
+        "Tuned acc:\n0.25",
+        "-> after tuning: 0.25",
+        "accuracy: 0.25",
+    ] {
         let log = format!("acc: 0.5\n{other}");
         assert_eq!(choices_of_warning("acc", 1, &log), [[0.5], [0.25]], "{log}");
     }
     let log = "val_acc=0.5\nValidation acc: 0.25";
     assert_eq!(choices_of_warning("val_acc", 1, log), [[0.5], [0.25]]);
+}
+
+#[test]
+fn a_last_line_without_a_number_is_said() {
+    let log = "epoch 1 acc: 0.5\nepoch 2 acc: None";
+    assert!(warnings("acc", None, 1, log)[0].contains("no number in \"epoch # acc: None\""));
+    assert!(read("acc", None, 1, &log.replace("None", "nan")).unwrap()[0].is_nan());
+    assert_eq!(warnings("acc", None, 1, &format!("{log}\nepoch 3 acc: 0.75")), [""; 0]);
+}
+
+#[test]
+fn a_name_may_end_in_a_bracket_after_any_letter() {
+    assert_eq!(read("acc (é)", None, 1, "acc (é): 0.5"), Ok(vec![0.5]));
 }
 
 #[test]

@@ -65,9 +65,13 @@ impl Advice<'_> {
     /// The warning for a value whose wording is not known to be safe.
     pub(super) fn doubtful(&self, series: &Series, doubt: &Doubt) -> String {
         let reason = match doubt {
-            Doubt::Qualifier(word) => format!("{word:?} may make it another quantity"),
+            Doubt::Qualifier(word) | Doubt::Preamble(word) => {
+                format!("{word:?} may make it another quantity")
+            }
             Doubt::Link(word) => format!("{word:?} stands between the name and the number"),
-            Doubt::Trailer(word) => format!("{word:?} after the number is ignored"),
+            Doubt::Trailer(word) | Doubt::Suffix(word) => {
+                format!("{word:?} after the number is ignored")
+            }
             Doubt::Unit(unit) => format!("the unit {unit:?} is ignored, and must never change"),
         };
         format!(
@@ -87,6 +91,15 @@ impl Advice<'_> {
             self.outline(other),
             self.offer(source, "\n  confirm it with"),
             self.offer(other, "\n  or read the other with")
+        )
+    }
+
+    /// The warning for a series whose last line has no number.
+    pub(super) fn blank(&self, line: &str) -> String {
+        format!(
+            "{:?} has no number in {:?}, so an earlier value counts; print `nan` to fail the trial",
+            self.metric,
+            Template::new(line, &self.options.searched_words).outline()
         )
     }
 

@@ -78,7 +78,7 @@ fn alternatives(metric: &str, mention: &Mention, line: &Line<'_>) -> Vec<Mention
             Some(Doubt::Link(_) | Doubt::Trailer(_)) => true,
             // The confidence level in `AUC 95% CI 0.8-0.9`.
             Some(Doubt::Unit(_)) => line.parsed.text[mention.span.clone()].ends_with('%'),
-            Some(Doubt::Qualifier(_)) | None => false,
+            Some(Doubt::Qualifier(_) | Doubt::Suffix(_) | Doubt::Preamble(_)) | None => false,
         };
     let tokens = if is_in_doubt { wording.alternatives() } else { Vec::new() };
     let of_token = |token: &Token<'_>| at(token.span.clone(), metric, mention.label.clone(), line);

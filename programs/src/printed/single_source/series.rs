@@ -123,6 +123,11 @@ impl Reading {
         matches!(self.kind, SourceKind::Bar | SourceKind::Batch)
     }
 
+    /// The doubt that remains even if the line is one of a series.
+    pub(super) fn doubt_in_series(&self) -> Option<&Doubt> {
+        self.doubt.as_ref().filter(|doubt| !matches!(doubt, Doubt::Preamble(_)))
+    }
+
     pub(super) fn labels(&self) -> impl Iterator<Item = &Index> {
         self.indices.iter().filter(|index| index.is_label)
     }
@@ -260,6 +265,11 @@ impl Series {
         let is_trusted =
             self.last.is_confirmed || self.last.concludes || self.last.text.starts_with('[');
         self.is_unnumbered || differ && !is_trusted && self.last.progress.may_count_folds()
+    }
+
+    /// A value that is printed once, without a counter, may be a setting or a reference.
+    pub(super) fn doubt_of_lone_value(&self) -> Option<&Doubt> {
+        self.last.doubt.as_ref().filter(|_| self.values.len() == 1 && !self.last.progress.is_own)
     }
 
     pub(super) fn contains(&self, value: &Value) -> bool {

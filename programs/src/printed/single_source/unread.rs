@@ -5,9 +5,9 @@ use super::context::Line;
 use super::mentions::Mention;
 use super::series::{Reading, Series};
 use super::tokens::{Class, Token, has_label_word, is_one_of, tokenize, unit_after};
-use super::wording::expression;
+use super::wording::{RELATING_WORDS, expression};
 use crate::printed::line::{Pair, split_of, words};
-use crate::printed::{SourceKind, number};
+use crate::printed::{SourceKind, number, quoted};
 use std::ops::Range;
 
 /// Of more series, the first and the last half of this many are kept.
@@ -20,16 +20,37 @@ const OTHER_QUANTITIES: [&str; 6] = ["std", "stdev", "weight", "scale", "scaler"
 pub(super) struct Unread {
     pub(super) series: Vec<Series>,
     /// The line before had the name and no number.
-    pub(super) follows_name: bool,
+    follows_name: bool,
+    /// The line before gave a value.
+    follows_value: bool,
+    /// A line like the source's, but without a number, if no value has come since.
+    pub(super) blank: Option<String>,
 }
 
 impl Unread {
+    pub(super) fn note_value(&mut self) {
+        (self.follows_name, self.follows_value, self.blank) = (false, true, None);
+    }
+
+    /// Notes a line that gave no value, if it starts like `last`.
+    pub(super) fn note_blank(&mut self, metric: &str, last: &Reading, line: &Line<'_>) {
+        let Some(name) = place_of_name(metric, line) else { return };
+        let front = line.tokens.iter().take_while(|token| token.span.end <= name.end);
+        let front = front.filter(|token| token.class == Class::Word).map(|token| token.text);
+        let rest = line.parsed.text[name.end..].trim_start_matches([' ', '"', '\'']);
+        if rest.starts_with([':', '=']) && !line.parsed.is_bar && front.eq(&last.form.front) {
+            self.blank = Some(quoted(line.parsed.text));
+        }
+    }
+
     /// Takes the numbers that nothing accounts for, from a line that gave no value.
     pub(super) fn add_rivals(&mut self, metric: &str, line: &Line<'_>) {
         let text = line.parsed.text;
         let name = place_of_name(metric, line);
         let has_words = line.tokens.iter().any(|token| token.class == Class::Word);
-        let is_continued = self.follows_name && !has_words && line.cells.is_empty();
+        let is_related = line.tokens.first().is_some_and(|first| first.is_one_of(&RELATING_WORDS));
+        let is_continued = std::mem::take(&mut self.follows_value) && is_related
+            || self.follows_name && !has_words && line.cells.is_empty();
         self.follows_name = name.is_some() && !line.tokens.iter().any(Token::is_value);
         let Some(name) = name.or(is_continued.then_some(0..0)).filter(|_| !line.parsed.is_batch)
         else {
@@ -106,6 +127,8 @@ fn place_of_name(metric: &str, line: &Line<'_>) -> Option<Range<usize>> {
     let name = tokenize(metric);
     let is_same = |(own, other): (&Token<'_>, &Token<'_>)| {
         own.text.eq_ignore_ascii_case(other.text)
+            || [own, other].iter().all(|word| word.is_one_of(&["acc", "accuracy"]))
+            || [own, other].iter().all(|word| word.is_one_of(&["ppl", "perplexity"]))
             || split_of(own.text).is_some() && split_of(own.text) == split_of(other.text)
     };
     let is_name_part = |character: char| character.is_alphanumeric() || "_-/@".contains(character);

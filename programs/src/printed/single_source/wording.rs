@@ -14,10 +14,13 @@ const PLAIN_WORDS: &str = "on for in over after from was were has this our my al
     total macro micro weighted cv cross held out holdout reached achieved got best trial correct";
 
 /// Words that relate the next number to what came before, instead of naming it.
-const RELATING_WORDS: [&str; 22] = [
+pub(super) const RELATING_WORDS: [&str; 22] = [
     "of", "out", "to", "from", "by", "than", "vs", "versus", "against", "compared", "but", "or",
     "before", "after", "now", "then", "later", "was", "about", "around", "up", "down",
 ];
+
+/// A logger's name follows its level.
+const LOG_LEVELS: [&str; 2] = ["INFO", "DEBUG"];
 
 const SEPARATORS: [char; 11] = [',', ';', '|', '│', '┃', '\t', '}', ']', ')', '*', '，'];
 
@@ -31,6 +34,10 @@ pub(super) enum Doubt {
     /// After the value: `930 of 1000`.
     Trailer(String),
     Unit(String),
+    /// A word after the value that may be its unit, or begin the next name.
+    Suffix(String),
+    /// Earlier in the clause: `[config] loss: 0.5`. It matters only for a value that is printed once.
+    Preamble(String),
 }
 
 fn is_known(word: &str, metric: &str) -> bool {
@@ -74,6 +81,9 @@ impl<'a> Wording<'a> {
             .or_else(unit)
             .or_else(|| self.trailer(&name).map(Doubt::Trailer))
             .or_else(|| self.qualifiers(&name).into_iter().find(is_unknown).map(Doubt::Qualifier))
+            .or_else(|| self.operator(&name).map(Doubt::Qualifier))
+            .or_else(|| self.suffix(&name).map(Doubt::Suffix))
+            .or_else(|| self.preamble(&name).into_iter().find(is_unknown).map(Doubt::Preamble))
     }
 
     /// The numbers that may be meant instead, if the link or the trailer is in doubt.
@@ -109,7 +119,7 @@ impl<'a> Wording<'a> {
     /// Where the name is. A table's row has none.
     fn name(&self) -> Option<Range<usize>> {
         if let Some((pair, _)) = self.own_pair() {
-            return Some(pair.before.len() - pair.key.len()..pair.before.len());
+            return Some(pair.before.rfind(pair.key)?..pair.before.len());
         }
         let (text, metric) = (self.text().to_ascii_lowercase(), self.metric.to_ascii_lowercase());
         let start = text[..self.span.start].rfind(&metric).or_else(|| text.find(&metric))?;
@@ -125,6 +135,39 @@ impl<'a> Wording<'a> {
         front.take_while(is_word).map(str::to_lowercase).collect()
     }
 
+    /// The start of `log(loss)` or `1 - accuracy`.
+    fn operator(&self, name: &Range<usize>) -> Option<String> {
+        let front = &self.text()[..name.start];
+        let before = self.line.tokens.iter().rfind(|token| token.span.end <= name.start)?;
+        let gap = &front[before.span.end..];
+        let is_call =
+            before.class == Class::Word && gap == "(" && !is_known(before.text, self.metric);
+        let is_operand = before.class == Class::Integer
+            && ["-", "/"].contains(&gap.trim())
+            && !front[..before.span.start].contains(char::is_alphanumeric);
+        (is_call || is_operand).then(|| front[before.span.start..].trim().to_owned())
+    }
+
+    /// The words between the number before the name and the name, but for settings and loggers.
+    fn preamble(&self, name: &Range<usize>) -> Vec<String> {
+        let text = self.text();
+        let front = self.line.tokens.iter().rev().skip_while(|token| token.span.end > name.start);
+        let clause: Vec<_> = front.take_while(|token| token.class == Class::Word).collect();
+        let is_setting = |token: &Token<'_>| {
+            text[..token.span.start].ends_with('=') || text[token.span.end..].starts_with('=')
+        };
+        let mut found = Vec::new();
+        for (at, token) in clause.iter().enumerate() {
+            if clause.get(at + 1).is_some_and(|before| before.is_one_of(&LOG_LEVELS)) {
+                break;
+            }
+            if !is_setting(token) && !token.is_one_of(&LOG_LEVELS) {
+                found.push(token.text.to_owned());
+            }
+        }
+        found
+    }
+
     fn link(&self, name: &Range<usize>) -> Option<String> {
         let phrase = self.text().get(name.end..self.span.start)?;
         if self.own_pair().is_some() {
@@ -135,12 +178,16 @@ impl<'a> Wording<'a> {
         {
             return Some(word.to_owned());
         }
-        // A number in brackets is part of a remark, unless it fills them.
+        // A number in brackets is part of a remark, or negative as in accounts.
         let is_inside = phrase.matches(['(', '[']).count() > phrase.matches([')', ']']).count();
-        let is_remark = is_inside && !self.text()[self.span.end..].starts_with([')', ']']);
-        let has_other_mark = phrase.contains(['<', '≤', '≥', '±', '@', '+', '/', 'Δ'])
-            || phrase.trim_start().starts_with('>');
-        (is_remark || has_other_mark).then(|| phrase.trim().to_owned())
+        let fills_brackets = self.text()[self.span.end..].starts_with([')', ']']);
+        let is_remark = is_inside && (!fills_brackets || phrase.ends_with('('));
+        let marks = phrase.replace("->", "").replace("=>", "");
+        let is_plain = |mark: char| {
+            mark.is_alphanumeric() || mark.is_whitespace() || ":=()[]'\"|│┃→._-".contains(mark)
+        };
+        let may_be_sign = marks.trim_end().ends_with('-') && marks.contains([':', '=']);
+        (is_remark || may_be_sign || !marks.chars().all(is_plain)).then(|| phrase.trim().to_owned())
     }
 
     /// The words after `end` up to the end of their clause, and the number that they lead to.
@@ -177,8 +224,34 @@ impl<'a> Wording<'a> {
         })
     }
 
+    /// Whether another value follows with no name of its own, after a `+` or a remark in brackets.
+    fn has_unnamed_sequel(&self, end: usize) -> bool {
+        let rest = self.text()[end..].trim_start();
+        let after_remark = rest.strip_prefix('(').and_then(|rest| Some(rest.split_once(')')?.1));
+        let Some(rest) = after_remark.or(rest.strip_prefix("+ ")) else { return false };
+        let start = self.text().len() - rest.len();
+        let mut following = self.line.tokens.iter().filter(|token| token.span.start >= start);
+        following
+            .find(|token| token.class != Class::Word || !is_known(token.text, ""))
+            .is_some_and(|token| token.class == Class::Decimal)
+    }
+
+    /// The first of several words that follow the value directly.
+    fn suffix(&self, name: &Range<usize>) -> Option<String> {
+        let end = self.span.end.max(name.end);
+        let (clause, _) = self.clause_after(end);
+        let (first, last) = (clause.first()?, clause.last()?);
+        let is_attached = &self.text()[end..first.span.start] == " ";
+        let is_phrase = self.text()[first.span.start..last.span.end].contains(' ');
+        let is_known = is_known(first.text, self.metric) || first.is_one_of(&REMARKS);
+        (is_attached && is_phrase && !is_known).then(|| first.text.to_owned())
+    }
+
     fn trailer(&self, name: &Range<usize>) -> Option<String> {
         let end = self.span.end.max(name.end);
+        if self.has_unnamed_sequel(end) {
+            return Some(self.text()[end..].trim().to_owned());
+        }
         let (clause, number) = self.clause_after(end);
         let (first, last) = (clause.first()?, clause.last()?);
         if self.related_number(end).is_some() {
@@ -190,11 +263,13 @@ impl<'a> Wording<'a> {
         let names_number = number.is_some_and(|number| {
             !number.is_value() || self.pair_of(number).is_some() || number.class == Class::Integer
         });
-        // In `loss 100 steps 0.3`, the plural belongs to the number before it.
+        // The integer in `loss 100 steps 0.3` or `ROUGE 1 F 0.4` may describe the name.
+        let is_plural = first.text.ends_with('s') && !first.text.ends_with("ss");
+        let is_first = self.line.parsed.pairs.iter().all(|pair| pair.span.end > name.start);
         let is_count = self.own_pair().is_some_and(|(pair, _)| !pair.is_explicit)
             && number::digits(&self.text()[self.span.clone()]) == self.span.len()
-            && first.text.ends_with('s')
-            && !first.text.ends_with("ss");
+            && !is_separator(&self.text()[end..first.span.start])
+            && (is_plural || is_first && number.is_some_and(|next| next.class == Class::Decimal));
         if is_count {
             return Some(first.text.to_owned());
         }
