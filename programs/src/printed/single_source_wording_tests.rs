@@ -81,6 +81,7 @@ fn unknown_wording_around_the_only_number_is_said() {
         ("acc of the teacher: 0.5", "teacher"),
         ("acc: 0.5 (teacher)", "teacher"),
         ("[setup] acc: 0.5", "setup"),
+        ("Settings(lr=0.1, acc=0.5)", "Settings"),
         ("epoch 1 exp(acc) = 0.5", "exp("),
         ("100 - acc: 0.5", "100 -"),
         ("acc: - 0.5", ": -"),
@@ -108,6 +109,7 @@ fn a_number_beside_the_name_on_another_line_is_said() {
         let log = format!("acc: 0.5\n{other}");
         assert_eq!(choices_of_warning("acc", 1, &log), [[0.5], [0.25]], "{log}");
     }
+    assert_eq!(choices_of_warning("gain", 1, "gain: 5\ngains rose to 20 points"), [[5.0], [20.0]]);
     let log = "val_acc=0.5\nValidation acc: 0.25";
     assert_eq!(choices_of_warning("val_acc", 1, log), [[0.5], [0.25]]);
 }

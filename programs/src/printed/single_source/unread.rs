@@ -71,8 +71,9 @@ impl Unread {
                 .pairs
                 .iter()
                 .any(|pair| pair.span.contains(&span.start) && pair.is_explicit);
+            let is_reached = text[..span.start].ends_with(" to ");
             let is_count = number::digits(&text[span.clone()]) == span.len()
-                && !(is_first && words(&text[span.end..]).next().is_none());
+                && !(is_first && (is_reached || words(&text[span.end..]).next().is_none()));
             (is_first || !is_named) && !is_count
         });
         self.add(numbers, line);
@@ -127,6 +128,7 @@ fn place_of_name(metric: &str, line: &Line<'_>) -> Option<Range<usize>> {
     let name = tokenize(metric);
     let is_same = |(own, other): (&Token<'_>, &Token<'_>)| {
         own.text.eq_ignore_ascii_case(other.text)
+            || other.text.strip_suffix('s').is_some_and(|stem| stem.eq_ignore_ascii_case(own.text))
             || [own, other].iter().all(|word| word.is_one_of(&["acc", "accuracy"]))
             || [own, other].iter().all(|word| word.is_one_of(&["ppl", "perplexity"]))
             || split_of(own.text).is_some() && split_of(own.text) == split_of(other.text)

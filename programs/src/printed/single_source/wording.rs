@@ -165,6 +165,13 @@ impl<'a> Wording<'a> {
                 found.push(token.text.to_owned());
             }
         }
+        // `Namespace(lr=0.1, loss=2)`
+        if let Some((call, arguments)) = text[..name.start].rsplit_once('(')
+            && call.ends_with(char::is_alphabetic)
+            && !arguments.contains(')')
+        {
+            found.extend(words(call).next_back().map(str::to_owned));
+        }
         found
     }
 
