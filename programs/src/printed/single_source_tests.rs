@@ -84,6 +84,7 @@ fn the_usual_forms_are_read() {
         "epoch,acc\n1,0.75",
         "│   acc   │   0.75   │",
         "acc: 0.1\racc: 0.75\n",
+        "wrote reward_-12.pt\nacc: 0.75",
         "32/32 ━━━━ 0s 2ms/step - acc: 0.75 - val_acc: 0.5",
         "2026-01-02 10:00:00,123 INFO:root:acc: 0.75",
         "Class  Rows  acc  AP): 100%|##| 4/4 [00:01<00:00,  3.1it/s]\nall  20  0.75  0.4",

@@ -153,7 +153,9 @@ fn number(front: &str, rest: &str) -> Option<(Class, usize)> {
     {
         return None;
     }
-    if front.strip_suffix(['_', '@', '-']).unwrap_or(front).ends_with(char::is_alphabetic) {
+    if starts_with_digit
+        && front.strip_suffix(['_', '@', '-']).unwrap_or(front).ends_with(char::is_alphabetic)
+    {
         return Some((Class::Suffix, digits(rest)));
     }
     let literal = rest[..rest.len() - float(rest)?.1.len()].trim_end_matches('.');
