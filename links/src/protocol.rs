@@ -87,8 +87,8 @@ mod tests {
         let agreed = |oldest, newest| Protocols::SUPPORTED.agree(Protocols::parse(oldest, newest)?);
         assert_eq!(agreed(Some("1"), None), Some(1));
         assert_eq!(agreed(Some("1"), Some("2")), Some(2));
-        assert_eq!(agreed(Some("2"), Some("7")), Some(3));
-        assert_eq!(agreed(Some("4"), Some("7")), None);
+        assert_eq!(agreed(Some("2"), Some("99")), Some(Protocols::SUPPORTED.newest));
+        assert_eq!(agreed(Some("98"), Some("99")), None);
         assert_eq!(agreed(Some("2"), Some("1")), None);
         assert_eq!(agreed(None, Some("2")), None);
     }

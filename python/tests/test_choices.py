@@ -94,10 +94,10 @@ class InTrials(Scripts):
         self.run_script(OBJECTS.format(loss="1 / self.k", ks=[0, 1], expected=[(1, 1)]))
         self.run_script(OBJECTS.format(loss="self.k", ks=[0, 1], expected=[(0, 0), (1, 1)]))
 
-    def test_a_retried_trial_says_that_its_choice_was_removed(self) -> None:
+    def test_a_retried_trial_whose_choice_was_removed_runs_with_a_remaining_one(self) -> None:
         self.run_script(OBJECTS.format(loss="1 / self.k", ks=[0, 1], expected=[(1, 1)]))
-        done = self.run_script(OBJECTS.format(loss="1 / self.k", ks=[1], expected=[(1, 1)]))
-        self.assertIn("is no longer a choice of aug", self.wallaby("show", done.path))
+        done = self.run_script(OBJECTS.format(loss="1 / self.k", ks=[1], expected=[(1, 1), (1, 1)]))
+        self.assertEqual(done.trials, 2)
 
     def test_a_name_is_not_given_to_the_function_of_another_module(self) -> None:
         text = "import cmath, functools, math\ndef f(config): return abs(config['g'](4))\n"

@@ -31,7 +31,7 @@ fn full_disk_is_reported_and_the_study_resumes_once_there_is_space() {
         let Some(disk) = SmallDisk::mount(&folder, kilobytes) else { return };
         let stopped = sandbox.study("disk/run", &WIDE).finish().expect(8);
         assert_full_disk_is_reported(&stopped, kilobytes);
-        paused += u32::from(stopped.out.contains("running"));
+        paused += u32::from(stopped.out.contains("new study"));
         disk.resize(PLENTY);
         let resumed = sandbox.study("disk/run", &WIDE).finish().expect(0);
         assert!(resumed.out.contains("results in disk/run"), "{resumed:#?}");

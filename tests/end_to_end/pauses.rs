@@ -28,7 +28,11 @@ fn signal_pauses_gracefully_and_prints_how_to_resume() {
 
         let resumed = sandbox.run(signal, &["--json"]);
         assert_eq!(resumed.events_named("study_resumed").len(), 1);
-        assert_eq!(resumed.err, "", "a run that was paused in order needs no mending");
+        let expected_message = format!("wallaby: resuming small in {signal}\n");
+        assert_eq!(
+            resumed.err, expected_message,
+            "a run that was paused in order needs no mending"
+        );
         assert_eq!(sandbox.hashes(signal), expected);
     }
 }

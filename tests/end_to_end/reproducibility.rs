@@ -100,5 +100,5 @@ fn a_study_on_other_data_is_another_study() {
     let other_data = sandbox.read("classes.csv").replacen("class-0", "class-1", 1);
     sandbox.write("classes.csv", other_data);
     let other = sandbox.study("undisturbed", &[]).finish().expect(6);
-    other.expect_stderr("undisturbed holds another study (small)");
+    other.expect_stderr("the data has changed\nwallaby: another `--run` starts another run");
 }

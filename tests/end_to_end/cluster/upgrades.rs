@@ -63,13 +63,10 @@ fn a_feature_that_needs_an_upgrade_names_the_outdated_nodes() {
         rejects(&format!("submit study.toml --set {key}"), "node2");
     }
     rejects("extend digits --trials +1 --trial-timeout 1h", "node2");
-    let revise = [
-        "submit",
-        "study.toml",
-        "--accept-changes",
-        "--set",
-        "search.space.weight_decay=[0.0,0.1]",
-    ];
+    let arguments = test_study.arguments();
+    let mut revise =
+        vec!["submit", "--accept-changes", "--set", "search.space.weight_decay=[0.0,0.1]"];
+    revise.extend(arguments.iter().map(String::as_str));
     let rejected = cluster.wallaby(&revise).finish();
     rejected.expect_stderr("needs a release with protocol 4 on every node: upgrade node2, node3\n");
 }
