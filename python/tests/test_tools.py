@@ -211,9 +211,9 @@ class Tools(unittest.TestCase):
         self.assertEqual([metric.step for metric in history], [1, 2, 3])
         # A study of a cluster is told while it goes on, by whoever wants that.
         self.begin(WALLABY, "dev", "--dir", "dev", "--nodes", "1")
-        while not (self.folder / "dev/cluster.toml").exists():
-            time.sleep(0.05)
         cluster = ["--cluster", "dev"]
+        while subprocess.run([WALLABY, "nodes", *cluster], cwd=self.folder, capture_output=True).returncode:
+            time.sleep(0.05)
         self.wallaby("submit", "people.toml", "--name", "shared", "--set", "study.seed=5", *cluster)
         self.wallaby("export", "shared", "--format", "tensorboard", "--out", "tb", "--follow", *cluster)
         self.assertEqual(len(list((self.folder / "tb").glob("trial-*/events.*"))), 4)
