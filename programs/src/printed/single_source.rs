@@ -284,6 +284,9 @@ impl Reader for MetricReader {
     }
 
     fn finish(&mut self) {
+        if let Some(history) = &mut self.history {
+            history.is_complete = true;
+        }
         if self.findings.error.is_none() {
             self.findings.error = self.conclude().err();
         }

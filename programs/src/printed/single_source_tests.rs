@@ -359,6 +359,36 @@ fn trials() -> impl Strategy<Value = [Vec<Vec<f64>>; 2]> {
     })
 }
 
+/// The part of `log` that a program prints before an error stops it.
+fn until_stopped(options: Options, log: &str) -> String {
+    let mut reader = MetricReader::new(options).unwrap();
+    let mut printed = String::new();
+    for line in log.split_inclusive(['\r', '\n']) {
+        printed += line;
+        reader.add_line(line);
+        if reader.findings.error.is_some() {
+            break;
+        }
+    }
+    printed
+}
+
+#[test]
+fn a_pattern_offered_before_the_exit_does_not_match_other_kinds_of_line() {
+    for log in ["0.5−loss: 1│loss: 1±val \nval loss: 1", "epoch 1 loss: 1ms\nval loss: 2"] {
+        let mut offered = 0;
+        for own in [None, Some(r"loss(.{0,3})")] {
+            assert_ne!(until_stopped(options("loss", own, 1), log), log);
+            let message = read("loss", own, 1, log).unwrap_err();
+            for pattern in patterns(&message) {
+                assert_eq!(read("loss", Some(pattern), 1, log), Ok(vec![1.0]), "{pattern}");
+                offered += 1;
+            }
+        }
+        assert!(offered > 0, "{log}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
@@ -384,8 +414,9 @@ proptest! {
     ) {
         for own in [None, Some(r"loss(.{0,3})")] {
             let message = read("loss", own, epochs, &log).err().unwrap_or_default();
+            let printed = until_stopped(options("loss", own, epochs), &log);
             for pattern in patterns(&message).into_iter().filter(|_| epochs == 1) {
-                prop_assert_eq!(read("loss", Some(pattern), 1, &log).map(|values| values.len()), Ok(1));
+                prop_assert_eq!(read("loss", Some(pattern), 1, &printed).map(|values| values.len()), Ok(1));
             }
         }
     }

@@ -22,6 +22,8 @@ pub(super) struct History {
     bytes: usize,
     /// It has lost the start of the output.
     pub(super) is_cut: bool,
+    /// The program has exited. An earlier error stops it, so its later lines are never seen.
+    pub(super) is_complete: bool,
 }
 
 impl Entry {

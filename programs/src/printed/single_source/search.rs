@@ -106,8 +106,9 @@ impl Search<'_> {
     fn lines(&self, keep: Keep<'_>) -> Vec<LinePattern> {
         let last = &self.series.last;
         let Some(place) = self.history.place_of(last.value.line_number) else { return Vec::new() };
-        // With several epochs the rest of the output is not known, so a short pattern is a risk.
-        self.template(place).around(&last.span, keep, !self.options.single_epoch)
+        // A short pattern may also match lines that have not been seen.
+        let is_all_seen = self.options.single_epoch && self.history.is_complete;
+        self.template(place).around(&last.span, keep, !is_all_seen)
     }
 
     /// The places in the history of the lines that match.
