@@ -5,34 +5,43 @@
 //! or absent. All calls do file I/O; from async code, call them where blocking is allowed.
 //!
 //! A blob is a file, a recipe of shared chunks (large checkpoints), or a link to a user's shard.
-//! [`exchange`] transfers blobs between nodes.
+//! [`exchange`] transfers blobs between nodes. A cluster node evicts the copies that a read or the
+//! [`Scrubber`] finds corrupt: see [`BlobStore::on_loss`].
 
+mod audit;
 mod buffers;
+mod checked_reader;
 mod chunks;
 mod error;
 pub mod exchange;
 mod files;
+mod quarantine;
 mod reader;
 mod recipe;
+mod scrubber;
 mod stamps;
 mod streaming;
 mod writer;
 
 pub(crate) use buffers::Buffer;
+pub(crate) use checked_reader::CheckedReader;
 pub use error::BlobError;
 pub use reader::BlobReader;
 pub(crate) use recipe::{Chunk, Recipe};
+pub use scrubber::{ScrubSettings, Scrubber};
 pub use writer::BlobWriter;
 
+use audit::LossListener;
 use buffers::Buffers;
 use chunks::{Chunks, Pins};
 use files::Files;
+use quarantine::Quarantine;
 use stamps::Stamps;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use wallaby_core::ids::{Digest, Stamp};
 
 /// The default memory for blob transfers: enough for eight in each direction with full-size parts.
@@ -50,6 +59,8 @@ pub struct BlobStore {
     /// Locked during removal, so that a blob that has just been stored again is not removed.
     stamps: Mutex<Stamps>,
     buffers: Arc<Buffers>,
+    listener: OnceLock<LossListener>,
+    quarantine: Quarantine,
 }
 
 impl BlobStore {
@@ -66,6 +77,7 @@ impl BlobStore {
                 Err(BlobError::Corrupt { .. }) => drop(store.files.remove_recipe(&digest)),
                 Err(error) => return Err(error),
             }
+            store.note_stored(digest);
         }
         store.chunks.sweep();
         Ok(store)
@@ -77,9 +89,10 @@ impl BlobStore {
     }
 
     fn new(files: Files, chunks: Arc<Chunks>) -> Self {
-        let (incoming, in_flight, stamps) = Default::default();
+        let (incoming, in_flight, stamps, listener) = Default::default();
+        let quarantine = Quarantine::at(files.folder());
         let buffers = Arc::new(Buffers::new(BUFFER_BYTES));
-        Self { files, chunks, incoming, in_flight, stamps, buffers }
+        Self { files, chunks, incoming, in_flight, stamps, buffers, listener, quarantine }
     }
 
     /// Whether the store in `folder`, which another process may have open, has a blob.
@@ -125,7 +138,16 @@ impl BlobStore {
         } else if durable {
             self.files.make_durable(&digest)?;
         }
+        self.note_stored(digest);
         Ok(digest)
+    }
+
+    /// Records that a blob has been committed, unless it has been removed again since.
+    fn note_stored(&self, digest: Digest) {
+        let mut stamps = self.stamps();
+        if self.contains(&digest) {
+            stamps.hold(digest);
+        }
     }
 
     /// Copies a file into the store durably, without loading it into memory.
@@ -193,7 +215,7 @@ impl BlobStore {
     /// # Errors
     /// `Missing` if it is not here, `Storage`.
     pub fn open_read(&self, digest: &Digest) -> Result<(File, u64), BlobError> {
-        self.files.open_read(digest)
+        self.noting_loss(digest, self.files.open_read(digest))
     }
 
     /// The length in bytes of a blob. Does not verify it.
@@ -201,10 +223,11 @@ impl BlobStore {
     /// # Errors
     /// `Missing` if it is not here, `Storage`.
     pub fn len(&self, digest: &Digest) -> Result<u64, BlobError> {
-        match self.files.length(digest) {
+        let length = match self.files.length(digest) {
             Err(BlobError::Missing { .. }) => self.recipe(digest).map(|recipe| recipe.bytes()),
             length => length,
-        }
+        };
+        self.noting_loss(digest, length)
     }
 
     /// Syncs a stored blob to disk. Does not verify it.
@@ -280,11 +303,12 @@ impl BlobStore {
         self.contains(digest).then(|| stamps.renew(*digest))
     }
 
-    /// Frees space on a full disk by removing abandoned partial blobs and cached chunks. Returns
-    /// whether there were any.
+    /// Frees space on a full disk by removing abandoned partial blobs, cached chunks and corrupt
+    /// copies. Returns whether there were any.
     fn reclaim_space(&self) -> Result<bool, BlobError> {
         let mut removed = !std::mem::take(&mut *self.incoming()).is_empty();
         removed |= self.chunks.clear_cache();
+        removed |= self.quarantine.clear();
         for digest in self.files.unfinished()? {
             removed |= self.remove_unfinished(&digest)?;
         }

@@ -1,7 +1,7 @@
 //! Per-process sequence numbers for stored blobs, so that a stale removal command spares a blob
-//! that has been stored again since.
+//! that has been stored again since. Also which blobs should be on disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wallaby_core::ids::{Digest, Stamp};
 
 /// The stamps of the blobs stored since the store was opened.
@@ -9,6 +9,8 @@ use wallaby_core::ids::{Digest, Stamp};
 pub(super) struct Stamps {
     newest: u64,
     by_digest: BTreeMap<Digest, Stamp>,
+    /// The blobs that were found at opening or committed since, and have not been removed.
+    held: BTreeSet<Digest>,
 }
 
 impl Stamps {
@@ -26,5 +28,18 @@ impl Stamps {
 
     pub(super) fn remove(&mut self, digest: &Digest) {
         self.by_digest.remove(digest);
+        self.held.remove(digest);
+    }
+
+    pub(super) fn hold(&mut self, digest: Digest) {
+        self.held.insert(digest);
+    }
+
+    pub(super) fn is_held(&self, digest: &Digest) -> bool {
+        self.held.contains(digest)
+    }
+
+    pub(super) fn held(&self) -> Vec<Digest> {
+        self.held.iter().copied().collect()
     }
 }

@@ -70,6 +70,14 @@ impl BlobStore {
     /// # Errors
     /// `Missing`, `Corrupt` if its recipe is corrupt, or `Storage`.
     pub fn reader(&self, digest: &Digest, from: u64) -> Result<(BlobReader, u64), BlobError> {
+        self.noting_loss(digest, self.open_reader(digest, from))
+    }
+
+    pub(super) fn open_reader(
+        &self,
+        digest: &Digest,
+        from: u64,
+    ) -> Result<(BlobReader, u64), BlobError> {
         match self.files.open_read(digest) {
             Err(BlobError::Missing { .. }) => {}
             opened => {
@@ -98,10 +106,11 @@ impl BlobStore {
         target: &mut dyn Write,
         path: &Path,
     ) -> Result<u64, BlobError> {
-        self.verify(digest, self.reader(digest, 0)?.0, target, path)
+        let (reader, _) = self.reader(digest, 0)?;
+        self.noting_loss(digest, self.verify(digest, reader, target, path))
     }
 
-    fn verify(
+    pub(super) fn verify(
         &self,
         digest: &Digest,
         mut reader: BlobReader,
@@ -151,6 +160,7 @@ impl BlobStore {
             }
             // Remove any single-file copy: it would be read first, and may be corrupt.
             self.files.remove(&digest)?;
+            stamps.hold(digest);
         }
         if durable { self.make_durable(&digest) } else { Ok(()) }
     }

@@ -150,6 +150,7 @@ impl BlobWriter {
             synced.and_then(|()| atomic_file::replace(&self.path, &path, Durability::Unsynced));
         renamed.map_err(|error| self.abort(error))?;
         self.file = None;
+        self.store.note_stored(expected);
         if durable {
             self.store.files.sync_folders_of(&expected)?;
         }

@@ -123,6 +123,26 @@ async fn corrupt_source_is_tried_once_and_another_delivers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_source_evicts_the_corrupt_copy_that_it_sent_and_can_fetch_it_again() {
+    let cluster = Cluster::new();
+    let [corrupt, intact, client] = [(); 3].map(|()| cluster.node_with(LIMIT));
+    let losses = crate::audit::tests::losses_of(&corrupt.blobs);
+    for blob in [bytes(1, 1_000_000), bytes(2, 17 << 20)] {
+        let [digest, _] =
+            [&corrupt, &intact].map(|node| node.blobs.put_checkpoint_bytes(&blob, false).unwrap());
+        let file = match corrupt.blobs.recipe(&digest) {
+            Ok(recipe) => corrupt.blobs.chunks.path(&recipe.0.last().unwrap().digest),
+            Err(_) => corrupt.blobs.path(&digest),
+        };
+        crate::audit::tests::flip_last_bit(&file);
+        client.fetch(digest, &[&corrupt.address, &intact.address]).await.unwrap();
+        assert_eq!(losses.try_iter().collect::<Vec<_>>(), [digest]);
+        assert!(corrupt.fetch(digest, &[&intact.address]).await.unwrap().moved);
+        assert!(corrupt.blobs.is_intact(&digest).unwrap());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn corrupt_prefix_is_discarded_and_an_honest_source_delivers() {
     let cluster = Cluster::new();
     let server = cluster.node();

@@ -4,7 +4,7 @@
 use super::announced::BLOB_BYTES_MAX;
 use super::file_body::FileBody;
 use super::sink::{Sink, blocking};
-use crate::{BlobError, BlobStore};
+use crate::{BlobError, BlobStore, CheckedReader};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
@@ -126,15 +126,17 @@ async fn get_blob(
     }
     let buffer = blobs.buffer();
     let start = from.unwrap_or(0);
-    let (reader, length) = blocking(move || blobs.reader(&digest, start)).await?;
+    let limit = from.and(headers.get(LIMIT)).and_then(|value| value.to_str().ok()?.parse().ok());
+    let limit = limit.map_or(u64::MAX, NonZeroU64::get);
+    let (reader, length) =
+        blocking(move || CheckedReader::open(blobs, digest, start, limit)).await?;
     if from.is_some_and(|from| from >= length) {
         let error = format!("blob {digest} has {length} bytes, so offset {start} is out of range");
         let mut rejection = ErrorResponse::new(StatusCode::RANGE_NOT_SATISFIABLE, error);
         rejection.header = Some((CONTENT_RANGE, format!("bytes */{length}")));
         return Err(rejection);
     }
-    let limit = from.and(headers.get(LIMIT)).and_then(|value| value.to_str().ok()?.parse().ok());
-    let bytes = limit.map_or(u64::MAX, NonZeroU64::get).min(length - start);
+    let bytes = limit.min(length - start);
     let response_headers = blob_headers(&digest, bytes);
     let body = Body::new(FileBody::new(reader, bytes, Some(buffer)));
     Ok(match from {
