@@ -170,6 +170,8 @@ impl Executors {
         let blobs = Arc::clone(&self.blobs);
         let runtime = Handle::current();
         Box::new(move |digest: Digest| {
+            // Partitions are verified by their reader, so the store has not seen the corruption.
+            blobs.audit(&digest);
             // Remove the corrupt copy first, or the fetch would consider the blob present.
             blobs.remove(&digest).map_err(|error| error.to_string())?;
             let sources = directory.live_addresses();

@@ -49,6 +49,8 @@ pub(crate) enum SupervisorMsg {
     Prepared(StudyId, UnitAttempt, Result<Arc<StudyExecutor>, Failure>),
     /// This node has become the leader (`Some`), or has lost the leadership (`None`).
     LeadershipChanged(Option<Box<SchedulerArgs>>),
+    /// The blob store has evicted a copy that was corrupt, or whose file had been deleted.
+    CopyLost(Digest),
     /// A timer tick.
     Tick,
 }
@@ -141,6 +143,7 @@ impl Actor for Supervisor {
             SupervisorMsg::LeadershipChanged(args) => {
                 state.replace_scheduler(&myself, args).await?
             }
+            SupervisorMsg::CopyLost(blob) => tracing::info!(%blob, "this node has lost a copy"),
             SupervisorMsg::Tick => {
                 let done = state.progress.iter();
                 let done = done.map(|(slot, progress)| (*slot, progress.pulse() as u64)).collect();
