@@ -16,8 +16,8 @@ use crate::transport::MessageTransport;
 use ractor::{Actor, ActorRef, SpawnErr};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
-use wallaby_blobs::BlobStore;
 use wallaby_blobs::exchange::Exchange;
+use wallaby_blobs::{BlobStore, ScrubSettings, Scrubber};
 use wallaby_core::cluster::StudyId;
 use wallaby_core::cluster::node::NodeProperties;
 use wallaby_core::engine::UnitAttempt;
@@ -94,6 +94,7 @@ impl Assembly {
             history: Arc::clone(&self.history),
             cache: Arc::default(),
         };
+        let blobs = Arc::clone(&worker.blobs);
         let (activity_sender, activity) = watch::channel(Activity::default());
         let args = SupervisorArgs {
             about: worker.about,
@@ -108,6 +109,9 @@ impl Assembly {
             scheduler: worker.lead,
         };
         let (supervisor, _) = Actor::spawn(None, Supervisor, args).await?;
+        if cluster.is_some() {
+            watch_for_lost_copies(blobs, supervisor.clone());
+        }
         self.supervisor.send_replace(Some(supervisor.clone()));
         Ok(Worker { supervisor, activity, executors })
     }
@@ -145,5 +149,24 @@ impl Assembly {
             requires_bootstrap: cluster.is_some(),
         };
         leading.run().await;
+    }
+}
+
+/// Notifies the Supervisor of each copy that the store evicts, and scrubs the store while the
+/// Supervisor runs.
+fn watch_for_lost_copies(blobs: Arc<BlobStore>, supervisor: ActorRef<SupervisorMsg>) {
+    let listener = supervisor.clone();
+    blobs.on_loss(move |blob| {
+        // If the node has stopped, its next incarnation reports an inventory without the blob.
+        let _ = listener.cast(SupervisorMsg::CopyLost(blob));
+    });
+    match Scrubber::start(blobs, ScrubSettings::default()) {
+        Ok(scrubber) => {
+            tokio::spawn(async move {
+                let _ = supervisor.wait(None).await;
+                drop(scrubber);
+            });
+        }
+        Err(error) => tracing::error!(%error, "cannot start the background scrub"),
     }
 }
