@@ -31,7 +31,7 @@ pub use job::{Checkpoints, Hosting, Job, NESTED, RESUMES};
 pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of_json};
 pub use machine::Machine;
 pub use wallaby_core::program::FOLDER;
-pub use workspace::is_inside;
+pub use workspace::{is_inside, workspace_parent};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use wallaby_core::ids::Digest;

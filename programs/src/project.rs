@@ -17,8 +17,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::SystemTime;
 use std::{fmt, fs};
-use tempfile::TempDir;
 use wallaby_core::ids::Digest;
+use wallaby_util::scratch::{Naming, ScratchFolder};
 
 /// The name prefix of the folder that a project is unpacked into.
 pub(crate) const PREFIX: &str = "wallaby-project-";
@@ -41,7 +41,7 @@ struct Verified {
 
 enum Location {
     InPlace { sources: Sources, originals: PathBuf, verified: Mutex<Verified> },
-    Packed { unpack: Box<Unpack>, unpacked: Mutex<Option<TempDir>> },
+    Packed { unpack: Box<Unpack>, unpacked: Mutex<Option<ScratchFolder>> },
 }
 
 /// The code of one study on one node.
@@ -196,15 +196,23 @@ impl Project {
             return Ok(self.folder.clone());
         };
         let mut unpacked = locked(unpacked);
-        if let Some(folder) = &*unpacked {
-            return Ok(folder.path().to_owned());
+        // A subfolder, so that the scratch folder's lock file is not among the project's files.
+        let code_in = |scratch: &ScratchFolder| scratch.path().join(format!("{PREFIX}code"));
+        if let Some(scratch) = &*unpacked {
+            return Ok(code_in(scratch));
         }
-        let folder = TempDir::with_prefix_in(PREFIX, &self.folder).map_err(interrupted)?;
-        unpack(folder.path())
-            .map_err(|reason| interrupted(format!("cannot unpack the code: {reason}")))?;
-        user.map_or(Ok(()), |user| workspace::share(folder.path(), Some(user), user))
-            .map_err(interrupted)?;
-        Ok(unpacked.insert(folder).path().to_owned())
+        let scratch = ScratchFolder::new(&self.folder, Naming::Visible).map_err(interrupted)?;
+        let code = code_in(&scratch);
+        if let Some(user) = user {
+            workspace::share(scratch.path(), None, user).map_err(interrupted)?;
+        }
+        fs::create_dir(&code).map_err(interrupted)?;
+        unpack(&code).map_err(|reason| interrupted(format!("cannot unpack the code: {reason}")))?;
+        if let Some(user) = user {
+            workspace::share(&code, Some(user), user).map_err(interrupted)?;
+        }
+        *unpacked = Some(scratch);
+        Ok(code)
     }
 }
 

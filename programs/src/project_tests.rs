@@ -3,6 +3,7 @@
 use super::archive::{Selection, unpack};
 use super::*;
 use std::os::unix::fs::PermissionsExt;
+use tempfile::TempDir;
 
 fn project(files: &[(&str, &str)]) -> TempDir {
     let folder = TempDir::with_prefix("project").unwrap();

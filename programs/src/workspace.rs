@@ -24,7 +24,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::os::unix::net::UnixListener;
 use std::path::{Component, Path, PathBuf};
-use tempfile::TempDir;
+use wallaby_util::scratch::{Naming, ScratchFolder};
 
 /// The folders in which the process may write.
 const WRITABLE: [&str; 3] = ["files", "made", "home"];
@@ -36,11 +36,17 @@ const KEPT_BYTES_MAX: u64 = 2 << 30;
 /// about 40.
 const TEMP_PATH_BYTES_MAX: usize = 60;
 
+/// The folder in which workspaces are created.
+pub fn workspace_parent() -> PathBuf {
+    let temp_dir = std::env::temp_dir();
+    if temp_dir.as_os_str().len() <= TEMP_PATH_BYTES_MAX { temp_dir } else { "/tmp".into() }
+}
+
 /// The workspace of one process, removed on drop.
 #[derive(Debug)]
 pub(crate) struct Workspace {
-    folder: TempDir,
-    scratch: Option<TempDir>,
+    folder: ScratchFolder,
+    scratch: Option<ScratchFolder>,
     user: Option<u32>,
     /// The working directory of the process, unless that is the project itself.
     pub(crate) private: Option<PrivateDirectory>,
@@ -60,16 +66,13 @@ impl Workspace {
     /// # Errors
     /// There is no disk space.
     pub(crate) fn for_worker(hosting: &Hosting) -> Result<Self, Error> {
-        // A blob store removes folders with this prefix when it opens.
-        let create = |parent| TempDir::with_prefix_in(".unfinished-", parent).ok();
+        let create = |parent| ScratchFolder::new(parent, Naming::Unfinished).ok();
         Self::with_scratch(hosting, hosting.scratch.as_deref().and_then(create))
     }
 
-    fn with_scratch(hosting: &Hosting, scratch: Option<TempDir>) -> Result<Self, Error> {
-        let temp_dir = std::env::temp_dir();
-        let is_short = temp_dir.as_os_str().len() <= TEMP_PATH_BYTES_MAX;
-        let parent = if is_short { &*temp_dir } else { Path::new("/tmp") };
-        let folder = TempDir::with_prefix_in("wallaby-", parent).map_err(interrupted)?;
+    fn with_scratch(hosting: &Hosting, scratch: Option<ScratchFolder>) -> Result<Self, Error> {
+        let folder =
+            ScratchFolder::new(&workspace_parent(), Naming::Visible).map_err(interrupted)?;
         let workspace = Self { folder, scratch, user: hosting.user, private: None };
         for name in WRITABLE.iter().chain(&["given"]) {
             fs::create_dir(workspace.join(name)).map_err(interrupted)?;
@@ -89,7 +92,7 @@ impl Workspace {
 
     /// The root folder, then the scratch folder if there is one.
     pub(crate) fn folders(&self) -> impl Iterator<Item = &Path> {
-        [&self.folder].into_iter().chain(&self.scratch).map(TempDir::path)
+        [&self.folder].into_iter().chain(&self.scratch).map(ScratchFolder::path)
     }
 
     /// Where the program keeps files.

@@ -4,6 +4,7 @@
 //! [`write`] does it in one call, [`AtomicFile`] for content that is produced piece by piece, and
 //! [`replace`] for a temporary file that other code has made, such as a database.
 
+use crate::scratch;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
@@ -56,11 +57,13 @@ impl AtomicFile {
     }
 
     /// Creates a private file with a random name in `folder`, for writers that may run concurrently.
+    /// If the process is killed, the next call or [`scratch::remove_stale`] removes the file.
     ///
     /// # Errors
     /// The file cannot be created.
     pub fn unique_in(folder: &Path) -> io::Result<Self> {
-        let (file, temporary) = tempfile::NamedTempFile::new_in(folder)?.keep()?;
+        scratch::remove_stale(folder);
+        let (file, temporary) = scratch::locked_file_in(folder)?;
         Ok(Self { file, temporary: RemoveOnDrop(Some(temporary)) })
     }
 

@@ -5,5 +5,6 @@ pub mod atomic_file;
 pub mod backoff;
 pub mod jitter;
 pub mod private;
+pub mod scratch;
 #[doc(hidden)]
 pub mod test_disk;
