@@ -164,6 +164,10 @@ fn serve(
     let unexpected = |error: std::io::Error| Error::Unexpected(error.to_string());
     listener.set_nonblocking(true).map_err(unexpected)?;
     let service = guard.service.clone();
+    // The archives and partial uploads of a server that was killed.
+    for folder in [service.workspace(), service.workspace().join(files::FOLDER)] {
+        wallaby_util::scratch::remove_stale(&folder);
+    }
     // Prefetch what the first page will request. An error recurs then.
     std::thread::spawn(move || {
         service.list(&ListRequest::default()).map(|(all, _)| service.prefetch(&all))

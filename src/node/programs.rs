@@ -15,6 +15,7 @@ use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::Creation;
 use wallaby_train::Registry;
+use wallaby_util::scratch::remove_stale;
 
 /// Other users cannot enter the node's own folder.
 const SYSTEM_CACHE: &str = "/var/cache/wallaby";
@@ -28,7 +29,7 @@ pub(super) struct ProgramHost {
     pub(super) versions: String,
     variables: Vec<String>,
     cache: Option<PathBuf>,
-    /// Clears the projects that an earlier process has left.
+    /// Clears the projects that an earlier release has left, which have no lock file.
     cleared: Once,
 }
 
@@ -97,14 +98,26 @@ impl ProgramHost {
         Ok(execution)
     }
 
-    /// The user's home directory, and this node's folder for unpacked projects.
-    fn folders(&self, blobs: &Path, user: Option<u32>) -> std::io::Result<(PathBuf, PathBuf)> {
+    /// Removes the unpacked projects that killed processes have left for the node folder `data`.
+    pub(super) fn remove_leftovers(&self, data: &Path) {
+        if let Ok((_, projects)) = self.cache_and_projects(&data.join("blobs")) {
+            remove_stale(&projects);
+        }
+    }
+
+    fn cache_and_projects(&self, blobs: &Path) -> std::io::Result<(PathBuf, PathBuf)> {
         let node_cache = blobs.canonicalize()?.with_file_name("cache");
-        let default = if user.is_some() { Path::new(SYSTEM_CACHE) } else { &node_cache };
+        let default = if self.user.is_some() { Path::new(SYSTEM_CACHE) } else { &node_cache };
         let cache = std::path::absolute(self.cache.as_deref().unwrap_or(default))?;
         // Nodes on one host may share the cache.
         let node = Digest::of(node_cache.as_os_str().as_encoded_bytes()).to_string();
         let projects = cache.join(format!("projects-{}", &node[..16]));
+        Ok((cache, projects))
+    }
+
+    /// The user's home directory, and this node's folder for unpacked projects.
+    fn folders(&self, blobs: &Path, user: Option<u32>) -> std::io::Result<(PathBuf, PathBuf)> {
+        let (cache, projects) = self.cache_and_projects(blobs)?;
         let home = cache.join(user.map_or("home".to_owned(), |id| format!("home-{id}")));
         self.cleared.call_once(|| drop(fs::remove_dir_all(&projects)));
         for (folder, mode) in [(&cache, 0o711), (&projects, 0o711), (&home, 0o700)] {

@@ -182,6 +182,10 @@ fn node_args(
         config.slots.unwrap_or(device_slots.max(capacity.map_or(0, |capacity| capacity.gpus)));
     let memory = Memory::new(config.memory.unwrap_or_else(granted), slots.max(1));
     let programs = ProgramHost::from_config(config)?;
+    crate::system::scratch::remove_stale_temporary_folders();
+    if let Some(programs) = &programs {
+        programs.remove_leftovers(&config.data);
+    }
     let versions = programs.as_ref().map(|programs| programs.versions.clone());
     let site = ExecutionHost {
         devices,

@@ -12,6 +12,7 @@ use crate::run::recorded::{
     StudyMetadata, decode_metadata, metadata_of, migrate, replay, study_file,
 };
 use crate::study_file::{DataLayout, StudyFile};
+use crate::system::scratch::remove_stale_temporary_folders;
 use std::sync::Arc;
 use wallaby_actors::MakeExecutor;
 use wallaby_actors::history::entries_of;
@@ -22,6 +23,7 @@ use wallaby_core::record::{Creation, JournalEntry};
 use wallaby_core::study::Study;
 use wallaby_journal::{Journal, Recovery};
 use wallaby_train::Registry;
+use wallaby_util::scratch::remove_stale;
 
 /// The id of the only study in a run folder.
 pub(crate) const LOCAL_STUDY: StudyId = StudyId(0);
@@ -57,6 +59,9 @@ impl OpenRun {
     ) -> Result<Self, Error> {
         let stored_metadata = folder.metadata()?;
         let is_restated = prepared.is_some();
+        remove_stale_temporary_folders();
+        // A run prepares its data beside its folder.
+        remove_stale(&folder.join(".."));
         migrate(&folder, &lock)?;
         if let (None, Some(prepared)) = (&stored_metadata, &prepared) {
             folder.write("study.json", prepared.creation.document.as_bytes())?;

@@ -1,6 +1,7 @@
 //! Crash recovery: a run killed at any point resumes from the last committed unit, repeats nothing,
 //! and ends bit-identical to a fault-free run.
 
+use crate::cluster::waiting::{DEADLINE, poll_until};
 use crate::process::Process;
 use crate::run_record::RunRecord;
 use crate::sandbox::{Sandbox, TRAINING_UNITS};
@@ -99,6 +100,40 @@ fn every_unit_that_was_shown_before_a_kill_is_kept() {
     let resumed = sandbox.wallaby(&["resume", "run", "--json"]).finish().expect(0);
     assert_eq!(resumed.events()[0]["event"], "run_resumed");
     assert_eq!(resumed.events_named("unit_committed").len(), TRAINING_UNITS - kept);
+}
+
+#[test]
+fn the_next_start_removes_the_temporary_folders_of_a_killed_run_only() {
+    let sandbox = Sandbox::new();
+    let study =
+        "objective.metric = 'loss'\nsearch.space.x = [1]\nmodel.command = 'sh train.sh {x}'\n";
+    sandbox.write("code/study.toml", study);
+    sandbox.write("code/train.sh", "until [ -e ../go ]; do sleep 0.05; done; echo loss: 1");
+    std::fs::create_dir(sandbox.path("tmp")).unwrap();
+    let wallaby = |arguments: &[&str]| {
+        sandbox.wallaby(arguments).env("TMPDIR", sandbox.path("tmp").to_str().unwrap())
+    };
+    let run = |folder| wallaby(&["run", "code/study.toml", "--run", folder, "--quiet"]);
+    let workspace = || {
+        poll_until("a trial has its workspace", DEADLINE, || {
+            let mut folders = sandbox.list("tmp").into_iter().map(|name| format!("tmp/{name}"));
+            folders.find(|folder| sandbox.path(folder).join("home").exists()).ok_or("none".into())
+        })
+    };
+    let live = run("live").start();
+    let in_use = workspace();
+    // After a power loss or the end of a container, no watchdog has removed the workspace.
+    sandbox.write("tmp/wallaby-killed/.wallaby-lock", "");
+    sandbox.write("tmp/wallaby-killed/files/model.pt", "weights");
+    sandbox.write(".wallaby-killed/lock", "");
+    sandbox.run("next", &[]);
+    assert!(!sandbox.path(".wallaby-killed").exists());
+    wallaby(&["resume", "next"]).finish().expect(0);
+    assert!(!sandbox.path("tmp/wallaby-killed").exists());
+    assert!(sandbox.path(&in_use).join(".wallaby-lock").exists());
+    sandbox.write("go", "");
+    live.finish().expect(0);
+    assert_eq!(sandbox.list("tmp"), [""; 0]);
 }
 
 #[test]
