@@ -1,9 +1,10 @@
 # The cluster on NVIDIA GPUs: all nodes, because a study stays within one class of arithmetic.
 #   docker/build --gpu cuda
-#   docker compose -f docker-compose.yml -f docker-compose.gpu.yml up -d
+#   echo COMPOSE_FILE=docker-compose.yml:docker-compose.gpu.yml >>.env
+#   docker compose up -d
 # With Vulkan instead of CUDA, on the same GPUs:
 #   docker/build --gpu vulkan
-#   WALLABY_IMAGE=wallaby:vulkan WALLABY_DEVICE=wgpu docker compose -f … -f docker-compose.gpu.yml up -d
+#   and add WALLABY_IMAGE=wallaby:vulkan and WALLABY_DEVICE=wgpu to .env
 # On AMD and Intel GPUs take docker-compose.vulkan.yml in its place.
 
 services:

@@ -1,6 +1,6 @@
 # Nodes that run programs of users, with Python and PyTorch:
-#   docker/build --python
-#   docker compose -f docker-compose.yml -f docker-compose.python.yml up -d
+#   docker/build --python     also adds this file to COMPOSE_FILE in .env
+#   docker compose up -d
 # Whoever may submit studies may run programs here. They run as users of their own, without the environment of
 # the node, and cannot read the secret of the cluster. For that the node itself has to be root.
 
@@ -13,6 +13,8 @@ services:
     init: true
     tmpfs:
       - /tmp:size=4g,mode=1777,exec
+      # Hides the secret from programs, whatever the mode of its file.
+      - /run/secrets:size=64k,mode=0700
     # Download caches and unpacked projects.
     volumes:
       - caches:/var/cache/wallaby

@@ -1,7 +1,8 @@
 # The cluster on AMD or Intel GPUs, by Vulkan: all nodes, because a study stays within one class
 # of arithmetic.
 #   docker/build --gpu vulkan
-#   docker compose -f docker-compose.yml -f docker-compose.vulkan.yml up -d
+#   echo COMPOSE_FILE=docker-compose.yml:docker-compose.vulkan.yml >>.env
+#   docker compose up -d
 # The devices belong to a group of the host: `stat -c %g /dev/dri/renderD128` says which.
 
 services:

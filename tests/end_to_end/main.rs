@@ -18,6 +18,7 @@ mod dev_cluster;
 mod devices;
 mod diagnostics;
 mod digits;
+mod docker_build;
 mod examples;
 mod export;
 mod faults;
