@@ -1,5 +1,7 @@
 //! Nodes of two protocol versions in one cluster, as during a rolling upgrade.
 
+mod old_release;
+
 use super::harness::ClusterLayout;
 use super::reference::TestStudy;
 use super::waiting::DEADLINE;
