@@ -3,9 +3,11 @@
 //! Gossip is a hint, never authoritative: a partition between two nodes goes unnoticed while a
 //! third relays, and one-way loss is visible from one side only. It has its own thread and runtime,
 //! so that a busy process is not taken for a dead one. The pure membership logic is in [`view`],
-//! and the datagram format in [`seal`].
+//! and the datagram format in [`seal`]. Where UDP fails, it can use TCP: see [`TcpFallback`].
 
 mod codec;
+mod exchange;
+mod fallback;
 mod replay;
 pub mod seal;
 mod seeds;
@@ -25,6 +27,7 @@ use std::{
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
+pub use self::exchange::TcpFallback;
 use self::worker::{Setup, Shared, WorkerCommand};
 
 /// The maximum length of a value. A 64 kB value would silently block all later updates from its
@@ -34,6 +37,8 @@ pub const VALUE_BYTES_MAX: usize = 1000;
 pub const KEY_BYTES_MAX: usize = 100;
 /// How many values a node may have, its address included.
 pub const VALUES_MAX: usize = 48;
+/// How many node ids fit into one value, separated by commas.
+pub const LISTED_IDS_MAX: usize = VALUE_BYTES_MAX / 21;
 /// The maximum length of a node name.
 pub const NAME_BYTES_MAX: usize = 200;
 
@@ -159,6 +164,22 @@ impl Gossip {
     /// # Errors
     /// A [`GossipError`] for problems that retrying would not fix.
     pub async fn start(args: GossipArgs) -> Result<Gossip, GossipError> {
+        Self::spawn(args, None).await
+    }
+
+    /// Like [`Gossip::start`], and contacts members by TCP while UDP to or from them fails. It
+    /// gossips their ids under [`view::NO_UDP_FROM_KEY`].
+    ///
+    /// # Errors
+    /// As for [`Gossip::start`].
+    pub async fn start_with_fallback(
+        args: GossipArgs,
+        fallback: TcpFallback,
+    ) -> Result<Gossip, GossipError> {
+        Self::spawn(args, Some(fallback)).await
+    }
+
+    async fn spawn(args: GossipArgs, tcp: Option<TcpFallback>) -> Result<Gossip, GossipError> {
         if args.name.is_empty() || args.name.len() > NAME_BYTES_MAX {
             return Err(GossipError::Name(args.name));
         }
@@ -181,6 +202,7 @@ impl Gossip {
             local_address,
             advertised,
             shared: Arc::clone(&shared),
+            tcp,
         };
         thread::Builder::new()
             .name("gossip".to_owned())

@@ -331,3 +331,33 @@ async fn permanent_startup_errors_name_their_cause() {
         assert!(error.contains(&named), "{error}");
     }
 }
+
+/// A node that advertises its TCP port and listens for UDP elsewhere, so that no datagram arrives.
+async fn start_without_udp(
+    name: &str,
+    secret: &crate::secret::Secret,
+    seeds: &[SocketAddr],
+) -> (Gossip, crate::port::Port) {
+    let identity = crate::testing::identity(secret);
+    let (fallback, router) = TcpFallback::new(Arc::clone(&identity));
+    let listen = crate::testing::ANY_LOOPBACK_PORT;
+    let port = crate::port::Port::bind(listen, identity, router, mpsc::channel(1).0).unwrap();
+    let mut args = GossipArgs { advertise: port.local_addr().to_string(), ..args(name, seeds) };
+    args.values.insert(view::NODE_KEY.to_owned(), name.to_owned());
+    (Gossip::start_with_fallback(args, fallback).await.unwrap(), port)
+}
+
+#[tokio::test]
+async fn without_udp_members_find_each_other_share_values_and_notice_a_crash() {
+    let secret = crate::secret::Secret::generate();
+    let (a, seed) = start_without_udp("a", &secret, &[]).await;
+    let (b, _b_port) = start_without_udp("b", &secret, &[seed.local_addr()]).await;
+    let (c, _c_port) = start_without_udp("c", &secret, &[seed.local_addr()]).await;
+    wait_until("b and c know each other", || is_alive(&b, "c") && is_alive(&c, "b")).await;
+    b.set("slots", "5".to_owned());
+    wait_until("c has b's value", || value(&c, "b", "slots").as_deref() == Some("5")).await;
+    let unheard = || value(&a, "b", view::NO_UDP_FROM_KEY);
+    wait_until("b reports the fault", || unheard().as_deref() == Some("a,c")).await;
+    drop(c);
+    wait_until("c has left", || liveness(&b, "c") == Some(Liveness::Left)).await;
+}

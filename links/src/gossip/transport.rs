@@ -2,10 +2,11 @@
 //! counts and logs rejections. An error affects only one datagram and never stops the transport.
 
 use std::{
+    collections::BTreeMap,
     io,
     net::{self, SocketAddr},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -14,7 +15,7 @@ use std::{
 use anyhow::Context as _;
 use async_trait::async_trait;
 use chitchat::{
-    ChitchatEnvelope,
+    ChitchatEnvelope, ChitchatMessage,
     transport::{RecvOutcome, SendOutcome, Socket, Transport},
 };
 use tokio::net::UdpSocket;
@@ -31,11 +32,38 @@ use super::{
 /// How long to pause after a receive error.
 const RECEIVE_ERROR_DELAY: Duration = Duration::from_millis(50);
 
+/// How many addresses without a response are remembered.
+const UNANSWERED_MAX: usize = 4096;
+
+/// Since when each address has not responded to gossip. Heartbeats cannot show this: they also
+/// arrive if UDP works in one direction only, whereas values need both.
+#[derive(Clone, Default)]
+pub(crate) struct Unanswered(Arc<Mutex<BTreeMap<SocketAddr, Instant>>>);
+
+impl Unanswered {
+    pub(crate) fn since(&self, address: SocketAddr) -> Option<Instant> {
+        self.lock().get(&address).copied()
+    }
+
+    fn record_request(&self, address: SocketAddr) {
+        let mut unanswered = self.lock();
+        if unanswered.len() >= UNANSWERED_MAX {
+            unanswered.clear();
+        }
+        unanswered.entry(address).or_insert_with(Instant::now);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Instant>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Hands an already bound socket to chitchat. It can be opened only once.
 pub(crate) struct SealedTransport {
     bound: Mutex<Option<net::UdpSocket>>,
     key: [u8; 32],
     rejected: Arc<AtomicU64>,
+    pub(crate) unanswered: Unanswered,
 }
 
 impl SealedTransport {
@@ -45,7 +73,8 @@ impl SealedTransport {
         key: [u8; 32],
         rejected: Arc<AtomicU64>,
     ) -> SealedTransport {
-        SealedTransport { bound: Mutex::new(Some(bound)), key, rejected }
+        let unanswered = Unanswered::default();
+        SealedTransport { bound: Mutex::new(Some(bound)), key, rejected, unanswered }
     }
 }
 
@@ -65,6 +94,7 @@ impl Transport for SealedTransport {
             counter: 0,
             replays: ReplayFilter::default(),
             rejected: Arc::clone(&self.rejected),
+            unanswered: self.unanswered.clone(),
             rejection_warnings: WarningLimiter::default(),
             send_warnings: WarningLimiter::default(),
             buffer: vec![0; MESSAGE_BYTES_MAX].into(),
@@ -81,6 +111,7 @@ struct SealedSocket {
     counter: u64,
     replays: ReplayFilter,
     rejected: Arc<AtomicU64>,
+    unanswered: Unanswered,
     rejection_warnings: WarningLimiter<SocketAddr>,
     send_warnings: WarningLimiter<SocketAddr>,
     buffer: Box<[u8]>,
@@ -100,6 +131,9 @@ impl Socket for SealedSocket {
         to: SocketAddr,
         envelope: ChitchatEnvelope,
     ) -> anyhow::Result<SendOutcome> {
+        if matches!(envelope.message, ChitchatMessage::Syn { .. }) {
+            self.unanswered.record_request(to);
+        }
         let sent = match self.send_sealed(to, envelope).await {
             Ok(num_bytes_sent) => num_bytes_sent,
             Err(error) => {
@@ -127,6 +161,9 @@ impl Socket for SealedSocket {
             self.pending = None;
             match decoded {
                 Some(envelope) => {
+                    if matches!(envelope.message, ChitchatMessage::SynAck { .. }) {
+                        self.unanswered.lock().remove(&from_addr);
+                    }
                     return Ok(RecvOutcome { from_addr, envelope, num_bytes_received });
                 }
                 None => self.reject(from_addr, DatagramRejection::Undecodable),
@@ -143,7 +180,8 @@ impl SealedSocket {
         envelope: ChitchatEnvelope,
     ) -> io::Result<usize> {
         let message = self.codec.encode(envelope).await;
-        let message = message.ok_or_else(|| io::Error::other("cannot encode the message"))?;
+        let message =
+            message.ok_or_else(|| io::Error::other("cannot encode it: UDP on loopback fails"))?;
         if message.len() + OVERHEAD_BYTES > MESSAGE_BYTES_MAX {
             return Err(io::Error::other("the message is too large to add its authentication tag"));
         }

@@ -32,6 +32,9 @@ pub(crate) const LEFT: &str = "left";
 /// and the one that is already live keeps the name.
 pub const NODE_KEY: &str = "id";
 
+/// The key of the comma-separated ids of the nodes that a node hears by TCP, but not by UDP.
+pub const NO_UDP_FROM_KEY: &str = "no_udp_from";
+
 /// The key of a node's cluster id.
 pub const CLUSTER_KEY: &str = "cluster";
 /// The key that says whether that cluster is established, with the value [`FOUNDED`].
@@ -132,6 +135,18 @@ impl MembershipView {
         self.by_name.values().any(|incarnation| incarnation.state == MemberState::Alive)
     }
 
+    /// The other members, alive or not, that have not announced that they are leaving.
+    pub(crate) fn expected_peers(&self) -> impl Iterator<Item = &Member> {
+        self.by_name.values().filter(|tracked| !tracked.leaving).map(|tracked| &tracked.member)
+    }
+
+    /// The addresses of the live members, including this node.
+    pub(crate) fn live_addresses(&self) -> Vec<String> {
+        let all = self.by_name.values().chain([&self.own]);
+        let alive = all.filter(|tracked| tracked.state == MemberState::Alive);
+        alive.map(|tracked| tracked.member.address.clone()).collect()
+    }
+
     /// Applies a complete set of observations, and returns the changes.
     pub(crate) fn update(
         &mut self,
@@ -227,7 +242,7 @@ impl MembershipView {
             && theirs.get(AFTER_KEY) != Some(our_cluster)
     }
 
-    fn is_own(&self, name: &str, boot: u64) -> bool {
+    pub(crate) fn is_own(&self, name: &str, boot: u64) -> bool {
         self.own.member.name == name && self.own.member.boot == boot
     }
 }

@@ -1,5 +1,7 @@
 //! The gossip thread: runs chitchat's server, polls its state and handles commands.
 
+mod over_tcp;
+
 use std::{
     collections::BTreeSet,
     net::{self, SocketAddr},
@@ -17,14 +19,17 @@ use chitchat::{
 use tokio::{
     runtime,
     sync::{mpsc, oneshot},
+    task::JoinSet,
     time::{MissedTickBehavior, interval},
 };
 use tracing::{error, warn};
 
 use super::{
     GossipArgs, GossipError, Liveness, Member, MembershipChange, VALUES_MAX,
+    exchange::TcpFallback,
+    fallback::{Fallback, OwnState},
     seeds::Seeds,
-    transport::SealedTransport,
+    transport::{SealedTransport, Unanswered},
     validate_entry,
     view::{ADDRESS_KEY, LEFT, MembershipView, Observation, STATE_KEY},
 };
@@ -47,6 +52,8 @@ const TICK: Duration = Duration::from_millis(50);
 const STALL_THRESHOLD: Duration = Duration::from_millis(500);
 /// How often seeds that are not live members are contacted.
 const SEED_CONTACT_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the members that need TCP are determined.
+const FALLBACK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the node is alone before the first warning and, below, between later ones.
 const ALONE_FIRST: Duration = Duration::from_secs(10);
 const ALONE_AGAIN: Duration = Duration::from_secs(60);
@@ -83,6 +90,7 @@ pub(crate) struct Setup {
     pub(crate) local_address: SocketAddr,
     pub(crate) advertised: SocketAddr,
     pub(crate) shared: Arc<Shared>,
+    pub(crate) tcp: Option<TcpFallback>,
 }
 
 /// The thread's main function. Runs until the handle is dropped or asks it to leave. `_end` is
@@ -125,11 +133,18 @@ struct Worker {
     changes: Option<mpsc::UnboundedSender<MembershipChange>>,
     polled_at: Instant,
     warn_alone_at: Instant,
+    tcp: Option<TcpFallback>,
+    fallback: Fallback,
+    unanswered: Unanswered,
+    /// The exchanges in flight, each with its address.
+    exchanges: JoinSet<(String, Option<OwnState>)>,
+    /// The seeds that are not live members according to UDP.
+    silent_seeds: BTreeSet<String>,
 }
 
 impl Worker {
     async fn start(setup: Setup) -> Result<Worker, GossipError> {
-        let Setup { args, socket, local_address, advertised, shared } = setup;
+        let Setup { args, socket, local_address, advertised, shared, tcp } = setup;
         let mut own = Member {
             name: args.name,
             boot: args.boot,
@@ -167,6 +182,11 @@ impl Worker {
             changes: None,
             polled_at: now,
             warn_alone_at: now + ALONE_FIRST,
+            tcp,
+            fallback: Fallback::default(),
+            unanswered: transport.unanswered.clone(),
+            exchanges: JoinSet::new(),
+            silent_seeds: BTreeSet::new(),
         };
         worker.poll().await;
         Ok(worker)
@@ -177,6 +197,8 @@ impl Worker {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut contacts = interval(SEED_CONTACT_INTERVAL);
         contacts.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut fallbacks = interval(FALLBACK_INTERVAL);
+        fallbacks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let seeds_changed = self.seeds.changed();
         let ended = self.chitchat.termination_watcher();
         tokio::pin!(ended);
@@ -191,6 +213,11 @@ impl Worker {
                 _ = contacts.tick() => self.contact_seeds().await,
                 // Contact a seed as soon as its name resolves, without waiting for the next round.
                 () = seeds_changed.notified() => self.contact_seeds().await,
+                _ = fallbacks.tick() => self.contact_by_tcp().await,
+                Some(request) = over_tcp::next_request(&mut self.tcp) => self.respond(request).await,
+                Some(Ok((address, state))) = self.exchanges.join_next() => {
+                    self.exchange_ended(&address, state);
+                }
                 result = &mut ended => {
                     error!(
                         ?result,
@@ -255,11 +282,12 @@ impl Worker {
             self.shared.stalls.fetch_add(1, Ordering::Relaxed);
             self.view.suspend_failure_detection(now);
         }
-        let observations = {
+        let mut observations = {
             let chitchat = self.chitchat.chitchat();
             let chitchat = chitchat.lock().await;
             observe_all(&chitchat, &self.view)
         };
+        self.fallback.merge(now, &mut observations, &self.view);
         let changes = self.view.update(now, observations);
         let mut members = self.shared.members.lock().unwrap_or_else(PoisonError::into_inner);
         if !changes.is_empty() || members.is_empty() {
@@ -285,6 +313,7 @@ impl Worker {
         for address in &unknown {
             let _ = self.chitchat.gossip(*address);
         }
+        self.silent_seeds = unknown.iter().map(ToString::to_string).collect();
         let now = Instant::now();
         if self.view.has_live_peers() || self.seed_names.is_empty() {
             self.warn_alone_at = now + ALONE_FIRST;
@@ -308,6 +337,7 @@ impl Worker {
             for other in others {
                 let _ = self.chitchat.gossip(other);
             }
+            self.announce_by_tcp().await;
             tokio::time::sleep(LEAVING_INTERVAL).await;
         }
     }
