@@ -1,14 +1,16 @@
 //! Simulates cluster bootstrap: machines start at random times with random seed nodes, gossip is
 //! slow, processes die and disks are lost.
 //!
-//! The nodes run the real bootstrap logic. Gossip and Raft membership are simulated: a voter change
+//! The nodes make the product's decisions. Gossip and Raft membership are simulated: a voter change
 //! succeeds if the leader can reach a majority of both the old and the new voters.
 
+mod leader;
+#[cfg(test)]
+mod scenarios;
+
 use super::{Random, SimulationFailure, Trace};
-use crate::cluster::{
-    Bootstrap, BootstrapAction, ClusterId, ClusterStatus, Members, NodeObservation, VoterChange,
-    VoterPlanner, should_abandon_bootstrap,
-};
+use crate::cluster::forming::{Forming, FormingAction, FormingView};
+use crate::cluster::{Bootstrap, BootstrapAction, ClusterId, ClusterStatus};
 use crate::ids::{NodeId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +20,7 @@ const STEP_MILLIS: u64 = 50;
 /// A node that has been silent this long counts as absent.
 const SILENCE_MILLIS: u64 = 2_000;
 
-/// A voter that is offline this long during bootstrap is replaced.
-const VOTER_TIMEOUT_MILLIS: u64 = 5_000;
-
-/// No faults are injected after this time.
+/// How long faults are injected.
 const FAULT_PERIOD_MILLIS: u64 = 40_000;
 
 /// By then there must be a cluster.
@@ -40,7 +39,9 @@ struct BootstrapMachine {
     node: NodeId,
     /// When its process starts; `None` while it runs.
     starts: Option<Timestamp>,
+    started_at: Timestamp,
     bootstrap: Bootstrap,
+    forming: Option<Forming>,
     /// The journal on its disk.
     journal: Option<ClusterId>,
     /// The cluster that it remembers.
@@ -49,10 +50,46 @@ struct BootstrapMachine {
     seeds: BTreeSet<usize>,
     /// Its gossip state, by machine.
     gossip: BTreeMap<usize, GossipEntry>,
+    /// The nodes whose place its process has seen another node take.
+    replaced: BTreeSet<NodeId>,
     cut_until: Timestamp,
 }
 
 impl BootstrapMachine {
+    fn new(node: NodeId, voters: u32, starts: Timestamp, seeds: BTreeSet<usize>) -> Self {
+        Self {
+            node,
+            starts: Some(starts),
+            started_at: starts,
+            bootstrap: Bootstrap::new(node, voters),
+            forming: None,
+            journal: None,
+            member: None,
+            seeds,
+            gossip: BTreeMap::new(),
+            replaced: BTreeSet::new(),
+            cut_until: Timestamp(0),
+        }
+    }
+
+    /// Ends its process, and starts another one at `starts`. Only the disk is kept.
+    fn restart(&mut self, voters: u32, starts: Timestamp) {
+        let fresh = Self::new(self.node, voters, starts, std::mem::take(&mut self.seeds));
+        let Self { journal, member, cut_until, .. } = *self;
+        *self = Self { journal, member, cut_until, ..fresh };
+    }
+
+    /// Keeps the newer of its own and another machine's gossip.
+    fn merge_gossip(&mut self, theirs: &BTreeMap<usize, GossipEntry>) {
+        for (machine, heard) in theirs {
+            let known = self.gossip.entry(*machine).or_insert(*heard);
+            if known.at < heard.at {
+                self.replaced.extend(Some(known.node).filter(|node| *node != heard.node));
+                *known = *heard;
+            }
+        }
+    }
+
     fn status(&self) -> ClusterStatus {
         match (self.member, self.journal) {
             (Some(cluster), _) => ClusterStatus::Member(cluster),
@@ -68,6 +105,8 @@ struct Journal {
     voters: BTreeSet<NodeId>,
     learners: BTreeSet<NodeId>,
     exists: bool,
+    /// The majority that stored the first record. The other voters may not know that it exists.
+    record_holders: BTreeSet<NodeId>,
 }
 
 struct BootstrapSimulation {
@@ -77,6 +116,8 @@ struct BootstrapSimulation {
     machines: Vec<BootstrapMachine>,
     journals: BTreeMap<ClusterId, Journal>,
     ids_issued: u64,
+    /// No faults are injected after this time.
+    faults_until: Timestamp,
     lines: Vec<String>,
 }
 
@@ -98,19 +139,24 @@ pub(super) fn simulate(seed: u64, trace: Option<&mut Trace>) -> Result<u64, Simu
 }
 
 impl BootstrapSimulation {
-    fn draw(seed: u64) -> Self {
-        let mut random = Random::new(seed ^ 0xf0_0d1e);
-        let voters = random.pick(&[1, 3, 3, 3, 5]);
-        let count = (voters as u64 + random.from(0..=u64::from(voters))) as usize;
-        let mut world = Self {
-            rng: random,
+    fn new(rng: Random, voters: u32) -> Self {
+        Self {
+            rng,
             now: Timestamp(0),
             voters,
             machines: Vec::new(),
             journals: BTreeMap::new(),
             ids_issued: 0,
+            faults_until: Timestamp(FAULT_PERIOD_MILLIS),
             lines: Vec::new(),
-        };
+        }
+    }
+
+    fn draw(seed: u64) -> Self {
+        let mut random = Random::new(seed ^ 0xf0_0d1e);
+        let voters = random.pick(&[1, 3, 3, 3, 5]);
+        let count = (voters as u64 + random.from(0..=u64::from(voters))) as usize;
+        let mut world = Self::new(random, voters);
         for machine_index in 0..count {
             let node = world.new_node_id();
             let late = world.rng.bernoulli(0.5);
@@ -123,16 +169,8 @@ impl BootstrapSimulation {
             for _ in 0..world.rng.from(0..=count as u64) {
                 seeds.insert(world.rng.from(0..=count as u64 - 1));
             }
-            world.machines.push(BootstrapMachine {
-                node,
-                starts: Some(Timestamp(starts)),
-                bootstrap: Bootstrap::new(node, voters),
-                journal: None,
-                member: None,
-                seeds: seeds.into_iter().map(|seed| seed as usize).collect(),
-                gossip: BTreeMap::new(),
-                cut_until: Timestamp(0),
-            });
+            let seeds = seeds.into_iter().map(|seed| seed as usize).collect();
+            world.machines.push(BootstrapMachine::new(node, voters, Timestamp(starts), seeds));
         }
         world
     }
@@ -166,7 +204,7 @@ impl BootstrapSimulation {
                 return Err(format!("{existing} clusters exist, expected at most {possible}"));
             }
             let done = |place: &BootstrapMachine| place.starts.is_none() && place.member.is_some();
-            if self.now.0 > FAULT_PERIOD_MILLIS && self.machines.iter().all(done) {
+            if self.now > self.faults_until && self.machines.iter().all(done) {
                 return Ok(existing as u64);
             }
             if self.now.0 > END_MILLIS {
@@ -191,7 +229,7 @@ impl BootstrapSimulation {
             }
             self.machines[machine_index].starts = None;
         }
-        if self.now.0 < FAULT_PERIOD_MILLIS && self.rng.bernoulli(0.002) {
+        if self.now < self.faults_until && self.rng.bernoulli(0.002) {
             return self.inject_fault(machine_index);
         }
         let node = self.machines[machine_index].node;
@@ -226,10 +264,7 @@ impl BootstrapSimulation {
         if wiped {
             self.wipe(machine_index);
         }
-        let place = &mut self.machines[machine_index];
-        place.starts = Some(Timestamp(now.0 + back));
-        place.bootstrap = Bootstrap::new(place.node, self.voters);
-        place.gossip.clear();
+        self.machines[machine_index].restart(self.voters, Timestamp(now.0 + back));
     }
 
     /// Whether a majority of the voters keep their disks. Otherwise the cluster would be lost.
@@ -247,11 +282,12 @@ impl BootstrapSimulation {
         })
     }
 
+    /// Discards a machine's id and journal, and restarts it.
     fn wipe(&mut self, machine_index: usize) {
         let node = self.new_node_id();
         let place = &mut self.machines[machine_index];
         (place.node, place.journal, place.member) = (node, None, None);
-        place.bootstrap = Bootstrap::new(node, self.voters);
+        place.restart(self.voters, self.now);
     }
 
     /// Exchanges gossip state with a random known machine.
@@ -267,15 +303,10 @@ impl BootstrapSimulation {
         if other == machine_index || !self.can_talk(machine_index, other) {
             return;
         }
-        let mut both = self.machines[machine_index].gossip.clone();
-        for (machine, heard) in &self.machines[other].gossip {
-            let known = both.entry(*machine).or_insert(*heard);
-            if known.at < heard.at {
-                *known = *heard;
-            }
-        }
-        self.machines[machine_index].gossip.clone_from(&both);
-        self.machines[other].gossip = both;
+        let theirs = self.machines[other].gossip.clone();
+        self.machines[machine_index].merge_gossip(&theirs);
+        let both = self.machines[machine_index].gossip.clone();
+        self.machines[other].merge_gossip(&both);
     }
 
     fn can_talk(&self, a: usize, b: usize) -> bool {
@@ -322,10 +353,17 @@ impl BootstrapSimulation {
         let node = self.machines[machine_index].node;
         let Some(journal) = self.journals.get(&cluster) else { return };
         let others = self.visible_peers(machine_index);
-        let counted_on = journal.voters.contains(&node) && journal.voters.len() > 1;
-        let led = journal.voters.contains(&node)
-            || journal.voters.iter().any(|voter| others.contains_key(voter));
-        if !counted_on && (!led || should_abandon_bootstrap(cluster, &others)) {
+        let now = self.now;
+        let machine = &mut self.machines[machine_index];
+        let replaced_voters = journal.voters.intersection(&machine.replaced).count();
+        let view = FormingView { voters: &journal.voters, replaced_voters, others: &others };
+        let forming = machine.forming.get_or_insert_with(|| Forming::new(node, cluster, now));
+        let abandons = match forming.poll(now, view) {
+            FormingAction::Wait => false,
+            FormingAction::Abandon => true,
+            FormingAction::AbandonIfEmpty => !journal.record_holders.contains(&node),
+        };
+        if abandons {
             self.wipe(machine_index);
             return self.trace(format!("machine {machine_index} gives {cluster} up"));
         }
@@ -339,125 +377,5 @@ impl BootstrapSimulation {
 
     fn machine_of(&self, node: NodeId) -> Option<usize> {
         self.machines.iter().position(|place| place.node == node)
-    }
-
-    fn is_majority_with(
-        &self,
-        machine_index: usize,
-        cluster: ClusterId,
-        voters: &BTreeSet<NodeId>,
-    ) -> bool {
-        let with = |node: &&NodeId| {
-            let place = self.machine_of(**node);
-            place.is_some_and(|other| {
-                self.machines[other].journal == Some(cluster) && self.can_talk(machine_index, other)
-            })
-        };
-        voters.iter().filter(with).count() * 2 > voters.len()
-    }
-
-    fn leader_of(&self, cluster: ClusterId) -> Option<usize> {
-        let voters = &self.journals.get(&cluster)?.voters;
-        let mut candidates = voters.iter().filter_map(|node| self.machine_of(*node));
-        candidates.find(|machine_index| {
-            self.machines[*machine_index].journal == Some(cluster)
-                && self.is_majority_with(*machine_index, cluster, voters)
-        })
-    }
-
-    fn lead(&mut self, machine_index: usize, cluster: ClusterId) {
-        let Some(journal) = self.journals.get(&cluster) else { return };
-        let keeps = |node: &NodeId| {
-            let place = self.machine_of(*node);
-            place.filter(|other| {
-                self.machines[*other].journal == Some(cluster)
-                    && self.can_talk(machine_index, *other)
-            })
-        };
-        if journal.voters.len() == self.voters as usize
-            && journal.voters.iter().all(|node| keeps(node).is_some())
-        {
-            self.journals.entry(cluster).or_default().exists = true;
-            return self.trace(format!("{cluster} exists"));
-        }
-        let seen = self.observations_from(machine_index, cluster, journal);
-        let members = Members::default();
-        let planner = VoterPlanner {
-            me: self.machines[machine_index].node,
-            voters: &journal.voters,
-            learners: &journal.learners,
-            seen: &seen,
-            members: &members,
-            wanted: self.voters,
-            patience_millis: VOTER_TIMEOUT_MILLIS,
-        };
-        let Some(change) = planner.next_change() else { return };
-        self.change(machine_index, cluster, change);
-    }
-
-    /// The nodes that a leader may count on: the members of its journal, and the nodes that back
-    /// one of them.
-    fn observations_from(
-        &self,
-        machine_index: usize,
-        cluster: ClusterId,
-        journal: &Journal,
-    ) -> Vec<NodeObservation> {
-        let others = self.visible_peers(machine_index);
-        let me = (self.machines[machine_index].node, ClusterStatus::Founding(cluster));
-        let known: BTreeMap<NodeId, ClusterStatus> = others.into_iter().chain([me]).collect();
-        let is_member =
-            |node: &NodeId| journal.voters.contains(node) || journal.learners.contains(node);
-        let counts = |(node, status): &(&NodeId, &ClusterStatus)| match status {
-            ClusterStatus::None { backs } => {
-                backs.is_some_and(|backed| is_member(&backed)) || is_member(node)
-            }
-            ClusterStatus::Founding(other) => *other == cluster,
-            ClusterStatus::Member(_) => false,
-        };
-        let there = known.iter().filter(counts).map(|(node, _)| (*node, None));
-        let gone = journal.voters.iter().filter(|node| !known.contains_key(node));
-        let gone = gone.map(|node| {
-            let heard =
-                self.machines[machine_index].gossip.values().find(|heard| heard.node == *node);
-            (*node, Some(heard.map_or(u64::MAX, |heard| self.now.millis_since(heard.at))))
-        });
-        let seen = there.chain(gone).map(|(node, gone_millis)| NodeObservation {
-            node,
-            gone_millis,
-            replaced: self.machine_of(node).is_none(),
-            draining: false,
-            caught_up: is_member(&node),
-        });
-        seen.collect()
-    }
-
-    fn change(&mut self, machine_index: usize, cluster: ClusterId, change: VoterChange) {
-        match change {
-            VoterChange::Follow(node) => {
-                let Some(place) =
-                    self.machine_of(node).filter(|other| self.can_talk(machine_index, *other))
-                else {
-                    return;
-                };
-                let place = &mut self.machines[place];
-                if place.member.is_none() && place.journal.is_none_or(|other| other == cluster) {
-                    place.journal = Some(cluster);
-                    self.journals.entry(cluster).or_default().learners.insert(node);
-                }
-            }
-            VoterChange::Forget(node) => {
-                self.journals.entry(cluster).or_default().learners.remove(&node);
-            }
-            VoterChange::Vote(voters) => {
-                if self.is_majority_with(machine_index, cluster, &voters) {
-                    self.trace(format!("{cluster}: {voters:?} vote"));
-                    let journal = self.journals.entry(cluster).or_default();
-                    journal.learners.retain(|node| !voters.contains(node));
-                    journal.voters = voters;
-                }
-            }
-            VoterChange::HandOver => {}
-        }
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use wallaby_core::cluster::{
-    ClusterId, ClusterRecord, ClusterStatus, NodeObservation, VoterChange, VoterPlanner,
+    ClusterId, ClusterRecord, NodeObservation, VoterChange, VoterPlanner, forming,
 };
 use wallaby_core::encoding::encode;
 use wallaby_core::ids::NodeId;
@@ -21,9 +21,6 @@ use wallaby_journal::{Journal, JournalError, Leadership};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const BOOTSTRAP_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// During bootstrap, a voter that has been offline this long is replaced.
-const BOOTSTRAP_REPLACE_AFTER: Duration = Duration::from_secs(10);
 
 /// A node that lacks at most this many log entries counts as caught up.
 const BEHIND_MAX: u64 = 64;
@@ -122,7 +119,7 @@ impl VoterManager {
         let members = self.args.history.read(|catalog| catalog.members().clone());
         let wanted = if is_established { members.voters } else { self.args.voters };
         let journal = self.args.journal.clone();
-        if !is_established && now.voters.len() == wanted as usize && journal.is_settled() {
+        if !is_established && forming::is_complete(now.voters.len(), wanted, journal.is_settled()) {
             let cluster = self.args.cluster;
             let after = None;
             let record = ClusterRecord::Founded { cluster, voters: wanted, after };
@@ -135,8 +132,10 @@ impl VoterManager {
                 }
             }));
         }
-        let replace_after =
-            if is_established { self.args.replace_after } else { BOOTSTRAP_REPLACE_AFTER };
+        let patience_millis = match is_established {
+            true => self.args.replace_after.as_millis() as u64,
+            false => forming::REPLACE_AFTER_MILLIS,
+        };
         let seen = self.observations(now, is_established);
         let planner = VoterPlanner {
             me: journal.node(),
@@ -145,7 +144,7 @@ impl VoterManager {
             seen: &seen,
             members: &members,
             wanted,
-            patience_millis: replace_after.as_millis() as u64,
+            patience_millis,
         };
         let change = planner.next_change()?;
         let logs_failure = self.warned_at.is_none_or(|at| at.elapsed() >= WARN_INTERVAL);
@@ -156,17 +155,10 @@ impl VoterManager {
     /// Observations of all voters and all candidates.
     fn observations(&self, now: &Leadership, is_established: bool) -> Vec<NodeObservation> {
         let everybody = self.args.directory.all_clusters();
-        let belongs = |listing: &DirectoryEntry| match listing.cluster_status() {
-            ClusterStatus::Member(cluster) | ClusterStatus::Founding(cluster) => {
-                cluster == self.args.cluster
-            }
-            // During bootstrap, a node that backs one of our members is a candidate.
-            ClusterStatus::None { backs } => {
-                !is_established
-                    && backs.is_some_and(|backed| {
-                        now.voters.contains(&backed) || now.learners.contains(&backed)
-                    })
-            }
+        let members = now.voters.iter().chain(&now.learners).copied();
+        let founders = if is_established { BTreeSet::new() } else { members.collect() };
+        let belongs = |listing: &DirectoryEntry| {
+            forming::is_candidate(listing.cluster_status(), self.args.cluster, &founders)
         };
         let known = everybody.iter().filter(|listing| belongs(listing));
         let known: BTreeMap<NodeId, &DirectoryEntry> =
@@ -197,7 +189,7 @@ impl VoterManager {
 
 /// Applies a change. It must not be cancelled: a voter change goes through joint consensus, during
 /// which both the old and the new voters are needed. If the leader dies halfway, its successor
-/// completes the change.
+/// finishes or reverts the change.
 async fn apply_change(journal: Journal, change: VoterChange, logs_failure: bool) {
     let result: Result<(), JournalError> = match change.clone() {
         VoterChange::Follow(node) => journal.add_learner(node).await,
