@@ -9,6 +9,7 @@
 use super::heartbeat::Liveness;
 use super::leadership::Leadership;
 use super::raft::{LogId, Raft, Vote};
+use super::runtime::random_delay;
 use super::tables::encode;
 use super::transport::Call;
 use openraft::error::Fatal;
@@ -22,7 +23,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use wallaby_core::cluster::pace::AdaptiveTimeouts;
 use wallaby_core::ids::NodeId;
 use wallaby_util::backoff::Backoff;
-use wallaby_util::jitter;
 
 /// How often a member checks whether to start an election.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -52,7 +52,7 @@ impl ElectionTimer {
     /// Starts an election whenever there is no leader and the pre-vote succeeds, until the member
     /// stops.
     pub(super) async fn run(self) {
-        let mut jitter = jitter::up_to(JITTER_MAX);
+        let mut jitter = random_delay(JITTER_MAX);
         let mut backoff = Backoff::exponential(ELECTION_TIMEOUT, ELECTION_MAX);
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -80,7 +80,7 @@ impl ElectionTimer {
                 }
                 backoff.next_delay();
             }
-            jitter = jitter::up_to(JITTER_MAX);
+            jitter = random_delay(JITTER_MAX);
             tokio::time::sleep(jitter).await;
         }
     }

@@ -34,6 +34,7 @@ mod state_machine;
 mod store;
 mod tables;
 mod transport;
+mod voter_changes;
 
 pub use copying::{Export, raise_term, read_written};
 pub use error::{JournalError, JournalPart};
@@ -54,6 +55,7 @@ use store::{Store, blocking};
 use tables::{ReadView, VERSION};
 use tokio::sync::watch;
 use tokio::time::timeout;
+use wallaby_core::cluster::rejoin::is_stale;
 use wallaby_core::ids::{NodeId, Seq, Term};
 
 /// How long a replicated journal waits for a quorum.
@@ -121,7 +123,7 @@ impl Journal {
         let (store, recovery) = open_file(path, node).await?;
         let last_log_id = blocking(&store, |store| store.read(log::state)).await?.last_log_id;
         let entries = last_log_id.map_or(0, |last| last.index + 1);
-        if entries < known {
+        if is_stale(entries, known) {
             blocking(&store, Store::close).await?;
             return Err(JournalError::Outdated { path: path.to_owned(), entries, known });
         }
@@ -226,6 +228,11 @@ impl Journal {
         self.member.store.failure()
     }
 
+    /// Whether this member has failed, or was stopped.
+    pub fn has_stopped(&self) -> bool {
+        self.failure().is_some() || self.member.leadership.has_changed().is_err()
+    }
+
     /// Watches the sequence number of the next entry to be applied here.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.member.applied.clone()
@@ -265,7 +272,8 @@ impl Journal {
     }
 
     /// Makes exactly these members the voters; all must already be members. Other voters become
-    /// learners. Leader only.
+    /// learners. Leader only, and the leader should be among them. If the change is interrupted,
+    /// the next leader finishes or reverts it.
     ///
     /// # Errors
     /// As [`Journal::add_learner`]; also `Members` if one of them is not a member.
@@ -333,6 +341,22 @@ impl Journal {
             .await
     }
 
+    /// Whether this member has stored any record, committed or not. If not, no append has been
+    /// acknowledged with its help.
+    ///
+    /// # Errors
+    /// As [`Journal::read`].
+    pub async fn has_records(&self) -> Result<bool, JournalError> {
+        let written =
+            blocking(&self.member.store, |store| store.read(reading::all_written)).await?;
+        Ok(!written.is_empty())
+    }
+
+    /// Stops this member, which stores nothing from then on. The file can still be read.
+    pub async fn halt(&self) {
+        self.member.stop().await;
+    }
+
     /// Syncs and closes the file. Other handles fail from then on.
     ///
     /// # Errors
@@ -362,7 +386,7 @@ pub fn read_journal(path: &Path) -> Result<(Vec<Record>, Recovery), JournalError
 
 async fn open_file(path: &Path, node: NodeId) -> Result<(Arc<Store>, Recovery), JournalError> {
     let file = path.to_owned();
-    let opening = tokio::task::spawn_blocking(move || open_store(&file, node)).await;
+    let opening = runtime::unblock(move || open_store(&file, node)).await;
     let closed = |_| JournalError::Closed { path: path.to_owned() };
     let (store, recovery) = opening.map_err(closed)??;
     Ok((Arc::new(store), recovery))
@@ -422,6 +446,10 @@ mod lagging_tests;
 #[cfg(test)]
 mod members_tests;
 #[cfg(test)]
+mod simulation;
+#[cfg(test)]
 mod storm_tests;
 #[cfg(test)]
 mod test_members;
+#[cfg(test)]
+mod voter_changes_tests;

@@ -12,6 +12,7 @@ use super::snapshot::SnapshotReceiver;
 use super::state_machine::StateMachine;
 use super::store::{Store, blocking};
 use super::transport::{NoPeers, Transport};
+use super::voter_changes::{MembershipResult, VoterChanges};
 use openraft::error::{CheckIsLeaderError, ClientWriteError, InitializeError, RaftError};
 use openraft::{BasicNode, ChangeMembers, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,12 +47,10 @@ pub(super) struct Member {
     pub(super) pulse: Liveness,
     /// The election timer task; `None` for a single member.
     election_timer: Option<AbortHandle>,
-    /// The task that sends its heartbeats.
-    heartbeats: Option<AbortHandle>,
+    /// The tasks that send its heartbeats and finish interrupted voter changes.
+    leader_tasks: Vec<AbortHandle>,
+    voter_changes: VoterChanges,
 }
-
-/// The result of a membership change.
-type MembershipResult<T> = Result<T, RaftError<u64, ClientWriteError<u64, BasicNode>>>;
 
 impl Member {
     /// Starts a single-member group, and returns once it is elected and has applied the whole log.
@@ -85,7 +84,9 @@ impl Member {
         };
         member.election_timer = Some(tokio::spawn(election_timer.run()).abort_handle());
         let heartbeats = member.pulse.clone().run(member.raft.clone());
-        member.heartbeats = Some(tokio::spawn(heartbeats).abort_handle());
+        member.leader_tasks.push(tokio::spawn(heartbeats).abort_handle());
+        let voter_changes = member.voter_changes.clone().finish_interrupted();
+        member.leader_tasks.push(tokio::spawn(voter_changes).abort_handle());
         Ok(member)
     }
 
@@ -113,6 +114,7 @@ impl Member {
         let arrivals = Mutex::default();
         Ok(Self {
             node,
+            voter_changes: VoterChanges::new(raft.clone()),
             raft,
             store,
             arrivals,
@@ -121,7 +123,7 @@ impl Member {
             misses_leader,
             pulse,
             election_timer: None,
-            heartbeats: None,
+            leader_tasks: Vec::new(),
         })
     }
 
@@ -259,13 +261,14 @@ impl Member {
         limit: Duration,
     ) -> Result<(), JournalError> {
         let voters: BTreeSet<u64> = voters.into_iter().map(|voter| voter.0).collect();
-        self.await_membership_change(limit, self.raft.change_membership(voters, true)).await
+        self.confirm(limit).await?;
+        self.await_membership_change(limit, self.voter_changes.change_to(voters)).await
     }
 
-    async fn await_membership_change<T>(
+    async fn await_membership_change(
         &self,
         limit: Duration,
-        change: impl Future<Output = MembershipResult<T>>,
+        change: impl Future<Output = MembershipResult>,
     ) -> Result<(), JournalError> {
         match timeout(limit, change).await.map_err(|_| self.no_quorum())? {
             Ok(_) => Ok(()),
@@ -292,7 +295,9 @@ impl Member {
 
     /// Stops the member; its file stays open.
     pub(super) async fn stop(&self) {
-        self.heartbeats.as_ref().inspect(|heartbeats| heartbeats.abort());
+        for task in &self.leader_tasks {
+            task.abort();
+        }
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "the journal member did not stop cleanly");
         }
@@ -324,7 +329,7 @@ fn not_leader(store: &Store, error: &dyn Display) -> JournalError {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        for task in self.election_timer.iter().chain(&self.heartbeats) {
+        for task in self.election_timer.iter().chain(&self.leader_tasks) {
             task.abort();
         }
     }

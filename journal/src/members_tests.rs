@@ -261,6 +261,27 @@ async fn leader_commits_nothing_without_responses_and_survives_message_loss() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn append_that_was_lost_on_a_slow_link_is_sent_again_once_the_link_is_fast() {
+    let members = Members::bootstrapped(3).await;
+    let (leader, _) = members.leader().await;
+    // Gradually, so that the leases keep up. An append then has a timeout of 20 s.
+    for millis in [50, 200, 600] {
+        members.delay(millis..millis + 1);
+        tokio::time::sleep(Duration::from_secs(10)).await;
+    }
+    let journal = members.journal(leader);
+    members.isolate(leader);
+    let appended = tokio::spawn(async move { journal.append(vec![entry(0)]).await });
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    members.heal();
+    members.delay(1..2);
+    let healed = Instant::now();
+    assert_eq!(appended.await.unwrap().unwrap(), Seq(0));
+    assert!(healed.elapsed() < Duration::from_secs(10), "{:?}", healed.elapsed());
+    members.stop_all().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn all_members_recover_from_disk() {
     let members = Members::bootstrapped(3).await;
     append(&members, 0..10).await;

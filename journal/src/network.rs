@@ -15,12 +15,13 @@ use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot};
+use openraft::{BasicNode, EntryPayload, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot};
 use serde::de::DeserializeOwned;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 use wallaby_core::ids::NodeId;
 use wallaby_util::backoff::Backoff;
 
@@ -31,8 +32,15 @@ const PIECE_ATTEMPTS_MAX: u32 = 5;
 /// The delay between those attempts.
 const PIECE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
+/// How long to wait for a membership to be committed before offering it to a non-voter again.
+const DEMOTION_RETRY_DELAY: Duration = Duration::from_millis(20);
+
 /// Caps the exponential growth of the RPC timeout.
 const DOUBLINGS_MAX: u32 = 4;
+
+/// Larger requests are not sent twice: on a slow link, the copy would delay the original.
+const RESEND_BYTES_MAX: usize = 16 << 10;
+const OVERDUE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Creates one member's connections to its peers.
 pub(super) struct Connections {
@@ -86,14 +94,53 @@ impl Peer {
         call: Call,
         body: Vec<u8>,
     ) -> Result<T, RpcFailure> {
-        let base_timeout =
-            self.pulse.paced(|pace, now| pace.call_timeout(self.peer, body.len(), now));
-        let response = self.call(call, body, base_timeout * (1 << self.timeouts)).await;
+        let timeout = self.base_timeout(body.len()) * (1 << self.timeouts);
+        let response = if body.len() <= RESEND_BYTES_MAX {
+            tokio::select! {
+                biased;
+                response = self.call(call, body.clone(), timeout) => response,
+                response = self.resend_while_overdue(call, &body, timeout) => Ok(response),
+            }
+        } else {
+            self.call(call, body, timeout).await
+        };
         let timed_out =
             matches!(response, Err(RpcFailure::NoResponse(TransportError::TimedOut, ..)));
         let too_short = timed_out && self.pulse.is_alive(self.peer);
         self.timeouts = if too_short { (self.timeouts + 1).min(DOUBLINGS_MAX) } else { 0 };
         response
+    }
+
+    fn base_timeout(&self, bytes: usize) -> Duration {
+        self.pulse.paced(|pace, now| pace.call_timeout(self.peer, bytes, now))
+    }
+
+    /// Sends copies of a request that is in flight, until one is answered. Raft has one append in
+    /// flight for each peer, so a lost one would block all others until its timeout, which can be
+    /// minutes if it was chosen while the link was bad.
+    async fn resend_while_overdue<T: DeserializeOwned>(
+        &self,
+        call: Call,
+        body: &[u8],
+        timeout: Duration,
+    ) -> T {
+        self.wait_until_overdue(body.len()).await;
+        loop {
+            tokio::select! {
+                biased;
+                Ok(response) = self.call(call, body.to_vec(), timeout) => return response,
+                () = self.wait_until_overdue(body.len()) => {}
+            }
+        }
+    }
+
+    /// Waits until a request that is sent now is overdue by the latest measurements, although the
+    /// peer answers heartbeats.
+    async fn wait_until_overdue(&self, bytes: usize) {
+        let sent_at = Instant::now();
+        while sent_at.elapsed() <= self.base_timeout(bytes) || !self.pulse.is_alive(self.peer) {
+            tokio::time::sleep(OVERDUE_POLL_INTERVAL).await;
+        }
     }
 
     fn timed_out(&self, call: Call, timeout: Duration) -> Timeout<u64> {
@@ -171,12 +218,31 @@ impl Peer {
     }
 }
 
+/// Whether the request has an uncommitted membership in which `peer` does not vote.
+///
+/// Such a request is held back, which delays no commit. A member stops standing for election as
+/// soon as it stores its demotion. If the leader then died, that member could have the longest log
+/// and reject every candidate, while the joint configuration of the others still needs its vote.
+fn has_uncommitted_demotion(request: &AppendEntriesRequest<Types>, peer: NodeId) -> bool {
+    let mut uncommitted =
+        request.entries.iter().filter(|entry| Some(entry.log_id) > request.leader_commit);
+    uncommitted.any(|entry| match &entry.payload {
+        EntryPayload::Membership(membership) => membership.voter_ids().all(|id| id != peer.0),
+        EntryPayload::Normal(_) | EntryPayload::Blank => false,
+    })
+}
+
 impl RaftNetwork<Types> for Peer {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
+        if has_uncommitted_demotion(&request, self.peer) {
+            // Raft retries at once, with its latest commit index.
+            tokio::time::sleep(DEMOTION_RETRY_DELAY).await;
+            return Err(self.timed_out(Call::Append, DEMOTION_RETRY_DELAY).into());
+        }
         let response = self.paced_call(Call::Append, encode(&request)).await;
         response.map_err(|failure| self.failed(&failure))
     }

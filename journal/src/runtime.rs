@@ -2,14 +2,38 @@
 //!
 //! openraft 0.9 limits an append to the heartbeat interval and a vote to the election timeout,
 //! whatever the link and the payload. `network.rs` sets these limits itself.
+//!
+//! Threads and randomness also enter only here, so that the simulation can replace them.
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use std::future::Future;
 use std::time::Duration;
+use tokio::task::JoinError;
 use tokio::time::{Instant, Sleep, Timeout};
 
 /// The minimum of all of openraft's timeouts: longer than every limit in `network.rs`.
 const TIMEOUT_MIN: Duration = Duration::from_secs(3_600);
+
+/// Runs file I/O on a blocking thread.
+pub(super) async fn unblock<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    #[cfg(test)]
+    if super::simulation::is_running() {
+        tokio::task::yield_now().await;
+        return Ok(work());
+    }
+    tokio::task::spawn_blocking(work).await
+}
+
+/// A random duration between zero and `max`.
+pub(super) fn random_delay(max: Duration) -> Duration {
+    #[cfg(test)]
+    if super::simulation::is_running() {
+        return super::simulation::random_millis(0..max.as_millis() as u64);
+    }
+    wallaby_util::jitter::up_to(max)
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Runtime;

@@ -73,7 +73,7 @@ impl SnapshotBody {
         let records = Arc::clone(records);
         let end = extent.records;
         let closed = records.closed();
-        let read = tokio::task::spawn_blocking(move || part(&records, first, end)).await;
+        let read = super::runtime::unblock(move || part(&records, first, end)).await;
         // The task fails to return only when the process is shutting down.
         read.unwrap_or(Err(closed))
     }

@@ -4,6 +4,7 @@
 use super::Size;
 use super::error::JournalError;
 use super::raft::StorageError;
+use super::runtime::unblock;
 use super::state_machine::{APPLIED, AppliedState};
 use super::tables::{ReadView, WriteView};
 use openraft::{AnyError, StorageIOError};
@@ -53,7 +54,7 @@ impl Store {
         &self.path
     }
 
-    /// The first failure. After it, the file accepts no writes until it is reopened.
+    /// The first failed write or read. The file must be reopened after it.
     pub(super) fn failure(&self) -> Option<JournalError> {
         self.failure.get().cloned()
     }
@@ -75,10 +76,15 @@ impl Store {
         &self,
         work: impl FnOnce(&ReadView<'_>) -> Result<T, JournalError>,
     ) -> Result<T, JournalError> {
-        self.with_database(|database| {
+        let done = self.with_database(|database| {
             let transaction = database.begin_read().map_err(|error| self.error(error))?;
             work(&ReadView { path: &self.path, transaction: &transaction })
-        })
+        });
+        if let Err(error @ (JournalError::Corrupt { .. } | JournalError::Storage { .. })) = &done {
+            // Raft stops after a failed read too, and its own error loses the kind of failure.
+            let _ = self.failure.set(error.clone());
+        }
+        done
     }
 
     /// Opens a long-lived read transaction. Space that is freed meanwhile is not reused until it is
@@ -161,7 +167,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Store) -> Result<T, JournalError> + Send + 'static,
 ) -> Result<T, JournalError> {
     let shared = Arc::clone(store);
-    match tokio::task::spawn_blocking(move || work(&shared)).await {
+    match unblock(move || work(&shared)).await {
         Ok(done) => done,
         Err(stopped) => {
             tracing::error!(%stopped, "a journal I/O task did not finish");

@@ -1,10 +1,12 @@
-//! Several members of one journal in one process, with links that a test can cut and make lossy.
+//! Several members of one journal in one process, with links that a test can cut, delay and make
+//! lossy.
 
 use super::journal_tests::folder;
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::future::Future;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use tempfile::TempDir;
@@ -46,7 +48,10 @@ pub(super) struct Traffic {
 pub(super) struct Links {
     members: Mutex<BTreeMap<NodeId, Journal>>,
     cut: Mutex<BTreeSet<(NodeId, NodeId)>>,
-    lost_percent: Mutex<(u64, Rng)>,
+    lost_percent: Mutex<u64>,
+    /// The one-way delay of a message; none if the range is empty.
+    delay_millis: Mutex<Range<u64>>,
+    rng: Mutex<Rng>,
     traffic: Mutex<Traffic>,
 }
 
@@ -57,10 +62,36 @@ struct Endpoint {
 }
 
 impl Links {
-    fn passes(&self, from: NodeId, to: NodeId) -> bool {
-        let mut lossy = self.lost_percent.lock().unwrap();
-        let lost = lossy.0 > 0 && lossy.1.below(100) < lossy.0;
+    /// Waits for the delay of one message, and returns whether it arrives.
+    async fn deliver(&self, from: NodeId, to: NodeId) -> bool {
+        let delay = self.delay_millis.lock().unwrap().clone();
+        if !delay.is_empty() {
+            let millis = delay.start + self.rng.lock().unwrap().below(delay.end - delay.start);
+            tokio::time::sleep(Duration::from_millis(millis)).await;
+        }
+        let lost_percent = *self.lost_percent.lock().unwrap();
+        let lost = lost_percent > 0 && self.rng.lock().unwrap().below(100) < lost_percent;
         !lost && !self.cut.lock().unwrap().contains(&(from, to))
+    }
+
+    /// Carries a request and its response. `None` if either is lost.
+    async fn exchange(
+        &self,
+        from: NodeId,
+        to: NodeId,
+        call: Call,
+        body: Vec<u8>,
+    ) -> Option<Result<Vec<u8>, TransportError>> {
+        if !self.deliver(from, to).await {
+            return None;
+        }
+        let Some(member) = self.members.lock().unwrap().get(&to).cloned() else {
+            return Some(Err(TransportError::Unreachable("it is stopped".to_owned())));
+        };
+        self.count(call, body.len());
+        let response = member.handle_rpc(call, &body).await;
+        let response = response.map_err(|error| TransportError::Rejected(error.to_string()));
+        self.deliver(to, from).await.then_some(response)
     }
 
     fn count(&self, call: Call, bytes: usize) {
@@ -85,23 +116,15 @@ impl Transport for Endpoint {
         let from = self.node;
         Box::pin(async move {
             let deadline = Instant::now() + timeout;
-            if !links.passes(from, to) {
-                sleep_until(deadline).await;
-                return Err(TransportError::TimedOut);
+            // The receiver gets and handles the call even if the sender has timed out.
+            let exchange = tokio::spawn(async move { links.exchange(from, to, call, body).await });
+            if let Ok(response) = timeout_at(deadline, exchange).await
+                && let Some(response) = response.unwrap()
+            {
+                return response;
             }
-            let Some(member) = links.members.lock().unwrap().get(&to).cloned() else {
-                return Err(TransportError::Unreachable("it is stopped".to_owned()));
-            };
-            links.count(call, body.len());
-            // The receiver finishes handling the call even if the sender has timed out.
-            let work = tokio::spawn(async move { member.handle_rpc(call, &body).await });
-            let response = timeout_at(deadline, work).await;
-            if !links.passes(to, from) {
-                sleep_until(deadline).await;
-                return Err(TransportError::TimedOut);
-            }
-            let response = response.map_err(|_| TransportError::TimedOut)?;
-            response.unwrap().map_err(|error| TransportError::Rejected(error.to_string()))
+            sleep_until(deadline).await;
+            Err(TransportError::TimedOut)
         })
     }
 }
@@ -119,7 +142,9 @@ impl Members {
         let links = Links {
             members: Mutex::default(),
             cut: Mutex::default(),
-            lost_percent: Mutex::new((0, Rng::new(1))),
+            lost_percent: Mutex::default(),
+            delay_millis: Mutex::default(),
+            rng: Mutex::new(Rng::new(1)),
             traffic: Mutex::default(),
         };
         let nodes: Vec<NodeId> = (1..=count).map(NodeId).collect();
@@ -186,7 +211,17 @@ impl Members {
 
     /// Drops this percentage of all requests and responses.
     pub(super) fn lose(&self, percent: u64) {
-        self.links.lost_percent.lock().unwrap().0 = percent;
+        *self.links.lost_percent.lock().unwrap() = percent;
+    }
+
+    /// Delays each request and response by a random time in this range, which reorders them.
+    pub(super) fn delay(&self, millis: Range<u64>) {
+        *self.links.delay_millis.lock().unwrap() = millis;
+    }
+
+    /// Seeds the losses and delays.
+    pub(super) fn seed_network(&self, seed: u64) {
+        *self.links.rng.lock().unwrap() = Rng::new(seed);
     }
 
     pub(super) fn traffic(&self) -> Traffic {
@@ -256,6 +291,15 @@ impl Members {
             if self.running(*node).is_some() {
                 self.stop(*node).await;
             }
+        }
+    }
+}
+
+impl Drop for Members {
+    /// The members and the network refer to each other, which would keep the files open.
+    fn drop(&mut self) {
+        if let Ok(mut members) = self.links.members.lock() {
+            members.clear();
         }
     }
 }
