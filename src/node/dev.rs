@@ -8,12 +8,13 @@ mod process;
 pub(crate) use layout::{DevClusterSpec, DevFolder};
 pub(crate) use process::{NodeProcess, describe_exit};
 
-use crate::cluster::Client;
 use crate::cluster::config::{ClusterConfig, ConfigOverrides};
+use crate::cluster::{Client, ClusterError};
 use crate::error::Error;
 use std::process::Child;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, Role};
+use wallaby_actors::cluster::operations;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -49,7 +50,7 @@ pub(crate) async fn wait_until_ready(
                 return Err(node.startup_error(status));
             }
         }
-        let problem = match client.nodes().await {
+        let problem = match nodes_under_leader(&client).await {
             Ok(members) if is_ready(&members, nodes) => return Ok(members),
             Ok(members) => {
                 format!("{} of {} nodes are up", alive_count(&members, nodes), nodes.len())
@@ -63,6 +64,13 @@ pub(crate) async fn wait_until_ready(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// The node list, once a leader serves requests. The list alone may name a Raft leader whose
+/// cluster is not bootstrapped yet.
+async fn nodes_under_leader(client: &Client) -> Result<Vec<NodeInfo>, ClusterError> {
+    client.call(operations::list_members()).await?;
+    client.nodes().await
 }
 
 fn alive_count(members: &[NodeInfo], nodes: &[NodeProcess]) -> usize {
