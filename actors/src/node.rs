@@ -1,6 +1,8 @@
 //! A standalone, in-process cluster of one node: the same journal, scheduler, supervisor and
 //! trainers as any node, without a port, a secret or peers.
 
+pub(crate) mod exit_cause;
+
 use crate::assembly::{Assembly, AssemblyArgs, Worker, WorkerArgs};
 use crate::crash_markers::CrashMarkers;
 use crate::directory::own_protocols;
@@ -11,6 +13,7 @@ use crate::scheduler::{LeaderRequest, Submitted};
 use crate::scheduler_handle::{LeaderError, SchedulerHandle};
 use crate::supervisor::{Activity, StopReason, SupervisorMsg};
 use crate::transport::LocalTransport;
+use exit_cause::ExitCause;
 use ractor::ActorRef;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -78,6 +81,7 @@ pub enum NodeError {
 pub struct Node {
     supervisor: ActorRef<SupervisorMsg>,
     activity: watch::Receiver<Activity>,
+    exit_cause: ExitCause,
     studies: Studies,
     failed: mpsc::Receiver<NodeError>,
 }
@@ -112,9 +116,10 @@ impl Node {
             cluster: None,
         });
         let replay_failed = fail.clone();
+        let replayed = args.journal.clone();
         let on_error = move |error| {
             // A full channel already holds a reason to stop.
-            let _ = replay_failed.try_send(died(error));
+            let _ = replay_failed.try_send(root_cause(&replayed, error));
         };
         let history = assembly.replay(&args.journal, on_error).await;
         let about = NodeProperties {
@@ -136,6 +141,7 @@ impl Node {
         };
         let Worker { supervisor, activity, .. } =
             assembly.start_worker(worker).await.map_err(died)?;
+        let exit_cause = ExitCause::watch(supervisor.get_cell()).await.map_err(died)?;
         // Set once.
         let _ = transport.supervisor.set(supervisor.clone());
         let id = (keys::ID.to_owned(), args.journal.node().0.to_string());
@@ -149,10 +155,12 @@ impl Node {
         let journal = args.journal;
         tokio::spawn(async move {
             assembly.lead_when_elected(journal.clone(), history).await;
-            let stopped = || NodeError::Died("its journal has stopped".to_owned());
-            let _ = fail.try_send(journal.failure().map_or_else(stopped, NodeError::Journal));
+            // Otherwise the Supervisor has stopped, which reports its own cause.
+            if journal.has_stopped() {
+                let _ = fail.try_send(root_cause(&journal, "its journal has stopped"));
+            }
         });
-        Ok(Self { supervisor, activity, studies, failed })
+        Ok(Self { supervisor, activity, exit_cause, studies, failed })
     }
 
     /// A handle to its studies.
@@ -164,9 +172,9 @@ impl Node {
     pub async fn failed(&mut self) -> NodeError {
         tokio::select! {
             Some(error) = self.failed.recv() => error,
-            end = Activity::wait_for_stop(&mut self.activity) => match end {
+            end = self.exit_cause.wait_for_stop(self.activity.clone()) => match end {
                 StopReason::TooManyHungUnits => NodeError::TooManyHungUnits,
-                StopReason::Broken(why) => NodeError::Died(why),
+                StopReason::Broken(why) => root_cause(&self.studies.journal, why),
                 StopReason::Dismissed => NodeError::Died("the leader dismissed it".to_owned()),
             },
         }
@@ -252,7 +260,7 @@ impl Studies {
             catalog.study(study).is_some_and(|listed| is_stopped(&listed.study.phase))
         }) {
             let changed = applied.changed().await;
-            changed.map_err(|_| NodeError::Died("its journal replay has stopped".to_owned()))?;
+            changed.map_err(|_| root_cause(&self.journal, "its journal replay has stopped"))?;
         }
         Ok(())
     }
@@ -283,6 +291,11 @@ impl Studies {
             }
         }
     }
+}
+
+/// The journal's storage failure if there is one, because the other parts fail with it.
+fn root_cause(journal: &Journal, symptom: impl std::fmt::Display) -> NodeError {
+    journal.failure().map_or_else(|| died(symptom), NodeError::Journal)
 }
 
 fn died(error: impl std::fmt::Display) -> NodeError {

@@ -20,6 +20,7 @@ use crate::crash_markers::CrashMarkers;
 use crate::directory::keys;
 use crate::executors::MakeExecutor;
 use crate::memory::MemoryRecorder;
+use crate::node::exit_cause::ExitCause;
 use crate::origins::ShardReader;
 use crate::supervisor::{Activity, StopReason, SupervisorMsg};
 use gossip_service::GossipService;
@@ -38,7 +39,7 @@ use wallaby_core::cluster::{ClusterId, Incarnation};
 use wallaby_core::ids::{Digest, NodeId};
 use wallaby_core::memory::Shares;
 use wallaby_core::resources::Capacity;
-use wallaby_journal::JournalError;
+use wallaby_journal::{Journal, JournalError};
 use wallaby_links::gossip::GossipError;
 use wallaby_links::port::{Port, PortError};
 use wallaby_links::secret::Secret;
@@ -182,6 +183,7 @@ pub struct ClusterNode {
     id: NodeId,
     supervisor: ActorRef<SupervisorMsg>,
     activity: watch::Receiver<Activity>,
+    exit_cause: ExitCause,
     api: ApiContext,
     failed: mpsc::Receiver<ClusterNodeError>,
     gossiping: GossipService,
@@ -229,6 +231,7 @@ impl ClusterNode {
         let worker = worker_args(&args, boot, &folder, &links)?;
         let Worker { supervisor, activity, executors } =
             keeper.assembly.start_worker(worker).await.map_err(died)?;
+        let exit_cause = ExitCause::watch(supervisor.get_cell()).await.map_err(died)?;
         links.gossip.publish_activity(activity.clone(), executors, Arc::clone(&links.blobs));
         let transport = Arc::clone(&links.transport);
         let lead = links.lead.subscribe();
@@ -237,6 +240,7 @@ impl ClusterNode {
             id: folder.identity().node(),
             supervisor,
             activity,
+            exit_cause,
             api: links.api,
             failed: mpsc::channel(1).1,
             gossiping: links.gossip,
@@ -280,7 +284,7 @@ impl ClusterNode {
         let api = self.api.clone();
         tokio::select! {
             () = api.wait_for_leader() => Ok(()),
-            Some(error) = self.failed.recv() => Err(error),
+            ended = self.ended() => ended,
         }
     }
 
@@ -302,13 +306,16 @@ impl ClusterNode {
     /// # Errors
     /// The fatal error.
     pub async fn ended(&mut self) -> Result<(), ClusterNodeError> {
-        let mut activity = self.activity.clone();
         tokio::select! {
             Some(error) = self.failed.recv() => Err(error),
-            end = Activity::wait_for_stop(&mut activity) => match end {
+            end = self.exit_cause.wait_for_stop(self.activity.clone()) => match end {
                 StopReason::Dismissed => Ok(()),
                 StopReason::TooManyHungUnits => Err(ClusterNodeError::TooManyHungUnits),
-                StopReason::Broken(why) => Err(ClusterNodeError::Died(why)),
+                StopReason::Broken(why) => {
+                    // Actors crash when the journal fails.
+                    let failure = self.api.journal().and_then(Journal::failure);
+                    Err(failure.map_or(ClusterNodeError::Died(why), ClusterNodeError::Journal))
+                }
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use super::harness::ClusterLayout;
 use super::reference::TestStudy;
+use super::waiting::{DEADLINE, poll_until};
 use crate::small_disk::SmallDisk;
 use wallaby_actors::cluster::api_types::NodeState;
 
@@ -20,6 +21,26 @@ fn trainer_with_full_disk_is_excluded_and_the_study_continues() {
     cluster.await_state("node1", "node4", &[NodeState::Full]);
     let checked = cluster.finish_and_check(&test_study);
     assert_eq!((checked.repeated, checked.failures), (0, 0), "no trial is to blame: {checked:?}");
+    drop(cluster);
+    drop(disk);
+}
+
+#[test]
+fn last_message_of_a_voter_names_its_full_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(folder.path(), 16_000) else { return };
+    let mut cluster = ClusterLayout::voters(1, "").set_up();
+    cluster.node_mut("node1").move_data(folder.path());
+    cluster.start_all();
+    std::fs::write(folder.path().join("filler"), vec![1; 16_000 << 10]).unwrap_err();
+    // Each command appends a record, until the journal needs another page.
+    poll_until("the node exits", DEADLINE, || {
+        cluster.wallaby(&["members", "promote", "node1"]).finish();
+        cluster.node_mut("node1").try_wait().ok_or("it still runs".to_owned())
+    });
+    let log = cluster.node("node1").current_log();
+    let last = log.lines().rfind(|line| line.starts_with("wallaby:"));
+    assert!(last.is_some_and(|line| line.contains("no space left for journal")), "{log}");
     drop(cluster);
     drop(disk);
 }

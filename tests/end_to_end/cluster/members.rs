@@ -11,6 +11,9 @@ use wallaby_actors::cluster::api_types::{MemberInfo, MembersInfo, NodeState, Rol
 /// The exit code of a node that is not admitted to its cluster.
 const NOT_ADMITTED: i32 = 14;
 
+/// The exit code of a node whose journal is corrupt.
+const CORRUPT: i32 = 7;
+
 impl Cluster {
     fn members(&self) -> MembersInfo {
         serde_json::from_str(&self.run_ok(&["members", "--json"])).unwrap()
@@ -180,6 +183,35 @@ fn voter_with_stale_disk_rejoins_as_a_new_node() {
     let output = cluster.node(&victim).log();
     assert!(output.contains("it is a stale copy; this node joins as a new one"), "{output}");
     cluster.finish_and_check(&test_study);
+}
+
+#[test]
+fn voter_with_a_corrupt_journal_keeps_it_until_the_others_are_a_quorum() {
+    let mut cluster = ClusterLayout::voters(3, "").start();
+    let before = cluster.await_voters(&["node1", "node2", "node3"]);
+    let [victim, other] = cluster.followers().try_into().unwrap();
+    cluster.kill(&victim);
+    cluster.kill(&other);
+    let journal = cluster.node(&victim).data().join("journal.redb");
+    let corrupt = b"not a journal";
+    fs::write(&journal, corrupt).unwrap();
+
+    cluster.start(&victim);
+    assert_eq!(cluster.await_exit(&victim), Some(CORRUPT), "{}", cluster.node(&victim).tail());
+    let output = cluster.node(&victim).current_log();
+    assert!(output.contains("no quorum without this node; start them"), "{output}");
+    assert_eq!(fs::read(&journal).unwrap(), corrupt);
+
+    cluster.start(&other);
+    cluster.await_ready();
+    cluster.start(&victim);
+    cluster.await_ready();
+    let id = |voters: &[MemberInfo]| voters.iter().find(|voter| voter.name == victim).unwrap().id;
+    poll_until("it votes under another id", DEADLINE, || {
+        let after = cluster.await_voters(&["node1", "node2", "node3"]);
+        ensure(id(&after) != id(&before), || format!("{after:?}"))
+    });
+    assert_eq!(fs::read(journal.with_extension("redb.corrupt")).unwrap(), corrupt);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thiserror::Error;
 use wallaby_blobs::BlobStore;
-use wallaby_core::cluster::{ClusterId, ClusterRecord, Members};
+use wallaby_core::cluster::{ClusterId, ClusterRecord, Members, rejoin};
 use wallaby_core::ids::Term;
 use wallaby_journal::{Journal, JournalError, raise_term, read_written};
 use wallaby_util::atomic_file::{self, Durability};
@@ -123,8 +123,8 @@ impl ForcedRecovery {
         };
         let (records, term) = read_written(&journal)?;
         let records: Vec<Vec<u8>> = records.into_iter().map(|(_, bytes)| bytes).collect();
-        let newest = records.last().map(|record| ClusterRecord::decode(record));
-        let is_done = matches!(newest, Some(Ok(ClusterRecord::Founded { after: Some(_), .. })));
+        let newest = records.last().and_then(|record| ClusterRecord::decode(record).ok());
+        let is_done = newest.as_ref().is_some_and(rejoin::is_freshly_recovered);
         let recovery = Self { is_done, ..Self::start(folder, me, term).await? };
         for batch in records.chunks(BATCH) {
             recovery.append(batch.to_vec()).await?;
@@ -156,8 +156,7 @@ impl ForcedRecovery {
         Ok(())
     }
 
-    /// An error if the node was already recovered and has not been started since. Other nodes could
-    /// not follow a chain of two successors.
+    /// An error if the node was already recovered and has not been started since.
     pub fn already_recovered(&self) -> Option<ForcedRecoveryError> {
         let name = self.me.name.clone();
         self.is_done.then_some(ForcedRecoveryError::AlreadyRecovered { name })
@@ -179,8 +178,7 @@ impl ForcedRecovery {
     /// The folder is then unchanged, except for temporary files.
     pub async fn finish(mut self, members: &Members) -> Result<PathBuf, ForcedRecoveryError> {
         let cluster = ClusterId(new_incarnation_number() ^ self.me.id.rotate_left(24));
-        // Nodes of the earlier cluster follow a survivor, and not a backup.
-        let after = members.cluster.filter(|_| self.me.journal);
+        let after = rejoin::predecessor(members.cluster, self.me.journal);
         let record = ClusterRecord::Founded { cluster, voters: members.voters.max(1), after };
         self.append(vec![record.encode()]).await?;
         (self.me.cluster, self.me.journal) = (Some(cluster), true);

@@ -2,31 +2,32 @@
 //! had one reopens it, and any other node creates it when the leader starts replicating to it.
 
 use super::gossip_service::{Death, GossipPublisher};
-use super::node_folder::NodeFolder;
+use super::node_folder::{NodeFolder, SetAside};
+use super::rejoining;
 use super::voters::{VoterManager, VotersArgs};
 use super::{ClusterNodeError, new_incarnation_number};
 use crate::assembly::Assembly;
 use crate::cluster::api::ApiContext;
 use crate::cluster::raft_transport::RaftTransport;
-use crate::directory::{Directory, DirectoryEntry, NodeLiveness, keys};
+use crate::directory::{Directory, NodeLiveness, keys};
 use crate::history::{History, HistoryError};
 use crate::scheduler_handle::SchedulerHandle;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use wallaby_core::cluster::{ClusterId, ClusterStatus};
+use wallaby_core::cluster::ClusterId;
+use wallaby_core::cluster::rejoin::{self, Lineage};
 use wallaby_journal::{Journal, JournalError};
 use wallaby_links::peers::Peers;
 
-/// How long the cluster must be leaderless before a node moves to its recovered successor.
-const SUCCESSOR_LEADERLESS_WAIT: Duration = Duration::from_secs(5);
-
-/// For this long after a start, a node moves to a successor without that wait, because abandoned
-/// voters may elect a leader at once.
-const STARTUP_PERIOD: Duration = Duration::from_secs(60);
-
-/// How often it checks for a successor during that period.
+/// How often a node that has just started checks for a recovered successor of its cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The advice for a corrupt journal that may have the only copy of some records.
+const CORRUPT_ADVICE: &str = "the file was kept, because the other voters have no quorum without \
+    this node; start them and then this node, which rejoins as a new one; if they cannot form a \
+    quorum, run `wallaby recover` on a voter whose journal is intact and move this file away, or \
+    run `wallaby restore` with a backup";
 
 /// Manages this node's journal and the tasks that depend on it.
 pub(in crate::cluster) struct JournalManager {
@@ -72,14 +73,8 @@ impl JournalManager {
         let joined =
             Journal::join(&self.folder.journal(), me.node(), Arc::new(transport), known).await;
         let (journal, recovery) = match joined {
-            Err(error @ JournalError::Outdated { .. }) => {
-                // Others rely on the missing entries, so this id must not be used again.
-                self.folder.reset_identity(new_incarnation_number(), Some(cluster))?;
-                return Err(ClusterNodeError::MustRestart(format!(
-                    "{error}; this node joins as a new one"
-                )));
-            }
-            joined => joined?,
+            Ok(joined) => joined,
+            Err(error) => return Err(self.discard_if_unusable(cluster, error).await),
         };
         if let Some(torn) = recovery.torn {
             tracing::warn!(torn, "the journal was not closed cleanly");
@@ -87,8 +82,10 @@ impl JournalManager {
         // Only now, because a node that is marked as having a journal and has none discards its id.
         self.folder.set_cluster(cluster, true)?;
         let fail = self.fail.clone();
+        let replayed = journal.clone();
         let on_error = move |error: HistoryError| {
-            let _ = fail.try_send(ClusterNodeError::Died(error.to_string()));
+            let symptom = ClusterNodeError::Died(error.to_string());
+            let _ = fail.try_send(replayed.failure().map_or(symptom, ClusterNodeError::Journal));
         };
         // Wait for everything that was committed before the restart, to know the voters and whether
         // the cluster exists.
@@ -97,6 +94,37 @@ impl JournalManager {
         self.api.attach_journal(journal.clone(), history.clone(), self.lead.clone());
         self.spawn_journal_tasks(cluster, journal.clone(), history);
         Ok(journal)
+    }
+
+    /// Sets a stale or corrupt journal aside, if the cluster can do without it. Returns the error
+    /// with which the process restarts or exits.
+    async fn discard_if_unusable(
+        &self,
+        cluster: ClusterId,
+        mut error: JournalError,
+    ) -> ClusterNodeError {
+        let me = self.folder.identity().node();
+        let reason = match &mut error {
+            JournalError::Outdated { .. } => SetAside::Outdated,
+            JournalError::Corrupt { found, .. } => {
+                tracing::warn!(found, "the journal is corrupt: waiting for a quorum of the others");
+                if !rejoining::await_quorum_of_others(&self.peers, &self.directory, cluster, me)
+                    .await
+                {
+                    *found = format!("{found}; {CORRUPT_ADVICE}");
+                    return error.into();
+                }
+                SetAside::Corrupt
+            }
+            _ => return error.into(),
+        };
+        // Others rely on the missing entries, so this id must not be used again.
+        match self.folder.reset_identity(new_incarnation_number(), Some(cluster), reason) {
+            Ok(()) => {
+                ClusterNodeError::MustRestart(format!("{error}; this node joins as a new one"))
+            }
+            Err(error) => error.into(),
+        }
     }
 
     /// Starts the voter management and leadership tasks.
@@ -121,9 +149,13 @@ impl JournalManager {
         tokio::spawn(voters.run());
         let manager = Arc::clone(self);
         tokio::spawn(async move {
-            manager.assembly.lead_when_elected(journal, history).await;
-            let ended = ClusterNodeError::Died("its journal has stopped".to_owned());
-            let _ = manager.fail.send(ended).await;
+            manager.assembly.lead_when_elected(journal.clone(), history).await;
+            // Otherwise the Supervisor or the replay has stopped, which reports its own cause.
+            if journal.has_stopped() {
+                let symptom = ClusterNodeError::Died("its journal has stopped".to_owned());
+                let cause = journal.failure().map_or(symptom, ClusterNodeError::Journal);
+                let _ = manager.fail.send(cause).await;
+            }
         });
     }
 
@@ -142,27 +174,36 @@ impl JournalManager {
     /// Restarts the node as a new member of a recovered cluster that replaces its own, keeping its
     /// blobs. It does so once its own cluster is leaderless, or if it has only just started.
     pub(super) async fn follow_successor(self: Arc<Self>, cluster: ClusterId) {
-        let is_successor = |listing: &DirectoryEntry| {
-            let after = listing.value(keys::AFTER).and_then(|after| after.parse().ok());
-            matches!(listing.cluster_status(), ClusterStatus::Member(other) if other != cluster)
-                && listing.liveness == NodeLiveness::Alive
-                && after == Some(cluster)
-        };
+        let leaderless_wait = Duration::from_millis(rejoin::LEADERLESS_MILLIS);
+        let uptime_millis = || self.api.uptime().as_millis() as u64;
         loop {
-            tokio::select! {
-                () = self.api.wait_until_leaderless(SUCCESSOR_LEADERLESS_WAIT) => {}
-                () = tokio::time::sleep(POLL_INTERVAL), if self.api.uptime() < STARTUP_PERIOD => {}
-            }
-            if self.directory.all_clusters().iter().any(is_successor) {
+            let is_starting = uptime_millis() < rejoin::STARTUP_MILLIS;
+            let is_leaderless = tokio::select! {
+                () = self.api.wait_until_leaderless(leaderless_wait) => true,
+                () = tokio::time::sleep(POLL_INTERVAL), if is_starting => false,
+            };
+            let peers = lineages(&self.directory);
+            if rejoin::should_follow_successor(cluster, &peers, uptime_millis(), is_leaderless) {
                 break;
             }
         }
         let reset = self
             .folder
-            .reset_identity(new_incarnation_number(), None)
+            .reset_identity(new_incarnation_number(), None, SetAside::Outdated)
             .map_err(ClusterNodeError::from);
         let why =
             format!("cluster {cluster} was replaced by a recovered cluster, which this node joins");
         let _ = self.fail.send(reset.err().unwrap_or(ClusterNodeError::MustRestart(why))).await;
     }
+}
+
+/// What the live nodes of all clusters gossip about their cluster.
+fn lineages(directory: &Directory) -> Vec<Lineage> {
+    let listings = directory.all_clusters();
+    let alive = listings.iter().filter(|listing| listing.liveness == NodeLiveness::Alive);
+    let lineages = alive.map(|listing| Lineage {
+        status: listing.cluster_status(),
+        after: listing.value(keys::AFTER).and_then(|after| after.parse().ok()),
+    });
+    lineages.collect()
 }

@@ -6,9 +6,14 @@ use crate::cluster::identity::{Identity, IdentityError};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use wallaby_core::cluster::ClusterId;
+use wallaby_core::cluster::rejoin::{IdentityAction, identity_action};
 
-/// The suffix of a journal that this node must no longer use.
-const SET_ASIDE: &str = "outdated";
+/// Why a node must no longer use its journal, which gives the file its new name.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::cluster) enum SetAside {
+    Outdated,
+    Corrupt,
+}
 
 /// The data folder of a node that may start.
 pub(in crate::cluster) struct NodeFolder {
@@ -30,8 +35,10 @@ impl NodeFolder {
         let new = || Identity::new(&name, boot, &secret);
         let journal = journal_of(&folder.path);
         let stored = Identity::read(&folder.path, &secret)?;
-        let me = match stored.clone() {
-            Some(stored) if stored.journal && !journal.exists() => {
+        let action =
+            identity_action(stored.as_ref().map(|stored| stored.journal), journal.exists());
+        let me = match (action, stored.clone()) {
+            (IdentityAction::Renew, Some(stored)) => {
                 tracing::warn!(
                     journal = %journal.display(),
                     "the journal is missing: this node joins as a new one, initially as a \
@@ -39,9 +46,9 @@ impl NodeFolder {
                 );
                 Identity { cluster: stored.cluster, ..new() }
             }
-            Some(stored) => Identity { name: name.clone(), ..stored },
-            None => {
-                set_aside(&journal)?;
+            (IdentityAction::Keep, Some(stored)) => Identity { name: name.clone(), ..stored },
+            (IdentityAction::Create, _) | (_, None) => {
+                set_aside(&journal, SetAside::Outdated)?;
                 new()
             }
         };
@@ -83,9 +90,10 @@ impl NodeFolder {
         &self,
         boot: u64,
         cluster: Option<ClusterId>,
+        reason: SetAside,
     ) -> Result<(), IdentityError> {
         let me = self.identity();
-        set_aside(&self.journal())?;
+        set_aside(&self.journal(), reason)?;
         // The id must differ from the one that this incarnation may have generated.
         Identity { cluster, ..Identity::new(&me.name, boot + 1, &self.secret) }
             .write(&self.folder.path)
@@ -112,8 +120,11 @@ fn journal_of(folder: &Path) -> PathBuf {
 }
 
 /// Renames a journal that this node must no longer use, so that an operator can still find it.
-fn set_aside(journal: &Path) -> Result<(), IdentityError> {
-    let aside = journal.with_extension(format!("redb.{SET_ASIDE}"));
+fn set_aside(journal: &Path, reason: SetAside) -> Result<(), IdentityError> {
+    let aside = journal.with_extension(match reason {
+        SetAside::Outdated => "redb.outdated",
+        SetAside::Corrupt => "redb.corrupt",
+    });
     match std::fs::rename(journal, &aside) {
         Ok(()) => tracing::warn!(journal = %aside.display(), "an old journal was set aside"),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
