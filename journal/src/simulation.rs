@@ -24,6 +24,9 @@ const FAULTS_PER_ROUND: u32 = 4;
 /// How long a quorum that can communicate may take to commit again.
 const RECOVERY_MAX: Duration = Duration::from_secs(15);
 
+/// The same after a slow network, whose measurements lengthen the timeouts for up to 20 s more.
+const SLOW_RECOVERY_MAX: Duration = Duration::from_secs(30);
+
 /// Several election timeouts.
 const ISOLATION: Duration = Duration::from_secs(3);
 
@@ -64,25 +67,25 @@ fn simulate(seed: u64) -> Result<(), String> {
 
 async fn run(members: &Members, clients: &Clients, faults: &mut Faults) -> Result<(), String> {
     faults.repair_all().await;
-    bootstrap(members, clients).await?;
+    bootstrap(members, clients, faults).await?;
     for _ in 0..ROUNDS {
         for _ in 0..FAULTS_PER_ROUND {
             faults.inject().await;
         }
         faults.repair_all_but_one().await;
-        await_commit(clients).await?;
+        await_commit(clients, faults).await?;
     }
     faults.repair_all().await;
-    await_commit(clients).await?;
+    await_commit(clients, faults).await?;
     check_returning_follower_deposes_nobody(members, faults).await?;
     check_convergence(members, clients).await
 }
 
 /// Starts with one or three voters. The other members are learners.
-async fn bootstrap(members: &Members, clients: &Clients) -> Result<(), String> {
+async fn bootstrap(members: &Members, clients: &Clients, faults: &Faults) -> Result<(), String> {
     let (voters, learners) = members.nodes.split_at(if random_below(4) == 0 { 1 } else { 3 });
     members.journal(voters[0]).bootstrap(voters).await.unwrap();
-    await_commit(clients).await?;
+    await_commit(clients, faults).await?;
     let leader = await_settled_leader(members).await?;
     for learner in learners {
         members.journal(leader).add_learner(*learner).await.map_err(|error| error.to_string())?;
@@ -90,10 +93,11 @@ async fn bootstrap(members: &Members, clients: &Clients) -> Result<(), String> {
     Ok(())
 }
 
-async fn await_commit(clients: &Clients) -> Result<(), String> {
+async fn await_commit(clients: &Clients, faults: &Faults) -> Result<(), String> {
     let since = Instant::now();
-    eventually("no append is acknowledged", || clients.has_committed_since(since).then_some(()))
-        .await?;
+    let limit = if faults.was_slow_recently() { SLOW_RECOVERY_MAX } else { RECOVERY_MAX };
+    let has_committed = || clients.has_committed_since(since).then_some(());
+    eventually(limit, "no append is acknowledged", has_committed).await?;
     clients.check_one_leader_per_term()
 }
 
@@ -108,7 +112,10 @@ async fn await_settled_leader(members: &Members) -> Result<NodeId, String> {
         };
         journal.is_settled() && view.voters.iter().all(follows)
     };
-    eventually("the voters do not settle", || members.nodes.iter().copied().find(is_settled)).await
+    eventually(RECOVERY_MAX, "the voters do not settle", || {
+        members.nodes.iter().copied().find(is_settled)
+    })
+    .await
 }
 
 /// Pre-Vote: a follower that was cut off does not start a term when it is back.
@@ -137,7 +144,7 @@ async fn check_convergence(members: &Members, clients: &Clients) -> Result<(), S
     clients.stop();
     let applied = |node: &NodeId| *members.journal(*node).applied().borrow();
     let acknowledged = clients.acknowledged_length();
-    eventually("a member does not catch up", || {
+    eventually(RECOVERY_MAX, "a member does not catch up", || {
         let lengths: Vec<u64> = members.nodes.iter().map(applied).collect();
         lengths.iter().all(|length| *length == lengths[0] && *length >= acknowledged).then_some(())
     })
@@ -153,15 +160,19 @@ async fn check_convergence(members: &Members, clients: &Clients) -> Result<(), S
     clients.check_one_leader_per_term()
 }
 
-async fn eventually<T>(failure: &str, mut poll: impl FnMut() -> Option<T>) -> Result<T, String> {
-    let deadline = Instant::now() + RECOVERY_MAX;
+async fn eventually<T>(
+    limit: Duration,
+    failure: &str,
+    mut poll: impl FnMut() -> Option<T>,
+) -> Result<T, String> {
+    let deadline = Instant::now() + limit;
     while Instant::now() < deadline {
         if let Some(value) = poll() {
             return Ok(value);
         }
         sleep(POLL_INTERVAL).await;
     }
-    Err(format!("{failure} within {RECOVERY_MAX:?}"))
+    Err(format!("{failure} within {limit:?}"))
 }
 
 /// The seeds to run: the range in `WALLABY_TEST_ELECTIONS`, such as `7..9`, or the first few.

@@ -12,18 +12,30 @@ use wallaby_core::ids::NodeId;
 /// The longest one-way delay of a healthy network, in milliseconds.
 const HEALTHY_DELAY_MAX: u64 = 5;
 
+/// A leader keeps a measurement for 10 s, and its followers keep its estimate for 10 s more.
+const MEASUREMENT_AGE_MAX: Duration = Duration::from_secs(20);
+
 /// How long a fault that aims at one moment waits for it, in milliseconds.
 const AIM_MILLIS_MAX: u32 = 300;
 
 pub(super) struct Faults {
     members: Arc<Members>,
     started_at: Instant,
+    is_slow: bool,
+    /// When a slow network was last repaired.
+    slow_until: Option<Instant>,
     log: Vec<String>,
 }
 
 impl Faults {
     pub(super) fn new(members: Arc<Members>) -> Self {
-        Self { members, started_at: Instant::now(), log: Vec::new() }
+        Self {
+            members,
+            started_at: Instant::now(),
+            is_slow: false,
+            slow_until: None,
+            log: Vec::new(),
+        }
     }
 
     /// The faults so far, and the state of each member.
@@ -37,6 +49,11 @@ impl Faults {
             lines.push(format!("{node}: {state:?}, vote {vote}, log {last:?}, voters {voters:?}"));
         }
         lines.join("\n")
+    }
+
+    /// Whether members may still have measurements of a slow network.
+    pub(super) fn was_slow_recently(&self) -> bool {
+        self.slow_until.is_some_and(|until| until.elapsed() < MEASUREMENT_AGE_MAX)
     }
 
     /// Injects or repairs one fault, and lets some time pass.
@@ -64,6 +81,9 @@ impl Faults {
         self.note("all is repaired".to_owned());
         self.members.heal();
         self.members.lose(0);
+        if std::mem::take(&mut self.is_slow) {
+            self.slow_until = Some(Instant::now());
+        }
         self.members.delay(1..HEALTHY_DELAY_MAX + 1);
         for node in &self.members.nodes {
             if self.members.running(*node).is_none() {
@@ -163,6 +183,7 @@ impl Faults {
 
     fn delay(&mut self, millis_max: u64) {
         self.note(format!("messages take up to {millis_max} ms"));
+        self.is_slow = true;
         self.members.delay(1..millis_max + 1);
     }
 
