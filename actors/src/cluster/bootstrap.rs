@@ -1,7 +1,7 @@
 //! Finds this node's cluster, or bootstraps one with other nodes. Core's [`Bootstrap`] and
 //! [`Forming`] decide; this module feeds them gossip and executes their actions.
 
-use super::node::journal_manager::JournalManager;
+use super::node::journal_manager::{JournalManager, lineages};
 use super::node::node_folder::SetAside;
 use super::node::{ClusterNodeError, new_incarnation_number};
 use crate::clock::Clock;
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use wallaby_core::cluster::forming::{Forming, FormingAction, FormingView};
-use wallaby_core::cluster::{Bootstrap, BootstrapAction, ClusterId, ClusterStatus};
+use wallaby_core::cluster::{Bootstrap, BootstrapAction, ClusterId, ClusterStatus, rejoin};
 use wallaby_core::ids::NodeId;
 use wallaby_journal::Journal;
 
@@ -80,14 +80,17 @@ pub(super) async fn join_or_bootstrap(
     }
 }
 
-/// The gossiped cluster status of the other live nodes.
+/// The gossiped cluster status of the other live nodes, except those of a replaced cluster.
 fn peer_statuses(directory: &Directory, me: NodeId) -> BTreeMap<NodeId, ClusterStatus> {
     let alive = directory
         .all_clusters()
         .into_iter()
         .filter(|listing| listing.liveness == NodeLiveness::Alive);
     let statuses = alive.filter_map(|listing| Some((listing.id()?, listing.cluster_status())));
-    statuses.filter(|(node, _)| *node != me).collect()
+    let lineages = lineages(directory);
+    statuses
+        .filter(|(node, status)| *node != me && !rejoin::is_superseded(*status, &lineages))
+        .collect()
 }
 
 /// Describes the live nodes that are configured with a different number of voters.

@@ -92,6 +92,20 @@ pub struct Lineage {
     pub after: Option<ClusterId>,
 }
 
+/// Whether one of `peers` is in a recovered cluster that replaces `cluster`.
+fn has_successor(cluster: ClusterId, peers: &[Lineage]) -> bool {
+    peers.iter().any(|peer| {
+        matches!(peer.status, ClusterStatus::Member(other) if other != cluster)
+            && peer.after == Some(cluster)
+    })
+}
+
+/// Whether a node that looks for a cluster ignores a peer with this status, because its cluster has
+/// been replaced. Otherwise nodes that leave a large cluster for its successor would rejoin it.
+pub fn is_superseded(status: ClusterStatus, peers: &[Lineage]) -> bool {
+    matches!(status, ClusterStatus::Member(cluster) if has_successor(cluster, peers))
+}
+
 /// Whether a member of `cluster` leaves it for a recovered cluster that replaces it.
 /// `is_leaderless` says that it has seen no leader for [`LEADERLESS_MILLIS`].
 pub fn should_follow_successor(
@@ -100,11 +114,7 @@ pub fn should_follow_successor(
     uptime_millis: u64,
     is_leaderless: bool,
 ) -> bool {
-    let is_successor = |peer: &Lineage| {
-        matches!(peer.status, ClusterStatus::Member(other) if other != cluster)
-            && peer.after == Some(cluster)
-    };
-    (is_leaderless || uptime_millis < STARTUP_MILLIS) && peers.iter().any(is_successor)
+    (is_leaderless || uptime_millis < STARTUP_MILLIS) && has_successor(cluster, peers)
 }
 
 /// The cluster whose nodes are to follow a recovered one. They follow a surviving voter, but not a
@@ -177,6 +187,14 @@ mod tests {
         assert!(should_follow_successor(OLD, &successor, STARTUP_MILLIS, true));
         assert!(!should_follow_successor(OLD, &successor, STARTUP_MILLIS, false));
         assert!(!should_follow_successor(NEW, &successor, 0, true), "it has followed already");
+    }
+
+    #[test]
+    fn members_of_a_replaced_cluster_attract_no_node() {
+        let successor = [Lineage { status: ClusterStatus::Member(NEW), after: Some(OLD) }];
+        assert!(is_superseded(ClusterStatus::Member(OLD), &successor));
+        assert!(!is_superseded(ClusterStatus::Member(NEW), &successor));
+        assert!(!is_superseded(ClusterStatus::Member(OLD), &[]));
     }
 
     #[test]

@@ -4,14 +4,17 @@
 //! The nodes make the product's decisions. Gossip and Raft membership are simulated: a voter change
 //! succeeds if the leader can reach a majority of both the old and the new voters.
 
+mod accidents;
 mod leader;
 #[cfg(test)]
 mod scenarios;
 
 use super::{Random, SimulationFailure, Trace};
 use crate::cluster::forming::{Forming, FormingAction, FormingView};
+use crate::cluster::rejoin::{self, Lineage};
 use crate::cluster::{Bootstrap, BootstrapAction, ClusterId, ClusterStatus};
 use crate::ids::{NodeId, Timestamp};
+use accidents::Accidents;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a step takes.
@@ -105,6 +108,8 @@ struct Journal {
     voters: BTreeSet<NodeId>,
     learners: BTreeSet<NodeId>,
     exists: bool,
+    /// The cluster that it has replaced in a forced recovery.
+    after: Option<ClusterId>,
     /// The majority that stored the first record. The other voters may not know that it exists.
     record_holders: BTreeSet<NodeId>,
 }
@@ -121,10 +126,16 @@ struct BootstrapSimulation {
     lines: Vec<String>,
 }
 
-/// Simulates a bootstrap, and returns the number of clusters that were established.
+/// Simulates a bootstrap and some [`Accidents`]. Returns the number of clusters that the bootstrap
+/// established.
 pub(super) fn simulate(seed: u64, trace: Option<&mut Trace>) -> Result<u64, SimulationFailure> {
     let mut world = BootstrapSimulation::draw(seed);
-    let outcome = world.run();
+    let outcome = world.run().and_then(|clusters| {
+        if let Some(mut accidents) = Accidents::after_bootstrap(&mut world) {
+            accidents.run()?;
+        }
+        Ok(clusters)
+    });
     if let Some(trace) = trace {
         for line in world.lines.drain(..) {
             trace.push(line);
@@ -208,17 +219,16 @@ impl BootstrapSimulation {
                 return Ok(existing as u64);
             }
             if self.now.0 > END_MILLIS {
-                let places = self
-                    .machines
-                    .iter()
-                    .map(|machine| format!("{} {:?}", machine.node, machine.status()));
-                return Err(format!(
-                    "not all belong to one: {}",
-                    places.collect::<Vec<_>>().join(", ")
-                ));
+                return Err(format!("not all belong to one: {}", self.statuses()));
             }
             self.now.0 += STEP_MILLIS;
         }
+    }
+
+    fn statuses(&self) -> String {
+        let status =
+            |machine: &BootstrapMachine| format!("{} {:?}", machine.node, machine.status());
+        self.machines.iter().map(status).collect::<Vec<_>>().join(", ")
     }
 
     /// Runs one machine for one step.
@@ -303,6 +313,10 @@ impl BootstrapSimulation {
         if other == machine_index || !self.can_talk(machine_index, other) {
             return;
         }
+        self.exchange_gossip(machine_index, other);
+    }
+
+    fn exchange_gossip(&mut self, machine_index: usize, other: usize) {
         let theirs = self.machines[other].gossip.clone();
         self.machines[machine_index].merge_gossip(&theirs);
         let both = self.machines[machine_index].gossip.clone();
@@ -326,8 +340,20 @@ impl BootstrapSimulation {
         there.map(|(_, heard)| (heard.node, heard.status)).collect()
     }
 
+    fn lineages(&self, machine_index: usize) -> Vec<Lineage> {
+        let lineage = |status| match status {
+            ClusterStatus::Member(cluster) => {
+                Lineage { status, after: self.journals[&cluster].after }
+            }
+            _ => Lineage { status, after: None },
+        };
+        self.visible_peers(machine_index).into_values().map(lineage).collect()
+    }
+
     fn poll_bootstrap(&mut self, machine_index: usize) {
-        let others = self.visible_peers(machine_index);
+        let lineages = self.lineages(machine_index);
+        let mut others = self.visible_peers(machine_index);
+        others.retain(|_, status| !rejoin::is_superseded(*status, &lineages));
         let now = self.now;
         let place = &mut self.machines[machine_index];
         let heard = place.seeds.iter().all(|seed| place.gossip.contains_key(seed));

@@ -198,7 +198,7 @@ impl JournalManager {
 }
 
 /// What the live nodes of all clusters gossip about their cluster.
-fn lineages(directory: &Directory) -> Vec<Lineage> {
+pub(in crate::cluster) fn lineages(directory: &Directory) -> Vec<Lineage> {
     let listings = directory.all_clusters();
     let alive = listings.iter().filter(|listing| listing.liveness == NodeLiveness::Alive);
     let lineages = alive.map(|listing| Lineage {

@@ -103,7 +103,7 @@ impl BootstrapSimulation {
                     return;
                 };
                 let place = &mut self.machines[place];
-                if place.member.is_none() && place.journal.is_none_or(|other| other == cluster) {
+                if place.member.or(place.journal).is_none_or(|other| other == cluster) {
                     place.journal = Some(cluster);
                     self.journals.entry(cluster).or_default().learners.insert(node);
                 }
