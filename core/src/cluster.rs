@@ -45,3 +45,6 @@ pub use superseded::Superseded;
 pub use voters::{NodeObservation, VoterChange, VoterPlanner};
 
 pub use crate::deprecated::cluster::*;
+
+pub mod connectivity;
+pub mod leaderless;
