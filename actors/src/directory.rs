@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 pub(crate) use wallaby_core::cluster::NodeLiveness;
+use wallaby_core::cluster::connectivity::{Connectivity, LinkReport};
 use wallaby_core::cluster::{ClusterId, ClusterStatus, Incarnation};
 use wallaby_core::encoding::Format;
 use wallaby_core::ids::NodeId;
@@ -51,6 +52,9 @@ pub(crate) mod keys {
     pub(crate) const PARTITIONS: &str = "partitions";
     pub(crate) const BYTES: &str = "bytes";
     pub(crate) const STANDING: &str = "standing";
+    /// The comma-separated ids of the live nodes whose TCP ports it cannot reach.
+    pub(crate) const NO_TCP_TO: &str = "no_tcp_to";
+    pub(crate) const NO_UDP_FROM: &str = view::NO_UDP_FROM_KEY;
 }
 
 /// How long a node that has left is remembered, unless it votes.
@@ -80,6 +84,20 @@ impl DirectoryEntry {
     /// Its node id, once it has gossiped one.
     pub(crate) fn id(&self) -> Option<NodeId> {
         self.number(keys::ID).map(NodeId)
+    }
+
+    /// What it gossips about its links.
+    fn link_report(&self) -> LinkReport {
+        let ids = |key| {
+            let listed = self.value(key).unwrap_or_default().split(',');
+            listed.filter_map(|id| id.parse().ok()).map(NodeId).collect()
+        };
+        LinkReport {
+            name: self.member.name.clone(),
+            address: self.member.address.clone(),
+            no_tcp_to: ids(keys::NO_TCP_TO),
+            no_udp_from: ids(keys::NO_UDP_FROM),
+        }
     }
 
     /// Its gossiped cluster membership.
@@ -128,6 +146,15 @@ fn agreed_with(entry: Option<&DirectoryEntry>) -> u32 {
     theirs.and_then(|theirs| own.agree(theirs)).unwrap_or(own.oldest)
 }
 
+/// What the failed links mean for this node. The link monitor keeps it up to date.
+#[derive(Debug, Default)]
+pub(crate) struct LinkVerdict {
+    /// The nodes that get no work while this one leads.
+    pub(crate) unusable: BTreeSet<Incarnation>,
+    /// Whether this node must neither lead nor stand for election.
+    pub(crate) yields_lead: bool,
+}
+
 /// A cheaply cloneable handle to the directory.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Directory {
@@ -136,6 +163,7 @@ pub(crate) struct Directory {
     dead: Arc<RwLock<BTreeSet<NodeId>>>,
     /// The cluster of this node, once it has one.
     cluster: Arc<OnceLock<ClusterId>>,
+    link_verdict: Arc<RwLock<LinkVerdict>>,
 }
 
 impl Directory {
@@ -299,6 +327,31 @@ impl Directory {
     pub(crate) fn live_addresses(&self) -> Vec<String> {
         let all = self.all().into_iter();
         addresses_by_liveness(all.filter(|l| l.liveness != NodeLiveness::Left).collect())
+    }
+
+    /// The failed links between the live nodes.
+    pub(crate) fn connectivity(&self) -> Connectivity {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let is_live =
+            |entry: &&DirectoryEntry| entry.liveness != NodeLiveness::Left && self.is_ours(entry);
+        let live = entries.values().filter(is_live);
+        Connectivity::new(
+            live.filter_map(|entry| Some((entry.id()?, entry.link_report()))).collect(),
+        )
+    }
+
+    pub(crate) fn set_link_verdict(&self, verdict: LinkVerdict) {
+        *self.link_verdict.write().unwrap_or_else(PoisonError::into_inner) = verdict;
+    }
+
+    /// Whether the network allows this node to give work to `node`.
+    pub(crate) fn is_usable(&self, node: &Incarnation) -> bool {
+        !self.link_verdict.read().unwrap_or_else(PoisonError::into_inner).unusable.contains(node)
+    }
+
+    /// See [`LinkVerdict::yields_lead`].
+    pub(crate) fn yields_lead(&self) -> bool {
+        self.link_verdict.read().unwrap_or_else(PoisonError::into_inner).yields_lead
     }
 
     /// The node that claims leadership in the highest term.

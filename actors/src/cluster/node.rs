@@ -4,6 +4,7 @@ pub mod forced_recovery;
 mod gossip_service;
 mod inbox;
 pub(super) mod journal_manager;
+mod link_monitor;
 mod links;
 mod locked_folder;
 pub(super) mod node_folder;

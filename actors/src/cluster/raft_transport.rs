@@ -42,7 +42,14 @@ impl Transport for RaftTransport {
         let peers = self.peers.clone();
         let entry = self.directory.by_id(to);
         let cluster = self.directory.cluster();
+        // A voter that others cannot reach could win an election through its outgoing connections.
+        let is_withheld =
+            matches!(call, Call::PreVote | Call::Vote) && self.directory.yields_lead();
         Box::pin(async move {
+            if is_withheld {
+                let why = "this node does not stand for election".to_owned();
+                return Err(TransportError::Unreachable(why));
+            }
             let Some(entry) = entry else {
                 return Err(TransportError::Unreachable(format!("{to} has no known address")));
             };

@@ -50,6 +50,11 @@ impl GossipPublisher {
         // Gossip ends only with the node.
         let _ = self.0.send(GossipCommand::Set(key, value));
     }
+
+    /// Whether gossip has ended.
+    pub(super) fn is_closed(&self) -> bool {
+        self.0.is_closed()
+    }
 }
 
 /// The node's gossip tasks.

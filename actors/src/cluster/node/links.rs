@@ -1,6 +1,7 @@
 //! Sets up a node's networking: its port, gossip, sessions and messaging.
 
 use super::gossip_service::{Death, GossipService};
+use super::link_monitor::LinkMonitor;
 use super::node_folder::NodeFolder;
 use super::rejoining;
 use super::seeds::{SeedProber, Seeds};
@@ -17,9 +18,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use wallaby_blobs::BlobStore;
-use wallaby_core::cluster::{Incarnation, Message};
+use wallaby_core::cluster::{Incarnation, LeaderMessage, Message};
 use wallaby_core::encoding::encode;
-use wallaby_links::gossip::{Gossip, GossipArgs};
+use wallaby_links::gossip::{Gossip, GossipArgs, TcpFallback};
 use wallaby_links::peers::Peers;
 use wallaby_links::port::Port;
 use wallaby_links::tls;
@@ -84,7 +85,9 @@ impl Links {
         );
         // Bind before starting gossip, because the OS may choose the port that must be advertised.
         let (streams, streamed) = mpsc::channel(STREAMS_MAX);
-        let port = Port::bind(args.listen, identity, api::router(context.clone()), streams)?;
+        let (fallback, gossip_route) = TcpFallback::new(Arc::clone(&identity));
+        let router = api::router(context.clone()).merge(gossip_route);
+        let port = Port::bind(args.listen, identity, router, streams)?;
         let known_entries = match me.cluster {
             Some(cluster) => rejoining::check(&peers, &args.seeds, cluster, id, boot).await?,
             None => 0,
@@ -94,7 +97,7 @@ impl Links {
         let prober =
             SeedProber { me: id, peers: peers.clone(), was_member: belongs, fail: fail.clone() };
         let seeds = Seeds::probe_all(&prober, &me, &args.seeds);
-        let gossip = Gossip::start(gossip_args).await?;
+        let gossip = Gossip::start_with_fallback(gossip_args, fallback).await?;
 
         let incarnation = Incarnation::new(&name, boot);
         let me = incarnation.to_string();
@@ -121,6 +124,7 @@ impl Links {
             context_for_gossip,
             (found_dead, fail.clone()),
         );
+        tokio::spawn(LinkMonitor::new(context.clone(), gossip_service.publisher()).run());
         let links = Self {
             port,
             peers,
@@ -189,6 +193,10 @@ struct SessionTransport(Messenger, Directory);
 
 impl MessageTransport for SessionTransport {
     fn send(&self, to: &Incarnation, message: &Message) -> bool {
+        // Its report would admit the node again.
+        if matches!(message, Message::Order(_, LeaderMessage::Report)) && !self.1.is_usable(to) {
+            return false;
+        }
         let sent = self.0.send(&to.to_string(), encode(message, self.1.message_format(to)));
         if let Err(error) = &sent {
             tracing::debug!(%to, %error, "a message was not sent");
@@ -197,7 +205,7 @@ impl MessageTransport for SessionTransport {
     }
 
     fn is_reachable(&self, to: &Incarnation) -> bool {
-        self.0.reaches(&to.to_string())
+        self.0.reaches(&to.to_string()) && self.1.is_usable(to)
     }
 }
 
