@@ -71,6 +71,12 @@ fn table(nodes: &[NodeInfo]) -> String {
     };
     let head = head.map(str::to_owned).to_vec();
     let table = aligned(&std::iter::once(head).chain(nodes.iter().map(row)).collect::<Vec<_>>());
+    let table = table + &problem_lines(nodes);
     let has_leader = nodes.iter().any(|node| node.role == Role::Leader);
     if has_leader { table } else { table + LEADERLESS }
+}
+
+/// One line for each problem of a node.
+pub(super) fn problem_lines(nodes: &[NodeInfo]) -> String {
+    nodes.iter().flat_map(|node| &node.problems).map(|problem| format!("{problem}\n")).collect()
 }

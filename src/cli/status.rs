@@ -1,5 +1,6 @@
 //! `wallaby status [STUDY]`.
 
+use super::nodes::problem_lines;
 use super::{CommandResult, connect, show};
 use crate::api::responses::Running;
 use crate::cluster::{ClusterArgs, LEADERLESS};
@@ -53,10 +54,11 @@ pub(super) fn status(args: &StatusArgs, registry: &Registry) -> CommandResult {
         (_, []) => "no studies; `wallaby submit FILE` starts one\n".to_owned(),
         (_, studies) => table(studies),
     });
-    if !args.json && studies.iter().any(|study| study.lag_limit.is_some()) {
+    if !args.json {
         // Ignore errors: the nodes are needed only for advice.
         let nodes = service.nodes().unwrap_or_default();
-        for study in &studies {
+        show(&problem_lines(&nodes));
+        for study in studies.iter().filter(|study| study.lag_limit.is_some()) {
             idle_slots(study, &nodes)
                 .inspect(|advice| show(&format!("{}: {advice}\n", study.name)));
         }

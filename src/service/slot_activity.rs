@@ -79,6 +79,7 @@ mod tests {
             cpus: None,
             gpus: None,
             device: None,
+            problems: Vec::new(),
         }
     }
 

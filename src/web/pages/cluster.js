@@ -41,6 +41,14 @@ function showHealth(nodes, studies) {
   health.className = there < voters.length ? "why" : "";
 }
 
+// Which nodes cannot reach each other, and why a live node gets no work.
+function showProblems(nodes) {
+  const problems = document.getElementById("problems");
+  const words = nodes.flatMap(node => node.problems).join("\n");
+  if (problems.textContent !== words) problems.textContent = words;
+  problems.hidden = !words;
+}
+
 // The trials that train now, each at the node that has its part of the data. One that hops is seen to move.
 const places = document.getElementById("places");
 const chips = new Map();
@@ -109,6 +117,7 @@ follow("/changes", async () => {
   const [nodes, units, events, load, users] = await Promise.all(questions.map(path => ask(path)));
   showNodes(nodes);
   showHealth(nodes, load);
+  showProblems(nodes);
   showTrials(nodes, units);
   showLoad(load.filter(study => study.phase !== "ended"));
   if (users) showUsers(users);

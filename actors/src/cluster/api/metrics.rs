@@ -45,6 +45,7 @@ pub(super) async fn page(State(context): State<ApiContext>) -> Response {
     add_work(&mut page);
     add_traffic(&mut page);
     add_cluster(&mut page, &context);
+    add_links(&mut page, &context);
     add_journal(&mut page, &context).await;
     add_studies(&mut page, &context).await;
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], page.into_text()).into_response()
@@ -131,6 +132,30 @@ fn add_cluster(page: &mut Page, context: &ApiContext) {
     let name = "wallaby_elections_won_total";
     let won = count::ELECTIONS_WON.get() as f64;
     page.add(MetricKind::Counter, name, "Number of times this node became the leader.", won);
+}
+
+/// Only failed links have a sample, so that the series do not grow with the square of the nodes.
+fn add_links(page: &mut Page, context: &ApiContext) {
+    let connectivity = context.directory().connectivity();
+    let mut add = |name, help, label, nodes: Vec<&str>| {
+        page.family(
+            MetricKind::Gauge,
+            name,
+            help,
+            label,
+            nodes.into_iter().map(|node| (node, 1.0)),
+        );
+    };
+    let help = "Live nodes whose TCP port this node cannot reach.";
+    add("wallaby_tcp_unreachable", help, "peer", connectivity.no_tcp_to(context.id()));
+    let help = "Live nodes whose gossip does not reach this node by UDP.";
+    add("wallaby_udp_unheard", help, "peer", connectivity.no_udp_from(context.id()));
+    if context.is_leader() {
+        let mut unusable = context.directory().all();
+        unusable.retain(|listing| !context.directory().is_usable(&listing.incarnation()));
+        let names = unusable.iter().map(|listing| listing.member.name.as_str()).collect();
+        add("wallaby_node_cut_off", "Live nodes that get no work for lack of TCP.", "node", names);
+    }
 }
 
 /// Only nodes that vote keep a journal.

@@ -9,6 +9,7 @@ use crate::scheduler::LeaderRequest;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Json;
+use wallaby_core::cluster::connectivity::Connectivity;
 use wallaby_core::ids::NodeId;
 
 pub(super) async fn list(State(context): State<ApiContext>) -> Json<Vec<NodeInfo>> {
@@ -20,8 +21,10 @@ pub(super) async fn list(State(context): State<ApiContext>) -> Json<Vec<NodeInfo
             listing.liveness != NodeLiveness::Left || !listing.id().is_some_and(removed)
         });
     }
+    all.retain(|listing| listing.id().is_some());
+    let connectivity = context.directory().connectivity();
     let mut nodes: Vec<NodeInfo> =
-        all.iter().filter(|listing| listing.id().is_some()).map(|l| info(l, leader)).collect();
+        all.iter().map(|listing| info(listing, leader, &connectivity)).collect();
     nodes.sort_by(|a, b| (a.name.len(), &a.name, a.boot).cmp(&(b.name.len(), &b.name, b.boot)));
     Json(nodes)
 }
@@ -57,7 +60,7 @@ pub(super) fn require_quorum_without(
     Err(ApiRejection::new(StatusCode::CONFLICT, error))
 }
 
-fn info(listing: &DirectoryEntry, leader: Option<NodeId>) -> NodeInfo {
+fn info(listing: &DirectoryEntry, leader: Option<NodeId>, connectivity: &Connectivity) -> NodeInfo {
     let text = |key| listing.value(key).unwrap_or_default().to_owned();
     let is_online = listing.liveness != NodeLiveness::Left;
     let role = match listing.value(keys::ROLE) {
@@ -92,6 +95,10 @@ fn info(listing: &DirectoryEntry, leader: Option<NodeId>) -> NodeInfo {
         cpus: listing.number(keys::CPUS),
         programs: listing.value(keys::PROGRAMS).map(str::to_owned),
         web: listing.value(keys::WEB).map(str::to_owned),
+        problems: match listing.id() {
+            Some(id) if is_online => connectivity.problems(id, leader),
+            _ => Vec::new(),
+        },
     }
 }
 

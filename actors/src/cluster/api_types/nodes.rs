@@ -203,4 +203,8 @@ pub struct NodeInfo {
     /// The base URL of its dashboard. The port may be a range that contains the actual port. `None`
     /// if it has no dashboard.
     pub web: Option<String>,
+    /// What is wrong with it, one sentence each: which nodes it cannot reach or be reached by, and
+    /// why it gets no work. Empty if the node that answers is too old to say.
+    #[serde(default)]
+    pub problems: Vec<String>,
 }
