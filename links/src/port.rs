@@ -2,6 +2,7 @@
 //! connection by ALPN to the actors' sessions or the HTTP router. Unauthenticated peers are limited
 //! in time, number and memory, and never reach anything behind the handshake.
 
+mod body_limit;
 mod handshakes;
 mod rejections;
 mod serving;
@@ -15,6 +16,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
+
+pub use body_limit::check_announced_length;
 
 use crate::socket::tune;
 use crate::tls::{ALPN_ACTORS, ALPN_HTTP, Identity};

@@ -28,9 +28,9 @@ use super::api_types::{AFTER_HEADER, CLUSTER_HEADER, Hello, JournalEntries, Vote
 use super::raft_transport::named_call;
 use crate::directory::{NodeLiveness, keys};
 use axum::Router;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderValue, StatusCode};
-use axum::middleware::{from_fn, from_fn_with_state, map_response_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response_with_state};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::post;
 use binding::Responder;
@@ -41,6 +41,7 @@ use wallaby_blobs::exchange;
 use wallaby_core::cluster::ClusterId;
 use wallaby_core::ids::NodeId;
 use wallaby_journal::Call;
+use wallaby_links::port::check_announced_length;
 
 /// The maximum size of a Raft RPC. Most are below 1 MiB, but a single append can be larger.
 const RAFT_BYTES_MAX: usize = 64 << 20;
@@ -52,29 +53,42 @@ const CREATION_BYTES_MAX: usize = 16 << 20;
 pub(crate) fn router(context: ApiContext) -> Router {
     let blobs = exchange::routes(context.blobs());
     let blobs = blobs.layer(from_fn_with_state(context.clone(), proxy::anywhere));
-    let mut by_any_node = Router::new();
-    let mut by_leader = Router::new()
-        .route("/v1/members/{name}/{command}", post(members::unknown_command))
-        .route("/v1/studies/{name}/{command}", post(changes::unknown_command));
-    let mut by_leader_or_voter = Router::new();
-    for route in operations::routes() {
-        let router = match route.responder {
-            Responder::AnyNode => &mut by_any_node,
-            Responder::Leader => &mut by_leader,
-            Responder::LeaderOrVoter => &mut by_leader_or_voter,
-        };
-        *router = std::mem::take(router).route(route.path, route.handler);
-    }
     let to_leader = from_fn_with_state(context.clone(), proxy::by_leader);
     let to_leader_or_voter = from_fn_with_state(context.clone(), proxy::by_leader_or_voter);
-    by_any_node
-        .merge(by_leader.route_layer(to_leader))
-        .merge(by_leader_or_voter.route_layer(to_leader_or_voter))
+    let mut router = Router::new()
+        .route("/v1/members/{name}/{command}", post(members::unknown_command))
+        .route("/v1/studies/{name}/{command}", post(changes::unknown_command))
+        .route_layer(to_leader.clone());
+    for route in operations::routes() {
+        let handler = match route.responder {
+            Responder::AnyNode => route.handler,
+            Responder::Leader => route.handler.route_layer(to_leader.clone()),
+            Responder::LeaderOrVoter => route.handler.route_layer(to_leader_or_voter.clone()),
+        };
+        // Outermost, because forwarding reads the body too.
+        let limit = from_fn_with_state(route.body_bytes_max as u64, reject_oversized);
+        router = router.route(route.path, handler.route_layer(limit));
+    }
+    router
+        .route_layer(from_fn_with_state(context.clone(), proxy::mark_leaderless))
         .fallback(not_found)
         .with_state(context.clone())
         .merge(blobs)
         .layer(map_response_with_state(context, add_cluster_headers))
         .layer(from_fn(metrics::count_response))
+}
+
+/// Responds with 413 to a request that announces more than `bytes_max`, without asking for its body.
+async fn reject_oversized(
+    State(bytes_max): State<u64>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiRejection> {
+    let request = check_announced_length(request, bytes_max).map_err(|length| {
+        let error = format!("content-length {length}: expected at most {bytes_max} bytes");
+        ApiRejection::new(StatusCode::PAYLOAD_TOO_LARGE, error)
+    })?;
+    Ok(next.run(request).await)
 }
 
 /// Adds the cluster's id to every response.

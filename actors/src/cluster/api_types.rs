@@ -35,6 +35,10 @@ pub const CLUSTER_HEADER: &str = "wallaby-cluster";
 /// The response header with the id of the cluster that this one replaces after a forced recovery.
 pub const AFTER_HEADER: &str = "wallaby-cluster-after";
 
+/// The header that marks the responses of a node without a leader; see
+/// [`Leaderless`](wallaby_core::cluster::leaderless::Leaderless).
+pub const LEADERLESS_HEADER: &str = "wallaby-leaderless";
+
 /// The response header that names the node that served an `anywhere` blob request.
 pub const BLOB_FROM_HEADER: &str = "wallaby-from";
 

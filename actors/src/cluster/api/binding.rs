@@ -12,6 +12,7 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
+use wallaby_links::port::BODY_BYTES_MAX;
 
 /// Which node runs a handler. Any other node forwards the request to the leader.
 #[derive(Clone, Copy)]
@@ -26,6 +27,7 @@ pub(super) struct Route {
     pub(super) responder: Responder,
     pub(super) path: &'static str,
     pub(super) handler: MethodRouter<ApiContext>,
+    pub(super) body_bytes_max: usize,
 }
 
 type Mount = Box<dyn FnOnce(MethodFilter) -> MethodRouter<ApiContext>>;
@@ -43,18 +45,16 @@ impl<Q, R> Binding<Q, R> {
         Self { handler: Some((responder, mount)), body_limit: None, bodies: PhantomData }
     }
 
-    /// Replaces the default limit of 2 MB.
+    /// Replaces the default limit, [`BODY_BYTES_MAX`].
     pub(super) fn body_limit(self, bytes: usize) -> Self {
         Self { body_limit: Some(bytes), ..self }
     }
 
     pub(super) fn into_route(self, method: MethodFilter, path: &'static str) -> Option<Route> {
         let (responder, mount) = self.handler?;
-        let mut handler = mount(method);
-        if let Some(bytes) = self.body_limit {
-            handler = handler.layer(DefaultBodyLimit::max(bytes));
-        }
-        Some(Route { responder, path, handler })
+        let body_bytes_max = self.body_limit.unwrap_or(BODY_BYTES_MAX);
+        let handler = mount(method).layer(DefaultBodyLimit::max(body_bytes_max));
+        Some(Route { responder, path, handler, body_bytes_max })
     }
 }
 

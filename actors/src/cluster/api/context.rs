@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::ClusterId;
+use wallaby_core::cluster::leaderless::{KnownLeader, LocalView};
 use wallaby_core::ids::NodeId;
 use wallaby_journal::{Journal, Leadership};
 use wallaby_links::peers::Peers;
@@ -165,6 +166,25 @@ impl ApiContext {
         };
         let is_reachable = |id| self.id() == id || alive(id);
         voters.into_iter().map(|id| (self.name_of(id), is_reachable(id))).collect()
+    }
+
+    /// What this node knows about the leader and the quorum.
+    pub(crate) fn local_view(&self) -> LocalView {
+        let is_other = |leader: DirectoryEntry| leader.id() != Some(self.id());
+        let leader = if self.is_leader() {
+            KnownLeader::ThisNode
+        } else if self.leader_listing().is_some_and(is_other) {
+            KnownLeader::Other
+        } else {
+            KnownLeader::Unknown
+        };
+        let voters = self.voter_liveness();
+        LocalView {
+            leader,
+            records: self.journal().map(|journal| *journal.applied().borrow()),
+            voters: voters.len(),
+            voters_online: voters.iter().filter(|(_, is_online)| *is_online).count(),
+        }
     }
 
     /// The name of a node, or its id if the name is unknown.

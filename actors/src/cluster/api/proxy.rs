@@ -1,6 +1,6 @@
 //! Forwards requests that another node must handle, and relays the responses.
 
-use super::super::api_types::BLOB_FROM_HEADER;
+use super::super::api_types::{BLOB_FROM_HEADER, LEADERLESS_HEADER};
 use super::caller::Caller;
 use super::context::ApiContext;
 use super::rejection::ApiRejection;
@@ -34,7 +34,7 @@ pub(super) async fn by_leader(
     next: Next,
 ) -> Result<Response, ApiRejection> {
     match context.is_leader() {
-        true => Ok(next.run(request).await),
+        true => respond_here(&context, request, next).await,
         false => forward_to_leader(&context, request).await,
     }
 }
@@ -45,12 +45,44 @@ pub(super) async fn by_leader_or_voter(
     request: Request,
     next: Next,
 ) -> Result<Response, ApiRejection> {
-    let elsewhere =
-        context.leader_listing().is_some_and(|leader| leader.id() != Some(context.id()));
-    match context.is_leader() || (context.voter().is_some() && !elsewhere) {
-        true => Ok(next.run(request).await),
+    match context.local_view().reads_locally() {
+        true => respond_here(&context, request, next).await,
         false => forward_to_leader(&context, request).await,
     }
+}
+
+/// Runs the handler. A leader without a quorum may have been replaced, and cannot say that something
+/// does not exist.
+async fn respond_here(
+    context: &ApiContext,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiRejection> {
+    let response = next.run(request).await;
+    let is_not_found = response.status() == StatusCode::NOT_FOUND;
+    if is_not_found && context.is_leader() && context.local_view().mark().is_some() {
+        return Err(ApiRejection::no_leader("not found here, but this leader has no quorum"));
+    }
+    Ok(response)
+}
+
+/// Marks the response to a read if this node had no leader before or after handling it.
+pub(super) async fn mark_leaderless(
+    State(context): State<ApiContext>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if request.method() != Method::GET {
+        return next.run(request).await;
+    }
+    let before = context.local_view().mark();
+    let mut response = next.run(request).await;
+    if let Some(mark) = context.local_view().mark().or(before)
+        && let Ok(value) = HeaderValue::try_from(mark.to_string())
+    {
+        response.headers_mut().insert(LEADERLESS_HEADER, value);
+    }
+    response
 }
 
 /// Forwards a request to the leader and relays the response. The URI is passed verbatim, because
@@ -91,7 +123,8 @@ fn relay(
             let mut response = Response::new(Body::new(body));
             *response.status_mut() = parts.status;
             for (name, value) in &parts.headers {
-                if name == header::CONTENT_TYPE || name == header::CONTENT_LENGTH {
+                let describes_body = name == header::CONTENT_TYPE || name == header::CONTENT_LENGTH;
+                if describes_body || name == LEADERLESS_HEADER {
                     response.headers_mut().insert(name.clone(), value.clone());
                 }
             }

@@ -224,6 +224,12 @@ pub(super) fn oversized_bodies(wire: &RawClient, node: SocketAddr, member: &str)
     assert_rejected(wire, node, "POST /v1/studies/plan", &large, &[413]);
     let huge = vec![b'x'; (64 << 20) + 1];
     assert_rejected(wire, node, &format!("POST /v1/raft/append?{member}"), &huge, &[413]);
+    // The announced length is enough: the node does not ask for the body.
+    let announced = [&format!("content-length: {}", huge.len()), "expect: 100-continue"];
+    for line in ["POST /v1/studies", "POST /v1/held", "PUT /v1/studies/digits/priority"] {
+        let response = wire.request_with(node, line, &announced, b"");
+        assert_eq!(response.status, 413, "{line}: {}", response.text);
+    }
     // An unknown route responds without waiting for the body.
     assert_rejected(wire, node, "POST /v1/nowhere", &large, &[404]);
 }
