@@ -1,5 +1,5 @@
-//! The cluster client. Tries the nodes in turn, sticks with the one that responded, and retries for
-//! a while if there is no leader. Never prints.
+//! The cluster client. Tries the nodes in turn, sticks with one that has a leader, and retries for
+//! a while if there is none. Never prints.
 //!
 //! [`Client::call`] sends any request of [`wallaby_actors::cluster::operations`]. The other methods
 //! are shorthands for frequent requests, or need more than one.
@@ -8,6 +8,7 @@ mod access;
 mod backup;
 mod nodes;
 mod pin;
+mod round;
 pub(crate) mod studies;
 
 use super::config::{ClusterConfig, host_name};
@@ -18,13 +19,14 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use pin::ClusterPin;
 pub(crate) use pin::forget_cluster;
+use round::Round;
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use wallaby_actors::cluster::api_types::{NodeInfo, Role};
 use wallaby_actors::cluster::format_of;
-use wallaby_actors::cluster::operations::{Body, Request, ResponseBody};
+use wallaby_actors::cluster::operations::{self, Body, Request, ResponseBody};
 use wallaby_links::peers::{LinkError, PeerResponse};
 use wallaby_links::protocol::Protocols;
 use wallaby_util::backoff::Backoff;
@@ -35,8 +37,8 @@ pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout of a read request to one node.
 const READ_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The delay before a read is hedged to the next node.
-const HEDGE_DELAY: Duration = Duration::from_millis(1_000);
+/// The timeout for asking a node without a leader which other nodes there are.
+const LEARN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout of a write request, which goes through the leader into the journal.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -186,14 +188,19 @@ impl Client {
     /// Sends a request, retrying until the leader timeout. Returns the responding node's address
     /// and its response.
     async fn send(&self, call: ApiRequest<'_>) -> Result<(String, PeerResponse), ClusterError> {
+        if call.status_command.is_some() {
+            self.find_leader().await;
+        }
         let started_at = Instant::now();
         // Set once a write may have been applied without confirmation.
         let mut unconfirmed: Option<String> = None;
         let mut backoff = Backoff::constant(RETRY_DELAY);
         loop {
             let round = Instant::now();
-            let last_message = match self.try_each_node(&call).await {
-                Ok(Round::Responded(address, response)) => return Ok((address, response)),
+            let last_message = match self.try_cluster(&call).await {
+                Ok(Round::Responded(address, response) | Round::Stale(address, response)) => {
+                    return Ok((address, response));
+                }
                 Ok(Round::Leaderless(message)) => message,
                 Ok(Round::Unconfirmed(message)) => unconfirmed.insert(message).clone(),
                 Err(error) if unconfirmed.is_some() && error.is_outage() => error.to_string(),
@@ -225,71 +232,42 @@ impl Client {
         }
     }
 
-    /// Tries each node once. Reads are hedged: if a node is slow, the next is queried in parallel.
-    async fn try_each_node(&self, call: &ApiRequest<'_>) -> Result<Round, ClusterError> {
-        let mut addresses = self.addresses().clone().into_iter().peekable();
-        let mut in_flight = JoinSet::new();
-        let mut failures = Vec::new();
-        let mut leaderless = None;
-        let mut unconfirmed = None;
-        let mut other_cluster = None;
-        // Long polls get their extra time before they are hedged.
-        let hedge_delay = call.wait.saturating_sub(READ_TIMEOUT) + HEDGE_DELAY;
-        loop {
-            if let Some(address) = addresses.next() {
-                in_flight.spawn(call.send_to(self.access.clone(), address));
-            }
-            let others = addresses.peek().is_some();
-            let hedges = call.method == Method::GET && (others || leaderless.is_some());
-            let result = tokio::select! {
-                answered = in_flight.join_next() => answered,
-                () = sleep(hedge_delay), if hedges => if others { continue } else { break },
-            };
-            let Some(result) = result else { break };
-            let (address, response) =
-                result.expect("request tasks neither panic nor are cancelled");
-            match response {
-                Ok(response) => match self.cluster_pin.check(&address, &response) {
-                    Ok(()) => {
-                        self.prefer(&address);
-                        return Ok(Round::Responded(address, response));
-                    }
-                    Err(other) => other_cluster = Some(other),
-                },
-                Err(LinkError::Rejected {
-                    status: StatusCode::SERVICE_UNAVAILABLE,
-                    message,
-                    ..
-                }) => {
-                    leaderless = Some(message);
-                }
-                // A leader has received the request, and may still apply it.
-                Err(LinkError::Rejected {
-                    status: StatusCode::GATEWAY_TIMEOUT, message, ..
-                }) => {
-                    unconfirmed = Some(message);
-                }
-                Err(LinkError::Rejected { status, message, .. }) => {
-                    self.prefer(&address);
-                    return Err(rejection(status, message));
-                }
-                Err(link_error) => {
-                    if call.status_command.is_some() && may_have_applied(&link_error) {
-                        unconfirmed =
-                            Some(format!("{address}: {}", describe_link_error(&link_error)));
-                    }
-                    failures.push((address, link_error));
-                }
-            }
+    /// Tries each node once. If none has a leader, they may all be cut off from the other voters, so
+    /// those are tried too, seeds or not.
+    async fn try_cluster(&self, call: &ApiRequest<'_>) -> Result<Round, ClusterError> {
+        let round = self.try_each_node(call).await?;
+        if matches!(round, Round::Stale(..) | Round::Leaderless(_)) && self.learn_voters().await {
+            return self.try_each_node(call).await;
         }
-        if let Some(message) = unconfirmed {
-            return Ok(Round::Unconfirmed(message));
-        }
-        match (leaderless, other_cluster) {
-            (_, Some(other)) => Err(other),
-            (Some(message), _) => Ok(Round::Leaderless(message)),
-            (None, None) => Err(self.combine_errors(failures)),
-        }
+        Ok(round)
+    }
+
+    /// Asks the preferred node for the voters' addresses. Returns whether any of them is new.
+    async fn learn_voters(&self) -> bool {
+        let known = self.addresses().clone();
+        let Some(address) = known.first() else { return false };
+        let path = operations::list_nodes().path;
+        let request = self.access.request(address, Method::GET, &path, Bytes::new(), LEARN_TIMEOUT);
+        let Ok(response) = request.await else { return false };
+        let nodes: Vec<NodeInfo> = serde_json::from_slice(&response.body).unwrap_or_default();
+        let voters = nodes.iter().filter(|node| matches!(node.role, Role::Leader | Role::Voter));
+        self.add_addresses(voters.map(|node| node.api.as_str()));
+        self.addresses().len() > known.len()
+    }
+
+    /// Prefers a node that has a leader, if there is one. Writes are not hedged, and a leader that
+    /// is cut off holds one for many seconds.
+    async fn find_leader(&self) {
+        let path = operations::hello().path;
+        let hello = ApiRequest {
+            method: Method::GET,
+            path: &path,
+            body: Bytes::new(),
+            wait: READ_TIMEOUT,
+            status_command: None,
+        };
+        // The write meets the same errors, and reports them.
+        let _ = self.try_cluster(&hello).await;
     }
 
     /// The most significant of the nodes' errors. A wrong secret or protocol outranks unreachable
@@ -336,15 +314,6 @@ fn user_number() -> String {
 #[cfg(not(unix))]
 fn user_number() -> String {
     "?".to_owned()
-}
-
-/// The outcome of trying every node once.
-enum Round {
-    Responded(String, PeerResponse),
-    /// Nodes respond, but there is no leader. Holds the last node's message.
-    Leaderless(String),
-    /// The write was not confirmed, but may have been applied.
-    Unconfirmed(String),
 }
 
 /// Whether the node may have applied the request despite this error.

@@ -11,8 +11,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::mpsc;
-use wallaby_actors::cluster::api_types::{BLOB_FROM_HEADER, ErrorBody, Holder};
+use wallaby_actors::cluster::api_types::{BLOB_FROM_HEADER, ErrorBody, Holder, LEADERLESS_HEADER};
 use wallaby_actors::cluster::operations::pause_study;
+use wallaby_core::cluster::leaderless::Leaderless;
 use wallaby_core::ids::Digest;
 use wallaby_links::port::Port;
 use wallaby_links::secret::Secret;
@@ -251,4 +252,49 @@ fn missing_secret_error_names_the_file() {
     let config = ClusterConfig { secret_file: secret_file.clone(), seeds: Vec::new() };
     let error = Client::new(config).err().unwrap().to_string();
     assert!(error.contains(secret_file.to_str().unwrap()), "{error}");
+}
+
+/// A stub node that responds to every read with `[]`, except that it lists `voter` among the nodes.
+/// With a mark it has no leader, and rejects a pause in a way that ends the request.
+fn node_with_mark(secret: &Secret, mark: Option<Leaderless>, voter: &str) -> (Port, String) {
+    let nodes = serde_json::json!([{
+        "id": 1, "name": "a", "role": "voter", "pid": 1, "slots": 1, "api": voter, "state": "left",
+        "boot": 1, "version": "", "partitions": 0, "running": 0, "numerics": "", "bytes": 0,
+        "memory": 0,
+    }]);
+    let header = axum::response::AppendHeaders(mark.map(|m| (LEADERLESS_HEADER, m.to_string())));
+    let status = if mark.is_some() { Status::CONFLICT } else { Status::OK };
+    let router = Router::new()
+        .route("/v1/nodes", get(async move || Json(nodes)))
+        .route("/v1/studies/digits/pause", post(async move || status))
+        .fallback(async move || (header, "[]"));
+    serve(secret, router)
+}
+
+async fn responding_node(client: &Client) -> String {
+    client.exchange(operations::list_studies(), Duration::ZERO).await.unwrap().0
+}
+
+#[tokio::test]
+async fn node_with_a_leader_is_preferred_for_reads_and_writes_even_if_it_is_no_seed() {
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
+    let (_port, healthy) = node_with_mark(&secret, None, &dead_address());
+    let (_port, isolated) = node_with_mark(&secret, Some(Leaderless::default()), &healthy);
+    for seeds in [vec![isolated.clone(), healthy.clone()], vec![isolated]] {
+        assert_eq!(responding_node(&client(folder.path(), &secret, &seeds)).await, healthy);
+        client(folder.path(), &secret, &seeds).call(pause_study("digits")).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn without_any_leader_the_longest_history_is_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
+    let dead = dead_address();
+    let with_records =
+        |records| node_with_mark(&secret, Some(Leaderless { sees_quorum: false, records }), &dead);
+    let nodes = [3, 9, 5].map(with_records);
+    let seeds: Vec<String> = nodes.iter().map(|(_, address)| address.clone()).collect();
+    assert_eq!(responding_node(&client(folder.path(), &secret, &seeds)).await, seeds[1]);
 }
