@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import sys
 import tarfile
@@ -240,6 +241,14 @@ class Cluster(Conformance, unittest.TestCase):
         node = cls.spawn("node", *flags.split(), "--python", sys.executable)
         assert any("takes part" in line for line in iter(node.stdout.readline, ""))
         cls.root, cls.token = f"http://127.0.0.1:{cls.port}", cls.cli("user", "add", "ann").stdout.strip()
+
+    def test_an_oversized_body_is_rejected_from_its_announced_length(self):
+        for path, length in [("/api/v1/files/big.csv", 5 << 30), ("/api/v1/check", 100 << 20), ("/v1/studies", 17 << 20)]:
+            with socket.create_connection(("127.0.0.1", self.port), timeout=120) as link:
+                headers = f"Host: 127.0.0.1:{self.port}\r\nAuthorization: Bearer {self.token}\r\nContent-Length: {length}"
+                link.sendall(f"POST {path} HTTP/1.1\r\n{headers}\r\nExpect: 100-continue\r\n\r\n".encode())
+                with link.makefile("rb") as response:
+                    self.assertIn(b" 413 ", response.readline(), path)
 
     def test_a_command_with_an_unknown_outcome_can_be_repeated(self):
         study = self.start("unknown")

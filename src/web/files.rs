@@ -5,8 +5,7 @@ use super::problem::Problem;
 use super::rest::route;
 use crate::api::roles::Operation;
 use crate::service::Service;
-use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, Path as Segment};
+use axum::extract::{DefaultBodyLimit, Path as Segment, Request};
 use axum::http::StatusCode;
 use axum::response::Json;
 use axum::{Extension, Router};
@@ -17,6 +16,7 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 use tokio::task::block_in_place;
+use wallaby_links::port::check_announced_length;
 use wallaby_util::atomic_file::{AtomicFile, Durability};
 
 /// The uploads folder within the server's workspace.
@@ -29,7 +29,7 @@ const RETENTION: Duration = Duration::from_secs(24 * 3600);
 const NAME_BYTES_MAX: usize = 200;
 
 /// The upload limit on a node, whose disk is shared by all studies.
-const NODE_BYTES_MAX: usize = 4_000_000_000;
+const NODE_BYTES_MAX: u64 = 4_000_000_000;
 
 /// A stored upload.
 #[derive(Serialize, JsonSchema)]
@@ -46,9 +46,11 @@ pub(super) fn router() -> Router<AppState> {
 async fn upload(
     Segment(name): Segment<String>,
     Extension(service): Extension<Service>,
-    mut body: Body,
+    request: Request,
 ) -> Result<Json<Uploaded>, Problem> {
     service.caller().authorize(Operation::UploadData)?;
+    let bytes_max = if service.is_node() { NODE_BYTES_MAX } else { u64::MAX };
+    let mut body = check_announced_length(request, bytes_max).map_err(|_| too_large())?.into_body();
     let folder = service.workspace().join(FOLDER);
     let failed = |error: std::io::Error| {
         let message = format!("{}: {error}", folder.display());
@@ -72,10 +74,9 @@ async fn upload(
         let frame =
             frame.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.to_string()))?;
         if let Ok(bytes) = frame.into_data() {
-            length += bytes.len();
-            if service.is_node() && length > NODE_BYTES_MAX {
-                let message = "expected at most 4 GB; `wallaby submit` uploads larger data";
-                return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, message.to_owned()));
+            length += bytes.len() as u64;
+            if length > bytes_max {
+                return Err(too_large());
             }
             // Keep serving other requests while the disk is slow.
             let written = block_in_place(|| {
@@ -90,6 +91,11 @@ async fn upload(
     let path = folder.join(&name);
     file.commit(&path, Durability::Unsynced).map_err(failed)?;
     Ok(Json(Uploaded { path: path.display().to_string() }))
+}
+
+fn too_large() -> Problem {
+    let message = "expected at most 4 GB; `wallaby submit` uploads larger data";
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, message.to_owned())
 }
 
 fn remove_old(folder: &Path) {

@@ -14,6 +14,7 @@ use axum::routing::any;
 use axum::{Extension, Router};
 use wallaby_core::encoding::decode;
 use wallaby_core::record::Creation;
+use wallaby_links::port::check_announced_length;
 
 pub(super) fn router() -> Router<AppState> {
     Router::new().route("/v1/{*path}", any(proxy))
@@ -27,6 +28,12 @@ async fn proxy(
     let operation =
         token_operation(request.method(), request.uri().path()).filter(|_| service.is_node());
     let client = service.client(operation.ok_or_else(Problem::no_endpoint)?)?;
+    // Blobs are streamed to the blob store, which has its own limit.
+    if operation != Some(Operation::TransferBlobs) {
+        let bytes_max = BODY_BYTES_MAX as u64;
+        request = check_announced_length(request, bytes_max)
+            .map_err(|_| Problem::too_large(bytes_max))?;
+    }
     let is_submission = request.uri().path() == "/v1/studies" && request.method() == Method::POST;
     if is_submission
         && !state.isolates_programs

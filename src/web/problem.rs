@@ -24,6 +24,11 @@ impl Problem {
         Self { title, status: status.as_u16(), detail, exit_code: None }
     }
 
+    pub(super) fn too_large(bytes_max: u64) -> Self {
+        let detail = format!("the body: expected at most {} MB", bytes_max >> 20);
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
+    }
+
     pub(super) fn no_endpoint() -> Self {
         Self::new(StatusCode::NOT_FOUND, "no such endpoint".to_owned())
     }

@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wallaby_actors::cluster::operations::{Pool, Rest};
+use wallaby_links::port::check_announced_length;
 
 pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
@@ -132,11 +133,11 @@ async fn handle(
 ) -> Result<Response, Problem> {
     // The service checks this too. Checking here avoids reading the body of a forbidden request.
     service.caller().authorize(operation)?;
+    let too_large = || Problem::too_large(BODY_BYTES_MAX as u64);
+    let request =
+        check_announced_length(request, BODY_BYTES_MAX as u64).map_err(|_| too_large())?;
     let (head, body) = request.into_parts();
-    let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|_| {
-        let detail = format!("the body: expected at most {} MB", BODY_BYTES_MAX >> 20);
-        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
-    })?;
+    let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|_| too_large())?;
     let key = head.headers.get(IDEMPOTENCY_KEY).filter(|key| !key.is_empty());
     let key = key.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned());
     let warnings = Arc::<Mutex<Vec<String>>>::default();
