@@ -20,6 +20,8 @@ mod disks;
 mod event_log;
 mod evidence;
 mod fault_free;
+#[cfg(target_os = "linux")]
+mod firewalls;
 mod freezes;
 pub(crate) mod harness;
 mod heterogeneous;

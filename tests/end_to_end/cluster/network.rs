@@ -41,6 +41,19 @@ impl Drop for Namespaces {
     }
 }
 
+/// What a firewall on one node drops.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Firewall {
+    /// All arriving datagrams, also on loopback.
+    UdpIn,
+    /// All datagrams that it sends, also on loopback. Sending fails with `EPERM`.
+    UdpOut,
+    /// Connections to its port, new or established.
+    TcpIn,
+    /// Its connections to other nodes' ports.
+    TcpOut,
+}
+
 /// The latency, bandwidth and loss between any two nodes.
 #[derive(Clone, Copy)]
 pub(crate) struct Link {
@@ -146,6 +159,24 @@ impl Network {
             lost(node, &other);
             lost(&other, node);
         }
+    }
+
+    /// Adds a firewall rule to a node.
+    #[track_caller]
+    pub(crate) fn block(&self, node: &str, firewall: Firewall) {
+        let packets = match firewall {
+            Firewall::UdpIn => "INPUT -p udp".to_owned(),
+            Firewall::UdpOut => "OUTPUT -p udp".to_owned(),
+            Firewall::TcpIn => format!("INPUT -p tcp --dport {PORT}"),
+            Firewall::TcpOut => format!("OUTPUT -p tcp --dport {PORT}"),
+        };
+        self.0.filter(node, &format!("-A {packets} -j DROP"));
+    }
+
+    /// Removes all rules of a node.
+    #[track_caller]
+    pub(crate) fn unblock(&self, node: &str) {
+        self.0.filter(node, "-F");
     }
 
     /// Removes all faults. Asserts that each dropped at least one packet; otherwise it tested
