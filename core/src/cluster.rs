@@ -33,7 +33,8 @@ pub use bootstrap::{
 pub use catalog::{Catalog, CatalogEntry, CatalogError};
 pub use cause::StallCause;
 pub use coordinator::{
-    ClusterCommand, ClusterEvent, Coordinator, CopyPurpose, FindOrigins, Ticket, no_quorum_cause,
+    ClusterCommand, ClusterEvent, Coordinator, CopyPurpose, FindOrigins, Ticket,
+    check_quorum_without, no_quorum_cause,
 };
 pub use leader::{Leader, LeaderCommand, TransferredBytes};
 pub use members::{Members, MembershipCommand, NamedMember, VOTERS, is_valid_voter_count};

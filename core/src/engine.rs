@@ -34,6 +34,7 @@ mod revisions;
 mod running;
 mod suggestions;
 mod timeouts;
+mod wall_clock;
 
 pub use bounds::{Bounds, CheckpointToCopy, LARGE_STATE_BYTES};
 pub use command::{Command, Start};
@@ -70,6 +71,7 @@ use residents::Residents;
 use running::RunningUnits;
 use std::collections::{BTreeMap, VecDeque};
 use suggestions::Suggestions;
+use wall_clock::WallClock;
 
 pub use crate::deprecated::engine::*;
 
@@ -104,6 +106,7 @@ pub struct Engine {
     other_classes: BTreeMap<NodeId, Digest>,
     /// When running units exceed `budget.trial_timeout`.
     timeouts: Deadlines<SlotId>,
+    wall_clock: WallClock,
     active_trials: ActiveTrials,
     planner: Planner,
     costs: Costs,
@@ -153,6 +156,7 @@ impl Engine {
             unreadable: BTreeMap::new(),
             downloads: DownloadStatus::default(),
             timeouts: Deadlines::default(),
+            wall_clock: WallClock::new(now),
             study,
             term,
             attempts: 0,
@@ -335,17 +339,23 @@ impl Engine {
         self.exclusions.probe_now(None);
         self.planner.restart(self.now);
         if matches!(self.study.phase, Phase::Paused(_)) {
-            self.record(Record::StudyResumed);
-            for trial in self.active_trials.trials() {
-                self.planner.remove(trial);
-            }
-            self.confirmations.ready.clear();
-            self.active_trials.all_wait_for(self.records.newest());
+            self.record_resumption();
         }
+    }
+
+    /// Records that the study's clock runs again. No unit starts before that is durable.
+    fn record_resumption(&mut self) {
+        self.record(Record::StudyResumed);
+        for trial in self.active_trials.trials() {
+            self.planner.remove(trial);
+        }
+        self.confirmations.ready.clear();
+        self.active_trials.all_wait_for(self.records.newest());
     }
 
     /// Decides a record: applies it to the study and queues it for the journal.
     fn record(&mut self, record: Record) {
+        self.discount_outage();
         let entry = JournalEntry { at: self.now, record };
         self.audit(|auditor| auditor.observe_entry(&entry));
         let pinned = self.pinned_trials();

@@ -3,6 +3,10 @@
 
 #[path = "engine_tests/admission.rs"]
 mod admission;
+#[path = "engine_tests/fallbacks.rs"]
+mod fallbacks;
+#[path = "engine_tests/faulty_devices.rs"]
+mod faulty_devices;
 #[path = "engine_tests/idle_slots.rs"]
 mod idle_slots;
 #[path = "engine_tests/leader.rs"]
@@ -29,6 +33,8 @@ mod same_trials;
 mod storage;
 #[path = "engine_tests/succession.rs"]
 mod succession;
+#[path = "engine_tests/time_limits.rs"]
+mod time_limits;
 #[path = "engine_tests/unequal.rs"]
 mod unequal;
 

@@ -15,6 +15,7 @@ mod faults;
 mod heterogeneity;
 mod leader;
 mod machine;
+mod maintenance;
 mod network;
 mod node;
 mod oracle;
@@ -26,6 +27,7 @@ mod world;
 
 pub(crate) use crate::random::Random;
 pub use heterogeneity::Heterogeneity;
+pub use maintenance::Maintenance;
 pub use scenario::{Kills, MachineSpec, Scenario};
 pub use study::StudyPlan;
 

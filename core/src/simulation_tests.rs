@@ -211,12 +211,16 @@ fn without_faults_programs_repeat_no_epoch_even_on_unequal_nodes_beside_another_
     }
 }
 
+fn run_without_maintenance(seed: u64) -> SimulationStats {
+    run_scenario(seed, &Scenario { maintenance: Maintenance::default(), ..Scenario::draw(seed) })
+}
+
 #[test]
 fn a_hung_program_is_stopped_once_its_trial_has_ended_elsewhere() {
-    assert!(run_scenario(91_003_059, &Scenario::draw(91_003_059)).faults > 0);
+    assert!(run_without_maintenance(91_003_059).faults > 0);
 }
 
 #[test]
 fn a_leader_without_a_quorum_removes_no_checkpoint_that_the_journal_still_needs() {
-    assert!(run_scenario(91_015_459, &Scenario::draw(91_015_459)).faults > 0);
+    assert!(run_without_maintenance(91_015_459).faults > 0);
 }

@@ -2,6 +2,7 @@
 //! is rejected with a reason, and never half applied.
 
 mod apply;
+mod clock;
 mod ensemble;
 mod health;
 mod outcomes;
@@ -101,6 +102,8 @@ pub struct Study {
     best: Option<(TrialId, Best)>,
     /// The time of the last record that counts for `active_millis`.
     clock: Option<Timestamp>,
+    /// The uncounted periods between one leader's last record and the next leader's first.
+    gaps: Vec<(Timestamp, Timestamp)>,
     /// With shards: the partitions at which consecutive trials start their cycle.
     starts: Vec<u32>,
     /// How many trials the last proposal before a change of the lag could see. Later proposals
@@ -141,6 +144,7 @@ impl Study {
             losses: VecDeque::new(),
             best: None,
             clock: None,
+            gaps: Vec::new(),
             revisions: Revisions::default(),
         }
     }
@@ -259,12 +263,6 @@ impl Study {
             (x, y) => y.is_some().cmp(&x.is_some()).then(a.id.cmp(&b.id)),
         });
         trials
-    }
-
-    /// Running time at `now`.
-    pub fn active_millis_at(&self, now: Timestamp) -> u64 {
-        let since = self.clock.map_or(0, |last| now.millis_since(last));
-        self.active_millis.saturating_add(since)
     }
 
     /// How many of the first trials the proposal of `trial` depends on, once past the initial

@@ -46,6 +46,11 @@ impl Checkpoint {
     }
 }
 
+/// Whether the checkpoint at `index` is followed by one of a later epoch.
+fn ends_epoch(checkpoints: &[Checkpoint], index: usize) -> bool {
+    checkpoints.get(index + 1).is_some_and(|next| next.epoch > checkpoints[index].epoch)
+}
+
 /// The result of one epoch of a trial.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EpochResult {
@@ -81,6 +86,9 @@ pub struct Trial {
     /// The checkpoints that an active trial may resume from, oldest first: the last epoch boundary
     /// and the newest ones. Most are no longer stored, see [`Trial::needed`].
     pub checkpoints: Vec<Checkpoint>,
+    /// The end-of-epoch checkpoints that are older than `checkpoints`, oldest first. The leader keeps
+    /// one of them stored while no newer one is replicated.
+    pub(crate) earlier_epochs: Vec<Checkpoint>,
     /// End-of-epoch checkpoints that PBT successors may still start from.
     pub pinned: Vec<Checkpoint>,
     /// Validated epochs, in order.
@@ -143,6 +151,7 @@ impl Trial {
             epoch: Epoch(1),
             visited: Vec::new(),
             checkpoints: Vec::new(),
+            earlier_epochs: Vec::new(),
             pinned: Vec::new(),
             results: Vec::new(),
             best: None,
@@ -302,12 +311,15 @@ impl Trial {
         let all = std::mem::take(&mut self.checkpoints);
         let boundary = all.iter().rposition(|c| c.epoch < self.epoch);
         let recent = all.len().saturating_sub(RECENT_CHECKPOINTS);
-        let is_useful = |index: usize| {
-            let ends_epoch = all.get(index + 1).is_none_or(|next| next.epoch > all[index].epoch);
-            ends_epoch || all[index].epoch.0 + 1 >= self.epoch.0
-        };
-        let kept = |at: &usize| Some(*at) == boundary || (*at >= recent && is_useful(*at));
-        self.checkpoints = (0..all.len()).filter(kept).map(|at| all[at]).collect();
+        for (index, checkpoint) in all.iter().enumerate() {
+            let ends_epoch = ends_epoch(&all, index);
+            let is_useful = ends_epoch || checkpoint.epoch.0 + 1 >= self.epoch.0;
+            if Some(index) == boundary || (index >= recent && is_useful) {
+                self.checkpoints.push(*checkpoint);
+            } else if ends_epoch {
+                self.earlier_epochs.push(*checkpoint);
+            }
+        }
     }
 
     /// The checkpoints that are always kept: the newest two, and the one that this epoch started
@@ -412,6 +424,7 @@ impl Trial {
         self.end = Some(end);
         self.undecided = false;
         self.checkpoints = self.newest().copied().into_iter().collect();
+        self.earlier_epochs = Vec::new();
         if !cut_short {
             self.losses = Vec::new();
         }
@@ -481,16 +494,23 @@ impl Trial {
         self.lost = None;
         let kept = |c: &Checkpoint| (c.epoch, c.visited) <= (epoch, visited);
         self.checkpoints.retain(kept);
+        self.earlier_epochs.retain(kept);
+        if self.checkpoints.is_empty() {
+            self.checkpoints.extend(self.earlier_epochs.pop());
+        }
         // It is not known here whether earlier checkpoints are still stored, except this epoch's
         // input.
         let last = self.checkpoints.len().saturating_sub(1);
         let boundary = self.checkpoints.iter().rposition(|c| c.epoch < epoch);
         let boundary = boundary.filter(|_| epoch == self.epoch);
-        let mut at = 0;
-        self.checkpoints.retain(|_| {
-            at += 1;
-            at == last + 1 || Some(at - 1) == boundary
-        });
+        let all = std::mem::take(&mut self.checkpoints);
+        for (index, checkpoint) in all.iter().enumerate() {
+            if index == last || Some(index) == boundary {
+                self.checkpoints.push(*checkpoint);
+            } else if ends_epoch(&all, index) {
+                self.earlier_epochs.push(*checkpoint);
+            }
+        }
         self.last_state = self.newest().map(|checkpoint| checkpoint.state);
         if epoch < self.epoch {
             // Further back than one epoch, only its beginning is left to roll back to.
@@ -519,8 +539,8 @@ impl Trial {
             (c.epoch, c.visited) == (epoch, visited) || c.resumes_at(partitions) == (epoch, visited)
         };
         let is_start = (epoch, visited) == (Epoch(1), 0) && self.from.is_none();
-        visited as usize <= known_visits
-            && (is_start || self.checkpoints.iter().any(matches_target))
+        let mut all = self.checkpoints.iter().chain(&self.earlier_epochs);
+        visited as usize <= known_visits && (is_start || all.any(matches_target))
     }
 
     /// Mean loss of the visits of this epoch so far, weighted by rows.

@@ -176,6 +176,18 @@ impl Failure {
             _ => false,
         }
     }
+
+    /// Whether it is a NaN or a timeout. Both are usually the configuration's fault, but a faulty
+    /// device causes them too.
+    pub(crate) fn is_nan_or_timeout(&self) -> bool {
+        match self {
+            Failure::Refused(detail) => {
+                RejectionKind::decode(detail) == RejectionKind::TrialTimeout
+            }
+            Failure::Diverged(_) => true,
+            _ => false,
+        }
+    }
 }
 
 impl fmt::Display for Failure {

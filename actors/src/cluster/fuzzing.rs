@@ -33,6 +33,7 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         told: vec![(StudyId(1), Event::SlotLost(SlotId { node: NodeId(3), index: 1 }))],
         capacity: None,
         device: None,
+        elapsed: None,
     };
     let copy = LeaderMessage::Copy {
         blob: digest,

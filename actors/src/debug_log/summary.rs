@@ -52,7 +52,7 @@ impl Summary {
             }
             NodeEvent::Ended(study, event, _) => Self::of_study_event(*study, event),
             NodeEvent::TrainerLost(slot) => summary.slot(*slot),
-            NodeEvent::Copied(blob, Ok(_)) => summary.blob(*blob),
+            NodeEvent::Copied(blob, Ok(_)) | NodeEvent::Corrupt(blob) => summary.blob(*blob),
             NodeEvent::Copied(blob, Err(error)) => summary.blob(*blob).detail(error),
             NodeEvent::Listed(_, blobs, free_bytes) => {
                 summary.detail(format_args!("{} blobs, {free_bytes} bytes free", blobs.len()))
@@ -118,7 +118,7 @@ impl Summary {
                 report.draining
             )),
             NodeMessage::Told(study, event, _) => Self::of_study_event(*study, event),
-            NodeMessage::Arrived { blob, .. } => summary.blob(*blob),
+            NodeMessage::Arrived { blob, .. } | NodeMessage::Corrupt(blob) => summary.blob(*blob),
             NodeMessage::Missed { blob, why } => summary.blob(*blob).detail(why),
             NodeMessage::SlotLost(slot) => summary.slot(*slot),
             NodeMessage::Beat(_) => summary.periodic(),

@@ -8,9 +8,12 @@ mod event_recorder;
 mod events;
 mod exclusions;
 mod fetch_backoff;
+mod full_disks;
 mod garbage;
+mod health;
 mod host;
 mod in_place;
+mod inventory;
 mod managed_study;
 mod nodes;
 mod repair;
@@ -22,6 +25,7 @@ mod studies;
 pub use causes::no_quorum_cause;
 pub(super) use classes::CLASS_WAIT_MILLIS;
 pub use downloads::FindOrigins;
+pub use drain::check_quorum_without;
 pub use events::{ClusterCommand, ClusterEvent, CopyPurpose, Ticket};
 
 use super::catalog::Catalog;
@@ -36,9 +40,11 @@ use crate::invariants::Violation;
 use crate::space::Space;
 use crate::spec::Spec;
 use crate::study::Study;
+use crate::unit::{Failure, UnitStep};
 use downloads::Downloads;
 use event_recorder::EventRecorder;
 use fetch_backoff::FetchBackoff;
+use full_disks::FullDisks;
 use garbage::GarbageCollector;
 use host::Hosts;
 use managed_study::ManagedStudy;
@@ -78,6 +84,13 @@ pub struct Coordinator {
     reserved: Deadlines<Digest>,
     /// When data placement is next reviewed.
     placement_review_at: Option<Timestamp>,
+    /// When the copies that a drain needs are next reviewed.
+    handover_review_at: Option<Timestamp>,
+    /// Until when nodes may still report copies of ended studies to this new leader.
+    reports_awaited_until: Option<Timestamp>,
+    /// Whether some nodes run an older release.
+    has_outdated_nodes: bool,
+    full_disks: FullDisks,
     /// Until when studies wait for a node of their numerics class.
     class_waits: BTreeMap<StudyId, Timestamp>,
     copies: Replication,
@@ -123,6 +136,13 @@ impl Coordinator {
             drained: BTreeSet::new(),
             reserved: Deadlines::default(),
             placement_review_at: None,
+            handover_review_at: None,
+            reports_awaited_until: catalog
+                .studies()
+                .next()
+                .map(|_| Timestamp(now.0 + REPLACE_MILLIS)),
+            has_outdated_nodes: false,
+            full_disks: FullDisks::default(),
             class_waits: BTreeMap::new(),
             copies: Replication::default(),
             downloads: Downloads::default(),
@@ -174,6 +194,7 @@ impl Coordinator {
                 self.copies.record_failure(node, blob, self.now);
                 self.download_failed(node, blob, why);
             }
+            ClusterEvent::Corrupt { node, blob } => self.copy_corrupt(node, blob),
             ClusterEvent::Study { study, event } => self.handle_study_event(study, event),
             ClusterEvent::Created { creation, placement, priority } => {
                 let by = action.as_ref().map(|(_, author)| author.user.clone());
@@ -204,6 +225,7 @@ impl Coordinator {
         self.log_action(action);
         self.review_classes();
         self.share_slots();
+        self.watch_full_disks();
         self.replicate();
         self.flush();
     }
@@ -216,6 +238,9 @@ impl Coordinator {
             self.absent.next(),
             self.reserved.next(),
             self.placement_review_at,
+            self.handover_review_at,
+            self.reports_awaited_until,
+            self.full_disks.next_deadline(),
             self.next_class_review(),
             self.copies.next_deadline(),
             self.downloads.next_deadline(),
@@ -224,6 +249,16 @@ impl Coordinator {
             self.event_recorder.next_deadline(),
         ];
         engines.chain(deadlines.into_iter().flatten()).min()
+    }
+
+    /// Sets whether some nodes run an older release. Records that it would reject are then avoided.
+    pub fn set_outdated_nodes(&mut self, has_outdated_nodes: bool) {
+        self.has_outdated_nodes = has_outdated_nodes;
+        for id in self.studies.live_ids() {
+            if let Some(engine) = self.studies.engine_mut(id) {
+                engine.set_outdated_nodes(has_outdated_nodes);
+            }
+        }
     }
 
     /// The next command, in order.
@@ -313,7 +348,8 @@ impl Coordinator {
 
     fn activate_in_class(&mut self, class: Digest, id: StudyId, mut study: ManagedStudy) {
         study.activate(self.term, class, self.now);
-        if study.engine().is_some() {
+        if let Some(engine) = study.engine_mut() {
+            engine.set_outdated_nodes(self.has_outdated_nodes);
             let offline =
                 study.placement.iter().flatten().filter(|node| !self.hosts.contains(**node));
             for node in offline.copied().collect::<BTreeSet<_>>() {
@@ -373,6 +409,7 @@ impl Coordinator {
     fn handle_study_event(&mut self, id: StudyId, event: Event) {
         self.replace_unusable_data(id, &event);
         let event = self.classify_failure(id, event);
+        let event = self.require_checkpoint(event);
         if let Some(wanted) = DesiredState::requested_by(&event) {
             return self.set_desired_state(id, wanted, event);
         }
@@ -397,6 +434,21 @@ impl Coordinator {
         if let Some(state) = new_checkpoint.filter(|state| self.is_needed(state)) {
             self.garbage.unmark(state);
             self.report_existing_copies(id, state);
+        }
+    }
+
+    /// Turns a training result into a stopped attempt if no node has its checkpoint any more. Two
+    /// studies can produce the same checkpoint, and one may release it just before the other reports.
+    fn require_checkpoint(&self, event: Event) -> Event {
+        match event {
+            Event::UnitFinished(attempt, output)
+                if attempt.unit.step != UnitStep::Validate
+                    && output.failure().is_none()
+                    && self.hosts.holders(&output.state).next().is_none() =>
+            {
+                Event::UnitFailed(attempt, Failure::Stopped)
+            }
+            event => event,
         }
     }
 
@@ -438,7 +490,9 @@ impl Coordinator {
         self.expire_reservations();
         self.readmit_nodes();
         self.broadcast(&Event::Ticked);
+        self.review_inventory_if_due();
         self.repair();
+        self.resume_if_space();
         self.retry_copies();
         self.collect_garbage();
         self.log_due_entries();

@@ -72,6 +72,9 @@ struct StoredEntry {
     repeats: u32,
     #[n(5)]
     newer: Option<EventKind>,
+    /// A kind that was added in 0.4.
+    #[n(6)]
+    newest: Option<EventKind>,
 }
 
 impl<C> Encode<C> for EventLogEntry {
@@ -81,19 +84,20 @@ impl<C> Encode<C> for EventLogEntry {
         context: &mut C,
     ) -> Result<(), encode::Error<W::Error>> {
         let Self { number, at, what, by, repeats } = self.clone();
-        let (what, newer) = match what.legacy_fallback() {
-            Some(older) => (older, Some(what)),
-            None => (what, None),
+        let (what, newer, newest) = match (what.legacy_fallback(), &what) {
+            (Some(older), EventKind::CopyCorrupt { .. }) => (older, None, Some(what)),
+            (Some(older), _) => (older, Some(what), None),
+            (None, _) => (what, None, None),
         };
-        StoredEntry { number, at, what, by, repeats, newer }.encode(encoder, context)
+        StoredEntry { number, at, what, by, repeats, newer, newest }.encode(encoder, context)
     }
 }
 
 impl<'b, C> Decode<'b, C> for EventLogEntry {
     fn decode(decoder: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let StoredEntry { number, at, what, by, repeats, newer } =
+        let StoredEntry { number, at, what, by, repeats, newer, newest } =
             StoredEntry::decode(decoder, context)?;
-        Ok(Self { number, at, what: newer.unwrap_or(what), by, repeats })
+        Ok(Self { number, at, what: newest.or(newer).unwrap_or(what), by, repeats })
     }
 }
 

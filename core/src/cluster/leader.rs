@@ -80,6 +80,11 @@ impl Leader {
         self.coordinator.find_origins_with(find_origins);
     }
 
+    /// See [`Coordinator::set_outdated_nodes`].
+    pub fn set_outdated_nodes(&mut self, has_outdated_nodes: bool) {
+        self.coordinator.set_outdated_nodes(has_outdated_nodes);
+    }
+
     /// The next command, in order.
     pub fn poll(&mut self) -> Option<LeaderCommand> {
         self.commands.pop_front()
@@ -266,6 +271,7 @@ impl Leader {
             NodeMessage::Missed { blob, why } => {
                 self.handle(now, ClusterEvent::Missed { node, blob, why })
             }
+            NodeMessage::Corrupt(blob) => self.handle(now, ClusterEvent::Corrupt { node, blob }),
             NodeMessage::SlotLost(slot) => {
                 if slot.node == node {
                     self.handle(now, ClusterEvent::SlotLost(slot));
@@ -375,6 +381,7 @@ mod tests {
             told: Vec::new(),
             capacity: None,
             device: None,
+            elapsed: None,
         };
         let message = NodeMessage::Report { report: Box::new(report), more: false };
         leader.receive(now, &first, Term(1), message);

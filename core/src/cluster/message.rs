@@ -175,6 +175,9 @@ pub enum NodeMessage {
     /// Acknowledges the [`Message::Beat`] with this sequence number.
     #[n(7)]
     Beat(#[n(0)] u64),
+    /// The node's copy of a blob was corrupt or missing, and no longer counts.
+    #[n(8)]
+    Corrupt(#[n(0)] Digest),
 }
 
 /// A node's full state, as reported to the leader.
@@ -212,6 +215,10 @@ pub struct NodeReport {
     #[n(10)]
     #[serde(skip)]
     pub device: Option<String>,
+    /// For how many milliseconds each running unit has run. `None` before protocol 4.
+    #[n(11)]
+    #[serde(skip)]
+    pub elapsed: Option<Vec<(StudyId, UnitAttempt, u64)>>,
 }
 
 impl Message {

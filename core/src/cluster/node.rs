@@ -18,6 +18,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use crate::deprecated::cluster_node::*;
 
+/// On how many heartbeats a corrupt copy is reported again, because the message may be lost.
+const CORRUPTION_REPEATS: u32 = 5;
+
 /// The properties of a node that are fixed for the lifetime of its process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeProperties {
@@ -66,6 +69,8 @@ pub enum NodeEvent {
     Copied(Digest, Result<Copied, String>),
     /// The result of [`NodeCommand::List`]: the term, the node's blobs, and its free bytes.
     Listed(Term, Vec<(Digest, Stamp)>, u64),
+    /// The store has found its copy of a blob corrupt or missing, and dropped it.
+    Corrupt(Digest),
     /// A drain was requested locally.
     DrainRequested,
     /// The heartbeat tick, sent every second, with the batches completed by each slot's unit.
@@ -127,6 +132,8 @@ pub struct Node {
     interrupted_units: Vec<(StudyId, UnitAttempt)>,
     /// Deduplicates downloads, because the leader repeats its command during a long one.
     downloading: BTreeSet<Digest>,
+    /// How many more times each corrupt copy is reported.
+    corrupt: BTreeMap<Digest, u32>,
     commands: VecDeque<NodeCommand>,
 }
 
@@ -145,6 +152,7 @@ impl Node {
             is_disk_full: full,
             interrupted_units,
             downloading: BTreeSet::new(),
+            corrupt: BTreeMap::new(),
             commands: VecDeque::new(),
         }
     }
@@ -170,12 +178,22 @@ impl Node {
             }
             NodeEvent::Copied(blob, outcome) => {
                 self.downloading.remove(&blob);
+                if outcome.is_ok() {
+                    self.corrupt.remove(&blob);
+                }
                 self.send(match outcome {
                     Ok(Copied { stamp, moved }) => NodeMessage::Arrived { blob, stamp, moved },
                     Err(why) => NodeMessage::Missed { blob, why },
                 });
             }
-            NodeEvent::Listed(term, blobs, free_bytes) => self.report(term, blobs, free_bytes),
+            NodeEvent::Listed(term, blobs, free_bytes) => self.report(now, term, blobs, free_bytes),
+            NodeEvent::Corrupt(blob) => {
+                for slot in &mut self.slots {
+                    slot.blob_removed(&blob, Stamp(u64::MAX));
+                }
+                self.corrupt.insert(blob, CORRUPTION_REPEATS);
+                self.send(NodeMessage::Corrupt(blob));
+            }
             NodeEvent::DrainRequested => {
                 self.draining = true;
                 self.send(NodeMessage::WantsToDrain);
@@ -325,6 +343,10 @@ impl Node {
         for UnitStatus { study, event, stamp } in self.slot_statuses() {
             self.send(NodeMessage::Told(study, event, stamp));
         }
+        for (blob, repeats) in std::mem::take(&mut self.corrupt) {
+            self.send(NodeMessage::Corrupt(blob));
+            self.corrupt.extend((repeats > 1).then_some((blob, repeats - 1)));
+        }
         if self.draining {
             self.send(NodeMessage::WantsToDrain);
         }
@@ -336,7 +358,7 @@ impl Node {
     }
 
     /// Sends a full report to the leader of this term.
-    fn report(&mut self, term: Term, blobs: Vec<(Digest, Stamp)>, free_bytes: u64) {
+    fn report(&mut self, now: Timestamp, term: Term, blobs: Vec<(Digest, Stamp)>, free_bytes: u64) {
         if self.leader.as_ref().is_none_or(|(_, known)| *known != term) {
             return;
         }
@@ -357,6 +379,7 @@ impl Node {
             .collect();
         let held: Vec<(Digest, Stamp)> = held.into_iter().collect();
         let mut parts = held.chunks(self.info.blobs_a_letter.max(1));
+        let elapsed: Vec<_> = self.slots.iter().filter_map(|slot| slot.elapsed(now)).collect();
         let report = NodeReport {
             node: self.info.node,
             boot: self.info.life.boot,
@@ -369,6 +392,7 @@ impl Node {
             told: events,
             capacity: self.info.capacity,
             device: self.info.device.clone(),
+            elapsed: Some(elapsed).filter(|elapsed| !elapsed.is_empty()),
         };
         let more = parts.len() > 0;
         self.send(NodeMessage::Report { report: Box::new(report), more });

@@ -193,6 +193,7 @@ fn report_is_chunked_and_includes_every_result() {
         told: vec![(STUDY, finished(unit(1)))],
         capacity: None,
         device: None,
+        elapsed: None,
     };
     let first = NodeMessage::Report { report: Box::new(report), more: true };
     let second = NodeMessage::Holds { blobs: vec![(Digest([9; 32]), Stamp(1))], more: false };

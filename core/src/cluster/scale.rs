@@ -288,6 +288,7 @@ impl World {
             told: running.map(|(study, attempt)| (*study, Event::UnitRunning(*attempt))).collect(),
             capacity: None,
             device: None,
+            elapsed: None,
         })
     }
 }

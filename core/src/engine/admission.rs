@@ -2,7 +2,7 @@
 
 use super::suggestions::{Proposal, Suggestions};
 use super::{Command, Engine};
-use crate::ids::{Digest, Timestamp, TrialId};
+use crate::ids::{Digest, TrialId};
 use crate::policy::Successor;
 use crate::record::{Conclusion, Pause, Record, TrialEnd};
 use crate::spec::{Budget, Spec};
@@ -17,6 +17,7 @@ const PROPOSAL_BATCH_MAX: usize = 256;
 impl Engine {
     /// Advances the study after every event: proposes trials, starts units, pauses or ends.
     pub(super) fn advance(&mut self) {
+        self.watch_outage();
         self.decide_waiting();
         self.review_exclusions();
         self.review_backups();
@@ -87,14 +88,6 @@ impl Engine {
     /// Whether the wall-clock budget is spent.
     fn is_out_of_time(&self) -> bool {
         self.wall_clock_deadline().is_some_and(|end| end <= self.now)
-    }
-
-    /// When the wall-clock budget runs out, if the study keeps running.
-    pub(super) fn wall_clock_deadline(&self) -> Option<Timestamp> {
-        let seconds = self.study.creation.spec.budget.wall_clock_seconds?;
-        let spent = self.study.active_millis_at(self.now);
-        let remaining = seconds.saturating_mul(1000).saturating_sub(spent);
-        Some(Timestamp(self.now.0.saturating_add(remaining)))
     }
 
     /// The expected total number of trials.

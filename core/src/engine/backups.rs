@@ -116,7 +116,8 @@ impl Engine {
             });
             let idle = holders.filter_map(|node| self.planner.idle_slot(node)).next();
             let Some(slot) = idle else { continue };
-            if !self.can_load(trial) {
+            // An adopted unit may be running although the records before it are not durable yet.
+            if !self.can_load(trial) || self.active_trials.is_waiting(trial) {
                 continue;
             }
             // Newer measurements may show that it is not overdue.

@@ -64,6 +64,17 @@ impl Engine {
         self.checkpoints.archive = Some(node);
     }
 
+    /// Sets whether the cluster has nodes of an older release, which must be able to replay the
+    /// journal.
+    pub(crate) fn set_outdated_nodes(&mut self, has_outdated_nodes: bool) {
+        self.checkpoints.has_outdated_nodes = has_outdated_nodes;
+    }
+
+    /// Notes that a node no longer has a checkpoint.
+    pub(crate) fn copy_lost(&mut self, node: NodeId, state: &Digest) {
+        self.checkpoints.lose_copy(node, state);
+    }
+
     /// Sets the bounds for later decisions.
     pub fn set_bounds(&mut self, bounds: Bounds) {
         self.bounds = bounds;
@@ -173,7 +184,10 @@ impl Engine {
             kept.contains(&c.state) && (self.closes_epoch(c) || !needed.contains(&c.state))
         });
         let pinned = trial.pinned.iter().filter(|c| !trial.checkpoints.contains(c));
-        let lasting = lasting.chain(pinned).map(|checkpoint| to_copy(checkpoint, None));
+        let fallbacks = self.checkpoints.old_fallbacks(trial);
+        let fallback = fallbacks.filter(|c| self.checkpoints.has_known_copy(&c.state)).take(1);
+        let lasting = lasting.chain(pinned).chain(fallback);
+        let lasting = lasting.map(|checkpoint| to_copy(checkpoint, None));
         // Where the next unit runs, or is predicted to run.
         let runs_on = self.running.slot_of(id).map(|slot| slot.node);
         let home = runs_on.or_else(|| self.planner.home(id));

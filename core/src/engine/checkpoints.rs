@@ -5,7 +5,7 @@ use super::retention::Retention;
 use crate::ids::{Digest, NodeId, Seq, TrialId};
 use crate::membership::ClusterView;
 use crate::study::Study;
-use crate::trial::Checkpoint;
+use crate::trial::{Checkpoint, Trial};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The engine's checkpoint bookkeeping.
@@ -26,6 +26,8 @@ pub(super) struct Checkpoints {
     pub(super) expected_nodes: Option<usize>,
     /// The archive node, if there is one.
     pub(super) archive: Option<NodeId>,
+    /// A node of an older release would reject the record of a rollback to an old fallback.
+    pub(super) has_outdated_nodes: bool,
 }
 
 impl Checkpoints {
@@ -39,6 +41,7 @@ impl Checkpoints {
             reported_best: None,
             expected_nodes: None,
             archive: None,
+            has_outdated_nodes: false,
         }
     }
 
@@ -74,6 +77,13 @@ impl Checkpoints {
     /// Notes a copy on a node, also of a checkpoint that is about to be committed.
     pub(super) fn add_copy(&mut self, node: NodeId, state: Digest) {
         self.copies.entry(state).or_default().insert(node);
+    }
+
+    pub(super) fn lose_copy(&mut self, node: NodeId, state: &Digest) {
+        if let Some(nodes) = self.copies.get_mut(state) {
+            nodes.remove(&node);
+        }
+        self.mark_copies_changed(state);
     }
 
     pub(super) fn lose_node(&mut self, node: NodeId) {
@@ -149,6 +159,12 @@ impl Checkpoints {
     /// The checkpoints that are kept because this trial needs them.
     pub(super) fn kept_for(&self, trial: TrialId) -> &[Digest] {
         self.retention.kept_for(trial)
+    }
+
+    /// The fallbacks of a trial that are older than all of [`Trial::checkpoints`], newest first.
+    pub(super) fn old_fallbacks(&self, trial: &Trial) -> impl Iterator<Item = &Checkpoint> {
+        let fallbacks = self.retention.fallbacks_of(trial.id).iter().rev();
+        fallbacks.filter(|fallback| !trial.checkpoints.contains(fallback))
     }
 
     /// Whether it is kept, or its release is not durable yet.

@@ -6,7 +6,7 @@ use crate::deadlines::Deadlines;
 use crate::hop::Assignment;
 use crate::ids::{NodeId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
-use crate::unit::Unit;
+use crate::unit::{Failure, Unit};
 use std::collections::BTreeSet;
 
 /// How long a failed unit waits for a second holder of its data to report, in milliseconds.
@@ -51,12 +51,23 @@ impl Engine {
         })
     }
 
+    /// Whether an error waits for confirmation on this node, and all others that could give it are
+    /// slow too.
+    pub(super) fn awaits_slow_witness(&self, slow: NodeId) -> bool {
+        let mut errors = self.confirmations.ready.iter().filter_map(|trial| self.errors_of(*trial));
+        errors.any(|(unit, failed)| {
+            let left = || self.witnesses(unit).filter(|node| !failed.contains(node));
+            left().any(|node| node == slow) && left().all(|node| self.costs.is_slow(node))
+        })
+    }
+
     /// Whether an error that was just recorded is the trial's fault rather than the node's.
-    pub(super) fn confirm(&mut self, trial: TrialId) -> bool {
+    pub(super) fn confirm(&mut self, trial: TrialId, failure: &Failure) -> bool {
         let Some((unit, failed)) = self.errors_of(trial) else { return true };
         let health = &self.study.health;
         if failed.len() > 1
-            && (failed.iter().any(|node| health.has_done(*node, unit))
+            && (failure.is_nan_or_timeout() && !health.any_has_done(unit)
+                || failed.iter().any(|node| health.has_done(*node, unit))
                 || health.fails_everywhere(self.witnesses(unit), unit))
         {
             return true;

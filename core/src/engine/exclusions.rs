@@ -130,6 +130,7 @@ impl Engine {
     fn dispensable_nodes(&self) -> BTreeSet<NodeId> {
         let mut slow: Vec<NodeId> = self.costs.slow_nodes().collect();
         let mut dispensable = BTreeSet::new();
+        slow.retain(|node| !self.awaits_slow_witness(*node));
         if slow.is_empty() {
             return dispensable;
         }

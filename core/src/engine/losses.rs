@@ -81,7 +81,10 @@ impl Engine {
             let (epoch, visited) = self.resume_point(trial, **c);
             trial.can_roll_back(epoch, visited, self.study.partitions())
         };
-        let others = trial.checkpoints.iter().rev().filter(|c| Some(c.state) != except);
+        let fallbacks =
+            self.checkpoints.old_fallbacks(trial).filter(|_| !self.checkpoints.has_outdated_nodes);
+        let all = trial.checkpoints.iter().rev().chain(fallbacks);
+        let others = all.filter(|c| Some(c.state) != except);
         others.filter(is_available).find(fits).copied()
     }
 

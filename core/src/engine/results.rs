@@ -81,6 +81,7 @@ impl Engine {
                 UnitKind::Cold
             };
             self.running.insert(attempt, kind, self.is_suspect(trial), self.now);
+            self.backdate(&attempt);
             self.dequeue_trial(trial);
             self.planner.occupy(slot, self.costs.millis_on(trial, slot.node), self.now);
             self.checkpoints.mark_changed(trial);
@@ -145,6 +146,7 @@ impl Engine {
         }
         self.unreadable.remove(&unit.step);
         self.reschedule(unit.trial);
+        self.retry(&self.study.health.wrongly_failed());
     }
 
     /// Checks a result for a reported failure, non-finite metrics and a missing objective.
@@ -233,6 +235,7 @@ impl Engine {
             Failure::TrainerLost => self.others_of(attempt),
             _ => Others::default(),
         };
+        let may_be_node_fault = self.study.health.is_suspicious(slot.node, unit, &failure);
         self.record(Record::UnitFailed {
             unit,
             fence,
@@ -241,13 +244,13 @@ impl Engine {
             others,
             annotations,
         });
-        let may_be_node_fault = failure.may_be_node_fault();
         if may_be_node_fault {
             self.exclusions.probe_failed(slot.node, self.now);
         }
         match failure {
             failure
-                if self.is_fatal(unit, &failure) && (!may_be_node_fault || self.confirm(trial)) =>
+                if self.is_fatal(unit, &failure)
+                    && (!may_be_node_fault || self.confirm(trial, &failure)) =>
             {
                 self.record(Record::TrialEnded { trial, end: TrialEnd::Failed(failure) });
             }

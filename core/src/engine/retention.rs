@@ -3,10 +3,12 @@
 //!
 //! A trial's newest replicated checkpoint is kept until a newer one is replicated. Otherwise a node
 //! that produces checkpoints faster than they are copied could lose all of them when it fails.
+//! Checkpoints within an epoch are useless two epochs later, so its newest replicated end-of-epoch
+//! checkpoint is kept as well, however old: its fallback.
 
 use crate::ids::{Digest, TrialId};
 use crate::study::Study;
-use crate::trial::Checkpoint;
+use crate::trial::{Checkpoint, Trial};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kept checkpoints and the trials that need them.
@@ -14,6 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Retention {
     owners: BTreeMap<Digest, BTreeSet<TrialId>>,
     trials: BTreeMap<TrialId, Vec<Digest>>,
+    /// Each active trial's fallback. Several are inherited from an earlier leader, until one is known
+    /// to be replicated.
+    fallbacks: BTreeMap<TrialId, Vec<Checkpoint>>,
     best: Option<Digest>,
     /// Storage is short, so checkpoints that only a larger budget would need are not kept.
     is_low_on_space: bool,
@@ -26,6 +31,10 @@ impl Retention {
         let mut retention = Self::default();
         for trial in &study.trials {
             let live = trial.checkpoints.iter().filter(|_| trial.end.is_none());
+            let live = live.chain(&trial.earlier_epochs);
+            if !trial.earlier_epochs.is_empty() {
+                retention.fallbacks.insert(trial.id, trial.earlier_epochs.clone());
+            }
             retention.keep(trial.id, live.chain(trial.lasting()).map(|c| c.state).collect());
         }
         retention.best = study.best().map(|(_, best)| best.state);
@@ -58,6 +67,12 @@ impl Retention {
             lasting.map(|(_, checkpoint)| checkpoint.state).filter(exists).collect()
         });
         let mut kept: Vec<Digest> = kept.unwrap_or_default();
+        self.update_fallbacks(trial, live, study.partitions(), &is_safe);
+        for fallback in self.fallbacks_of(trial) {
+            if !kept.contains(&fallback.state) {
+                kept.push(fallback.state);
+            }
+        }
         let has_space = live.is_some() || !self.is_low_on_space;
         let lasting = current.into_iter().flat_map(|trial| {
             let pinned = || trial.pinned.iter().chain(&trial.kept_best);
@@ -72,6 +87,35 @@ impl Retention {
         released.extend(best_before.filter(|state| !released.contains(state)));
         released.retain(|state| !self.keeps(state));
         released
+    }
+
+    fn update_fallbacks(
+        &mut self,
+        id: TrialId,
+        live: Option<&Trial>,
+        partitions: u32,
+        is_safe: impl Fn(&Checkpoint) -> bool,
+    ) {
+        let mut fallbacks = self.fallbacks.remove(&id).unwrap_or_default();
+        let Some((trial, newest)) = live.and_then(|trial| Some((trial, trial.newest()?))) else {
+            return;
+        };
+        // A rollback may have undone them.
+        fallbacks.retain(|c| (c.epoch, c.visited) <= (newest.epoch, newest.visited));
+        let exists = |c: &&Checkpoint| *c == newest || self.kept_for(id).contains(&c.state);
+        let epoch_ends = trial.checkpoints.iter().filter(|c| c.visited >= partitions);
+        let candidates = fallbacks.iter().chain(epoch_ends.filter(exists));
+        if let Some(safe) = candidates.filter(|c| is_safe(c)).max_by_key(|c| c.epoch) {
+            fallbacks = vec![*safe];
+        }
+        if !fallbacks.is_empty() {
+            self.fallbacks.insert(id, fallbacks);
+        }
+    }
+
+    /// The end-of-epoch checkpoints that a trial falls back on if all newer ones are lost.
+    pub(super) fn fallbacks_of(&self, trial: TrialId) -> &[Checkpoint] {
+        self.fallbacks.get(&trial).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Stops keeping checkpoints that only a larger budget would need.

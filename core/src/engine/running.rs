@@ -69,6 +69,12 @@ impl RunningUnits {
         Some(assignment)
     }
 
+    pub(super) fn backdate(&mut self, slot: SlotId, started: Timestamp) {
+        if let Some(assignment) = self.slots.get_mut(&slot) {
+            assignment.started = assignment.started.min(started);
+        }
+    }
+
     pub(super) fn mark_loaded(&mut self, slot: SlotId, now: Timestamp) {
         if let Some(assignment) = self.slots.get_mut(&slot) {
             assignment.loaded.get_or_insert(now);

@@ -19,7 +19,9 @@ impl Engine {
         if let (UnitStep::Train(_), Some(remaining)) =
             (attempt.unit.step, self.millis_left(attempt.unit.trial))
         {
-            self.timeouts.set(attempt.slot, Timestamp(self.now.0.saturating_add(remaining)));
+            let started = self.running.get(attempt.slot).map_or(self.now, |unit| unit.started);
+            let due = Timestamp(started.0.saturating_add(remaining));
+            self.timeouts.set(attempt.slot, due.max(self.now));
         }
     }
 

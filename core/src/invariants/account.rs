@@ -7,7 +7,8 @@ use crate::trial::Trial;
 use crate::unit::{Unit, UnitStep};
 use std::collections::BTreeMap;
 
-/// For how many epochs checkpoints are remembered: longer than a trial itself remembers them.
+/// For how many epochs the checkpoints within an epoch are remembered: longer than a trial itself
+/// remembers them.
 const HISTORY_EPOCHS: u32 = 9;
 
 /// What the auditor knows about an active trial.
@@ -38,7 +39,8 @@ impl Account {
 
     /// A trial that is taken over with its existing progress.
     pub(super) fn of(trial: &Trial) -> Self {
-        let states = trial.checkpoints.iter().map(|c| ((c.epoch, c.visited), c.state)).collect();
+        let checkpoints = trial.earlier_epochs.iter().chain(&trial.checkpoints);
+        let states = checkpoints.map(|c| ((c.epoch, c.visited), c.state)).collect();
         Self {
             epoch: trial.epoch,
             visited: trial.visited.clone(),
@@ -112,7 +114,10 @@ impl Account {
         if decision == Decision::Continue {
             self.epoch = Epoch(epoch.0 + 1);
             self.earlier = std::mem::take(&mut self.visited);
-            self.states.retain(|(made_in, _), _| made_in.0 + HISTORY_EPOCHS >= epoch.0);
+            let old = Epoch(epoch.0.saturating_sub(HISTORY_EPOCHS));
+            for visited in 1..self.earlier.len() as u32 {
+                self.states.remove(&(old, visited));
+            }
         }
         Ok(())
     }

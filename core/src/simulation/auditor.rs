@@ -128,8 +128,9 @@ impl World {
         // If two trials share the checkpoint, the one that released it first is not affected.
         let (Some((id, trial)), None) = (owners.next(), owners.next()) else { return None };
         let states = states(trial);
-        let is_excused =
-            states.iter().any(|state| is_replicated(state) || self.degraded.contains(state));
+        let fallbacks = trial.earlier_epochs.iter().map(|checkpoint| &checkpoint.state);
+        let is_excused = states.iter().any(|state| self.degraded.contains(state))
+            || states.iter().chain(fallbacks).any(is_replicated);
         (!is_excused).then_some((id, trial.id))
     }
 }

@@ -231,6 +231,7 @@ impl World {
         self.idle_since = None;
         if self.is_over() {
             self.idle_since = Some(self.now);
+            self.schedule_aftermath();
         }
     }
 

@@ -53,6 +53,12 @@ pub(super) enum Fault {
     Prioritised,
     /// A user cancels a study.
     Cancelled,
+    /// A user deletes a study.
+    Deleted,
+    /// A scrub finds a corrupt blob, and reports it.
+    Scrubbed(usize),
+    /// Gossip fails, while sessions work.
+    GossipLost,
 }
 
 impl World {
@@ -123,7 +129,7 @@ impl World {
             Fault::DataCorrupt(machine_index) => self.corrupt_data(machine_index),
             Fault::TrainerKilled(machine_index) => {
                 let slots = u64::from(self.machines[machine_index].slots);
-                let index = self.rng.from(0..=slots - 1) as u32;
+                let index = self.rng.from(0..=slots.saturating_sub(1)) as u32;
                 let slot = SlotId { node: self.machines[machine_index].id, index };
                 self.kill_trainer(slot, machine_index);
             }
@@ -134,6 +140,9 @@ impl World {
                 }
             }
             Fault::Drained(machine_index) => self.request_drain(machine_index),
+            Fault::Deleted => self.delete_study(),
+            Fault::Scrubbed(machine_index) => self.scrub(machine_index),
+            Fault::GossipLost => self.lose_gossip(),
             Fault::Paused => {
                 if let Some(study) = self.random_live_study() {
                     self.users.paused.insert(study);
@@ -243,7 +252,8 @@ impl World {
         let others = self
             .machines
             .iter()
-            .filter(|other| other.index != machine_index && !other.gone && other.boot > 0);
+            .filter(|other| other.index != machine_index && !other.gone && other.boot > 0)
+            .filter(|other| other.slots > 0);
         let stays = others.count() < 2
             || !self.can_spare(machine_index)
             || !self.can_lose_vote(machine_index);
@@ -277,7 +287,7 @@ impl World {
 
     /// Whether other machines hold all needed data on this machine's disk, and the best checkpoints
     /// of ended studies.
-    fn can_spare(&self, machine_index: usize) -> bool {
+    pub(super) fn can_spare(&self, machine_index: usize) -> bool {
         let ended = |name: &str| {
             let listed = self.catalog.study_by_name(name);
             listed.is_some_and(|(_, listed)| matches!(listed.study.phase, Phase::Ended(_)))
@@ -356,6 +366,7 @@ impl World {
         if !data.is_empty() && self.can_spare(machine_index) {
             let blob = self.rng.pick(&data);
             self.machines[machine_index].disk.lose(&blob);
+            self.degraded.insert(blob);
         }
     }
 

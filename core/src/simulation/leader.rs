@@ -26,13 +26,16 @@ impl LeaderProcess {
     pub(super) fn new(machine_index: usize, term: Term, world: &World) -> Self {
         let catalog = &world.catalog;
         let replicas = world.scenario.replicas;
-        let leader = Leader::new(
+        let mut leader = Leader::new(
             catalog,
             term,
             world.scenario.unequal.class_of(machine_index),
             replicas,
             world.now,
         );
+        if world.scenario.maintenance.has_archive && machine_index == 0 {
+            leader.archive_on(world.machines[machine_index].id);
+        }
         let boot = world.machines[machine_index].boot;
         Self {
             machine: machine_index,
@@ -159,19 +162,6 @@ impl World {
         let terms: Vec<Term> = self.leaders.keys().copied().collect();
         for term in terms {
             self.with_leader(term, |leader, now| leader.process_ended(now, id, incarnation));
-        }
-    }
-
-    /// Asks the leader to drain a node.
-    ///
-    /// Does nothing if too few nodes would remain, because that would stop the cluster.
-    pub(super) fn request_drain(&mut self, machine_index: usize) {
-        let stays = |machine: &&super::machine::Machine| {
-            machine.index != machine_index && machine.is_up() && !machine.is_draining()
-        };
-        if self.machines.iter().filter(stays).count() >= 2 {
-            let node = self.machines[machine_index].id;
-            self.with_leader(self.term, |leader, now| _ = leader.drain(now, node));
         }
     }
 }

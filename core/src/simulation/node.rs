@@ -15,7 +15,7 @@ use crate::unit::{Failure, UnitOutput, UnitStep};
 /// The interval of a node's heartbeat tick.
 const HEARTBEAT_MILLIS: u64 = 1000;
 
-/// The free space that every node reports.
+/// The free space that a node reports unless its disk is full.
 const FREE_BYTES: u64 = 1 << 40;
 
 /// The number of batches per unit.
@@ -98,8 +98,9 @@ impl World {
             NodeCommand::List(term) => {
                 let boot = machine.boot;
                 let blobs = machine.disk.list();
+                let free_bytes = if machine.full_until > self.now { 0 } else { FREE_BYTES };
                 let delay = self.rng.from(0..=30);
-                let listed = NodeEvent::Listed(term, blobs, FREE_BYTES);
+                let listed = NodeEvent::Listed(term, blobs, free_bytes);
                 self.schedule(
                     delay,
                     SimulationEvent::DeliveredToNode {
@@ -293,6 +294,7 @@ impl World {
         let back = self.rng.from(3_000..=30_000);
         // Some non-voters never return.
         if !self.voters.contains(&self.machines[machine_index].id) && self.rng.bernoulli(0.5) {
+            self.audit_departure(machine_index);
             self.machines[machine_index].gone = true;
         } else {
             self.schedule(back, SimulationEvent::Booted(machine_index));

@@ -80,7 +80,8 @@ fn check_disks(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a blob is data that is placed on this node, or has not yet reached all its holders.
+/// Whether a blob is data that is placed on this node, has not yet reached all its holders, or
+/// has none because no node had space.
 fn is_data_of(world: &World, node: NodeId, blob: &Digest) -> bool {
     let has = |holder: &NodeId| {
         let mut machines = world.machines.iter();
@@ -91,7 +92,9 @@ fn is_data_of(world: &World, node: NodeId, blob: &Digest) -> bool {
         let placed = manifest.partitions.iter().zip(&listed.placement);
         let mut placed = placed.filter(|(data, _)| data.digest == *blob);
         manifest.shared().any(|shared| shared.digest == *blob)
-            || placed.any(|(_, holders)| holders.contains(&node) || !holders.iter().all(has))
+            || placed.any(|(_, holders)| {
+                holders.is_empty() || holders.contains(&node) || !holders.iter().all(has)
+            })
     })
 }
 

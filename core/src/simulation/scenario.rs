@@ -1,6 +1,7 @@
 //! The inputs of a simulation: machines, studies and fault rates.
 
 use super::heterogeneity::Heterogeneity;
+use super::maintenance::Maintenance;
 use super::study::StudyPlan;
 use crate::random::Random;
 
@@ -49,6 +50,7 @@ pub struct Scenario {
     pub look_millis: u64,
     /// How its machines and links differ.
     pub unequal: Heterogeneity,
+    pub maintenance: Maintenance,
 }
 
 impl Scenario {
@@ -60,11 +62,12 @@ impl Scenario {
             study.draw_program(&mut random);
         }
         scenario.unequal = Heterogeneity::draw(scenario.machines.len(), &mut random);
+        Maintenance::add_to(&mut scenario, &mut random);
         scenario
     }
 
-    /// Like [`Scenario::draw`], with only built-in models and no [`Heterogeneity`]. Regression seeds
-    /// depend on the order of its draws.
+    /// Like [`Scenario::draw`], with only built-in models, and without [`Heterogeneity`] and
+    /// [`Maintenance`]. Regression seeds depend on the order of its draws.
     pub fn draw_without_programs(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0xc105_7e25_eed0_0002);
         let voters = random.pick(&[1, 3, 3, 3, 5]);
@@ -96,6 +99,7 @@ impl Scenario {
             losses: if fault_level < 0.4 { 0.0 } else { random.uniform() * 0.03 },
             look_millis: random.pick(&[250, 500, 1000]),
             unequal: Heterogeneity::default(),
+            maintenance: Maintenance::default(),
             machines,
             studies,
         }

@@ -123,11 +123,11 @@ impl World {
         self.send_to_leader(self.term, ClusterEvent::Created { creation, placement, priority });
     }
 
-    /// Resumes some of the studies that are paused by a user or for lack of space.
+    /// Resumes some of the studies that are paused by a user. The others must resume by themselves.
     fn resume_paused_studies(&mut self) {
         let paused = &self.users.paused;
         let waits = self.catalog.studies().filter(|(id, listed)| match &listed.study.phase {
-            Phase::Paused(Pause::DataLost(_)) => paused.contains(id),
+            Phase::Paused(Pause::DataLost(_) | Pause::StorageFull(_)) => paused.contains(id),
             Phase::Paused(_) => true,
             Phase::Running | Phase::Ended(_) => false,
         });

@@ -96,6 +96,8 @@ pub(super) struct World {
     pub(super) stats: SimulationStats,
     /// Since when all studies have been over.
     pub(super) idle_since: Option<Timestamp>,
+    /// Whether the maintenance after the last study is scheduled.
+    pub(super) has_aftermath: bool,
     pub(super) violation: Option<String>,
     trace_lines: Option<Vec<String>>,
     /// The results that are already in the trace.
@@ -137,6 +139,7 @@ impl World {
             users: super::users::Users::new(&scenario),
             stats: SimulationStats::default(),
             idle_since: None,
+            has_aftermath: false,
             violation: None,
             trace_lines: None,
             traced_results: BTreeSet::new(),
@@ -158,6 +161,7 @@ impl World {
             let delay = world.rng.from(0..=fault_period_millis);
             world.schedule(delay, SimulationEvent::FaultInjected(fault));
         }
+        world.schedule_maintenance(world.scenario.stormy_millis);
         if let Some((machine, starts_at, millis)) = world.scenario.unequal.freeze {
             world.schedule(
                 starts_at.0,
@@ -197,8 +201,9 @@ impl World {
                 return Err(self.failed(what));
             }
             self.check_time()?;
-            let quiet =
-                self.idle_since.is_some_and(|since| time.millis_since(since) >= QUIET_MILLIS);
+            let last_kill = Timestamp(self.scenario.kills.map_or(0, |kills| kills.until_millis));
+            let quiet_since = self.idle_since.map(|since| since.max(last_kill));
+            let quiet = quiet_since.is_some_and(|since| time.millis_since(since) >= QUIET_MILLIS);
             if quiet {
                 oracle::check_final_state(&self).map_err(|what| self.failed(what))?;
                 self.stats.studies = u64::from(self.catalog.next_study().0);

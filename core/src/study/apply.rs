@@ -7,8 +7,9 @@ use crate::policy::Population;
 use crate::record::{Commit, Conclusion, Decision, JournalEntry, Record};
 use crate::spec::Budget;
 use crate::trial::{Definition, Trial};
-use crate::unit::{Failure, UnitStep};
+use crate::unit::{Failure, Unit, UnitStep};
 use crate::value::Config;
+use std::collections::BTreeSet;
 use thiserror::Error;
 
 /// A record that cannot follow the records before it.
@@ -84,6 +85,29 @@ impl Study {
         self.losses.push_back(Loss { at, node, trial, suspect });
     }
 
+    /// Updates a node's health after a failure of an active trial.
+    fn note_failure_on(&mut self, node: NodeId, unit: Unit, failure: &Failure) {
+        let trial = &mut self.trials[unit.trial.0 as usize];
+        if self.health.is_suspicious(node, unit, failure) {
+            trial.fail_on(unit, node);
+            self.health.failed(node, unit, failure);
+        }
+        if !failure.is_nan_or_timeout() {
+            return;
+        }
+        let earlier = trial.failed_on.iter().filter(|(failed, _)| *failed == unit);
+        let mut nodes: BTreeSet<NodeId> = earlier.flat_map(|(_, nodes)| nodes).copied().collect();
+        if nodes.is_empty() {
+            return self.health.believed(node, unit);
+        }
+        nodes.insert(node);
+        if nodes.len() > 1 {
+            for node in nodes {
+                self.health.reproduced(node, unit);
+            }
+        }
+    }
+
     fn apply_record(&mut self, record: &Record) -> Result<(), Contradiction> {
         match record {
             Record::StudyCreated(_) => return Err(Contradiction::Creation),
@@ -106,10 +130,7 @@ impl Study {
             Record::UnitFailed { unit, fence, slot, failure, others, annotations } => {
                 let trial = self.active_trial_mut(unit.trial, record)?;
                 trial.fail(*unit, *fence, failure, *others);
-                if failure.may_be_node_fault() {
-                    trial.fail_on(*unit, slot.node);
-                    self.health.failed(slot.node, *unit, failure);
-                }
+                self.note_failure_on(slot.node, *unit, failure);
                 self.annotate(*unit, annotations.as_ref());
             }
             Record::TrialRolledBack { trial, epoch, visited } => {
@@ -318,18 +339,5 @@ impl Study {
             return Err(Contradiction::Progress { what, why: "the trial has ended".to_owned() });
         }
         Ok(trial)
-    }
-
-    /// Adds the time since the last record, unless an interruption or a pause lies between.
-    fn advance_clock(&mut self, entry: &JournalEntry) {
-        let restarts_clock =
-            matches!(entry.record, Record::TermBegan { .. } | Record::StudyResumed);
-        if let Some(last) = self.clock
-            && !restarts_clock
-        {
-            let elapsed = entry.at.millis_since(last);
-            self.active_millis = self.active_millis.saturating_add(elapsed);
-        }
-        self.clock = (self.phase == Phase::Running).then_some(entry.at);
     }
 }

@@ -1,5 +1,9 @@
 //! Which nodes fail this study where others succeed. Derived from the journal, so that every leader
 //! and reader reaches the same verdict.
+//!
+//! An error is always confirmed on another node. NaN and timeouts are common in a search, so they
+//! are confirmed only on a node that has not yet shown that it can get that far, and as a spot check
+//! when a node gives several in a row.
 
 use crate::ids::{Epoch, NodeId, TrialId};
 use crate::unit::{Failure, Unit, UnitStep};
@@ -12,6 +16,9 @@ const CONFIRMED_MIN: usize = 2;
 /// without waiting for their confirmation.
 const UNCONFIRMED_MIN: usize = 3;
 
+/// After this many NaNs or timeouts in a row, a node's next one is confirmed.
+const UNCHECKED_MAX: u32 = 2;
+
 /// The most errors that are remembered of one node.
 const ERRORS_MAX: usize = 32;
 
@@ -21,6 +28,15 @@ struct NodeError {
     message: String,
     /// The same unit has since succeeded on another node.
     confirmed: bool,
+    is_nan_or_timeout: bool,
+}
+
+/// The NaNs and timeouts that a node was believed about, since it last got that far.
+#[derive(Debug, Clone, PartialEq, Default)]
+struct Streak {
+    units: Vec<Unit>,
+    /// How many came after the last one that another node reproduced.
+    unchecked: u32,
 }
 
 /// The successes and errors of each node in one study.
@@ -33,6 +49,9 @@ pub struct Health {
     erred: BTreeSet<(NodeId, Epoch)>,
     /// Errors that neither a later success of the node nor the end of the trial has explained.
     errors: BTreeMap<NodeId, Vec<NodeError>>,
+    streaks: BTreeMap<NodeId, Streak>,
+    /// The epochs in which a second node has reproduced a node's NaN or timeout.
+    reproduced: BTreeSet<(NodeId, Epoch)>,
 }
 
 impl Health {
@@ -69,7 +88,56 @@ impl Health {
         self.latest_epochs(unit.step).get(&node).is_some_and(|epoch| *epoch >= unit.epoch)
     }
 
-    fn any_has_done(&self, unit: Unit) -> bool {
+    /// Whether this failure may be the node's fault, so that another node must confirm it.
+    pub(crate) fn is_suspicious(&self, node: NodeId, unit: Unit, failure: &Failure) -> bool {
+        failure.may_be_node_fault()
+            || (failure.is_nan_or_timeout() && !self.is_believed(node, unit))
+    }
+
+    fn is_believed(&self, node: NodeId, unit: Unit) -> bool {
+        let is_proven = self.has_done(node, unit)
+            || (!self.any_has_done(unit) && self.reproduced.contains(&(node, unit.epoch)));
+        let unchecked = self.streaks.get(&node).map_or(0, |streak| streak.unchecked);
+        is_proven && !self.is_in_doubt(node) && unchecked < UNCHECKED_MAX
+    }
+
+    /// The trials that failed by an unconfirmed NaN or timeout on a node that has since turned out
+    /// to cause them.
+    pub(crate) fn wrongly_failed(&self) -> Vec<TrialId> {
+        let is_faulty = |node: NodeId| {
+            let mut errors = self.errors.get(&node).into_iter().flatten();
+            errors.any(|error| error.confirmed && error.is_nan_or_timeout) && self.is_broken(node)
+        };
+        let streaks = self.streaks.iter().filter(|(node, _)| is_faulty(**node));
+        streaks.flat_map(|(_, streak)| &streak.units).map(|unit| unit.trial).collect()
+    }
+
+    /// A node's NaN or timeout has ended a trial without confirmation.
+    pub(super) fn believed(&mut self, node: NodeId, unit: Unit) {
+        let streak = self.streaks.entry(node).or_default();
+        if streak.units.len() >= ERRORS_MAX {
+            streak.units.remove(0);
+        }
+        streak.units.push(unit);
+        streak.unchecked += 1;
+    }
+
+    /// Several nodes have had a NaN or timeout in the same unit, and this is one of them.
+    pub(super) fn reproduced(&mut self, node: NodeId, unit: Unit) {
+        self.reproduced.insert((node, unit.epoch));
+        if let Some(streak) = self.streaks.get_mut(&node) {
+            streak.unchecked = 0;
+        }
+    }
+
+    /// A trial runs again, so its failure needs no review.
+    pub(super) fn trial_retried(&mut self, trial: TrialId) {
+        for streak in self.streaks.values_mut() {
+            streak.units.retain(|unit| unit.trial != trial);
+        }
+    }
+
+    pub(crate) fn any_has_done(&self, unit: Unit) -> bool {
         self.latest_epochs(unit.step).values().any(|epoch| *epoch >= unit.epoch)
     }
 
@@ -98,7 +166,9 @@ impl Health {
         if errors.len() >= ERRORS_MAX {
             errors.remove(0);
         }
-        errors.push(NodeError { unit, message: failure.to_string(), confirmed: false });
+        let message = failure.to_string();
+        let is_nan_or_timeout = failure.is_nan_or_timeout();
+        errors.push(NodeError { unit, message, confirmed: false, is_nan_or_timeout });
     }
 
     /// `node` has finished `unit`. A program that keeps its slot may fail only late, so only an epoch
@@ -109,11 +179,19 @@ impl Health {
         let latest = latest_epochs.entry(node).or_insert(unit.epoch);
         *latest = unit.epoch.max(*latest);
         let reached = if keeps_slots { unit.epoch } else { Epoch(u32::MAX) };
+        let is_cleared = |failed: &Unit| {
+            (failed.step == UnitStep::Validate) == validates && failed.epoch <= reached
+        };
         self.retain(|error_node, error| {
             error.confirmed |= error_node != node && error.unit == unit;
-            let is_alike = (error.unit.step == UnitStep::Validate) == validates;
-            !(error_node == node && is_alike && error.unit.epoch <= reached)
+            !(error_node == node && is_cleared(&error.unit))
         });
+        if let Some(streak) = self.streaks.get_mut(&node) {
+            streak.units.retain(|failed| !is_cleared(failed));
+            if streak.units.is_empty() {
+                self.streaks.remove(&node);
+            }
+        }
     }
 
     /// A trial has ended, so its open errors will never be confirmed.

@@ -148,6 +148,7 @@ impl Study {
             self.remove_standings(id, Epoch(1));
         }
         self.trials[id.0 as usize].retry();
+        self.health.trial_retried(id);
         self.update_best(id);
         if matches!(self.phase, Phase::Ended(_)) {
             (self.phase, self.fails_always) = (Phase::Running, false);

@@ -111,6 +111,7 @@ fn replaying_from_any_rollback_target_gives_the_same_trial() {
             assert!(known.iter().all(|c| undisturbed.trials[0].checkpoints.contains(c)));
             assert_eq!(known.last(), undisturbed.trials[0].checkpoints.last());
             study.trials[0].checkpoints = undisturbed.trials[0].checkpoints.clone();
+            study.trials[0].earlier_epochs = undisturbed.trials[0].earlier_epochs.clone();
             // Repeated work still counts towards the timeout.
             study.trials[0].compute_millis = undisturbed.trials[0].compute_millis;
             assert_eq!(study.trials, undisturbed.trials, "{progress} to {epoch}, {visited}");
@@ -125,7 +126,7 @@ fn replaying_from_any_rollback_target_gives_the_same_trial() {
 fn a_trial_can_roll_back_twice_in_a_row() {
     let mut study = after(2 * EPOCH_LEN);
     study.apply(&at(98, rolled_back(0, 2, 2))).unwrap();
-    assert_eq!(rollback_targets(&study), [(1, 0), (2, 2)], "what epoch 2 began with may be gone");
+    assert_eq!(rollback_targets(&study), [(1, 0), (2, 0), (2, 2)]);
     study.apply(&at(99, rolled_back(0, 1, 0))).unwrap();
     let trial = &study.trials[0];
     assert_eq!((trial.epoch, trial.visited.len()), (Epoch(1), 0));

@@ -6,6 +6,19 @@ use super::managed_study::ManagedStudy;
 use crate::ids::{Digest, NodeId};
 use crate::record::Manifest;
 
+/// The quorum guard of a drain. `stays` says whether a voter is online and not draining.
+///
+/// # Errors
+/// How many voters would be left, if `leaving` votes and they would be no quorum.
+pub fn check_quorum_without(
+    leaving: NodeId,
+    voters: &[NodeId],
+    stays: impl Fn(NodeId) -> bool,
+) -> Result<(), usize> {
+    let staying = voters.iter().filter(|voter| **voter != leaving && stays(**voter)).count();
+    if !voters.contains(&leaving) || staying > voters.len() / 2 { Ok(()) } else { Err(staying) }
+}
+
 impl Coordinator {
     /// Whether a node may leave: it is idle, and every needed blob on it also has a copy on a node
     /// that is not draining.
@@ -20,17 +33,41 @@ impl Coordinator {
         if self.garbage.awaits_report(node) && data().any(has_no_holder) {
             return false;
         }
-        let is_only_here = |blob: &Digest| {
-            let mut others = self.hosts.holders(blob).filter(|(id, _)| *id != node);
-            !others.any(|(_, other)| !other.draining)
-        };
-        let data = data().chain(self.reserved.keys()).copied();
-        let states = self.studies.all().flat_map(|(_, study)| study.states_to_copy());
-        let mut needed = data.chain(states.map(|to_copy| to_copy.state));
-        self.is_idle(node) && !needed.any(|blob| host.holds(&blob) && is_only_here(&blob))
+        let mut uploads = self.reserved.keys();
+        self.is_idle(node)
+            && !uploads.any(|blob| host.holds(blob) && self.is_only_on(node, blob))
+            && self.studies.all().all(|(_, study)| self.only_on(host, node, study).next().is_none())
     }
 
-    /// Warnings for the studies that have no equivalent node left if this one is drained.
+    /// What a draining node has yet to hand over.
+    pub(super) fn drain_obstacles(&self, node: NodeId) -> Vec<String> {
+        let Some(host) = self.hosts.get(node) else { return Vec::new() };
+        let obstacle = |study: &ManagedStudy| {
+            let blobs: Vec<Digest> = self.only_on(host, node, study).collect();
+            let is_stuck = |blob: &Digest| {
+                let bytes = study.bytes_of_data(blob).unwrap_or(0);
+                self.hosts.iter().all(|(id, other)| {
+                    other.draining
+                        || other.free_bytes <= bytes
+                        || self.copies.failures(id, *blob) > 0
+                })
+            };
+            let name = &study.study().creation.spec.name;
+            let count = blobs.len();
+            let advice = match blobs.iter().any(is_stuck) {
+                true => {
+                    ", which no other node can take: add a node, free disk space, or delete the study"
+                }
+                false => "",
+            };
+            (count > 0)
+                .then(|| format!("stays until it has handed over {count} files of {name}{advice}"))
+        };
+        self.studies.all().filter_map(|(_, study)| obstacle(study)).collect()
+    }
+
+    /// Warnings for the studies that have no equivalent node left if this one is drained, and for the
+    /// shards that it does not hand over.
     pub fn drain_warnings(&self, node: NodeId) -> Vec<String> {
         let Some(host) = self.hosts.get(node) else { return Vec::new() };
         let warning = |study: &ManagedStudy| {
@@ -58,7 +95,21 @@ impl Coordinator {
                 ),
             })
         };
-        self.studies.live().filter_map(|(_, study)| warning(study)).collect()
+        let leaves_shards = |study: &ManagedStudy| {
+            let is_left = |blob: &Digest| {
+                host.holds(blob) && self.is_only_on(node, blob) && study.reads_in_place(blob)
+            };
+            (study.engine().is_none() && study.data().any(is_left)).then(|| {
+                format!(
+                    "shards of {} stay on the disk of {}; without it, the study cannot be extended \
+                     or verified",
+                    study.study().creation.spec.name,
+                    self.node_name(node)
+                )
+            })
+        };
+        let running = self.studies.live().filter_map(|(_, study)| warning(study));
+        running.chain(self.studies.all().filter_map(|(_, study)| leaves_shards(study))).collect()
     }
 
     /// How many blobs of a new study must be uploaded before it is accepted. A copy on a draining

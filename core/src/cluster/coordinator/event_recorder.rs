@@ -40,7 +40,8 @@ impl Topic {
             EventKind::DataMoved { study } => Some(Topic::Data(checksum(&[study]))),
             EventKind::NodeQuarantined { study, name, .. }
             | EventKind::NodeReadmitted { study, name }
-            | EventKind::NodeSlow { study, name, .. } => {
+            | EventKind::NodeSlow { study, name, .. }
+            | EventKind::CopyCorrupt { study, name, .. } => {
                 Some(Topic::Excluded(checksum(&[study, name, event.kind()])))
             }
             // User actions are rare and all matter, so they are never suppressed.

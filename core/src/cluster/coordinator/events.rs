@@ -50,6 +50,8 @@ pub enum ClusterEvent {
         /// The node's error, for display only.
         why: String,
     },
+    /// A node's copy of a blob was corrupt or missing.
+    Corrupt { node: NodeId, blob: Digest },
     /// An event for one study's engine.
     Study { study: StudyId, event: Event },
     /// A study was submitted. Its data is placed according to [`super::Coordinator::plan`].

@@ -206,7 +206,10 @@ impl Coordinator {
                     && !study.manifest().is_in_place()
                     && places.peek().is_some()
                     && places.all(|holders| {
-                        let has = |holder: &NodeId| self.hosts.node_holds(*holder, blob);
+                        let has = |holder: &NodeId| {
+                            let host = self.hosts.get(*holder);
+                            host.is_some_and(|host| host.holds(blob) && !host.draining)
+                        };
                         !holders.contains(&node) && !holders.is_empty() && holders.iter().all(has)
                     })
             })

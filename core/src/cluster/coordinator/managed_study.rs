@@ -223,6 +223,13 @@ impl ManagedStudy {
         self.data.keys().copied().chain(self.needed_checkpoints()).collect()
     }
 
+    /// Whether this is a file of the user's that nodes read where it is.
+    pub(super) fn reads_in_place(&self, blob: &Digest) -> bool {
+        self.manifest().is_in_place()
+            && self.has_data(blob)
+            && self.study().snapshots().all(|snapshot| snapshot.digest != *blob)
+    }
+
     /// The checkpoints that should have two replicas.
     pub(super) fn states_to_copy(&self) -> Vec<CheckpointToCopy> {
         match &self.state {
@@ -238,9 +245,9 @@ impl ManagedStudy {
         self.replicated_blobs().chain(trials.map(|checkpoint| checkpoint.state))
     }
 
-    /// The blobs that must stay replicated after it has ended: the best checkpoints, the test rows
-    /// and the code.
-    fn replicated_blobs(&self) -> impl Iterator<Item = Digest> {
+    /// The blobs that always have two copies, whatever `replicas` is: the best checkpoints, the test
+    /// rows and the code.
+    pub(super) fn replicated_blobs(&self) -> impl Iterator<Item = Digest> {
         let study = self.study();
         let manifest = &self.study().creation.manifest;
         // The placeholder for a program's data cannot be recreated from any source.

@@ -24,6 +24,7 @@ impl Coordinator {
             told,
             capacity,
             device,
+            elapsed,
         } = report;
         let known_incarnation = self.hosts.get(node).map(|host| host.incarnation);
         if known_incarnation.is_some_and(|known| known > incarnation) {
@@ -68,11 +69,18 @@ impl Coordinator {
         // The submitter may have uploaded it again because no copy was intact.
         let is_data = |blob| self.studies.live().any(|(_, study)| study.has_data(blob));
         let brings_data = is_unchanged && held.iter().any(|(blob, _)| is_data(blob));
+        let brings_copies = is_unchanged && held.iter().any(|(blob, _)| self.studies.retain(blob));
+        for (id, attempt, millis) in elapsed.into_iter().flatten() {
+            if let Some(engine) = self.studies.engine_mut(id).filter(|_| attempt.slot.node == node)
+            {
+                engine.note_elapsed(attempt, millis, self.now);
+            }
+        }
         for id in self.studies.live_ids() {
             self.announce_node(id, node, &held);
             let study_events = told.iter().filter(|(study, _)| *study == id);
             for (_, event) in study_events {
-                self.send_to_engine(id, event.clone());
+                self.send_to_engine(id, self.require_checkpoint(event.clone()));
             }
         }
         for (blob, _) in held {
@@ -81,7 +89,11 @@ impl Coordinator {
             }
         }
         self.request_placement_review();
-        if !is_unchanged || brings_data {
+        if draining {
+            self.schedule_handover_review();
+        }
+        self.watch_free_space(node, room);
+        if !is_unchanged || brings_data || brings_copies {
             self.copies.request_review(self.now);
         }
     }
@@ -132,6 +144,7 @@ impl Coordinator {
         if let Some(host) = self.hosts.get_mut(node) {
             host.draining = true;
             self.broadcast(&Event::NodeDraining(node));
+            self.schedule_handover_review();
             self.copies.request_review(self.now);
             self.request_placement_review();
         }
@@ -180,6 +193,11 @@ impl Coordinator {
                     self.queue_data_copies(id);
                 }
             }
+        }
+        if !needed && self.studies.retain(&blob) {
+            // An ended study may need a further copy, or this one may be surplus by now.
+            self.copies.request_review(self.now);
+            self.request_placement_review();
         }
         if !needed && !self.is_needed(&blob) {
             // Usually the output of a unit whose result arrives next.

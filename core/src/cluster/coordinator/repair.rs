@@ -21,6 +21,7 @@ impl Coordinator {
     pub(super) fn repair(&mut self) {
         while self.absent.pop_due(self.now).is_some() {
             self.placement_review_at = Some(self.now);
+            self.copies.request_review(self.now);
         }
         if self.downloads.expire(self.now) {
             self.placement_review_at = Some(self.now);

@@ -122,7 +122,7 @@ impl Replication {
     }
 
     /// The number of consecutive failures of a copy.
-    fn failures(&self, node: NodeId, blob: Digest) -> u32 {
+    pub(super) fn failures(&self, node: NodeId, blob: Digest) -> u32 {
         self.failures.get(&(blob, node)).copied().unwrap_or_default()
     }
 
@@ -178,6 +178,12 @@ impl Replication {
     pub(super) fn next_deadline(&self) -> Option<Timestamp> {
         let next = [self.in_flight.next(), self.failed.next(), self.next_review_at];
         next.into_iter().flatten().min()
+    }
+
+    /// Queues a copy that must survive a power loss, and that no unit waits for.
+    pub(super) fn enqueue_replica(&mut self, node: NodeId, blob: Digest, study: StudyId) {
+        let purpose = CopyPurpose::Safety;
+        self.enqueue(CopyRequest { node, blob, durable: true, purpose, study });
     }
 
     fn enqueue(&mut self, request: CopyRequest) {
@@ -249,6 +255,7 @@ impl Coordinator {
             for id in self.studies.live_ids() {
                 self.queue_data_copies(id);
             }
+            self.queue_inventory_copies();
         }
         let studies = &self.studies;
         let reserved = &self.reserved;
@@ -294,7 +301,7 @@ impl Coordinator {
             if let Some(id) = data_of.map(|(id, _)| id) {
                 self.queue_data_copies(id);
             } else if !self.studies.live().any(|(_, study)| study.needs_checkpoint(&blob)) {
-                // The best checkpoint of an ended study.
+                // It belongs to an ended study.
                 self.copies.request_review(self.now);
             }
         }

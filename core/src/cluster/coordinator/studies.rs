@@ -118,6 +118,11 @@ impl Studies {
             || self.live().any(|(_, study)| study.needs_checkpoint(blob) || study.has_data(blob))
     }
 
+    /// Whether an ended study needs this blob.
+    pub(super) fn retain(&self, blob: &Digest) -> bool {
+        self.reference_counts.contains_key(blob)
+    }
+
     /// Whether this is data of a study.
     pub(super) fn have_data(&self, blob: &Digest) -> bool {
         self.all.values().any(|study| study.has_data(blob))

@@ -3,6 +3,7 @@
 mod causes;
 mod classes;
 mod event_log;
+mod inventory;
 mod regressions;
 mod removal;
 mod replication;
@@ -110,6 +111,7 @@ impl TestCluster {
             told: Vec::new(),
             capacity: None,
             device: None,
+            elapsed: None,
         };
         self.send(ClusterEvent::NodeReported(report));
     }

@@ -225,6 +225,19 @@ pub enum EventKind {
         #[n(2)]
         times: u32,
     },
+    /// A node's copy of a study's data or checkpoint was corrupt or missing.
+    #[n(20)]
+    CopyCorrupt {
+        /// The study's name.
+        #[n(0)]
+        study: String,
+        /// The node's name.
+        #[n(1)]
+        name: String,
+        /// How many copies are left on live nodes.
+        #[n(2)]
+        copies: u32,
+    },
 }
 
 impl EventKind {
@@ -233,7 +246,8 @@ impl EventKind {
         match self {
             EventKind::NodeQuarantined { study, .. }
             | EventKind::NodeReadmitted { study, .. }
-            | EventKind::NodeSlow { study, .. } => {
+            | EventKind::NodeSlow { study, .. }
+            | EventKind::CopyCorrupt { study, .. } => {
                 Some(EventKind::DataMoved { study: study.clone() })
             }
             _ => None,
@@ -263,6 +277,7 @@ impl EventKind {
             EventKind::NodeQuarantined { .. } => "node-quarantined",
             EventKind::NodeReadmitted { .. } => "node-readmitted",
             EventKind::NodeSlow { .. } => "node-slow",
+            EventKind::CopyCorrupt { .. } => "copy-corrupt",
         }
     }
 
@@ -276,6 +291,7 @@ impl EventKind {
             | EventKind::NodeQuarantined { name, .. }
             | EventKind::NodeReadmitted { name, .. }
             | EventKind::NodeSlow { name, .. }
+            | EventKind::CopyCorrupt { name, .. }
             | EventKind::MemberChanged { name, .. } => Some(name),
             _ => None,
         }
@@ -297,6 +313,7 @@ impl EventKind {
             | EventKind::NodeQuarantined { study, .. }
             | EventKind::NodeReadmitted { study, .. }
             | EventKind::NodeSlow { study, .. }
+            | EventKind::CopyCorrupt { study, .. }
             | EventKind::StudyDeleted { study } => Some(study),
             _ => None,
         }
@@ -348,6 +365,13 @@ impl fmt::Display for EventKind {
             }
             EventKind::NodeSlow { study, name, times } => {
                 write!(f, "node {name} is about {times} times slower than others for {study}")
+            }
+            EventKind::CopyCorrupt { study, name, copies } => {
+                write!(f, "a file of {study} on node {name} is corrupt or missing; ")?;
+                f.write_str(match copies {
+                    0 => "no live node has another copy",
+                    _ => "it is replicated again from another node",
+                })
             }
             EventKind::StudyDeleted { study } => write!(f, "{study} was deleted"),
             EventKind::UserChanged { name, rights: Some(rights) } => {

@@ -14,6 +14,7 @@ struct RunningUnit {
     timeout_millis: u64,
     /// The number of completed batches.
     batches: u64,
+    started_at: Timestamp,
     last_progress_at: Timestamp,
 }
 
@@ -88,8 +89,14 @@ impl Slot {
         let QueuedUnit { study, start, timeout_millis, .. } =
             self.queued.take_if(|next| next.ready && self.running.is_none())?;
         let attempt = start.attempt;
-        self.running =
-            Some(RunningUnit { study, attempt, timeout_millis, batches: 0, last_progress_at: now });
+        self.running = Some(RunningUnit {
+            study,
+            attempt,
+            timeout_millis,
+            batches: 0,
+            started_at: now,
+            last_progress_at: now,
+        });
         Some((study, start))
     }
 
@@ -161,6 +168,11 @@ impl Slot {
         {
             finished.stamp = finished.stamp.filter(|made| *made > stamp);
         }
+    }
+
+    /// The running unit, and for how many milliseconds it has run.
+    pub(super) fn elapsed(&self, now: Timestamp) -> Option<(StudyId, UnitAttempt, u64)> {
+        self.running.map(|unit| (unit.study, unit.attempt, now.millis_since(unit.started_at)))
     }
 
     /// The running unit, the queued unit, and the last result.

@@ -59,6 +59,7 @@ impl TestCluster {
             told,
             capacity: None,
             device: None,
+            elapsed: None,
         }));
     }
 }

@@ -31,6 +31,7 @@ fn report(cluster: &TestCluster, id: NodeId, incarnation: u64, name: &str) -> Cl
         told: Vec::new(),
         capacity: None,
         device: None,
+        elapsed: None,
     })
 }
 

@@ -240,6 +240,7 @@ fn a_node_of_another_numerics_class_runs_nothing() {
         told: Vec::new(),
         capacity: None,
         device: None,
+        elapsed: None,
     };
     cluster
         .nodes

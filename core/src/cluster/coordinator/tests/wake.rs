@@ -95,6 +95,7 @@ impl CoordinatorPair {
             told: Vec::new(),
             capacity: None,
             device: None,
+            elapsed: None,
         };
         self.schedule(delay, ClusterEvent::NodeReported(report));
     }
@@ -248,7 +249,8 @@ fn ticking_only_at_deadlines_matches_constant_ticking() {
     for seed in 0..60 {
         let mut pair = CoordinatorPair::new(seed);
         while pair.step() || pair.resume() {
-            assert!(pair.now < 3_600_000, "seed {seed}: there is no end");
+            let phases: Vec<_> = pair.sleeper.studies().map(|(_, study)| &study.phase).collect();
+            assert!(pair.now < 3_600_000, "seed {seed}: there is no end: {phases:?}");
         }
         for (id, study) in pair.sleeper.studies() {
             let phase = &study.phase;

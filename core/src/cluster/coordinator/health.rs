@@ -1,0 +1,65 @@
+//! Queries for the health view: how many copies a study has, and why a live node gets no work.
+
+use super::Coordinator;
+use super::host::Host;
+use super::managed_study::ManagedStudy;
+use crate::cluster::record::StudyId;
+use crate::ids::NodeId;
+use crate::study::Phase;
+use std::collections::BTreeMap;
+
+impl Coordinator {
+    /// The fewest copies that live nodes have of any of a study's data, code and best checkpoints.
+    /// A copy counts until it is found corrupt.
+    pub fn intact_copies(&self, id: StudyId) -> Option<usize> {
+        let study = self.studies.get(id)?;
+        let blobs = study.data().copied().chain(study.replicated_blobs());
+        blobs.map(|blob| self.copies_of(&blob)).min()
+    }
+
+    /// For each node that has one, the reasons why it gets no units or cannot leave.
+    pub fn node_problems(&self) -> BTreeMap<NodeId, Vec<String>> {
+        let problems_of = |node, host: &Host| {
+            if host.draining {
+                return self.drain_obstacles(node);
+            }
+            let running = self.studies.live().filter(|(_, s)| s.study().phase == Phase::Running);
+            let problem = |(_, study): (StudyId, &ManagedStudy)| {
+                let reason = self.why_unused(node, host, study)?;
+                Some(format!("gets no units of {}: {reason}", study.study().creation.spec.name))
+            };
+            running.filter(|_| host.slots > 0).filter_map(problem).collect()
+        };
+        let all = self.hosts.iter().map(|(node, host)| (node, problems_of(node, host)));
+        all.filter(|(_, problems)| !problems.is_empty()).collect()
+    }
+
+    fn why_unused(&self, node: NodeId, host: &Host, study: &ManagedStudy) -> Option<String> {
+        let engine = study.engine()?;
+        let mut quarantined = study.study().health.quarantined();
+        if let Some((_, error)) = quarantined.find(|(id, _)| *id == node) {
+            return Some(format!("it is quarantined after: {error}"));
+        }
+        if let Some((_, times)) = engine.slow_nodes().find(|(id, _)| *id == node) {
+            return Some(format!("it is about {times:.0} times slower than others"));
+        }
+        let has_data =
+            || engine.view().node(node).is_some_and(|n| n.offer.steps().next().is_some());
+        let reason = if host.suspected {
+            "it does not respond to the leader"
+        } else if !study.is_compatible(host) {
+            "it has another device or numerics class"
+        } else if !study.fits_on(host) && host.capacity.is_none() {
+            "it runs no user code without `node.python`"
+        } else if !study.fits_on(host) {
+            "it lacks the GPUs, CPUs or memory for one trial"
+        } else if engine.full_nodes().is_some_and(|(full, _)| full.contains(&node)) {
+            "it cannot store checkpoints"
+        } else if !has_data() {
+            "it has none of its data or code yet"
+        } else {
+            return None;
+        };
+        Some(reason.to_owned())
+    }
+}

@@ -1,0 +1,130 @@
+//! Keeps every study's blobs for as long as the study exists: hands over what only a draining node
+//! has, replaces the lost replicas of an ended study's data, and drops corrupt copies.
+//!
+//! The copies that a running study needs for its own progress are in [`super::replication`].
+
+use super::host::Host;
+use super::managed_study::ManagedStudy;
+use super::{ClusterCommand, Coordinator};
+use crate::cluster::event_log::EventKind;
+use crate::cluster::record::StudyId;
+use crate::ids::{Digest, NodeId, Timestamp};
+use std::cmp::Reverse;
+
+/// The interval between two reviews during a drain, in which trials may end on the draining node.
+const HANDOVER_REVIEW_MILLIS: u64 = 1_000;
+
+impl Coordinator {
+    pub(super) fn schedule_handover_review(&mut self) {
+        self.handover_review_at.get_or_insert(Timestamp(self.now.0 + HANDOVER_REVIEW_MILLIS));
+    }
+
+    pub(super) fn review_inventory_if_due(&mut self) {
+        let now = self.now;
+        if self.reports_awaited_until.take_if(|until| *until <= now).is_some() {
+            self.copies.request_review(now);
+        }
+        let is_due = self.handover_review_at.take_if(|at| *at <= now).is_some();
+        if is_due && self.hosts.iter().any(|(_, host)| host.draining) {
+            self.copies.request_review(now);
+            self.schedule_handover_review();
+        }
+    }
+
+    /// The blobs of a study that would leave the cluster with this node. An ended study's shards
+    /// in place stay on their disk, and are not handed over.
+    pub(super) fn only_on<'a>(
+        &'a self,
+        host: &'a Host,
+        node: NodeId,
+        study: &'a ManagedStudy,
+    ) -> impl Iterator<Item = Digest> + 'a {
+        study.blobs().into_iter().filter(move |blob| {
+            let is_exempt = || study.engine().is_none() && study.reads_in_place(blob);
+            host.holds(blob) && self.is_only_on(node, blob) && !is_exempt()
+        })
+    }
+
+    /// Whether every other node that has a blob is draining.
+    pub(super) fn is_only_on(&self, node: NodeId, blob: &Digest) -> bool {
+        self.hosts.holders(blob).all(|(id, host)| id == node || host.draining)
+    }
+
+    /// Queues the copies that no running study would ask for.
+    pub(super) fn queue_inventory_copies(&mut self) {
+        let mut copies: Vec<(NodeId, Digest, StudyId)> = Vec::new();
+        // A node that has just left, or has yet to report, may bring its copies back.
+        let is_settled = self.reports_awaited_until.is_none() && self.absent.next().is_none();
+        for (id, study) in self.studies.all() {
+            let is_live = study.engine().is_some();
+            let mut blobs = Vec::new();
+            for (node, host) in self.hosts.iter().filter(|(_, host)| host.draining) {
+                let is_placed = is_live && !self.capacities_for(study).is_empty();
+                let moves_anyway = |blob: &Digest| is_placed && study.has_data(blob);
+                blobs.extend(self.only_on(host, node, study).filter(|blob| !moves_anyway(blob)));
+            }
+            if is_settled && !is_live && !study.manifest().is_in_place() {
+                let replicas = self.replicas_of(study.manifest()) as usize;
+                // Its placement no longer changes, and copies beyond it would be collected.
+                let lacks_copy = |blob: &&Digest| {
+                    let placed = study.holders_of(blob).map(Vec::len).max().unwrap_or(replicas);
+                    (1..replicas.min(placed)).contains(&self.copies_of(blob))
+                };
+                blobs.extend(study.data().filter(lacks_copy));
+            }
+            let request = |blob| Some((self.new_holder_for(&blob, study)?, blob, id));
+            copies.extend(blobs.into_iter().filter_map(request));
+        }
+        for (node, blob, study) in copies {
+            self.copies.enqueue_replica(node, blob, study);
+        }
+    }
+
+    pub(super) fn copies_of(&self, blob: &Digest) -> usize {
+        self.hosts.holders(blob).count()
+    }
+
+    /// The node for another copy of a blob. The choice is stable, so a repeated review starts no
+    /// second transfer, and it spreads the blobs over equally suitable nodes.
+    fn new_holder_for(&self, blob: &Digest, study: &ManagedStudy) -> Option<NodeId> {
+        let spec = &study.study().creation.spec;
+        let bytes = study.bytes_of_data(blob).unwrap_or(0);
+        let rank = |(node, host): &(NodeId, &Host)| {
+            let is_placed = study.holders_of(blob).any(|holders| holders.contains(node));
+            let can_train = host.can_run(spec) && study.is_compatible(host);
+            let merits = (!host.suspected, host.free_bytes > bytes, is_placed, can_train);
+            let spread = Digest::of(&[&blob.0[..], &node.0.to_le_bytes()].concat());
+            (self.copies.failures(*node, *blob), Reverse(merits), spread)
+        };
+        let candidates = self.hosts.iter().filter(|(_, host)| !host.draining && !host.holds(blob));
+        candidates.min_by_key(rank).map(|(node, _)| node)
+    }
+
+    /// Stops counting a node's copy. Nothing is deleted: the message may be a duplicate that arrives
+    /// after the copy was replaced, and the node's next report then brings the copy back.
+    pub(super) fn copy_corrupt(&mut self, node: NodeId, blob: Digest) {
+        if self.hosts.remove_blob(node, &blob).is_none() {
+            return;
+        }
+        self.commands.push_back(ClusterCommand::Ask { node });
+        self.garbage.schedule_report(node, self.now);
+        let owners =
+            self.studies.all().filter(|(_, s)| s.has_data(&blob) || s.needs_checkpoint(&blob));
+        let owners: Vec<(StudyId, String)> =
+            owners.map(|(id, study)| (id, study.study().creation.spec.name.clone())).collect();
+        let copies = self.copies_of(&blob) as u32;
+        for (id, study) in owners {
+            self.log_event(
+                EventKind::CopyCorrupt { study, name: self.node_name(node), copies },
+                None,
+            );
+            if let Some(engine) = self.studies.engine_mut(id) {
+                engine.copy_lost(node, &blob);
+                self.refresh_offer(id, node);
+            }
+        }
+        self.copies.forget_failures(&blob);
+        self.copies.request_review(self.now);
+        self.request_placement_review();
+    }
+}
