@@ -4,10 +4,10 @@
 use crate::directory::Directory;
 use crate::executor::{RestoreBlob, StudyExecutor};
 use crate::history::History;
-use crate::logs;
+use crate::logs::LogStore;
 use bytes::Bytes;
 use http::Method;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -75,7 +75,7 @@ impl Executors {
         let made = tokio::task::spawn_blocking(move || make(&creation, blobs, source)).await;
         let mut executor = made.map_err(|error| error.to_string())??;
         if self.peers.is_some() {
-            executor.log_folder = Some(logs::folder_of(&self.blobs, study));
+            executor.log_folder = Some(LogStore::beside(&self.blobs).folder_of(study));
         }
         let executor = Arc::new(executor);
         let mut executors = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
@@ -105,6 +105,21 @@ impl Executors {
             (0..manifest.partitions.len()).filter(is_here).count()
         };
         executors.iter().map(|executor| count_stored(&executor.manifest)).sum()
+    }
+
+    /// The studies that have an executor.
+    pub(crate) fn studies(&self) -> BTreeSet<StudyId> {
+        let executors = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        executors.keys().map(|(study, _)| *study).collect()
+    }
+
+    /// Drops the executors of a deleted study, with their processes and unpacked code.
+    pub(crate) fn forget(&self, study: StudyId) {
+        let mut executors = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let dropped: Vec<_> = executors.extract_if(.., |(id, _), _| *id == study).collect();
+        // Ending processes takes time, so the lock is released first.
+        drop(executors);
+        drop(dropped);
     }
 
     fn cached(&self, key: StudyRevision) -> Option<Arc<StudyExecutor>> {

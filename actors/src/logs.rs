@@ -1,36 +1,131 @@
-//! The output of users' programs on this node: one folder per study, with one file per trial.
+//! The output of users' programs on this node: one folder per study, with one file per trial, and a
+//! subfolder for the copies of each other node's logs.
 
+mod shipper;
+
+pub(crate) use shipper::LogShipper;
+
+use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::StudyId;
-use wallaby_core::ids::TrialId;
-
-/// Logs are kept for this many studies.
-const STUDIES_MAX: usize = 32;
+use wallaby_core::ids::{NodeId, TrialId};
 
 /// The maximum size of one read.
 const READ_BYTES: u64 = 1 << 20;
 
-/// The log folder of a cluster study, beside the blobs. Also removes the logs of the oldest
-/// studies.
-pub(crate) fn folder_of(blobs: &BlobStore, study: StudyId) -> PathBuf {
-    let logs = logs(blobs);
-    let names = fs::read_dir(&logs).into_iter().flatten().flatten();
-    let numbers = names.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    let mut numbers: Vec<u32> = numbers.filter(|number| *number < study.0).collect();
-    numbers.sort_unstable();
-    let kept = numbers.len().min(STUDIES_MAX - 1);
-    for old in &numbers[..numbers.len() - kept] {
-        // A failed removal is retried with the next study.
-        let _ = fs::remove_dir_all(logs.join(old.to_string()));
-    }
-    logs.join(study.0.to_string())
+/// Precedes the origin in the name of a folder of copies.
+const COPIES_PREFIX: &str = "from-";
+
+/// The node that a log was printed on. A node that has lost its disk has the same name and a new id.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LogOrigin {
+    pub(crate) node: NodeId,
+    pub(crate) name: String,
 }
 
-fn logs(blobs: &BlobStore) -> PathBuf {
-    blobs.folder().with_file_name("logs")
+impl LogOrigin {
+    /// Parses the [`fmt::Display`] form, which is safe in a file name.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (node, name) = text.split_once('-')?;
+        let is_safe = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        let node = NodeId(node.parse().ok()?);
+        is_safe.then(|| Self { node, name: name.to_owned() })
+    }
+}
+
+impl fmt::Display for LogOrigin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.node.0, self.name)
+    }
+}
+
+/// One log file on this node.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LogId {
+    pub(crate) study: StudyId,
+    pub(crate) trial: TrialId,
+    /// `None` if it was printed here.
+    pub(crate) origin: Option<LogOrigin>,
+}
+
+/// The logs of a cluster node, beside its blobs. All methods block.
+#[derive(Debug, Clone)]
+pub(crate) struct LogStore(PathBuf);
+
+impl LogStore {
+    pub(crate) fn beside(blobs: &BlobStore) -> Self {
+        Self(blobs.folder().with_file_name("logs"))
+    }
+
+    pub(crate) fn folder_of(&self, study: StudyId) -> PathBuf {
+        self.0.join(study.0.to_string())
+    }
+
+    fn path_of(&self, log: &LogId) -> PathBuf {
+        let mut folder = self.folder_of(log.study);
+        folder.extend(log.origin.iter().map(|origin| format!("{COPIES_PREFIX}{origin}")));
+        file_of(&folder, log.trial)
+    }
+
+    /// The studies that have logs here.
+    pub(crate) fn studies(&self) -> Vec<StudyId> {
+        names_in(&self.0).filter_map(|name| name.parse().ok().map(StudyId)).collect()
+    }
+
+    /// The nodes of which a study's logs have copies here.
+    pub(crate) fn origins(&self, study: StudyId) -> Vec<LogOrigin> {
+        let names = names_in(&self.folder_of(study));
+        names.filter_map(|name| LogOrigin::parse(name.strip_prefix(COPIES_PREFIX)?)).collect()
+    }
+
+    /// A study's logs from one origin.
+    pub(crate) fn list(&self, study: StudyId, origin: Option<&LogOrigin>) -> Vec<LogId> {
+        let log = |trial| LogId { study, trial: TrialId(trial), origin: origin.cloned() };
+        let folder = self.path_of(&log(0)).with_file_name("");
+        let trial = |name: String| name.strip_prefix("trial-")?.strip_suffix(".txt")?.parse().ok();
+        names_in(&folder).filter_map(trial).map(log).collect()
+    }
+
+    /// The length of a log, if it exists.
+    pub(crate) fn length(&self, log: &LogId) -> Option<u64> {
+        Some(fs::metadata(self.path_of(log)).ok()?.len())
+    }
+
+    /// A log from the byte offset `after`, up to [`READ_BYTES`].
+    pub(crate) fn read(&self, log: &LogId, after: u64) -> io::Result<Vec<u8>> {
+        let mut file = File::open(self.path_of(log))?;
+        file.seek(SeekFrom::Start(after))?;
+        let mut bytes = Vec::new();
+        file.take(READ_BYTES).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Appends to a copy if its length is `offset`, so a repeated request is harmless. Returns its
+    /// length afterwards.
+    pub(crate) fn append(&self, log: &LogId, offset: u64, bytes: &[u8]) -> io::Result<u64> {
+        static APPENDING: Mutex<()> = Mutex::new(());
+        let _appending = APPENDING.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = self.path_of(log);
+        fs::create_dir_all(path.with_file_name(""))?;
+        let mut file = File::options().create(true).append(true).open(path)?;
+        if file.metadata()?.len() == offset {
+            file.write_all(bytes)?;
+        }
+        Ok(file.metadata()?.len())
+    }
+
+    pub(crate) fn remove(&self, study: StudyId) -> io::Result<()> {
+        fs::remove_dir_all(self.folder_of(study))
+    }
+}
+
+fn names_in(folder: &Path) -> impl Iterator<Item = String> + use<> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().into_string().ok())
 }
 
 /// The path of a trial's log in its study's folder.
@@ -38,19 +133,29 @@ pub(crate) fn file_of(folder: &Path, trial: TrialId) -> PathBuf {
     folder.join(format!("trial-{}.txt", trial.0))
 }
 
-/// A trial's output on this node from the byte offset `after`, up to [`READ_BYTES`].
-///
-/// # Errors
-/// The trial has no log on this node.
-pub(crate) fn read(
-    blobs: &BlobStore,
-    study: StudyId,
-    trial: TrialId,
-    after: u64,
-) -> io::Result<Vec<u8>> {
-    let mut file = File::open(file_of(&logs(blobs).join(study.0.to_string()), trial))?;
-    file.seek(SeekFrom::Start(after))?;
-    let mut bytes = Vec::new();
-    file.take(READ_BYTES).read_to_end(&mut bytes)?;
-    Ok(bytes)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_grows_only_at_its_end_and_is_removed_with_its_study() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = LogStore(folder.path().to_owned());
+        let origin = LogOrigin::parse("7-node-a").unwrap();
+        let log = LogId { study: StudyId(3), trial: TrialId(1), origin: Some(origin.clone()) };
+        for (offset, text, length) in [(0, "one", 3), (0, "one", 3), (9, "gap", 3), (3, "two", 6)] {
+            assert_eq!(store.append(&log, offset, text.as_bytes()).unwrap(), length);
+        }
+        assert_eq!(store.read(&log, 1).unwrap(), b"netwo");
+        assert_eq!(store.list(log.study, None), []);
+        assert_eq!(store.list(log.study, Some(&origin)), std::slice::from_ref(&log));
+        assert_eq!(store.origins(log.study), [origin]);
+        store.remove(log.study).unwrap();
+        assert_eq!(store.studies(), []);
+    }
+
+    #[test]
+    fn an_origin_cannot_name_another_folder() {
+        assert_eq!(LogOrigin::parse("1-a/../../b"), None);
+    }
 }

@@ -13,6 +13,7 @@ use crate::debug_log::DebugLog;
 use crate::directory::Directory;
 use crate::executor::StudyExecutor;
 use crate::executors::Executors;
+use crate::logs::{LogOrigin, LogShipper};
 use crate::origins::ShardReader;
 use crate::scheduler::{Scheduler, SchedulerArgs};
 use crate::scheduler_handle::SchedulerHandle;
@@ -51,6 +52,8 @@ pub(crate) enum SupervisorMsg {
     LeadershipChanged(Option<Box<SchedulerArgs>>),
     /// The blob store has evicted a copy that was corrupt, or whose file had been deleted.
     CopyLost(Digest),
+    /// Another node has all logs of this one, which may now leave.
+    LogsHandedOver,
     /// A timer tick.
     Tick,
 }
@@ -90,6 +93,8 @@ pub(crate) struct SupervisorState {
     abandoned: u32,
     crashes: VecDeque<Instant>,
     scheduler: Option<ActorId>,
+    /// Tells the log shipper of a cluster node that the node is leaving.
+    leaving: Option<watch::Sender<bool>>,
 }
 
 /// The root actor of a node.
@@ -107,7 +112,13 @@ impl Actor for Supervisor {
     ) -> Result<SupervisorState, ActorProcessingErr> {
         let interrupted = std::mem::take(&mut args.markers.1);
         let node = Node::new(args.about.clone(), interrupted);
+        let leaving = args.executors.peers.clone().map(|peers| {
+            let origin =
+                LogOrigin { node: args.about.node, name: args.about.life.name.to_string() };
+            LogShipper::start(origin, peers, args.executors.clone(), myself.clone())
+        });
         let mut state = SupervisorState {
+            leaving,
             log: DebugLog::supervisor(&args.about.life.name),
             args,
             node,
@@ -144,6 +155,7 @@ impl Actor for Supervisor {
                 state.replace_scheduler(&myself, args).await?
             }
             SupervisorMsg::CopyLost(blob) => tracing::info!(%blob, "this node has lost a copy"),
+            SupervisorMsg::LogsHandedOver => state.dismiss(),
             SupervisorMsg::Tick => {
                 let done = state.progress.iter();
                 let done = done.map(|(slot, progress)| (*slot, progress.pulse() as u64)).collect();
@@ -286,9 +298,12 @@ impl SupervisorState {
                     // A lost message is resent later, or requested by the next leader.
                     self.args.transport.send(&to, &message);
                 }
-                NodeCommand::Leave => {
-                    self.args.activity.send_modify(|activity| activity.dismissed = true);
-                }
+                NodeCommand::Leave => match &self.leaving {
+                    Some(leaving) => {
+                        leaving.send_if_modified(|leaving| !std::mem::replace(leaving, true));
+                    }
+                    None => self.dismiss(),
+                },
             }
         }
         self.publish();
@@ -426,6 +441,10 @@ impl SupervisorState {
             let event = NodeEvent::Listed(term, held, blobs.free_space());
             let _ = myself.cast(SupervisorMsg::Event(event));
         });
+    }
+
+    fn dismiss(&self) {
+        self.args.activity.send_modify(|activity| activity.dismissed = true);
     }
 
     fn publish(&self) {

@@ -30,6 +30,7 @@ mod joins;
 mod kills;
 mod lag;
 pub(crate) mod launch;
+mod maintenance;
 mod measure;
 mod members;
 mod memory;

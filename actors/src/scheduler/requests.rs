@@ -83,6 +83,8 @@ pub(crate) struct ReplicaDeficit {
     pub(crate) copies: u64,
     /// Additional nodes needed to reach the desired number of replicas.
     pub(crate) nodes: u64,
+    /// The fewest intact copies of any blob that should be replicated.
+    pub(crate) intact: Option<u64>,
 }
 
 /// The planned placement of some blobs.
@@ -185,7 +187,8 @@ impl SchedulerState {
                     let coordinator = self.leader.coordinator();
                     let copies = coordinator.missing_replicas(id);
                     let nodes = coordinator.missing_nodes(id);
-                    (id, ReplicaDeficit { copies: copies as u64, nodes: nodes as u64 })
+                    let intact = coordinator.intact_copies(id).map(|intact| intact as u64);
+                    (id, ReplicaDeficit { copies: copies as u64, nodes: nodes as u64, intact })
                 });
                 let _ = reply.send(lacking.collect());
             }

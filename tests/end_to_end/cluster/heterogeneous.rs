@@ -17,7 +17,7 @@ const QEMU: &str = "qemu-x86_64-static";
 
 /// Starts nodes that can run programs. These see their node's name as `$NODE` and a shared folder
 /// as `$SHARED`.
-fn for_programs(mut cluster: Cluster) -> Cluster {
+pub(super) fn for_programs(mut cluster: Cluster) -> Cluster {
     cluster.set_variable("WALLABY_NODE_PYTHON", "/usr/bin/python3");
     cluster.set_variable("WALLABY_NODE_USER", &rustix::process::geteuid().as_raw().to_string());
     cluster.set_variable("WALLABY_NODE_ENV", "NODE,SHARED");
@@ -30,12 +30,12 @@ fn for_programs(mut cluster: Cluster) -> Cluster {
     cluster
 }
 
-fn three_nodes() -> Cluster {
+pub(super) fn three_nodes() -> Cluster {
     for_programs(ClusterLayout { slots: 2, ..ClusterLayout::voters(3, "") }.set_up())
 }
 
 impl Cluster {
-    fn submit_script(&self, trials: u32, script: &str) {
+    pub(super) fn submit_script(&self, trials: u32, script: &str) {
         let study = format!(
             "study.name = 'script'\nmodel.command = 'sh train.sh {{x}}'\nobjective.metric = 'loss'\n\
              search.sampler = 'random'\nsearch.space.x = {{ low = 0.0, high = 1.0 }}\n\
@@ -77,6 +77,16 @@ fn a_broken_node_is_quarantined_and_named_and_fails_no_trial() {
     for output in [cluster.run_ok(&["status", "script"]), cluster.run_ok(&["events"])] {
         assert!(output.contains("node2 is quarantined") && output.contains("no tqdm"), "{output}");
     }
+}
+
+#[test]
+fn a_node_that_gives_only_nan_is_quarantined_and_fails_no_trial() {
+    let cluster = three_nodes();
+    cluster.submit_script(24, "[ $NODE != node2 ] || { echo loss: nan; exit; }; sleep 0.2");
+    let study = cluster.await_phase("script", StudyPhase::Ended, DEADLINE);
+    assert_eq!((study.trials_done, study.trials_failed), (24, 0));
+    let status = cluster.run_ok(&["status", "script"]);
+    assert!(status.contains("node2 is quarantined: diverged"), "{status}");
 }
 
 #[test]

@@ -282,6 +282,15 @@ operations! {
         fn read_node_log(study, trial) -> Bytes
             = GET "/v1/logs/{study}/{trial}" => any_node(logs::local);
     }
+    ShipLogs, None, "Copies of other nodes' logs, and which studies no longer need theirs" {
+        fn list_log_copies(study, trial) -> Json<BTreeMap<String, u64>>
+            = GET "/v1/logs/{study}/{trial}/copies" => any_node(logs::copies);
+        fn append_log_copy(study, trial, origin) -> Json<u64>
+            = PUT "/v1/logs/{study}/{trial}/copies/{origin}"
+            => any_node(logs::append).body_limit(CREATION_BYTES_MAX);
+        fn deleted_studies(; Json<Vec<u32>>) -> Json<Vec<u32>>
+            = POST "/v1/deleted" => leader(logs::deleted_studies);
+    }
     RecordWebhook, None, "Records that a study's webhook was called" {
         fn record_webhook(name; Json<WebhookNotification>) -> ()
             = PUT "/v1/studies/{name}/told" => leader(labels::record_notification),

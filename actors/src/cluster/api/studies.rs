@@ -165,6 +165,7 @@ fn info(
         bytes_copied: moved.copied,
         data_lacking: lacking.map(|lacking| lacking.copies),
         nodes_lacking: lacking.map(|lacking| lacking.nodes),
+        intact_copies: lacking.and_then(|lacking| lacking.intact),
         done: done / all.max(1.0),
         seconds: study.active_millis as f64 / 1000.0,
         label: listed.label.clone(),

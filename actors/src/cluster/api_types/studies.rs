@@ -86,11 +86,15 @@ pub struct StudyInfo {
     /// Bytes that were copied as replicas.
     pub bytes_copied: u64,
     /// The data copies still needed to reach the cluster's `replicas`, or one per node if there are
-    /// fewer nodes; `None` without a leader.
+    /// fewer nodes; 0 once the study has ended, and `None` without a leader.
     #[serde(default)]
     pub data_lacking: Option<u64>,
     /// How many more nodes are needed to reach the cluster's `replicas`; `None` without a leader.
     pub nodes_lacking: Option<u64>,
+    /// The fewest intact copies that live nodes have of any of its data, code and best checkpoints;
+    /// `None` without a leader, or if the leader is older than 0.4.
+    #[serde(default)]
+    pub intact_copies: Option<u64>,
     /// How much of it is done, from 0 to 1.
     pub done: f64,
     /// For how long it has run, in seconds.

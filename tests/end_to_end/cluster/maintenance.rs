@@ -1,0 +1,118 @@
+//! A study keeps its data, checkpoints and logs through drains, crashes and corruption, until it is
+//! deleted.
+
+use super::harness::{Cluster, ClusterLayout};
+use super::heterogeneous::{for_programs, three_nodes};
+use super::waiting::{DEADLINE, ensure, poll_until};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use wallaby_actors::cluster::api_types::StudyPhase;
+
+const SCRIPT: &str = "echo greetings from $NODE; echo model $1 > $WALLABY_FOLDER/model";
+
+/// node1 only coordinates, and a study of four trials has ended on node2 and node3.
+fn ended_on_two_trainers() -> Cluster {
+    let mut cluster = ClusterLayout { nodes: 3, ..ClusterLayout::voters(1, "") }.set_up();
+    cluster.set_variable_of("node1", "WALLABY_NODE_SLOTS", "0");
+    let cluster = for_programs(cluster);
+    cluster.submit_script(4, SCRIPT);
+    cluster.await_phase("script", StudyPhase::Ended, DEADLINE);
+    cluster
+}
+
+fn has_all_logs(cluster: &Cluster) -> Result<(), String> {
+    (0..4).try_for_each(|trial| {
+        let log = cluster.wallaby(&["logs", "script", &trial.to_string()]).finish();
+        ensure(log.out.contains("greetings from node"), || format!("{log:?}"))
+    })
+}
+
+#[test]
+fn drained_nodes_hand_over_the_checkpoints_code_and_logs_of_an_ended_study() {
+    let mut cluster = ended_on_two_trainers();
+    let hashes = cluster.run_ok(&["hashes", "script"]);
+    for old in ["node2", "node3"] {
+        cluster.run_ok(&["drain", old]);
+        assert_eq!(cluster.await_exit(old), Some(0));
+        cluster.wipe(old);
+    }
+    has_all_logs(&cluster).unwrap();
+    let digests = hashes.split_whitespace().filter(|word| word.len() == 64);
+    let stored = digests.filter(|digest| blob_path(&cluster, "node1", digest).exists());
+    assert_eq!(stored.count(), 4, "{hashes}");
+
+    cluster.start("node2");
+    cluster.run_ok(&["extend", "script", "--trials", "+1"]);
+    cluster.run_ok(&["wait", "script"]);
+    assert_eq!(cluster.study("script").unwrap().trials_done, 5);
+}
+
+#[test]
+fn logs_survive_killed_trainers_and_a_delete_reaches_nodes_that_were_down() {
+    let mut cluster = ended_on_two_trainers();
+    poll_until("node1 has a copy of each log", DEADLINE, || {
+        let copies = files_under(cluster.node("node1").data().join("logs"));
+        let complete = |path: &&PathBuf| fs::read_to_string(path).unwrap().contains("loss: ");
+        let trials = copies.iter().filter(complete).filter_map(|path| path.file_name());
+        let trials: std::collections::BTreeSet<_> = trials.collect();
+        ensure(trials.len() == 4, || format!("{copies:?}"))
+    });
+    cluster.kill("node2");
+    cluster.kill("node3");
+    has_all_logs(&cluster).unwrap();
+
+    cluster.run_ok(&["delete", "script", "--yes"]);
+    cluster.start("node2");
+    cluster.start("node3");
+    poll_until("no log is left", DEADLINE, || {
+        let logs = cluster.nodes().iter().flat_map(|node| files_under(node.data().join("logs")));
+        let logs: Vec<PathBuf> = logs.collect();
+        ensure(logs.is_empty(), || format!("{logs:?}"))
+    });
+}
+
+#[test]
+fn a_corrupt_copy_is_reported_and_replaced() {
+    let cluster = three_nodes();
+    cluster.submit_script(1, SCRIPT);
+    cluster.await_phase("script", StudyPhase::Ended, DEADLINE);
+    let hashes = cluster.run_ok(&["hashes", "script"]);
+    let digest = hashes.split_whitespace().last().unwrap();
+    let holders = |content: Option<&[u8]>| {
+        let is_holder = |name: &String| {
+            let copy = fs::read(blob_path(&cluster, name, digest));
+            copy.is_ok_and(|copy| content.is_none_or(|content| content == copy))
+        };
+        let holders: Vec<String> = cluster.running_nodes().into_iter().filter(is_holder).collect();
+        ensure(holders.len() >= 2, || format!("{holders:?}")).map(|()| holders)
+    };
+    let damaged = poll_until("two copies", DEADLINE, || holders(None)).remove(0);
+    let path = blob_path(&cluster, &damaged, digest);
+    let intact = fs::read(&path).unwrap();
+    fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
+    fs::write(&path, vec![0; intact.len()]).unwrap();
+
+    // The client asks the node with the corrupt copy first.
+    let seed = cluster.node(&damaged).address.to_string();
+    let fetch =
+        cluster.wallaby(&["fetch", "script", "fetched"]).env("WALLABY_CLUSTER_SEEDS", &seed);
+    fetch.finish().expect(0);
+    poll_until("two intact copies", DEADLINE, || holders(Some(&intact)));
+    poll_until("the event and the status", DEADLINE, || {
+        let output = cluster.run_ok(&["events"]) + &cluster.run_ok(&["status", "script"]);
+        let is_logged = output.contains(&format!("on node {damaged} is corrupt"));
+        ensure(is_logged && output.contains("intact copies"), || output.clone())
+    });
+}
+
+fn blob_path(cluster: &Cluster, node: &str, digest: &str) -> PathBuf {
+    cluster.node(node).data().join("blobs").join(&digest[..2]).join(&digest[2..])
+}
+
+fn files_under(path: PathBuf) -> Vec<PathBuf> {
+    match fs::read_dir(&path) {
+        Ok(entries) => entries.flatten().flat_map(|entry| files_under(entry.path())).collect(),
+        Err(_) => Vec::from_iter(path.is_file().then_some(path)),
+    }
+}
