@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use wallaby_blobs::exchange::Exchange;
 use wallaby_blobs::{BlobStore, ScrubSettings, Scrubber};
 use wallaby_core::cluster::StudyId;
-use wallaby_core::cluster::node::NodeProperties;
+use wallaby_core::cluster::node::{NodeEvent, NodeProperties};
 use wallaby_core::engine::UnitAttempt;
 use wallaby_core::ids::Digest;
 use wallaby_journal::Journal;
@@ -158,7 +158,7 @@ fn watch_for_lost_copies(blobs: Arc<BlobStore>, supervisor: ActorRef<SupervisorM
     let listener = supervisor.clone();
     blobs.on_loss(move |blob| {
         // If the node has stopped, its next incarnation reports an inventory without the blob.
-        let _ = listener.cast(SupervisorMsg::CopyLost(blob));
+        let _ = listener.cast(SupervisorMsg::Event(NodeEvent::Corrupt(blob)));
     });
     match Scrubber::start(blobs, ScrubSettings::default()) {
         Ok(scrubber) => {

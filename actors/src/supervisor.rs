@@ -50,8 +50,6 @@ pub(crate) enum SupervisorMsg {
     Prepared(StudyId, UnitAttempt, Result<Arc<StudyExecutor>, Failure>),
     /// This node has become the leader (`Some`), or has lost the leadership (`None`).
     LeadershipChanged(Option<Box<SchedulerArgs>>),
-    /// The blob store has evicted a copy that was corrupt, or whose file had been deleted.
-    CopyLost(Digest),
     /// Another node has all logs of this one, which may now leave.
     LogsHandedOver,
     /// A timer tick.
@@ -154,7 +152,6 @@ impl Actor for Supervisor {
             SupervisorMsg::LeadershipChanged(args) => {
                 state.replace_scheduler(&myself, args).await?
             }
-            SupervisorMsg::CopyLost(blob) => tracing::info!(%blob, "this node has lost a copy"),
             SupervisorMsg::LogsHandedOver => state.dismiss(),
             SupervisorMsg::Tick => {
                 let done = state.progress.iter();

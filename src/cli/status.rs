@@ -101,6 +101,21 @@ fn blocked_reasons(study: &StudyInfo) -> impl Iterator<Item = String> {
 }
 
 fn replication_status(study: &StudyInfo) -> String {
+    let intact = match study.intact_copies {
+        None => None,
+        Some(0) => Some("some of it is on no live node".to_owned()),
+        Some(1) => Some("some of it has only 1 intact copy".to_owned()),
+        Some(copies) => Some(format!("at least {copies} intact copies")),
+    };
+    match intact {
+        // `data_lacking` is always 0 after the end.
+        Some(intact) if study.phase == StudyPhase::Ended => intact,
+        Some(intact) => format!("{}; {intact}", data_status(study)),
+        None => data_status(study),
+    }
+}
+
+fn data_status(study: &StudyInfo) -> String {
     match study.data_lacking {
         None => "unknown without a leader".to_owned(),
         Some(0) if study.nodes_lacking.is_some_and(|nodes| nodes > 0) => {
@@ -136,6 +151,9 @@ fn table(studies: &[StudyInfo]) -> String {
         }
         for line in excluded(study) {
             table += &format!("{}: {line}\n", study.name);
+        }
+        if study.intact_copies == Some(0) && study.phase == StudyPhase::Ended {
+            table += &format!("{}: some data or checkpoints are on no live node\n", study.name);
         }
         for why in blocked_reasons(study) {
             table += &format!("{} waits: {why}\n", study.name);

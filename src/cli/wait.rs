@@ -55,7 +55,11 @@ pub(super) fn wait(args: &WaitArgs, registry: &Registry) -> CommandResult {
 
 fn paused(name: &str, cause: &Pause) -> CommandResult {
     let reason = pause_reason(cause);
-    report(&format!("{name} is paused ({reason}); `wallaby resume {name}` resumes it"));
+    let advice = match cause {
+        Pause::StorageFull(_) => "it resumes by itself once a node has space".to_owned(),
+        _ => format!("`wallaby resume {name}` resumes it"),
+    };
+    report(&format!("{name} is paused ({reason}); {advice}"));
     Ok(match cause {
         Pause::Requested | Pause::CodeChanged(_) => Code::Paused,
         Pause::StorageFull(_) => Code::StorageFull,

@@ -60,6 +60,8 @@ pub(crate) enum LeaderRequest {
     Causes(Reply<BTreeMap<StudyId, Vec<StallCause>>>),
     /// The nodes that each study excludes as stragglers, with their slowdown factors.
     SlowNodes(Reply<BTreeMap<StudyId, Vec<(String, f64)>>>),
+    /// Why nodes get no units or cannot leave; omits those without a problem.
+    NodeProblems(Reply<BTreeMap<NodeId, Vec<String>>>),
     /// Reply once everything decided so far is durable and its commands are sent.
     Settle(Reply<()>),
     /// The bytes transferred, by study.
@@ -201,6 +203,9 @@ impl SchedulerState {
                 let coordinator = self.leader.coordinator();
                 let slow = coordinator.studies().map(|(id, _)| (id, coordinator.slow_nodes(id)));
                 let _ = reply.send(slow.filter(|(_, nodes)| !nodes.is_empty()).collect());
+            }
+            LeaderRequest::NodeProblems(reply) => {
+                let _ = reply.send(self.leader.coordinator().node_problems());
             }
             LeaderRequest::Settle(reply) => {
                 self.when_durable(move || reply.send(()).unwrap_or_default());

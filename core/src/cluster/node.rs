@@ -134,6 +134,8 @@ pub struct Node {
     downloading: BTreeSet<Digest>,
     /// How many more times each corrupt copy is reported.
     corrupt: BTreeMap<Digest, u32>,
+    /// Those of them that were dropped before the last listing began. If it has one, that is a new copy.
+    corrupt_before_listing: BTreeSet<Digest>,
     commands: VecDeque<NodeCommand>,
 }
 
@@ -153,6 +155,7 @@ impl Node {
             interrupted_units,
             downloading: BTreeSet::new(),
             corrupt: BTreeMap::new(),
+            corrupt_before_listing: BTreeSet::new(),
             commands: VecDeque::new(),
         }
     }
@@ -192,6 +195,7 @@ impl Node {
                     slot.blob_removed(&blob, Stamp(u64::MAX));
                 }
                 self.corrupt.insert(blob, CORRUPTION_REPEATS);
+                self.corrupt_before_listing.remove(&blob);
                 self.send(NodeMessage::Corrupt(blob));
             }
             NodeEvent::DrainRequested => {
@@ -231,7 +235,10 @@ impl Node {
 
     fn apply(&mut self, now: Timestamp, term: Term, command: LeaderMessage) {
         match command {
-            LeaderMessage::Report => self.commands.push_back(NodeCommand::List(term)),
+            LeaderMessage::Report => {
+                self.corrupt_before_listing = self.corrupt.keys().copied().collect();
+                self.commands.push_back(NodeCommand::List(term));
+            }
             LeaderMessage::Start { study, start, sources, patience_millis: timeout_millis } => {
                 let attempt = start.attempt;
                 let revision = start.revision.unwrap_or(1);
@@ -363,6 +370,9 @@ impl Node {
             return;
         }
         let mut held: BTreeMap<Digest, Stamp> = blobs.into_iter().collect();
+        self.corrupt.retain(|blob, _| {
+            !(held.contains_key(blob) && self.corrupt_before_listing.contains(blob))
+        });
         let statuses = self.slot_statuses();
         // Include checkpoints that were written after the listing started.
         held.extend(

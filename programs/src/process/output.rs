@@ -63,10 +63,18 @@ impl ProcessOutput {
 
     pub(crate) fn log(&mut self, bytes: &[u8]) {
         if let Some(log) = &mut self.log
-            && log.metadata().is_ok_and(|log| log.len() < LOG_BYTES_MAX)
+            && let Ok(length) = log.metadata().map(|log| log.len())
+            && length < LOG_BYTES_MAX
         {
             // A full disk costs only the log.
             let _ = log.write_all(bytes);
+            if length + bytes.len() as u64 >= LOG_BYTES_MAX {
+                let limit = LOG_BYTES_MAX >> 20;
+                let _ = writeln!(
+                    log,
+                    "\nwallaby: a log is limited to {limit} MiB; the rest is dropped"
+                );
+            }
         }
     }
 

@@ -28,6 +28,12 @@ const showNodes = table(document.getElementById("nodes"), [
   { head: "", key: () => 0, cell: steer },
 ], [0, false]);
 
+function describeCopies(studies, copies, heading) {
+  const names = studies.filter(study => study.intact_copies === copies).map(study => study.name);
+  const more = names.length > 5 ? ` and ${names.length - 5} more` : "";
+  return names.length ? ` ${heading}: ${names.slice(0, 5).join(", ")}${more}.` : "";
+}
+
 // What the cluster would survive now.
 function showHealth(nodes, studies) {
   const voters = nodes.filter(node => ["leader", "voter"].includes(node.role));
@@ -36,7 +42,8 @@ function showHealth(nodes, studies) {
   const lacking = studies.reduce((sum, study) => sum + (study.data_lacking ?? 0), 0);
   const outlook = spare > 0 ? `quorum survives the loss of ${spare}` : spare === 0 ? "one more failure loses quorum" : "no quorum, so all studies are blocked";
   const health = document.getElementById("health");
-  const words = `${there} of ${voters.length} voters online; ${outlook}.` + (lacking ? ` Data replicas pending: ${lacking}.` : "");
+  const words = `${there} of ${voters.length} voters online; ${outlook}.` + (lacking ? ` Data replicas pending: ${lacking}.` : "")
+    + describeCopies(studies, 0, "Partly on no live node") + describeCopies(studies, 1, "Only one intact copy");
   if (health.textContent !== words) health.textContent = words;
   health.className = there < voters.length ? "why" : "";
 }

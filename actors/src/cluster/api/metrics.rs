@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use std::net::SocketAddr;
 use tokio::net::TcpListener;
+use wallaby_core::cluster::{CatalogEntry, StudyId};
 use wallaby_core::study::Phase;
 use wallaby_links::port::PortError;
 
@@ -198,6 +199,24 @@ async fn add_studies(page: &mut Page, context: &ApiContext) {
         let name = "wallaby_queue_trials";
         let help = "Trials that have started and wait for a slot.";
         page.add(MetricKind::Gauge, name, help, waiting);
+    }
+    if let Ok(replicas) = context.query(LeaderRequest::MissingReplicas).await {
+        let copies: Vec<(String, f64)> = voter.history.read(|catalog| {
+            let of_study = |(id, listed): (StudyId, &CatalogEntry)| {
+                Some((listed.study.creation.spec.name.clone(), replicas.get(&id)?.intact? as f64))
+            };
+            catalog.studies().filter_map(of_study).collect()
+        });
+        let help = "The fewest intact copies of a study's data, code and best checkpoints.";
+        let samples = copies.iter().map(|(study, copies)| (study.as_str(), *copies));
+        page.family(MetricKind::Gauge, "wallaby_study_intact_copies", help, "study", samples);
+    }
+    if let Ok(problems) = context.query(LeaderRequest::NodeProblems).await {
+        let nodes: Vec<(String, f64)> =
+            problems.iter().map(|(node, why)| (context.name_of(*node), why.len() as f64)).collect();
+        let help = "Studies that do not use a live node, or that keep it from leaving.";
+        let samples = nodes.iter().map(|(node, count)| (node.as_str(), *count));
+        page.family(MetricKind::Gauge, "wallaby_node_problems", help, "node", samples);
     }
 }
 

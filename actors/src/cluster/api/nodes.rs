@@ -3,14 +3,22 @@
 use super::super::api_types::{NodeInfo, NodeState, Role};
 use super::caller::Caller;
 use super::context::ApiContext;
+use super::operations::{self, Request};
 use super::rejection::ApiRejection;
 use crate::directory::{DirectoryEntry, NodeLiveness, keys};
 use crate::scheduler::LeaderRequest;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Json;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use wallaby_core::cluster::check_quorum_without;
 use wallaby_core::cluster::connectivity::Connectivity;
 use wallaby_core::ids::NodeId;
+
+/// The list must work when the leader does not, so its part is left out after this time.
+const PROBLEMS_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) async fn list(State(context): State<ApiContext>) -> Json<Vec<NodeInfo>> {
     let leader = context.leader_listing().and_then(|listing| listing.id());
@@ -26,7 +34,33 @@ pub(super) async fn list(State(context): State<ApiContext>) -> Json<Vec<NodeInfo
     let mut nodes: Vec<NodeInfo> =
         all.iter().map(|listing| info(listing, leader, &connectivity)).collect();
     nodes.sort_by(|a, b| (a.name.len(), &a.name, a.boot).cmp(&(b.name.len(), &b.name, b.boot)));
+    let problems = tokio::time::timeout(PROBLEMS_TIMEOUT, problems_from_leader(&context)).await;
+    let mut problems = problems.ok().flatten().unwrap_or_default();
+    for node in nodes.iter_mut().filter(|node| node.state != NodeState::Left) {
+        let own = problems.remove(&node.id).into_iter().flatten();
+        node.problems.extend(own.map(|problem| format!("{} {problem}", node.name)));
+    }
     Json(nodes)
+}
+
+/// Why nodes get no units or cannot leave, by id.
+pub(super) async fn problems(
+    State(context): State<ApiContext>,
+) -> Result<Json<BTreeMap<u64, Vec<String>>>, ApiRejection> {
+    let problems = context.query(LeaderRequest::NodeProblems).await?;
+    Ok(Json(problems.into_iter().map(|(node, problems)| (node.0, problems)).collect()))
+}
+
+async fn problems_from_leader(context: &ApiContext) -> Option<BTreeMap<u64, Vec<String>>> {
+    if context.is_leader() {
+        return Some(problems(State(context.clone())).await.ok()?.0);
+    }
+    let leader =
+        context.leader_listing().filter(|leader| leader.liveness == NodeLiveness::Alive)?;
+    let Request { method, path, .. } = operations::list_node_problems();
+    let address = &leader.member.address;
+    let response = context.peers().request(address, method, &path, Bytes::new(), PROBLEMS_TIMEOUT);
+    serde_json::from_slice(&response.await.ok()?.body).ok()
 }
 
 /// Rejects the removal of a voter if the others would have no quorum without it.
@@ -35,21 +69,13 @@ pub(super) fn require_quorum_without(
     leaving: NodeId,
 ) -> Result<(), ApiRejection> {
     let voters = context.leadership().map(|leadership| leadership.voters).unwrap_or_default();
-    if !voters.contains(&leaving) {
-        return Ok(());
-    }
-    let stays = |voter: &&NodeId| {
-        let listing = context.directory().by_id(**voter);
-        **voter != leaving
-            && listing.is_some_and(|listing| {
-                listing.liveness == NodeLiveness::Alive
-                    && listing.value(keys::STANDING) != Some("draining")
-            })
+    let stays = |voter| {
+        context.directory().by_id(voter).is_some_and(|listing| {
+            listing.liveness == NodeLiveness::Alive
+                && listing.value(keys::STANDING) != Some("draining")
+        })
     };
-    let staying = voters.iter().filter(stays).count();
-    if staying > voters.len() / 2 {
-        return Ok(());
-    }
+    let Err(staying) = check_quorum_without(leaving, &voters, stays) else { return Ok(()) };
     let all = voters.len();
     let name = context.name_of(leaving);
     let error = format!(

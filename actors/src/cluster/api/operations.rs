@@ -206,6 +206,8 @@ operations! {
     ListNodes, Some(Viewer), "The nodes of the cluster" {
         rest get("/nodes");
         fn list_nodes() -> Json<Vec<NodeInfo>> = GET "/v1/nodes" => any_node(nodes::list);
+        fn list_node_problems() -> Json<BTreeMap<u64, Vec<String>>>
+            = GET "/v1/problems" => leader(nodes::problems);
         fn hello() -> Json<Hello> = GET "/v1/hello" => any_node(super::hello);
     }
     ListMembers, Some(Viewer), "The cluster's members and voters" {
