@@ -127,7 +127,8 @@ impl World {
     /// A user deletes a random study. The leader ignores that unless the study has ended.
     pub(super) fn delete_study(&mut self) {
         let studies: Vec<StudyId> = self.catalog.studies().map(|(id, _)| id).collect();
-        if !studies.is_empty() {
+        // A user who has not seen the study yet would submit it again.
+        if !studies.is_empty() && !self.users.is_submitting() {
             let study = self.rng.pick(&studies);
             self.send_to_leader(self.term, ClusterEvent::Removed(study));
         }

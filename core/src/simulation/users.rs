@@ -38,6 +38,10 @@ impl Users {
             scenario.studies.iter().map(|plan| Submission::Planned(Timestamp(plan.at)));
         Self { submissions: submissions.collect(), cancelled: Vec::new(), paused: BTreeSet::new() }
     }
+
+    pub(super) fn is_submitting(&self) -> bool {
+        self.submissions.contains(&Submission::Uploaded)
+    }
 }
 
 impl World {
