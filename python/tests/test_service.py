@@ -243,10 +243,11 @@ class Cluster(Conformance, unittest.TestCase):
         cls.root, cls.token = f"http://127.0.0.1:{cls.port}", cls.cli("user", "add", "ann").stdout.strip()
 
     def test_an_oversized_body_is_rejected_from_its_announced_length(self):
-        for path, length in [("/api/v1/files/big.csv", 5 << 30), ("/api/v1/check", 100 << 20), ("/v1/studies", 17 << 20)]:
+        lengths = {"/api/v1/files/big.csv": 5 << 30, "/api/v1/check": 100 << 20, "/v1/studies": 17 << 20}
+        headers = f"Host: 127.0.0.1:{self.port}\r\nAuthorization: Bearer {self.token}\r\nExpect: 100-continue"
+        for path, length in lengths.items():
             with socket.create_connection(("127.0.0.1", self.port), timeout=120) as link:
-                headers = f"Host: 127.0.0.1:{self.port}\r\nAuthorization: Bearer {self.token}\r\nContent-Length: {length}"
-                link.sendall(f"POST {path} HTTP/1.1\r\n{headers}\r\nExpect: 100-continue\r\n\r\n".encode())
+                link.sendall(f"POST {path} HTTP/1.1\r\n{headers}\r\nContent-Length: {length}\r\n\r\n".encode())
                 with link.makefile("rb") as response:
                     self.assertIn(b" 413 ", response.readline(), path)
 
