@@ -20,6 +20,10 @@ use wallaby_links::peers::Peers;
 /// The interval between two passes, and so the most output that a crash leaves without a copy.
 const INTERVAL: Duration = Duration::from_secs(5);
 
+/// The first attempts at a handover often fail because the other nodes are leaving too.
+const HANDOVER_RETRY: Duration = Duration::from_millis(250);
+const HANDOVERS_BEFORE_WARNING: u32 = 12;
+
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first protocol whose nodes store copies of logs.
@@ -50,15 +54,20 @@ impl LogShipper {
             Self { origin, store, peers, executors, target: None, shipped: BTreeMap::new() };
         let (sender, mut leaving) = watch::channel(false);
         tokio::spawn(async move {
-            while !matches!(tokio::time::timeout(INTERVAL, leaving.changed()).await, Ok(Err(_))) {
+            let mut interval = INTERVAL;
+            let mut handovers = 0;
+            while !matches!(tokio::time::timeout(interval, leaving.changed()).await, Ok(Err(_))) {
                 let is_leaving = *leaving.borrow_and_update();
-                if !is_leaving {
+                if is_leaving {
+                    interval = HANDOVER_RETRY;
+                    handovers += 1;
+                } else {
                     shipper.remove_deleted_studies().await;
                 }
                 match shipper.ship_to_any(is_leaving).await {
                     Ok(()) if is_leaving => drop(supervisor.cast(SupervisorMsg::LogsHandedOver)),
                     Ok(()) => {}
-                    Err(error) if is_leaving => {
+                    Err(error) if handovers == HANDOVERS_BEFORE_WARNING => {
                         tracing::warn!(error, "this node stays until another can store its logs");
                     }
                     Err(error) => tracing::debug!(error, "the logs could not be copied"),

@@ -60,7 +60,9 @@ impl Coordinator {
             let mut blobs = Vec::new();
             for (node, host) in self.hosts.iter().filter(|(_, host)| host.draining) {
                 let is_placed = is_live && !self.capacities_for(study).is_empty();
-                let moves_anyway = |blob: &Digest| is_placed && study.has_data(blob);
+                // The partitions of a running study move with their placement.
+                let moves_anyway =
+                    |blob: &Digest| is_placed && study.holders_of(blob).next().is_some();
                 blobs.extend(self.only_on(host, node, study).filter(|blob| !moves_anyway(blob)));
             }
             if is_settled && !is_live && !study.manifest().is_in_place() {
