@@ -52,6 +52,8 @@ pub(crate) enum SupervisorMsg {
     LeadershipChanged(Option<Box<SchedulerArgs>>),
     /// Another node has all logs of this one, which may now leave.
     LogsHandedOver,
+    /// A study was deleted, so its executors must be dropped.
+    StudyDeleted(StudyId),
     /// A timer tick.
     Tick,
 }
@@ -153,6 +155,15 @@ impl Actor for Supervisor {
                 state.replace_scheduler(&myself, args).await?
             }
             SupervisorMsg::LogsHandedOver => state.dismiss(),
+            SupervisorMsg::StudyDeleted(study) => {
+                for trainer in state.trainers.values() {
+                    let _ = trainer.cast(TrainerMsg::Forget(study));
+                }
+                // A busy slot may be about to run its prepared unit.
+                if state.node.running() == 0 {
+                    state.prepared.clear();
+                }
+            }
             SupervisorMsg::Tick => {
                 let done = state.progress.iter();
                 let done = done.map(|(slot, progress)| (*slot, progress.pulse() as u64)).collect();
@@ -393,6 +404,11 @@ impl SupervisorState {
         let exchange = self.args.exchange.clone();
         let blobs = Arc::clone(&self.args.blobs);
         tokio::spawn(async move {
+            // The leader asks for a blob that is here before it lets another holder leave.
+            if durable {
+                let store = Arc::clone(&blobs);
+                let _ = tokio::task::spawn_blocking(move || store.audit(&blob)).await;
+            }
             let outcome = exchange.fetch(blob, &sources, durable).await;
             count_moved(&outcome, &COPIES, &COPY_BYTES);
             if let Err(error) = &outcome {

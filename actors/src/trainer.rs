@@ -36,6 +36,8 @@ pub(crate) enum TrainerMsg {
     Run(Job),
     /// Terminate the process that the last unit left in the slot.
     Vacate,
+    /// The same, if that unit was of this study, which has been deleted.
+    Forget(StudyId),
 }
 
 impl ractor::Message for TrainerMsg {}
@@ -83,11 +85,16 @@ impl Actor for Trainer {
 fn run_units(args: &TrainerArgs, jobs: &mpsc::Receiver<TrainerMsg>) {
     // Keeps the unpacked project of a waiting process alive.
     let mut resident: Option<Arc<StudyExecutor>> = None;
+    let mut last_study = None;
     for message in jobs {
+        if matches!(message, TrainerMsg::Forget(study) if last_study != Some(study)) {
+            continue;
+        }
         let TrainerMsg::Run(Job { study, start, executor, progress }) = message else {
             resident.take().inspect(|executor| executor.executor.vacate(args.slot));
             continue;
         };
+        last_study = Some(study);
         resident = executor.executor.keeps_processes().then(|| Arc::clone(&executor));
         args.markers.add(study, &start.attempt);
         let started = Instant::now();

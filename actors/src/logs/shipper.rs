@@ -62,7 +62,7 @@ impl LogShipper {
                     interval = HANDOVER_RETRY;
                     handovers += 1;
                 } else {
-                    shipper.remove_deleted_studies().await;
+                    shipper.remove_deleted_studies(&supervisor).await;
                 }
                 match shipper.ship_to_any(is_leaving).await {
                     Ok(()) if is_leaving => drop(supervisor.cast(SupervisorMsg::LogsHandedOver)),
@@ -138,7 +138,7 @@ impl LogShipper {
     }
 
     /// Asks the leader, so a node that was down at the deletion catches up too.
-    async fn remove_deleted_studies(&mut self) {
+    async fn remove_deleted_studies(&mut self, supervisor: &ActorRef<SupervisorMsg>) {
         let mut local: BTreeSet<StudyId> = self.executors.studies();
         local.extend(block_in_place(|| self.store.studies()));
         let leader = self.executors.directory.leader().filter(|_| !local.is_empty());
@@ -146,6 +146,7 @@ impl LogShipper {
         let ids: Vec<u32> = local.iter().map(|study| study.0).collect();
         let deleted = self.call(&leader.member.address, operations::deleted_studies(&ids)).await;
         for study in deleted.unwrap_or_default().into_iter().map(StudyId) {
+            let _ = supervisor.cast(SupervisorMsg::StudyDeleted(study));
             self.shipped.retain(|log, _| log.study != study);
             block_in_place(|| {
                 self.executors.forget(study);

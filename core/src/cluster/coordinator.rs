@@ -86,6 +86,8 @@ pub struct Coordinator {
     placement_review_at: Option<Timestamp>,
     /// When the copies that a drain needs are next reviewed.
     handover_review_at: Option<Timestamp>,
+    /// The copies that have arrived or were verified during the current drains.
+    verified: BTreeSet<(NodeId, Digest)>,
     /// Until when nodes may still report copies of ended studies to this new leader.
     reports_awaited_until: Option<Timestamp>,
     /// Whether some nodes run an older release.
@@ -137,6 +139,7 @@ impl Coordinator {
             reserved: Deadlines::default(),
             placement_review_at: None,
             handover_review_at: None,
+            verified: BTreeSet::new(),
             reports_awaited_until: catalog
                 .studies()
                 .next()

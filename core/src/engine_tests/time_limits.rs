@@ -50,3 +50,12 @@ fn the_time_of_such_a_unit_is_counted_once() {
     assert_eq!(successor.engine.study().active_millis, 52_000);
     assert_eq!(successor.engine.wall_clock_deadline(), Some(Timestamp(60_000)));
 }
+
+#[test]
+fn a_study_that_is_stopped_in_such_a_unit_has_run_for_its_whole_budget() {
+    let (leader, attempt) = limited(Some(60), None);
+    let mut successor = take_over_after(50_000, &leader, attempt);
+    successor.wait(10_000).send(Event::Ticked);
+    successor.send(Event::UnitFailed(attempt, Failure::Stopped));
+    assert_eq!(successor.engine.study().active_millis, 60_000);
+}

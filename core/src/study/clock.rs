@@ -2,7 +2,7 @@
 
 use super::{Phase, Study};
 use crate::ids::Timestamp;
-use crate::record::{JournalEntry, Record};
+use crate::record::{Conclusion, JournalEntry, Record};
 
 /// How many changes of leader are remembered.
 const GAPS_MAX: usize = 16;
@@ -42,6 +42,11 @@ impl Study {
                 *to = commit.started.min(*to);
                 from < to
             });
+        }
+        if let Record::StudyEnded { cause: Conclusion::WallClockSpent } = &entry.record {
+            // A unit that bridged a change of leader may have been stopped without a record.
+            let seconds = self.creation.spec.budget.wall_clock_seconds.unwrap_or(0);
+            self.active_millis = self.active_millis.max(seconds.saturating_mul(1000));
         }
         self.clock = (self.phase == Phase::Running).then_some(entry.at);
     }

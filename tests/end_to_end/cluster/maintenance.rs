@@ -6,7 +6,7 @@ use super::heterogeneous::{for_programs, three_nodes};
 use super::waiting::{DEADLINE, ensure, poll_until};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use wallaby_actors::cluster::api_types::StudyPhase;
 
 const SCRIPT: &str = "echo greetings from $NODE; echo model $1 > $WALLABY_FOLDER/model";
@@ -32,12 +32,25 @@ fn has_all_logs(cluster: &Cluster) -> Result<(), String> {
 fn drained_nodes_hand_over_the_checkpoints_code_and_logs_of_an_ended_study() {
     let mut cluster = ended_on_two_trainers();
     let hashes = cluster.run_ok(&["hashes", "script"]);
+    // The copy that would stay is corrupt, and nothing has read it.
+    let best = cluster.study("script").unwrap().best.unwrap().trial.to_string();
+    let line = hashes.lines().find(|line| line.split_whitespace().next() == Some(&best));
+    let digest = line.unwrap().split_whitespace().last().unwrap();
+    poll_until("two copies of the best checkpoint", DEADLINE, || {
+        let has_copy = |node: &&str| blob_path(&cluster, node, digest).exists();
+        let holders = ["node1", "node2", "node3"].into_iter().filter(has_copy).count();
+        ensure(holders >= 2, || format!("{holders} copies"))
+    });
+    let holders = ["node3", "node2", "node1"].map(|node| blob_path(&cluster, node, digest));
+    let staying = holders.iter().find(|path| path.exists()).unwrap();
+    let intact = corrupt(staying);
     for old in ["node2", "node3"] {
         cluster.run_ok(&["drain", old]);
         assert_eq!(cluster.await_exit(old), Some(0));
         cluster.wipe(old);
     }
     has_all_logs(&cluster).unwrap();
+    assert_eq!(fs::read(blob_path(&cluster, "node1", digest)).unwrap(), intact);
     let digests = hashes.split_whitespace().filter(|word| word.len() == 64);
     let stored = digests.filter(|digest| blob_path(&cluster, "node1", digest).exists());
     assert_eq!(stored.count(), 4, "{hashes}");
@@ -88,10 +101,7 @@ fn a_corrupt_copy_is_reported_and_replaced() {
         ensure(holders.len() >= 2, || format!("{holders:?}")).map(|()| holders)
     };
     let damaged = poll_until("two copies", DEADLINE, || holders(None)).remove(0);
-    let path = blob_path(&cluster, &damaged, digest);
-    let intact = fs::read(&path).unwrap();
-    fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
-    fs::write(&path, vec![0; intact.len()]).unwrap();
+    let intact = corrupt(&blob_path(&cluster, &damaged, digest));
 
     // The client asks the node with the corrupt copy first.
     let seed = cluster.node(&damaged).address.to_string();
@@ -104,6 +114,14 @@ fn a_corrupt_copy_is_reported_and_replaced() {
         let is_logged = output.contains(&format!("on node {damaged} is corrupt"));
         ensure(is_logged && output.contains("intact copies"), || output.clone())
     });
+}
+
+/// Overwrites a file, and returns its former content.
+fn corrupt(path: &Path) -> Vec<u8> {
+    let intact = fs::read(path).unwrap();
+    fs::set_permissions(path, PermissionsExt::from_mode(0o600)).unwrap();
+    fs::write(path, vec![0; intact.len()]).unwrap();
+    intact
 }
 
 fn blob_path(cluster: &Cluster, node: &str, digest: &str) -> PathBuf {

@@ -36,21 +36,25 @@ impl Coordinator {
         let mut uploads = self.reserved.keys();
         self.is_idle(node)
             && !uploads.any(|blob| host.holds(blob) && self.is_only_on(node, blob))
-            && self.studies.all().all(|(_, study)| self.only_on(host, node, study).next().is_none())
+            && self
+                .studies
+                .all()
+                .all(|(_, study)| self.to_hand_over(host, node, study).next().is_none())
     }
 
     /// What a draining node has yet to hand over.
     pub(super) fn drain_obstacles(&self, node: NodeId) -> Vec<String> {
         let Some(host) = self.hosts.get(node) else { return Vec::new() };
         let obstacle = |study: &ManagedStudy| {
-            let blobs: Vec<Digest> = self.only_on(host, node, study).collect();
+            let blobs: Vec<Digest> = self.to_hand_over(host, node, study).collect();
             let is_stuck = |blob: &Digest| {
                 let bytes = study.bytes_of_data(blob).unwrap_or(0);
-                self.hosts.iter().all(|(id, other)| {
-                    other.draining
-                        || other.free_bytes <= bytes
-                        || self.copies.failures(id, *blob) > 0
-                })
+                self.is_only_on(node, blob)
+                    && self.hosts.iter().all(|(id, other)| {
+                        other.draining
+                            || other.free_bytes <= bytes
+                            || self.copies.failures(id, *blob) > 0
+                    })
             };
             let name = &study.study().creation.spec.name;
             let count = blobs.len();

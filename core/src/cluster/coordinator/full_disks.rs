@@ -18,7 +18,7 @@ const CHECK_MILLIS: u64 = 5_000;
 const DOUBLINGS_MAX: u32 = 5;
 
 /// A node needs this much free space, plus two checkpoints.
-const MARGIN_BYTES: u64 = 1 << 20;
+pub(super) const MARGIN_BYTES: u64 = 1 << 20;
 
 /// A node with less free space than this is asked again, so that it gets data once it has space.
 const LOW_BYTES: u64 = 64 << 20;

@@ -1,6 +1,7 @@
 //! Queries for the health view: how many copies a study has, and why a live node gets no work.
 
 use super::Coordinator;
+use super::full_disks::MARGIN_BYTES;
 use super::host::Host;
 use super::managed_study::ManagedStudy;
 use crate::cluster::record::StudyId;
@@ -10,8 +11,12 @@ use std::collections::BTreeMap;
 
 impl Coordinator {
     /// The fewest copies that live nodes have of any of a study's data, code and best checkpoints.
-    /// A copy counts until it is found corrupt.
+    /// A copy counts until it is found corrupt. `None` while a new leader waits for reports.
     pub fn intact_copies(&self, id: StudyId) -> Option<usize> {
+        let is_missing = |node: &NodeId| !self.hosts.contains(*node);
+        if self.reports_awaited_until.is_some() && self.names.keys().any(is_missing) {
+            return None;
+        }
         let study = self.studies.get(id)?;
         let blobs = study.data().copied().chain(study.replicated_blobs());
         blobs.map(|blob| self.copies_of(&blob)).min()
@@ -22,6 +27,9 @@ impl Coordinator {
         let problems_of = |node, host: &Host| {
             if host.draining {
                 return self.drain_obstacles(node);
+            }
+            if host.free_bytes < MARGIN_BYTES {
+                return vec!["has no free disk space".to_owned()];
             }
             let running = self.studies.live().filter(|(_, s)| s.study().phase == Phase::Running);
             let problem = |(_, study): (StudyId, &ManagedStudy)| {

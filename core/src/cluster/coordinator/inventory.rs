@@ -28,21 +28,34 @@ impl Coordinator {
         if is_due && self.hosts.iter().any(|(_, host)| host.draining) {
             self.copies.request_review(now);
             self.schedule_handover_review();
+        } else if is_due {
+            self.verified.clear();
         }
     }
 
-    /// The blobs of a study that would leave the cluster with this node. An ended study's shards
-    /// in place stay on their disk, and are not handed over.
-    pub(super) fn only_on<'a>(
+    /// The blobs of a study that a draining node has yet to hand over. A copy of data or of an ended
+    /// study may have been unread for long, so it counts only once it is verified. An ended study's
+    /// shards in place stay on their disk.
+    pub(super) fn to_hand_over<'a>(
         &'a self,
         host: &'a Host,
         node: NodeId,
         study: &'a ManagedStudy,
     ) -> impl Iterator<Item = Digest> + 'a {
-        study.blobs().into_iter().filter(move |blob| {
-            let is_exempt = || study.engine().is_none() && study.reads_in_place(blob);
-            host.holds(blob) && self.is_only_on(node, blob) && !is_exempt()
+        let is_live = study.engine().is_some();
+        study.blobs().into_iter().filter(|blob| host.holds(blob)).filter(move |blob| {
+            if study.reads_in_place(blob) {
+                is_live && self.is_only_on(node, blob)
+            } else if is_live && !study.has_data(blob) {
+                self.is_only_on(node, blob)
+            } else {
+                !self.staying_holders(blob).any(|other| self.verified.contains(&(other, *blob)))
+            }
         })
+    }
+
+    fn staying_holders(&self, blob: &Digest) -> impl Iterator<Item = NodeId> {
+        self.hosts.holders(blob).filter(|(_, host)| !host.draining).map(|(node, _)| node)
     }
 
     /// Whether every other node that has a blob is draining.
@@ -60,10 +73,15 @@ impl Coordinator {
             let mut blobs = Vec::new();
             for (node, host) in self.hosts.iter().filter(|(_, host)| host.draining) {
                 let is_placed = is_live && !self.capacities_for(study).is_empty();
-                // The partitions of a running study move with their placement.
-                let moves_anyway =
-                    |blob: &Digest| is_placed && study.holders_of(blob).next().is_some();
-                blobs.extend(self.only_on(host, node, study).filter(|blob| !moves_anyway(blob)));
+                for blob in self.to_hand_over(host, node, study) {
+                    let failures = |holder: &NodeId| self.copies.failures(*holder, blob);
+                    match self.staying_holders(&blob).min_by_key(failures) {
+                        Some(holder) => copies.push((holder, blob, id)),
+                        // The partitions of a running study move with their placement.
+                        None if is_placed && study.holders_of(&blob).next().is_some() => {}
+                        None => blobs.push(blob),
+                    }
+                }
             }
             if is_settled && !is_live && !study.manifest().is_in_place() {
                 let replicas = self.replicas_of(study.manifest()) as usize;
@@ -78,7 +96,7 @@ impl Coordinator {
             copies.extend(blobs.into_iter().filter_map(request));
         }
         for (node, blob, study) in copies {
-            self.copies.enqueue_replica(node, blob, study);
+            self.copies.enqueue_replica(node, blob, study, self.hosts.node_holds(node, &blob));
         }
     }
 

@@ -170,6 +170,9 @@ impl Coordinator {
             return false;
         }
         let was_in_flight = self.copies.arrived(node, blob);
+        if was_in_flight && self.handover_review_at.is_some() {
+            self.verified.insert((node, blob));
+        }
         if !self.hosts.add_blob(node, blob, stamp) {
             return was_in_flight;
         }

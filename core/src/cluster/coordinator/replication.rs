@@ -42,6 +42,8 @@ pub(super) struct CopyRequest {
     durable: bool,
     purpose: CopyPurpose,
     study: StudyId,
+    /// The node has the blob, and is to verify it. It fetches it only if its copy is corrupt.
+    verifies: bool,
 }
 
 /// The copies queued for one node: hops first, then first in, first out.
@@ -181,9 +183,15 @@ impl Replication {
     }
 
     /// Queues a copy that must survive a power loss, and that no unit waits for.
-    pub(super) fn enqueue_replica(&mut self, node: NodeId, blob: Digest, study: StudyId) {
+    pub(super) fn enqueue_replica(
+        &mut self,
+        node: NodeId,
+        blob: Digest,
+        study: StudyId,
+        verifies: bool,
+    ) {
         let purpose = CopyPurpose::Safety;
-        self.enqueue(CopyRequest { node, blob, durable: true, purpose, study });
+        self.enqueue(CopyRequest { node, blob, durable: true, purpose, study, verifies });
     }
 
     fn enqueue(&mut self, request: CopyRequest) {
@@ -204,14 +212,16 @@ impl Replication {
             let mut load = self.in_flight.between(first, last).take(IN_FLIGHT_PER_NODE_MAX).count();
             let Some(queue) = self.queues.get_mut(&node) else { continue };
             while load < IN_FLIGHT_PER_NODE_MAX {
-                let Some(CopyRequest { node, blob, durable, purpose, study }) = queue.pop() else {
+                let Some(CopyRequest { node, blob, durable, purpose, study, verifies }) =
+                    queue.pop()
+                else {
                     self.queues.remove(&node);
                     break;
                 };
                 let key = (node, blob);
                 let is_tracked = self.in_flight.contains(&key) || self.failed.contains(&key);
                 // The request may have gone stale in the queue.
-                let lacks = hosts.get(node).is_some_and(|host| !host.holds(&blob));
+                let lacks = hosts.get(node).is_some_and(|host| verifies || !host.holds(&blob));
                 if is_tracked || !lacks || !is_needed(&blob) {
                     continue;
                 }
@@ -284,7 +294,14 @@ impl Coordinator {
             let spare = if only_hops || is_covered { None } else { self.spare_for(&state, study) };
             let safety = spare.map(|node| (node, CopyPurpose::Safety));
             for (node, purpose) in [hop, safety, archived].into_iter().flatten() {
-                self.copies.enqueue(CopyRequest { node, blob: state, durable, purpose, study });
+                self.copies.enqueue(CopyRequest {
+                    node,
+                    blob: state,
+                    durable,
+                    purpose,
+                    study,
+                    verifies: false,
+                });
             }
         }
     }
@@ -348,7 +365,14 @@ impl Coordinator {
             if self.hosts.get(node).is_some_and(|host| !host.holds(blob)) {
                 let blob = *blob;
                 let purpose = CopyPurpose::Data;
-                self.copies.enqueue(CopyRequest { node, blob, durable: true, purpose, study });
+                self.copies.enqueue(CopyRequest {
+                    node,
+                    blob,
+                    durable: true,
+                    purpose,
+                    study,
+                    verifies: false,
+                });
             }
         }
     }

@@ -52,6 +52,27 @@ fn drained_nodes_hand_over_all_of_an_ended_study() {
 }
 
 #[test]
+fn a_draining_node_stays_until_the_copies_that_stay_are_verified() {
+    let (mut cluster, study) = ended_study(2);
+    // Node 2 has lost everything, and neither it nor the leader has noticed.
+    let lost = std::mem::take(&mut cluster.nodes.get_mut(&NodeId(2)).unwrap().blobs);
+    cluster.coordinator.handle(Timestamp(cluster.now), ClusterEvent::NodeDraining(NodeId(1)));
+    let mut checked = BTreeSet::new();
+    while let Some(command) = cluster.coordinator.poll() {
+        assert!(!cluster.coordinator.is_drained(NodeId(1)));
+        if let ClusterCommand::Copy { node, blob, .. } = command {
+            checked.insert(blob);
+            let arrival = cluster.arrival(node, blob);
+            cluster.coordinator.handle(Timestamp(cluster.now), arrival);
+        }
+    }
+    assert!(cluster.coordinator.is_drained(NodeId(1)));
+    let leaving = &cluster.nodes[&NodeId(1)].blobs & &inventory(&cluster, study);
+    assert!(!leaving.is_disjoint(&lost));
+    assert_eq!(checked, leaving);
+}
+
+#[test]
 fn a_draining_node_stays_and_says_why_while_no_other_has_space() {
     let (mut cluster, _) = ended_study(1);
     cluster.nodes.entry(NodeId(2)).or_default().is_full = true;
