@@ -111,6 +111,9 @@ fn replication_status(study: &StudyInfo) -> String {
         // `data_lacking` is always 0 after the end.
         Some(intact) if study.phase == StudyPhase::Ended => intact,
         Some(intact) => format!("{}; {intact}", data_status(study)),
+        None if study.phase == StudyPhase::Ended && study.data_lacking.is_some() => {
+            "the leader has not counted its copies".to_owned()
+        }
         None => data_status(study),
     }
 }
