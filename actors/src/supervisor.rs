@@ -407,7 +407,12 @@ impl SupervisorState {
             // The leader asks for a blob that is here before it lets another holder leave.
             if durable {
                 let store = Arc::clone(&blobs);
-                let _ = tokio::task::spawn_blocking(move || store.audit(&blob)).await;
+                let is_unverified = move || !store.audit(&blob) && store.contains(&blob);
+                if tokio::task::spawn_blocking(is_unverified).await.unwrap_or(true) {
+                    let failed = NodeEvent::Copied(blob, Err("its copy cannot be read".to_owned()));
+                    let _ = myself.cast(SupervisorMsg::Event(failed));
+                    return;
+                }
             }
             let outcome = exchange.fetch(blob, &sources, durable).await;
             count_moved(&outcome, &COPIES, &COPY_BYTES);

@@ -31,14 +31,15 @@ impl BlobStore {
     }
 
     /// Verifies a copy that is suspected to be corrupt, and evicts it if it is. Does nothing without
-    /// a listener: see [`BlobStore::on_loss`].
-    pub fn audit(&self, digest: &Digest) {
-        self.audit_into(digest, &mut io::sink());
+    /// a listener: see [`BlobStore::on_loss`]. Returns false if a copy may be left that is not known
+    /// to be intact, such as an unreadable one.
+    pub fn audit(&self, digest: &Digest) -> bool {
+        self.audit_into(digest, &mut io::sink())
     }
 
     /// Like [`BlobStore::audit`]. The bytes go to `sink`, which can slow the read down.
-    pub(super) fn audit_into(&self, digest: &Digest, sink: &mut dyn Write) {
-        let Some(LossListener(notify)) = self.listener.get() else { return };
+    pub(super) fn audit_into(&self, digest: &Digest, sink: &mut dyn Write) -> bool {
+        let Some(LossListener(notify)) = self.listener.get() else { return false };
         let files = self.files_of(digest);
         let verified = self
             .open_reader(digest, 0)
@@ -52,12 +53,21 @@ impl BlobStore {
                     tracing::warn!(%digest, %error, "evicted a corrupt copy");
                     notify(*digest);
                 }
-                Err(error) => tracing::error!(%digest, %error, "cannot evict a corrupt copy"),
+                Err(error) => {
+                    tracing::error!(%digest, %error, "cannot evict a corrupt copy");
+                    return false;
+                }
             },
             // The sink has ended the read.
-            Err(BlobError::Storage { source, .. }) if source.kind() == ErrorKind::BrokenPipe => {}
-            Err(error) => tracing::warn!(%digest, %error, "cannot verify a copy"),
+            Err(BlobError::Storage { source, .. }) if source.kind() == ErrorKind::BrokenPipe => {
+                return false;
+            }
+            Err(error) => {
+                tracing::warn!(%digest, %error, "cannot verify a copy");
+                return false;
+            }
         }
+        true
     }
 
     /// Passes on the result of a read, after evicting the copy if the error shows that it is lost.
@@ -68,7 +78,7 @@ impl BlobStore {
         result: Result<T, BlobError>,
     ) -> Result<T, BlobError> {
         match &result {
-            Err(BlobError::Corrupt { .. }) => self.audit(digest),
+            Err(BlobError::Corrupt { .. }) => _ = self.audit(digest),
             Err(BlobError::Missing { .. }) => self.evict_if_deleted(digest),
             _ => {}
         }

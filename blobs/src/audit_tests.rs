@@ -70,7 +70,7 @@ fn every_kind_of_read_evicts_a_lost_copy_and_reports_it_once() {
     let reads: [fn(&Arc<BlobStore>, Digest); 4] = [
         |store, digest| assert!(store.get(&digest).is_err()),
         |store, digest| assert!(!store.is_intact(&digest).unwrap()),
-        |store, digest| store.audit(&digest),
+        |store, digest| _ = store.audit(&digest),
         |store, digest| serve(store, digest, 0, u64::MAX),
     ];
     let faults: [fn(&Path); 4] = [

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use ractor::ActorRef;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::block_in_place;
@@ -108,8 +109,14 @@ impl LogShipper {
             let mut shipped = self.shipped.get(&log).copied();
             while shipped.is_none_or(|shipped| shipped < length) {
                 let offset = shipped.unwrap_or(0);
-                // It was deleted meanwhile, or is unreadable.
-                let Ok(bytes) = block_in_place(|| self.store.read(&log, offset)) else { break };
+                let bytes = match block_in_place(|| self.store.read(&log, offset)) {
+                    Ok(bytes) => bytes,
+                    Err(error) if with_copies && error.kind() != ErrorKind::NotFound => {
+                        return Err(format!("the log of {} of {}: {error}", log.trial, log.study));
+                    }
+                    // It was deleted meanwhile, or is tried again in the next pass.
+                    Err(_) => break,
+                };
                 if bytes.is_empty() && shipped.is_some() {
                     break;
                 }
