@@ -84,17 +84,19 @@ impl Forming {
     }
 }
 
-/// Whether the leader of `cluster` may make a node with this status a voter. `founders` are the
+/// Whether the leader of `cluster` may make a node with this status a voter. `initial_members` are the
 /// voters and learners while the cluster forms, and empty afterwards: a node without a cluster
 /// volunteers by backing one of them.
 pub fn is_candidate(
     status: ClusterStatus,
     cluster: ClusterId,
-    founders: &BTreeSet<NodeId>,
+    initial_members: &BTreeSet<NodeId>,
 ) -> bool {
     match status {
         ClusterStatus::Member(other) | ClusterStatus::Founding(other) => other == cluster,
-        ClusterStatus::None { backs } => backs.is_some_and(|backed| founders.contains(&backed)),
+        ClusterStatus::None { backs } => {
+            backs.is_some_and(|backed| initial_members.contains(&backed))
+        }
     }
 }
 
@@ -184,11 +186,11 @@ mod tests {
     }
 
     #[test]
-    fn candidates_belong_to_the_cluster_or_back_a_founder() {
-        let founders = BTreeSet::from([NodeId(1)]);
+    fn candidates_belong_to_the_cluster_or_back_an_initial_member() {
+        let initial_members = BTreeSet::from([NodeId(1)]);
         let backs = |node| ClusterStatus::None { backs: Some(NodeId(node)) };
         let statuses = [FELLOW.1, ClusterStatus::Member(MINE), backs(1), backs(2), ESTABLISHED.1];
-        let candidates = statuses.map(|status| is_candidate(status, MINE, &founders));
+        let candidates = statuses.map(|status| is_candidate(status, MINE, &initial_members));
         assert_eq!(candidates, [true, true, true, false, false]);
     }
 }

@@ -156,19 +156,19 @@ impl Fallback {
         listed.filter(|address| !known.contains(address)).cloned().collect()
     }
 
-    /// Returns the addresses to start an exchange with now, and marks them as in flight. `strangers`
+    /// Returns the addresses to start an exchange with now, and marks them as in flight. `unknown_peers`
     /// are addresses without a known member. UDP gets a head start with those.
     pub(super) fn start_exchanges(
         &mut self,
         now: Instant,
         members: &BTreeSet<String>,
-        strangers: &BTreeSet<String>,
+        unknown_peers: &BTreeSet<String>,
     ) -> Vec<String> {
         self.contacts.retain(|address, contact| {
-            contact.due_at.is_none() || members.contains(address) || strangers.contains(address)
+            contact.due_at.is_none() || members.contains(address) || unknown_peers.contains(address)
         });
         let mut due = Vec::new();
-        for address in members.union(strangers) {
+        for address in members.union(unknown_peers) {
             let first_at = if members.contains(address) { now } else { now + SILENT_AFTER };
             let new = Contact { due_at: Some(first_at), pause: PAUSE };
             let contact = self.contacts.entry(address.clone()).or_insert(new);

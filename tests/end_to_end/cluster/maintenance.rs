@@ -100,18 +100,18 @@ fn a_corrupt_copy_is_reported_and_replaced() {
         let holders: Vec<String> = cluster.running_nodes().into_iter().filter(is_holder).collect();
         ensure(holders.len() >= 2, || format!("{holders:?}")).map(|()| holders)
     };
-    let damaged = poll_until("two copies", DEADLINE, || holders(None)).remove(0);
-    let intact = corrupt(&blob_path(&cluster, &damaged, digest));
+    let holder = poll_until("two copies", DEADLINE, || holders(None)).remove(0);
+    let intact = corrupt(&blob_path(&cluster, &holder, digest));
 
     // The client asks the node with the corrupt copy first.
-    let seed = cluster.node(&damaged).address.to_string();
+    let seed = cluster.node(&holder).address.to_string();
     let fetch =
         cluster.wallaby(&["fetch", "script", "fetched"]).env("WALLABY_CLUSTER_SEEDS", &seed);
     fetch.finish().expect(0);
     poll_until("two intact copies", DEADLINE, || holders(Some(&intact)));
     poll_until("the event and the status", DEADLINE, || {
         let output = cluster.run_ok(&["events"]) + &cluster.run_ok(&["status", "script"]);
-        let is_logged = output.contains(&format!("on node {damaged} is corrupt"));
+        let is_logged = output.contains(&format!("on node {holder} is corrupt"));
         ensure(is_logged && output.contains("intact copies"), || output.clone())
     });
 }

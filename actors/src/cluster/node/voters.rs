@@ -156,9 +156,9 @@ impl VoterManager {
     fn observations(&self, now: &Leadership, is_established: bool) -> Vec<NodeObservation> {
         let everybody = self.args.directory.all_clusters();
         let members = now.voters.iter().chain(&now.learners).copied();
-        let founders = if is_established { BTreeSet::new() } else { members.collect() };
+        let initial_members = if is_established { BTreeSet::new() } else { members.collect() };
         let belongs = |listing: &DirectoryEntry| {
-            forming::is_candidate(listing.cluster_status(), self.args.cluster, &founders)
+            forming::is_candidate(listing.cluster_status(), self.args.cluster, &initial_members)
         };
         let known = everybody.iter().filter(|listing| belongs(listing));
         let known: BTreeMap<NodeId, &DirectoryEntry> =

@@ -75,10 +75,10 @@ impl BootstrapSimulation {
     ) -> Vec<NodeObservation> {
         let leader = &self.machines[machine_index];
         let members = &journal.voters | &journal.learners;
-        let founders = if journal.exists { BTreeSet::new() } else { members.clone() };
+        let initial_members = if journal.exists { BTreeSet::new() } else { members.clone() };
         let mut live: BTreeMap<NodeId, ClusterStatus> = self.visible_peers(machine_index);
         live.insert(leader.node, leader.status());
-        live.retain(|_, status| forming::is_candidate(*status, cluster, &founders));
+        live.retain(|_, status| forming::is_candidate(*status, cluster, &initial_members));
         let observe = |node: NodeId| {
             let heard = leader.gossip.values().find(|heard| heard.node == node);
             let seen_at = heard.map_or(leader.started_at, |heard| heard.at);

@@ -19,9 +19,9 @@ impl Worker {
         }
         let now = Instant::now();
         let members = self.silent_members(now).await;
-        let mut strangers = self.fallback.unknown_members(now, &self.view);
-        strangers.extend(self.silent_seeds.iter().cloned());
-        let due = self.fallback.start_exchanges(now, &members, &strangers);
+        let mut unknown_peers = self.fallback.unknown_members(now, &self.view);
+        unknown_peers.extend(self.silent_seeds.iter().cloned());
+        let due = self.fallback.start_exchanges(now, &members, &unknown_peers);
         self.spawn_exchanges(due).await;
 
         let ids = self.fallback.heard_only_by_tcp(now).into_iter().take(LISTED_IDS_MAX);
