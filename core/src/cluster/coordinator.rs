@@ -412,7 +412,6 @@ impl Coordinator {
     fn handle_study_event(&mut self, id: StudyId, event: Event) {
         self.replace_unusable_data(id, &event);
         let event = self.classify_failure(id, event);
-        let event = self.require_checkpoint(event);
         if let Some(wanted) = DesiredState::requested_by(&event) {
             return self.set_desired_state(id, wanted, event);
         }
@@ -422,12 +421,13 @@ impl Coordinator {
         if event.may_reopen_study() {
             self.reopen(id);
         }
-        let new_checkpoint = event.output_checkpoint();
         let resident = match &event {
             Event::UnitFinished(attempt, output) if output.holds_slot() => Some(*attempt),
             Event::UnitRunning(attempt) if self.is_obsolete(id, attempt) => Some(*attempt),
             _ => None,
         };
+        let event = self.require_checkpoint(event);
+        let new_checkpoint = event.output_checkpoint();
         self.send_to_engine(id, event);
         // Nodes repeat their last results, so a process whose eviction was lost is found here.
         if let Some(attempt) = resident.filter(|attempt| self.slots.get(&attempt.slot) != Some(&id))

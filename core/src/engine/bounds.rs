@@ -70,9 +70,18 @@ impl Engine {
         self.checkpoints.has_outdated_nodes = has_outdated_nodes;
     }
 
-    /// Notes that a node no longer has a checkpoint.
+    /// Notes that a node no longer has a checkpoint. Trials that were queued to continue from it are
+    /// queued again, or wait for another copy.
     pub(crate) fn copy_lost(&mut self, node: NodeId, state: &Digest) {
         self.checkpoints.lose_copy(node, state);
+        for trial in self.checkpoints.owners(state) {
+            let active = self.study.trial(trial).filter(|trial| trial.end.is_none());
+            let newest = active.and_then(|trial| trial.newest());
+            let continues_from_it = newest.is_some_and(|newest| newest.state == *state);
+            if continues_from_it && self.running.slot_of(trial).is_none() {
+                self.reschedule(trial);
+            }
+        }
     }
 
     /// Sets the bounds for later decisions.

@@ -96,6 +96,10 @@ impl World {
     pub(super) fn audit_removal(&mut self, machine_index: usize, blob: Digest) {
         let needed = study_needing(&self.catalog, &blob);
         let elsewhere = self.machines.iter().any(|machine| machine.disk.contains(&blob));
+        let was_full = self.machines.iter().any(|machine| machine.full_until.0 > 0);
+        if was_full && needed.is_none() && is_retained(&self.catalog, &blob) {
+            self.evicted.insert(blob);
+        }
         if let Some(study) = needed
             && !elsewhere
         {

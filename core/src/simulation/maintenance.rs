@@ -89,6 +89,7 @@ impl World {
         let lost = self.machines[machine_index].disk.blobs().copied().find(|blob| {
             !others().any(|machine| machine.disk.contains(blob))
                 && !self.degraded.contains(blob)
+                && !self.evicted.contains(blob)
                 && (is_data(blob) || is_retained(&self.catalog, blob))
         });
         if let Some(blob) = lost {

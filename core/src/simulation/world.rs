@@ -93,6 +93,8 @@ pub(super) struct World {
     pub(super) single_node_studies: BTreeSet<StudyId>,
     /// Blobs of which any copy was corrupted or lost with its disk.
     pub(super) degraded: BTreeSet<Digest>,
+    /// Checkpoints that only a larger budget would need, and that were released after a disk was full.
+    pub(super) evicted: BTreeSet<Digest>,
     pub(super) stats: SimulationStats,
     /// Since when all studies have been over.
     pub(super) idle_since: Option<Timestamp>,
@@ -146,6 +148,7 @@ impl World {
             corrupted: BTreeSet::new(),
             single_node_studies: BTreeSet::new(),
             degraded: BTreeSet::new(),
+            evicted: BTreeSet::new(),
             creations,
             scenario,
         };

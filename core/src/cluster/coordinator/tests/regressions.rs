@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::cluster::message::NodeReport;
+use crate::program::ProgramOutput;
 use crate::unit::Failure;
 
 /// A study on `nodes` nodes that has completed a few units.
@@ -263,4 +264,37 @@ fn node_is_not_drained_while_it_holds_the_only_copy_of_an_upload() {
     assert!(!cluster.coordinator.is_drained(NodeId(1)));
     cluster.send_arrival(NodeId(2), blob);
     assert!(cluster.coordinator.is_drained(NodeId(1)));
+}
+
+/// Regression: a node missed a unit and its cancellation, and kept repeating the result before them.
+/// Its checkpoint had been released, which hid that a process still waited there.
+#[test]
+fn a_waiting_process_is_stopped_after_its_checkpoint_was_released() {
+    let mut cluster = TestCluster::new(1);
+    let study = cluster.submit("study", 1, 1, DEFAULT_PRIORITY);
+    let attempt = cluster.nodes[&NodeId(1)].assigned[0].1.attempt;
+    cluster.finish();
+    let mut output = unit_output(attempt.unit, Some(Digest::of(b"released")));
+    output.program = Some(Box::new(ProgramOutput { holds_slot: true, ..ProgramOutput::default() }));
+    let event = ClusterEvent::Study { study, event: Event::UnitFinished(attempt, output) };
+    cluster.coordinator.handle(Timestamp(cluster.now), event);
+    let mut commands = std::iter::from_fn(|| cluster.coordinator.poll());
+    assert!(commands.any(|command| command == ClusterCommand::Stop { study, attempt }));
+}
+
+/// Regression: a queued trial started although the last copy of its checkpoint was corrupt.
+#[test]
+fn a_queued_trial_rolls_back_when_its_last_copy_is_corrupt() {
+    let (mut cluster, study) = running_study(2);
+    cluster.kill(NodeId(2));
+    let survivor = NodeId(1);
+    let running: Vec<_> = cluster.coordinator.running().map(|(_, a, _)| a.unit.trial).collect();
+    let trials = cluster.catalog.study(study).unwrap().study.active();
+    let queued = trials.filter(|t| !running.contains(&t.id)).filter_map(|t| t.newest());
+    let blob =
+        queued.filter(|newest| newest.node != survivor).last().expect("one was copied").state;
+    cluster.nodes.get_mut(&survivor).unwrap().blobs.remove(&blob);
+    cluster.send(ClusterEvent::Corrupt { node: survivor, blob });
+    cluster.finish();
+    assert_eq!(cluster.last_checkpoints(study), baseline_checkpoints(4, 4));
 }
