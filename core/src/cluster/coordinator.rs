@@ -492,6 +492,7 @@ impl Coordinator {
     fn tick(&mut self) {
         self.expire_reservations();
         self.readmit_nodes();
+        self.extend_holder_waits();
         self.broadcast(&Event::Ticked);
         self.review_inventory_if_due();
         self.repair();

@@ -10,6 +10,7 @@ use crate::unit::{Failure, Unit};
 use std::collections::BTreeSet;
 
 /// How long a failed unit waits for a second holder of its data to report, in milliseconds.
+/// The time during which data is being copied does not count.
 const HOLDER_WAIT_MILLIS: u64 = 10_000;
 
 /// The trials whose errors are to be confirmed.
@@ -83,6 +84,18 @@ impl Engine {
             self.confirmations.held.set(trial, Timestamp(self.now.0 + HOLDER_WAIT_MILLIS));
         }
         !waits
+    }
+
+    /// Whether a failed unit waits for a second holder of its data.
+    pub(crate) fn awaits_holder(&self) -> bool {
+        self.confirmations.held.next().is_some()
+    }
+
+    /// Restarts those waits, because data is on its way to a node.
+    pub(crate) fn extend_holder_waits(&mut self, now: Timestamp) {
+        for trial in self.confirmations.held.keys().copied().collect::<Vec<_>>() {
+            self.confirmations.held.set(trial, Timestamp(now.0 + HOLDER_WAIT_MILLIS));
+        }
     }
 
     /// Starts the units whose errors are to be confirmed, on nodes that have worked if there are any.

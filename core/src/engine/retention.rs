@@ -54,7 +54,6 @@ impl Retention {
         let kept = live.map(|trial| {
             let needed: Vec<Digest> = trial.needed().map(|c| c.state).collect();
             let newest = trial.newest().map(|c| c.state);
-            let before = self.kept_for(trial.id);
             let all = trial.checkpoints.iter();
             // While none is safe, all are kept.
             let newest_safe = trial.checkpoints.iter().rposition(&is_safe);
@@ -63,7 +62,7 @@ impl Retention {
                     || newest_safe.is_none_or(|safe_index| *index == safe_index)
             });
             // A checkpoint that was released earlier, such as before a rollback, no longer exists.
-            let exists = |state: &Digest| Some(*state) == newest || before.contains(state);
+            let exists = |state: &Digest| Some(*state) == newest || self.keeps(state);
             lasting.map(|(_, checkpoint)| checkpoint.state).filter(exists).collect()
         });
         let mut kept: Vec<Digest> = kept.unwrap_or_default();
@@ -102,7 +101,7 @@ impl Retention {
         };
         // A rollback may have undone them.
         fallbacks.retain(|c| (c.epoch, c.visited) <= (newest.epoch, newest.visited));
-        let exists = |c: &&Checkpoint| *c == newest || self.kept_for(id).contains(&c.state);
+        let exists = |c: &&Checkpoint| *c == newest || self.keeps(&c.state);
         let epoch_ends = trial.checkpoints.iter().filter(|c| c.visited >= partitions);
         let candidates = fallbacks.iter().chain(epoch_ends.filter(exists));
         if let Some(safe) = candidates.filter(|c| is_safe(c)).max_by_key(|c| c.epoch) {

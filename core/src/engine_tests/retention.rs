@@ -160,6 +160,19 @@ fn nothing_is_released_until_a_checkpoint_is_replicated() {
 }
 
 #[test]
+fn a_trial_without_a_replicated_checkpoint_keeps_the_one_that_was_kept_as_the_best() {
+    let (mut leader, attempts) =
+        Leader::with_nodes(creation(1, 3, 4), [offer(1, 0..4), offer(1, [])]);
+    let attempt = leader.advance(attempts[0], 1, 0.5);
+    leader.send(Event::StateStored { node: NodeId(2), state: state(0, 1, 1) });
+    let attempt = leader.advance(attempt, 4, 0.5);
+    // Later epochs are worse, and the replicated checkpoint becomes too old to resume from.
+    leader.advance(attempt, 7, 0.9);
+    assert!(!kept(&leader).contains(&state(0, 1, 1)));
+    assert_eq!(leader.engine.checkpoints.owners(&state(0, 1, 4)), [TrialId(0)]);
+}
+
+#[test]
 fn a_new_leader_waits_for_the_other_nodes_before_it_calls_anything_safe() {
     let (mut leader, attempt) = beside_another_node(1);
     leader.send(Event::StateStored { node: NodeId(2), state: state(0, 1, 1) });

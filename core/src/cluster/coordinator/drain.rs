@@ -27,6 +27,10 @@ impl Coordinator {
         if self.is_shutting_down() {
             return true;
         }
+        // A study whose removal is not durable would come back under the next leader.
+        if !self.pending_releases.is_empty() {
+            return false;
+        }
         let data = || self.studies.live().flat_map(|(_, study)| study.data());
         // It may have the last copy of a partition whose acknowledgement was lost.
         let has_no_holder = |blob| self.hosts.holders(blob).next().is_none();

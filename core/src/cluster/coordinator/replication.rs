@@ -13,7 +13,7 @@ use super::host::{Host, Hosts};
 use super::{Coordinator, REVIEW_MILLIS};
 use crate::cluster::record::StudyId;
 use crate::deadlines::Deadlines;
-use crate::engine::CheckpointToCopy;
+use crate::engine::{CheckpointToCopy, Engine};
 use crate::ids::{Digest, NodeId, Timestamp};
 use crate::record::Blob;
 use std::collections::{BTreeMap, BTreeSet};
@@ -302,6 +302,18 @@ impl Coordinator {
                     study,
                     verifies: false,
                 });
+            }
+        }
+    }
+
+    /// Lets failed units wait for a second opinion for as long as their study's data is being copied.
+    pub(super) fn extend_holder_waits(&mut self) {
+        for id in self.studies.live_ids() {
+            let Some(study) = self.studies.get_mut(id) else { continue };
+            let is_copying = study.engine().is_some_and(Engine::awaits_holder)
+                && self.copies.in_flight.keys().any(|(_, blob)| study.has_data(blob));
+            if let Some(engine) = study.engine_mut().filter(|_| is_copying) {
+                engine.extend_holder_waits(self.now);
             }
         }
     }

@@ -27,6 +27,8 @@ struct FakeNode {
     alive: bool,
     /// Copies to it fail.
     is_full: bool,
+    /// Copies to it do not end.
+    is_far: bool,
     class: Option<Digest>,
     blobs: BTreeSet<Digest>,
     assigned: Vec<(StudyId, crate::engine::Start)>,
@@ -174,7 +176,7 @@ impl TestCluster {
                     if self.nodes[&node].is_full {
                         let missed = ClusterEvent::Missed { node, blob, why: String::new() };
                         self.coordinator.handle(Timestamp(self.now), missed);
-                    } else if self.nodes[&node].alive {
+                    } else if self.nodes[&node].alive && !self.nodes[&node].is_far {
                         self.copies += 1;
                         self.nodes.get_mut(&node).unwrap().blobs.insert(blob);
                         let arrived = self.arrival(node, blob);

@@ -48,7 +48,9 @@ impl<'a> Accidents<'a> {
         for machine in &mut world.machines {
             machine.seeds = (0..count).collect();
         }
-        let folders = vec![Folder { had_journal: Some(false), ..Folder::default() }; count];
+        let has_journal = world.machines.iter().map(|machine| Some(machine.journal.is_some()));
+        let folders =
+            has_journal.map(|had_journal| Folder { had_journal, ..Folder::default() }).collect();
         let (acknowledged, leaders) = Default::default();
         Some(Self { world, cluster, folders, committed: 0, acknowledged, leaders })
     }

@@ -89,6 +89,18 @@ fn a_draining_node_stays_and_says_why_while_no_other_has_space() {
 }
 
 #[test]
+fn a_draining_node_stays_until_the_removal_of_its_study_is_durable() {
+    let (mut cluster, study) = ended_study(1);
+    cluster.nodes.entry(NodeId(2)).or_default().is_full = true;
+    cluster.join(NodeId(2));
+    cluster.send(ClusterEvent::NodeDraining(NodeId(1)));
+    cluster.coordinator.handle(Timestamp(cluster.now), ClusterEvent::Removed(study));
+    assert!(!cluster.coordinator.is_drained(NodeId(1)));
+    cluster.apply_commands();
+    assert!(cluster.coordinator.is_drained(NodeId(1)));
+}
+
+#[test]
 fn an_ended_study_gets_new_replicas_after_a_loss_but_not_after_a_restart() {
     let (mut cluster, study) = ended_study(3);
     let partitions = &cluster.catalog.study(study).unwrap().study.creation.manifest.partitions;

@@ -298,3 +298,23 @@ fn a_queued_trial_rolls_back_when_its_last_copy_is_corrupt() {
     cluster.finish();
     assert_eq!(cluster.last_checkpoints(study), baseline_checkpoints(4, 4));
 }
+
+/// Regression: a trial failed on a broken node while its data was still on the way to a healthy one.
+#[test]
+fn an_error_waits_for_a_second_opinion_while_data_is_being_copied() {
+    let mut cluster = TestCluster::new(2);
+    let first = cluster.coordinator.plan(&[100])[0][0];
+    let second = NodeId(3 - first.0);
+    cluster.nodes.get_mut(&second).unwrap().is_far = true;
+    let study = cluster.submit("study", 1, 1, DEFAULT_PRIORITY);
+    let (_, start) = cluster.nodes.get_mut(&first).unwrap().assigned.remove(0);
+    let event = Event::UnitFailed(start.attempt, Failure::Refused("no such module".to_owned()));
+    cluster.send(ClusterEvent::Study { study, event });
+    for _ in 0..30 {
+        assert!(!cluster.step(), "it is not tried again on the same node");
+    }
+    let data = cluster.coordinator.studies.get(study).unwrap().manifest().partitions[0].digest;
+    cluster.nodes.get_mut(&second).unwrap().blobs.insert(data);
+    cluster.send_arrival(second, data);
+    assert_eq!(cluster.nodes[&second].assigned.len(), 1);
+}
