@@ -80,6 +80,8 @@ pub struct Coordinator {
     absent: Deadlines<NodeId>,
     /// Nodes that were draining when they were last seen in this term.
     drained: BTreeSet<NodeId>,
+    /// For each node with nothing left to hand over, the newest batch when that was first seen.
+    handed_over_as_of: BTreeMap<NodeId, Ticket>,
     /// Data that is being uploaded, and until when it is kept.
     reserved: Deadlines<Digest>,
     /// When data placement is next reviewed.
@@ -136,6 +138,7 @@ impl Coordinator {
             hosts: Hosts::default(),
             absent: Deadlines::default(),
             drained: BTreeSet::new(),
+            handed_over_as_of: BTreeMap::new(),
             reserved: Deadlines::default(),
             placement_review_at: None,
             handover_review_at: None,

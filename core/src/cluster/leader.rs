@@ -126,7 +126,7 @@ impl Leader {
         }
         self.handle(now, ClusterEvent::Ticked);
         for node in self.reachability.draining() {
-            if self.coordinator.is_drained(node) {
+            if self.coordinator.may_leave(node) {
                 self.send(node, LeaderMessage::Leave);
             }
         }

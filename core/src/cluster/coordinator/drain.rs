@@ -20,16 +20,29 @@ pub fn check_quorum_without(
 }
 
 impl Coordinator {
-    /// Whether a node may leave: it is idle, and every needed blob on it also has a copy on a node
-    /// that is not draining.
+    /// Whether a node may be told to leave: it is drained, and the decisions that this rests on are
+    /// durable. The next leader would undo a delete or a rollback that is not, and need its blobs.
+    /// Later decisions are not waited for, since a busy cluster always has some in flight.
+    pub fn may_leave(&mut self, node: NodeId) -> bool {
+        if !self.is_drained(node) {
+            self.handed_over_as_of.remove(&node);
+            return false;
+        }
+        // The quorum may be gone already.
+        if self.is_shutting_down() {
+            return true;
+        }
+        let newest = self.newest_ticket();
+        let as_of = *self.handed_over_as_of.entry(node).or_insert(newest);
+        self.pending.front().is_none_or(|(oldest, ..)| *oldest > as_of)
+    }
+
+    /// Whether a node is idle, and every needed blob on it also has a copy on a node that is not
+    /// draining.
     pub fn is_drained(&self, node: NodeId) -> bool {
         let Some(host) = self.hosts.get(node) else { return true };
         if self.is_shutting_down() {
             return true;
-        }
-        // A study whose removal is not durable would come back under the next leader.
-        if !self.pending_releases.is_empty() {
-            return false;
         }
         let data = || self.studies.live().flat_map(|(_, study)| study.data());
         // It may have the last copy of a partition whose acknowledgement was lost.
@@ -74,8 +87,8 @@ impl Coordinator {
         self.studies.all().filter_map(|(_, study)| obstacle(study)).collect()
     }
 
-    /// Warnings for the studies that have no equivalent node left if this one is drained, and for the
-    /// shards that it does not hand over.
+    /// Warnings for the studies that have no equivalent node left if this one is drained, for the
+    /// shards that it does not hand over, and for what an older release cannot take over.
     pub fn drain_warnings(&self, node: NodeId) -> Vec<String> {
         let Some(host) = self.hosts.get(node) else { return Vec::new() };
         let warning = |study: &ManagedStudy| {
@@ -117,7 +130,15 @@ impl Coordinator {
             })
         };
         let running = self.studies.live().filter_map(|(_, study)| warning(study));
-        running.chain(self.studies.all().filter_map(|(_, study)| leaves_shards(study))).collect()
+        let shards = self.studies.all().filter_map(|(_, study)| leaves_shards(study));
+        let outdated = (self.has_outdated_nodes && self.studies.all().next().is_some()).then(|| {
+            format!(
+                "some nodes run an older release, which neither verifies copies nor takes over \
+                 logs, so logs may leave with {}; finish the upgrade first to keep them",
+                self.node_name(node)
+            )
+        });
+        running.chain(shards).chain(outdated).collect()
     }
 
     /// How many blobs of a new study must be uploaded before it is accepted. A copy on a draining

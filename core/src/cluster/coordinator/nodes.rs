@@ -153,6 +153,7 @@ impl Coordinator {
     pub(super) fn node_left(&mut self, node: NodeId, incarnation: u64) {
         if let Some(host) = self.hosts.get(node).filter(|host| host.incarnation == incarnation) {
             self.drained.extend(host.draining.then_some(node));
+            self.handed_over_as_of.remove(&node);
             self.hosts.remove(node);
             self.copies.forget_node(node);
             self.downloads.forget_node(node);

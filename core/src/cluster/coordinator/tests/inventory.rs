@@ -95,9 +95,21 @@ fn a_draining_node_stays_until_the_removal_of_its_study_is_durable() {
     cluster.join(NodeId(2));
     cluster.send(ClusterEvent::NodeDraining(NodeId(1)));
     cluster.coordinator.handle(Timestamp(cluster.now), ClusterEvent::Removed(study));
-    assert!(!cluster.coordinator.is_drained(NodeId(1)));
+    assert!(!cluster.coordinator.may_leave(NodeId(1)));
     cluster.apply_commands();
-    assert!(cluster.coordinator.is_drained(NodeId(1)));
+    let later = ClusterEvent::UserSet { name: "removed".to_owned(), user: None };
+    cluster.coordinator.handle(Timestamp(cluster.now), later);
+    assert!(!cluster.coordinator.is_durable());
+    assert!(cluster.coordinator.may_leave(NodeId(1)), "later decisions are not waited for");
+}
+
+#[test]
+fn a_drain_beside_an_older_release_warns() {
+    let (mut cluster, _) = ended_study(2);
+    assert_eq!(cluster.coordinator.drain_warnings(NodeId(1)), Vec::<String>::new());
+    cluster.coordinator.set_outdated_nodes(true);
+    let warnings = cluster.coordinator.drain_warnings(NodeId(1));
+    assert!(matches!(&warnings[..], [only] if only.contains("older release")), "{warnings:?}");
 }
 
 #[test]
