@@ -5,8 +5,8 @@
 //! migration. Any other change needs a new format: see `docs/compatibility.md`. Do not use
 //! `#[cbor(flat)]`: its unit variants cannot gain fields.
 //!
-//! Format 4 adds the revisions of a study. Only the values that need it carry its number, so a study
-//! without revisions stays readable for nodes and clients of format 3.
+//! Format 4 adds the revisions of a study, and rollbacks to an old replica. Only the values that need
+//! it carry its number, so other studies stay readable for nodes and clients of format 3.
 
 mod format2;
 mod layouts;
@@ -27,7 +27,7 @@ pub enum Format {
     V2 = 2,
     /// Tagged CBOR.
     V3 = 3,
-    /// Format 3 with revisions.
+    /// Format 3 with revisions, and rollbacks to an old replica.
     V4 = 4,
 }
 
@@ -99,7 +99,7 @@ pub trait Versioned: Encode<()> + for<'a> Decode<'a, ()> {
     #[doc(hidden)]
     const FORMAT_2: &'static Layout;
 
-    /// Whether it is about a revision, which older formats cannot express.
+    /// Whether older formats cannot express it.
     #[doc(hidden)]
     fn needs_format_4(&self) -> bool {
         false
@@ -123,6 +123,7 @@ macro_rules! versioned {
 versioned! {
     JournalEntry: Record, ENTRY, |entry| match &entry.record {
         Record::StudyCreated(creation) => creation.needs_format_4(),
+        Record::TrialRolledBack { to_old_replica, .. } => to_old_replica.is_some(),
         record => matches!(record, Record::StudyRevised(_) | Record::TrialRevised { .. }),
     };
     ClusterRecord: Record, CLUSTER_RECORD, |record| {

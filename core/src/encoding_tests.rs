@@ -65,7 +65,20 @@ fn fields_of_a_later_release_are_skipped_in_structs_and_variants() {
     };
     assert_eq!(later(&minicbor::to_vec((11, ["new"])).unwrap()), Ok(Record::StudyResumed));
     let rolled_back = crate::testing::rolled_back(1, 2, 3);
-    assert_eq!(later(&minicbor::to_vec((8, (1, 2, 3, "new"))).unwrap()), Ok(rolled_back));
+    assert_eq!(
+        later(&minicbor::to_vec((8, (1, 2, 3, None::<bool>, "new"))).unwrap()),
+        Ok(rolled_back)
+    );
+}
+
+#[test]
+fn only_a_rollback_to_an_old_replica_is_stored_as_format_4() {
+    let stored = [4, 0, 0x82, 5, 0x82, 8, 0x84, 1, 2, 3, 0xf5];
+    let mut entry = JournalEntry::decode(&stored).unwrap();
+    assert_eq!(entry.encode(), stored);
+    let Record::TrialRolledBack { to_old_replica, .. } = &mut entry.record else { panic!() };
+    assert_eq!(to_old_replica.take(), Some(true));
+    assert_eq!(entry.encode(), [3, 0, 0x82, 5, 0x82, 8, 0x83, 1, 2, 3]);
 }
 
 #[test]

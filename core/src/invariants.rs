@@ -147,7 +147,7 @@ impl Auditor {
                 let decide = |account: &mut Account| account.decide(*epoch, *decision, seq);
                 self.accounts.change(*trial, 6, decide)?;
             }
-            Record::TrialRolledBack { trial, epoch, visited } => {
+            Record::TrialRolledBack { trial, epoch, visited, .. } => {
                 self.accounts.change(*trial, 5, |account| {
                     account.roll_back(*epoch, *visited, seq);
                     Ok(())

@@ -130,6 +130,10 @@ pub enum Record {
         /// How many partitions of that epoch stay visited.
         #[n(2)]
         visited: u32,
+        /// Set if that checkpoint is older than the recent ones that format 3 allows. Format 4.
+        #[n(3)]
+        #[serde(skip)]
+        to_old_replica: Option<bool>,
     },
     /// A trial will not run again.
     #[n(9)]

@@ -110,7 +110,12 @@ pub(crate) fn decided(trial: u32, epoch: u32, decision: Decision) -> Record {
 }
 
 pub(crate) fn rolled_back(trial: u32, epoch: u32, visited: u32) -> Record {
-    Record::TrialRolledBack { trial: TrialId(trial), epoch: Epoch(epoch), visited }
+    Record::TrialRolledBack {
+        trial: TrialId(trial),
+        epoch: Epoch(epoch),
+        visited,
+        to_old_replica: None,
+    }
 }
 
 pub(crate) fn ended(trial: u32, end: TrialEnd) -> Record {

@@ -124,7 +124,9 @@ impl Engine {
         }
         let (epoch, visited) =
             target.map_or((Epoch(1), 0), |checkpoint| self.resume_point(trial, checkpoint));
-        self.record(Record::TrialRolledBack { trial: id, epoch, visited });
+        let is_old = target.is_some_and(|checkpoint| !trial.checkpoints.contains(&checkpoint));
+        let to_old_replica = is_old.then_some(true);
+        self.record(Record::TrialRolledBack { trial: id, epoch, visited, to_old_replica });
     }
 
     /// The epoch and partition count at which `trial` resumes from a checkpoint. One that closes

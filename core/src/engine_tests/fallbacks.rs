@@ -14,12 +14,17 @@ fn far_ahead_of_its_replica() -> Leader {
     leader
 }
 
+fn rolled_back_to_first_epoch() -> Record {
+    let (trial, epoch) = (TrialId(0), Epoch(2));
+    Record::TrialRolledBack { trial, epoch, visited: 0, to_old_replica: Some(true) }
+}
+
 #[test]
 fn it_keeps_its_last_replicated_epoch_and_resumes_from_it() {
     let mut leader = far_ahead_of_its_replica();
     assert!(leader.engine.keeps(&state(0, 1, 1)));
     assert!(!leader.engine.keeps(&state(0, 5, 1)), "other old checkpoints are released");
-    assert!(appended(&leader.send(left(1, 1))).contains(&rolled_back(0, 2, 0)));
+    assert!(appended(&leader.send(left(1, 1))).contains(&rolled_back_to_first_epoch()));
     let next = leader.settle(joined(2, 1, offer(1, [0])));
     assert_eq!(next[0].input, Some(state(0, 1, 1)));
 }
@@ -30,7 +35,7 @@ fn the_next_leader_keeps_it_too() {
     leader.send(joined(2, 1, offer(1, [0])));
     leader.settle(Event::StateStored { node: NodeId(2), state: state(0, 1, 1) });
     let commands = leader.wait(STALL_MILLIS_MAX + 1).send(Event::Ticked);
-    assert!(appended(&commands).contains(&rolled_back(0, 2, 0)), "{commands:?}");
+    assert!(appended(&commands).contains(&rolled_back_to_first_epoch()), "{commands:?}");
 }
 
 #[test]

@@ -45,7 +45,7 @@ pub(super) fn check_checkpoint_chain(
                 let state = state.ok_or_else(|| format!("{trial} continues from nothing"))?;
                 states.insert((*trial, from.1, u32::MAX), state);
             }
-            Record::TrialRolledBack { trial, epoch, visited } => {
+            Record::TrialRolledBack { trial, epoch, visited, .. } => {
                 progress.insert(*trial, (*epoch, *visited));
                 states.retain(|(t, e, v), _| t != trial || (*e, *v) <= (*epoch, *visited));
             }

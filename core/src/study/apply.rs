@@ -133,7 +133,7 @@ impl Study {
                 self.note_failure_on(slot.node, *unit, failure);
                 self.annotate(*unit, annotations.as_ref());
             }
-            Record::TrialRolledBack { trial, epoch, visited } => {
+            Record::TrialRolledBack { trial, epoch, visited, .. } => {
                 self.roll_back(*trial, *epoch, *visited, record)?;
             }
             Record::TrialEnded { trial, end } => {

@@ -71,7 +71,7 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
             "event": "unit_failed", "trial": unit.trial.0, "epoch": unit.epoch.0,
             "unit": unit.to_string(), "failure": failure.to_string(),
         }),
-        Record::TrialRolledBack { trial, epoch, visited } => json!({
+        Record::TrialRolledBack { trial, epoch, visited, .. } => json!({
             "event": "trial_rolled_back", "trial": trial.0, "epoch": epoch.0, "visited": visited,
         }),
         Record::TrialEnded { trial, end } => {

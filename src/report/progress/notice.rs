@@ -21,7 +21,7 @@ pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
         }
         Record::TrialEnded { end: TrialEnd::Failed(Failure::Misread(_)), .. } => None,
         Record::UnitFailed { unit, failure, .. } => Some(format!("{unit}: {failure}")),
-        Record::TrialRolledBack { trial, epoch, visited } => {
+        Record::TrialRolledBack { trial, epoch, visited, .. } => {
             let from = if (*epoch, *visited) == (Epoch(1), 0) {
                 "from its start".to_owned()
             } else if *visited == 0 {

@@ -131,13 +131,14 @@ impl Coordinator {
         };
         let running = self.studies.live().filter_map(|(_, study)| warning(study));
         let shards = self.studies.all().filter_map(|(_, study)| leaves_shards(study));
-        let outdated = (self.has_outdated_nodes && self.studies.all().next().is_some()).then(|| {
-            format!(
-                "some nodes run an older release, which neither verifies copies nor takes over \
+        let outdated =
+            (self.has_outdated_nodes && self.studies.all().next().is_some()).then(|| {
+                format!(
+                    "some nodes run an older release, which neither verifies copies nor takes over \
                  logs, so logs may leave with {}; finish the upgrade first to keep them",
-                self.node_name(node)
-            )
-        });
+                    self.node_name(node)
+                )
+            });
         running.chain(shards).chain(outdated).collect()
     }
 

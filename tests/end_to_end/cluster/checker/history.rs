@@ -62,7 +62,7 @@ pub(super) fn check(
                         .push(format!("{unit} is committed twice: records {before} and {record}"));
                 }
             }
-            Record::TrialRolledBack { trial, epoch, visited } => {
+            Record::TrialRolledBack { trial, epoch, visited, .. } => {
                 counts.repeated += trials.entry(*trial).or_default().roll_back(*epoch, *visited);
             }
             Record::UnitFailed { .. } => counts.failures += 1,
