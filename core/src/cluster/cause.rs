@@ -111,10 +111,12 @@ impl StallCause {
     /// A suggested fix.
     pub fn help(&self) -> String {
         match self {
+            // A node that is cut off sees the same, so this must not suggest a forced recovery.
             StallCause::NoMajority { missing, .. } => {
                 format!(
-                    "start {}, with the existing data; if that is permanently lost, `wallaby \
-                     recover --help` explains how to continue without it",
+                    "start {}, with the existing data. If they run, the node that answered is cut \
+                     off: ask one of them. If their data is lost, see \"quorum loss\" in \
+                     docs/cluster.md",
                     join_names(missing, "or")
                 )
             }
