@@ -76,20 +76,7 @@ impl Request<'_> {
     /// # Errors
     /// No response was received.
     pub fn send(self) -> Result<Response, Error> {
-        let mut policy = RetryPolicy::default();
-        loop {
-            let result = self.follow(REDIRECTS_MAX);
-            let delay = match &result {
-                Ok(response) if is_transient_status(response.status().as_u16()) => {
-                    policy.after_status(header(response, "retry-after"))
-                }
-                Err(error) if error.is_transient() => policy.without_response(),
-                _ => None,
-            };
-            let Some(delay) = delay else { return result };
-            drop(result);
-            std::thread::sleep(delay);
-        }
+        retried(|| self.follow_redirects(self.send_once()?))
     }
 
     /// The body of a successful response.
@@ -107,14 +94,22 @@ impl Request<'_> {
         Err(Error::Status { status: head.status, body: String::from_utf8_lossy(&excerpt).into() })
     }
 
-    /// Each hop chooses its own proxy, and credentials stay with their origin.
-    fn follow(self, redirects: usize) -> Result<Response, Error> {
+    pub(crate) fn send_once(self) -> Result<Response, Error> {
         let head = agent::head(self.method, self.url, self.headers);
-        let response = match self.payload {
+        Ok(match self.payload {
             Payload::Empty => agent::run(head, (), false),
             Payload::Bytes(bytes) => agent::run(head, bytes, false),
             Payload::File(path) => agent::run(head, File::open(path).map_err(Error::File)?, false),
-        }?;
+        }?)
+    }
+
+    /// The final response, given the first one.
+    pub(crate) fn follow_redirects(self, response: Response) -> Result<Response, Error> {
+        self.follow(response, REDIRECTS_MAX)
+    }
+
+    /// Each hop chooses its own proxy, and credentials stay with their origin.
+    fn follow(self, response: Response, redirects: usize) -> Result<Response, Error> {
         let (method, payload) = match response.status().as_u16() {
             301..=303 => ("GET", Payload::Empty),
             307 | 308 => (self.method, self.payload),
@@ -128,10 +123,34 @@ impl Request<'_> {
         let url = &resolved(self.url, location);
         let mut headers = self.headers.to_vec();
         headers.retain(|(name, _)| {
-            !name.eq_ignore_ascii_case("authorization") || origin(url) == origin(self.url)
+            let is_secret = ["authorization", "x-amz-security-token"]
+                .iter()
+                .any(|it| name.eq_ignore_ascii_case(it));
+            !is_secret || origin(url) == origin(self.url)
         });
         let remaining = redirects.checked_sub(1).ok_or(ureq::Error::TooManyRedirects)?;
-        Request { method, url, headers: &headers, payload }.follow(remaining)
+        let next = Request { method, url, headers: &headers, payload };
+        next.follow(next.send_once()?, remaining)
+    }
+}
+
+/// Repeats `attempt` after transient failures.
+pub(crate) fn retried(
+    mut attempt: impl FnMut() -> Result<Response, Error>,
+) -> Result<Response, Error> {
+    let mut policy = RetryPolicy::default();
+    loop {
+        let result = attempt();
+        let delay = match &result {
+            Ok(response) if is_transient_status(response.status().as_u16()) => {
+                policy.after_status(header(response, "retry-after"))
+            }
+            Err(error) if error.is_transient() => policy.without_response(),
+            _ => None,
+        };
+        let Some(delay) = delay else { return result };
+        drop(result);
+        std::thread::sleep(delay);
     }
 }
 

@@ -4,24 +4,26 @@
 //! requests are anonymous.
 
 mod platform;
+mod settings;
 
-use crate::request::{Error, Payload, Request};
+use crate::request::{Error, Payload, Request, Response, header, retried};
 use crate::url::encoded;
 use futures_executor::block_on;
-use reqsign_aws_v4::{Credential, DefaultCredentialProvider, RequestSigner, SharedConfig};
-use reqsign_core::{ProvideCredential, Signer, SigningCredential};
+use reqsign_aws_v4::{DefaultCredentialProvider, RequestSigner};
+use reqsign_core::Signer;
 use serde::Deserialize;
+use settings::Settings;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use ureq::http::request::Parts;
 
-/// A signature only has to be valid when its request starts.
-const SIGNATURE_VALIDITY: Duration = Duration::from_secs(60);
+/// How long a presigned URL lasts.
+const URL_VALIDITY: Duration = Duration::from_secs(3600);
 
-/// How long credentials, or their absence, are cached.
-const CREDENTIALS_REUSE: Duration = Duration::from_secs(60);
-
-static CREDENTIALS: Mutex<Option<(Instant, Option<Credential>)>> = Mutex::new(None);
+/// The buckets that turned out to be in another region than the configured one.
+static REGIONS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
 /// An object in a listing.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -50,61 +52,132 @@ struct ErrorResponse {
     code: String,
     #[serde(default)]
     message: String,
+    region: Option<String>,
 }
 
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
+/// A bucket, and how to reach it.
+struct Bucket<'a> {
+    name: &'a str,
+    settings: Settings,
 }
 
-fn credential() -> io::Result<Option<Credential>> {
-    let mut cached = CREDENTIALS.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_fresh = |(at, found): &(Instant, Option<Credential>)| {
-        at.elapsed() < CREDENTIALS_REUSE && found.as_ref().is_none_or(SigningCredential::is_valid)
-    };
-    if let Some((_, found)) = cached.as_ref().filter(|entry| is_fresh(entry)) {
-        return Ok(found.clone());
+impl<'a> Bucket<'a> {
+    fn new(name: &'a str) -> io::Result<Self> {
+        if !is_name(name) {
+            return Err(io::Error::other(format!("{name:?} is not the name of a bucket")));
+        }
+        let mut settings = Settings::load()?;
+        if let Some(region) = REGIONS.lock().unwrap_or_else(PoisonError::into_inner).get(name) {
+            settings.region.clone_from(region);
+        }
+        Ok(Self { name, settings })
     }
-    let found = block_on(DefaultCredentialProvider::new().provide_credential(&platform::context()));
-    let found = found.map_err(|error| io::Error::other(format!("AWS credentials: {error}")))?;
-    *cached = Some((Instant::now(), found.clone()));
-    Ok(found)
-}
 
-/// A URL that gets `key`, or with an empty one lists the bucket. `query` is encoded already.
-fn signed(bucket: &str, key: &str, query: &str) -> io::Result<String> {
-    let is_name = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
-    if bucket.is_empty() || !bucket.chars().all(is_name) {
-        return Err(io::Error::other(format!("{bucket:?} is not the name of a bucket")));
+    /// The URL that gets `key`, or with an empty one lists the bucket. `query` is encoded already.
+    fn url(&self, key: &str, query: &str) -> String {
+        let (bucket, region) = (self.name, &self.settings.region);
+        let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+        let base = match &self.settings.endpoint {
+            Some(endpoint) => format!("{}/{bucket}", endpoint.trim_end_matches('/')),
+            // A dot in the host name would not fit the certificate.
+            None if bucket.contains('.') => format!("https://s3.{region}.{domain}/{bucket}"),
+            None => format!("https://{bucket}.s3.{region}.{domain}"),
+        };
+        let path: Vec<String> = key.split('/').map(encoded).collect();
+        format!("{base}/{}{query}", path.join("/"))
     }
-    let context = platform::context();
-    let profile = block_on(SharedConfig::new().load(&context)).map_err(io::Error::other)?;
-    let region = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
-    let region = region.as_deref().or(profile.region()).unwrap_or("us-east-1");
-    let endpoint = variable("AWS_ENDPOINT_URL_S3");
-    let base = match endpoint.as_deref().or(profile.endpoint_url()) {
-        Some(endpoint) => format!("{}/{bucket}", endpoint.trim_end_matches('/')),
-        // A dot in the host name would not fit the certificate.
-        None if bucket.contains('.') => format!("https://s3.{region}.amazonaws.com/{bucket}"),
-        None => format!("https://{bucket}.s3.{region}.amazonaws.com"),
-    };
-    let path: Vec<String> = key.split('/').map(encoded).collect();
-    let url = format!("{base}/{}{query}", path.join("/"));
-    let Some(credential) = credential()? else { return Ok(url) };
-    let request = ureq::http::Request::get(&url).body(()).map_err(io::Error::other)?;
-    let mut head = request.into_parts().0;
-    let signer =
-        Signer::new(context, DefaultCredentialProvider::new(), RequestSigner::new("s3", region));
-    block_on(signer.sign_with_credential(&mut head, &credential, Some(SIGNATURE_VALIDITY)))
-        .map_err(io::Error::other)?;
-    Ok(head.uri.to_string())
+
+    /// Signs a GET in its headers, or in its URL if a validity is given.
+    fn sign(&self, url: &str, validity: Option<Duration>) -> io::Result<Parts> {
+        let request = ureq::http::Request::get(url).body(()).map_err(io::Error::other)?;
+        let mut head = request.into_parts().0;
+        if let Some(credential) = &self.settings.credential {
+            let signer = RequestSigner::new("s3", &self.settings.region);
+            let signer = Signer::new(platform::context(), DefaultCredentialProvider::new(), signer);
+            block_on(signer.sign_with_credential(&mut head, credential, validity))
+                .map_err(io::Error::other)?;
+        }
+        Ok(head)
+    }
+
+    /// Each attempt is signed again. A signature in headers tolerates a clock that is 15 minutes off.
+    fn send(&self, url: &str, headers: &[(&str, String)]) -> Result<Response, Error> {
+        retried(|| {
+            let signed = self.sign(url, None).map_err(|e| ureq::Error::BadUri(e.to_string()))?;
+            let mut headers = headers.to_vec();
+            for (name, value) in signed.headers.iter().filter(|(name, _)| *name != "host") {
+                headers.push((name.as_str(), String::from_utf8_lossy(value.as_bytes()).into()));
+            }
+            let url = &signed.uri.to_string();
+            let request =
+                Request { method: "GET", url, headers: &headers, payload: Payload::Empty };
+            let response = request.send_once()?;
+            match header(&response, "x-amz-bucket-region") {
+                Some(region) if region != self.settings.region => Ok(response),
+                _ => request.follow_redirects(response),
+            }
+        })
+    }
+
+    /// Repeats the request once if the store names another region for the bucket.
+    fn get(&mut self, key: &str, query: &str, headers: &[(&str, String)]) -> io::Result<Response> {
+        let mut may_move = true;
+        loop {
+            let mut response =
+                self.send(&self.url(key, query), headers).map_err(io::Error::other)?;
+            let status = response.status();
+            if status.is_success() || matches!(status.as_u16(), 304 | 416) {
+                return Ok(response);
+            }
+            let body = response.body_mut().read_to_string().unwrap_or_default();
+            let problem = quick_xml::de::from_str::<ErrorResponse>(&body).ok();
+            let region = header(&response, "x-amz-bucket-region")
+                .or(problem.as_ref().and_then(|problem| problem.region.as_deref()))
+                .filter(|region| may_move && is_name(region) && *region != self.settings.region);
+            let Some(region) = region else { return Err(self.explain(status, problem)) };
+            (self.settings.region, may_move) = (region.to_owned(), false);
+            let mut regions = REGIONS.lock().unwrap_or_else(PoisonError::into_inner);
+            regions.insert(self.name.to_owned(), region.to_owned());
+        }
+    }
+
+    fn explain(&self, status: ureq::http::StatusCode, problem: Option<ErrorResponse>) -> io::Error {
+        let hint = match (status.as_u16(), problem.as_ref().map(|problem| problem.code.as_str())) {
+            (_, Some("RequestTimeTooSkewed")) => "; correct this machine's clock",
+            (301, _) => "; AWS_REGION must be the bucket's region",
+            (401 | 403, _) if self.settings.credential.is_none() => {
+                "; no AWS credentials were found"
+            }
+            _ => "",
+        };
+        let detail = problem.map_or(String::new(), |it| format!(", {}: {}", it.code, it.message));
+        let kind = if status == 404 { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
+        io::Error::new(kind, format!("HTTP {status}{detail}{hint}"))
+    }
 }
 
-/// A URL that gets an object, for a request that starts now.
+/// Whether it can be part of a host name.
+fn is_name(name: &str) -> bool {
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
+    !name.is_empty() && name.chars().all(is_allowed)
+}
+
+/// A presigned URL that gets an object. Unlike [`get`], it does not find the bucket's region.
 ///
 /// # Errors
 /// The configuration or the credentials cannot be read.
 pub fn object_url(bucket: &str, key: &str) -> io::Result<String> {
-    signed(bucket, key, "")
+    let bucket = Bucket::new(bucket)?;
+    Ok(bucket.sign(&bucket.url(key, ""), Some(URL_VALIDITY))?.uri.to_string())
+}
+
+/// Requests an object. The response is a success, "not modified", or "range not satisfiable".
+///
+/// # Errors
+/// The store's explanation; its kind is `NotFound` for a missing object or bucket.
+pub fn get(bucket: &str, key: &str, headers: &[(&str, String)]) -> io::Result<Response> {
+    Bucket::new(bucket)?.get(key, "", headers)
 }
 
 /// Passes all objects whose keys start with `prefix` to `each`, until that fails.
@@ -119,10 +192,9 @@ pub fn list(
     let mut continuation = String::new();
     loop {
         let query = format!("?list-type=2&prefix={}{continuation}", encoded(prefix));
-        let url = &signed(bucket, "", &query)?;
-        let request = Request { method: "GET", url, headers: &[], payload: Payload::Empty };
-        let body = request.bytes().map_err(with_hint)?;
-        let page: Page = quick_xml::de::from_reader(&body[..]).map_err(io::Error::other)?;
+        let body = Bucket::new(bucket)?.get("", &query, &[])?.into_body().into_reader();
+        let page: Page =
+            quick_xml::de::from_reader(io::BufReader::new(body)).map_err(io::Error::other)?;
         page.contents.into_iter().try_for_each(&mut each)?;
         let Some(token) = page.next_continuation_token.filter(|token| !token.is_empty()) else {
             return Ok(());
@@ -131,15 +203,44 @@ pub fn list(
     }
 }
 
-fn with_hint(error: Error) -> io::Error {
-    let Error::Status { status, body } = &error else { return io::Error::other(error) };
-    let problem = quick_xml::de::from_str::<ErrorResponse>(body);
-    let detail = problem
-        .map_or(String::new(), |response| format!(", {}: {}", response.code, response.message));
-    let hint = match status.as_u16() {
-        301 | 400 => "; AWS_REGION must be the bucket's region",
-        401 | 403 if matches!(credential(), Ok(None)) => "; no AWS credentials were found",
-        _ => "",
-    };
-    io::Error::other(format!("{error}{detail}{hint}"))
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::serve;
+    use reqsign_aws_v4::Credential;
+
+    fn bucket(endpoint: String) -> Bucket<'static> {
+        let (access_key_id, secret_access_key) = ("id".to_owned(), "secret".to_owned());
+        let credential =
+            Some(Credential { access_key_id, secret_access_key, ..Default::default() });
+        let region = "us-east-1".to_owned();
+        Bucket { name: "sets", settings: Settings { region, endpoint: Some(endpoint), credential } }
+    }
+
+    #[test]
+    fn a_request_is_signed_again_for_the_region_that_the_store_names() {
+        for wrong_region in [
+            "301 Moved / x-amz-bucket-region: eu-west-1|",
+            "307 Moved / x-amz-bucket-region: eu-west-1 / location: /elsewhere|",
+            "400 Bad|<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region></Error>",
+        ] {
+            let (url, server) = serve(&[wrong_region, "200 OK|rows"]);
+            assert_eq!(bucket(url).get("a b", "", &[]).unwrap().status(), 200);
+            let request = &server.join().unwrap()[1];
+            assert!(request.starts_with("get /sets/a%20b "), "{request}");
+            assert!(request.contains("/eu-west-1/s3/aws4_request"), "{request}");
+        }
+    }
+
+    #[test]
+    fn an_error_keeps_the_explanation_of_the_store() {
+        let (url, _server) = serve(&[
+            "403 No|<Error><Code>RequestTimeTooSkewed</Code><Message>Late</Message></Error>",
+        ]);
+        let error = bucket(url).get("a", "", &[]).unwrap_err().to_string();
+        assert_eq!(
+            error,
+            "HTTP 403 Forbidden, RequestTimeTooSkewed: Late; correct this machine's clock"
+        );
+    }
 }

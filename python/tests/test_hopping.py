@@ -162,7 +162,7 @@ class ShardsInS3(ShardedProject):
         self.s3.put_object(Bucket="sets", Key=f"a b/{name}", Body=body)
 
     def downloads(self) -> list[str]:
-        return sorted(re.findall(r"GET /sets/a%20b/([\w.-]+)\?\S*Signature", self.s3_log.read_text()))
+        return sorted(re.findall(r"GET /sets/a%20b/([\w.-]+) HTTP", self.s3_log.read_text()))
 
     def start_nodes(self, may_read: tuple[str, ...] = ("n0", "n1", "n2")) -> None:
         def flags(name: str) -> list[str]:

@@ -24,14 +24,15 @@ pub(crate) fn is_url(path: &str) -> bool {
 
 pub(crate) const S3: &str = "s3://";
 
-/// The HTTP URL to request: presigned for `s3://`, otherwise unchanged.
-pub(crate) fn request_url(url: &str) -> io::Result<String> {
-    match url.strip_prefix(S3) {
-        Some(path) => match path.split_once('/').filter(|(_, key)| !key.is_empty()) {
-            Some((bucket, key)) => wallaby_http::s3::object_url(bucket, key),
-            None => Err(io::Error::other("expected s3://bucket/file")),
-        },
-        None => Ok(url.to_owned()),
+/// Requests an HTTP or S3 URL.
+fn get(url: &str, headers: &[(&str, String)]) -> io::Result<Response> {
+    let Some(path) = url.strip_prefix(S3) else {
+        let request = Request { method: "GET", url, headers, payload: Payload::Empty };
+        return request.send().map_err(io::Error::other);
+    };
+    match path.split_once('/').filter(|(_, key)| !key.is_empty()) {
+        Some((bucket, key)) => wallaby_http::s3::get(bucket, key, headers),
+        None => Err(io::Error::other("expected s3://bucket/file")),
     }
 }
 
@@ -126,21 +127,17 @@ impl CachedDownload {
 
     /// Sends a plain request, a range request to resume, or a conditional request to revalidate.
     fn request(&self, url: &str) -> io::Result<Response> {
-        let url = &request_url(url)?;
-        let validator = |path: &Path| {
-            fs::read_to_string(sidecar(path, "mark")).ok().filter(|validator| !validator.is_empty())
-        };
         let have = length(&self.partial);
         let mut headers = Vec::new();
-        if let (1.., Some(validator)) = (have, validator(&self.partial)) {
+        if let (1.., Some(validator)) = (have, self.resumable_version()) {
             headers.push(("range", format!("bytes={have}-")));
             headers.push(("if-range", validator));
-        } else if let (true, Some(validator)) = (self.path.is_file(), validator(&self.path)) {
+        } else if let (true, Some(validator)) = (self.path.is_file(), stored_validator(&self.path))
+        {
             let is_date = !validator.ends_with('"');
             headers.push((if is_date { "if-modified-since" } else { "if-none-match" }, validator));
         }
-        let request = Request { method: "GET", url, headers: &headers, payload: Payload::Empty };
-        let response = request.send().map_err(io::Error::other)?;
+        let response = get(url, &headers)?;
         match response.status().as_u16() {
             200 | 206 | 304 | 416 => Ok(response),
             404 | 410 => Err(io::Error::new(ErrorKind::NotFound, "there is no such file")),
@@ -148,25 +145,37 @@ impl CachedDownload {
         }
     }
 
+    /// The validator of the partial download. A weak ETag does not promise equal bytes.
+    fn resumable_version(&self) -> Option<String> {
+        stored_validator(&self.partial).filter(|validator| !validator.starts_with("W/"))
+    }
+
     fn receive(&self, response: Response) -> io::Result<()> {
+        let validator = header(&response, "etag").or(header(&response, "last-modified"));
+        // Some stores ignore `If-Range`, and send a range of the new version.
+        let is_same_version = self.resumable_version().is_some_and(|it| Some(&*it) == validator);
         let have = length(&self.partial);
         let range = format!("bytes {have}-");
         let start = match response.status().as_u16() {
             200 => 0,
             304 => return Ok(()),
-            206 if header(&response, "content-range")
-                .is_some_and(|content_range| content_range.starts_with(&range)) =>
+            206 if is_same_version
+                && header(&response, "content-range")
+                    .is_some_and(|content_range| content_range.starts_with(&range)) =>
             {
                 have
             }
             _ => {
                 fs::remove_file(&self.partial)?;
                 return Err(io::Error::other(
-                    "the server returned a different range than requested",
+                    "the server returned another range or version than requested",
                 ));
             }
         };
-        let validator = header(&response, "etag").or(header(&response, "last-modified"));
+        if start == 0 {
+            // The old bytes go first, or a crash could leave them with the new validator.
+            File::create(&self.partial)?;
+        }
         fs::write(sidecar(&self.partial, "mark"), validator.unwrap_or_default())?;
         let expected = header(&response, "content-length").and_then(|length| length.parse().ok());
         self.save(start, expected, &mut response.into_body().into_reader())
@@ -194,6 +203,10 @@ fn sidecar(path: &Path, extension: &str) -> PathBuf {
     name.push(".");
     name.push(extension);
     name.into()
+}
+
+fn stored_validator(path: &Path) -> Option<String> {
+    fs::read_to_string(sidecar(path, "mark")).ok().filter(|validator| !validator.is_empty())
 }
 
 fn length(path: &Path) -> u64 {

@@ -48,6 +48,23 @@ fn interrupted_download_is_resumed() {
 }
 
 #[test]
+fn a_range_of_another_version_is_never_appended() {
+    for version in [" / etag: \"2\"", ""] {
+        let folder = tempfile::tempdir().unwrap();
+        let (url, _server) = serve(&[
+            "200 OK / etag: \"1\" / content-length: 8|a\n1\n",
+            &format!(
+                "206 Partial{version} / content-range: bytes 4-7/8 / content-length: 4|8\n9\n"
+            ),
+            "200 OK / etag: \"2\" / content-length: 8|a\n7\n8\n9\n",
+        ]);
+        let file = cached(&url, folder.path());
+        file.refresh(&url).unwrap();
+        assert_eq!(fs::read_to_string(&file.path).unwrap(), "a\n7\n8\n9\n");
+    }
+}
+
+#[test]
 fn a_missing_file_is_an_error() {
     let (url, _server) = serve(&["404 Not Found / content-length: 0|"]);
     let folder = tempfile::tempdir().unwrap();
