@@ -2,6 +2,7 @@
 
 use super::pattern::{SHARDS_MAX, alternatives, has_wildcard, split, too_many};
 use super::{Location, Shard, is_s3};
+use crate::readers::images::codec::has_image_extension;
 use crate::source::download::S3;
 use glob::{MatchOptions, Pattern};
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,10 +76,11 @@ pub fn list(pattern: &str, roots: Option<&[String]>) -> Result<Listing, String> 
     Ok(walk.listing)
 }
 
-/// Hidden files, and the markers that Spark and Dask leave beside their output.
+/// Hidden files, and what Spark, Hadoop and Dask leave beside their output. This is Spark's own rule,
+/// in which `_day=1` is a partition. Cameras write `_DSC0001.JPG`.
 fn is_bookkeeping(name: &str) -> bool {
-    let marks = [".", "_SUCCESS", "_metadata", "_common_metadata", "_started_", "_committed_"];
-    marks.iter().any(|mark| name.starts_with(mark))
+    let is_marked = name.starts_with('_') && !name.contains('=') && !has_image_extension(name);
+    name.starts_with('.') || is_marked || name.ends_with("._COPYING_")
 }
 
 fn compiled(pattern: &str) -> Result<Pattern, String> {

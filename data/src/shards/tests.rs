@@ -14,6 +14,14 @@ fn folder_with(names: &[&str]) -> tempfile::TempDir {
 }
 
 #[test]
+fn leftovers_of_spark_are_no_shards() {
+    let files = ["a.pq", "_day=1/b.pq", "_temporary/0/c.pq", "_delta_log/0.json", "d.pq._COPYING_"];
+    let folder = folder_with(&files);
+    let listing = list(folder.path().to_str().unwrap(), None).unwrap();
+    assert_eq!(listing.shards.into_keys().collect::<Vec<_>>(), ["_day=1/b.pq", "a.pq"]);
+}
+
+#[test]
 fn patterns_match_files_and_name_what_is_missing() {
     let folder = folder_with(&["d/a-00.tar", "d/a-02.tar", "d/x/a-03.tar", "d/_SUCCESS", "d/.crc"]);
     let at = |pattern| format!("{}/{pattern}", folder.path().display());
