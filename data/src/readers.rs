@@ -6,4 +6,5 @@ pub(crate) mod column_names;
 pub(crate) mod delimited;
 pub(crate) mod images;
 pub(crate) mod json;
+pub(crate) mod list_length;
 pub(crate) mod parquet;

@@ -61,6 +61,9 @@ pub struct Source {
     /// Also takes the files of a folder that version 1 took, which rebuilds a stored study's partitions.
     #[serde(skip)]
     pub legacy_files: bool,
+    /// Excludes all lists and vectors, for a stored study that was fitted without them.
+    #[serde(skip)]
+    pub skips_lists: bool,
     /// The cells will be read as they are, so nothing is inferred about the columns.
     #[serde(skip)]
     pub raw: bool,
@@ -80,6 +83,10 @@ impl Source {
     /// The data at `path`, relative to the current folder.
     pub fn at(path: &str) -> Self {
         Self { path: path.to_owned(), ..Self::default() }
+    }
+
+    pub(crate) fn reads_lists(&self) -> bool {
+        !self.skips_lists && !self.legacy
     }
 
     /// The absolute path; `None` for a URL or standard input.
@@ -251,7 +258,7 @@ impl Source {
             Format::Parquet => (files, ReaderConfig::Parquet),
             Format::JsonLines if self.raw => (files, ReaderConfig::JsonLines(Arc::default())),
             Format::JsonLines => {
-                let keys = json_rows::keys(&files)?;
+                let keys = json_rows::keys(&files, self.reads_lists())?;
                 (files, ReaderConfig::JsonLines(Arc::new(keys)))
             }
             Format::Numpy => (numpy::group_column_files(files), ReaderConfig::Numpy),

@@ -11,6 +11,7 @@ pub(crate) mod vocabulary;
 use crate::cell::{Notation, Spelling, as_iso, as_iso_day};
 use crate::problem::{Category, Image, Inputs};
 use crate::readers::images::codec::{ImageSpec, Tone};
+use crate::readers::list_length::parse_feature_name;
 use crate::rows::{ImageSize, StorageType};
 use crate::transform::scaling::Scale;
 use serde::{Deserialize, Serialize};
@@ -162,6 +163,11 @@ impl Transform {
     /// Whether cells and images are read by the rules of version 1.
     pub fn is_legacy(&self) -> bool {
         self.version < 2
+    }
+
+    /// Whether some of its columns come from a list or vector.
+    pub fn has_list_features(&self) -> bool {
+        self.columns.iter().any(|column| parse_feature_name(&column.name).is_some())
     }
 
     pub(crate) fn image(&self) -> Option<ImageSpec> {

@@ -15,6 +15,7 @@ try:
     import openpyxl
     import pandas
     import pyarrow
+    import pyarrow.parquet
     from PIL import Image, ImageOps
 except ImportError as error:
     raise unittest.SkipTest(f"no {error.name}") from error
@@ -82,6 +83,42 @@ class Files(unittest.TestCase):
         wide = table()["rate"].map(decimal.Decimal).astype(pandas.ArrowDtype(pyarrow.decimal256(76, 38)))
         table().assign(rate=wide).to_parquet(self.folder / "wide.parquet")
         self.assert_twins([*paths, "wide.parquet"])
+
+    def test_vectors_and_numeric_lists_are_their_numbers_in_columns(self):
+        dense = [[at % 7 * 0.5, 0.0 if at % 2 else at / 8, None if at == 5 else -at / 4] for at in range(60)]
+        dense[9] = None
+        labels = ["ab"[at % 7 > 3] for at in range(60)]
+        flat = {f"v[{at}]": [row and row[at] for row in dense] for at in range(3)}
+        pandas.DataFrame({**flat, "y": labels}).to_parquet(self.folder / "flat.parquet")
+        numbers, indices = pyarrow.list_(pyarrow.float64()), pyarrow.list_(pyarrow.int32())
+        fields = {"type": pyarrow.int8(), "size": pyarrow.int32(), "indices": indices, "values": numbers}
+        vectors = [
+            row and ({"type": 1, "values": row} if row[1] else dict(zip(fields, (0, 3, [0, 2], row[::2]))))
+            for row in dense
+        ]
+        columns = {
+            "spark.parquet": pyarrow.array(vectors, pyarrow.struct(fields)),
+            "list.parquet": pyarrow.array(dense, pyarrow.list_(pyarrow.float32())),
+            "long.parquet": pyarrow.array([[1.0] * 4] * 60),
+        }
+        for path, column in columns.items():
+            pyarrow.parquet.write_table(pyarrow.table({"v": column, "y": labels}), self.folder / path, 25)
+        pandas.DataFrame({"v": dense, "y": labels}).to_json(self.folder / "l.jsonl", orient="records", lines=True)
+        plain, _ = self.train("flat.parquet")
+        for path in ("spark.parquet", "list.parquet", "l.jsonl"):
+            run, _ = self.train(path)
+            self.assertEqual(self.wallaby("hashes", run).stdout, self.wallaby("hashes", plain).stdout, path)
+            self.assertEqual(self.inputs(run, path), self.inputs(plain, "flat.parquet"), path)
+        predict = [WALLABY, "predict", run, "--data", "long.parquet"]
+        refused = subprocess.run(predict, cwd=self.folder, capture_output=True, text=True)
+        self.assertIn('longer lists in "v"', refused.stderr)
+
+    def test_a_boolean_column_marks_the_validation_rows(self):
+        rows = table().assign(held=lambda it: it.index % 5 == 0)
+        rows.to_parquet(self.folder / "flags.parquet")
+        rows.assign(held=rows["held"].map({True: "val", False: "train"})).to_parquet(self.folder / "words.parquet")
+        runs = [self.train(f"{it}.parquet", 'target = "y"\nsplit = "held"')[0] for it in ("flags", "words")]
+        self.assertEqual(*(self.wallaby("hashes", run).stdout for run in runs))
 
     def test_text_in_any_encoding(self):
         frame = as_text(table())

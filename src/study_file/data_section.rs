@@ -97,6 +97,13 @@ impl DataSection {
 
     /// Reads the data through a stored study's transform, if inference has changed since it was fitted.
     pub(crate) fn pin_transform(&mut self, problem: Problem, transform: Transform) {
+        let skips_lists = !transform.has_list_features();
+        for part in [&mut self.spec.validation, &mut self.spec.test] {
+            if let Holdout::File(source) = part {
+                source.skips_lists = skips_lists;
+            }
+        }
+        self.spec.source.skips_lists = skips_lists;
         if transform.is_legacy() && !self.is_absent() {
             self.spec.stored = Some(Box::new((problem, transform)));
         }

@@ -109,7 +109,9 @@ pub(crate) fn scan_data(spec: &DataSpec, on_progress: ProgressCallback) -> Resul
         return Err(invalid_time_error(&place, &cell, &columns[time], "set data.dates ="));
     }
     if let Some(rows) = row_metadata.invalid_subsets.non_empty() {
-        let problem = format!("{rows}, expected train, validation or test in each row");
+        let problem = format!(
+            "{rows}, expected train, validation or test in each row, or true for validation and false for training"
+        );
         return Err(DataError::Key { key: "split", problem });
     }
     row_metadata.invalid_subsets = Examples::default();
@@ -196,9 +198,14 @@ impl RowMetadata {
                 self.groups.push(group_hash(read(column, row), &parsers[column]));
             }
             if let Some(column) = roles.split {
-                let (_, text) = read(column, row);
-                self.subsets.push(parse_subset(text));
-                if parse_subset(text).is_none() {
+                let (cell, text) = read(column, row);
+                // A typed boolean has no text.
+                let subset = match cell {
+                    CellValue::Flag(flag) if text.is_empty() => parse_subset(&flag.to_string()),
+                    _ => parse_subset(text),
+                };
+                self.subsets.push(subset);
+                if subset.is_none() {
                     self.invalid_subsets.add(|| format!("{}: {text:?}", chunk.locations.name(row)));
                 }
             }
@@ -220,8 +227,8 @@ pub(crate) fn group_hash((cell, text): (CellValue, &str), parser: &Parser) -> u6
 
 pub(crate) fn parse_subset(text: &str) -> Option<Subset> {
     match text.to_ascii_lowercase().as_str() {
-        "train" | "training" => Some(Subset::Training),
-        "validation" | "valid" | "val" | "dev" => Some(Subset::Validation),
+        "train" | "training" | "false" => Some(Subset::Training),
+        "validation" | "valid" | "val" | "dev" | "true" => Some(Subset::Validation),
         "test" => Some(Subset::Test),
         _ => None,
     }

@@ -195,9 +195,13 @@ impl RawPlan {
             }
             if let Some(at) = split {
                 let subset = parse_subset(cells[at].text().trim());
-                row_metadata.subsets.push(Some(
-                    subset.ok_or_else(|| invalid_cell("split", at, "train, validation or test"))?,
-                ));
+                row_metadata.subsets.push(Some(subset.ok_or_else(|| {
+                    invalid_cell(
+                        "split",
+                        at,
+                        "train, validation or test, or true for validation and false for training",
+                    )
+                })?));
             }
             if let Some(at) = time {
                 let text = cells[at].text();

@@ -4,3 +4,4 @@ pub(crate) mod arrow_durations;
 pub(crate) mod parquet_column;
 pub(crate) mod parquet_images;
 pub(crate) mod parquet_rows;
+pub(crate) mod parquet_vectors;

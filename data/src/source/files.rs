@@ -15,6 +15,7 @@ use crate::readers::json::json_row::JsonKeys;
 use crate::readers::json::json_rows::{self, JsonRows};
 use crate::readers::parquet::parquet_images;
 use crate::readers::parquet::parquet_rows::ParquetRows;
+use crate::readers::parquet::parquet_vectors::{self, VectorLengths};
 use crate::rows::{ColumnHeader, ImageSize, RowReader, StorageType};
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
@@ -36,6 +37,7 @@ pub struct Files {
     image_path_columns: Arc<[(String, ImageStats)]>,
     /// Columns of a Parquet file that hold images.
     embedded_image_columns: Arc<[(String, ImageStats)]>,
+    vector_lengths: Arc<VectorLengths>,
     headers: Arc<[ColumnHeader]>,
     excluded: Arc<[String]>,
     /// The paths of holdout files found beside the data, as the user would write them.
@@ -72,6 +74,7 @@ impl Files {
             confined_to: source.confined_to.as_deref().map(Arc::from),
             image_path_columns: [].into(),
             embedded_image_columns: [].into(),
+            vector_lengths: Arc::default(),
             headers: [].into(),
             excluded: [].into(),
             sibling_holdouts: [].into(),
@@ -81,6 +84,9 @@ impl Files {
         }
         if files.format() == Format::Parquet {
             files.embedded_image_columns = parquet_images::detect(&first, source.size)?.into();
+            if source.reads_lists() {
+                files.vector_lengths = parquet_vectors::lengths(&files.files)?.into();
+            }
         }
         if matches!(
             files.format(),
@@ -97,11 +103,15 @@ impl Files {
         }
         files.headers = files.open_one(0, false)?.headers().into();
         files.excluded = match &files.reader_config {
-            ReaderConfig::Parquet => {
-                ParquetRows::open(&first, &files.embedded_image_columns, false, files.legacy)?
-                    .excluded_columns()
-                    .into()
-            }
+            ReaderConfig::Parquet => ParquetRows::open(
+                &first,
+                &files.embedded_image_columns,
+                &files.vector_lengths,
+                false,
+                files.legacy,
+            )?
+            .excluded_columns()
+            .into(),
             ReaderConfig::JsonLines(keys) => json_rows::excluded_keys(keys).into(),
             ReaderConfig::Numpy => numpy::excluded_arrays(&first)?.into(),
             ReaderConfig::Images(image_folder) if image_folder.skipped.count > 0 => {
@@ -192,6 +202,7 @@ impl Files {
             ReaderConfig::Parquet => Box::new(ParquetRows::open(
                 file,
                 &self.embedded_image_columns,
+                &self.vector_lengths,
                 pixels,
                 self.legacy,
             )?),

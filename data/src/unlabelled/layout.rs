@@ -7,6 +7,7 @@ use crate::column_ref::join_names;
 use crate::error::DataError;
 use crate::inference::column_stats::ColumnStats;
 use crate::readers::column_names::{NameIndex, default_name};
+use crate::readers::list_length::parse_feature_name;
 use crate::rows::StorageType;
 use crate::source::files::Files;
 use crate::source::format::Format;
@@ -148,6 +149,21 @@ fn is_unnamed(column: &Column) -> bool {
     column.name == default_name(column.place)
 }
 
+/// Unknown columns are ignored, which would cut a longer list short.
+fn reject_longer_lists(files: &Files, trained: &[&str]) -> Result<(), DataError> {
+    let trained: HashSet<_> = trained.iter().filter_map(|name| parse_feature_name(name)).collect();
+    for (column, at) in files.headers().iter().filter_map(|head| parse_feature_name(&head.name)) {
+        if at > 0 && trained.contains(&(column, at - 1)) && !trained.contains(&(column, at)) {
+            return Err(DataError::Different {
+                path: files.name().to_owned(),
+                difference: format!("has longer lists in {column:?} than the {at} numbers in"),
+                other: "the training data".to_owned(),
+            });
+        }
+    }
+    Ok(())
+}
+
 fn find_files(
     source: &Source,
     transform: &Transform,
@@ -163,8 +179,13 @@ fn find_files(
     let hints =
         Hints { names: names.iter().copied().filter(|name| !is_data(name)).collect(), categories };
     let find = |header| {
-        let files =
-            Source { header, legacy: transform.is_legacy(), ..source.clone() }.find_with(&hints)?;
+        let files = Source {
+            header,
+            legacy: transform.is_legacy(),
+            skips_lists: !transform.has_list_features(),
+            ..source.clone()
+        }
+        .find_with(&hints)?;
         // A row without a time or an image cannot be predicted.
         let is_table =
             transform.time.is_none() && transform.steps == 1 && transform.image().is_none();
@@ -175,6 +196,7 @@ fn find_files(
         Err(DataError::TwoColumns { .. }) if source.header.is_none() => find(Some(false)),
         other => other,
     }?;
+    reject_longer_lists(&files, &names)?;
     let index = NameIndex::new(files.headers(), names.iter().copied());
     let has_name = |column: &Column| {
         !is_unnamed(column) && !is_data(&column.name) && index.find(&column.name).is_some()

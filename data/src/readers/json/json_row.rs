@@ -1,6 +1,7 @@
-//! Parses one JSON object as a row: a string for each key. Nested arrays and objects are noted and
-//! skipped.
+//! Parses one JSON object as a row: a string for each key. A list of numbers is joined with
+//! commas; other lists and objects are noted and skipped.
 
+use crate::readers::list_length::ListLength;
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::borrow::Cow;
@@ -13,6 +14,19 @@ pub(crate) struct JsonKeys {
     indices: HashMap<String, usize>,
     /// Each key and, if it has nested values, their description.
     pub(crate) all: Vec<(String, Option<&'static str>)>,
+    /// For each key, the length of its lists; `None` once it has had any other value than numbers.
+    pub(crate) list_lengths: Vec<Option<ListLength>>,
+}
+
+/// What a JSON value is.
+#[derive(Clone, Copy, PartialEq)]
+enum Shape {
+    Null,
+    Number,
+    OtherScalar,
+    Numbers(usize),
+    /// Any other list or object, with its description.
+    Nested(&'static str),
 }
 
 /// The cells of a row, by key index. Empty ones are missing.
@@ -38,6 +52,7 @@ impl JsonKeys {
         }
         self.indices.insert(key.to_owned(), self.all.len());
         self.all.push((key.to_owned(), None));
+        self.list_lengths.push(Some(ListLength::Unknown));
         self.all.len() - 1
     }
 }
@@ -86,7 +101,18 @@ impl<'de> Visitor<'de> for RowVisitor<'_> {
                 self.row.resize(index + 1, String::new());
             }
             self.row[index].clear();
-            let nested = map.next_value_seed(CellVisitor(&mut self.row[index]))?;
+            let shape =
+                map.next_value_seed(CellVisitor { text: &mut self.row[index], is_element: false })?;
+            match (shape, &mut self.keys.list_lengths[index]) {
+                (Shape::Null, _) => {}
+                (Shape::Numbers(count), Some(length)) => length.add(count),
+                (_, length) => *length = None,
+            }
+            let nested = match shape {
+                Shape::Numbers(_) => Some("a list"),
+                Shape::Nested(description) => Some(description),
+                _ => None,
+            };
             let nesting = &mut self.keys.all[index].1;
             *nesting = nesting.or(nested);
         }
@@ -117,18 +143,22 @@ impl Visitor<'_> for KeyVisitor<'_> {
     }
 }
 
-/// Writes a scalar value as text. For a nested value, returns its description.
-struct CellVisitor<'a>(&'a mut String);
+/// Appends a value to `text`.
+struct CellVisitor<'a> {
+    text: &'a mut String,
+    /// Lists inside lists are skipped, which bounds the recursion.
+    is_element: bool,
+}
 
 impl CellVisitor<'_> {
-    fn write<E: Error>(self, value: impl fmt::Display) -> Result<Option<&'static str>, E> {
-        write!(self.0, "{value}").map_err(E::custom)?;
-        Ok(None)
+    fn write<E: Error>(self, value: impl fmt::Display, shape: Shape) -> Result<Shape, E> {
+        write!(self.text, "{value}").map_err(E::custom)?;
+        Ok(shape)
     }
 }
 
 impl<'de> DeserializeSeed<'de> for CellVisitor<'_> {
-    type Value = Option<&'static str>;
+    type Value = Shape;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         deserializer.deserialize_any(self)
@@ -136,44 +166,53 @@ impl<'de> DeserializeSeed<'de> for CellVisitor<'_> {
 }
 
 impl<'de> Visitor<'de> for CellVisitor<'_> {
-    type Value = Option<&'static str>;
+    type Value = Shape;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a value")
     }
 
     fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
-        Ok(None)
+        Ok(Shape::Null)
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<Self::Value, E> {
-        self.write(value)
+        self.write(value, Shape::OtherScalar)
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<Self::Value, E> {
-        self.write(value)
+        self.write(value, Shape::Number)
     }
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<Self::Value, E> {
-        self.write(value)
+        self.write(value, Shape::Number)
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<Self::Value, E> {
-        self.write(value)
+        self.write(value, Shape::Number)
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<Self::Value, E> {
-        self.0.push_str(value);
-        Ok(None)
+        self.text.push_str(value);
+        Ok(Shape::OtherScalar)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
+        if !self.is_element {
+            for count in 0.. {
+                match list.next_element_seed(CellVisitor { text: self.text, is_element: true })? {
+                    Some(Shape::Number | Shape::Null) => self.text.push(','),
+                    Some(_) => break,
+                    None => return Ok(Shape::Numbers(count)),
+                }
+            }
+        }
         while list.next_element::<IgnoredAny>()?.is_some() {}
-        Ok(Some("a list"))
+        Ok(Shape::Nested("a list"))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
-        Ok(Some("an object"))
+        Ok(Shape::Nested("an object"))
     }
 }

@@ -7,6 +7,7 @@ use crate::readers::chunk_rows::chunk_rows;
 use crate::readers::column_names::{self, COLUMNS_MAX};
 use crate::readers::json::json_objects::{JsonItem, Objects};
 use crate::readers::json::json_row::{JsonKeys, Row};
+use crate::readers::list_length::feature_name;
 use crate::rows::{
     Cells, Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader, StorageType, Texts,
 };
@@ -16,7 +17,7 @@ use crate::source::data_file::DataFile;
 ///
 /// # Errors
 /// Some lines are not objects (all are reported together), or there is no scalar value.
-pub(crate) fn keys(files: &[DataFile]) -> Result<JsonKeys, DataError> {
+pub(crate) fn keys(files: &[DataFile], reads_lists: bool) -> Result<JsonKeys, DataError> {
     let mut keys = JsonKeys::default();
     let mut row = Row::new();
     for file in files {
@@ -42,8 +43,11 @@ pub(crate) fn keys(files: &[DataFile]) -> Result<JsonKeys, DataError> {
             return Err(DataError::NotJson { path: file.name.to_string(), rows });
         }
     }
+    if !reads_lists {
+        keys.list_lengths.fill(None);
+    }
     let path = || files[0].name.to_string();
-    match keys.all.iter().any(|(_, nested)| nested.is_none()) {
+    match (0..keys.all.len()).any(|index| list_features(&keys, index).is_ok()) {
         true => Ok(keys),
         false if keys.all.is_empty() => {
             Err(DataError::NoRows { path: path(), found: "is empty", expected: "rows" })
@@ -57,10 +61,21 @@ pub(crate) fn keys(files: &[DataFile]) -> Result<JsonKeys, DataError> {
     }
 }
 
-/// The keys whose values are lists or objects: `tags (a list)`.
+/// The number of features in the lists of a key, `None` for scalars, or why the key is excluded.
+fn list_features(keys: &JsonKeys, index: usize) -> Result<Option<usize>, &'static str> {
+    match (keys.all[index].1, keys.list_lengths[index]) {
+        (None, _) => Ok(None),
+        (Some(_), Some(length)) => length.features().map(Some),
+        (Some(description), None) => Err(description),
+    }
+}
+
+/// The keys that are not read, each with the reason: `tags (a list)`.
 pub(crate) fn excluded_keys(keys: &JsonKeys) -> Vec<String> {
-    let reason = |(key, nested): &(String, Option<&str>)| Some(format!("{key} ({})", (*nested)?));
-    keys.all.iter().filter_map(reason).collect()
+    let reason = |index: usize| {
+        Some(format!("{} ({})", keys.all[index].0, list_features(keys, index).err()?))
+    };
+    (0..keys.all.len()).filter_map(reason).collect()
 }
 
 /// The parser's message, with the line in the file.
@@ -76,22 +91,27 @@ pub(crate) struct JsonRows {
     objects: Objects,
     keys: JsonKeys,
     heads: Vec<ColumnHeader>,
-    /// The key index of each column.
-    key_indices: Vec<usize>,
+    /// The index of each key that is read, and the length of its lists.
+    fields: Vec<(usize, Option<usize>)>,
 }
 
 impl JsonRows {
     /// Opens `file`, whose objects have no other keys than `keys`.
     pub(crate) fn open(file: &DataFile, keys: &JsonKeys) -> Result<Self, DataError> {
-        let all = keys.all.iter().enumerate();
-        let flat = all.filter(|(_, (_, nested))| nested.is_none());
-        let (places, names): (Vec<usize>, Vec<&str>) =
-            flat.map(|(index, (key, _))| (index, key.as_str())).unzip();
+        let (mut fields, mut names) = (Vec::new(), Vec::new());
+        for (index, (key, _)) in keys.all.iter().enumerate() {
+            let Ok(length) = list_features(keys, index) else { continue };
+            fields.push((index, length));
+            match length {
+                None => names.push(key.clone()),
+                Some(length) => names.extend((0..length).map(|at| feature_name(key, at))),
+            }
+        }
         let heads = column_names::unique_headers(
             &file.name,
-            names.iter().map(|name| (*name, StorageType::Text)),
+            names.iter().map(|name| (name.as_str(), StorageType::Text)),
         )?;
-        Ok(Self { objects: Objects::open(file)?, keys: keys.clone(), heads, key_indices: places })
+        Ok(Self { objects: Objects::open(file)?, keys: keys.clone(), heads, fields })
     }
 
     fn not_json_error(&self, row: String) -> DataError {
@@ -119,8 +139,12 @@ impl RowReader for JsonRows {
             let read = self.keys.read(self.objects.object(), &mut row);
             read.map_err(|error| self.not_json_error(explain(line, &error)))?;
             numbers.push(line);
-            for (column, index) in columns.iter_mut().zip(&self.key_indices) {
-                column.push(&row[*index]);
+            let mut columns = columns.iter_mut();
+            for (index, length) in &self.fields {
+                let mut cells = row[*index].splitn(length.map_or(1, |length| length + 1), ',');
+                for column in columns.by_ref().take(length.unwrap_or(1)) {
+                    column.push(cells.next().unwrap_or_default());
+                }
             }
         }
         if numbers.is_empty() {

@@ -40,6 +40,14 @@ fn one_list_of_objects_is_the_same_table() {
 }
 
 #[test]
+fn numeric_lists_of_one_length_are_columns() {
+    let text = r#"{"v":[1,2.5],"a":"x,y","r":[1]} {"v":[null,4],"r":[1,2]} {"v":null,"a":"z"}"#;
+    let read = table(&text.replace("} {", "}\n{"));
+    assert_eq!(read.names, ["v[0]", "v[1]", "a"]);
+    assert_eq!(read.rows, [["1", "2.5", "x,y"], ["", "4", ""], ["", "", "z"]]);
+}
+
+#[test]
 fn lists_and_objects_are_left_out_by_name() {
     let text = "{\"a\":1,\"tags\":null,\"who\":{\"b\":2}}\n{\"a\":2,\"tags\":[1,{}]}\n";
     let folder = Folder::with(&[("t.jsonl", text.as_bytes())]);

@@ -1,13 +1,18 @@
-//! The rows of a Parquet file, read one row group at a time. List and map columns are excluded.
+//! The rows of a Parquet file, read one row group at a time. Maps, and lists that are no vectors, are
+//! excluded.
 
 use crate::error::DataError;
 use crate::readers::chunk_rows::chunk_rows;
 use crate::readers::column_names;
 use crate::readers::images::image_stats::ImageStats;
+use crate::readers::list_length::feature_name;
 use crate::readers::parquet::arrow_durations;
 use crate::readers::parquet::parquet_column::{ColumnData, OpenColumn, ParquetType};
 use crate::readers::parquet::parquet_images::{self, BYTES, is_file_name};
-use crate::rows::{Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader};
+use crate::readers::parquet::parquet_vectors::{
+    VectorColumn, VectorLengths, VectorReader, vector_at,
+};
+use crate::rows::{Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader, StorageType};
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
 use crate::source::input;
@@ -23,16 +28,28 @@ pub(crate) struct ParquetRows {
     path: Arc<str>,
     file: SerializedFileReader<File>,
     heads: Vec<ColumnHeader>,
-    /// The index and type of each column that is read.
-    kinds: Vec<(usize, ParquetType)>,
+    fields: Vec<Field>,
     excluded: Vec<String>,
     pixels: bool,
     /// The open row group, and how many of its rows are left.
-    group: Vec<OpenColumn>,
+    group: Vec<OpenField>,
     rows_left: usize,
     /// How many row groups were opened, and how many rows were returned.
     groups: usize,
     rows_read: u64,
+}
+
+/// A part of the schema that is read.
+enum Field {
+    /// The index and type of a leaf.
+    Scalar(usize, ParquetType),
+    /// A vector and its length.
+    Vector(VectorColumn, usize),
+}
+
+enum OpenField {
+    Scalar(Box<OpenColumn>),
+    Vector(VectorReader, usize),
 }
 
 /// The next rows before their images are decoded.
@@ -49,6 +66,7 @@ impl ParquetRows {
     pub(crate) fn open(
         file: &DataFile,
         images: &[(String, ImageStats)],
+        vectors: &VectorLengths,
         pixels: bool,
         legacy: bool,
     ) -> Result<Self, DataError> {
@@ -57,10 +75,28 @@ impl ParquetRows {
         let columns = file.metadata().file_metadata().schema_descr().columns();
         let durations =
             arrow_durations::ticks_per_second(file.metadata().file_metadata()).unwrap_or_default();
-        let mut kinds = Vec::new();
+        let mut fields = Vec::new();
         let mut names = Vec::new();
         let mut excluded = Vec::new();
+        let mut vector_end = 0;
         for (number, column) in columns.iter().enumerate() {
+            if number < vector_end {
+                continue;
+            }
+            if let Some(vector) = vector_at(columns, number)
+                && let Some(length) = vectors.get(&vector.name)
+            {
+                vector_end = vector.leaves.end;
+                match length.features() {
+                    Ok(length) => {
+                        let name = |at| (feature_name(&vector.name, at), StorageType::Number);
+                        names.extend((0..length).map(name));
+                        fields.push(Field::Vector(vector, length));
+                    }
+                    Err(reason) => excluded.push(format!("{} ({reason})", vector.name)),
+                }
+                continue;
+            }
             let name = column.path().string();
             let image = images.iter().find(|(image, _)| *image == name);
             match ParquetType::from_descriptor(column) {
@@ -76,13 +112,13 @@ impl ParquetRows {
                     };
                     let kind =
                         image.map_or(kind, |(_, image_stats)| ParquetType::Image(image_stats.spec));
-                    kinds.push((number, kind));
+                    fields.push(Field::Scalar(number, kind));
                     let short = name.strip_suffix(BYTES).filter(|_| image.is_some());
                     names.push((short.unwrap_or(&name).to_owned(), kind.form()));
                 }
             }
         }
-        if kinds.is_empty() {
+        if fields.is_empty() {
             let path = path.to_string();
             let found = "has no column of scalar values";
             return Err(DataError::NoRows { path, found, expected: "a table" });
@@ -99,7 +135,7 @@ impl ParquetRows {
             path,
             file,
             heads,
-            kinds,
+            fields,
             excluded,
             pixels,
             group,
@@ -121,11 +157,16 @@ impl ParquetRows {
         }
         let group = self.file.get_row_group(self.groups)?;
         self.rows_left = usize::try_from(group.metadata().num_rows()).unwrap_or(0);
-        self.group = self
-            .kinds
-            .iter()
-            .map(|(number, kind)| Ok(OpenColumn::new(*kind, group.get_column_reader(*number)?)))
-            .collect::<Result<_, ParquetError>>()?;
+        let open = |field: &Field| match field {
+            Field::Scalar(number, kind) => {
+                let column = OpenColumn::new(*kind, group.get_column_reader(*number)?);
+                Ok(OpenField::Scalar(Box::new(column)))
+            }
+            Field::Vector(vector, length) => {
+                Ok(OpenField::Vector(VectorReader::open(&*group, vector)?, *length))
+            }
+        };
+        self.group = self.fields.iter().map(open).collect::<Result<_, ParquetError>>()?;
         self.groups += 1;
         Ok(true)
     }
@@ -137,8 +178,15 @@ impl ParquetRows {
             }
         }
         let rows = chunk_rows(&self.heads).min(self.rows_left);
-        let columns = self.group.iter_mut().map(|column| column.read(rows, self.pixels));
-        let columns = columns.collect::<Result<Vec<_>, ParquetError>>()?;
+        let mut columns = Vec::with_capacity(self.heads.len());
+        for field in &mut self.group {
+            match field {
+                OpenField::Scalar(column) => columns.push(column.read(rows, self.pixels)?),
+                OpenField::Vector(vector, length) => {
+                    columns.extend(vector.read(rows, *length)?.into_iter().map(ColumnData::Cells));
+                }
+            }
+        }
         let numbers = (self.rows_read + 1..).take(rows).collect();
         self.rows_left -= rows;
         self.rows_read += rows as u64;

@@ -107,7 +107,7 @@ fn every_flat_type_is_read_and_lists_are_left_out() {
     assert_eq!(read.rows, [rows, rows].concat());
     assert_eq!(read.numbers, [1, 2, 3, 4, 5, 6]);
     let files = folder.source("t.parquet").find(None).unwrap();
-    let excluded = ["tags (a list)", "__index_level_0__ (the pandas index)"];
+    let excluded = ["tags (lists of different lengths)", "__index_level_0__ (the pandas index)"];
     assert_eq!(files.left_out(), excluded);
     let forms: Vec<StorageType> =
         files.open(false).unwrap().headers().iter().map(|head| head.storage_type).collect();
