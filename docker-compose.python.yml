@@ -18,6 +18,8 @@ services:
     # Download caches and unpacked projects.
     volumes:
       - caches:/var/cache/wallaby
+    # A DataLoader passes batches through /dev/shm, which is 64 MB by default.
+    shm_size: 2g
     mem_limit: ${WALLABY_MEMORY:-4g}
 
 volumes:

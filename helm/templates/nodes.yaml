@@ -6,6 +6,13 @@
 {{- $service := printf "%s.%s.svc" $name .Release.Namespace }}
 {{- range $kind, $pool := dict "cpu" .Values "gpu" .Values.gpu }}
 {{- if $pool.nodes }}
+{{- $python := $.Values.python }}
+{{- $device := "" }}
+{{- if eq $kind "gpu" }}
+{{- /* The default GPU image has no Python, and the Python image has no CUDA backend. */}}
+{{- $python = $pool.python | default (ternary "" $python (eq $pool.image "wallaby:cuda")) }}
+{{- $device = $pool.device | default (ternary "cuda" "auto" (empty $python)) }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -17,6 +24,10 @@ spec:
   serviceName: {{ $name }}
   # The first node is not ready before a quorum has started.
   podManagementPolicy: Parallel
+  {{- if and (eq $kind "gpu") $.Values.nodes }}
+  # Two StatefulSets would roll at the same time, and could stop two voters.
+  updateStrategy: { type: OnDelete }
+  {{- end }}
   selector:
     matchLabels: {{- include "wallaby.labels" $ | nindent 6 }}
       app.kubernetes.io/component: {{ $kind }}
@@ -24,12 +35,24 @@ spec:
     metadata:
       labels: {{- include "wallaby.labels" $ | nindent 8 }}
         app.kubernetes.io/component: {{ $kind }}
+      {{- with $.Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
+      {{- with $.Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- with $.Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      {{- with $pool.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ $.Values.terminationGracePeriodSeconds }}
       automountServiceAccountToken: false
       # Their variables could be taken for settings, which start with WALLABY_ too.
       enableServiceLinks: false
-      {{- if $.Values.python }}
+      {{- if $python }}
       # The pod's first process then reaps what user code leaves behind.
       shareProcessNamespace: true
       {{- end }}
@@ -44,7 +67,7 @@ spec:
             matchLabels: {{- include "wallaby.labels" $ | nindent 14 }}
       securityContext:
         seccompProfile: { type: RuntimeDefault }
-        {{- if $.Values.python }}
+        {{- if $python }}
         runAsUser: 0
         {{- else }}
         runAsNonRoot: true
@@ -70,10 +93,10 @@ spec:
             {{- if $.Values.dashboard.enabled }}
             - --web=0.0.0.0:7780
             {{- end }}
-            {{- with $pool.device }}
+            {{- with $device }}
             - --device={{ . }}
             {{- end }}
-            {{- with $.Values.python }}
+            {{- with $python }}
             - {{ printf "--python=%s" . | quote }}
             - --cache=/data/cache
             {{- end }}
@@ -111,14 +134,26 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-              {{- if $.Values.python }}
+              {{- if $python }}
               add: [CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID, SETUID, SYS_PTRACE]
               {{- end }}
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
             - { name: secret, mountPath: /run/secrets, readOnly: true }
+            {{- if $python }}
+            - { name: shm, mountPath: /dev/shm }
+            {{- end }}
+            {{- range $.Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
+        {{- if $python }}
+        - { name: shm, emptyDir: { medium: Memory, sizeLimit: {{ quote $.Values.shmSize }} } }
+        {{- end }}
+        {{- range $.Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
         - { name: tmp, emptyDir: {} }
         - name: secret
           secret:

@@ -111,6 +111,31 @@ class Kubernetes(Engine):
             self.try_("helm", "template", "./helm", "--set", "nodes=2").stderr,
         )
 
+    def test_the_pods_take_an_account_volumes_and_gpu_code(self):
+        self.run_("kubectl", "create", "namespace", "own")
+        self.run_("kubectl", "create", "serviceaccount", "reader", "-n", "own")
+        term = {"weight": 1, "podAffinityTerm": {"topologyKey": "zone"}}
+        values = {
+            "serviceAccountName": "reader",
+            "podAnnotations": {"team": "ml"},
+            "affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [term]}},
+            "extraVolumes": [{"name": "sets", "emptyDir": {}}],
+            "extraVolumeMounts": [{"name": "sets", "mountPath": "/sets"}],
+            "gpu": {"nodes": 1, "image": "mine", "python": "/usr/bin/python3"},
+        }
+        flags = [f"--set-json={key}={json.dumps(value)}" for key, value in values.items()]
+        self.run_("helm", "install", "own", "./helm", "-n", "own", *flags)
+        cpu, *_, gpu = self.pods(4, "-n", "own")
+        self.assertEqual(cpu["metadata"]["annotations"]["team"], "ml")
+        self.assertEqual(
+            (cpu["spec"]["serviceAccountName"], cpu["spec"]["affinity"]), ("reader", values["affinity"])
+        )
+        node = gpu["spec"]["containers"][0]
+        self.assertLessEqual({"--device=auto", "--python=/usr/bin/python3"}, set(node["args"]))
+        self.assertLessEqual({"/sets", "/dev/shm"}, {mount["mountPath"] for mount in node["volumeMounts"]})
+        pools = self.get("statefulsets", "-n", "own")["items"]
+        self.assertEqual([it["spec"]["updateStrategy"]["type"] for it in pools], ["RollingUpdate", "OnDelete"])
+
     def start_pod(self, pod, address):
         """What a kubelet would make of it."""
         spec, name = pod["spec"], pod["metadata"]["name"]
