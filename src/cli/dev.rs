@@ -39,6 +39,10 @@ pub(super) struct DevArgs {
     /// Replicas of each partition; new clusters only
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=16))]
     replicas: u32,
+    /// A setting for every node, such as data_roots=/data; also python, user, env, cache, device,
+    /// cpus and memory, or their WALLABY_NODE_ variables. It is kept in each node.toml
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
     /// Seconds to wait for the cluster to be ready
     #[arg(long, value_name = "S", default_value_t = 60)]
     timeout: u64,
@@ -112,7 +116,7 @@ fn voters(text: &str) -> Result<u32, String> {
 #[cfg(not(unix))]
 pub(super) fn dev(args: &DevArgs) -> CommandResult {
     let _ = (&args.action, args.nodes, &args.dir, args.slots, args.voters, args.replicas);
-    let _ = (args.timeout, args.detach);
+    let _ = (args.timeout, args.detach, &args.settings);
     let reason = "`wallaby dev` needs a system with signals; `wallaby node` starts a node anywhere";
     Err(crate::Error::Usage(reason.to_owned()))
 }

@@ -4,9 +4,11 @@
 mod layout;
 mod ports;
 mod process;
+mod settings;
 
 pub(crate) use layout::{DevClusterSpec, DevFolder};
 pub(crate) use process::{NodeProcess, describe_exit};
+pub(crate) use settings::SharedSettings;
 
 use crate::cluster::config::{ClusterConfig, ConfigOverrides};
 use crate::cluster::{Client, ClusterError};

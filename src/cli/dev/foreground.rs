@@ -5,7 +5,8 @@ use crate::cli::{CommandResult, report, show};
 use crate::error::{Code, Error};
 use crate::format::table::aligned;
 use crate::node::dev::{
-    DevClusterSpec, DevFolder, NodeProcess, describe_exit, stop as stop_nodes, wait_until_ready,
+    DevClusterSpec, DevFolder, NodeProcess, SharedSettings, describe_exit, stop as stop_nodes,
+    wait_until_ready,
 };
 use crate::system::signals::Signals;
 use serde_json::{Value as Json, json};
@@ -27,7 +28,17 @@ pub(super) async fn run(args: &DevArgs) -> CommandResult {
         slots: args.slots,
         replicas: args.replicas,
     };
+    let variables = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let settings = SharedSettings::new(&args.settings, variables)?;
     let folder = DevFolder::open_or_create(&args.dir, plan, args.nodes.is_some())?;
+    if !settings.ignored.is_empty() {
+        let (names, dir) = (settings.ignored.join(", "), folder.path().display());
+        report(&format!("ignoring {names}; set that for each node, in {dir}/NODE/node.toml"));
+    }
+    for node in folder.configure(&settings)? {
+        report(&format!("{node} is running, and gets the new settings when it is restarted"));
+    }
     let nodes = folder.nodes()?;
     // Install the handlers before the first node starts, so that no node is orphaned.
     let mut signals = Signals::listen().map_err(|error| Error::Unexpected(error.to_string()))?;

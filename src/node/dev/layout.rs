@@ -9,8 +9,8 @@
 //! DIR/node1/pid         its process id; locked while the process runs
 //! ```
 
-use super::NodeProcess;
 use super::ports::free_addresses;
+use super::{NodeProcess, SharedSettings};
 use crate::cluster::config::FILE;
 use crate::error::Error;
 use crate::node::create::{SECRET, secret, write_new};
@@ -109,6 +109,22 @@ impl DevFolder {
         // Written last, so that its presence marks a complete folder.
         write_new(&path.join(FILE), &cluster_section(SECRET, &addresses, plan))?;
         Ok(Self(path.to_owned()))
+    }
+
+    /// Writes settings into every node's file. Returns the running nodes that lack them until they
+    /// restart.
+    ///
+    /// # Errors
+    /// A value is invalid.
+    pub(crate) fn configure(&self, settings: &SharedSettings) -> Result<Vec<String>, Error> {
+        let mut outdated = Vec::new();
+        for node in self.nodes()? {
+            let has_changed = settings.apply_to(&self.0.join(node.name()).join(NODE_FILE))?;
+            if has_changed && node.running_pid()?.is_some() {
+                outdated.push(node.name().to_owned());
+            }
+        }
+        Ok(outdated)
     }
 
     pub(crate) fn path(&self) -> &Path {
