@@ -37,6 +37,8 @@ struct WorkRequest<'a> {
     kind: &'a str,
     /// `train` or `scores`.
     action: &'a str,
+    /// The rows have no targets, so only scores are of use.
+    predicts: bool,
     /// The description of the data.
     data: Json,
     /// For shuffling and dropout.
@@ -262,6 +264,7 @@ impl Worker {
             "stays": work.stays,
             "next": workspace.output_path(),
             "check": work.check,
+            "predict": work.predicts,
         });
         Ok(format!("{request}\n"))
     }

@@ -1,6 +1,7 @@
 """The bootstrap of Slurm, Ray and Spark, with local processes as the engine. engines/ has the real ones."""
 
 import contextlib
+import fcntl
 import io
 import os
 import sys
@@ -54,6 +55,10 @@ class Local(Cluster):
     def _shortage(self):
         return ""
 
+    def _staged(self, data, as_shards, shuffle):
+        # These shards are no Parquet files.
+        return super()._staged(data, as_shards, False)
+
     def _write(self, data, folder):
         if not isinstance(data, list):
             return None
@@ -82,6 +87,22 @@ class Launch(Project):
                 wallaby.source.load("model.py:Length"), data=list("abcde"), trials=1, epochs=2, cluster=cluster
             )
         self.assertEqual((study.best.value, len(study.epochs)), (4, 2))
+
+    def test_a_cluster_waits_for_the_folder_of_one_that_is_ending(self):
+        (self.root / "cluster").mkdir()
+        lock = self.enterContext(open(self.root / "cluster/lock", "w"))
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        impatient = Local(self.root, 1)
+        impatient._timeout = 0
+        with self.assertRaisesRegex(wallaby.StudyFailed, "in use by another cluster"), impatient:
+            pass
+        thread = threading.Thread(
+            target=lambda: self.wait_for(lambda: "waiting" in sys.stderr.getvalue()) and lock.close()
+        )
+        thread.start()
+        with Local(self.root, 1) as cluster:
+            self.assertEqual(cluster._alive(), 1)
+        thread.join()
 
     def test_logs_are_fetched_and_retry_and_enqueue_reach_the_cluster(self):
         code = """

@@ -1,13 +1,15 @@
 """Fault-tolerant hyperparameter optimisation.
 
 `run` starts or resumes a study from a script or notebook, and `Loop` is the ask-and-tell interface. Trial code
-uses `report`, `folder`, `context` and `TorchModel`.
+uses `report`, `folder`, `context`, `TorchModel`, `KerasModel` and `LightningModel`.
 """
 
 import importlib
 from typing import Any
 
 from .dynamic import TrialPruned
+from .keras_model import KerasModel
+from .lightning_model import LightningModel
 from .loop import Loop, Trial
 from .models import Rows, TorchModel
 from .partitions import Shards, Table
@@ -17,6 +19,8 @@ from .study import Best, Study, run
 
 __all__ = [
     "Best",
+    "KerasModel",
+    "LightningModel",
     "Loop",
     "Rows",
     "Shards",

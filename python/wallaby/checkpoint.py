@@ -1,4 +1,4 @@
-"""The checkpoint of a `TorchModel`: one safetensors file, with tensors as bytes and everything else as JSON.
+"""The checkpoint of a model class: one safetensors file, with tensors as bytes and everything else as JSON.
 
 The encoding is deterministic and contains no pickled code.
 """
@@ -62,16 +62,9 @@ def write(path: str, state: dict[str, Any]) -> None:
         raise TypeError(f"self.{place} is a {type(value).__name__}, expected tensors, numbers or strings")
 
     tree = {name: walk(value, name) for name, value in sorted(state.items())}
-    head: dict[str, Any] = {"__metadata__": {"wallaby": json.dumps(tree)}}
-    end = 0
-    for at, (place, tensor) in enumerate(found):
-        size = tensor.numel() * tensor.element_size()
-        head[f"{at:05} {place}"] = {"dtype": "U8", "shape": [size], "data_offsets": [end, end + size]}
-        end += size
-    header = json.dumps(head).encode()
-    header += b" " * (-len(header) % 8)
+    sizes = {f"{at:05} {place}": it.numel() * it.element_size() for at, (place, it) in enumerate(found)}
     with open(path, "wb") as file:
-        file.write(struct.pack("<Q", len(header)) + header)
+        file.write(_header(sizes, {"wallaby": json.dumps(tree)}))
         for _, tensor in found:
             if tensor.numel():
                 file.write(tensor.cpu().contiguous().reshape(-1).view(torch.uint8).numpy().data)
@@ -102,6 +95,32 @@ def read(path: str) -> dict[str, Any]:
         return (list if kind == "list" else tuple)(walk(each) for each in inner)
 
     return {name: walk(value) for name, value in json.loads(metadata["wallaby"]).items()}
+
+
+def write_arrays(path: str, arrays: list[Any], text: str) -> None:
+    """Writes NumPy arrays and a text."""
+    kinds = json.dumps([[array.dtype.name, array.shape] for array in arrays])
+    with open(path, "wb") as file:
+        file.write(_header({str(at): it.nbytes for at, it in enumerate(arrays)}, {"arrays": kinds, "text": text}))
+        for array in arrays:
+            file.write(array.tobytes())
+
+
+def read_arrays(path: str) -> tuple[list[Any], str]:
+    named, metadata = tensors(path)
+    kinds = enumerate(json.loads(metadata["arrays"]))
+    return [named[str(at)].copy().view(dtype).reshape(shape) for at, (dtype, shape) in kinds], metadata["text"]
+
+
+def _header(sizes: dict[str, int], metadata: dict[str, str]) -> bytes:
+    head: dict[str, Any] = {"__metadata__": metadata}
+    end = 0
+    for name, size in sizes.items():
+        head[name] = {"dtype": "U8", "shape": [size], "data_offsets": [end, end + size]}
+        end += size
+    header = json.dumps(head).encode()
+    header += b" " * (-len(header) % 8)
+    return struct.pack("<Q", len(header)) + header
 
 
 def structure(parts: dict[str, Any]) -> dict[str, Any]:

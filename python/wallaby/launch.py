@@ -17,7 +17,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from typing import Any, Optional, TypeVar, Union
+from typing import Any, Callable, Optional, TypeVar, Union
 
 from . import frames, keeper
 from .keeper import Settings
@@ -83,6 +83,14 @@ class Cluster(abc.ABC):
         """Has the workers write the engine's own kind of data; None for any other."""
         return None
 
+    def _map(self, function: Callable[[int], Any], count: int) -> list[Any]:
+        """Has the workers call `function` with each index below `count`."""
+        return [function(index) for index in range(count)]
+
+    def _abort(self) -> None:
+        """Ends what `_cancel` could not, such as the job step of a dead host."""
+        return None
+
     def __enter__(self: _Self) -> _Self:
         with contextlib.ExitStack() as exits:
             self._open_folder(exits)
@@ -118,10 +126,7 @@ class Cluster(abc.ABC):
     def _open_folder(self, exits: contextlib.ExitStack) -> None:
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         lock = exits.enter_context(open(self.path / "lock", "w"))
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise StudyFailed(f"{self.path} is in use by another cluster; give this one another folder") from None
+        self._lock(lock)
         secret = self.path / "cluster.secret"
         if not secret.exists() or not secret.stat().st_size:
             secret.touch(0o600)
@@ -132,6 +137,28 @@ class Cluster(abc.ABC):
         replicas = min(2, self.nodes)
         self._settings.update(secret=secret.read_text(), seeds=seeds, voters=1, replicas=replicas)
         exits.callback(self._settings.clear)
+
+    def _lock(self, file: Any) -> None:
+        """The driver of a job that has just ended may still be stopping its nodes."""
+        deadline, has_told = time.monotonic() + self._timeout, False
+        while True:
+            try:
+                return fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                if time.monotonic() > deadline:
+                    raise StudyFailed(
+                        f"{self.path} is in use by another cluster after {self._timeout:g} s; end that one to "
+                        "continue its studies, or give a separate cluster another folder"
+                    ) from None
+            except OSError as error:
+                raise StudyFailed(
+                    f"{self.path} is on a file system without locks ({error.strerror}), where two clusters could "
+                    "corrupt it; choose another folder, or mount it with locks (Lustre: `-o flock`)"
+                ) from None
+            if not has_told:
+                print(f"waiting for the cluster that uses {self.path} to end", file=sys.stderr)
+            has_told = True
+            time.sleep(0.2)
 
     def _start_coordinator(self) -> None:
         log, port = self.path / "coordinator.log", int(self._settings["seeds"][0].rpartition(":")[2])
@@ -209,20 +236,31 @@ class Cluster(abc.ABC):
                 with contextlib.suppress(Exception):
                     self._cancel()
                 time.sleep(0.1)
+            self._abort()
             with contextlib.suppress(StudyFailed):
                 while workers and self._has_coordinator() and self._alive() and time.monotonic() < deadline:
                     time.sleep(0.1)
 
     def stage(self, data: Any, keys: dict[str, Any], as_shards: bool) -> Any:
-        """The `data` of a study: for the engine's own kind, the Parquet files that its workers have written."""
-        folder = frames.stage(self._store, lambda folder: self._write(data, folder)) if self._store else None
-        if folder is None:
-            return data
-        if as_shards and not keys.get("data.raw"):
+        """The `data` of a study: for the engine's own kind, the Parquet files that its workers have written.
+        Validation and test sets in `keys` are replaced likewise."""
+        as_shards = as_shards and not keys.get("data.raw")
+        path = self._staged(data, as_shards, shuffle=as_shards)
+        if path and as_shards:
             keys.setdefault("data.format", "files")
+        for key in filter(keys.__contains__, ("data.validation", "data.test")):
+            keys[key] = self._staged(keys[key], keys.get("data.format") == "files", shuffle=False) or keys[key]
+        return path or data
+
+    def _staged(self, data: Any, as_shards: bool, shuffle: bool) -> Optional[str]:
+        """Only shards need shuffling here, because a table is shuffled when it is partitioned."""
+        if not self._store or data is None:
+            return None
+        folder = frames.stage(self._store, lambda it: self._write(data, it), self._map if shuffle else None)
+        if folder and as_shards:
             # With every name spelled out, no shard can be missing unnoticed.
             return f"{folder}/part-{{000000..{len(os.listdir(folder)) - 1:06}}}.parquet"
-        return str(folder)
+        return str(folder) if folder else None
 
     @contextlib.contextmanager
     def training(self, submit: list[str]) -> Iterator[None]:

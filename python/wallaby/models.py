@@ -9,7 +9,7 @@ import types
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Callable, Optional
 
-from . import checkpoint
+from . import checkpoint, skew
 from .partitions import Shards, Table, batch_indices
 
 # The checkpoint's entry for frozen parameters and optimizer groups; no attribute has such a name.
@@ -21,7 +21,7 @@ _PRECISIONS = {"bf16": "bfloat16", "fp16": "float16", "bfloat16": "bfloat16", "f
 class Rows:
     """The preprocessed examples of one partition: all of them in `x` and `y`, or as mini-batches from `batches`.
 
-    Categorical columns are one-hot encoded in `x`. `kinds["categories"]` has their indices, for embeddings.
+    Categorical columns are one-hot encoded in `x`. `batches(size, one_hot=False)` has their indices instead.
     `epoch` is the current epoch, from 1, and `epochs` is the study's `budget.epochs`.
     """
 
@@ -43,6 +43,7 @@ class Rows:
         if "image" in kinds:
             kinds["image"] = np.moveaxis(kinds["image"], -1, -3)
         self.kinds, self._data, self._seed, self._tell = kinds, data, seed, tell
+        self.task: str = data["task"]
 
     def __len__(self) -> int:
         return len(self.y)
@@ -59,26 +60,32 @@ class Rows:
         """All inputs, in the same form as a batch."""
         return self._some(slice(None))
 
-    def batches(self, size: int, shuffle: bool = True) -> Iterator[tuple[Any, Any]]:
+    def batches(self, size: int, shuffle: bool = True, one_hot: bool = True) -> Iterator[tuple[Any, Any]]:
         """Yields `(x, y)` mini-batches as NumPy arrays. With images and other inputs, `x` is a dict.
+
+        Without `one_hot` it always is, and `x["categories"]` has a column of indices for each categorical feature.
 
         The shuffle is seeded. A last batch of one example joins the previous one, for batch normalisation.
         """
         for at, done in batch_indices(len(self), size, self._seed if shuffle else None):
-            yield self._some(at), self.y[at]
+            yield self._some(at, one_hot), self.y[at]
             self._tell(done, len(self))
 
-    def _some(self, at):
+    def _some(self, at, one_hot=True):
         import numpy as np
 
         some = {name: array[at] for name, array in self.kinds.items()}
         if "image" in some:
             image = self._data["image"]
             some["image"] = (some["image"].astype(np.float32) - image["mean"]) / image["deviation"]
+        if not one_hot:
+            return {name: it.astype(np.int64) if name == "categories" else it for name, it in some.items()}
         if "categories" in some:
             columns = np.moveaxis(some.pop("categories"), -1, 0)
-            flags = [np.eye(count, dtype=np.float32)[c] for c, count in zip(columns, self._data["categories"])]
-            some["numbers"] = np.concatenate([some[name] for name in ["numbers"] if name in some] + flags, -1)
+            flags = [c[..., None] == np.arange(count) for c, count in zip(columns, self._data["categories"])]
+            some["numbers"] = np.concatenate(
+                [some[name] for name in ["numbers"] if name in some] + flags, -1, dtype=np.float32
+            )
         return next(iter(some.values())) if len(some) == 1 else some
 
 
@@ -87,13 +94,15 @@ class TorchModel:
 
     The checkpoint holds every attribute that has a `state_dict`, and those that are numbers, strings, tensors, or
     lists, tuples or dicts of them. Set `mixed_precision` to "bf16" or "fp16" for autocast, with loss scaling for
-    "fp16". An `end_epoch(epoch, metrics)` method is called between epochs, and what it changes is kept.
+    "fp16". An `end_epoch(epoch, metrics)` method is called between epochs, and what it changes is kept. With
+    `one_hot_categories = False`, `x` is a dict of `numbers` and `categories`, which are indices for embeddings.
     """
 
     config: dict[str, Any]
     net: Any
     optimizer: Any
     mixed_precision: Optional[str] = None
+    one_hot_categories = True
 
     @functools.cached_property
     def device(self) -> Any:
@@ -149,7 +158,7 @@ class TorchModel:
         self._set_training(True)
         total, samples = 0.0, 0
         for batch in self._batches(rows, True):
-            if not (count := _count(batch)):
+            if not (count := batch_size(batch)):
                 continue
             total, samples = total + float(self.step(*batch).detach()) * count, samples + count
         if not samples:
@@ -204,10 +213,13 @@ class TorchModel:
         if isinstance(rows, (Shards, Table)):
             batches = itertools.islice(self.loader(rows, training), getattr(rows, "_batches_max", None))
         else:
-            batches = rows.batches(int(self.config.get("batch_size", 32)) if training else 1024, shuffle=training)
+            size = int(self.config.get("batch_size", 32)) if training else 1024
+            batches = rows.batches(
+                size, shuffle=training, **({} if self.one_hot_categories else {"one_hot": False})
+            )
         first = next(self.net.parameters(), None)
         dtype = first.dtype if first is not None and first.is_floating_point() else None
-        for batch in batches:
+        for batch in skew.observed(rows, batches):
             if not isinstance(batch, (tuple, list)) or len(batch) not in (2, 3):
                 raise TypeError(f"loader yielded a {type(batch).__name__}, expected (x, y) or (x, y, weights)")
             yield self._here(batch[0], dtype), *map(self._here, batch[1:])
@@ -230,6 +242,9 @@ class TorchModel:
         first = next(self.net.parameters(), None)
         return value if first is None else value.to(first.device)
 
+    def _complete_build(self, data: dict[str, Any]) -> None:
+        """For subclasses of ours that derive parts from what `build` has set."""
+
     def _precision(self) -> Optional[str]:
         wanted = self.mixed_precision
         if isinstance(wanted, str) and wanted not in (*_PRECISIONS, "no", "fp32"):
@@ -247,22 +262,23 @@ class TorchModel:
     def _parts(self):
         return {name: part for name, part in sorted(vars(self).items()) if hasattr(part, "load_state_dict")}
 
-    def _set_training(self, training):
+    def _set_training(self, training: bool) -> None:
         for part in self._parts().values():
             if hasattr(part, "train"):
                 part.train(training)
 
 
-def finish_build(model: TorchModel, tracks_structure: bool) -> None:
+def finish_build(model: TorchModel, data: dict[str, Any]) -> None:
     """Completes what `build` has set up. Checkpoints of studies that predate `end_epoch` keep their layout."""
     import torch
 
     move_to_device(model)
+    model._complete_build(data)
     if model._precision() == "float16":
         device = next(model.net.parameters()).device.type
         general = getattr(torch.amp, "GradScaler", None)
         vars(model)["_loss_scaler"] = general(device) if general else torch.cuda.amp.GradScaler()
-    if tracks_structure:
+    if "epochs" in data:
         vars(model)["_built"] = types.SimpleNamespace(structure=checkpoint.structure(model._parts()))
 
 
@@ -288,7 +304,7 @@ def evaluate(model: TorchModel, rows: Any) -> dict[str, float]:
     samples = 0
     with torch.inference_mode(), model._autocast():
         for batch in model._batches(rows, False):
-            (x, y, *weights), count = batch, _count(batch)
+            (x, y, *weights), count = batch, batch_size(batch)
             if not count:
                 continue
             output = model.net(x)
@@ -302,7 +318,7 @@ def evaluate(model: TorchModel, rows: Any) -> dict[str, float]:
     return {**{name: total / samples for name, total in sums.items()}, "samples": samples}
 
 
-def _count(batch: Any) -> int:
+def batch_size(batch: Any) -> int:
     """The number of samples in a batch, by its targets if it has any. Labels that cross-entropy ignores do not
     count."""
     if str(getattr(batch[1], "dtype", "")) == "torch.int64":

@@ -38,6 +38,8 @@ class Shards:
     def __init__(self, paths: list[str], seed: int = 0):
         self.paths, self.seed = paths, seed % 2**31
         self._batches_max: Optional[int] = None
+        # If set, the base classes count the targets of their batches in it.
+        self._labels: Any = None
 
 
 class Table:
@@ -80,6 +82,8 @@ class Table:
         elif targets:
             are_numbers = all(getattr(it, "ndim", 0) == 1 for it in targets.values())
             self.y = np.stack(list(targets.values()), 1).astype(np.float32) if are_numbers else targets
+        self.task: Optional[str] = data["task"]
+        self._targets = list(targets)
         self._count, self._seed, self._tell = len(first), seed, tell
 
     def __len__(self) -> int:
@@ -103,9 +107,15 @@ class Table:
             setattr(some, name, _take(getattr(self, name), list(range(some._count))))
         return some
 
-    def batches(self, size: int, shuffle: bool = True) -> Iterator[tuple[Any, ...]]:
-        """Yields `(x, y)` mini-batches, or `(x, y, weights)` if the study has `data.weight`."""
-        parts = (self.x, self.y) if self.weights is None else (self.x, self.y, self.weights)
+    def batches(
+        self, size: int, shuffle: bool = True, targets: Optional[list[str]] = None
+    ) -> Iterator[tuple[Any, ...]]:
+        """Yields `(x, y)` mini-batches, or `(x, y, weights)` if the study has `data.weight`. With `targets`, `y`
+        is a dict of those target columns."""
+        if self._targets and (unknown := [name for name in targets or [] if name not in self._targets]):
+            raise KeyError(f"{unknown[0]!r} is no target, expected one of {', '.join(self._targets)}")
+        y = {name: self[name] for name in targets} if targets and self._targets else self.y
+        parts = (self.x, y) if self.weights is None else (self.x, y, self.weights)
         for at, done in batch_indices(len(self), size, self._seed if shuffle else None):
             yield tuple(_take(part, at) for part in parts)
             self._tell(done, len(self))

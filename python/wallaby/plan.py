@@ -4,6 +4,7 @@ import hashlib
 import importlib
 import io
 import json
+import numbers
 import os
 import pathlib
 import re
@@ -139,6 +140,19 @@ class Plan:
         if target is not None:
             self._table("data")["target"] = target
 
+    def set_holdouts(self) -> None:
+        """Writes validation and test sets that are in memory beside the study file."""
+        section = self.document.get("data", {})
+        for key in filter(section.__contains__, ("validation", "test")):
+            value = section[key]
+            if isinstance(value, (os.PathLike, list)):
+                section[key] = list(map(os.fspath, value)) if isinstance(value, list) else os.fspath(value)
+            elif not isinstance(value, (str, numbers.Real)):
+                name, content = file_of(value, key)
+                section[key] = name.replace("data.", f"data.{key}.")
+                self.files[section[key]] = content
+                self._parts[f"data.{key}"] = hashlib.sha256(content).hexdigest()
+
     def _path_of(self, data: Any) -> str:
         """The path of the data. In-memory data is written beside the study file."""
         if isinstance(data, (str, os.PathLike)):
@@ -198,7 +212,7 @@ class Plan:
     def study_file(self, study_folder: pathlib.Path, places: dict[str, str]) -> bytes:
         document = {**self.document, "model": {**self.document.get("model", {}), **places}}
         for section, key in [("search", "known"), ("data", "validation"), ("data", "test")]:
-            if key in document.get(section, {}):
+            if key in document.get(section, {}) and str(document[section][key]) not in self.files:
                 document[section] = {**document[section], key: _from_caller(document[section][key], study_folder)}
         return (json.dumps(document, indent=2, default=plain) + "\n").encode()
 
@@ -228,7 +242,7 @@ def _stamp(path: Union[str, pathlib.Path]) -> str:
     return hashlib.sha256(repr(told).encode()).hexdigest()
 
 
-def file_of(data: Any) -> tuple[str, bytes]:
+def file_of(data: Any, argument: str = "data") -> tuple[str, bytes]:
     """Serialises in-memory data; returns a file name and its content."""
     file = io.BytesIO()
     if isinstance(data, tuple) or type(data).__module__ == "numpy":
@@ -239,12 +253,14 @@ def file_of(data: Any) -> tuple[str, bytes]:
         return "data.npz", file.getvalue()
     if (engine := type(data).__module__.partition(".")[0]) in ("ray", "pyspark"):
         cluster = f"cluster=wallaby.{engine.removeprefix('py')}.cluster(…)"
-        raise TypeError(f"data is a distributed table: train on it with {cluster}, or pass a pandas DataFrame")
+        raise TypeError(
+            f"{argument} is a distributed table: train on it with {cluster}, or pass a pandas DataFrame"
+        )
     if hasattr(data, "write_parquet"):
         data.write_parquet(file)
         return "data.parquet", file.getvalue()
     if not hasattr(data, "to_parquet"):
-        raise TypeError(f"data is a {type(data).__name__}, expected a path, a DataFrame or arrays")
+        raise TypeError(f"{argument} is a {type(data).__name__}, expected a path, a DataFrame or arrays")
     data = data.rename(columns=str)
     try:
         importlib.import_module("pyarrow")

@@ -3,13 +3,17 @@
 import json
 import os
 import pathlib
-from typing import Any, Optional, Union
+import warnings
+from collections.abc import Iterator
+from typing import Any, Callable, Optional, Union
 
 import ray
 
 from . import frames
 from .keeper import Settings
 from .launch import Cluster
+from .scoring import OutputColumns, Scorer
+from .study import Best
 
 
 def cluster(
@@ -54,7 +58,23 @@ def cluster(
     }
     made.tasks = {}
     made._store = pathlib.Path(store or made.path / "data").absolute()
+    if any("runtime_resources" in it.parts for it in (made.path, made._store)):
+        warnings.warn(
+            f"{made.path} is in Ray's copy of --working-dir, which Ray may delete and which other hosts do not "
+            "see: pass absolute paths on a shared file system as folder= here and to wallaby.run",
+            stacklevel=2,
+        )
     return made
+
+
+def transform(best: Best, dataset: Any, output_columns: OutputColumns = None) -> Any:
+    """A lazy `dataset` with the best model's `prediction`, and for classes a `probability_LABEL` for each."""
+    shared = ray.put(Scorer.of(best, output_columns, dataset.columns(fetch_if_missing=False)))
+
+    def score(table: Any) -> Iterator[Any]:
+        yield from ray.get(shared).score([table])
+
+    return dataset.map_batches(score, batch_size=None, batch_format="pyarrow")
 
 
 class _Ray(Cluster):
@@ -92,6 +112,10 @@ class _Ray(Cluster):
         wanted = ", ".join(f"{name}={amount}" for name, amount in self.resources.items() if amount)
         total = ray.cluster_resources()
         return f"each needs {wanted}; Ray has {total.get('CPU', 0):g} CPUs and {total.get('GPU', 0):g} GPUs in all"
+
+    def _map(self, function: Callable[[int], Any], count: int) -> list[Any]:
+        task = ray.remote(lambda index: function(index))
+        return list(ray.get([task.remote(index) for index in range(count)]))
 
     def _write(self, data: Any, folder: pathlib.Path) -> Optional[list[frames.Shard]]:
         if not type(data).__module__.startswith("ray.data"):

@@ -2,6 +2,7 @@
 allocation continues it."""
 
 import argparse
+import contextlib
 import os
 import pathlib
 import re
@@ -15,6 +16,9 @@ from . import keeper
 from .keeper import Settings
 from .launch import Cluster
 from .process import StudyFailed, output_of, program
+
+# Since Slurm 23.11, `srun` inherits one task's share from these, and then ignores `--whole`.
+_PER_TASK = ("SLURM_CPUS_PER_TASK", "SRUN_CPUS_PER_TASK", "SLURM_TRES_PER_TASK", "SLURM_GPUS_PER_TASK")
 
 
 def _scontrol(*arguments: str) -> str:
@@ -39,7 +43,8 @@ class _Slurm(Cluster):
 
     def _serve(self, index: int, settings: Settings) -> str:
         name, address = self.hosts[index]
-        step = ["srun", "--nodes=1", "--ntasks=1", f"--nodelist={name}", "--whole", "--overlap", "--export=ALL"]
+        step = ["env", *(word for variable in _PER_TASK for word in ("-u", variable))]
+        step += ["srun", "--nodes=1", "--ntasks=1", f"--nodelist={name}", "--whole", "--overlap", "--export=ALL"]
         step += ["--cpu-bind=none", "--mpi=none", "--job-name=wallaby"]
         own = {"name": name, "host": address, "slurm": True, "scratch": self.scratch}
         self.steps[index] = keeper.start([*step, *keeper.command()], {**settings, **own})
@@ -49,6 +54,13 @@ class _Slurm(Cluster):
         for step in list(self.steps.values()):
             if step.stdin:
                 step.stdin.close()
+
+    def _abort(self) -> None:
+        for step in list(self.steps.values()):
+            if step.poll() is None:
+                # `srun` forks a helper, in the session that `keeper.start` has made.
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(step.pid, signal.SIGKILL)
 
     def _shortage(self) -> str:
         return f"each needs a job step with {sys.executable}"

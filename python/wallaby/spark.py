@@ -1,20 +1,16 @@
 """Runs Wallaby's nodes as Spark tasks, and scores DataFrames on the executors."""
 
-import io
-import json
 import os
 import pathlib
-import tarfile
-import tempfile
 import uuid
 import warnings
 from collections.abc import Iterator
-from typing import Any, Optional, Union
+from typing import Any, Callable, Optional, Union
 
 from . import frames
 from .keeper import Settings
 from .launch import Cluster
-from .process import output_of
+from .scoring import OutputColumns, Scorer
 from .study import Best
 
 
@@ -49,7 +45,7 @@ class _Spark(Cluster):
     def __init__(self, context: Any, nodes: Optional[int], folder: Any, store: Any, timeout: float):
         self.context, self.group = context, f"wallaby-{uuid.uuid4().hex}"
         self.cpus = int(context.getConf().get("spark.task.cpus", "1"))
-        nodes = max(1, context.defaultParallelism // self.cpus) if nodes is None else nodes
+        nodes = _task_slots(context, self.cpus) if nodes is None else nodes
         super().__init__(folder, context.getConf().get("spark.driver.host"), nodes, timeout)
         self._store = pathlib.Path(store or self.path / "data").absolute()
 
@@ -87,6 +83,9 @@ class _Spark(Cluster):
     def _shortage(self) -> str:
         return f"each needs a task slot; Spark's default parallelism is {self.context.defaultParallelism}"
 
+    def _map(self, function: Callable[[int], Any], count: int) -> list[Any]:
+        return list(self.context.range(count, numSlices=count).map(function).collect())
+
     def _write(self, data: Any, folder: pathlib.Path) -> Optional[list[frames.Shard]]:
         if not hasattr(data, "mapInArrow"):
             return None
@@ -101,33 +100,30 @@ class _Spark(Cluster):
         return [(row[0], row[1]) for row in data.mapInArrow(write, "name string, digest string").collect()]
 
 
-def transform(best: Best, frame: Any) -> Any:
+def _task_slots(context: Any, cpus: int) -> int:
+    """Spark's default parallelism counts cores, but a task that needs a GPU also waits for one."""
+    slots, conf = context.defaultParallelism // cpus, context.getConf()
+    if per_task := float(conf.get("spark.task.resource.gpu.amount", "0")):
+        gpus = int(conf.get("spark.executor.resource.gpu.amount", "1"))
+        per_executor = gpus * int(1 / per_task) if per_task < 1 else gpus // int(per_task)
+        # The driver is listed too.
+        executors = len(context._jsc.sc().statusTracker().getExecutorInfos()) - 1
+        slots = min(slots, max(1, executors) * per_executor)
+    return int(max(1, slots))
+
+
+def transform(best: Best, frame: Any, output_columns: OutputColumns = None) -> Any:
     """`frame` with the best model's `prediction`, and for classes a `probability_LABEL` for each."""
     from pyspark.sql.types import DoubleType, StringType, StructField, StructType
 
-    run = best.folder.parent
-    about = json.loads((run / "best" / "config.json").read_text(encoding="utf-8"))
-    task, transformed = about["problem"]["task"], about["transform"]
-    if task == "Own" or transformed.get("steps", 1) > 1 or transformed.get("horizon"):
-        raise TypeError("a DataFrame is scored row by row, which needs a table with one target and no window")
-    labels = task["Classification"]["labels"] if isinstance(task, dict) else []
-    added = [StructField("prediction", StringType() if labels else DoubleType())]
-    added += [StructField(f"probability_{label}", DoubleType()) for label in labels]
-    if taken := {field.name for field in added} & set(frame.columns):
-        raise ValueError(f"the DataFrame has a column {min(taken)!r} already; rename or drop it")
-    packed = io.BytesIO()
-    with tarfile.open(fileobj=packed, mode="w") as archive:
-        for path in run.iterdir():
-            if path.name not in ("logs", "report.html"):
-                archive.add(path, path.name)
-    model, names = frame.sparkSession.sparkContext.broadcast(packed.getvalue()), [field.name for field in added]
+    scorer = Scorer.of(best, output_columns, frame.columns)
+    first = StructField(scorer.names[0], StringType() if scorer.has_classes else DoubleType())
+    added = [first, *(StructField(name, DoubleType()) for name in scorer.names[1:])]
+    shared = frame.sparkSession.sparkContext.broadcast(scorer)
 
     def score(batches: Iterator[Any]) -> Iterator[Any]:
-        with tempfile.TemporaryDirectory(prefix="wallaby-") as folder:
-            with tarfile.open(fileobj=io.BytesIO(model.value)) as archive:
-                archive.extraction_filter = getattr(tarfile, "data_filter", None)
-                archive.extractall(f"{folder}/run")
-            yield from (_scored(batch, folder, names) for batch in batches if batch.num_rows)
+        for table in shared.value.score(batches):
+            yield from table.to_batches()
 
     return frame.mapInArrow(score, StructType([*frame.schema.fields, *added]))
 
@@ -147,25 +143,3 @@ def warn_of_local_times(data: Any) -> None:
             "Spark DataFrame itself, or set spark.sql.session.timeZone to UTC before toPandas()",
             stacklevel=3,
         )
-
-
-def _scored(batch: Any, folder: str, names: list[str]) -> Any:
-    import pyarrow
-    import pyarrow.csv
-    import pyarrow.parquet
-
-    rows, out = f"{folder}/rows.parquet", f"{folder}/out.csv"
-    pyarrow.parquet.write_table(pyarrow.Table.from_batches([batch]), rows)
-    output_of(["predict", f"{folder}/run", "--raw", "--data", rows, "--out", out])
-    kinds = {name: pyarrow.float64() for name in names}
-    kinds.update({"prediction": pyarrow.string()} if len(names) > 1 else {})
-    table = pyarrow.csv.read_csv(
-        out,
-        pyarrow.csv.ReadOptions(column_names=names, skip_rows_after_names=1),
-        pyarrow.csv.ParseOptions(newlines_in_values=True),
-        pyarrow.csv.ConvertOptions(column_types=kinds),
-    )
-    if table.num_rows != batch.num_rows:
-        raise RuntimeError(f"{batch.num_rows} rows got {table.num_rows} predictions")
-    columns = [*batch.columns, *(column.combine_chunks() for column in table.columns)]
-    return pyarrow.RecordBatch.from_arrays(columns, [*batch.schema.names, *names])

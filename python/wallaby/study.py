@@ -15,7 +15,7 @@ import sys
 import tempfile
 from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
-from . import dynamic, recorded_class, source
+from . import dynamic, recorded_class, scoring, source
 from .choices import Choices, study_file_syntax
 from .manifest import Manifest
 from .models import Rows, TorchModel
@@ -51,6 +51,8 @@ def run(
     cluster: "Union[str, Cluster, None]" = None,
     resources: Optional[dict[str, Any]] = None,
     accept_changes: bool = False,
+    validation: Any = None,
+    test: Any = None,
 ) -> "Study":
     """Runs a hyperparameter search to its end and returns the study.
 
@@ -83,6 +85,8 @@ def run(
             `wallaby.spark.cluster`. The latter two leave a run folder.
         resources: What each trial reserves, such as `{"gpus": 0.5, "cpus": 2, "memory": "8GB"}`.
         accept_changes: If the code or space has changed, continue the last study of this name as a new revision.
+        validation: The share of `data` to validate on, or other rows, in any form that `data` takes.
+        test: The same for the test set.
 
     Raises:
         StudyFailed: The study is invalid or cannot run, or no trial has a result.
@@ -96,6 +100,8 @@ def run(
         "search.policy": policy,
         "run.slots": slots,
         "study.seed": seed,
+        "data.validation": validation,
+        "data.test": test,
         **{f"resources.{key}": value for key, value in (resources or {}).items()},
     }
     keys.update(settings or {})
@@ -110,6 +116,7 @@ def run(
         plan = Plan(name, space or {}, keys, _is_code(model), callable(model))
         plan.set_model(model, is_sent=cluster is not None)
         plan.set_data(data, target)
+        plan.set_holdouts()
         return Start(plan, pathlib.Path(folder), cluster, is_up=launched is None)
 
     start = prepare(model)
@@ -245,7 +252,7 @@ class Study:
 
     def _ask(self, command, *more):
         cluster = ["--cluster", self.cluster] if self.cluster else []
-        code = self._unchanged_code() if command == "predict" and can_copy() else None
+        code = self._unchanged_code() if command in ("predict", "weights") and can_copy() else None
         if code and self._start and self._start.plan.choices.table:
             code = with_choices(code, self._start.plan.choices.table)
         return output_of([command, str(self.path), *cluster, *more], code)
@@ -274,6 +281,34 @@ class Study:
     def best(self) -> "Best":
         """The best trial."""
         return Best(self, json.loads(self._ask("best", "--json")))
+
+    def model(self, trial: int) -> Any:
+        """The trained instance of the study's class, at a trial's best epoch; retrained if it was not kept."""
+        best = self.best
+        folder, python = best._about()
+        with tempfile.TemporaryDirectory() as scratch:
+            state = pathlib.Path(scratch, "model.state")
+            about = json.loads(self._ask("weights", str(trial), "--out", str(state), "--json"))
+            originals = about["python"]["originals"]
+            if originals != python.get("originals", "code") and not (folder.parent / originals).is_dir():
+                raise StudyFailed(f"trial {trial} ran with another revision, whose code is not in {folder.parent}")
+            return self._load(folder, {**python, **about["python"]}, about["config"], state)
+
+    def _load(self, folder, python, recorded_config, state):
+        # The class in this process is that of the newest revision.
+        is_newest = python.get("is_newest_revision", True)
+        live = self._unchanged_code() if is_newest else None
+        originals = folder.resolve().parent / python.get("originals", "code")
+        stored = recorded_class.loaded(originals, folder / python["folder"], python["class"], is_newest)
+        with contextlib.nullcontext(live) if live else stored as make:
+            model, config = make(), copy.deepcopy(recorded_config)
+            # A stored class decodes the choices of its own revision, in place.
+            config = model.config = self._choices().decode(config) if live else config
+            model.build(config, python["data"])
+            if isinstance(model, TorchModel):
+                model._complete_build(python["data"])
+            model.load(str(state))
+        return model.answering() if isinstance(model, TorchModel) else model
 
     def enqueue(self, **config: Any) -> None:
         """Queues a configuration as the next trial. Omitted hyperparameters are sampled."""
@@ -409,18 +444,7 @@ class Best:
     def model(self) -> Any:
         """The trained instance of the study's class; `rows` prepares its input. TypeError for other models."""
         folder, python = self._about()
-        # The class in this process is that of the newest revision.
-        is_newest = python.get("is_newest_revision", True)
-        live = self.study._unchanged_code() if is_newest else None
-        originals = folder.resolve().parent / python.get("originals", "code")
-        stored = recorded_class.loaded(originals, folder / python["folder"], python["class"], is_newest)
-        with contextlib.nullcontext(live) if live else stored as make:
-            model = make()
-            # A stored class decodes the choices of its own revision, in place.
-            config = model.config = self.config if live else copy.deepcopy(self._recorded_config)
-            model.build(config, python["data"])
-            model.load(str(folder / "model.state"))
-        return model.answering() if isinstance(model, TorchModel) else model
+        return self.study._load(folder, python, self._recorded_config, folder / "model.state")
 
     def rows(self, data: Any) -> Union[Rows, Table]:
         """Preprocesses data as in training (scaling, one-hot encoding), for a study of a class.
@@ -434,15 +458,26 @@ class Best:
             kind = Table if python["data"].get("format") == "raw" else Rows
             return kind(rows, python["data"], 0, lambda done, of: None)
 
-    def predict(self, data: Any, **options: Union[str, bool, list[str]]) -> Any:
+    def predict(
+        self, data: Any, output_columns: scoring.OutputColumns = None, **options: Union[str, bool, list[str]]
+    ) -> Any:
         """Predictions for a file, or for a DataFrame or array with the training columns.
 
         `options` describe a file, as the flags of `wallaby predict` do: `decimal=","`, `dates`,
-        `encoding`, `sheet`, `delimiter`, `header`, `quoting`. A Spark DataFrame is scored by the executors, and
-        comes back with the columns `prediction` and `probability_LABEL`.
+        `encoding`, `sheet`, `delimiter`, `header`, `quoting`. A Spark DataFrame or Ray Dataset is scored by the
+        workers, and comes back with the columns `prediction` and `probability_LABEL`. Several targets give
+        `prediction_NAME` for each. `output_columns` renames them: a list for the first ones, or a dict.
         """
         if hasattr(data, "mapInArrow"):
-            return importlib.import_module("wallaby.spark").transform(self, data)
+            return importlib.import_module("wallaby.spark").transform(self, data, output_columns)
+        if type(data).__module__.startswith("ray.data"):
+            return importlib.import_module("wallaby.ray").transform(self, data, output_columns)
+        if targets := scoring.several_targets(self):
+            if options:
+                raise TypeError(f"{min(options)} is not supported with several targets: pass a DataFrame")
+            columns = scoring.predict_targets(self.model(), self.rows(data), targets)
+            names = scoring.renamed(list(columns), output_columns)
+            return _table([dict(zip(names, row)) for row in zip(*columns.values())])
         if "pyspark.sql" in sys.modules:
             importlib.import_module("wallaby.spark").warn_of_local_times(data)
         flags = [
@@ -453,16 +488,17 @@ class Best:
         with _as_file(data) as path:
             answers = self.study._ask("predict", "--raw", "--data", path, *flags)
         rows = csv.DictReader(io.StringIO(answers))
+        names = scoring.renamed(list(rows.fieldnames or []), output_columns)
         try:
             pandas = importlib.import_module("pandas")
         except ImportError:
-            return list(rows)
+            return [dict(zip(names, row.values())) for row in rows]
         labels = [name.removeprefix("probability_") for name in (rows.fieldnames or [])[1:]]
         # Labels such as 007, 3.10 and None stay text.
         typed = r"-?(0|[1-9]\d*)(\.\d*[1-9])?|true|false"
         are_typed = all(re.fullmatch(typed, label, re.IGNORECASE) for label in labels)
         dtype = None if are_typed else {"class": str}
-        return pandas.read_csv(io.StringIO(answers), dtype=dtype, keep_default_na=False)
+        return pandas.read_csv(io.StringIO(answers), dtype=dtype, keep_default_na=False).set_axis(names, axis=1)
 
     def __repr__(self) -> str:
         error = (self.selection or {}).get("standard_error")

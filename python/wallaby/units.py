@@ -8,9 +8,10 @@ import random
 import re
 import sys
 import time
-from typing import Any, Callable
+from typing import Any, Callable, Optional
 
-from . import determinism, inherit, models, programs
+from . import determinism, inherit, keras_model, models, programs, skew
+from .lightning_model import LightningModel
 from .partitions import Shards, Table
 
 Order = dict[str, Any]
@@ -28,6 +29,8 @@ _QUICK_SECONDS = 2.0
 
 # A model with a larger checkpoint is freed before the next one is built.
 _LARGE_BYTES = 64 << 20
+
+_TRAIN_WITH_LOADER = (models.TorchModel.train, LightningModel.train, keras_model.KerasModel.train)
 
 # Metrics whose value over all samples is not the mean of their values over the shards.
 _NOT_MEANS = re.compile(
@@ -56,6 +59,10 @@ class Units:
         self._model, self._tell = model, tell
         self._loaded: Any = None
         self._is_large = False
+        self._skew = skew.Detector()
+        self._is_keras = isinstance(model, type) and issubclass(model, keras_model.KerasModel)
+        if self._is_keras:
+            keras_model.prepare_process()
 
     def run(self, order: Order) -> dict[str, Any]:
         """Runs a unit and returns the response."""
@@ -71,11 +78,15 @@ class Units:
         is_loaded = not _end_epoch(trial, order)
         seed(order["unit_seed"])
         began = time.monotonic()
-        metrics = trial.train(_rows(order, self._tell)) or {}
+        rows = _rows(order, self._tell)
+        labels = _count_labels(rows, order)
+        metrics = trial.train(rows) or {}
         is_quick = time.monotonic() - began < _QUICK_SECONDS
+        if labels:
+            self._skew.trained(order["trial"], labels, metrics)
         self._save(trial, order["next"])
         if order.get("check") and has_shards:
-            has_loader = isinstance(trial, models.TorchModel) and type(trial).train is models.TorchModel.train
+            has_loader = getattr(type(trial), "train", None) in _TRAIN_WITH_LOADER
             if (is_quick or has_loader) and getattr(trial, "keep_loaded", None) is not True:
                 trial, is_loaded, rows = None, False, _rows(order)
                 rows._batches_max = _FEW_BATCHES
@@ -87,12 +98,16 @@ class Units:
     def _build(self, order: Order, config: dict[str, Any]) -> Any:
         if self._is_large:
             gc.collect()
+        if self._is_keras:
+            keras_model.reset()
         seed(order["trial_seed"])
         trial = self._model()
         trial.config = config
         trial.build(config, order["data"])
         if isinstance(trial, models.TorchModel):
-            models.finish_build(trial, "epochs" in order["data"])
+            models.finish_build(trial, order["data"])
+        elif self._is_keras:
+            keras_model.finish_build(trial)
         return trial
 
     def _restore(self, order: Order) -> Any:
@@ -118,6 +133,7 @@ class Units:
     def _validate(self, trial: Any, order: Order) -> dict[str, Any]:
         seed(order["unit_seed"])
         rows, rates = _rows(order, self._tell), inherit.rates(trial)
+        labels = _count_labels(rows, order)
         metrics, scores = (
             (_over_shards(trial, rows), None) if isinstance(rows, Shards) else _answers(trial, rows, order)
         )
@@ -125,7 +141,9 @@ class Units:
             with open(order["next"], "wb") as file:
                 file.write(scores.tobytes())
         warning = "what validate changes is discarded: step the scheduler in end_epoch(self, epoch, metrics)"
-        return {"metrics": metrics, "warnings": [warning] if inherit.rates(trial) != rates else []}
+        warnings = [warning] if inherit.rates(trial) != rates else []
+        warnings += self._skew.warnings(order["trial"], labels, metrics) if labels else []
+        return {"metrics": metrics, "warnings": warnings}
 
     def _check(self, order: Order, rows: Any) -> bool:
         """Two short passes must give the same result with and without a save and load between them. Returns
@@ -165,7 +183,8 @@ class Units:
                 os.remove(path)
         raise StateLost(
             f"{self._model.__name__} trains differently after save and load: the checkpoint is missing state "
-            f"from one of {', '.join(f'self.{name}' for name in names)}"
+            f"from one of {', '.join(f'self.{name}' for name in names)}. Random generators, as of dropout, are "
+            "easy to miss; wallaby.TorchModel and wallaby.KerasModel keep them"
         )
 
 
@@ -191,6 +210,14 @@ def _rows(order: Order, tell: Callable[[int, int], None] = lambda done, of: None
     return rows
 
 
+def _count_labels(rows: Any, order: Order) -> Optional[skew.Labels]:
+    """Only users' own shards can be sorted; Wallaby shuffles tables."""
+    if not isinstance(rows, Shards) or rows.epoch != 1 or order["data"].get("partitions", 1) < 2:
+        return None
+    labels = rows._labels = skew.Labels()
+    return labels
+
+
 def _end_epoch(trial: Any, order: Order) -> bool:
     """Whether the hook ran. It precedes the next epoch's first pass, whose checkpoint keeps its changes."""
     hook = getattr(trial, "end_epoch", None)
@@ -212,19 +239,27 @@ def _end_epoch(trial: Any, order: Order) -> bool:
 
 def _answers(trial: Any, rows: Any, order: Order) -> tuple[Metrics, Any]:
     """The model's own validation metrics, or else the scores to compute them from."""
-    if hasattr(trial, "validate") or order["data"]["task"] is None:
+    predicts, has_scores = order.get("predict"), getattr(trial, "_has_scores", lambda: hasattr(trial, "scores"))()
+    if predicts and not has_scores:
+        raise TypeError(f"{type(trial).__name__} cannot predict: define scores(self, rows)")
+    has_own = hasattr(trial, "validate") or hasattr(trial, "_framework_metrics") and not has_scores
+    if not predicts and (has_own or order["data"]["task"] is None):
         return _own_metrics(trial, rows), None
     import numpy as np
 
+    metrics = trial._framework_metrics(rows) if hasattr(trial, "_framework_metrics") and not predicts else {}
     scores = trial.scores(rows)
     scores = np.asarray(scores.detach().float().cpu() if hasattr(scores, "detach") else scores)
     if scores.ndim == 1 and order["data"]["outputs"] == 2:
         # How much more likely the second class is.
         scores = np.stack([np.zeros_like(scores), scores], 1)
-    return {}, scores.astype("<f4")
+    return metrics, scores.astype("<f4")
 
 
 def _own_metrics(trial: Any, rows: Any) -> Metrics:
+    if not hasattr(trial, "validate") and hasattr(trial, "_framework_metrics"):
+        if logged := dict(trial._framework_metrics(rows)):
+            return logged
     if not hasattr(trial, "validate") and not isinstance(trial, models.TorchModel):
         raise TypeError(
             f"{type(trial).__name__} needs validate(self, rows), which returns metrics such as "
@@ -241,11 +276,13 @@ def _over_shards(trial: Any, rows: Shards) -> Metrics:
     results: list[dict[str, float]] = []
     for path in rows.paths:
         shard = Shards([path], rows.seed)
-        shard.epoch, shard.epochs = rows.epoch, rows.epochs
+        shard.epoch, shard.epochs, shard._labels = rows.epoch, rows.epochs, rows._labels
         metrics = _own_metrics(trial, shard)
         if len(rows.paths) == 1:
             return metrics
         if "samples" not in metrics or any(_NOT_MEANS.search(name.lower()) for name in metrics):
+            if rows._labels:
+                rows._labels.clear()
             whole = _own_metrics(trial, rows)
             if "samples" in metrics and whole.get("samples") == metrics["samples"]:
                 raise ValueError(f"validate counted one of its {len(rows.paths)} shards: read all of rows.paths")

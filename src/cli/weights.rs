@@ -1,6 +1,6 @@
 //! `wallaby weights RUN TRIAL`.
 
-use super::{CommandResult, RunPath, report, show_bytes};
+use super::{CommandResult, RunPath, report, show, show_bytes};
 use crate::error::{Code, Error};
 use crate::system::atomic_file::write_out;
 use clap::Args;
@@ -36,6 +36,9 @@ pub(super) struct WeightsArgs {
     /// Use the latest checkpoint instead of the best epoch; implies --stored
     #[arg(long)]
     last: bool,
+    /// With --out, print a JSON object: trial, epoch, config, python
+    #[arg(long, requires = "out", conflicts_with = "last")]
+    json: bool,
 }
 
 pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> CommandResult {
@@ -48,6 +51,9 @@ pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> CommandResult 
         (Some(folder), _) => return write_files(folder, &weights.checkpoint, args.last),
         (_, Some(path)) => write_out(path, &weights.export()?)?,
         _ => show_bytes(&weights.export()?),
+    }
+    if args.json {
+        show(&format!("{}\n", service.describe_weights(&study, args.trial)?));
     }
     Ok(Code::Done)
 }

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use wallaby_blobs::BlobStore;
-use wallaby_core::ids::Digest;
+use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::models::family_of;
 use wallaby_core::study::Study;
 use wallaby_core::trial::{EpochResult, Trial};
@@ -197,6 +197,19 @@ fn model_description(
             "is_newest_revision": definition.revision_number() == study.revision()});
     }
     Some(best)
+}
+
+/// What it takes to rebuild a trial's model around the checkpoint of its best epoch.
+pub(crate) fn trial_description(study: &Study, id: TrialId) -> Option<Json> {
+    let trial = study.trial(id)?;
+    let result = trial.best_result()?;
+    let definition = study.definition(result.revision).unwrap_or(&study.creation);
+    let python = trial.config.get("class").map(|class| {
+        json!({"class": json::value(class), "originals": crate::run::code::originals(definition),
+            "is_newest_revision": definition.revision_number() == study.revision()})
+    });
+    let config = hyperparameters(&trial.config);
+    Some(json!({"trial": id.0, "epoch": result.epoch.0, "config": config, "python": python}))
 }
 
 /// The file of the best model, if there is one.

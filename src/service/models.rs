@@ -11,7 +11,9 @@ use crate::format::text::{class_name, domain_text, numerics_text};
 use crate::run::best_checkpoint::recorded_checkpoint;
 use crate::run::launch::local_execution;
 use crate::run::predict::{PredictionInput, Predictions, predict, preprocess_rows};
+use crate::run::results::trial_description;
 use crate::run::verify::{Verdict, Verifier};
+use serde_json::Value as Json;
 use std::sync::Arc;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::TrialId;
@@ -110,6 +112,14 @@ impl Service {
             local_execution(&recorded.study.creation, &file, &facts, blobs, &self.registry)?;
         let state = recorded_checkpoint(&recorded, &execution, TrialId(trial), &*self.warnings)?;
         Ok(Weights { trial, checkpoint: execution.blobs.get(&state)? })
+    }
+
+    /// The epoch, configuration and code that [`Service::weights`] belong to.
+    pub(crate) fn describe_weights(&self, study: &StudyRef, trial: u32) -> Result<Json, Error> {
+        self.view(Operation::DownloadWeights, study, |snapshot| {
+            trial_description(&snapshot.recorded.study, TrialId(trial))
+                .ok_or_else(|| Error::Usage(format!("trial {trial} has no result")))
+        })
     }
 
     /// The best model's predictions, beside the input columns named in `keep`.

@@ -58,7 +58,7 @@ impl Workers {
 
     /// Trains on the rows. The checkpoint is empty if [`crate::Hosting::checkpoints`] has taken it.
     pub fn train(&self, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<(Metrics, Vec<u8>), Error> {
-        let WorkResult { mut metrics, written, .. } = self.run("train", job, unit)?;
+        let WorkResult { mut metrics, written, .. } = self.run("train", false, job, unit)?;
         let Some(state) = written else {
             return Err(self.bad_result("saves no state, expected a file where `save` is told"));
         };
@@ -73,14 +73,23 @@ impl Workers {
         Ok((metrics, state))
     }
 
-    /// The reported metrics, and a score for each class, or a value, of each row. The scores are
-    /// empty if the code returns none.
+    /// For rows without targets: the reported metrics, and a score for each class, or a value, of
+    /// each row. The scores are empty if the code returns none.
     pub fn scores(
         &self,
         job: &Job<'_>,
         unit: &WorkerUnit<'_>,
     ) -> Result<(Metrics, Vec<f32>), Error> {
-        let WorkResult { metrics, written, .. } = self.run("scores", job, unit)?;
+        self.infer(true, job, unit)
+    }
+
+    fn infer(
+        &self,
+        predicts: bool,
+        job: &Job<'_>,
+        unit: &WorkerUnit<'_>,
+    ) -> Result<(Metrics, Vec<f32>), Error> {
+        let WorkResult { metrics, written, .. } = self.run("scores", predicts, job, unit)?;
         let Some(scores) = written else { return Ok((metrics, Vec::new())) };
         let Some(outputs) = unit.rows.outputs else {
             let reason = "returned scores without a single target, expected its own metrics";
@@ -97,10 +106,17 @@ impl Workers {
         Ok((metrics, numbers.iter().map(|bytes| f32::from_le_bytes(*bytes)).collect()))
     }
 
-    /// The metrics of the scores, or those that the code reports instead.
+    /// The metrics of the scores, and those that the code reports under other names.
     pub fn validate(&self, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<Metrics, Error> {
-        let (reported, scores) = self.scores(job, unit)?;
-        let metrics = if scores.is_empty() { reported } else { (unit.rows.metrics)(&scores) };
+        let (reported, scores) = self.infer(false, job, unit)?;
+        let metrics = if scores.is_empty() {
+            reported
+        } else {
+            let further = reported.into_iter().filter(|(_, value)| value.is_finite());
+            let mut metrics: Metrics = further.collect();
+            metrics.extend((unit.rows.metrics)(&scores));
+            metrics
+        };
         if metrics.values().any(|value| !value.is_finite()) {
             return Err(Error::NonFiniteValidation);
         }
@@ -111,7 +127,13 @@ impl Workers {
         Ok(metrics)
     }
 
-    fn run(&self, action: &str, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<WorkResult, Error> {
+    fn run(
+        &self,
+        action: &str,
+        predicts: bool,
+        job: &Job<'_>,
+        unit: &WorkerUnit<'_>,
+    ) -> Result<WorkResult, Error> {
         let hosting = job.hosting;
         let kind = self.kind.setting();
         let code = (job.text(kind).to_owned(), job.text(FOLDER).to_owned());
@@ -122,6 +144,7 @@ impl Workers {
         let order = WorkRequest {
             kind,
             action,
+            predicts,
             data: unit.rows.description.clone(),
             unit_seed: unit.unit_seed,
             state: unit.state,

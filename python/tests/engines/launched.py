@@ -3,8 +3,9 @@
 import json
 import signal
 import textwrap
+import time
 
-from engines import TRAIN, block
+from engines import ROOT, TRAIN, block
 
 FUNCTION = """
 import sys
@@ -99,6 +100,19 @@ class Launched:
         self.assertEqual(len(self.json("trials", self.run_folder())), 6)
         self.environment["PAUSE"] = "0"
         self.assert_equals_a_local_run(self.run_folder())
+
+    def run_cerebro_example(self, name, *arguments):
+        """Returns the best trial of a run with a kill, which has the hashes of a local run."""
+        path = self.write(f"{name}.py", (ROOT / f"examples/cerebro/{name}.py").read_text())
+        script = self.start(self.python, "-u", path, *arguments, name="script", KERAS_BACKEND="tensorflow")
+        self.wait_for(lambda: self.progress() > 0.1 or script.poll() is not None or time.sleep(0.5), 400)
+        self.assertIsNone(script.poll(), self.log("script"))
+        self.kill_a_worker()
+        self.assertEqual(script.wait(900), 0, self.log("script"))
+        self.environment["KERAS_BACKEND"] = "tensorflow"
+        self.assert_equals_a_local_run(self.run_folder())
+        print(self.wallaby("hashes", self.run_folder()), self.log("script")[-700:])
+        return self.json("best", self.run_folder())
 
     def test_a_class_gets_every_row_as_shards(self):
         self.assertIn("rows 10000.0", self.finish(self.script(self.program(CLASS))))

@@ -1,6 +1,8 @@
 """`wallaby.ray` on a real Ray with a head and three workers on this host."""
 
+import gzip
 import os
+import random
 import signal
 import subprocess
 import sys
@@ -17,7 +19,11 @@ class Ray(Launched, Engine):
     bare = 'wallaby.ray.cluster(nodes=1, runtime_env={"env_vars": {"PYTHONPATH": "hidden"}})'
     table = 'ray.data.read_csv("table.csv").repartition(5)'
     other_work = "assert ray.get(ray.remote(lambda: 1).remote())"
-    checks = "\nassert study.best.value > 0.95 and study.cluster is None\n"
+    checks = """
+assert study.best.value > 0.95 and study.cluster is None
+scored = study.best.predict(table, output_columns=["guess"]).to_pandas()
+assert len(scored) == 10_000 and (scored["guess"] == scored["label"]).mean() > 0.95
+"""
 
     def setUp(self):
         super().setUp()
@@ -46,6 +52,25 @@ with wallaby.ray.cluster(nodes=4) as cluster:
     wallaby.run("linear", data=table, target="y", trials=1, epochs=1, cluster=cluster)
 """
         self.finish(self.script(self.prelude + script))
+
+    def test_cerebros_mnist_example(self):
+        # Each digit is a bright row among noise.
+        noise, labels = random.Random(0), bytes(at % 10 for at in range(6000))
+        images = b"".join(
+            bytes(255 if at // 28 == 2 * it + 2 else noise.randrange(99) for at in range(784)) for it in labels
+        )
+        for name in ("train", "t10k"):
+            (self.project / f"{name}-images-idx3-ubyte.gz").write_bytes(gzip.compress(bytes(16) + images, 1))
+            (self.project / f"{name}-labels-idx1-ubyte.gz").write_bytes(gzip.compress(bytes(8) + labels))
+        best = self.run_cerebro_example("mnist", os.environ.get("MNIST_FOLDER", self.project))
+        self.assertGreater(best["test"]["accuracy"], 0.85)
+
+    def test_cerebros_criteo_example(self):
+        self.assertGreater(self.run_cerebro_example("criteo")["objective"], 0.8)
+
+    def test_a_folder_in_a_jobs_working_directory_gives_a_warning(self):
+        script = 'wallaby.ray.cluster(1, folder="runtime_resources/working_dir_files/_ray_pkg/runs")'
+        self.assertIn("which Ray may delete", self.finish(self.script(self.prelude + script)))
 
     def kill_a_worker(self):
         """A Ray node with one CPU, with all that runs on it."""

@@ -72,6 +72,27 @@ assert scored("Asia/Tokyo") == (False, True)
 """)
         self.assertEqual(0, script.wait(120), [it.read_text() for it in self.root.glob("*.log")])
 
+    def test_cerebros_minimal_example(self):
+        self.assertGreater(self.run_cerebro_example("minimal")["objective"], 0.8)
+
+    def test_cerebros_rossmann_example(self):
+        self.assertLess(self.run_cerebro_example("rossmann")["objective"], 0.2)
+
+    def test_gpus_limit_the_default_number_of_nodes(self):
+        gpus = self.write("gpus.sh", """#!/bin/sh\necho '{"name": "gpu", "addresses": ["0", "1"]}'\n""")
+        gpus.chmod(0o755)
+        settings = [f"spark.{it}.resource.gpu.amount=1" for it in ("worker", "executor", "task")]
+        flags = "".join(f" --conf {it}" for it in [*settings, f"spark.worker.resource.gpu.discoveryScript={gpus}"])
+        script = """
+import wallaby
+from pyspark.sql import SparkSession
+
+with wallaby.spark.cluster(SparkSession.builder.getOrCreate()) as cluster:
+    print("nodes:", cluster.nodes)
+"""
+        arguments = f"--master local-cluster[1,4,1024] --conf spark.ui.enabled=false{flags} pyspark-shell"
+        self.assertIn("nodes: 1", self.finish(self.script(script, PYSPARK_SUBMIT_ARGS=arguments)))
+
     def kill_a_worker(self):
         own = (it for it in processes() if f"MARK={self.root}\0" in it[2])
         os.kill(
