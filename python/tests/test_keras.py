@@ -124,7 +124,7 @@ class Keras(Project):
         self.assertGreater(metrics["accuracy"], 0.85)
         self.assertAlmostEqual(metrics["hits"], metrics["accuracy"], 5)
         self.assertLess(error, 1e-5)
-        self.assertIn("identical", self.wallaby("verify", run))
+        self.assertIn("every bit equal", self.wallaby("verify", run))
 
     def test_named_inputs_and_outputs_and_the_model_of_any_trial(self):
         predicted, metrics, rate = json.loads(self.last_line(TWO_OUTPUTS))
