@@ -1,6 +1,7 @@
 //! A trial that trains faster than its checkpoints are replicated.
 
 use super::*;
+use crate::ids::Epoch;
 
 /// Node 1 has trained 20 epochs, of which only the first has reached node 2.
 fn far_ahead_of_its_replica() -> Leader {
