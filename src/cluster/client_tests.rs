@@ -224,6 +224,21 @@ async fn corrupt_replica_is_skipped_and_reported_if_it_is_the_only_one() {
 }
 
 #[tokio::test]
+async fn blob_is_not_lost_while_any_node_knows_of_an_unreachable_holder() {
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
+    let responding = |status: Status| {
+        let handler = move || std::future::ready((status, error_body("not here")));
+        serve(&secret, Router::new().route("/v1/blobs/{digest}", get(handler)))
+    };
+    let (_informed_port, informed) = responding(Status::SERVICE_UNAVAILABLE);
+    let (_restarted_port, restarted) = responding(Status::NOT_FOUND);
+    let client = client(folder.path(), &secret, &[informed, restarted]);
+    let error = client.blob(Digest::of(b"partition")).await.unwrap_err();
+    assert!(matches!(error, ClusterError::BlobAway { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn rejection_is_final_and_keeps_the_node_s_message() {
     let folder = tempfile::tempdir().unwrap();
     let secret = Secret::generate();

@@ -175,6 +175,8 @@ impl Client {
         for address in addresses {
             match self.blob_via(&address, digest, &mut corrupt).await {
                 Ok(Some(bytes)) => return Ok(bytes),
+                // This node may have just started, and not know of the holder that is down.
+                Ok(None) if unavailable.is_some() => {}
                 Ok(None) if corrupt.is_empty() => {
                     return Err(ClusterError::NoBlob { digest: digest.to_string() });
                 }

@@ -185,6 +185,10 @@ pub(super) async fn anywhere(
         let error = format!("{} may have it, and is unreachable", silent.join(", "));
         return ApiRejection::no_leader(error).into_response();
     }
+    if !context.is_leader() && context.directory().leader().is_none() {
+        let error = format!("{} has not found all other nodes yet", context.name());
+        return ApiRejection::no_leader(error).into_response();
+    }
     ApiRejection::new(StatusCode::NOT_FOUND, "no live node has this blob").into_response()
 }
 
