@@ -4,12 +4,14 @@
     sudo python3 benches/peers/hopping WALLABY --mnist FOLDER
 
 FOLDER has the four MNIST files. Each node is a network namespace with a rate-limited link, one core, and no route
-out. Every system runs twice: undisturbed, and with one node killed half-way and restarted five seconds later.
+out. Every system runs undisturbed, and with one node killed half-way and restarted five seconds later.
+Figures are medians over `--runs`, with the range of the times.
 """
 
 import argparse
 import os
 import pathlib
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -31,6 +33,7 @@ def main() -> None:
     parser.add_argument(
         "--only", nargs="+", choices=systems.ALL, help="skips the other systems and the simulation"
     )
+    parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--no-kill", action="store_true")
     options = parser.parse_args()
     if options.mnist:
@@ -47,10 +50,19 @@ def compare(options: argparse.Namespace, folder: pathlib.Path) -> None:
     print("| System | Time | Network | Disk per node | Memory per node | Test accuracy | With a killed node |")
     print("|---|---|---|---|---|---|---|", flush=True)
     for name in options.only or systems.ALL:
-        run = measure(name, options, folder, None)
-        killed = "" if options.no_kill else f"{measure(name, options, folder, run.seconds / 2).seconds:.0f} s"
-        sizes = " | ".join(f"{it / 1e6:,.0f} MB" for it in (run.network, run.disk, run.memory))
-        print(f"| {name} | {run.seconds:.1f} s | {sizes} | {run.accuracy:.2%} | {killed} |", flush=True)
+        runs, killed = [], []
+        for _ in range(options.runs):
+            runs.append(measure(name, options, folder, None))
+            if not options.no_kill:
+                killed.append(measure(name, options, folder, runs[-1].seconds / 2))
+        _, accuracy, *amounts = (statistics.median(column) for column in zip(*runs))
+        sizes = " | ".join(f"{it / 1e6:,.0f} MB" for it in amounts)
+        print(f"| {name} | {times(runs)} | {sizes} | {accuracy:.2%} | {times(killed)} |", flush=True)
+
+
+def times(runs: list[testbed.Run]) -> str:
+    seconds = [run.seconds for run in runs]
+    return f"{statistics.median(seconds):.0f} s ({min(seconds):.0f} to {max(seconds):.0f})" if runs else ""
 
 
 def measure(name: str, options: argparse.Namespace, folder: pathlib.Path, kill_at: "float | None") -> testbed.Run:

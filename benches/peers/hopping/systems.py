@@ -27,6 +27,7 @@ search = {{ sampler = "grid", space.rate = {rates} }}
 format = "files"
 path = "{folder}/n*/data/train-*.npz"
 validation = "{folder}/n*/data/validation.npz"
+replicas = {replicas}
 """
 
 
@@ -53,13 +54,17 @@ class System:
 
 
 class Wallaby(System):
+    replicas = 1
+
     def set_up(self) -> None:
         self.project = self.bed.folder / "project"
         self.project.mkdir()
         for name in ["with_wallaby.py", "workload.py"]:
             shutil.copy(HERE / name, self.project)
         folder = self.bed.folder
-        study = STUDY.format(epochs=self.options.epochs, rates=workload.RATES, folder=folder)
+        study = STUDY.format(
+            epochs=self.options.epochs, rates=workload.RATES, folder=folder, replicas=self.replicas
+        )
         (self.project / "study.toml").write_text(study)
         os.environ["WALLABY_CLUSTER"] = f"{folder}/cluster/cluster.toml"
         os.environ["WALLABY_CLUSTER_SEEDS"] = ",".join(f"{node.address}:7701" for node in self.bed.nodes)
@@ -96,6 +101,10 @@ class Wallaby(System):
         net = workload.network()
         net.load_state_dict(checkpoint.read(f"{self.project}/best")["net"])
         return workload.accuracy(net, workload.load(self.data / "test.npz"))
+
+
+class WallabyReplicas(Wallaby):
+    replicas = 2
 
 
 class RayFullCopy(System):
@@ -175,6 +184,7 @@ class Ddp(System):
 
 ALL: dict[str, type[System]] = {
     "wallaby": Wallaby,
+    "wallaby-replicas": WallabyReplicas,
     "ray-full-copy": RayFullCopy,
     "ray-remote": RayRemote,
     "ddp": Ddp,
