@@ -129,7 +129,8 @@ class KerasModel:
         if not samples:
             return {"samples": 0}
         results: Mapping[str, Any] = self.model.get_metrics_result()
-        scalars = {name: float(it) for name, it in results.items() if not getattr(it, "shape", ())}
+        # TensorFlow's shape of a scalar is truthy.
+        scalars = {name: float(it) for name, it in results.items() if len(getattr(it, "shape", ())) == 0}
         return {**scalars, "loss": total / samples}
 
 
