@@ -109,9 +109,13 @@ impl Checkpoints {
     }
 
     /// Updates retention after a rollback. The abandoned checkpoints are about to be recomputed bit
-    /// for bit, so they are not released: a release could delete the new copy.
+    /// for bit, so they are not released: a release could delete the new copy. Their copies are
+    /// forgotten, because they may be collected meanwhile.
     pub(super) fn roll_back(&mut self, study: &Study, trial: TrialId, view: &ClusterView) {
         let abandoned = self.update_retention(study, trial, view);
+        for state in &abandoned {
+            self.copies.remove(state);
+        }
         self.abandoned.extend(abandoned);
     }
 

@@ -206,3 +206,16 @@ fn a_released_checkpoint_is_not_kept_again_after_a_rollback() {
     leader.persist();
     assert_eq!(kept(&leader), [state(0, 1, 2)], "1 is gone");
 }
+
+#[test]
+fn copies_from_before_a_rollback_do_not_make_a_recomputed_checkpoint_safe() {
+    let (mut leader, attempt) = beside_another_node(1);
+    leader.send(Event::StateStored { node: NodeId(2), state: state(0, 1, 1) });
+    let attempt = leader.advance(attempt, 1, 0.5);
+    let abandoned = state(0, 1, 2);
+    leader.send(Event::StateStored { node: NodeId(2), state: abandoned });
+    let failure = Failure::StateUnusable { state: abandoned, detail: "bad hash".to_owned() };
+    let again = leader.settle(Event::UnitFailed(attempt, failure))[0];
+    leader.advance(again, 4, 0.5);
+    assert_eq!(kept(&leader), sorted([state(0, 1, 1), state(0, 1, 4), state(0, 1, 5)]));
+}

@@ -65,6 +65,7 @@ impl Coordinator {
         } else {
             self.hosts.remove_blob(node, &state);
         }
+        self.report_lost_copy(node, &state);
         let failures = self.fetch_backoff.failures.entry((state, node)).or_default();
         *failures += 1;
         if !elsewhere || *failures > ATTEMPTS_MAX {

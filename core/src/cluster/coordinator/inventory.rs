@@ -120,6 +120,16 @@ impl Coordinator {
         candidates.min_by_key(rank).map(|(node, _)| node)
     }
 
+    /// Tells the engines that count on a node's copy of a checkpoint that it is gone.
+    pub(super) fn report_lost_copy(&mut self, node: NodeId, state: &Digest) {
+        for id in self.studies.live_ids() {
+            if let Some(engine) = self.studies.engine_mut(id).filter(|engine| engine.keeps(state)) {
+                engine.copy_lost(node, state);
+                self.drain_engine(id);
+            }
+        }
+    }
+
     /// Stops counting a node's copy. Nothing is deleted: the message may be a duplicate that arrives
     /// after the copy was replaced, and the node's next report then brings the copy back.
     pub(super) fn copy_corrupt(&mut self, node: NodeId, blob: Digest) {
@@ -133,15 +143,13 @@ impl Coordinator {
         let owners: Vec<(StudyId, String)> =
             owners.map(|(id, study)| (id, study.study().creation.spec.name.clone())).collect();
         let copies = self.copies_of(&blob) as u32;
+        self.report_lost_copy(node, &blob);
         for (id, study) in owners {
             self.log_event(
                 EventKind::CopyCorrupt { study, name: self.node_name(node), copies },
                 None,
             );
-            if let Some(engine) = self.studies.engine_mut(id) {
-                engine.copy_lost(node, &blob);
-                self.refresh_offer(id, node);
-            }
+            self.refresh_offer(id, node);
         }
         self.copies.forget_failures(&blob);
         self.copies.request_review(self.now);

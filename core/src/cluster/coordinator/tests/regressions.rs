@@ -185,6 +185,23 @@ fn unfetchable_checkpoint_fails_no_trial_while_another_node_holds_it() {
     cluster.finish();
 }
 
+#[test]
+fn a_copy_that_a_unit_could_not_read_is_no_longer_a_replica() {
+    let (mut cluster, study) = running_study(3);
+    let running = cluster.coordinator.running().find(|(_, a, _)| a.input.is_some());
+    let attempt = *running.expect("some trial is past its first unit").1;
+    let (node, state) = (attempt.slot.node, attempt.input.unwrap());
+    let other = NodeId(node.0 % 3 + 1);
+    cluster.send_arrival(node, state);
+    cluster.send_arrival(other, state);
+    let failure = Failure::StateUnusable { state, detail: "bad hash".to_owned() };
+    let event = ClusterEvent::Study { study, event: Event::UnitFailed(attempt, failure) };
+    cluster.coordinator.handle(Timestamp(cluster.now), event);
+    let engine = cluster.coordinator.studies.engine(study).unwrap();
+    assert!(!engine.knows_copy(node, &state));
+    assert!(engine.knows_copy(other, &state));
+}
+
 /// Regression: the arrival of data cleared a node's suspicion.
 #[test]
 fn a_suspected_node_stays_suspected_when_data_arrives() {
