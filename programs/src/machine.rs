@@ -18,8 +18,10 @@ use wallaby_core::resources::{Capacity, Request, WHOLE_GPU};
 
 const POLL: Duration = Duration::from_millis(20);
 
-/// Idle workers exit after this time. Fork servers exit a second or two after their last child.
-const WORKER_IDLE: Duration = Duration::from_secs(10);
+/// Bounds on the time after which an idle worker exits. Fork servers exit a second or two after
+/// their last child.
+const WORKER_IDLE_MIN: Duration = Duration::from_secs(10);
+const WORKER_IDLE_MAX: Duration = Duration::from_secs(120);
 
 /// A trial that has waited this long for a policy gives way to one that lacks resources. Otherwise
 /// two studies with fragmented GPU shares could wait for each other.
@@ -201,18 +203,25 @@ impl Machine {
     }
 }
 
+/// How long an idle worker is kept. One that is slow to start, as with PyTorch, must outlast the gaps
+/// that a lost node leaves in the schedule.
+fn idle_limit(startup: Duration) -> Duration {
+    (20 * startup).clamp(WORKER_IDLE_MIN, WORKER_IDLE_MAX)
+}
+
 fn reap_idle(machine: &Weak<Machine>) {
     loop {
         sleep(Duration::from_secs(1));
         let Some(machine) = machine.upgrade() else { return };
-        locked(&machine.workers).retain(|(since, ..)| since.elapsed() < WORKER_IDLE);
+        locked(&machine.workers)
+            .retain(|(since, _, worker)| since.elapsed() < idle_limit(worker.startup));
         locked(&machine.fork_servers)
             .retain(|_, server| server.mark_used(Arc::strong_count(server) > 1));
         locked(&machine.shared_files).retain(|_, (used, files)| {
             if Arc::strong_count(files) > 1 {
                 *used = Instant::now();
             }
-            used.elapsed() < WORKER_IDLE
+            used.elapsed() < WORKER_IDLE_MIN
         });
     }
 }
@@ -221,6 +230,12 @@ fn reap_idle(machine: &Weak<Machine>) {
 mod tests {
     use super::*;
     use wallaby_core::program::ProgramSpec;
+
+    #[test]
+    fn a_worker_that_is_slow_to_start_is_kept_longer() {
+        let limits = [100, 3_000, 60_000].map(|millis| idle_limit(Duration::from_millis(millis)));
+        assert_eq!(limits.map(|limit| limit.as_secs()), [10, 60, 120]);
+    }
 
     #[test]
     fn a_gpu_is_never_oversubscribed() {

@@ -100,6 +100,8 @@ pub(crate) struct Worker {
     slot: u32,
     /// The trial and the checkpoint that it has in memory.
     loaded: Option<(u32, Digest)>,
+    /// How long it took to become ready.
+    pub(crate) startup: Duration,
     /// Dropped after the process.
     _lease: Lease,
 }
@@ -128,6 +130,7 @@ enum Response {
 impl Worker {
     fn start(job: &Job<'_>, kind: &str) -> Result<Self, Error> {
         let lease = job.hosting.machine().lease(job)?;
+        let began = Instant::now();
         let workspace = Workspace::for_worker(job.hosting)?;
         let (listener, path) = workspace.socket()?;
         let mut variables = environment::of_trial(job, &workspace, &lease);
@@ -146,10 +149,13 @@ impl Worker {
             )?,
         };
         let stream = BufReader::new(process.accept(&listener, job)?);
-        let mut worker =
-            Self { process, stream, slot: job.hosting.slot, loaded: None, _lease: lease };
+        let (slot, startup) = (job.hosting.slot, Duration::ZERO);
+        let mut worker = Self { process, stream, slot, loaded: None, startup, _lease: lease };
         match worker.receive(job)? {
-            Response::Ready { protocol: PROTOCOL } => Ok(worker),
+            Response::Ready { protocol: PROTOCOL } => {
+                worker.startup = began.elapsed();
+                Ok(worker)
+            }
             Response::Ready { protocol } => {
                 Err(Error::Failed(format!("it uses protocol {protocol}, expected {PROTOCOL}")))
             }
