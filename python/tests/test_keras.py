@@ -36,6 +36,31 @@ if __name__ == "__main__":
     print(json.dumps([str(best.study.path), best.metrics, float(abs(predicted - own).max())]))
 """
 
+PRICES = """
+import keras, wallaby
+
+class Pair(keras.metrics.Mean):
+    def update_state(self, y, predicted, sample_weight=None):
+        super().update_state(y)
+
+    def result(self):
+        return keras.ops.stack([super().result()] * 2)
+
+class Net(wallaby.KerasModel):
+    def build(self, config, data):
+        self.model = keras.Sequential([keras.Input((1,)), keras.layers.Dense(1)])
+        metrics = ["mape", keras.metrics.RootMeanSquaredError("root"), Pair("both")]
+        self.model.compile("sgd", "mse", metrics=metrics)
+
+if __name__ == "__main__":
+    import json, pandas
+    table = pandas.read_csv("table.csv").eval("price = 5000 + 300 * a + 100 * b")[["a", "price"]]
+    rows = dict(data=table[:300], validation=table[300:], settings={"data.partitions": 1})
+    best = wallaby.run(Net, target="price", trials=1, epochs=1, slots=1, **rows).best
+    errors = best.predict(table[300:])["prediction"].to_numpy() / table["price"][300:].to_numpy() - 1
+    print(json.dumps([str(best.study.path), best.metrics, 100 * float(abs(errors).mean())]))
+"""
+
 TWO_OUTPUTS = """
 import keras, wallaby
 
@@ -125,6 +150,13 @@ class Keras(Project):
         self.assertAlmostEqual(metrics["hits"], metrics["accuracy"], 5)
         self.assertLess(error, 1e-5)
         self.assertIn("every bit equal", self.wallaby("verify", run))
+
+    def test_compiled_metrics_are_in_the_units_of_the_target_and_arrays_give_a_warning(self):
+        run, metrics, mape = json.loads(self.last_line(PRICES))
+        self.assertAlmostEqual(metrics["root"] / metrics["rmse"], 1, 3)
+        self.assertAlmostEqual(metrics["mape"] / mape, 1, 3)
+        self.assertNotIn("both", metrics)
+        self.assertIn("the metric both is not reported", self.wallaby("status", run))
 
     def test_named_inputs_and_outputs_and_the_model_of_any_trial(self):
         predicted, metrics, rate = json.loads(self.last_line(TWO_OUTPUTS))

@@ -114,9 +114,10 @@ class KerasModel:
             yield keras_batches.as_inputs(self.model, batch[0]), y, batch[2] if len(batch) == 3 else None
 
     def _framework_metrics(self, rows: Any) -> dict[str, float]:
-        """The compiled loss and metrics."""
+        """The compiled loss and metrics. The metrics see a regression target in its original units."""
         import keras
 
+        scaling = rows._data.get("target_scaling") if isinstance(rows, Rows) else None
         self.model.reset_metrics()
         total, samples = 0.0, 0
         with _no_gradients():
@@ -124,14 +125,16 @@ class KerasModel:
                 x, y, weights = keras.tree.map_structure(_as_tensor, batch)
                 output, count = self.model(x, training=False), len(keras.tree.flatten(x)[0])
                 total += float(self.model.compute_loss(x, y, output, weights)) * count
+                if scaling:
+                    y, output = keras.tree.map_structure(
+                        lambda it: keras.ops.cast(it, "float32") * scaling["deviation"] + scaling["mean"],
+                        (y, output),
+                    )
                 self.model.compute_metrics(x, y, output, weights)
                 samples += count
         if not samples:
             return {"samples": 0}
-        results: Mapping[str, Any] = self.model.get_metrics_result()
-        # TensorFlow's shape of a scalar is truthy.
-        scalars = {name: float(it) for name, it in results.items() if len(getattr(it, "shape", ())) == 0}
-        return {**scalars, "loss": total / samples}
+        return {**_scalars(self.model.get_metrics_result()), "loss": total / samples}
 
 
 def prepare_process() -> None:
@@ -157,6 +160,22 @@ def reset() -> None:
 
 def finish_build(model: KerasModel) -> None:
     vars(model)["_built"] = _layout(model._variables())
+
+
+def _scalars(results: Mapping[str, Any]) -> dict[str, float]:
+    import keras
+
+    scalars = {}
+    for name, result in results.items():
+        values = keras.ops.convert_to_numpy(result)
+        if values.size == 1:
+            scalars[name] = float(values.item())
+        else:
+            determinism.warn(
+                f"the metric {name} is not reported, because it has {values.size} values: make it a single "
+                'number, as F1Score(average="macro") does'
+            )
+    return scalars
 
 
 def _layout(variables: list[Any]) -> list[tuple[int, bool]]:

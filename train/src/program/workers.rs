@@ -192,6 +192,7 @@ pub fn described(problem: &Problem) -> Json {
         "outputs": problem.outputs(),
         "task": task,
         "labels": labels,
+        "target_scaling": problem.target_scaling,
         "numbers": inputs.numbers,
         "categories": classes,
         "image": image,
