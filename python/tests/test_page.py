@@ -389,6 +389,11 @@ class Page(unittest.TestCase):
         self.shoot(page, "another-node")
         # The data was uploaded to the node that is gone; the cluster has it.
         page.click("a:text-is('Clone')")
+        page.wait_for_function("() => document.getElementById('file').value")
+        # The clone must still be running when it is paused.
+        clone = json.loads(page.input_value("#file"))
+        clone["budget"]["epochs"] = 10_000
+        page.fill("#file", json.dumps(clone, indent=2))
         page.click("#check")
         page.wait_for_selector("text=The study file is valid")
         self.shoot(page, "copy")
