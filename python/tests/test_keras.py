@@ -49,7 +49,8 @@ class Pair(keras.metrics.Mean):
 class Net(wallaby.KerasModel):
     def build(self, config, data):
         self.model = keras.Sequential([keras.Input((1,)), keras.layers.Dense(1)])
-        metrics = ["mape", keras.metrics.RootMeanSquaredError("root"), Pair("both")]
+        percent = keras.metrics.MeanAbsolutePercentageError("percent")
+        metrics = [percent, keras.metrics.RootMeanSquaredError("root"), Pair("both")]
         self.model.compile("sgd", "mse", metrics=metrics)
 
 if __name__ == "__main__":
@@ -57,8 +58,8 @@ if __name__ == "__main__":
     table = pandas.read_csv("table.csv").eval("price = 5000 + 300 * a + 100 * b")[["a", "price"]]
     rows = dict(data=table[:300], validation=table[300:], settings={"data.partitions": 1})
     best = wallaby.run(Net, target="price", trials=1, epochs=1, slots=1, **rows).best
-    errors = best.predict(table[300:])["prediction"].to_numpy() / table["price"][300:].to_numpy() - 1
-    print(json.dumps([str(best.study.path), best.metrics, 100 * float(abs(errors).mean())]))
+    errors = best.predict(table[300:])["value"].to_numpy() / table["price"][300:].to_numpy() - 1
+    print(json.dumps([best.metrics, 100 * float(abs(errors).mean())]))
 """
 
 TWO_OUTPUTS = """
@@ -139,6 +140,7 @@ class Keras(Project):
         command = [sys.executable, self.write("script.py", script)]
         done = subprocess.run(command, cwd=self.project, env=self.environment, capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, done.stderr)
+        self.stderr = done.stderr
         return done.stdout.splitlines()[-1]
 
     def test_a_checkpoint_has_the_optimizer_and_the_generators(self):
@@ -152,11 +154,11 @@ class Keras(Project):
         self.assertIn("every bit equal", self.wallaby("verify", run))
 
     def test_compiled_metrics_are_in_the_units_of_the_target_and_arrays_give_a_warning(self):
-        run, metrics, mape = json.loads(self.last_line(PRICES))
+        metrics, mape = json.loads(self.last_line(PRICES))
         self.assertAlmostEqual(metrics["root"] / metrics["rmse"], 1, 3)
-        self.assertAlmostEqual(metrics["mape"] / mape, 1, 3)
+        self.assertAlmostEqual(metrics["percent"] / mape, 1, 3)
         self.assertNotIn("both", metrics)
-        self.assertIn("the metric both is not reported", self.wallaby("status", run))
+        self.assertIn("the metric both is not reported", self.stderr)
 
     def test_named_inputs_and_outputs_and_the_model_of_any_trial(self):
         predicted, metrics, rate = json.loads(self.last_line(TWO_OUTPUTS))
