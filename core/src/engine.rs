@@ -49,7 +49,7 @@ pub use running::LEASE_MILLIS_MAX;
 
 use crate::deadlines::Deadlines;
 use crate::hop::Planner;
-use crate::ids::{Digest, NodeId, Seq, SlotId, Term, Timestamp, TrialId};
+use crate::ids::{Digest, Fence, NodeId, Seq, SlotId, Term, Timestamp, TrialId};
 use crate::invariants::{Auditor, Violation};
 use crate::membership::ClusterView;
 use crate::policy::{Policy, Population, policy};
@@ -69,7 +69,7 @@ use node_failures::NodeFailures;
 use records::Records;
 use residents::Residents;
 use running::RunningUnits;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use suggestions::Suggestions;
 use wall_clock::WallClock;
 
@@ -97,6 +97,9 @@ pub struct Engine {
     downloads: DownloadStatus,
     /// Attempts that were lost with their node, and that no later attempt has superseded.
     orphans: BTreeMap<TrialId, UnitAttempt>,
+    /// Attempts of earlier leaders whose failure was handled. Nodes repeat their last results, and not
+    /// every failure is recorded.
+    inherited_failures: BTreeSet<Fence>,
     backups: Backups,
     confirmations: Confirmations,
     exclusions: Exclusions,
@@ -165,6 +168,7 @@ impl Engine {
             records: Records::after(recorded),
             running: RunningUnits::default(),
             orphans: BTreeMap::new(),
+            inherited_failures: BTreeSet::new(),
             backups: Backups::default(),
             confirmations: Confirmations::default(),
             exclusions: Exclusions::default(),

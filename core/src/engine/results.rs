@@ -176,6 +176,11 @@ impl Engine {
         if !is_tracked && trial.is_some_and(|trial| trial.lost == Some(attempt.fence)) {
             self.orphans.remove(&attempt.unit.trial);
         } else if let Some(started) = self.accept(&attempt) {
+            let is_repeat =
+                attempt.fence.term < self.term && !self.inherited_failures.insert(attempt.fence);
+            if is_repeat && !is_tracked {
+                return;
+            }
             self.longest_failure_millis =
                 self.longest_failure_millis.max(self.now.millis_since(started));
             let timeout =

@@ -41,6 +41,20 @@ fn after_a_full_disk_a_resumed_study_tries_again() {
 }
 
 #[test]
+fn a_repeated_failure_from_an_earlier_term_does_not_close_the_node_again() {
+    let (first, attempts) = Leader::with_nodes(creation(1, 1, 1), [offer(1, [0])]);
+    let (mut leader, _) = first.successor();
+    leader.engine.set_bounds(Bounds { units_max: 0, ..Bounds::default() });
+    leader.send(joined(1, 1, offer(1, [0])));
+    let takes_units = |leader: &Leader| leader.engine.view().node(NodeId(1)).unwrap().takes_units();
+    leader.send(Event::UnitFailed(attempts[0], full()));
+    assert!(!takes_units(&leader));
+    leader.send(Event::ResumeRequested);
+    leader.send(Event::UnitFailed(attempts[0], full()));
+    assert!(takes_units(&leader));
+}
+
+#[test]
 fn a_full_disk_sends_its_units_to_other_holders_and_costs_the_trial_nothing() {
     let second = Offer { partitions: [(crate::ids::PartitionId(0), 1)].into(), ..offer(1, []) };
     let (mut leader, attempts) = Leader::with_nodes(creation(1, 1, 1), [offer(1, [0]), second]);
