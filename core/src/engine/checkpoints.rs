@@ -130,9 +130,8 @@ impl Checkpoints {
         let copies = &self.copies;
         let archive = self.archive;
         let is_safe = |checkpoint: &Checkpoint| {
-            copies.get(&checkpoint.state).is_some_and(|nodes| match archive {
-                Some(archive) => nodes.contains(&archive),
-                None => nodes.len() >= copies_min,
+            copies.get(&checkpoint.state).is_some_and(|nodes| {
+                nodes.len() >= copies_min && archive.is_none_or(|archive| nodes.contains(&archive))
             })
         };
         self.retention.update(study, trial, is_safe)

@@ -219,3 +219,15 @@ fn copies_from_before_a_rollback_do_not_make_a_recomputed_checkpoint_safe() {
     leader.advance(again, 4, 0.5);
     assert_eq!(kept(&leader), sorted([state(0, 1, 1), state(0, 1, 4), state(0, 1, 5)]));
 }
+
+#[test]
+fn a_checkpoint_that_only_the_archive_has_does_not_replace_a_replicated_one() {
+    let (mut leader, attempt) = beside_another_node(2);
+    leader.engine.archive_on(NodeId(2));
+    for visited in [1, 2] {
+        leader.send(Event::StateStored { node: NodeId(2), state: state(0, 1, visited) });
+    }
+    leader.engine.copy_lost(NodeId(1), &state(0, 1, 2));
+    leader.advance(attempt, 3, 0.5);
+    assert_eq!(kept(&leader), sorted([state(0, 1, 1), state(0, 1, 4), state(0, 1, 5)]));
+}
