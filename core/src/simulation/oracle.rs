@@ -85,7 +85,8 @@ fn check_disks(world: &World) -> Result<(), String> {
 fn is_data_of(world: &World, node: NodeId, blob: &Digest) -> bool {
     let has = |holder: &NodeId| {
         let mut machines = world.machines.iter();
-        machines.any(|m| m.is_up() && m.id == *holder && m.disk.contains(blob))
+        // What a draining holder has handed over is needed, even if its drain cannot finish.
+        machines.any(|m| m.is_up() && !m.is_draining() && m.id == *holder && m.disk.contains(blob))
     };
     world.catalog.studies().any(|(_, listed)| {
         let manifest = &listed.study.creation.manifest;
