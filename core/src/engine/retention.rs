@@ -1,8 +1,9 @@
 //! Which checkpoints must be kept: those that trials may resume from, and the best model. Tracks
 //! the owners of each, because two trials may have identical checkpoints.
 //!
-//! A trial's newest replicated checkpoint is kept until a newer one is replicated. Otherwise a node
-//! that produces checkpoints faster than they are copied could lose all of them when it fails.
+//! A trial's newest replicated checkpoint is kept until a newer one is replicated, or until it leaves
+//! [`Trial::checkpoints`]. Otherwise a node that produces checkpoints faster than they are copied
+//! could lose all of them when it fails.
 //! Checkpoints within an epoch are useless two epochs later, so its newest replicated end-of-epoch
 //! checkpoint is kept as well, however old: its fallback.
 
