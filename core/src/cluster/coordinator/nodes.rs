@@ -62,6 +62,10 @@ impl Coordinator {
                 && self.hosts.add_blob(node, *blob, *stamp)
         });
         self.garbage.reported(node, self.now);
+        if known_incarnation.is_none() {
+            // A copy that an earlier leader ordered may still arrive, and its notice may be lost.
+            self.garbage.schedule_report(node, self.now);
+        }
         self.copies.finish_matching(node, |blob| self.hosts.node_holds(node, blob));
         for (blob, _) in held.iter() {
             self.copies.forget_failures(blob);

@@ -335,3 +335,13 @@ fn an_error_waits_for_a_second_opinion_while_data_is_being_copied() {
     cluster.send_arrival(second, data);
     assert_eq!(cluster.nodes[&second].assigned.len(), 1);
 }
+
+/// Regression: the notice of a copy overtook the node's first report, and the copy stayed for good.
+#[test]
+fn a_node_is_asked_once_more_after_its_first_report() {
+    let mut cluster = TestCluster::new(1);
+    assert_eq!(tick_collecting_report_requests(&mut cluster, 61), [NodeId(1)]);
+    let node = &cluster.nodes[&NodeId(1)];
+    cluster.send(report(&cluster, NodeId(1), node.incarnation, "node1"));
+    assert_eq!(tick_collecting_report_requests(&mut cluster, 200), []);
+}
