@@ -24,6 +24,7 @@ pub fn format_of(version: u32) -> Format {
     match version {
         ..=1 => Format::V2,
         2 | 3 => Format::V3,
-        _ => Format::V4,
+        4 => Format::V4,
+        _ => Format::V5,
     }
 }

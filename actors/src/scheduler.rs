@@ -256,7 +256,7 @@ impl SchedulerState {
             let voters = self.leadership.borrow_and_update().voters.iter().copied().collect();
             self.handle(now, ClusterEvent::Voting(voters));
         }
-        self.leader.set_outdated_nodes(!self.directory.outdated().is_empty());
+        self.leader.set_record_format(self.directory.record_format());
         for listing in self.directory.all() {
             let Some(node) = listing.id() else { continue };
             let incarnation = listing.incarnation();

@@ -1,5 +1,7 @@
 //! Released items that something else has superseded. Nothing in Wallaby uses them.
 
+use crate::cluster::{Coordinator, Leader};
+use crate::encoding::Format;
 use crate::spec::Spec;
 
 impl Spec {
@@ -7,6 +9,22 @@ impl Spec {
     #[deprecated(since = "0.4.0", note = "use `workload().keeps_slots()`")]
     pub fn keeps_slots(&self) -> bool {
         self.workload().keeps_slots()
+    }
+}
+
+impl Coordinator {
+    /// Sets whether some nodes read nothing newer than format 3.
+    #[deprecated(since = "0.4.0", note = "use `set_record_format`")]
+    pub fn set_outdated_nodes(&mut self, has_outdated_nodes: bool) {
+        self.set_record_format(if has_outdated_nodes { Format::V3 } else { Format::NEWEST });
+    }
+}
+
+impl Leader {
+    /// Sets whether some nodes read nothing newer than format 3.
+    #[deprecated(since = "0.4.0", note = "use `set_record_format`")]
+    pub fn set_outdated_nodes(&mut self, has_outdated_nodes: bool) {
+        self.set_record_format(if has_outdated_nodes { Format::V3 } else { Format::NEWEST });
     }
 }
 

@@ -5,8 +5,9 @@
 //! migration. Any other change needs a new format: see `docs/compatibility.md`. Do not use
 //! `#[cbor(flat)]`: its unit variants cannot gain fields.
 //!
-//! Format 4 adds the revisions of a study, and rollbacks to an old replica. Only the values that need
-//! it carry its number, so other studies stay readable for nodes and clients of format 3.
+//! Format 4 adds the revisions of a study, and rollbacks to an old end of an epoch. Format 5 adds
+//! rollbacks to an old mid-epoch checkpoint. Only the values that need them carry these numbers, so
+//! other studies stay readable for nodes and clients of format 3.
 
 mod format2;
 mod layouts;
@@ -27,21 +28,30 @@ pub enum Format {
     V2 = 2,
     /// Tagged CBOR.
     V3 = 3,
-    /// Format 3 with revisions, and rollbacks to an old replica.
+    /// Format 3 with revisions, and rollbacks to an old end of an epoch.
     V4 = 4,
+    /// Format 4 with rollbacks to an old mid-epoch checkpoint.
+    V5 = 5,
 }
 
 impl Format {
     /// The newest format.
-    pub const NEWEST: Self = Self::V4;
+    pub const NEWEST: Self = Self::V5;
 
     /// The newest format that a reader of formats up to `number` understands.
     pub fn at_most(number: u16) -> Self {
         match number {
             ..=2 => Self::V2,
             3 => Self::V3,
-            _ => Self::V4,
+            4 => Self::V4,
+            _ => Self::V5,
         }
+    }
+
+    /// The format of a rollback beyond a trial's recent checkpoints, after which `visited`
+    /// partitions of the epoch stay visited.
+    pub(crate) fn of_rollback_to_old_replica(visited: u32) -> Self {
+        if visited == 0 { Self::V4 } else { Self::V5 }
     }
 }
 
@@ -99,22 +109,22 @@ pub trait Versioned: Encode<()> + for<'a> Decode<'a, ()> {
     #[doc(hidden)]
     const FORMAT_2: &'static Layout;
 
-    /// Whether older formats cannot express it.
+    /// The format that it needs, if format 3 cannot express it.
     #[doc(hidden)]
-    fn needs_format_4(&self) -> bool {
-        false
+    fn required_format(&self) -> Option<Format> {
+        None
     }
 }
 
 macro_rules! versioned {
-    ($($type:ty: $prefix:ident, $layout:ident, $needs_format_4:expr;)*) => {$(
+    ($($type:ty: $prefix:ident, $layout:ident, $required_format:expr;)*) => {$(
         impl Versioned for $type {
             const PREFIX: Prefix = Prefix::$prefix;
             const FORMAT_2: &'static Layout = &layouts::$layout;
 
-            fn needs_format_4(&self) -> bool {
-                let needs_format_4: fn(&Self) -> bool = $needs_format_4;
-                needs_format_4(self)
+            fn required_format(&self) -> Option<Format> {
+                let required_format: fn(&Self) -> Option<Format> = $required_format;
+                required_format(self)
             }
         }
     )*};
@@ -122,30 +132,39 @@ macro_rules! versioned {
 
 versioned! {
     JournalEntry: Record, ENTRY, |entry| match &entry.record {
-        Record::StudyCreated(creation) => creation.needs_format_4(),
-        Record::TrialRolledBack { to_old_replica, .. } => to_old_replica.is_some(),
-        record => matches!(record, Record::StudyRevised(_) | Record::TrialRevised { .. }),
+        Record::StudyCreated(creation) => creation.required_format(),
+        Record::TrialRolledBack { visited, to_old_replica: Some(_), .. } => {
+            Some(Format::of_rollback_to_old_replica(*visited))
+        }
+        Record::StudyRevised(_) | Record::TrialRevised { .. } => Some(Format::V4),
+        _ => None,
     };
-    ClusterRecord: Record, CLUSTER_RECORD, |record| {
-        matches!(record, ClusterRecord::Study { entry, .. } if entry.needs_format_4())
+    ClusterRecord: Record, CLUSTER_RECORD, |record| match record {
+        ClusterRecord::Study { entry, .. } => entry.required_format(),
+        _ => None,
     };
-    Message: Message, MESSAGE, |message| {
-        matches!(message, Message::Order(_, LeaderMessage::Start { start, .. }) if start.revision.is_some())
+    Message: Message, MESSAGE, |message| match message {
+        Message::Order(_, LeaderMessage::Start { start, .. }) => {
+            start.revision.is_some().then_some(Format::V4)
+        }
+        _ => None,
     };
-    Creation: Magic, CREATION, |creation| creation.revision.is_some();
-    Config: Magic, CONFIG, |_| false;
-    Event: Magic, EVENT, |event| matches!(event.bare(), Event::RevisionWanted(_));
-    (StudyId, UnitAttempt): Magic, UNIT_NOTE, |_| false;
+    Creation: Magic, CREATION, |creation| creation.revision.is_some().then_some(Format::V4);
+    Config: Magic, CONFIG, |_| None;
+    Event: Magic, EVENT, |event| {
+        matches!(event.bare(), Event::RevisionWanted(_)).then_some(Format::V4)
+    };
+    (StudyId, UnitAttempt): Magic, UNIT_NOTE, |_| None;
 }
 
 /// Encodes `value` for a reader of `format`. Optional fields that the format lacks are dropped. A
 /// variant that it lacks is written in a format that has it, which that reader reports as newer.
 pub fn encode<T: Versioned>(value: &T, format: Format) -> Vec<u8> {
-    let needs_format_4 = value.needs_format_4();
-    let mut bytes = T::PREFIX.write(if needs_format_4 { Format::V4 } else { Format::V3 });
+    let required = value.required_format();
+    let mut bytes = T::PREFIX.write(required.unwrap_or(Format::V3));
     let body = bytes.len();
     minicbor::encode(value, &mut bytes).expect("writing to memory cannot fail");
-    if format > Format::V2 || needs_format_4 {
+    if format > Format::V2 || required.is_some() {
         return bytes;
     }
     format2::from_cbor(T::FORMAT_2, &bytes[body..], T::PREFIX.write(format)).unwrap_or(bytes)
@@ -161,6 +180,7 @@ pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError>
         (2, body) => Ok((Format::V2, body)),
         (3, body) => Ok((Format::V3, body)),
         (4, body) => Ok((Format::V4, body)),
+        (5, body) => Ok((Format::V5, body)),
         (found, _) => Err(DecodeError::Newer { found }),
     }
 }
@@ -172,7 +192,7 @@ pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError>
 pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match split::<T>(bytes)? {
         (Format::V2, body) => from_cbor(&format2::to_cbor(T::FORMAT_2, body).map_err(malformed)?),
-        (Format::V3 | Format::V4, body) => from_cbor(body),
+        (Format::V3 | Format::V4 | Format::V5, body) => from_cbor(body),
     }
 }
 

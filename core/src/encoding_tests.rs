@@ -72,21 +72,23 @@ fn fields_of_a_later_release_are_skipped_in_structs_and_variants() {
 }
 
 #[test]
-fn only_a_rollback_to_an_old_replica_is_stored_as_format_4() {
-    let stored = [4, 0, 0x82, 5, 0x82, 8, 0x84, 1, 2, 3, 0xf5];
-    let mut entry = JournalEntry::decode(&stored).unwrap();
-    assert_eq!(entry.encode(), stored);
-    let Record::TrialRolledBack { to_old_replica, .. } = &mut entry.record else { panic!() };
-    assert_eq!(to_old_replica.take(), Some(true));
-    assert_eq!(entry.encode(), [3, 0, 0x82, 5, 0x82, 8, 0x83, 1, 2, 3]);
+fn only_a_rollback_to_an_old_replica_needs_format_4_or_mid_epoch_format_5() {
+    for (format, visited) in [(4, 0), (5, 3)] {
+        let stored = [format, 0, 0x82, 5, 0x82, 8, 0x84, 1, 2, visited, 0xf5];
+        let mut entry = JournalEntry::decode(&stored).unwrap();
+        assert_eq!(entry.encode(), stored);
+        let Record::TrialRolledBack { to_old_replica, .. } = &mut entry.record else { panic!() };
+        assert_eq!(to_old_replica.take(), Some(true));
+        assert_eq!(entry.encode(), [3, 0, 0x82, 5, 0x82, 8, 0x83, 1, 2, visited]);
+    }
 }
 
 #[test]
 fn a_newer_format_is_reported_as_newer_behind_every_prefix() {
-    let newer = Some(DecodeError::Newer { found: 5 });
-    assert_eq!(decode::<JournalEntry>(&[5, 0, 1]).err(), newer);
-    assert_eq!(decode::<Message>(&[6, 1]).err(), newer);
-    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 5, 0, 1]).err(), newer);
+    let newer = Some(DecodeError::Newer { found: 6 });
+    assert_eq!(decode::<JournalEntry>(&[6, 0, 1]).err(), newer);
+    assert_eq!(decode::<Message>(&[7, 1]).err(), newer);
+    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 6, 0, 1]).err(), newer);
 }
 
 #[test]

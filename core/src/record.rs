@@ -130,7 +130,8 @@ pub enum Record {
         /// How many partitions of that epoch stay visited.
         #[n(2)]
         visited: u32,
-        /// Set if that checkpoint is older than the recent ones that format 3 allows. Format 4.
+        /// Set if that checkpoint is older than the recent ones that format 3 allows. Format 4, or
+        /// format 5 if it is mid-epoch.
         #[n(3)]
         #[serde(skip)]
         to_old_replica: Option<bool>,

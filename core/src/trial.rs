@@ -35,6 +35,11 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
+    /// Orders a trial's checkpoints from oldest to newest.
+    pub(crate) fn progress(&self) -> (Epoch, u32) {
+        (self.epoch, self.visited)
+    }
+
     /// The epoch and number of visited partitions at which a trial resumes from it: mid-epoch, or
     /// at the start of the next epoch.
     pub fn resumes_at(&self, partitions: u32) -> (Epoch, u32) {
@@ -89,6 +94,8 @@ pub struct Trial {
     /// The end-of-epoch checkpoints that are older than `checkpoints`, oldest first. The leader keeps
     /// one of them stored while no newer one is replicated.
     pub(crate) earlier_epochs: Vec<Checkpoint>,
+    /// The same for the mid-epoch checkpoints of this epoch and the previous one.
+    pub(crate) earlier_units: Vec<Checkpoint>,
     /// End-of-epoch checkpoints that PBT successors may still start from.
     pub pinned: Vec<Checkpoint>,
     /// Validated epochs, in order.
@@ -152,6 +159,7 @@ impl Trial {
             visited: Vec::new(),
             checkpoints: Vec::new(),
             earlier_epochs: Vec::new(),
+            earlier_units: Vec::new(),
             pinned: Vec::new(),
             results: Vec::new(),
             best: None,
@@ -318,8 +326,17 @@ impl Trial {
                 self.checkpoints.push(*checkpoint);
             } else if ends_epoch {
                 self.earlier_epochs.push(*checkpoint);
+            } else {
+                self.earlier_units.push(*checkpoint);
             }
         }
+        let expired = self.earlier_units.partition_point(|c| c.epoch.0 + 1 < self.epoch.0);
+        self.earlier_units.drain(..expired);
+    }
+
+    /// The checkpoints that it can roll back to besides those in `checkpoints`.
+    pub(crate) fn earlier_checkpoints(&self) -> impl Iterator<Item = &Checkpoint> {
+        self.earlier_epochs.iter().chain(&self.earlier_units)
     }
 
     /// The checkpoints that are always kept: the newest two, and the one that this epoch started
@@ -425,6 +442,7 @@ impl Trial {
         self.undecided = false;
         self.checkpoints = self.newest().copied().into_iter().collect();
         self.earlier_epochs = Vec::new();
+        self.earlier_units = Vec::new();
         if !cut_short {
             self.losses = Vec::new();
         }
@@ -492,9 +510,11 @@ impl Trial {
     /// from remains.
     pub(crate) fn roll_back(&mut self, epoch: Epoch, visited: u32) {
         self.lost = None;
-        let kept = |c: &Checkpoint| (c.epoch, c.visited) <= (epoch, visited);
+        let kept = |c: &Checkpoint| c.progress() <= (epoch, visited);
         self.checkpoints.retain(kept);
         self.earlier_epochs.retain(kept);
+        self.earlier_units.retain(kept);
+        self.checkpoints.extend(self.earlier_units.pop_if(|c| c.progress() == (epoch, visited)));
         if self.checkpoints.is_empty() {
             self.checkpoints.extend(self.earlier_epochs.pop());
         }
@@ -509,10 +529,13 @@ impl Trial {
                 self.checkpoints.push(*checkpoint);
             } else if ends_epoch(&all, index) {
                 self.earlier_epochs.push(*checkpoint);
+            } else {
+                self.earlier_units.push(*checkpoint);
             }
         }
         self.last_state = self.newest().map(|checkpoint| checkpoint.state);
         if epoch < self.epoch {
+            self.earlier_units.retain(|c| c.epoch == epoch);
             // Further back than one epoch, only its beginning is left to roll back to.
             (self.visited, self.losses) = std::mem::take(&mut self.previous_epoch);
         }
@@ -536,10 +559,10 @@ impl Trial {
             None => return false,
         };
         let matches_target = |c: &Checkpoint| {
-            (c.epoch, c.visited) == (epoch, visited) || c.resumes_at(partitions) == (epoch, visited)
+            c.progress() == (epoch, visited) || c.resumes_at(partitions) == (epoch, visited)
         };
         let is_start = (epoch, visited) == (Epoch(1), 0) && self.from.is_none();
-        let mut all = self.checkpoints.iter().chain(&self.earlier_epochs);
+        let mut all = self.checkpoints.iter().chain(self.earlier_checkpoints());
         visited as usize <= known_visits && (is_start || all.any(matches_target))
     }
 

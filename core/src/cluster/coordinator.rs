@@ -34,6 +34,7 @@ use super::placement::{self, Placement};
 use super::record::{ClusterRecord, DesiredState, StudyId};
 use super::share::UsageTracker;
 use crate::deadlines::Deadlines;
+use crate::encoding::Format;
 use crate::engine::{Command, Event, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, Seq, SlotId, Term, Timestamp};
 use crate::invariants::Violation;
@@ -92,8 +93,8 @@ pub struct Coordinator {
     verified: BTreeSet<(NodeId, Digest)>,
     /// Until when nodes may still report copies of ended studies to this new leader.
     reports_awaited_until: Option<Timestamp>,
-    /// Whether some nodes run an older release.
-    has_outdated_nodes: bool,
+    /// The newest format that all nodes read.
+    record_format: Format,
     full_disks: FullDisks,
     /// Until when studies wait for a node of their numerics class.
     class_waits: BTreeMap<StudyId, Timestamp>,
@@ -147,7 +148,7 @@ impl Coordinator {
                 .studies()
                 .next()
                 .map(|_| Timestamp(now.0 + REPLACE_MILLIS)),
-            has_outdated_nodes: false,
+            record_format: Format::NEWEST,
             full_disks: FullDisks::default(),
             class_waits: BTreeMap::new(),
             copies: Replication::default(),
@@ -257,12 +258,12 @@ impl Coordinator {
         engines.chain(deadlines.into_iter().flatten()).min()
     }
 
-    /// Sets whether some nodes run an older release. Records that it would reject are then avoided.
-    pub fn set_outdated_nodes(&mut self, has_outdated_nodes: bool) {
-        self.has_outdated_nodes = has_outdated_nodes;
+    /// Sets the newest format that all nodes read. Records that need a newer one are avoided.
+    pub fn set_record_format(&mut self, format: Format) {
+        self.record_format = format;
         for id in self.studies.live_ids() {
             if let Some(engine) = self.studies.engine_mut(id) {
-                engine.set_outdated_nodes(has_outdated_nodes);
+                engine.set_record_format(format);
             }
         }
     }
@@ -355,7 +356,7 @@ impl Coordinator {
     fn activate_in_class(&mut self, class: Digest, id: StudyId, mut study: ManagedStudy) {
         study.activate(self.term, class, self.now);
         if let Some(engine) = study.engine_mut() {
-            engine.set_outdated_nodes(self.has_outdated_nodes);
+            engine.set_record_format(self.record_format);
             let offline =
                 study.placement.iter().flatten().filter(|node| !self.hosts.contains(**node));
             for node in offline.copied().collect::<BTreeSet<_>>() {

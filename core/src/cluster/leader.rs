@@ -9,6 +9,7 @@ use super::event_log::{EventKind, LeaveReason};
 use super::message::{Incarnation, LeaderMessage, Message, NodeMessage, NodeReport};
 use super::reachability::{LivenessChange, NodeLiveness, Reachability};
 use super::record::{ClusterRecord, StudyId};
+use crate::encoding::Format;
 use crate::ids::{Digest, NodeId, Term, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -80,9 +81,9 @@ impl Leader {
         self.coordinator.find_origins_with(find_origins);
     }
 
-    /// See [`Coordinator::set_outdated_nodes`].
-    pub fn set_outdated_nodes(&mut self, has_outdated_nodes: bool) {
-        self.coordinator.set_outdated_nodes(has_outdated_nodes);
+    /// See [`Coordinator::set_record_format`].
+    pub fn set_record_format(&mut self, format: Format) {
+        self.coordinator.set_record_format(format);
     }
 
     /// The next command, in order.

@@ -2,6 +2,7 @@
 //! demand for slots and checkpoint copies.
 
 use super::{Engine, UnitAttempt};
+use crate::encoding::Format;
 use crate::ids::{Digest, NodeId, SlotId, Timestamp, TrialId};
 use crate::program::GRACE_SECONDS;
 use crate::study::{Phase, Study};
@@ -64,10 +65,9 @@ impl Engine {
         self.checkpoints.archive = Some(node);
     }
 
-    /// Sets whether the cluster has nodes of an older release, which must be able to replay the
-    /// journal.
-    pub(crate) fn set_outdated_nodes(&mut self, has_outdated_nodes: bool) {
-        self.checkpoints.has_outdated_nodes = has_outdated_nodes;
+    /// Sets the newest format that all nodes can replay.
+    pub(crate) fn set_record_format(&mut self, format: Format) {
+        self.checkpoints.record_format = format;
     }
 
     /// Notes that a node no longer has a checkpoint. Trials that were queued to continue from it are
@@ -193,9 +193,12 @@ impl Engine {
             kept.contains(&c.state) && (self.closes_epoch(c) || !needed.contains(&c.state))
         });
         let pinned = trial.pinned.iter().filter(|c| !trial.checkpoints.contains(c));
-        let fallbacks = self.checkpoints.old_fallbacks(trial);
-        let fallback = fallbacks.filter(|c| self.checkpoints.has_known_copy(&c.state)).take(1);
-        let lasting = lasting.chain(pinned).chain(fallback);
+        let fallbacks = [true, false].into_iter().filter_map(|closes_epoch| {
+            self.checkpoints.old_fallbacks(trial).find(|c| {
+                self.closes_epoch(c) == closes_epoch && self.checkpoints.has_known_copy(&c.state)
+            })
+        });
+        let lasting = lasting.chain(pinned).chain(fallbacks);
         let lasting = lasting.map(|checkpoint| to_copy(checkpoint, None));
         // Where the next unit runs, or is predicted to run.
         let runs_on = self.running.slot_of(id).map(|slot| slot.node);

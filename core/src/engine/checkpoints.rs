@@ -2,6 +2,7 @@
 //! released.
 
 use super::retention::Retention;
+use crate::encoding::Format;
 use crate::ids::{Digest, NodeId, Seq, TrialId};
 use crate::membership::ClusterView;
 use crate::study::Study;
@@ -26,8 +27,8 @@ pub(super) struct Checkpoints {
     pub(super) expected_nodes: Option<usize>,
     /// The archive node, if there is one.
     pub(super) archive: Option<NodeId>,
-    /// A node of an older release would reject the record of a rollback to an old fallback.
-    pub(super) has_outdated_nodes: bool,
+    /// The newest format that all nodes read. A rollback to an old fallback needs a recent one.
+    pub(super) record_format: Format,
 }
 
 impl Checkpoints {
@@ -41,7 +42,7 @@ impl Checkpoints {
             reported_best: None,
             expected_nodes: None,
             archive: None,
-            has_outdated_nodes: false,
+            record_format: Format::NEWEST,
         }
     }
 
@@ -164,7 +165,7 @@ impl Checkpoints {
         self.retention.kept_for(trial)
     }
 
-    /// The fallbacks of a trial that are older than all of [`Trial::checkpoints`], newest first.
+    /// The fallbacks of a trial that have left [`Trial::checkpoints`]; the newest of each kind first.
     pub(super) fn old_fallbacks(&self, trial: &Trial) -> impl Iterator<Item = &Checkpoint> {
         let fallbacks = self.retention.fallbacks_of(trial.id).iter().rev();
         fallbacks.filter(|fallback| !trial.checkpoints.contains(fallback))

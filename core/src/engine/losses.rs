@@ -1,6 +1,7 @@
 //! Handles lost trainers and checkpoints, and detects stalls.
 
 use super::{Engine, Event, UnitAttempt};
+use crate::encoding::Format;
 use crate::ids::{Digest, Epoch, PartitionId, SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
 use crate::record::{Pause, Record, TrialEnd};
@@ -81,11 +82,13 @@ impl Engine {
             let (epoch, visited) = self.resume_point(trial, **c);
             trial.can_roll_back(epoch, visited, self.study.partitions())
         };
-        let fallbacks =
-            self.checkpoints.old_fallbacks(trial).filter(|_| !self.checkpoints.has_outdated_nodes);
-        let all = trial.checkpoints.iter().rev().chain(fallbacks);
+        let fallbacks = self.checkpoints.old_fallbacks(trial).filter(|c| {
+            let (_, visited) = self.resume_point(trial, **c);
+            Format::of_rollback_to_old_replica(visited) <= self.checkpoints.record_format
+        });
+        let all = trial.checkpoints.iter().chain(fallbacks);
         let others = all.filter(|c| Some(c.state) != except);
-        others.filter(is_available).find(fits).copied()
+        others.filter(is_available).filter(fits).max_by_key(|c| c.progress()).copied()
     }
 
     /// Rolls back to the previous checkpoint, because the newest is unusable.

@@ -1,11 +1,10 @@
 //! Which checkpoints must be kept: those that trials may resume from, and the best model. Tracks
 //! the owners of each, because two trials may have identical checkpoints.
 //!
-//! A trial's newest replicated checkpoint is kept until a newer one is replicated, or until it leaves
-//! [`Trial::checkpoints`]. Otherwise a node that produces checkpoints faster than they are copied
-//! could lose all of them when it fails.
-//! Checkpoints within an epoch are useless two epochs later, so its newest replicated end-of-epoch
-//! checkpoint is kept as well, however old: its fallback.
+//! A trial's newest replicated checkpoint is kept until a newer one is replicated. Otherwise a node
+//! that produces checkpoints faster than they are copied could lose all of them when it fails. A
+//! mid-epoch checkpoint is useless two epochs later, so the newest replicated end of an epoch is kept
+//! as well, however old. These two are the trial's fallbacks.
 
 use crate::ids::{Digest, TrialId};
 use crate::study::Study;
@@ -17,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Retention {
     owners: BTreeMap<Digest, BTreeSet<TrialId>>,
     trials: BTreeMap<TrialId, Vec<Digest>>,
-    /// Each active trial's fallback. Several are inherited from an earlier leader, until one is known
-    /// to be replicated.
+    /// Each active trial's fallbacks. A new leader inherits all candidates, until it knows which are
+    /// replicated.
     fallbacks: BTreeMap<TrialId, Vec<Checkpoint>>,
     best: Option<Digest>,
     /// Storage is short, so checkpoints that only a larger budget would need are not kept.
@@ -32,9 +31,10 @@ impl Retention {
         let mut retention = Self::default();
         for trial in &study.trials {
             let live = trial.checkpoints.iter().filter(|_| trial.end.is_none());
-            let live = live.chain(&trial.earlier_epochs);
-            if !trial.earlier_epochs.is_empty() {
-                retention.fallbacks.insert(trial.id, trial.earlier_epochs.clone());
+            let live = live.chain(trial.earlier_checkpoints());
+            let candidates: Vec<Checkpoint> = trial.earlier_checkpoints().copied().collect();
+            if !candidates.is_empty() {
+                retention.fallbacks.insert(trial.id, candidates);
             }
             retention.keep(trial.id, live.chain(trial.lasting()).map(|c| c.state).collect());
         }
@@ -100,20 +100,28 @@ impl Retention {
         let Some((trial, newest)) = live.and_then(|trial| Some((trial, trial.newest()?))) else {
             return;
         };
-        // A rollback may have undone them.
-        fallbacks.retain(|c| (c.epoch, c.visited) <= (newest.epoch, newest.visited));
-        let exists = |c: &&Checkpoint| *c == newest || self.keeps(&c.state);
-        let epoch_ends = trial.checkpoints.iter().filter(|c| c.visited >= partitions);
-        let candidates = fallbacks.iter().chain(epoch_ends.filter(exists));
-        if let Some(safe) = candidates.filter(|c| is_safe(c)).max_by_key(|c| c.epoch) {
-            fallbacks = vec![*safe];
+        let ends_epoch = |c: &Checkpoint| c.visited >= partitions;
+        // A rollback may have undone them, and mid-epoch ones expire.
+        fallbacks.retain(|c| {
+            c.progress() <= newest.progress() && (ends_epoch(c) || c.epoch.0 + 1 >= trial.epoch.0)
+        });
+        let recent = trial.checkpoints.iter().filter(|c| *c == newest || self.keeps(&c.state));
+        let safe: Vec<Checkpoint> =
+            fallbacks.iter().chain(recent).filter(|c| is_safe(c)).copied().collect();
+        if let Some(end) = safe.iter().filter(|c| ends_epoch(c)).max_by_key(|c| c.progress()) {
+            fallbacks = vec![*end];
+        }
+        if let Some(unit) = safe.iter().max_by_key(|c| c.progress()).filter(|c| !ends_epoch(c)) {
+            fallbacks.retain(ends_epoch);
+            fallbacks.push(*unit);
         }
         if !fallbacks.is_empty() {
             self.fallbacks.insert(id, fallbacks);
         }
     }
 
-    /// The end-of-epoch checkpoints that a trial falls back on if all newer ones are lost.
+    /// The checkpoints that a trial falls back on if all newer ones are lost: ends of epochs, then
+    /// mid-epoch ones, each oldest first.
     pub(super) fn fallbacks_of(&self, trial: TrialId) -> &[Checkpoint] {
         self.fallbacks.get(&trial).map(Vec::as_slice).unwrap_or_default()
     }

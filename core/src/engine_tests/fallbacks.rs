@@ -1,6 +1,7 @@
 //! A trial that trains faster than its checkpoints are replicated.
 
 use super::*;
+use crate::encoding::Format;
 use crate::ids::Epoch;
 
 /// Node 1 has trained 20 epochs, of which only the first has reached node 2.
@@ -51,6 +52,71 @@ fn a_newer_replica_replaces_it() {
 #[test]
 fn during_an_upgrade_it_rolls_back_as_older_nodes_expect() {
     let mut leader = far_ahead_of_its_replica();
-    leader.engine.set_outdated_nodes(true);
+    leader.engine.set_record_format(Format::V3);
+    assert!(appended(&leader.send(left(1, 1))).contains(&rolled_back(0, 1, 0)));
+}
+
+/// Node 1 has trained 14 of 20 partitions, and only the second checkpoint has reached node 2.
+fn far_ahead_within_an_epoch() -> Leader {
+    let nodes = [offer(1, 0..20), offer(0, 0..20)];
+    let (mut leader, attempts) = Leader::with_nodes(creation(1, 3, 20), nodes);
+    let third = leader.advance(attempts[0], 2, 1.0);
+    leader.send(Event::StateStored { node: NodeId(2), state: state(0, 1, 2) });
+    leader.advance(third, 12, 1.0);
+    leader
+}
+
+fn rolled_back_to_second_unit() -> Record {
+    let (trial, epoch) = (TrialId(0), Epoch(1));
+    Record::TrialRolledBack { trial, epoch, visited: 2, to_old_replica: Some(true) }
+}
+
+#[test]
+fn it_keeps_its_last_replicated_unit_and_resumes_from_it() {
+    let mut leader = far_ahead_within_an_epoch();
+    assert!(!leader.engine.keeps(&state(0, 1, 3)), "other old checkpoints are released");
+    assert!(appended(&leader.send(left(1, 1))).contains(&rolled_back_to_second_unit()));
+    let next = leader.settle(joined(2, 1, offer(1, 0..20)));
+    assert_eq!(next[0].input, Some(state(0, 1, 2)));
+}
+
+#[test]
+fn the_next_leader_keeps_the_replicated_unit_too() {
+    let (mut leader, _) = far_ahead_within_an_epoch().successor();
+    leader.send(joined(2, 1, offer(1, 0..20)));
+    leader.settle(Event::StateStored { node: NodeId(2), state: state(0, 1, 2) });
+    let commands = leader.wait(STALL_MILLIS_MAX + 1).send(Event::Ticked);
+    assert!(appended(&commands).contains(&rolled_back_to_second_unit()), "{commands:?}");
+}
+
+#[test]
+fn a_replicated_unit_is_preferred_to_the_start_of_its_epoch() {
+    let mut leader = far_ahead_within_an_epoch();
+    let running = *leader.engine.running().next().unwrap();
+    let validation = leader.advance(running, 6, 1.0);
+    leader.send(Event::StateStored { node: NodeId(2), state: state(0, 1, 20) });
+    let third = leader.advance(validation, 3, 1.0);
+    leader.send(Event::StateStored { node: NodeId(2), state: state(0, 2, 2) });
+    leader.advance(third, 12, 1.0);
+    assert!(!leader.engine.keeps(&state(0, 1, 2)));
+    leader.send(left(1, 1));
+    let next = leader.settle(joined(2, 1, offer(1, 0..20)));
+    assert_eq!(next[0].input, Some(state(0, 2, 2)));
+}
+
+#[test]
+fn a_replicated_unit_is_released_once_it_is_too_old_to_resume_from() {
+    let mut leader = far_ahead_within_an_epoch();
+    let running = *leader.engine.running().next().unwrap();
+    let last_of_second_epoch = leader.advance(running, 26, 1.0);
+    assert!(leader.engine.keeps(&state(0, 1, 2)));
+    leader.advance(last_of_second_epoch, 3, 1.0);
+    assert!(!leader.engine.keeps(&state(0, 1, 2)));
+}
+
+#[test]
+fn nodes_of_format_4_get_no_rollback_to_an_old_unit() {
+    let mut leader = far_ahead_within_an_epoch();
+    leader.engine.set_record_format(Format::V4);
     assert!(appended(&leader.send(left(1, 1))).contains(&rolled_back(0, 1, 0)));
 }

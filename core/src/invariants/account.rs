@@ -39,8 +39,8 @@ impl Account {
 
     /// A trial that is taken over with its existing progress.
     pub(super) fn of(trial: &Trial) -> Self {
-        let checkpoints = trial.earlier_epochs.iter().chain(&trial.checkpoints);
-        let states = checkpoints.map(|c| ((c.epoch, c.visited), c.state)).collect();
+        let checkpoints = trial.earlier_checkpoints().chain(&trial.checkpoints);
+        let states = checkpoints.map(|c| (c.progress(), c.state)).collect();
         Self {
             epoch: trial.epoch,
             visited: trial.visited.clone(),

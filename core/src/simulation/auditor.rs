@@ -133,7 +133,10 @@ impl World {
         let (Some((id, trial)), None) = (owners.next(), owners.next()) else { return None };
         let states = states(trial);
         let fallbacks = trial.earlier_epochs.iter().map(|checkpoint| &checkpoint.state);
+        // Copies that the leader has released may still be on disk, so only its view counts.
+        let mut earlier_units = trial.earlier_units.iter();
         let is_excused = states.iter().any(|state| self.degraded.contains(state))
+            || earlier_units.any(|checkpoint| coordinator.holders(&checkpoint.state).len() >= 2)
             || states.iter().chain(fallbacks).any(is_replicated);
         (!is_excused).then_some((id, trial.id))
     }

@@ -112,6 +112,7 @@ fn replaying_from_any_rollback_target_gives_the_same_trial() {
             assert_eq!(known.last(), undisturbed.trials[0].checkpoints.last());
             study.trials[0].checkpoints = undisturbed.trials[0].checkpoints.clone();
             study.trials[0].earlier_epochs = undisturbed.trials[0].earlier_epochs.clone();
+            study.trials[0].earlier_units = undisturbed.trials[0].earlier_units.clone();
             // Repeated work still counts towards the timeout.
             study.trials[0].compute_millis = undisturbed.trials[0].compute_millis;
             assert_eq!(study.trials, undisturbed.trials, "{progress} to {epoch}, {visited}");
@@ -126,7 +127,7 @@ fn replaying_from_any_rollback_target_gives_the_same_trial() {
 fn a_trial_can_roll_back_twice_in_a_row() {
     let mut study = after(2 * EPOCH_LEN);
     study.apply(&at(98, rolled_back(0, 2, 2))).unwrap();
-    assert_eq!(rollback_targets(&study), [(1, 0), (2, 0), (2, 2)]);
+    assert_eq!(rollback_targets(&study), [(1, 0), (2, 0), (2, 1), (2, 2)]);
     study.apply(&at(99, rolled_back(0, 1, 0))).unwrap();
     let trial = &study.trials[0];
     assert_eq!((trial.epoch, trial.visited.len()), (Epoch(1), 0));

@@ -3,6 +3,7 @@
 use super::Coordinator;
 use super::host::Host;
 use super::managed_study::ManagedStudy;
+use crate::encoding::Format;
 use crate::ids::{Digest, NodeId};
 use crate::record::Manifest;
 
@@ -131,8 +132,8 @@ impl Coordinator {
         };
         let running = self.studies.live().filter_map(|(_, study)| warning(study));
         let shards = self.studies.all().filter_map(|(_, study)| leaves_shards(study));
-        let outdated =
-            (self.has_outdated_nodes && self.studies.all().next().is_some()).then(|| {
+        let outdated = (self.record_format < Format::V4 && self.studies.all().next().is_some())
+            .then(|| {
                 format!(
                     "some nodes run an older release, which neither verifies copies nor takes over \
                  logs, so logs may leave with {}; finish the upgrade first to keep them",

@@ -107,7 +107,7 @@ fn a_draining_node_stays_until_the_removal_of_its_study_is_durable() {
 fn a_drain_beside_an_older_release_warns() {
     let (mut cluster, _) = ended_study(2);
     assert_eq!(cluster.coordinator.drain_warnings(NodeId(1)), Vec::<String>::new());
-    cluster.coordinator.set_outdated_nodes(true);
+    cluster.coordinator.set_record_format(crate::encoding::Format::V3);
     let warnings = cluster.coordinator.drain_warnings(NodeId(1));
     assert!(matches!(&warnings[..], [only] if only.contains("older release")), "{warnings:?}");
 }
