@@ -2,8 +2,9 @@
 //!
 //! Protocol 1 carries format 2, and protocol 2 format 3. Protocol 3 adds shards and the epoch's context
 //! for user code. Protocol 4 carries format 4, and adds the one-source rule for printed metrics and
-//! private working directories. Protocol 5 carries format 5. Peers announce a range and use the newest
-//! version that both speak, so a cluster can be upgraded one node at a time.
+//! private working directories. Protocol 5 carries format 5, and adds a checksum to a node's report.
+//! Peers announce a range and use the newest version that both speak, so a cluster can be upgraded
+//! one node at a time.
 
 use http::HeaderMap;
 use std::fmt;

@@ -42,7 +42,8 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         data: false,
         origin: None,
     };
-    let holds = NodeMessage::Holds { blobs: vec![(digest, Stamp(3)); 2], more: false };
+    let holds =
+        NodeMessage::Holds { blobs: vec![(digest, Stamp(3)); 2], more: false, checksum: None };
     let messages = [
         Message::Order(Term(3), LeaderMessage::Report),
         Message::Order(Term(3), copy),

@@ -46,7 +46,7 @@ use downloads::Downloads;
 use event_recorder::EventRecorder;
 use fetch_backoff::FetchBackoff;
 use full_disks::FullDisks;
-use garbage::GarbageCollector;
+use garbage::{Disposal, GarbageCollector, PendingRelease};
 use host::Hosts;
 use managed_study::ManagedStudy;
 use replication::Replication;
@@ -110,8 +110,8 @@ pub struct Coordinator {
     /// Batches that are not durable yet, each with the last record of every study in it and the
     /// time it was flushed.
     pending: VecDeque<(Ticket, BTreeMap<StudyId, Seq>, Timestamp)>,
-    /// The blobs of removed studies, each set with the batch that records the removal.
-    pending_releases: Vec<(Ticket, BTreeSet<Digest>)>,
+    /// Blobs that are needed until a removal or a rollback is durable, oldest first.
+    pending_releases: VecDeque<PendingRelease>,
     commands: VecDeque<ClusterCommand>,
     violation: Option<Violation>,
 }
@@ -160,7 +160,7 @@ impl Coordinator {
             usage: UsageTracker::new(now),
             last_ticket: 0,
             pending: VecDeque::new(),
-            pending_releases: Vec::new(),
+            pending_releases: VecDeque::new(),
             commands: VecDeque::new(),
             violation: None,
         };
@@ -388,16 +388,6 @@ impl Coordinator {
         }
     }
 
-    /// Releases the blobs of studies whose removal is durable as of `ticket`.
-    fn release_removed_studies(&mut self, ticket: Ticket) {
-        let leaving = std::mem::take(&mut self.pending_releases);
-        let (due, rest): (Vec<_>, Vec<_>) = leaving.into_iter().partition(|(t, _)| *t <= ticket);
-        self.pending_releases = rest;
-        for blob in due.into_iter().flat_map(|(_, blobs)| blobs) {
-            self.release(blob);
-        }
-    }
-
     /// Protects uploads from garbage collection. Data of an existing study needs no reservation.
     fn reserve(&mut self, blobs: Vec<Digest>) {
         let until = Timestamp(self.now.0 + RESERVED_MILLIS);
@@ -480,7 +470,7 @@ impl Coordinator {
     }
 
     fn on_durable(&mut self, ticket: Ticket) {
-        self.release_removed_studies(ticket);
+        self.release_durable(ticket);
         while let Some((first, _, _)) = self.pending.front() {
             if *first > ticket {
                 break;
@@ -532,9 +522,7 @@ impl Coordinator {
                 Command::Rest => {}
             }
         }
-        for state in abandoned {
-            self.abandon(state);
-        }
+        self.release_when_durable(abandoned.into_iter().collect(), Disposal::AfterGracePeriod);
     }
 
     fn start_unit(&mut self, study: StudyId, start: Start) {
@@ -569,7 +557,9 @@ impl Coordinator {
     }
 
     fn is_needed(&self, blob: &Digest) -> bool {
-        self.reserved.contains(blob) || self.studies.need(blob)
+        self.reserved.contains(blob)
+            || self.studies.need(blob)
+            || self.pending_releases.iter().any(|pending| pending.blobs.contains(blob))
     }
 
     fn flush(&mut self) {

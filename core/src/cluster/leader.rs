@@ -6,7 +6,7 @@ use super::coordinator::{
     ClusterCommand, ClusterEvent, Coordinator, CopyPurpose, FindOrigins, Ticket,
 };
 use super::event_log::{EventKind, LeaveReason};
-use super::message::{Incarnation, LeaderMessage, Message, NodeMessage, NodeReport};
+use super::message::{Incarnation, LeaderMessage, Message, NodeMessage, NodeReport, checksum_of};
 use super::reachability::{LivenessChange, NodeLiveness, Reachability};
 use super::record::{ClusterRecord, StudyId};
 use crate::encoding::Format;
@@ -209,9 +209,17 @@ impl Leader {
         }
         match message {
             NodeMessage::Report { report, more } => self.handle_report(now, from, *report, more),
-            NodeMessage::Holds { blobs, more } => {
+            NodeMessage::Holds { blobs, more, checksum } => {
                 let Some(mut report) = self.partial_reports.remove(from) else { return };
                 report.held.extend(blobs);
+                if let Some(checksum) = checksum {
+                    report.held.sort();
+                    report.held.dedup();
+                    // The request for a report is repeated until one arrives whole.
+                    if checksum_of(&report.held) != checksum {
+                        return;
+                    }
+                }
                 self.handle_report(now, from, report, more);
             }
             // Messages from a node that has not reported are stale.
@@ -390,5 +398,35 @@ mod tests {
         assert_eq!(leader.reachability().node(&first), Some(NodeId(1)));
         leader.observe_node(now, NodeId(2), &second, NodeLiveness::Left, false);
         assert_eq!(leader.reachability().node(&first), None);
+    }
+
+    #[test]
+    fn a_report_that_lacks_a_chunk_is_not_accepted() {
+        let (now, from) = (Timestamp(0), Incarnation::new("node1", 1));
+        let held = [1, 2, 3].map(|byte| (Digest([byte; 32]), crate::ids::Stamp(1)));
+        for (chunks, is_whole) in [(&[2][..], false), (&[1, 2], true), (&[1, 1, 2], true)] {
+            let mut leader = Leader::new(&Catalog::default(), Term(1), Digest([0; 32]), 2, now);
+            let report = Box::new(NodeReport {
+                node: NodeId(1),
+                boot: 1,
+                name: "node1".to_owned(),
+                slots: 1,
+                numerics: Digest([0; 32]),
+                room: 1 << 30,
+                held: vec![held[0]],
+                draining: false,
+                told: Vec::new(),
+                capacity: None,
+                device: None,
+                elapsed: None,
+            });
+            leader.receive(now, &from, Term(1), NodeMessage::Report { report, more: true });
+            for &index in chunks {
+                let (blobs, more) = (vec![held[index]], index < 2);
+                let checksum = (!more).then(|| checksum_of(&held));
+                leader.receive(now, &from, Term(1), NodeMessage::Holds { blobs, more, checksum });
+            }
+            assert_eq!(leader.reachability().node(&from).is_some(), is_whole, "{chunks:?}");
+        }
     }
 }

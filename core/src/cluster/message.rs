@@ -140,6 +140,11 @@ pub enum NodeMessage {
         /// Whether more chunks follow.
         #[n(1)]
         more: bool,
+        /// In the last chunk: the checksum of all chunks, since one may have been lost with its
+        /// session. `None` before protocol 5.
+        #[n(2)]
+        #[serde(skip)]
+        checksum: Option<Digest>,
     },
     /// An event for a study. A result carries the stamp of its checkpoint, if the node still holds
     /// it.
@@ -219,6 +224,15 @@ pub struct NodeReport {
     #[n(11)]
     #[serde(skip)]
     pub elapsed: Option<Vec<(StudyId, UnitAttempt, u64)>>,
+}
+
+/// The checksum of a report's sorted list of blobs.
+pub(super) fn checksum_of(held: &[(Digest, Stamp)]) -> Digest {
+    let mut hasher = blake3::Hasher::new();
+    for (blob, _) in held {
+        hasher.update(&blob.0);
+    }
+    Digest(hasher.finalize().into())
 }
 
 impl Message {

@@ -7,7 +7,9 @@
 
 mod slot;
 
-use super::message::{Incarnation, LeaderMessage, Message, NodeMessage, NodeReport, Origin};
+use super::message::{
+    Incarnation, LeaderMessage, Message, NodeMessage, NodeReport, Origin, checksum_of,
+};
 use super::record::StudyId;
 use crate::engine::{Event, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, SlotId, Stamp, Term, Timestamp};
@@ -407,7 +409,9 @@ impl Node {
         let more = parts.len() > 0;
         self.send(NodeMessage::Report { report: Box::new(report), more });
         while let Some(part) = parts.next() {
-            self.send(NodeMessage::Holds { blobs: part.to_vec(), more: parts.len() > 0 });
+            let more = parts.len() > 0;
+            let checksum = (!more).then(|| checksum_of(&held));
+            self.send(NodeMessage::Holds { blobs: part.to_vec(), more, checksum });
         }
     }
 

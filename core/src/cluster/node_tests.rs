@@ -196,7 +196,9 @@ fn report_is_chunked_and_includes_every_result() {
         elapsed: None,
     };
     let first = NodeMessage::Report { report: Box::new(report), more: true };
-    let second = NodeMessage::Holds { blobs: vec![(Digest([9; 32]), Stamp(1))], more: false };
+    let checksum = Some(Digest::of([[1; 32], [8; 32], [9; 32]].as_flattened()));
+    let blobs = vec![(Digest([9; 32]), Stamp(1))];
+    let second = NodeMessage::Holds { blobs, more: false, checksum };
     assert_eq!(commands, [script.message(first), script.message(second)]);
 }
 

@@ -6,10 +6,10 @@
 //! left behind, or that are now placed elsewhere.
 
 use super::Coordinator;
-use super::events::ClusterCommand;
+use super::events::{ClusterCommand, Ticket};
 use crate::deadlines::Deadlines;
 use crate::ids::{Digest, NodeId, Stamp, Timestamp};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How long a blob must be unused before it is removed. A result in flight, or a checkpoint that is
 /// recomputed after a rollback, becomes needed within this time.
@@ -18,6 +18,22 @@ const GRACE_MILLIS: u64 = 60_000;
 /// A release command may be lost, so the node is asked for a report after this time. Until then its
 /// claims to hold the released blob are ignored, unless the stamp is newer.
 const TOMBSTONE_MILLIS: u64 = 60_000;
+
+/// When a blob that is no longer needed is removed.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Disposal {
+    AtOnce,
+    /// It may be about to be recomputed.
+    AfterGracePeriod,
+}
+
+/// Blobs that the journal still needs until the batch `ticket` is durable.
+#[derive(Debug)]
+pub(super) struct PendingRelease {
+    ticket: Ticket,
+    pub(super) blobs: BTreeSet<Digest>,
+    disposal: Disposal,
+}
 
 /// Candidates for removal, and tombstones of removed blobs.
 #[derive(Debug, Default)]
@@ -140,6 +156,27 @@ impl GarbageCollector {
 }
 
 impl Coordinator {
+    /// Keeps blobs until the records that are about to be flushed are durable. Studies can share a
+    /// blob, so another one could otherwise release it before then.
+    pub(super) fn release_when_durable(&mut self, blobs: BTreeSet<Digest>, disposal: Disposal) {
+        if !blobs.is_empty() {
+            let ticket = Ticket(self.last_ticket + 1);
+            self.pending_releases.push_back(PendingRelease { ticket, blobs, disposal });
+        }
+    }
+
+    /// Disposes of the blobs that were kept for batches up to `ticket`.
+    pub(super) fn release_durable(&mut self, ticket: Ticket) {
+        while let Some(due) = self.pending_releases.pop_front_if(|next| next.ticket <= ticket) {
+            for blob in due.blobs {
+                match due.disposal {
+                    Disposal::AtOnce => self.release(blob),
+                    Disposal::AfterGracePeriod => self.abandon(blob),
+                }
+            }
+        }
+    }
+
     /// Removes blobs whose grace period has ended, and requests the reports that are due.
     pub(super) fn collect_garbage(&mut self) {
         while let Some(node) = self.garbage.report_deadlines.pop_due(self.now) {

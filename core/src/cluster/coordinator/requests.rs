@@ -1,8 +1,9 @@
 //! Handles user requests: submitting, prioritising, labelling, pausing, cancelling and removing
 //! studies.
 
+use super::Coordinator;
+use super::garbage::Disposal;
 use super::managed_study::ManagedStudy;
-use super::{Coordinator, Ticket};
 use crate::cluster::label::LabelChange;
 use crate::cluster::placement::Placement;
 use crate::cluster::record::{ClusterRecord, DEFAULT_PRIORITY, DesiredState, StudyId};
@@ -72,7 +73,7 @@ impl Coordinator {
     pub(super) fn remove_study(&mut self, study: StudyId) {
         if let Some(removed) = self.studies.remove(study) {
             self.unflushed_records.push(ClusterRecord::Removed { study });
-            self.pending_releases.push((Ticket(self.last_ticket + 1), removed.blobs()));
+            self.release_when_durable(removed.blobs(), Disposal::AtOnce);
         }
     }
 

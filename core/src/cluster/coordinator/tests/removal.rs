@@ -139,3 +139,52 @@ fn cancelling_a_paused_study_releases_its_checkpoints() {
     assert!(cluster.ended() && needed(&cluster).len() < before.len());
     assert!(cluster.nodes.values().all(|node| node.blobs.is_subset(&needed(&cluster))));
 }
+
+/// Handles an event without making anything durable. Returns the new batches and the released blobs.
+fn send_without_journal(
+    cluster: &mut TestCluster,
+    event: ClusterEvent,
+) -> (Vec<Ticket>, BTreeSet<Digest>) {
+    cluster.coordinator.handle(Timestamp(cluster.now), event);
+    let (mut tickets, mut released) = (Vec::new(), BTreeSet::new());
+    while let Some(command) = cluster.coordinator.poll() {
+        match command {
+            ClusterCommand::Append { ticket, .. } => tickets.push(ticket),
+            ClusterCommand::Release { blob, .. } => _ = released.insert(blob),
+            _ => {}
+        }
+    }
+    (tickets, released)
+}
+
+#[test]
+fn shared_blobs_stay_until_the_removal_of_both_studies_is_durable() {
+    let mut cluster = TestCluster::new(2);
+    let studies = ["study", "twin"].map(|name| cluster.submit(name, 2, 2, DEFAULT_PRIORITY));
+    cluster.finish();
+    let blobs = cluster.coordinator.studies.get(studies[1]).unwrap().blobs();
+    let [first, second] =
+        studies.map(|id| send_without_journal(&mut cluster, ClusterEvent::Removed(id)).0[0]);
+    let (_, released) = send_without_journal(&mut cluster, ClusterEvent::Durable(first));
+    assert_eq!(&released & &blobs, BTreeSet::new());
+    let (_, released) = send_without_journal(&mut cluster, ClusterEvent::Durable(second));
+    assert_eq!(released, blobs);
+}
+
+#[test]
+fn a_checkpoint_is_needed_until_the_rollback_that_abandons_it_is_durable() {
+    let mut cluster = TestCluster::new(2);
+    let study = cluster.submit("study", 1, 4, DEFAULT_PRIORITY);
+    cluster.nodes.values_mut().for_each(|node| node.is_far = true);
+    while cluster.last_checkpoints(study) == [None] {
+        cluster.step();
+    }
+    let state = cluster.last_checkpoints(study)[0].unwrap();
+    let [node] = cluster.coordinator.holders(&state)[..] else { panic!("it has a replica") };
+    let event = ClusterEvent::NodeLeft { node, boot: 1 };
+    let (tickets, _) = send_without_journal(&mut cluster, event);
+    assert!(!cluster.coordinator.studies.need(&state), "the trial has rolled back");
+    assert!(cluster.coordinator.is_needed(&state));
+    send_without_journal(&mut cluster, ClusterEvent::Durable(*tickets.last().unwrap()));
+    assert!(!cluster.coordinator.is_needed(&state));
+}
