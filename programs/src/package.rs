@@ -47,6 +47,7 @@ const FILES: &[(&str, &str)] = embedded![
     "recorded_class.py",
     "runtime.py",
     "scoring.py",
+    "scratch.py",
     "script.py",
     "shared_state.py",
     "skew.py",

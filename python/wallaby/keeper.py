@@ -16,12 +16,12 @@ import signal
 import socket
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
 from typing import Any, Optional
 
 from .process import StudyFailed, program
+from .scratch import ScratchFolder
 
 #: Settings are the keys of `[cluster]` and `[node]`, with `secret`, `host` and `gpus`.
 Settings = dict[str, Any]
@@ -161,24 +161,10 @@ def _keep(node: "subprocess.Popen[bytes]") -> None:
         node.wait()
 
 
-@contextlib.contextmanager
-def _scratch(parent: Optional[str]) -> Iterator[str]:
-    """A new folder. Those of keepers that were killed on this host are removed."""
-    for lock in pathlib.Path(parent or tempfile.gettempdir()).glob(f"{_PREFIX}*/lock"):
-        with contextlib.suppress(OSError), open(lock, "r+") as file:
-            if lock.stat().st_uid == os.geteuid() and file.read() == socket.gethostname():
-                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                shutil.rmtree(lock.parent)
-    with tempfile.TemporaryDirectory(prefix=_PREFIX, dir=parent) as folder, open(f"{folder}/lock", "w") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        print(socket.gethostname(), end="", file=file, flush=True)
-        yield folder
-
-
 def main() -> int:
     settings = json.loads(sys.stdin.readline())
     log = settings.pop("log", None)
-    with _scratch(settings.pop("scratch", None)) as folder:
+    with ScratchFolder(settings.pop("scratch", None), _PREFIX) as folder:
         config, environment = _configure(settings, pathlib.Path(folder))
         with open(log or os.path.join(folder, "log"), "w+", errors="replace") as output:
             arguments = [program(), "node", "--config", str(config)]

@@ -18,6 +18,7 @@ from typing import Any, Optional, Union
 from . import programs
 from .plan import Plan
 from .process import Program, StudyFailed, words_of
+from .scratch import ScratchFolder
 from .start import Start
 from .study import Study
 
@@ -81,7 +82,7 @@ class Loop:
         self._notes, self._relayed = start.notes, 0
         self._open: list[Trial] = []
         # A path of a socket must be short.
-        self._place = tempfile.TemporaryDirectory(prefix="wallaby-", dir="/tmp")
+        self._place = ScratchFolder("/tmp")
         self._errors = tempfile.TemporaryFile("w+")
         path = os.path.join(self._place.name, "loop")
         self._socket = socket.socket(socket.AF_UNIX)

@@ -8,7 +8,6 @@ import numbers
 import os
 import pathlib
 import re
-import tempfile
 from typing import Any, Callable, Optional, Union
 
 from . import source
@@ -16,6 +15,7 @@ from .choices import Choices, plain
 from .manifest import EPOCH_MODE, document_parts
 from .process import output_of
 from .project_code import import_path, source_digest
+from .scratch import ScratchFolder
 from .stored_code import SCRIPT, StoredCode, fork_obstacle
 
 Space = dict[str, Any]
@@ -98,7 +98,7 @@ class Plan:
         # Only the model counts here; a cluster may have resources that this machine lacks.
         document = {**self.document, "resources": {}, "model": {**self.document["model"], **self._places}}
         document["search"] = {**document.get("search", {}), "known": []}
-        with tempfile.TemporaryDirectory() as folder:
+        with ScratchFolder() as folder:
             file = pathlib.Path(folder, "study.json")
             file.write_text(json.dumps(document, default=plain))
             return list(json.loads(output_of(["check", str(file), "--json"]))["code"])

@@ -11,11 +11,11 @@ import socket
 import subprocess
 import sys
 import sysconfig
-import tempfile
 from typing import Any, Callable, NoReturn, Optional
 
 from . import fork_safety, new_process, source, worker
 from .open_writers import OpenWriters
+from .scratch import ScratchFolder
 
 # What ends the program when this process is gone: then the pipe ends that it reads.
 # After SIGTERM to the whole job, it first leaves the trials their default grace period.
@@ -167,7 +167,7 @@ class _Copies:
     def __init__(self, code, watch):
         self.code, self.watch, self.program = code, watch, None
         # A path of a socket must be short.
-        self.place = tempfile.TemporaryDirectory(prefix="wallaby-", dir="/tmp")
+        self.place = ScratchFolder("/tmp")
         self.export = new_process.Export(code, self.place.name)
         self.obstacle = why_not_fork()
         if self.obstacle:

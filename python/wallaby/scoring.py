@@ -4,11 +4,11 @@ import dataclasses
 import io
 import json
 import tarfile
-import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Optional, Union
 
 from .process import output_of
+from .scratch import ScratchFolder
 
 if TYPE_CHECKING:
     from .study import Best
@@ -83,7 +83,7 @@ class Scorer:
 
         from .study import Study
 
-        with tempfile.TemporaryDirectory(prefix="wallaby-") as folder:
+        with ScratchFolder() as folder:
             with tarfile.open(fileobj=io.BytesIO(self.run)) as archive:
                 archive.extraction_filter = getattr(tarfile, "data_filter", None)
                 archive.extractall(f"{folder}/run")

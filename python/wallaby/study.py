@@ -12,7 +12,6 @@ import pathlib
 import re
 import shlex
 import sys
-import tempfile
 from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
 from . import dynamic, recorded_class, scoring, source
@@ -24,6 +23,7 @@ from .plan import Model, Plan, Space, file_of
 from .process import StudyFailed, can_copy, follow, output_of
 from .progress import Progress
 from .runtime import with_choices
+from .scratch import ScratchFolder
 from .start import Start
 from .stored_code import identify
 
@@ -273,7 +273,7 @@ class Study:
     @property
     def epochs(self) -> Any:
         """One row of metrics per trial and epoch: a DataFrame, or a list of dicts without pandas."""
-        with tempfile.TemporaryDirectory() as folder:
+        with ScratchFolder() as folder:
             self._ask("export", "--format", "json", "--out", folder)
             return _table(json.loads(pathlib.Path(folder, "epochs.json").read_text()))
 
@@ -286,7 +286,7 @@ class Study:
         """The trained instance of the study's class, at a trial's best epoch; retrained if it was not kept."""
         best = self.best
         folder, python = best._about()
-        with tempfile.TemporaryDirectory() as scratch:
+        with ScratchFolder() as scratch:
             state = pathlib.Path(scratch, "model.state")
             about = json.loads(self._ask("weights", str(trial), "--out", str(state), "--json"))
             originals = about["python"]["originals"]
@@ -370,7 +370,7 @@ class Study:
 
     def report(self) -> "Report":
         """The HTML report. A notebook displays it; its `html` attribute has the source."""
-        with tempfile.TemporaryDirectory() as folder:
+        with ScratchFolder() as folder:
             path = pathlib.Path(folder, "report.html")
             self._ask("report", "--out", str(path))
             return Report(path.read_text(encoding="utf-8"))
@@ -452,7 +452,7 @@ class Best:
         Pass the result to `model.scores`, or take the array from its `x`.
         """
         _, python = self._about()
-        with _as_file(data) as path, tempfile.TemporaryDirectory() as folder:
+        with _as_file(data) as path, ScratchFolder() as folder:
             rows = os.path.join(folder, "rows")
             self.study._ask("predict", "--data", path, "--rows", rows)
             kind = Table if python["data"].get("format") == "raw" else Rows
@@ -514,7 +514,7 @@ class _as_file:
     """A context manager that gives a path for the data, using a temporary file if it is in memory."""
 
     def __init__(self, data: Any):
-        self.data, self.folder = data, tempfile.TemporaryDirectory()
+        self.data, self.folder = data, ScratchFolder()
 
     def __enter__(self) -> str:
         if isinstance(self.data, (str, os.PathLike)):
