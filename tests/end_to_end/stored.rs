@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use std::fs::File;
 use std::path::Path;
 
-/// The formats whose fixtures have every kind of study. Format 4 is used only by some records.
+/// The formats whose fixtures have every kind of study. Later ones are used only by some records.
 const FORMATS: std::ops::RangeInclusive<u16> = 1..=3;
 
 /// Every fixture with all kinds of runs and a cluster, and the format of its records.

@@ -5,6 +5,8 @@ use crate::cluster::launch::free_address;
 use crate::cluster::waiting::{DEADLINE, poll_until};
 use crate::process::Process;
 use crate::sandbox::Sandbox;
+use wallaby_core::record::FORMAT;
+use wallaby_journal::read_journal;
 
 /// Unpacks a fixture and moves its cluster to free ports.
 fn cluster(fixture: &str) -> Sandbox {
@@ -96,6 +98,19 @@ fn a_backup_of_every_format_is_restored() {
         await_nodes(&sandbox, 1);
         assert_cluster_is_intact(&sandbox, format);
     }
+}
+
+/// A new format without a fixture fails this test.
+#[test]
+fn a_backup_with_a_record_of_the_newest_format_is_restored() {
+    let sandbox = cluster(&format!("format-{FORMAT}"));
+    succeed(&sandbox, "restore backup.tar --config cluster/node1/node.toml --data restored");
+    let (records, _) = read_journal(&sandbox.path("restored/journal.redb")).unwrap();
+    assert!(records.iter().any(|(_, bytes)| u16::from(bytes[0]) == FORMAT));
+    std::fs::remove_file(sandbox.path("cluster/cluster.id")).unwrap();
+    let _node = start(&sandbox, 1, &["--data", "restored"]);
+    await_nodes(&sandbox, 1);
+    assert_matches_fixture(&sandbox, "rolled-back", "rolled-back --cluster cluster");
 }
 
 #[test]

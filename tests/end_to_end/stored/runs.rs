@@ -6,7 +6,6 @@ use super::{
 use crate::raw_data::python;
 use crate::sandbox::Sandbox;
 use std::collections::BTreeSet;
-use wallaby_core::record::FORMAT;
 use wallaby_journal::read_journal;
 
 fn reads_resumes_and_extends(format: u16, study: &str) {
@@ -126,13 +125,12 @@ fn record_formats(sandbox: &Sandbox, run: &str) -> BTreeSet<u16> {
     records.iter().map(|(_, bytes)| bytes[0].into()).collect()
 }
 
-/// A new format without a fixture fails this test.
 #[test]
-fn only_a_revised_run_has_records_of_the_newest_format() {
-    let sandbox = unpack(FORMAT);
+fn only_a_revised_run_has_records_of_format_4() {
+    let sandbox = unpack(4);
     sandbox.run("new", &[]);
     assert_eq!(record_formats(&sandbox, "new"), [3].into());
-    assert_eq!(record_formats(&sandbox, "runs/revised-1"), [3, FORMAT].into());
+    assert_eq!(record_formats(&sandbox, "runs/revised-1"), [3, 4].into());
 }
 
 #[test]
