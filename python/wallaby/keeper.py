@@ -6,18 +6,15 @@ that input closes, however the launcher has ended, and its scratch folder goes w
 
 import contextlib
 import ctypes
-import fcntl
 import json
 import os
 import pathlib
 import select
-import shutil
 import signal
 import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from typing import Any, Optional
 
 from .process import StudyFailed, program
