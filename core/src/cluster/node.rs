@@ -5,6 +5,7 @@
 //! running unit and last result are resent on every heartbeat, until a newer command shows that
 //! they arrived.
 
+mod corrupt_copies;
 mod slot;
 
 use super::message::{
@@ -15,13 +16,11 @@ use crate::engine::{Event, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, SlotId, Stamp, Term, Timestamp};
 use crate::resources::Capacity;
 use crate::unit::Failure;
+use corrupt_copies::CorruptCopies;
 use slot::{QueuedUnit, Slot, UnitStatus};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use crate::deprecated::cluster_node::*;
-
-/// On how many heartbeats a corrupt copy is reported again, because the message may be lost.
-const CORRUPTION_REPEATS: u32 = 5;
 
 /// The properties of a node that are fixed for the lifetime of its process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,10 +133,7 @@ pub struct Node {
     interrupted_units: Vec<(StudyId, UnitAttempt)>,
     /// Deduplicates downloads, because the leader repeats its command during a long one.
     downloading: BTreeSet<Digest>,
-    /// How many more times each corrupt copy is reported.
-    corrupt: BTreeMap<Digest, u32>,
-    /// Those of them that were dropped before the last listing began. If it has one, that is a new copy.
-    corrupt_before_listing: BTreeSet<Digest>,
+    corrupt: CorruptCopies,
     commands: VecDeque<NodeCommand>,
 }
 
@@ -156,8 +152,7 @@ impl Node {
             is_disk_full: full,
             interrupted_units,
             downloading: BTreeSet::new(),
-            corrupt: BTreeMap::new(),
-            corrupt_before_listing: BTreeSet::new(),
+            corrupt: CorruptCopies::default(),
             commands: VecDeque::new(),
         }
     }
@@ -184,7 +179,7 @@ impl Node {
             NodeEvent::Copied(blob, outcome) => {
                 self.downloading.remove(&blob);
                 if outcome.is_ok() {
-                    self.corrupt.remove(&blob);
+                    self.corrupt.replaced(&blob);
                 }
                 self.send(match outcome {
                     Ok(Copied { stamp, moved }) => NodeMessage::Arrived { blob, stamp, moved },
@@ -196,8 +191,7 @@ impl Node {
                 for slot in &mut self.slots {
                     slot.blob_removed(&blob, Stamp(u64::MAX));
                 }
-                self.corrupt.insert(blob, CORRUPTION_REPEATS);
-                self.corrupt_before_listing.remove(&blob);
+                self.corrupt.insert(blob);
                 self.send(NodeMessage::Corrupt(blob));
             }
             NodeEvent::DrainRequested => {
@@ -238,7 +232,7 @@ impl Node {
     fn apply(&mut self, now: Timestamp, term: Term, command: LeaderMessage) {
         match command {
             LeaderMessage::Report => {
-                self.corrupt_before_listing = self.corrupt.keys().copied().collect();
+                self.corrupt.listing_started();
                 self.commands.push_back(NodeCommand::List(term));
             }
             LeaderMessage::Start { study, start, sources, patience_millis: timeout_millis } => {
@@ -330,6 +324,9 @@ impl Node {
         if !self.slot(id).is_some_and(|slot| slot.end(attempt, result)) {
             return;
         }
+        if let Some(checkpoint) = event.output_checkpoint() {
+            self.corrupt.replaced(&checkpoint);
+        }
         self.is_disk_full = matches!(&event, Event::UnitFailed(_, Failure::StorageFull(_)));
         if matches!(event, Event::UnitFailed(..)) {
             self.vacate(id);
@@ -352,9 +349,8 @@ impl Node {
         for UnitStatus { study, event, stamp } in self.slot_statuses() {
             self.send(NodeMessage::Told(study, event, stamp));
         }
-        for (blob, repeats) in std::mem::take(&mut self.corrupt) {
+        for blob in self.corrupt.due_notices() {
             self.send(NodeMessage::Corrupt(blob));
-            self.corrupt.extend((repeats > 1).then_some((blob, repeats - 1)));
         }
         if self.draining {
             self.send(NodeMessage::WantsToDrain);
@@ -372,9 +368,7 @@ impl Node {
             return;
         }
         let mut held: BTreeMap<Digest, Stamp> = blobs.into_iter().collect();
-        self.corrupt.retain(|blob, _| {
-            !(held.contains_key(blob) && self.corrupt_before_listing.contains(blob))
-        });
+        self.corrupt.listed(|blob| held.contains_key(blob));
         let statuses = self.slot_statuses();
         // Include checkpoints that were written after the listing started.
         held.extend(

@@ -233,3 +233,44 @@ fn repeated_command_starts_no_second_download() {
     assert_eq!(script.handle(NodeEvent::Copied(blob, Err("gone".to_owned()))), [missed]);
     assert_eq!(script.command(5, order), download);
 }
+
+#[test]
+fn corrupt_copies_are_reported_in_rotation_until_they_are_replaced() {
+    let mut script = Script::new();
+    let blobs = [1, 2, 3].map(|byte| Digest([byte; 32]));
+    let notices = blobs.map(|blob| script.message(NodeMessage::Corrupt(blob)));
+    for (blob, notice) in blobs.iter().zip(&notices) {
+        assert_eq!(script.handle(NodeEvent::Corrupt(*blob)), std::slice::from_ref(notice));
+    }
+    for _ in 0..5 {
+        assert_eq!(script.heartbeat(1, 0), notices);
+    }
+    // However long the leader misses them.
+    for notice in notices.iter().cycle().take(300) {
+        assert_eq!(script.heartbeat(1, 0), std::slice::from_ref(notice));
+    }
+
+    // Written again by a unit, fetched again, and found by a listing.
+    script.start(unit(1));
+    script.handle(ready(unit(1)));
+    script.handle(NodeEvent::Ended(STUDY, finished(unit(1)), Some(Stamp(4))));
+    script.handle(NodeEvent::Copied(blobs[1], Ok(Copied { stamp: Stamp(5), moved: 1 })));
+    script.command(5, LeaderMessage::Report);
+    script.handle(NodeEvent::Listed(Term(5), vec![(blobs[2], Stamp(6))], 0));
+    for _ in 0..3 {
+        let result = script.study_message(finished(unit(1)), Some(Stamp(4)));
+        assert_eq!(script.heartbeat(1, 0), [result]);
+    }
+}
+
+#[test]
+fn listing_that_began_before_the_corruption_does_not_end_its_notices() {
+    let mut script = Script::new();
+    let blob = Digest([1; 32]);
+    script.command(5, LeaderMessage::Report);
+    script.handle(NodeEvent::Corrupt(blob));
+    script.handle(NodeEvent::Listed(Term(5), vec![(blob, Stamp(1))], 0));
+    for _ in 0..20 {
+        assert_eq!(script.heartbeat(1, 0), [script.message(NodeMessage::Corrupt(blob))]);
+    }
+}
