@@ -52,8 +52,6 @@ struct AppState {
 pub(crate) struct Server {
     guard: Authenticator,
     streams: Streams,
-    /// Whether a browser was started.
-    has_browser: bool,
 }
 
 impl Server {
@@ -78,7 +76,7 @@ impl Server {
         let state = AppState::default();
         let streams = state.streams.clone();
         serve(listener, None, state, guard.clone())?;
-        Ok(Self { guard, streams, has_browser: false })
+        Ok(Self { guard, streams })
     }
 
     /// The URL of the run list, or of one run's page. It contains the token, which grants full
@@ -89,15 +87,19 @@ impl Server {
     }
 
     /// Opens that URL in the user's browser, if possible.
-    pub(crate) fn open(&mut self, run: Option<&Path>) {
+    pub(crate) fn open(&self, run: Option<&Path>) {
         let address = self.guard.one_time_address(&self.address(run));
         for program in ["xdg-open", "open"] {
             let mut command = Command::new(program);
             command.arg(&address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
             if let Ok(mut child) = command.spawn() {
-                // Reap the child without blocking.
-                std::thread::spawn(move || child.wait());
-                self.has_browser = true;
+                let streams = self.streams.clone();
+                streams.expect_browser(true);
+                std::thread::spawn(move || {
+                    if !child.wait().is_ok_and(|status| status.success()) {
+                        streams.expect_browser(false);
+                    }
+                });
                 return;
             }
         }
@@ -105,7 +107,7 @@ impl Server {
 
     /// Notifies all pages of the shutdown, and lets them read the final state.
     pub(crate) fn finish(self) {
-        self.streams.end(self.has_browser);
+        self.streams.end();
     }
 }
 

@@ -22,6 +22,12 @@ from servers import free_ports, listening
 WALLABY = shutil.which("wallaby", path=os.path.dirname(sys.executable))
 CHROMIUM = next(filter(None, map(shutil.which, ["chromium", "chromium-browser", "google-chrome"])), None)
 SHOTS = os.environ.get("WALLABY_SCREENSHOTS")
+SLOW_FINAL_READ = """
+const listen = EventSource.prototype.addEventListener;
+EventSource.prototype.addEventListener = function (name, handler) {
+  listen.call(this, name, name === "end" ? () => setTimeout(handler, 6000) : handler);
+};
+"""
 # A busy computer may need so long for a whole study.
 TRAINING_MILLIS = 300_000
 ALL_DRAWN = "() => root.dataset.drawn === root.dataset.figures"
@@ -303,7 +309,8 @@ class Page(unittest.TestCase):
                 line = [value for _, value in self.plot(page, "Optimisation history")["series"][1]["data"]]
                 self.assertEqual((line, line[-1]), (sorted(line), speeds[0]))
 
-    def test_a_run_opens_its_page_and_waits_until_its_end_is_read(self):
+    def open_run(self, page):
+        """Starts a run with --open, and shows the address that it hands to the browser in `page`."""
         (self.folder / "people.toml").write_text('[data]\npath = "people.csv"\ntarget = "group"\n')
         # The user's browser is whatever this program starts.
         opener = self.folder / "xdg-open"
@@ -311,13 +318,19 @@ class Page(unittest.TestCase):
         opener.chmod(0o755)
         with mock.patch.dict(os.environ, PATH=f"{self.folder}:{os.environ['PATH']}"):
             run = self.begin("run", "people.toml", "--open", "--quiet")
-        page = self.browse()
         until = time.monotonic() + 60
         while not (self.folder / "address").exists() and time.monotonic() < until:
             time.sleep(0.05)
-        self.address = (self.folder / "address").read_text().strip()
-        page.goto(self.address)
-        page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
+        page.goto((self.folder / "address").read_text().strip())
+        return run
+
+    def test_a_run_opens_its_page_and_waits_until_its_end_is_read(self):
+        page = self.browse()
+        # A slow machine: the final read takes 6 s longer.
+        page.add_init_script(SLOW_FINAL_READ)
+        run = self.open_run(page)
+        page.wait_for_selector("html[data-over]", timeout=TRAINING_MILLIS)
+        self.assertTrue(page.is_visible(".state-ended"))
         self.assertEqual(run.wait(60), 0)
         # Whoever has seen the address can do nothing with it.
         self.assertFalse(page.is_visible("text=Pause"))

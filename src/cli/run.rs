@@ -103,7 +103,7 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
 
 /// Serves the dashboard until this process exits, and opens the run in a browser.
 fn open_dashboard(run: &Path, registry: &Registry) -> Result<Server, Error> {
-    let mut page = Server::start(&parent_folder(run), None, 0, registry)?;
+    let page = Server::start(&parent_folder(run), None, 0, registry)?;
     report(&page.address(Some(run)));
     page.open(Some(run));
     Ok(page)

@@ -41,7 +41,7 @@ pub(super) fn ui(args: &UiArgs, registry: &Registry) -> CommandResult {
     }
     let parent = args.run.as_deref().map(parent_folder);
     let runs = parent.or_else(|| args.dir.clone()).unwrap_or_else(|| RUNS.into());
-    let mut server = Server::start(&runs, args.cluster.client_if_any()?, args.port, registry)?;
+    let server = Server::start(&runs, args.cluster.client_if_any()?, args.port, registry)?;
     show(&format!("{}\n", server.address(args.run.as_deref())));
     if !args.no_open {
         server.open(args.run.as_deref());

@@ -22,35 +22,40 @@ const POLL: Duration = Duration::from_millis(250);
 /// An event is sent at least this often. It tells a page that its server is alive.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
-/// How long pages may take to read the final state.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a browser may take from its start to its first connection.
+const BROWSER_START_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long connected pages may take to read the final state.
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The open streams of a server.
 #[derive(Clone, Default)]
 pub(super) struct Streams {
     /// True once the server shuts down.
     ended: watch::Sender<bool>,
+    /// When a browser was started, until a page connects.
+    browser_started: watch::Sender<Option<Instant>>,
     /// The latest version of all studies, shared so that the cluster is polled once for all pages.
     latest: Arc<Mutex<Option<(Instant, String)>>>,
 }
 
 impl Streams {
-    /// Ends all streams and waits for them to close. A browser that was just started may not have
-    /// connected yet.
-    pub(super) fn end(&self, expects_browser: bool) {
-        let started = Instant::now();
-        let wait_while = |is_connected: bool| {
-            while (self.ended.receiver_count() > 0) == is_connected
-                && started.elapsed() < SHUTDOWN_TIMEOUT
-            {
-                std::thread::sleep(POLL / 10);
-            }
-        };
-        if expects_browser {
-            wait_while(false);
+    /// Sets whether [`Self::end`] waits for the first page of a browser that is starting now.
+    pub(super) fn expect_browser(&self, is_expected: bool) {
+        self.browser_started.send_replace(is_expected.then(Instant::now));
+    }
+
+    /// Ends all streams and waits for them to close.
+    pub(super) fn end(&self) {
+        let is_starting = |since: Instant| since.elapsed() < BROWSER_START_TIMEOUT;
+        while { *self.browser_started.borrow() }.is_some_and(is_starting) {
+            std::thread::sleep(POLL / 10);
         }
         self.ended.send_replace(true);
-        wait_while(true);
+        let ended = Instant::now();
+        while self.ended.receiver_count() > 0 && ended.elapsed() < FINAL_READ_TIMEOUT {
+            std::thread::sleep(POLL / 10);
+        }
     }
 
     async fn version(&self, service: &Service, study: Option<&StudyRef>) -> String {
@@ -79,6 +84,7 @@ impl Streams {
 
     async fn feed(self, service: Service, study: Option<StudyRef>, sender: Sender<&'static str>) {
         let mut ended = self.ended.subscribe();
+        self.expect_browser(false);
         let mut last = None;
         let mut sent = Instant::now();
         while !*ended.borrow_and_update() {

@@ -111,6 +111,7 @@ function follow(path, changed) {
   let source = null;
   let waiting = false;
   let busy = false;
+  let reading = null;
   const renew = async () => {
     waiting = true;
     if (busy) return;
@@ -118,7 +119,8 @@ function follow(path, changed) {
     while (waiting) {
       waiting = false;
       const began = performance.now();
-      await changed().then(() => sayOfConnection(""), error => sayOfConnection(error.message));
+      reading = changed().then(() => sayOfConnection(""), error => sayOfConnection(error.message));
+      await reading;
       document.documentElement.dataset.renewed = Number(document.documentElement.dataset.renewed || 0) + 1;
       const rest = Math.min(3000, Math.max(400, performance.now() - began));
       if (source) await new Promise(done => setTimeout(done, rest));
@@ -143,6 +145,8 @@ function follow(path, changed) {
     source.addEventListener("change", renew);
     source.addEventListener("end", async () => {
       waiting = false;
+      // The server exits when the stream closes, so no request may be in flight then.
+      await reading;
       await changed().catch(() => {});
       stop();
       document.documentElement.dataset.over = "yes";
