@@ -234,9 +234,10 @@ fn a_program_that_computes_prints_or_waits_for_a_device_has_not_stalled() {
         // Any other device stands in for a GPU.
         "x = open('/dev/full'); time.sleep(0.002)",
     ] {
+        // The handler must not raise: Python discards an exception inside a file's finalizer.
         let script = format!(
-            "import signal, sys, time\nsignal.signal(signal.SIGALRM, lambda *_: sys.exit(print('loss: 1')))\n\
-             signal.alarm(8)\nx = 1\nwhile True: {step}"
+            "import signal, time\ndone = []\nsignal.signal(signal.SIGALRM, lambda *_: done.append(1))\n\
+             signal.alarm(8)\nx = 1\nwhile not done: {step}\nprint('loss: 1')"
         );
         assert_eq!(with_stall(&script), Ok(1.0), "{step}");
     }
