@@ -176,6 +176,12 @@ impl Replication {
         Some(blob)
     }
 
+    /// The blobs that are being copied, or wait for their turn.
+    fn pending(&self) -> impl Iterator<Item = &Digest> {
+        let queued = self.queues.values().flat_map(|queue| queue.priority_of.keys());
+        self.in_flight.keys().map(|(_, blob)| blob).chain(queued)
+    }
+
     /// The next timeout, retry or full scan.
     pub(super) fn next_deadline(&self) -> Option<Timestamp> {
         let next = [self.in_flight.next(), self.failed.next(), self.next_review_at];
@@ -306,12 +312,12 @@ impl Coordinator {
         }
     }
 
-    /// Lets failed units wait for a second opinion for as long as their study's data is being copied.
+    /// Lets failed units wait for a second opinion while a copy of their study's data is pending.
     pub(super) fn extend_holder_waits(&mut self) {
         for id in self.studies.live_ids() {
             let Some(study) = self.studies.get_mut(id) else { continue };
             let is_copying = study.engine().is_some_and(Engine::awaits_holder)
-                && self.copies.in_flight.keys().any(|(_, blob)| study.has_data(blob));
+                && self.copies.pending().any(|blob| study.has_data(blob));
             if let Some(engine) = study.engine_mut().filter(|_| is_copying) {
                 engine.extend_holder_waits(self.now);
             }

@@ -319,10 +319,23 @@ fn a_queued_trial_rolls_back_when_its_last_copy_is_corrupt() {
 /// Regression: a trial failed on a broken node while its data was still on the way to a healthy one.
 #[test]
 fn an_error_waits_for_a_second_opinion_while_data_is_being_copied() {
+    assert_error_waits_for_data(0);
+}
+
+#[test]
+fn an_error_waits_for_a_second_opinion_while_data_is_queued_behind_other_copies() {
+    assert_error_waits_for_data(4);
+}
+
+fn assert_error_waits_for_data(earlier_copies: u8) {
     let mut cluster = TestCluster::new(2);
     let first = cluster.coordinator.plan(&[100])[0][0];
     let second = NodeId(3 - first.0);
     cluster.nodes.get_mut(&second).unwrap().is_far = true;
+    for byte in 0..earlier_copies {
+        let now = Timestamp(cluster.now);
+        cluster.coordinator.copies.mark_in_flight(second, Digest([240 + byte; 32]), now);
+    }
     let study = cluster.submit("study", 1, 1, DEFAULT_PRIORITY);
     let (_, start) = cluster.nodes.get_mut(&first).unwrap().assigned.remove(0);
     let event = Event::UnitFailed(start.attempt, Failure::Refused("no such module".to_owned()));
