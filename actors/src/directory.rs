@@ -22,6 +22,8 @@ pub(crate) mod keys {
     pub(crate) const CLUSTER: &str = view::CLUSTER_KEY;
     /// The cluster that the node's cluster replaces after a forced recovery.
     pub(crate) const AFTER: &str = view::AFTER_KEY;
+    /// That cluster and those that it has replaced in turn, separated by commas.
+    pub(crate) const ANCESTORS: &str = view::ANCESTORS_KEY;
     /// The bootstrap candidate that a node without a cluster backs.
     pub(crate) const BACKS: &str = "backs";
     /// How many entries the node's journal has.

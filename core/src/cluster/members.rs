@@ -51,6 +51,7 @@ pub struct Members {
     pub after: Option<ClusterId>,
     /// The target number of voters.
     pub voters: u32,
+    ancestors: Vec<ClusterId>,
     by_id: BTreeMap<NodeId, NamedMember>,
     /// Nodes that are preferred as voters.
     promoted: BTreeSet<NodeId>,
@@ -63,6 +64,15 @@ pub struct Members {
 impl Members {
     pub(super) fn bootstrap(&mut self, cluster: ClusterId, voters: u32, after: Option<ClusterId>) {
         (self.cluster, self.voters, self.after) = (Some(cluster), voters, after);
+        match after {
+            Some(after) => self.ancestors.push(after),
+            None => self.ancestors.clear(),
+        }
+    }
+
+    /// The clusters that it replaces through an unbroken chain of forced recoveries, oldest first.
+    pub fn ancestors(&self) -> &[ClusterId] {
+        &self.ancestors
     }
 
     /// Records a node's name. A previous owner of the name has lost its disk or is misconfigured.

@@ -88,8 +88,19 @@ pub fn others_have_quorum(me: NodeId, reports: &[LeaderReport]) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lineage {
     pub status: ClusterStatus,
-    /// The cluster that its own has replaced in a forced recovery.
+    /// A cluster that its own has replaced in a forced recovery.
     pub after: Option<ClusterId>,
+}
+
+impl Lineage {
+    /// A node's lineages: one for each cluster that its own has replaced, directly or not. A node
+    /// that has missed several recoveries thus follows the latest.
+    pub fn all(
+        status: ClusterStatus,
+        ancestors: impl IntoIterator<Item = ClusterId>,
+    ) -> impl Iterator<Item = Self> {
+        ancestors.into_iter().map(move |cluster| Self { status, after: Some(cluster) })
+    }
 }
 
 /// Whether one of `peers` is in a recovered cluster that replaces `cluster`.
@@ -124,7 +135,7 @@ pub fn predecessor(earlier: Option<ClusterId>, is_survivor: bool) -> Option<Clus
 }
 
 /// Whether a journal that ends with this record was recovered and has not been used since. It must
-/// not be recovered again: other nodes could not follow a chain of two successors.
+/// not be recovered again: nodes of older releases cannot follow a chain of two successors.
 pub fn is_freshly_recovered(newest: &ClusterRecord) -> bool {
     matches!(newest, ClusterRecord::Founded { after: Some(_), .. })
 }
@@ -195,6 +206,22 @@ mod tests {
         assert!(is_superseded(ClusterStatus::Member(OLD), &successor));
         assert!(!is_superseded(ClusterStatus::Member(NEW), &successor));
         assert!(!is_superseded(ClusterStatus::Member(OLD), &[]));
+    }
+
+    #[test]
+    fn node_that_has_missed_two_recoveries_follows_the_latest_but_no_restored_backup() {
+        let (latest, restored) = (ClusterId(3), ClusterId(4));
+        let mut members = crate::cluster::members::Members::default();
+        let mut follows = |cluster, after| {
+            members.bootstrap(cluster, 3, after);
+            let ancestors = members.ancestors().iter().copied();
+            let peers: Vec<_> = Lineage::all(ClusterStatus::Member(cluster), ancestors).collect();
+            [OLD, NEW].map(|own| should_follow_successor(own, &peers, 0, true))
+        };
+        assert_eq!(follows(OLD, None), [false, false]);
+        assert_eq!(follows(NEW, Some(OLD)), [true, false]);
+        assert_eq!(follows(latest, Some(NEW)), [true, true]);
+        assert_eq!(follows(restored, None), [false, false]);
     }
 
     #[test]

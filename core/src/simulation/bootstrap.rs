@@ -108,8 +108,8 @@ struct Journal {
     voters: BTreeSet<NodeId>,
     learners: BTreeSet<NodeId>,
     exists: bool,
-    /// The cluster that it has replaced in a forced recovery.
-    after: Option<ClusterId>,
+    /// The clusters that it has replaced in forced recoveries.
+    ancestors: Vec<ClusterId>,
     /// The majority that stored the first record. The other voters may not know that it exists.
     record_holders: BTreeSet<NodeId>,
 }
@@ -341,13 +341,12 @@ impl BootstrapSimulation {
     }
 
     fn lineages(&self, machine_index: usize) -> Vec<Lineage> {
-        let lineage = |status| match status {
-            ClusterStatus::Member(cluster) => {
-                Lineage { status, after: self.journals[&cluster].after }
-            }
-            _ => Lineage { status, after: None },
+        let ancestors = |status| match status {
+            ClusterStatus::Member(cluster) => self.journals[&cluster].ancestors.clone(),
+            _ => Vec::new(),
         };
-        self.visible_peers(machine_index).into_values().map(lineage).collect()
+        let peers = self.visible_peers(machine_index).into_values();
+        peers.flat_map(|status| Lineage::all(status, ancestors(status))).collect()
     }
 
     fn poll_bootstrap(&mut self, machine_index: usize) {

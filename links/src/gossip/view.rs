@@ -41,6 +41,8 @@ pub const CLUSTER_KEY: &str = "cluster";
 pub const FOUNDED_KEY: &str = "founded";
 /// The key of the cluster that this one replaces after a forced recovery.
 pub const AFTER_KEY: &str = "after";
+/// The key of all clusters that this one replaces through a chain of recoveries, separated by commas.
+pub const ANCESTORS_KEY: &str = "ancestors";
 /// The value of [`FOUNDED_KEY`] for an established cluster.
 pub const FOUNDED: &str = "yes";
 
@@ -238,13 +240,19 @@ impl MembershipView {
             return false;
         };
         our_cluster != their_cluster
-            && ours.get(AFTER_KEY) != Some(their_cluster)
-            && theirs.get(AFTER_KEY) != Some(our_cluster)
+            && !replaces(ours, their_cluster)
+            && !replaces(theirs, our_cluster)
     }
 
     pub(crate) fn is_own(&self, name: &str, boot: u64) -> bool {
         self.own.member.name == name && self.own.member.boot == boot
     }
+}
+
+/// Whether a node's cluster replaces `cluster`. Older releases gossip only [`AFTER_KEY`].
+fn replaces(values: &BTreeMap<String, String>, cluster: &str) -> bool {
+    let lists = [AFTER_KEY, ANCESTORS_KEY].into_iter().filter_map(|key| values.get(key));
+    lists.flat_map(|list| list.split(',')).any(|ancestor| ancestor == cluster)
 }
 
 /// The cluster that a node belongs to, if it is established.

@@ -261,4 +261,7 @@ fn nodes_of_another_cluster_are_ignored_whatever_their_names() {
     let successor = of("b", 4, "3", &[(AFTER_KEY, "1")]);
     fixture.at(300, &[of("a", 3, "1", &[]), successor]);
     assert_eq!(fixture.liveness("b"), Some((4, Liveness::Alive)), "it continues this cluster");
+    let descendant = of("b", 5, "4", &[(AFTER_KEY, "3"), (ANCESTORS_KEY, "1,3")]);
+    fixture.at(400, &[of("a", 3, "1", &[]), descendant]);
+    assert_eq!(fixture.liveness("b"), Some((5, Liveness::Alive)), "after a second recovery too");
 }

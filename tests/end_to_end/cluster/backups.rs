@@ -135,3 +135,29 @@ fn last_surviving_voter_recovers_alone_and_new_nodes_join() {
     // Resubmitting uploads the partitions that only the other two nodes held.
     cluster.submit_and_check(&test_study);
 }
+
+#[test]
+fn voters_that_missed_two_recoveries_follow_the_latest() {
+    let mut cluster = ClusterLayout::voters(3, "").start();
+    let names = ["node1", "node2", "node3"];
+    cluster.await_voters(&names);
+    for name in ["node1", "node3"] {
+        cluster.kill(name);
+    }
+    let config = configuration("node2");
+    for user in ["first", "second"] {
+        cluster.kill("node2");
+        let recover = ["recover", "--config", &config, "--lose-newest-records"];
+        cluster.sandbox.wallaby(&recover).finish().expect(0);
+        cluster.start("node2");
+        cluster.await_ready();
+        // A cluster that has recorded nothing cannot be recovered again.
+        cluster.run_ok(&["user", "add", user]);
+    }
+    for name in ["node1", "node3"] {
+        cluster.start(name);
+    }
+    assert_eq!(cluster.await_voters(&names).len(), 3);
+    let users = cluster.run_ok(&["user", "list"]);
+    assert!(users.contains("second"), "{users}");
+}

@@ -201,9 +201,11 @@ impl JournalManager {
 pub(in crate::cluster) fn lineages(directory: &Directory) -> Vec<Lineage> {
     let listings = directory.all_clusters();
     let alive = listings.iter().filter(|listing| listing.liveness == NodeLiveness::Alive);
-    let lineages = alive.map(|listing| Lineage {
-        status: listing.cluster_status(),
-        after: listing.value(keys::AFTER).and_then(|after| after.parse().ok()),
+    let lineages = alive.flat_map(|listing| {
+        // Older releases gossip only the last ancestor.
+        let list = listing.value(keys::ANCESTORS).or(listing.value(keys::AFTER));
+        let ancestors = list.unwrap_or_default().split(',').filter_map(|id| id.parse().ok());
+        Lineage::all(listing.cluster_status(), ancestors)
     });
     lineages.collect()
 }

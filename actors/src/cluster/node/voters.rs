@@ -92,8 +92,12 @@ impl VoterManager {
         let VotersArgs { journal, gossip, lead, .. } = &self.args;
         gossip.set(keys::FOUNDED, if is_established { keys::YES } else { "no" }.to_owned());
         gossip.set(keys::STORED, journal.committed().to_string());
-        if let Some(after) = self.args.history.read(|catalog| catalog.members().after) {
-            gossip.set(keys::AFTER, after.to_string());
+        let ancestors: Vec<String> = self.args.history.read(|catalog| {
+            catalog.members().ancestors().iter().map(ToString::to_string).collect()
+        });
+        if let Some(after) = ancestors.last() {
+            gossip.set(keys::AFTER, after.clone());
+            gossip.set(keys::ANCESTORS, ancestors.join(","));
         }
         if let Some(term) = lead.borrow().term() {
             gossip.set(keys::TERM, term.0.to_string());

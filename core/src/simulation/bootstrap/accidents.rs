@@ -144,12 +144,13 @@ impl<'a> Accidents<'a> {
     }
 
     fn recover(&mut self, survivor: usize) {
-        let after = rejoin::predecessor(Some(self.cluster), true);
+        let mut ancestors = self.world.journals[&self.cluster].ancestors.clone();
+        ancestors.extend(rejoin::predecessor(Some(self.cluster), true));
         self.cluster = ClusterId(self.world.rng.from(1..=u64::MAX - 1));
         let machine = &mut self.world.machines[survivor];
         (machine.journal, machine.member) = (Some(self.cluster), Some(self.cluster));
         let voters = BTreeSet::from([machine.node]);
-        let journal = Journal { voters, exists: true, after, ..Journal::default() };
+        let journal = Journal { voters, exists: true, ancestors, ..Journal::default() };
         self.world.journals.insert(self.cluster, journal);
         self.world.trace(format!("machine {survivor} is recovered as {}", self.cluster));
     }
