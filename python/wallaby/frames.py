@@ -10,6 +10,8 @@ import warnings
 from collections.abc import Iterable
 from typing import Any, Callable, Optional
 
+from .scoring import writable
+
 #: A file's name, and the SHA-256 of its content.
 Shard = tuple[str, str]
 
@@ -27,6 +29,7 @@ def write(batches: Iterable[Any], folder: str) -> list[Shard]:
     path, writer = os.path.join(folder, uuid.uuid4().hex), None
     for batch in batches:
         if batch.num_rows:
+            batch = writable(batch)
             writer = writer or pyarrow.parquet.ParquetWriter(path, batch.schema)
             writer.write(batch)
     if writer is None:

@@ -242,6 +242,11 @@ def _stamp(path: Union[str, pathlib.Path]) -> str:
     return hashlib.sha256(repr(told).encode()).hexdigest()
 
 
+def _has_spark_vectors(column: Any) -> bool:
+    """As `toPandas()` leaves them."""
+    return column.dtype == object and any(hasattr(it, "toArray") for it in column.dropna().head(1))
+
+
 def file_of(data: Any, argument: str = "data") -> tuple[str, bytes]:
     """Serialises in-memory data; returns a file name and its content."""
     file = io.BytesIO()
@@ -262,6 +267,8 @@ def file_of(data: Any, argument: str = "data") -> tuple[str, bytes]:
     if not hasattr(data, "to_parquet"):
         raise TypeError(f"{argument} is a {type(data).__name__}, expected a path, a DataFrame or arrays")
     data = data.rename(columns=str)
+    for name in [name for name, column in data.items() if _has_spark_vectors(column)]:
+        data[name] = data[name].map(lambda vector: vector.toArray(), na_action="ignore")
     try:
         importlib.import_module("pyarrow")
     except ImportError:

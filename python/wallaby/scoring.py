@@ -1,9 +1,11 @@
 """Scores tables with a study's best model: for several targets, and batch by batch on an engine's workers."""
 
 import dataclasses
+import importlib
 import io
 import json
 import tarfile
+import warnings
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Optional, Union
 
@@ -91,7 +93,7 @@ class Scorer:
             model, rows = best.model() if best else None, f"{folder}/rows.parquet"
             for table in (pyarrow.table(batch) for batch in batches if batch.num_rows):
                 _require_free(self.names, table.column_names)
-                pyarrow.parquet.write_table(table, rows)
+                pyarrow.parquet.write_table(writable(table), rows)
                 if best:
                     predicted = pyarrow.table(predict_targets(model, best.rows(rows), self.targets))
                 else:
@@ -116,6 +118,32 @@ class Scorer:
             pyarrow.csv.ReadOptions(column_names=self.names, skip_rows_after_names=1),
             pyarrow.csv.ParseOptions(newlines_in_values=True),
             pyarrow.csv.ConvertOptions(column_types=kinds),
+        )
+
+
+def writable(table: Any) -> Any:
+    """A missing Spark vector has a null in a field that is declared non-nullable, which Parquet refuses."""
+    import pyarrow
+
+    def filled(column: Any) -> Any:
+        if not (pyarrow.types.is_struct(column.type) and column.null_count):
+            return column
+        whole, fields = pyarrow.concat_arrays(getattr(column, "chunks", [column])), list(column.type)
+        is_required = [not it.nullable and pyarrow.types.is_integer(it.type) for it in fields]
+        parts = [it.fill_null(0) if fills else it for it, fills in zip(whole.flatten(), is_required)]
+        return pyarrow.StructArray.from_arrays(parts, fields=fields, mask=whole.is_null())
+
+    return type(table).from_arrays([filled(it) for it in table.columns], schema=table.schema)
+
+
+def warn_of_own_index(data: Any) -> None:
+    """Predictions are numbered from 0, and pandas aligns an assigned column by its index."""
+    index = data.index if type(data).__module__.startswith("pandas") else None
+    if index is not None and not index.equals(importlib.import_module("pandas").RangeIndex(len(index))):
+        warnings.warn(
+            "the predictions are in the order of the rows, but have a new index from 0: use "
+            ".set_axis(data.index) before you assign or join them, or pass data.reset_index(drop=True)",
+            stacklevel=3,
         )
 
 

@@ -97,7 +97,7 @@ class _Spark(Cluster):
                 yield pyarrow.RecordBatch.from_pydict({"name": [name], "digest": [digest]})
 
         self._release()
-        return [(row[0], row[1]) for row in data.mapInArrow(write, "name string, digest string").collect()]
+        return [(row[0], row[1]) for row in _map_batches(data, write, "name string, digest string").collect()]
 
 
 def _task_slots(context: Any, cpus: int) -> int:
@@ -117,6 +117,10 @@ def transform(best: Best, frame: Any, output_columns: OutputColumns = None) -> A
     from pyspark.sql.types import DoubleType, StringType, StructField, StructType
 
     scorer = Scorer.of(best, output_columns, frame.columns)
+    new = {name.lower() for name in scorer.names}
+    taken = [name for name in frame.columns if name.lower() in new]
+    if taken and frame.sparkSession.conf.get("spark.sql.caseSensitive") == "false":
+        raise ValueError(f"the table has a column {taken[0]!r} already; drop it, or pass output_columns")
     first = StructField(scorer.names[0], StringType() if scorer.has_classes else DoubleType())
     added = [first, *(StructField(name, DoubleType()) for name in scorer.names[1:])]
     shared = frame.sparkSession.sparkContext.broadcast(scorer)
@@ -125,7 +129,16 @@ def transform(best: Best, frame: Any, output_columns: OutputColumns = None) -> A
         for table in shared.value.score(batches):
             yield from table.to_batches()
 
-    return frame.mapInArrow(score, StructType([*frame.schema.fields, *added]))
+    return _map_batches(frame, score, StructType([*frame.schema.fields, *added]))
+
+
+def _map_batches(frame: Any, function: Callable[[Iterator[Any]], Iterator[Any]], schema: Any) -> Any:
+    """`mapInArrow`, which would itself take a dot in a column's name for a struct's field."""
+    names = frame.columns
+    if not any("." in name or "`" in name for name in names):
+        return frame.mapInArrow(function, schema)
+    numbered = frame.toDF(*(f"_{at}" for at in range(len(names))))
+    return numbered.mapInArrow(lambda batches: function(it.rename_columns(names) for it in batches), schema)
 
 
 def warn_of_local_times(data: Any) -> None:

@@ -472,6 +472,7 @@ class Best:
             return importlib.import_module("wallaby.spark").transform(self, data, output_columns)
         if type(data).__module__.startswith("ray.data"):
             return importlib.import_module("wallaby.ray").transform(self, data, output_columns)
+        scoring.warn_of_own_index(data)
         if targets := scoring.several_targets(self):
             if options:
                 raise TypeError(f"{min(options)} is not supported with several targets: pass a DataFrame")

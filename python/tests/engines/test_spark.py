@@ -72,6 +72,25 @@ assert scored("Asia/Tokyo") == (False, True)
 """)
         self.assertEqual(0, script.wait(120), [it.read_text() for it in self.root.glob("*.log")])
 
+    def test_missing_vectors_dotted_names_and_vectors_in_pandas(self):
+        script = self.script("""
+import wallaby
+from pyspark.ml.linalg import Vectors
+from pyspark.sql import SparkSession
+
+spark = SparkSession.builder.master("local[2]").getOrCreate()
+vector = lambda at: None if at % 50 == 7 else Vectors.dense(at % 9, at % 4)
+rows = [(vector(at), at % 5 / 2, at % 9 + at % 5 / 2) for at in range(400)]
+table = spark.createDataFrame(rows, ["v", "a.b", "y"])
+with wallaby.spark.cluster(spark, 1) as cluster:
+    best = wallaby.run("linear", data=table, target="y", trials=4, epochs=5, cluster=cluster).best
+scored = best.predict(table).toPandas()
+assert list(scored) == ["v", "a.b", "y", "prediction"] and scored["v"].isna().sum() == 8
+assert scored["prediction"].corr(scored["y"]) > 0.9
+assert (best.predict(scored[["v", "a.b"]])["value"] - scored["prediction"]).abs().max() < 1e-5
+""")
+        self.assertEqual(0, script.wait(240), [it.read_text() for it in self.root.glob("*.log")])
+
     def test_cerebros_minimal_example(self):
         self.assertGreater(self.run_cerebro_example("minimal")["objective"], 0.8)
 
