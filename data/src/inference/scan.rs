@@ -206,7 +206,12 @@ impl RowMetadata {
                 };
                 self.subsets.push(subset);
                 if subset.is_none() {
-                    self.invalid_subsets.add(|| format!("{}: {text:?}", chunk.locations.name(row)));
+                    let shown = || match cell {
+                        CellValue::Number(number) if text.is_empty() => number.to_string(),
+                        _ => format!("{text:?}"),
+                    };
+                    self.invalid_subsets
+                        .add(|| format!("{}: {}", chunk.locations.name(row), shown()));
                 }
             }
         }
