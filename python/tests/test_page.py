@@ -468,7 +468,7 @@ class Page(unittest.TestCase):
     def test_users_of_a_cluster_may_what_their_role_says(self):
         [self.root] = self.begin_nodes(1)
         (self.folder / "people.toml").write_text('[data]\npath = "people.csv"\ntarget = "group"\n')
-        budget = ["--set", "budget.trials=500", "--set", "budget.epochs=50"]
+        budget = ["--set", "budget.trials=500", "--set", "budget.epochs=1000"]
         self.wallaby("submit", "people.toml", *budget)
         tokens = {role: self.wallaby("user", "add", f"ann-{role}", "--role", role).strip() for role in ROLES}
         for role, allowed in ROLES.items():
