@@ -16,13 +16,14 @@ pub(crate) type Variables = BTreeMap<OsString, OsString>;
 pub(crate) const MARK: &str = "WALLABY_PROCESS";
 
 /// What submitted code always inherits from the node.
-const ALWAYS_PASSED: [&str; 15] = [
+const ALWAYS_PASSED: [&str; 16] = [
     "PATH",
     "LANG",
     "LC_*",
     "TZ",
     "LD_LIBRARY_PATH",
     "PYTHONPATH",
+    "KERAS_BACKEND",
     "CUDA_VISIBLE_DEVICES",
     "HIP_VISIBLE_DEVICES",
     "ROCR_VISIBLE_DEVICES",

@@ -51,7 +51,7 @@ class Net(wallaby.KerasModel):
         self.model = keras.Sequential([keras.Input((1,)), keras.layers.Dense(1)])
         percent = keras.metrics.MeanAbsolutePercentageError("percent")
         metrics = [percent, keras.metrics.RootMeanSquaredError("root"), Pair("both")]
-        self.model.compile("sgd", "mse", metrics=metrics)
+        self.model.compile(keras.optimizers.SGD(0.0), "mae", metrics=metrics)
 
 if __name__ == "__main__":
     import json, pandas
@@ -59,7 +59,8 @@ if __name__ == "__main__":
     rows = dict(data=table[:300], validation=table[300:], settings={"data.partitions": 1})
     best = wallaby.run(Net, target="price", trials=1, epochs=1, slots=1, **rows).best
     errors = best.predict(table[300:])["value"].to_numpy() / table["price"][300:].to_numpy() - 1
-    print(json.dumps([best.metrics, 100 * float(abs(errors).mean())]))
+    train_mae = (best.predict(table[:300])["value"] - table["price"][:300]).abs().mean()
+    print(json.dumps([best.metrics, 100 * float(abs(errors).mean()), train_mae]))
 """
 
 TWO_OUTPUTS = """
@@ -123,6 +124,82 @@ except ValueError as error:
     print(error)
 """
 
+# Runs units in this process. Each assertion names its case.
+LOSSES = """
+import keras, numpy as np, wallaby
+from keras import layers, losses
+from wallaby import keras_batches, keras_losses, output_checks, units
+
+x = np.linspace(-3, 3, 40, dtype="f")[:, None]
+
+def compiled(loss, *tail):
+    model = keras.Sequential([keras.Input((1,)), *tail])
+    model.compile("sgd", loss)
+    return model
+
+def own_log_loss(y, p):
+    return -(y * keras.ops.log(p) + (1 - y) * keras.ops.log(1 - p))
+
+sigmoid = lambda: layers.Lambda(keras.ops.sigmoid)
+for loss, tail, is_probability in [
+    ("mse", [keras.Sequential([layers.Dense(1, "sigmoid")])], True),
+    ("mae", [layers.Dense(1, "sigmoid"), layers.Flatten()], True),
+    (own_log_loss, [layers.Dense(1), sigmoid()], True),
+    ("kld", [layers.Dense(3, "softmax"), layers.Identity()], True),
+    ("sparse_categorical_crossentropy", [layers.Dense(3, "softmax"), layers.Identity()], True),
+    (losses.BinaryCrossentropy(from_logits=True), [layers.Dense(1)], False),
+    (losses.SparseCategoricalCrossentropy(from_logits=True), [layers.Dense(3)], False),
+    ("hinge", [layers.Dense(1)], False),
+]:
+    model = compiled(loss, *tail)
+    output = keras.ops.convert_to_numpy(model(x))
+    logits = keras_batches.logits(model, output)
+    back = np.exp(logits) / (1 + np.exp(logits) if output.shape[1] == 1 else 1) if is_probability else logits
+    assert np.allclose(back, output, atol=1e-5), loss
+    model.test_on_batch(x, keras_batches.as_targets(model, np.arange(40) % 2))
+linear = keras_batches.logits(compiled("mse", layers.Dense(1)), np.c_[[-2, -1, 0.4, 0.6, 3]])[:, 0]
+assert (np.diff(linear) > 0).all() and linear[2] < 0 < linear[3]
+
+degrees = [keras_losses.degree(losses.get(it)) for it in ("mae", "mse", "huber", "mape")]
+assert degrees == [1, 2, None, None], degrees
+
+net = wallaby.KerasModel()
+for loss, scores, expected in [
+    ("mse", x, ""),
+    ("mae", x, ""),
+    ("huber", x, "train_loss is your loss"),
+    ("mape", x, "the loss needs the target's own values"),
+    ("poisson", x, "the loss needs the target's own values"),
+    ("mse", np.maximum(x, 0), "no prediction is below"),
+    ("mse", np.ones_like(x), ""),
+]:
+    net.model = compiled(loss, layers.Dense(1))
+    found = "".join(output_checks.for_regression(net, x[:, 0], scores))
+    assert found.startswith(expected) and bool(found) == bool(expected), (loss, found)
+
+labels, p = (x[:, 0] > 0).astype(int), 1 / (1 + np.exp(-x))
+cases = [np.c_[1 - p, p], np.c_[0 * p, p], np.log(np.c_[1 - p, p]), np.c_[0 * x, x], np.c_[0 * p, p[::-1]]]
+assert [len(output_checks.for_classes(labels, it)) for it in cases] == [1, 1, 0, 0, 0]
+
+def after_epoch(change):
+    net.model = compiled("mse", layers.Dropout(0.1, name="drop"), layers.Dense(1))
+    net.weights, net.rate = np.ones(2), 0
+    net.end_epoch = lambda epoch, metrics: change()
+    try:
+        units._end_epoch(net, {"previous": {}, "data": {"epochs": 2}, "unit_seed": 0, "epoch": 2})
+        return "kept"
+    except units.StateLost as error:
+        return str(error).split(",")[0].removeprefix("end_epoch changes ")
+
+print([after_epoch(it) for it in [
+    lambda: setattr(net.model.optimizer, "learning_rate", 0.5),
+    lambda: setattr(net, "rate", 0.5),
+    lambda: setattr(net.model.layers[0], "rate", 0.5),
+    lambda: net.weights.fill(2),
+    lambda: net.model.compile(net.model.optimizer, "mae"),
+]])
+"""
+
 
 @unittest.skipUnless(importlib.util.find_spec("keras"), "Keras is not here")
 class Keras(Project):
@@ -146,6 +223,10 @@ class Keras(Project):
     def test_a_checkpoint_has_the_optimizer_and_the_generators(self):
         self.assertIn("freeze layers only in build", self.last_line(RESTORED))
 
+    def test_the_loss_says_what_outputs_mean_and_no_setting_is_lost_in_silence(self):
+        expected = ["kept", "kept", "drop.rate", "self.weights", "the compiled loss"]
+        self.assertEqual(self.last_line(LOSSES), str(expected))
+
     def test_embeddings_compiled_metrics_and_probabilities(self):
         run, metrics, error = json.loads(self.last_line(EMBEDDINGS))
         self.assertGreater(metrics["accuracy"], 0.85)
@@ -154,7 +235,9 @@ class Keras(Project):
         self.assertIn("every bit equal", self.wallaby("verify", run))
 
     def test_compiled_metrics_are_in_the_units_of_the_target_and_arrays_give_a_warning(self):
-        metrics, mape = json.loads(self.last_line(PRICES))
+        metrics, mape, train_mae = json.loads(self.last_line(PRICES))
+        self.assertAlmostEqual(metrics["train_loss"] / train_mae, 1, 3)
+        self.assertEqual(self.stderr.count("have a new index from 0"), 1)
         self.assertAlmostEqual(metrics["root"] / metrics["rmse"], 1, 3)
         self.assertAlmostEqual(metrics["percent"] / mape, 1, 3)
         self.assertNotIn("both", metrics)

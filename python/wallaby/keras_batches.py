@@ -4,6 +4,8 @@ import math
 from collections.abc import Mapping
 from typing import Any, Optional
 
+from . import determinism, keras_losses
+
 
 def inputs(model: Any) -> dict[str, Any]:
     """The symbolic inputs by name, in the order of `keras.tree.flatten`; none for a subclassed model."""
@@ -50,26 +52,36 @@ def as_targets(model: Any, y: Any) -> Any:
         y = dict.fromkeys(expected, y)
     if missing := [name for name in expected if name not in y]:
         raise ValueError(f"the model has an output {missing[0]!r}, expected one of {', '.join(y)}")
-    targets = {name: _target(y[name], it, _loss(model, name)) for name, it in expected.items()}
+    losses = {name: keras_losses.of_output(model, list(expected), name) for name in expected}
+    targets = {name: keras_losses.as_target(y[name], it.shape[1:], losses[name]) for name, it in expected.items()}
     return _packed(model, "output", targets)
 
 
+def only_loss(model: Any) -> Optional[Any]:
+    """The loss of a model with one output."""
+    names = list(outputs(model)) or ["output"]
+    return keras_losses.of_output(model, names, names[0])
+
+
 def logits(model: Any, scores: Any) -> Any:
-    """A cross-entropy says whether it is given probabilities; with another loss, the last layer does."""
+    """The scores are probabilities if the loss compares them with probabilities, or the last layer makes them."""
     import numpy as np
 
-    loss = _loss(model, next(iter(outputs(model)), ""))
-    if "crossentropy" in _loss_name(loss):
-        are_probabilities = not getattr(loss, "from_logits", False)
-    else:
-        last = model.layers[-1]
-        activation = getattr(getattr(last, "activation", None), "__name__", type(last).__name__)
-        are_probabilities = activation.lower() in ("softmax", "sigmoid")
+    last = model.layers[-1] if model.layers else None
+    activation = getattr(getattr(last, "activation", None), "__name__", type(last).__name__)
+    width = math.prod(scores.shape[1:])
+    are_probabilities = keras_losses.expects_probabilities(only_loss(model), width)
+    # The last layer of a subclassed model need not be the one that it calls last.
+    if activation.lower() in ("softmax", "sigmoid") and (outputs(model) or are_probabilities is None):
+        are_probabilities = True
+    if are_probabilities is None and ((scores >= 0) & (scores <= 1)).all():
+        determinism.warn("the outputs are taken as logits: if they are probabilities, return logits from scores")
     if not are_probabilities:
         return scores
-    # Keras clips in the same way.
+    # Keras clips in the same way. A linear output may leave the range, and keeps its order there.
     clipped = np.clip(scores.astype(np.float64), 1e-7, 1 - 1e-7)
-    return (np.log(clipped) - (np.log1p(-clipped) if scores.shape[1:] == (1,) else 0)).astype(np.float32)
+    excess = scores - np.clip(scores, 0, 1)
+    return (np.log(clipped) - (np.log1p(-clipped) if width == 1 else 0) + excess).astype(np.float32)
 
 
 def _structure(model: Any, side: str) -> Any:
@@ -106,31 +118,3 @@ def _fitted(name: str, values: Any, tensor: Any) -> Any:
     if array.ndim == 4 and len(shape) == 3 and array.shape[1:] != shape and array.shape[1] == shape[-1]:
         return np.moveaxis(array, 1, -1)
     return array
-
-
-def _target(values: Any, tensor: Any, loss: Any) -> Any:
-    import numpy as np
-
-    array, shape = np.asarray(values), tuple(tensor.shape[1:])
-    array = array.astype(np.float32) if array.dtype.kind in "bf" else array
-    name = _loss_name(loss)
-    if array.ndim == 1 and shape == (1,):
-        return array[:, None] if "sparse" in name else array[:, None].astype(np.float32)
-    if array.ndim == 1 and len(shape) == 1 and name.startswith(("categorical", "binary")):
-        return (array[:, None] == np.arange(shape[0])).astype(np.float32)
-    return array
-
-
-def _loss(model: Any, output: str) -> Optional[Any]:
-    loss = model.loss
-    if isinstance(loss, Mapping):
-        return loss.get(output)
-    if isinstance(loss, (list, tuple)):
-        return dict(zip(outputs(model), loss)).get(output)
-    return loss
-
-
-def _loss_name(loss: Any) -> str:
-    name = loss if isinstance(loss, str) else getattr(loss, "__name__", type(loss).__name__)
-    aliases = {"bce": "binary_crossentropy", "cce": "categorical_crossentropy"}
-    return aliases.get(name.lower(), name.lower())

@@ -8,7 +8,7 @@ import random
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Optional
 
-from . import checkpoint, determinism, keras_batches, skew
+from . import checkpoint, determinism, keras_batches, keras_losses, skew
 from .models import Rows
 from .partitions import Shards
 
@@ -54,6 +54,10 @@ class KerasModel:
             total, samples = total + float(loss) * count, samples + count
         if not samples:
             raise ValueError("loader yielded no batch")
+        scaling = rows._data.get("target_scaling") if isinstance(rows, Rows) else None
+        if scaling and keras_losses.degree(keras_batches.only_loss(self.model)) == 1:
+            # The study multiplies a loss by the target's variance.
+            total /= scaling["deviation"]
         return {"loss": total / samples, **({"samples": samples} if isinstance(rows, Shards) else {})}
 
     def scores(self, rows: Any) -> Any:
@@ -160,6 +164,32 @@ def reset() -> None:
 
 def finish_build(model: KerasModel) -> None:
     vars(model)["_built"] = _layout(model._variables())
+    optimizer = model.model.optimizer
+    if getattr(optimizer, "use_ema", False) and not optimizer.ema_overwrite_frequency:
+        determinism.warn(
+            "use_ema has no effect, since only Keras's fit swaps the averaged weights in: set "
+            "ema_overwrite_frequency"
+        )
+
+
+def unsaved_settings(model: KerasModel) -> dict[str, Any]:
+    """What affects training, but is in no checkpoint of ours: values where they compare, else identities."""
+    if type(model).save is not KerasModel.save:
+        return {}
+    network = model.model
+    settings = {"the compiled loss": network.loss}
+    for part in (*network._flatten_layers(), network.optimizer):
+        public = ((name, it) for name, it in vars(part).items() if not name.startswith("_") and name != "built")
+        settings |= {f"{part.name}.{name}": repr(it) for name, it in public if _is_json(it)}
+    for name, value in vars(model).items():
+        if name not in ("config", "_built") and not _is_json(value):
+            is_comparable = isinstance(value, (tuple, set, list, dict)) or hasattr(value, "tolist")
+            settings[f"self.{name}"] = _content(value) if is_comparable else id(value)
+    return settings
+
+
+def _content(value: Any) -> object:
+    return value.tobytes() if hasattr(value, "tobytes") else repr(value)
 
 
 def _scalars(results: Mapping[str, Any]) -> dict[str, float]:

@@ -4,6 +4,7 @@ import collections
 import math
 from typing import Any, Optional
 
+from . import checkpoint, determinism
 from .models import TorchModel, batch_size
 
 # A module that overrides any other hook of Lightning's is refused, since it would train differently here.
@@ -49,7 +50,7 @@ class LightningModel(TorchModel):
             torch.nn.utils.clip_grad_norm_(net.parameters(), self.gradient_clip_val)
         self.optimizer.step()
         self._batch_index, self._global_step = index + 1, self._global_step + 1
-        self._step_scheduler("step", self._global_step, {})
+        self._step_scheduler("step", self._batch_index, {})
         net.on_train_batch_end(output if isinstance(output, dict) else {"loss": loss.detach()}, batch, index)
         return loss
 
@@ -58,11 +59,16 @@ class LightningModel(TorchModel):
         if not self._batch_index:
             self._set_training(True)
             self.net.on_train_epoch_start()
-        return super().train(rows)
+            self._remember_modes()
+        metrics = super().train(rows)
+        self._remember_modes()
+        return metrics
 
     def end_epoch(self, epoch: int, metrics: dict[str, float]) -> None:
         """Calls the module's hook and steps its scheduler. An override must call this."""
+        self._set_training(True)
         self.net.on_train_epoch_end()
+        self._remember_modes()
         self._step_scheduler("epoch", epoch, metrics)
         self._epoch, self._batch_index = epoch, 0
 
@@ -71,12 +77,30 @@ class LightningModel(TorchModel):
         if self._precision() == "float16":
             raise ValueError('LightningModel has no loss scaling: set mixed_precision to "bf16"')
         self._epoch, self._batch_index, self._global_step = 0, 0, 0
+        self._built_in_eval_mode = frozenset(self._modules_in_eval_mode())
         self._log = _Log()
         self.net.log, self.net.trainer = self._log.log, _Trainer(self, data)
         self.net.log_dict = self._log.log_dict
         self.optimizer, self._schedule = _optimization(self.net.configure_optimizers())
         if "scheduler" in self._schedule:
             self.scheduler = self._schedule.pop("scheduler")
+
+    def _modules_in_eval_mode(self) -> list[str]:
+        return [name for name, module in self.net.named_modules() if not module.training]
+
+    def _remember_modes(self) -> None:
+        """The checkpoint has them only if they differ from those after `build`."""
+        names = vars(self)["_in_eval_mode"] = self._modules_in_eval_mode()
+        if set(names) == self._built_in_eval_mode:
+            del vars(self)["_in_eval_mode"]
+
+    def _set_training(self, training: bool) -> None:
+        """A `Trainer` trains each submodule in the mode that the module has left it in."""
+        super()._set_training(training)
+        if training:
+            in_eval_mode = set(vars(self).get("_in_eval_mode", self._built_in_eval_mode))
+            for name, module in self.net.named_modules():
+                module.training = name not in in_eval_mode
 
     def _step_scheduler(self, interval: str, count: int, metrics: dict[str, float]) -> None:
         import torch
@@ -106,6 +130,7 @@ class LightningModel(TorchModel):
             return {}
         self._set_training(False)
         self._log.open()
+        before = checkpoint.structure({"net": self.net})["settings"]
         with torch.no_grad(), self._autocast():
             self.net.on_validation_epoch_start()
             for index, batch in enumerate(self._batches(rows, False)):
@@ -113,6 +138,10 @@ class LightningModel(TorchModel):
                 _call(self.net.validation_step, batch, index)
             self.net.on_validation_epoch_end()
         metrics = self._log.close()
+        for name, value in checkpoint.structure({"net": self.net})["settings"].items():
+            if before.get(name, value) != value:
+                path = name.replace("..", ".")
+                determinism.warn(f"validation changes {path}, which is discarded: change it in end_epoch")
         return {**({"loss": metrics["val_loss"]} if "val_loss" in metrics else {}), **metrics}
 
 

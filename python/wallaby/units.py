@@ -10,7 +10,7 @@ import sys
 import time
 from typing import Any, Callable, Optional
 
-from . import determinism, inherit, keras_model, models, programs, skew
+from . import determinism, inherit, keras_model, models, output_checks, programs, skew
 from .lightning_model import LightningModel
 from .partitions import Shards, Table
 
@@ -143,6 +143,7 @@ class Units:
         warning = "what validate changes is discarded: step the scheduler in end_epoch(self, epoch, metrics)"
         warnings = [warning] if inherit.rates(trial) != rates else []
         warnings += self._skew.warnings(order["trial"], labels, metrics) if labels else []
+        warnings += [] if order.get("predict") else _output_warnings(trial, rows, scores, order["data"])
         return {"metrics": metrics, "warnings": warnings}
 
     def _check(self, order: Order, rows: Any) -> bool:
@@ -188,6 +189,13 @@ class Units:
         )
 
 
+def _output_warnings(trial: Any, rows: Any, scores: Any, data: dict[str, Any]) -> list[str]:
+    if data.get("target_scaling"):
+        return output_checks.for_regression(trial, rows.y, scores)
+    is_classifier = scores is not None and data["task"] == "classification"
+    return output_checks.for_classes(rows.y, scores) if is_classifier else []
+
+
 def _digest(path: str) -> bytes:
     digest = hashlib.sha1(usedforsecurity=False)
     if os.path.isfile(path):
@@ -228,13 +236,25 @@ def _end_epoch(trial: Any, order: Order) -> bool:
     except TypeError:
         print("wallaby: end_epoch is not called, because it does not take (epoch, metrics)", flush=True)
         return False
-    before = models.part_types(trial)
+    before, settings = models.part_types(trial), _unsaved_settings(trial)
     seed(order["unit_seed"] + 1)
     hook(order["epoch"] - 1, order["previous"])
     for name, kind in models.part_types(trial).items():
         if before.get(name) is not kind:
             raise StateLost(f"end_epoch sets self.{name} to a new {kind.__name__}: create it in build instead")
+    if changed := [name for name, it in _unsaved_settings(trial).items() if settings.get(name) != it]:
+        raise StateLost(
+            f"end_epoch changes {changed[0]}, which the checkpoint does not hold: keep the value in a Keras "
+            "variable, or in an attribute of your class that JSON can represent, and apply it in train or loader"
+        )
+    if isinstance(trial, keras_model.KerasModel):
+        # A compiled step has the settings of the time when it was traced.
+        trial.model.train_function = None
     return True
+
+
+def _unsaved_settings(trial: Any) -> dict[str, Any]:
+    return keras_model.unsaved_settings(trial) if isinstance(trial, keras_model.KerasModel) else {}
 
 
 def _answers(trial: Any, rows: Any, order: Order) -> tuple[Metrics, Any]:
@@ -250,8 +270,9 @@ def _answers(trial: Any, rows: Any, order: Order) -> tuple[Metrics, Any]:
     metrics = trial._framework_metrics(rows) if hasattr(trial, "_framework_metrics") and not predicts else {}
     scores = trial.scores(rows)
     scores = np.asarray(scores.detach().float().cpu() if hasattr(scores, "detach") else scores)
-    if scores.ndim == 1 and order["data"]["outputs"] == 2:
+    if scores.shape[1:] in ((), (1,)) and order["data"]["outputs"] == 2:
         # How much more likely the second class is.
+        scores = scores.reshape(-1)
         scores = np.stack([np.zeros_like(scores), scores], 1)
     return metrics, scores.astype("<f4")
 

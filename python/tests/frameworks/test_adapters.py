@@ -9,11 +9,22 @@ from projects import Project
 LIGHTNING = """
 import lightning, torch, wallaby
 
+SCHEDULE = {}
+
 class Module(lightning.LightningModule):
     def __init__(self):
         super().__init__()
         torch.manual_seed(0)
         self.layers = torch.nn.Sequential(torch.nn.Linear(3, 8), torch.nn.BatchNorm1d(8), torch.nn.Linear(8, 2))
+        self.layers.append(torch.nn.BatchNorm1d(2).eval())
+        self.validations = 0
+
+    def on_train_epoch_start(self):
+        if self.current_epoch == 2:
+            self.layers[1].eval()
+
+    def on_validation_epoch_end(self):
+        self.validations += 1
 
     def training_step(self, batch, index):
         weight = 1 + self.current_epoch + index / 10 + self.global_step / 100
@@ -24,7 +35,7 @@ class Module(lightning.LightningModule):
 
     def configure_optimizers(self):
         optimizer = torch.optim.Adam(self.parameters(), 0.05)
-        return [optimizer], [torch.optim.lr_scheduler.StepLR(optimizer, 1, 0.5)]
+        return [optimizer], [{"scheduler": torch.optim.lr_scheduler.StepLR(optimizer, 1, 0.5), **SCHEDULE}]
 
 def batches():
     x = torch.arange(90.0).sin().reshape(30, 3)
@@ -71,9 +82,16 @@ class KerasOnTorch(test_keras.Keras):
 
 class Lightning(Project):
     def test_hopping_gives_the_weights_of_a_trainer_and_other_hooks_are_refused(self):
+        self.compare(LIGHTNING)
+
+    def test_a_step_scheduler_counts_the_batches_of_each_epoch(self):
+        self.compare(LIGHTNING.replace("SCHEDULE = {}", 'SCHEDULE = {"interval": "step", "frequency": 4}'))
+
+    def compare(self, script):
         for name in ("shard-0", "shard-1", "held"):
             self.write(name, name)
-        command = [sys.executable, self.write("script.py", LIGHTNING)]
+        command = [sys.executable, self.write("script.py", script)]
         done = subprocess.run(command, cwd=self.project, env=self.environment, capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertIn("Hooked uses on_fit_start", done.stdout + done.stderr)
+        self.assertIn("validation changes net.validations", done.stderr)
