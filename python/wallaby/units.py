@@ -270,9 +270,8 @@ def _answers(trial: Any, rows: Any, order: Order) -> tuple[Metrics, Any]:
     metrics = trial._framework_metrics(rows) if hasattr(trial, "_framework_metrics") and not predicts else {}
     scores = trial.scores(rows)
     scores = np.asarray(scores.detach().float().cpu() if hasattr(scores, "detach") else scores)
-    if scores.shape[1:] in ((), (1,)) and order["data"]["outputs"] == 2:
+    if scores.ndim == 1 and order["data"]["outputs"] == 2:
         # How much more likely the second class is.
-        scores = scores.reshape(-1)
         scores = np.stack([np.zeros_like(scores), scores], 1)
     return metrics, scores.astype("<f4")
 
