@@ -220,8 +220,11 @@ impl ActiveFault<'_> {
     /// Heals the fault. Ignores steps that another fault has already undone.
     pub(crate) fn heal(self) {
         // A container that was restarted meanwhile has a new process, and no firewall rules.
-        let fresh = |container: &Container| {
-            self.cluster.container(&container.node).unwrap_or_else(|| container.clone())
+        // It is found by its id, because another container may have taken over its node.
+        let all = self.cluster.containers();
+        let fresh = |victim: &Container| {
+            let same = all.iter().find(|container| container.id == victim.id).cloned();
+            same.or_else(|| self.cluster.container(&victim.node)).unwrap_or_else(|| victim.clone())
         };
         let hit: Vec<Container> = self.victims.iter().map(fresh).collect();
         let _ = match self.fault {
