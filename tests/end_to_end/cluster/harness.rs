@@ -351,12 +351,17 @@ impl Cluster {
     /// Submits a study, with extra arguments.
     #[track_caller]
     pub(crate) fn submit(&self, test_study: &TestStudy, extra: &[&str]) {
+        self.submission(test_study, extra).finish().expect(0);
+    }
+
+    /// Writes a study's files, and returns the command that submits it.
+    pub(crate) fn submission(&self, test_study: &TestStudy, extra: &[&str]) -> Invocation {
         test_study.write(&self.sandbox);
         let arguments = test_study.arguments();
         let mut all = vec!["submit"];
         all.extend(arguments.iter().map(String::as_str));
         all.extend(extra);
-        self.run_ok(&all);
+        self.wallaby(&all)
     }
 
     /// The status of a study, from any node.
