@@ -65,6 +65,7 @@ pub(crate) struct ComposeCluster {
     folder: TempDir,
     /// The node name last seen in each container, by container id.
     nodes: Mutex<BTreeMap<String, String>>,
+    has_small_disk: bool,
     /// When Compose was started, in milliseconds since the Unix epoch.
     pub(crate) began: u64,
     /// The size of its image in bytes.
@@ -88,7 +89,8 @@ impl ComposeCluster {
         let project = format!("{PROJECT_PREFIX}{}-{count}", std::process::id());
         fs::write(folder.path().join("nemesis.yml"), overlay(setting)).unwrap();
         let nodes = Mutex::default();
-        let cluster = Self { project, folder, nodes, began: now(), image_bytes };
+        let has_small_disk = setting.small_disk_mb.is_some();
+        let cluster = Self { project, folder, nodes, has_small_disk, began: now(), image_bytes };
         let scale = format!("node={}", VOTERS + setting.trainers);
         cluster.compose(&["up", "-d", "--scale", &scale]);
         if setting.small_disk_mb.is_some() {
@@ -204,7 +206,9 @@ impl ComposeCluster {
         let volume = self.volume("nodes");
         let root = run(&mut docker(&["volume", "inspect", "-f", "{{.Mountpoint}}", &volume]));
         let entries = fs::read_dir(root).into_iter().flatten().flatten();
-        entries.filter_map(|entry| Some((node_of(&entry.path())?, entry.path()))).collect()
+        let small = self.has_small_disk.then(|| self.small_disk());
+        let folders = entries.map(|entry| entry.path()).chain(small);
+        folders.filter_map(|folder| Some((node_of(&folder)?, folder))).collect()
     }
 
     /// The last log lines of each node, for diagnosing failures.
