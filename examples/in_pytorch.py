@@ -118,7 +118,10 @@ def inputs(row, transform):
     for column in transform["columns"]:
         becomes, cell = column["becomes"], row.get(column["name"], "").strip()
         if becomes in ("number", "date"):
-            value = number(cell, notation)
+            spelling = column.get("spelling", {})
+            if spelling.get("time_of_day"):
+                sys.exit("this example does not read times of day")
+            value = number(cell.removesuffix(spelling.get("unit", "")).strip(), notation)
             numbers.append(0.0 if value is None else scaled(value, column["scale"]))
             for cycle in column.get("cycles", []):
                 angle = None if value is None else 2 * math.pi * (value / CYCLES[cycle] % 1)

@@ -51,7 +51,7 @@ mod worker;
 
 use crate::api::responses::Ack;
 use crate::error::Code;
-use crate::service::job;
+use crate::service::{ask_tell, job};
 use crate::system::stderr::report;
 use crate::system::version;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
@@ -174,7 +174,7 @@ impl Overrides {
 }
 
 /// How a run shows its progress.
-#[derive(Debug, Clone, Copy, Args)]
+#[derive(Debug, Clone, Copy, Default, Args)]
 struct OutputMode {
     /// Print only the run folder and errors
     #[arg(long, conflicts_with = "json")]
@@ -202,6 +202,10 @@ pub fn main(registry: Registry) -> ExitCode {
         init_logging("off");
         job::serve(&registry);
         return ExitCode::SUCCESS;
+    }
+    if std::env::args_os().skip(1).eq([ask_tell::ARGUMENT]) {
+        init_logging("off");
+        return exit_code(ask_tell::serve(&registry).map(|()| Code::Done));
     }
     let matches = help::grouped(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -257,7 +261,11 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Restore(args) => backup::restore(&args),
         Command::Recover(args) => backup::recover(&args),
     };
-    match outcome.and_then(check_stdout) {
+    exit_code(outcome.and_then(check_stdout))
+}
+
+fn exit_code(outcome: CommandResult) -> ExitCode {
+    match outcome {
         Ok(code) => ExitCode::from(code as u8),
         Err(error) => {
             report(&error.to_string());

@@ -5,6 +5,8 @@ pub(crate) mod description;
 pub(crate) mod files;
 pub(crate) mod html;
 pub(crate) mod idle_slots;
+pub(crate) mod model_quality;
 pub(crate) mod observer;
 pub(crate) mod progress;
 pub(crate) mod ranking;
+pub(crate) mod winner;

@@ -2,12 +2,14 @@
 //! using its trained models.
 
 pub(crate) mod advice;
+pub(crate) mod baseline;
 pub(crate) mod best_checkpoint;
 pub(crate) mod best_model;
 pub(crate) mod changes;
 pub(crate) mod choose;
 pub(crate) mod clean;
 pub(crate) mod code;
+pub(crate) mod confusion;
 pub mod folder;
 pub(crate) mod inbox;
 pub(crate) mod launch;

@@ -5,6 +5,7 @@
 //! print, and send warnings to the caller's sink.
 
 mod admin;
+pub(crate) mod ask_tell;
 mod budget;
 mod cache;
 mod changes;
@@ -23,6 +24,7 @@ mod revise;
 mod shards;
 mod slot_activity;
 mod start;
+mod steering;
 mod submission;
 mod submit;
 pub(crate) mod training;
@@ -34,7 +36,7 @@ pub(crate) use eligibility::idle_slots;
 pub(crate) use ensure::Ensured;
 pub(crate) use export::{Exported, TemporaryDownload};
 pub(crate) use fetch::FetchOptions;
-pub(crate) use models::Weights;
+pub(crate) use models::TrialFile;
 pub(crate) use queries::TrialsTable;
 pub(crate) use start::RunPlacement;
 pub(crate) use submission::{Submission, UploadProgress};

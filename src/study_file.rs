@@ -39,7 +39,9 @@ mod synonyms;
 mod syntax;
 pub(crate) mod toml_tree;
 pub(crate) mod tree;
+mod warmup;
 
+pub(crate) use auto::is_imbalanced;
 pub(crate) use budget_section::parse_duration;
 pub(crate) use data_layout::DataLayout;
 pub use data_section::DataSection;
@@ -60,7 +62,7 @@ use wallaby_core::models::Models;
 use wallaby_core::program::{Dynamic, KEEP};
 use wallaby_core::seed::Seed;
 use wallaby_core::spec::Scheduling;
-use wallaby_core::spec::{Budget, PolicyKind, Ranking, Search, Spec};
+use wallaby_core::spec::{Budget, PolicyKind, Ranking, SamplerKind, Search, Spec};
 use wallaby_core::workload::Workload;
 use wallaby_data::{DataError, Problem};
 use wallaby_train::Declared;
@@ -227,6 +229,7 @@ impl StudyFile {
             // If the best trial can lose its place, the runner-up's checkpoint must be kept.
             keep: self.objective.trials_to_keep().or(program.map(|_| KEEP)).or(ranking.map(|_| 1)),
             average: self.objective.average.filter(|members| *members > 1),
+            partitions_per_epoch: self.data.partitions_per_epoch,
             program: program.map(|program| program.spec.clone()),
             scheduling: Some(self.scheduling())
                 .filter(|scheduling| *scheduling != Scheduling::default()),
@@ -291,6 +294,11 @@ fn check(
     let objective = objective_section::check(root, data.spec.task, own_metrics, report);
     search.prunes_by_front =
         (objective.metrics.len() > 1 && search.policy != PolicyKind::None).then_some(true);
+    let is_median = matches!(search.policy, PolicyKind::Median { .. });
+    search.prunes_by_best =
+        (is_dynamic && is_median && objective.metrics.len() == 1).then_some(true);
+    let may_use_gp = search.sampler == SamplerKind::Gp || (is_dynamic && sampler.is_none());
+    search.uses_hypervolume = (objective.metrics.len() == 2 && may_use_gp).then_some(true);
     let mut program = program_sections::check(root, model.program(), report);
     if let Some(program) = program.as_mut()
         && is_dynamic

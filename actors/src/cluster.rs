@@ -25,6 +25,7 @@ pub fn format_of(version: u32) -> Format {
         ..=1 => Format::V2,
         2 | 3 => Format::V3,
         4 => Format::V4,
-        _ => Format::V5,
+        5 => Format::V5,
+        _ => Format::V6,
     }
 }

@@ -6,8 +6,9 @@
 //! `#[cbor(flat)]`: its unit variants cannot gain fields.
 //!
 //! Format 4 adds the revisions of a study, and rollbacks to an old end of an epoch. Format 5 adds
-//! rollbacks to an old mid-epoch checkpoint. Only the values that need them carry these numbers, so
-//! other studies stay readable for nodes and clients of format 3.
+//! rollbacks to an old mid-epoch checkpoint. Format 6 adds the settings of
+//! [`crate::spec::Spec::format_6_setting`], and the steering of single trials. Only the values that need them carry these numbers, so other
+//! studies stay readable for nodes and clients of format 3.
 
 mod format2;
 mod layouts;
@@ -32,11 +33,13 @@ pub enum Format {
     V4 = 4,
     /// Format 4 with rollbacks to an old mid-epoch checkpoint.
     V5 = 5,
+    /// Format 5 with more search settings, repeats, and the steering of single trials.
+    V6 = 6,
 }
 
 impl Format {
     /// The newest format.
-    pub const NEWEST: Self = Self::V5;
+    pub const NEWEST: Self = Self::V6;
 
     /// The newest format that a reader of formats up to `number` understands.
     pub fn at_most(number: u16) -> Self {
@@ -44,7 +47,8 @@ impl Format {
             ..=2 => Self::V2,
             3 => Self::V3,
             4 => Self::V4,
-            _ => Self::V5,
+            5 => Self::V5,
+            _ => Self::V6,
         }
     }
 
@@ -136,7 +140,14 @@ versioned! {
         Record::TrialRolledBack { visited, to_old_replica: Some(_), .. } => {
             Some(Format::of_rollback_to_old_replica(*visited))
         }
-        Record::StudyRevised(_) | Record::TrialRevised { .. } => Some(Format::V4),
+        Record::StudyRevised(creation) => creation.required_format().max(Some(Format::V4)),
+        Record::TrialRevised { .. } => Some(Format::V4),
+        Record::BudgetChanged { budget, .. } => budget.required_format(),
+        Record::TrialProposed { origin: Some(_), .. }
+        | Record::TrialSteered { .. }
+        | Record::SearchChanged(_)
+        | Record::TrialAnnotated { .. }
+        | Record::CallerNoted(_) => Some(Format::V6),
         _ => None,
     };
     ClusterRecord: Record, CLUSTER_RECORD, |record| match record {
@@ -149,10 +160,16 @@ versioned! {
         }
         _ => None,
     };
-    Creation: Magic, CREATION, |creation| creation.revision.is_some().then_some(Format::V4);
+    Creation: Magic, CREATION, |creation| {
+        let of_revision = creation.revision.is_some().then_some(Format::V4);
+        of_revision.max(creation.spec.required_format())
+    };
     Config: Magic, CONFIG, |_| None;
-    Event: Magic, EVENT, |event| {
-        matches!(event.bare(), Event::RevisionWanted(_)).then_some(Format::V4)
+    Event: Magic, EVENT, |event| match event.bare() {
+        Event::RevisionWanted(creation) => creation.required_format().max(Some(Format::V4)),
+        Event::BudgetWanted(budget) => budget.required_format(),
+        Event::SteeringWanted(..) => Some(Format::V6),
+        _ => None,
     };
     (StudyId, UnitAttempt): Magic, UNIT_NOTE, |_| None;
 }
@@ -181,6 +198,7 @@ pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError>
         (3, body) => Ok((Format::V3, body)),
         (4, body) => Ok((Format::V4, body)),
         (5, body) => Ok((Format::V5, body)),
+        (6, body) => Ok((Format::V6, body)),
         (found, _) => Err(DecodeError::Newer { found }),
     }
 }
@@ -192,7 +210,7 @@ pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError>
 pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match split::<T>(bytes)? {
         (Format::V2, body) => from_cbor(&format2::to_cbor(T::FORMAT_2, body).map_err(malformed)?),
-        (Format::V3 | Format::V4 | Format::V5, body) => from_cbor(body),
+        (Format::V3 | Format::V4 | Format::V5 | Format::V6, body) => from_cbor(body),
     }
 }
 

@@ -84,11 +84,29 @@ fn only_a_rollback_to_an_old_replica_needs_format_4_or_mid_epoch_format_5() {
 }
 
 #[test]
+fn only_auto_and_scaled_hyperband_need_format_6() {
+    use crate::spec::PolicyKind;
+    for (policy, format) in [
+        (PolicyKind::Auto { min_epochs: 1, cohort: 16 }, Format::V6),
+        (PolicyKind::hyperband(1, 3, 9, 16), Format::V6),
+        (PolicyKind::hyperband(1, 3, 9, 17), Format::V3),
+    ] {
+        let mut creation = crate::testing::creation(17, 9, 1);
+        creation.spec.search.policy = policy;
+        let record = Record::StudyCreated(Box::new(creation));
+        let entry = JournalEntry { at: crate::ids::Timestamp(1), record };
+        let bytes = entry.encode();
+        assert_eq!(split::<JournalEntry>(&bytes).unwrap().0, format);
+        assert_eq!(JournalEntry::decode(&bytes), Ok(entry));
+    }
+}
+
+#[test]
 fn a_newer_format_is_reported_as_newer_behind_every_prefix() {
-    let newer = Some(DecodeError::Newer { found: 6 });
-    assert_eq!(decode::<JournalEntry>(&[6, 0, 1]).err(), newer);
-    assert_eq!(decode::<Message>(&[7, 1]).err(), newer);
-    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 6, 0, 1]).err(), newer);
+    let newer = Some(DecodeError::Newer { found: 7 });
+    assert_eq!(decode::<JournalEntry>(&[7, 0, 1]).err(), newer);
+    assert_eq!(decode::<Message>(&[8, 1]).err(), newer);
+    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 7, 0, 1]).err(), newer);
 }
 
 #[test]

@@ -8,6 +8,7 @@
 
 mod active_trials;
 mod admission;
+mod ask_tell;
 mod backups;
 mod bounds;
 mod checkpoints;
@@ -27,15 +28,18 @@ mod losses;
 mod node_failures;
 mod nodes;
 mod records;
+mod repeats;
 mod residents;
 mod results;
 mod retention;
 mod revisions;
 mod running;
+mod steering;
 mod suggestions;
 mod timeouts;
 mod wall_clock;
 
+pub use ask_tell::{AskTell, Outcome};
 pub use bounds::{Bounds, CheckpointToCopy, LARGE_STATE_BYTES};
 pub use command::{Command, Start};
 pub use decisions::{DecisionMismatch, check_decisions, first_config};
@@ -53,7 +57,7 @@ use crate::ids::{Digest, Fence, NodeId, Seq, SlotId, Term, Timestamp, TrialId};
 use crate::invariants::{Auditor, Violation};
 use crate::membership::ClusterView;
 use crate::policy::{Policy, Population, policy};
-use crate::record::{Commit, JournalEntry, Pause, Record};
+use crate::record::{Commit, JournalEntry, Pause, Record, Steering};
 use crate::study::{Phase, Study};
 use crate::trial::Trial;
 use crate::unit::{Unit, UnitStep};
@@ -305,10 +309,12 @@ impl Engine {
             Event::Once(key, event) => match *event {
                 Event::ConfigWanted(config) => self.enqueue(config, Some(key)),
                 Event::BudgetWanted(budget) => self.change_budget(budget, Some(key)),
+                Event::SteeringWanted(trial, steering) => self.steer(trial, steering, Some(key)),
                 event => self.apply_event(event),
             },
             Event::RetryWanted(trials) => self.retry(&trials),
             Event::RevisionWanted(revised) => self.revise(revised),
+            Event::SteeringWanted(trial, steering) => self.steer(trial, steering, None),
             Event::Ticked => {
                 self.stop_overdue_units();
                 self.expire_leases();
@@ -364,6 +370,7 @@ impl Engine {
         self.audit(|auditor| auditor.observe_entry(&entry));
         let pinned = self.pinned_trials();
         let outranked = self.may_be_outranked(&entry.record);
+        let reopens_trial = self.reopens_trial(&entry.record);
         self.study.apply(&entry).expect("the engine decides only what fits the study");
         let study = &self.study;
         let view = &self.view;
@@ -374,6 +381,7 @@ impl Engine {
                 | Record::TrialRolledBack { .. }
                 | Record::TrialRetried { .. }
                 | Record::TrialRevised { .. }
+                | Record::TrialSteered { .. }
                 | Record::StudyRevised(_)
                 | Record::BudgetChanged { .. }
         );
@@ -383,7 +391,11 @@ impl Engine {
         let (trial, rolled_back) = match &entry.record {
             Record::UnitCommitted(commit) => (Some(commit.unit.trial), false),
             Record::TrialEnded { trial, .. }
+            | Record::TrialSteered {
+                trial, steering: Steering::Exclude | Steering::Include, ..
+            }
             | Record::TrialProposed { trial, from: Some(_), .. } => (Some(*trial), false),
+            Record::TrialSteered { trial, .. } if reopens_trial => (Some(*trial), true),
             Record::TrialRolledBack { trial, .. }
             | Record::TrialRetried { trial }
             | Record::TrialRevised { trial, .. } => (Some(*trial), true),
@@ -397,6 +409,7 @@ impl Engine {
             Record::BudgetChanged { .. }
                 | Record::TrialRetried { .. }
                 | Record::TrialRevised { .. }
+                | Record::TrialSteered { .. }
                 | Record::StudyRevised(_)
                 | Record::TrialProposed { from: Some(_), .. }
         );
@@ -423,7 +436,7 @@ impl Engine {
     fn may_be_outranked(&self, record: &Record) -> Vec<TrialId> {
         match record {
             Record::TrialEnded { .. } => self.study.top.last().copied().into_iter().collect(),
-            Record::StudyEnded { .. } => self.study.top.clone(),
+            Record::StudyEnded { .. } | Record::TrialSteered { .. } => self.study.top.clone(),
             _ => Vec::new(),
         }
     }

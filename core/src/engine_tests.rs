@@ -19,6 +19,8 @@ mod pauses;
 mod processes;
 #[path = "engine_tests/programs.rs"]
 mod programs;
+#[path = "engine_tests/repeats.rs"]
+mod repeats;
 #[path = "engine_tests/restarts.rs"]
 mod restarts;
 #[path = "engine_tests/results.rs"]
@@ -29,6 +31,8 @@ mod retention;
 mod revisions;
 #[path = "engine_tests/same_trials.rs"]
 mod same_trials;
+#[path = "engine_tests/steering.rs"]
+mod steering;
 #[path = "engine_tests/storage.rs"]
 mod storage;
 #[path = "engine_tests/succession.rs"]

@@ -17,7 +17,7 @@ mod rotation;
 mod shortage;
 mod slots;
 
-use crate::ids::{NodeId, PartitionId, SlotId, Timestamp, TrialId};
+use crate::ids::{Epoch, NodeId, PartitionId, SlotId, Timestamp, TrialId};
 use crate::membership::ClusterView;
 use crate::spec::PartitionOrder;
 use crate::unit::UnitStep;
@@ -341,6 +341,12 @@ pub(crate) fn spread_starts(partitions: u32) -> Vec<u32> {
     let mut seen = BTreeSet::new();
     let all = (0..partitions.next_power_of_two()).map(scaled);
     all.filter(|partition| seen.insert(*partition)).collect()
+}
+
+/// The partition at which `epoch` starts in the cycle of `trial`, if each epoch visits `visits` of them.
+pub fn first_of_epoch(trial: TrialId, epoch: Epoch, visits: u32, partitions: u32) -> PartitionId {
+    let earlier_visits = u64::from(epoch.0.saturating_sub(1)) * u64::from(visits);
+    PartitionId(((u64::from(trial.0) + earlier_visits) % u64::from(partitions)) as u32)
 }
 
 /// The steps open to a trial that has visited `visited` in this epoch, in the order of the cycle:

@@ -22,7 +22,7 @@ use crate::membership::Offer;
 use crate::record::{JournalEntry, Record};
 use crate::study::{Phase, Study};
 use crate::unit::UnitStep;
-use account::Account;
+use account::{Account, EpochShape};
 use accounts::Accounts;
 use running::RunningAttempts;
 use std::collections::BTreeMap;
@@ -46,7 +46,7 @@ fn require(number: u8, holds: bool, detail: impl FnOnce() -> String) -> Result<(
 /// Watches one engine.
 #[derive(Debug, Clone)]
 pub struct Auditor {
-    partitions: u32,
+    shape: EpochShape,
     /// The incarnation number and offer of each node.
     nodes: BTreeMap<NodeId, (u64, Offer)>,
     running: RunningAttempts,
@@ -60,7 +60,7 @@ impl Auditor {
     /// An auditor of an engine that takes over `study` with `recorded` durable records.
     pub fn new(study: &Study, recorded: Seq) -> Self {
         Self {
-            partitions: study.partitions(),
+            shape: EpochShape { partitions: study.partitions(), visits: study.visits_per_epoch() },
             nodes: BTreeMap::new(),
             running: RunningAttempts::default(),
             accounts: Accounts::of(study),
@@ -137,9 +137,9 @@ impl Auditor {
                 self.accounts.open(*trial, seq);
             }
             Record::UnitCommitted(commit) => {
-                let partitions = self.partitions;
+                let shape = self.shape;
                 let unit = commit.unit;
-                let commit = |account: &mut Account| account.commit(commit, partitions, seq);
+                let commit = |account: &mut Account| account.commit(commit, shape, seq);
                 self.running.supersede(unit.trial);
                 self.accounts.change(unit.trial, 1, commit)?;
             }
@@ -202,7 +202,7 @@ impl Auditor {
         require(7, Some(account.newest_record()) <= durable, || {
             format!("{unit} starts before {} is durable", account.newest_record())
         })?;
-        account.check_next(&unit, self.partitions)?;
+        account.check_next(&unit, self.shape)?;
         require(5, attempt.input == account.state(), || {
             format!("{unit} starts from {:?}, expected {:?}", attempt.input, account.state())
         })?;

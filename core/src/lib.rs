@@ -28,6 +28,7 @@ pub mod seed;
 pub mod simulation;
 pub mod space;
 pub mod spec;
+mod statistics;
 pub mod study;
 #[cfg(test)]
 mod testing;

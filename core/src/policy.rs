@@ -3,6 +3,7 @@
 //! Deterministic policies depend on a fixed set of results, and wait until the decision is certain.
 
 mod asha;
+mod auto;
 mod explore;
 mod front;
 mod halving;
@@ -14,12 +15,20 @@ use crate::ids::{Epoch, TrialId};
 use crate::record::Decision;
 use crate::spec::{PolicyKind, Search};
 use crate::study::Study;
+use crate::study::standings::Standing;
+use crate::trial::Trial;
+use std::collections::BTreeSet;
 
 pub use asha::Asha;
+pub use auto::Auto;
 pub use halving::{Bracket, Halving};
 pub use median::Median;
 pub use patience::Patience;
 pub use population::{Population, Successor};
+
+/// How many trials can be proposed while one trial trains to its first rung. With more slots, the
+/// study waits.
+pub(crate) const PROPOSALS_PER_RUNG: u64 = 4;
 
 /// A trial that has just validated an epoch.
 #[derive(Debug, Clone, Copy)]
@@ -33,15 +42,21 @@ pub struct Boundary<'a> {
 }
 
 impl Boundary<'_> {
-    /// A trial's objective at this epoch, if it has reached it.
+    /// A trial's objective at this epoch, if it has reached it. Repeats and clones compete with no trial.
     pub fn value_of(&self, trial: TrialId) -> Option<f64> {
-        Some(self.study.trial(trial)?.standing_at(self.epoch)?.objective)
+        Some(self.standing_of(trial)?.objective)
+    }
+
+    fn standing_of(&self, trial: TrialId) -> Option<Standing> {
+        self.study.trial(trial).filter(|trial| trial.origin.is_none())?.standing_at(self.epoch)
     }
 
     /// Whether a trial may still report a result for this epoch.
     pub fn is_open(&self, trial: TrialId) -> bool {
-        let ended = self.study.trial(trial).is_some_and(|trial| trial.end.is_some());
-        !ended && trial.0 < self.trials && self.value_of(trial).is_none()
+        let is_out = |trial: &Trial| trial.end.is_some() || trial.origin.is_some();
+        !self.study.trial(trial).is_some_and(is_out)
+            && trial.0 < self.trials
+            && self.value_of(trial).is_none()
     }
 }
 
@@ -54,6 +69,12 @@ pub trait Policy: Send + Sync {
     /// first: their results are worth most, and they have the most work left.
     fn has_chosen(&self, _trial: TrialId, _done: Epoch) -> bool {
         false
+    }
+
+    /// The trials among `waiting` for which [`Policy::decide`] may have an answer. A policy whose
+    /// decisions share much of their work can rule out the others at once.
+    fn decidable(&self, _study: &Study, _trials: u32, waiting: &BTreeSet<TrialId>) -> Vec<TrialId> {
+        waiting.iter().copied().collect()
     }
 }
 
@@ -68,9 +89,10 @@ pub fn policy(search: &Search) -> Box<dyn Policy> {
         PolicyKind::Halving { min_epochs, eta, cohort } => {
             Box::new(Halving::of_cohorts(min_epochs, eta, cohort))
         }
-        PolicyKind::Hyperband { min_epochs, eta, epochs } => {
-            Box::new(Halving::hyperband(min_epochs, eta, epochs))
+        PolicyKind::Hyperband { min_epochs, eta, epochs, trials } => {
+            Box::new(Halving::hyperband(min_epochs, eta, epochs).scaled_to(trials))
         }
+        PolicyKind::Auto { min_epochs, cohort } => Box::new(Auto { min_epochs, cohort }),
         PolicyKind::Asha { min_epochs, eta } => Box::new(Asha { min_epochs, eta }),
         PolicyKind::Population { size, interval, explore } => {
             Box::new(Population { size, interval, explore })
@@ -79,6 +101,17 @@ pub fn policy(search: &Search) -> Box<dyn Policy> {
     match search.patience {
         Some(epochs) => Box::new(Patience { epochs, policy }),
         None => policy,
+    }
+}
+
+/// The decision of `policy`, unless the trial is exempt from it. A user's own limit overrides it, and a
+/// repeat is only stopped for lack of progress.
+pub(crate) fn decide(policy: &dyn Policy, at: &Boundary<'_>) -> Option<Decision> {
+    let trial = at.study.trial(at.trial)?;
+    match (trial.own_epochs, trial.repeat_of(), at.study.creation.spec.search.patience) {
+        (None, None, _) => policy.decide(at),
+        (None, Some(_), Some(epochs)) => Patience { epochs, policy: Box::new(Never) }.decide(at),
+        _ => Some(Decision::Continue),
     }
 }
 

@@ -1,9 +1,13 @@
 //! The journal records of a study, and their encoding. They state what was decided and done;
 //! replaying them recomputes no decision.
 
+mod caller;
 mod manifest;
+mod steering;
 
+pub use caller::CallerSearch;
 pub use manifest::{Blob, Manifest, Shard, Shards};
+pub use steering::{Origin, Steering};
 
 use crate::encoding::{self, Format};
 use crate::ids::{Digest, Epoch, Fence, SlotId, Term, Timestamp, TrialId};
@@ -61,6 +65,10 @@ pub enum Record {
         /// untrained.
         #[n(2)]
         from: Option<(TrialId, Epoch)>,
+        /// Set if it repeats or clones an earlier trial. Format 6.
+        #[n(3)]
+        #[serde(skip)]
+        origin: Option<Origin>,
     },
     /// A user enqueued this configuration to be tried next.
     #[n(3)]
@@ -177,6 +185,35 @@ pub enum Record {
         #[n(1)]
         fence: Fence,
     },
+    /// A user steered a trial. A stop is followed by the trial's end, and a clone by its proposal.
+    /// Format 6.
+    #[n(16)]
+    TrialSteered {
+        #[n(0)]
+        trial: TrialId,
+        #[n(1)]
+        steering: Steering,
+        /// The idempotency key of the request, if it had one.
+        #[n(2)]
+        #[serde(skip)]
+        key: Option<Digest>,
+    },
+    /// The caller of an ask-and-tell study chose its sampler. Format 6.
+    #[n(17)]
+    SearchChanged(#[n(0)] CallerSearch),
+    /// The caller of an ask-and-tell study gave a trial hyperparameters or attributes. Format 6.
+    #[n(18)]
+    TrialAnnotated {
+        #[n(0)]
+        trial: TrialId,
+        #[n(1)]
+        #[serde(skip)]
+        annotations: Annotations,
+    },
+    /// An event from which the caller of an ask-and-tell study rebuilds its own view of it. Opaque
+    /// to core. Format 6.
+    #[n(19)]
+    CallerNoted(#[n(0)] String),
 }
 
 /// The definition of a study.
@@ -274,7 +311,7 @@ pub enum TrialEnd {
     /// It failed permanently.
     #[n(3)]
     Failed(#[n(0)] Failure),
-    /// The study was cancelled.
+    /// A user cancelled it, or the study.
     #[n(4)]
     Cancelled,
 }

@@ -7,14 +7,15 @@ mod curves;
 pub use curves::{Case, Curves};
 
 use crate::engine::{Command, Engine, Event, Start, UnitAttempt};
-use crate::ids::{Digest, NodeId, PartitionId, Seq, Term, Timestamp};
+use crate::ids::{Digest, NodeId, PartitionId, Seq, Term, Timestamp, TrialId};
 use crate::membership::Offer;
+use crate::program::ProgramOutput;
 use crate::record::{Blob, Creation, Manifest};
 use crate::spec::Spec;
 use crate::study::{Phase, Study};
 use crate::unit::{Failure, Metrics, UnitOutput, UnitStep};
 use crate::value::Config;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long an epoch takes on average.
 const EPOCH_MILLIS: f64 = 1_000.0;
@@ -23,7 +24,8 @@ const NODE: NodeId = NodeId(1);
 
 /// A study to replay, and its simulated node.
 pub struct Replay<'a> {
-    /// The study; its objective is looked up.
+    /// The study; its objective is looked up. If its trials are processes that keep their slots,
+    /// one that was parked repeats its epochs.
     pub spec: Spec,
     /// Slots of the only node.
     pub slots: u32,
@@ -45,6 +47,12 @@ pub struct Replayed {
     pub trials: u32,
     /// The fraction of slot time that was idle.
     pub idle: f64,
+    /// The compute spent, in epochs of average duration.
+    pub epochs: f64,
+    /// Whether a trial that was not trained to its end would have beaten `best`.
+    pub missed_winner: bool,
+    /// The sampler's initial lag; `None` if it waits for no result.
+    pub lag: Option<u32>,
 }
 
 impl Replay<'_> {
@@ -64,6 +72,7 @@ impl Replay<'_> {
             event_queue: BTreeMap::new(),
             scheduled: 0,
             busy: 0,
+            processes: BTreeSet::new(),
         };
         let offer = Offer {
             slots: world.replay.slots,
@@ -113,6 +122,8 @@ struct World<'a> {
     scheduled: u64,
     /// The total compute time of all slots, in milliseconds.
     busy: u64,
+    /// The trials whose process is alive.
+    processes: BTreeSet<TrialId>,
 }
 
 impl World<'_> {
@@ -161,10 +172,13 @@ impl World<'_> {
     fn start(&mut self, start: &Start) {
         let attempt = start.attempt;
         let unit = start.attempt.unit;
+        let holds_slot = self.replay.spec.workload().keeps_slots();
         let (millis, metrics, state) = match unit.step {
             UnitStep::Train(_) => {
                 let checkpoint = Digest::of(format!("{unit} {:?}", attempt.input).as_bytes());
-                (self.replay.epoch_millis(unit.trial.0), Metrics::new(), checkpoint)
+                let starts_process = holds_slot && self.processes.insert(unit.trial);
+                let epochs = if starts_process { u64::from(unit.epoch.0) } else { 1 };
+                (epochs * self.replay.epoch_millis(unit.trial.0), Metrics::new(), checkpoint)
             }
             UnitStep::Validate => {
                 let curve = (self.replay.curve)(&start.config);
@@ -178,17 +192,15 @@ impl World<'_> {
             }
         };
         self.busy += millis;
-        self.schedule(
-            millis,
-            Event::UnitFinished(
-                attempt,
-                UnitOutput { state, bytes: 1, metrics, millis, program: None },
-            ),
-        );
+        let program =
+            holds_slot.then(|| Box::new(ProgramOutput { holds_slot, ..ProgramOutput::default() }));
+        let output = UnitOutput { state, bytes: 1, metrics, millis, program };
+        self.schedule(millis, Event::UnitFinished(attempt, output));
     }
 
-    /// Stops a unit before its scheduled end.
+    /// Stops a unit before its scheduled end, and its process.
     fn stop(&mut self, attempt: UnitAttempt) {
+        self.processes.remove(&attempt.unit.trial);
         let finishes_attempt =
             |event: &Event| matches!(event, Event::UnitFinished(other, _) if *other == attempt);
         let planned =
@@ -203,8 +215,17 @@ impl World<'_> {
     fn outcome(&self) -> Replayed {
         let study = self.engine.study();
         let available = self.now.0 * u64::from(self.replay.slots);
+        let best = study.best().map(|(_, best)| best.value);
+        let spec = &self.replay.spec;
+        let curves = study.trials.iter().map(|trial| (self.replay.curve)(&trial.config));
+        let mut values = curves.flat_map(|curve| curve.iter().take(spec.budget.epochs as usize));
+        let is_better =
+            |value: &f64| best.is_none_or(|best| spec.objective.direction.better(*value, best));
         Replayed {
-            best: study.best().map(|(_, best)| best.value),
+            best,
+            epochs: self.busy as f64 / EPOCH_MILLIS,
+            missed_winner: values.any(is_better),
+            lag: spec.search.lag_at(0),
             trials: study.trials.len() as u32,
             idle: 1.0 - self.busy as f64 / available.max(1) as f64,
         }

@@ -7,6 +7,7 @@ mod cma_es;
 mod comparable;
 mod gp;
 mod grid;
+mod guess;
 mod history;
 pub mod importance;
 mod lag;

@@ -31,6 +31,9 @@ fn fault_free(trials: u32, epochs: u32) -> Scenario {
     (scenario.voters, scenario.replicas) = (3, 2);
     (scenario.faults, scenario.duplicates, scenario.losses) = (0, 0.0, 0.0);
     scenario.studies = vec![StudyPlan {
+        repeats: None,
+        partitions_per_epoch: None,
+        steerings: 0,
         trials,
         epochs,
         partitions: 6,
@@ -212,7 +215,10 @@ fn without_faults_programs_repeat_no_epoch_even_on_unequal_nodes_beside_another_
 }
 
 fn run_without_maintenance(seed: u64) -> SimulationStats {
-    run_scenario(seed, &Scenario { maintenance: Maintenance::default(), ..Scenario::draw(seed) })
+    run_scenario(
+        seed,
+        &Scenario { maintenance: Maintenance::default(), ..Scenario::draw_without_auto(seed) },
+    )
 }
 
 #[test]
@@ -223,4 +229,11 @@ fn a_hung_program_is_stopped_once_its_trial_has_ended_elsewhere() {
 #[test]
 fn a_leader_without_a_quorum_removes_no_checkpoint_that_the_journal_still_needs() {
     assert!(run_without_maintenance(91_015_459).faults > 0);
+}
+
+#[test]
+fn steered_studies_keep_their_best_checkpoint_and_may_give_up_on_broken_nodes() {
+    for seed in [8_700_001_334, 8_700_001_484, 8_700_010_725, 8_700_012_589] {
+        assert!(run_scenario(seed, &Scenario::draw(seed)).faults > 0, "seed {seed}");
+    }
 }

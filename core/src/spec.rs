@@ -5,12 +5,13 @@ mod check;
 mod search;
 
 pub use check::{
-    COHORT, CONCURRENCY, EPOCHS, ETA, GRID_MAX, LAGS, MIN_TRIALS, NAME_MAX, OBJECTIVES_MAX,
-    PARTITIONS, POPULATION, SpecError, is_name,
+    AUTO_COHORT, COHORT, CONCURRENCY, EPOCHS, ETA, GRID_MAX, LAGS, MIN_TRIALS, NAME_MAX,
+    OBJECTIVES_MAX, PARTITIONS, POPULATION, REPEATS, SpecError, is_name,
 };
 pub use search::{Explore, Inputs, Known, LAG, PolicyKind, SamplerKind, Search};
 
 use crate::constraint::Constraint;
+use crate::encoding::Format;
 use crate::models::Models;
 use crate::policy::Population;
 use crate::program::{Dynamic, ProgramSpec};
@@ -70,6 +71,10 @@ pub struct Spec {
     #[n(13)]
     #[serde(skip)]
     pub average: Option<u32>,
+    /// How many partitions a trial visits between two validations; `None` for all. Format 6.
+    #[n(14)]
+    #[serde(skip)]
+    pub partitions_per_epoch: Option<u32>,
 }
 
 /// Which nodes of a cluster a study uses, and how.
@@ -115,7 +120,42 @@ impl Spec {
             program: None,
             scheduling: None,
             average: None,
+            partitions_per_epoch: None,
         }
+    }
+
+    /// The first of its settings that needs format 6, as a study file names it.
+    pub fn format_6_setting(&self) -> Option<&'static str> {
+        let settings = [
+            ("this search.policy", self.search.policy.required_format().is_some()),
+            ("a guess in search.space", self.search.guess.is_some()),
+            ("expected hypervolume improvement", self.search.uses_hypervolume.is_some()),
+            ("the median policy of a dynamic space", self.search.prunes_by_best.is_some()),
+            (
+                "search.known in a dynamic space",
+                self.dynamic().is_some() && !self.search.known.is_empty(),
+            ),
+            ("budget.repeats", self.budget.repeats.is_some()),
+            ("data.partitions_per_epoch", self.partitions_per_epoch.is_some()),
+            ("model.solver", self.may_change("linear", "solver", &"gradient".into())),
+            ("model.screen_levels", self.may_change("trees", "screen_levels", &0.into())),
+        ];
+        settings.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
+    }
+
+    /// Whether a trial of this built-in family may have another value of a hyperparameter, which
+    /// older nodes would ignore.
+    fn may_change(&self, family: &str, name: &str, default: &crate::value::Value) -> bool {
+        let mut configs = self.models.0.iter().chain(&self.search.first);
+        self.program.is_none()
+            && self.models.families().any(|it| it == family)
+            && (self.search.space.domains.contains_key(name)
+                || configs.any(|config| config.get(name).is_some_and(|value| value != default)))
+    }
+
+    /// The format that it needs, if format 3 cannot express it.
+    pub(crate) fn required_format(&self) -> Option<Format> {
+        self.format_6_setting().map(|_| Format::V6)
     }
 
     /// The largest number of trials that the study can have.
@@ -123,12 +163,12 @@ impl Spec {
         self.trials_max_besides(0)
     }
 
-    /// The same with `enqueued` enqueued configurations in addition to a grid's points.
+    /// The same with `enqueued` enqueued configurations in addition to a grid's points and the
+    /// repeats.
     pub(crate) fn trials_max_besides(&self, enqueued: u64) -> u64 {
+        let others = enqueued + u64::from(self.budget.repeats.unwrap_or(0));
         let grid = match self.search.sampler {
-            SamplerKind::Grid => {
-                self.search.space.grid_len().map(|len| len.saturating_add(enqueued))
-            }
+            SamplerKind::Grid => self.search.space.grid_len().map(|len| len.saturating_add(others)),
             _ => None,
         };
         if let Some(population) = Population::of(self) {
@@ -254,6 +294,10 @@ pub struct Budget {
     #[n(7)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u32>,
+    /// How many of the trials repeat the top configurations on new seeds. Format 6.
+    #[n(8)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<u32>,
 }
 
 impl Budget {
@@ -268,7 +312,18 @@ impl Budget {
             stall_seconds: STALL_SECONDS,
             trial_timeout_seconds: None,
             lag: None,
+            repeats: None,
         }
+    }
+
+    /// The most trials that the sampler proposes; `None` for the whole grid.
+    pub fn search_trials(&self) -> Option<u32> {
+        self.trials.map(|trials| trials.saturating_sub(self.repeats.unwrap_or(0)))
+    }
+
+    /// The format that it needs, if format 3 cannot express it.
+    pub(crate) fn required_format(&self) -> Option<Format> {
+        self.repeats.map(|_| Format::V6)
     }
 }
 

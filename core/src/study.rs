@@ -5,21 +5,28 @@ mod apply;
 mod clock;
 mod ensemble;
 mod health;
+mod importance;
+mod noise;
 mod outcomes;
+mod repeats;
 mod revisions;
 pub mod standings;
+mod steering;
 mod summary;
 
 pub use apply::Contradiction;
 pub use health::Health;
+pub use noise::{Lead, NoiseSource};
+pub use repeats::{Estimate, Group};
 
 use crate::hop;
-use crate::ids::{Digest, Epoch, NodeId, Term, Timestamp, TrialId};
+use crate::ids::{Digest, Epoch, NodeId, PartitionId, Term, Timestamp, TrialId};
+use crate::policy::Auto;
 use crate::program::History;
-use crate::record::{Blob, Conclusion, Creation, JournalEntry, Pause, Record};
-use crate::spec::{Budget, Spec};
+use crate::record::{Blob, CallerSearch, Conclusion, Creation, JournalEntry, Pause, Record};
+use crate::spec::{Budget, PartitionOrder, Spec};
 use crate::trial::{Best, Trial};
-use crate::unit::UnitStep;
+use crate::unit::{Unit, UnitStep};
 use crate::value::Config;
 use revisions::Revisions;
 use standings::Standings;
@@ -82,10 +89,18 @@ pub struct Study {
     pub idempotency_keys: BTreeSet<Digest>,
     /// How many trials were started from enqueued configurations.
     pub wanted: u32,
+    /// How many trials repeat an earlier one.
+    pub repeats: u32,
+    /// How many of those belong to rounds before the last rise of `budget.repeats` that started one.
+    pub(crate) earlier_repeats: u32,
+    /// How many trials are clones. They come on top of the budget.
+    pub clones: u32,
     /// Recorded epochs that were trained again, after a restart or a rollback.
     pub repeated_epochs: u64,
     /// Warnings about users' programs, with the trials that caused each.
     pub warnings: BTreeMap<String, BTreeSet<TrialId>>,
+    /// Set in an ask-and-tell study, once its caller has asked for a trial.
+    pub caller: Option<CallerSearch>,
     /// The ended trials whose best checkpoints are kept, best first.
     pub(crate) top: Vec<TrialId>,
     /// See [`Conclusion::Misread`].
@@ -100,6 +115,10 @@ pub struct Study {
     losses: VecDeque<Loss>,
     /// The trial with the best objective.
     best: Option<(TrialId, Best)>,
+    /// The repeat that stands for the winner.
+    winner: Option<TrialId>,
+    /// A checkpoint that steering has made the best after it was released.
+    released_best: Option<Digest>,
     /// The time of the last record that counts for `active_millis`.
     clock: Option<Timestamp>,
     /// The uncounted periods between one leader's last record and the next leader's first.
@@ -122,9 +141,13 @@ impl Study {
             enqueued: creation.spec.search.first.iter().cloned().collect(),
             idempotency_keys: BTreeSet::new(),
             wanted: 0,
+            repeats: 0,
+            earlier_repeats: 0,
+            clones: 0,
             visible_trials_min: 0,
             repeated_epochs: 0,
             warnings: BTreeMap::new(),
+            caller: None,
             top: Vec::new(),
             is_misread: false,
             creation,
@@ -143,6 +166,8 @@ impl Study {
             standings: Vec::new(),
             losses: VecDeque::new(),
             best: None,
+            winner: None,
+            released_best: None,
             clock: None,
             gaps: Vec::new(),
             revisions: Revisions::default(),
@@ -167,17 +192,23 @@ impl Study {
 
     /// The current maximum number of trials. Enqueued configurations come on top of a grid.
     pub fn trials_max(&self) -> u64 {
-        self.creation.spec.trials_max_besides(self.trials_besides_grid())
+        self.trials_max_of(&self.creation.spec)
     }
 
     /// [`Study::trials_max`] under another budget.
     pub fn trials_max_under(&self, budget: Budget) -> u64 {
-        let spec = Spec { budget, ..self.creation.spec.clone() };
-        spec.trials_max_besides(self.trials_besides_grid())
+        self.trials_max_of(&Spec { budget, ..self.creation.spec.clone() })
     }
 
-    fn trials_besides_grid(&self) -> u64 {
-        u64::from(self.wanted) + self.enqueued.len() as u64 + self.revisions.off_grid
+    fn trials_max_of(&self, spec: &Spec) -> u64 {
+        let enqueued = u64::from(self.wanted) + self.enqueued.len() as u64;
+        let budgeted = spec.trials_max_besides(enqueued + self.revisions.off_grid);
+        budgeted.saturating_add(self.clones.into())
+    }
+
+    /// The last epoch of a trial that is not pruned.
+    pub fn epochs_of(&self, trial: &Trial) -> u32 {
+        trial.own_epochs.unwrap_or(self.creation.spec.budget.epochs)
     }
 
     /// The code snapshots of all revisions.
@@ -195,11 +226,41 @@ impl Study {
         self.creation.manifest.partitions.len() as u32
     }
 
-    /// What a trial may do next: see [`hop::open_steps`].
+    /// How many partitions a trial visits in an epoch.
+    pub fn visits_per_epoch(&self) -> u32 {
+        self.creation.spec.partitions_per_epoch.unwrap_or(u32::MAX).min(self.partitions())
+    }
+
+    /// Why `unit` cannot be a trial's next; `None` if it can.
+    pub(crate) fn rejection_reason(&self, trial: &Trial, unit: &Unit) -> Option<String> {
+        if unit.step == UnitStep::Validate {
+            return trial.rejection_reason(unit, self.visits_per_epoch());
+        }
+        let is_due = || {
+            self.visits_per_epoch() == self.partitions()
+                || self.open_steps(trial).contains(&unit.step)
+        };
+        let reason = trial.rejection_reason(unit, self.partitions());
+        reason.or_else(|| (!is_due()).then(|| format!("it is not due in {}", trial.epoch)))
+    }
+
+    /// What a trial may do next: see [`hop::open_steps`]. A shorter epoch takes the next partitions of
+    /// the trial's cycle.
     pub fn open_steps(&self, trial: &Trial) -> Vec<UnitStep> {
         let start = self.starts.get(trial.id.0 as usize % self.starts.len().max(1));
         let start = start.map_or(trial.id, |partition| TrialId(*partition));
-        hop::open_steps(self.creation.spec.order, start, &trial.visited, self.partitions())
+        let order = self.creation.spec.order;
+        let (partitions, visits) = (self.partitions(), self.visits_per_epoch());
+        if visits == partitions {
+            return hop::open_steps(order, start, &trial.visited, partitions);
+        }
+        if trial.is_at_boundary(visits) {
+            return vec![UnitStep::Validate];
+        }
+        let first = hop::first_of_epoch(start, trial.epoch, visits, partitions);
+        let due = (first.0..first.0 + visits).map(|position| PartitionId(position % partitions));
+        let open = due.filter(|partition| !trial.visited.contains(partition)).map(UnitStep::Train);
+        open.take(if order == PartitionOrder::Rotation { 1 } else { usize::MAX }).collect()
     }
 
     /// The context that a class or function receives before a trial's next unit.
@@ -249,12 +310,20 @@ impl Study {
         data.chain(states).chain(self.best().map(|(_, best)| best.state)).collect()
     }
 
-    /// The best trial and its best epoch.
+    /// The best trial and its best epoch. With repeats, it is the winning configuration's first
+    /// held-out repeat, once that has ended.
     pub fn best(&self) -> Option<(TrialId, Best)> {
+        self.winner.and_then(|winner| self.ranked(winner)).or(self.best)
+    }
+
+    /// The trial with the best value on its one seed.
+    pub fn best_single(&self) -> Option<(TrialId, Best)> {
         self.best
     }
 
-    /// All trials, best first; those without a validated epoch last, by number.
+    /// All trials, best first; those without a validated epoch last, by number. Once repeats have
+    /// chosen a winner, one trial of each repeated configuration leads, and the others of these come
+    /// after the unrepeated ones.
     pub fn ranking(&self) -> Vec<&Trial> {
         let direction = self.creation.spec.objective.direction;
         let mut trials: Vec<&Trial> = self.trials.iter().collect();
@@ -262,6 +331,7 @@ impl Study {
             (Some(x), Some(y)) => x.compare(&y, direction).then(a.id.cmp(&b.id)),
             (x, y) => y.is_some().cmp(&x.is_some()).then(a.id.cmp(&b.id)),
         });
+        self.rank_by_repeats(&mut trials);
         trials
     }
 
@@ -277,7 +347,8 @@ impl Study {
     pub fn lag_limit(&self) -> Option<u32> {
         let Spec { search, budget, .. } = &self.creation.spec;
         let lag = search.lag_at(self.trials.len() as u32)?;
-        Some(budget.lag.unwrap_or(lag).saturating_add(1))
+        let hidden = Auto::of(search.policy).map_or(0, |auto| auto.cohort + Auto::SAMPLER_DELAY);
+        Some(budget.lag.unwrap_or(lag).saturating_add(hidden + 1))
     }
 }
 

@@ -87,7 +87,7 @@ pub(crate) fn attempt(
 }
 
 pub(crate) fn proposed(trial: u32) -> Record {
-    Record::TrialProposed { trial: TrialId(trial), config: Config::new(), from: None }
+    Record::TrialProposed { trial: TrialId(trial), config: Config::new(), from: None, origin: None }
 }
 
 /// A commit from slot 1.0 in term 1.

@@ -3,13 +3,14 @@
 
 mod annotations;
 mod ranking;
+mod steering;
 
 pub(crate) use annotations::Definition;
 pub use ranking::Best;
 
 use crate::ids::{Digest, Epoch, Fence, NodeId, PartitionId, TrialId};
 use crate::program::Exit;
-use crate::record::{Commit, Decision, TrialEnd};
+use crate::record::{Commit, Decision, Origin, TrialEnd};
 use crate::spec::{Objective, Spec};
 use crate::study::standings::Standing;
 use crate::trouble::{FailureCounts, Others};
@@ -79,9 +80,15 @@ pub struct Trial {
     pub id: TrialId,
     /// Its complete configuration.
     pub config: Config,
-    /// In a population: the donor trial, and the epoch of the checkpoint that this one started
-    /// from.
+    /// In a population, or for a clone with weights: the donor trial, and the epoch of the checkpoint
+    /// that this one started from.
     pub from: Option<(TrialId, Epoch)>,
+    /// Set if it repeats or clones an earlier trial.
+    pub origin: Option<Origin>,
+    /// Its last epoch, if a user has set that. It is then not pruned.
+    pub own_epochs: Option<u32>,
+    /// A user has excluded it from the ranking, so it has no `best`.
+    pub is_excluded: bool,
     /// How it ended; `None` while it is active.
     pub end: Option<TrialEnd>,
     /// The epoch it is in, from 1.
@@ -139,6 +146,10 @@ pub struct Trial {
     pub(crate) kept_best: Option<Checkpoint>,
     /// Whether it is a program that can continue from a checkpoint.
     pub(crate) resumable: bool,
+    /// Its `best` while it is excluded.
+    excluded_best: Option<Best>,
+    /// A user has stopped it, and may resume it.
+    is_stopped_by_user: bool,
     /// The result of `best` where `results` lacks it: after a rollback, or a return value.
     best_override: Option<EpochResult>,
     /// Mean loss and rows of each visit of this epoch.
@@ -154,6 +165,9 @@ impl Trial {
             id,
             config,
             from: None,
+            origin: None,
+            own_epochs: None,
+            is_excluded: false,
             end: None,
             epoch: Epoch(1),
             visited: Vec::new(),
@@ -180,6 +194,8 @@ impl Trial {
             peak: None,
             kept_best: None,
             resumable: false,
+            excluded_best: None,
+            is_stopped_by_user: false,
             best_override: None,
             losses: Vec::new(),
             previous_epoch: Default::default(),
@@ -351,22 +367,30 @@ impl Trial {
     /// The checkpoints that outlive the trial: those that successors may start from, and its last
     /// one in case it gets more epochs or is retried. A top trial also keeps its best one.
     pub fn lasting(&self) -> impl Iterator<Item = &Checkpoint> {
-        let keeps_newest = match self.end {
+        let newest = self.newest().filter(|_| self.keeps_newest());
+        self.pinned.iter().chain(&self.kept_best).chain(newest)
+    }
+
+    /// Whether it has ended, and its newest checkpoint is still stored.
+    pub fn keeps_newest(&self) -> bool {
+        match self.end {
             None => false,
             Some(TrialEnd::Completed | TrialEnd::OutOfBudget) => true,
-            Some(_) => self.resumes_on_retry() || self.kept_best.is_some(),
-        };
-        self.pinned.iter().chain(&self.kept_best).chain(self.newest().filter(|_| keeps_newest))
+            Some(_) => {
+                self.is_stopped_by_user || self.resumes_on_retry() || self.kept_best.is_some()
+            }
+        }
     }
 
     /// Whether it has failed and can run again. A PBT successor cannot, because its starting
     /// checkpoint is gone.
     pub fn can_retry(&self) -> bool {
-        matches!(self.end, Some(TrialEnd::Failed(_))) && self.from.is_none()
+        matches!(self.end, Some(TrialEnd::Failed(_))) && self.from.is_none() && !self.is_excluded
     }
 
     pub(crate) fn resumes_on_retry(&self) -> bool {
-        self.can_retry() && self.resumable && !self.results.is_empty()
+        let has_failed = matches!(self.end, Some(TrialEnd::Failed(_)));
+        has_failed && self.from.is_none() && self.resumable && !self.results.is_empty()
     }
 
     /// Runs a failed trial again.
@@ -384,6 +408,8 @@ impl Trial {
         let config = std::mem::take(&mut self.config);
         *self = Self {
             failed: self.failed,
+            origin: self.origin,
+            own_epochs: self.own_epochs,
             definition: self.definition.take(),
             revision: self.revision,
             first_revision: self.revision,
@@ -437,7 +463,7 @@ impl Trial {
 
     /// Ends the trial and drops its rollback data.
     pub(crate) fn finish(&mut self, end: TrialEnd) {
-        let cut_short = end == TrialEnd::OutOfBudget;
+        let cut_short = end == TrialEnd::OutOfBudget || self.is_stopped_by_user;
         self.end = Some(end);
         self.undecided = false;
         self.checkpoints = self.newest().copied().into_iter().collect();
@@ -454,7 +480,9 @@ impl Trial {
 
     /// Whether the trial has ended and would resume with a budget of `epochs`.
     pub fn can_extend(&self, epochs: u32) -> bool {
+        let epochs = self.own_epochs.unwrap_or(epochs);
         match self.end {
+            _ if self.is_excluded => false,
             Some(TrialEnd::OutOfBudget) => true,
             Some(TrialEnd::Completed) => self.last_epoch().0 < epochs && self.exit.is_none(),
             _ => false,
@@ -473,6 +501,7 @@ impl Trial {
 
     fn reopen(&mut self) {
         self.end = None;
+        self.is_stopped_by_user = false;
         self.update_config();
         self.undecided = self.results.last().is_some_and(|result| result.epoch == self.epoch);
     }

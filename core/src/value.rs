@@ -3,6 +3,8 @@
 
 mod decoding;
 
+pub use decoding::DEPTH_MAX;
+
 use minicbor::Encode;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -35,6 +37,11 @@ pub enum Value {
 pub type Config = BTreeMap<String, Value>;
 
 impl Value {
+    /// How deep its lists are nested; 0 if it is no list. The journal holds at most [`DEPTH_MAX`].
+    pub fn depth(&self) -> usize {
+        self.as_list().map_or(0, |items| 1 + items.iter().map(Self::depth).max().unwrap_or(0))
+    }
+
     /// The number, if this is an `Int` or a `Float`.
     pub fn as_f64(&self) -> Option<f64> {
         match self {

@@ -4,6 +4,7 @@ mod clock;
 pub(crate) mod date;
 pub(crate) mod number;
 mod parser;
+pub(crate) mod quantity;
 mod text;
 pub(crate) mod timestamp;
 
@@ -13,6 +14,7 @@ pub use timestamp::is_date_form;
 pub(crate) use timestamp::{as_iso, as_iso_day};
 
 use date::FieldOrder;
+use quantity::Unit;
 use serde::{Deserialize, Serialize};
 use std::ops::Not;
 use timestamp::TimeUnit;
@@ -82,6 +84,15 @@ pub struct Spelling {
     /// Some numbers have a percent sign.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) percent: bool,
+    /// Numbers are followed by this unit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unit: Option<Unit>,
+    /// `07:13` is a number of seconds.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) time_of_day: bool,
+    /// Marks such as `..` and `#DIV/0!` are missing values.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) gap_marks: bool,
 }
 
 impl Spelling {

@@ -7,6 +7,7 @@ pub(crate) mod kind;
 pub(crate) mod labels;
 pub(crate) mod leakage;
 pub(crate) mod pass;
+pub(crate) mod quantities;
 pub(crate) mod scan;
 pub(crate) mod spelling;
 pub(crate) mod suspect_rows;

@@ -4,6 +4,8 @@
 //! The first pass scans all rows, the second fits a [`Transform`] on the training rows, and the
 //! third writes [`Partition`]s. The first two passes make a [`DataPlan`].
 
+mod audit;
+mod baseline;
 mod cell;
 mod column_ref;
 mod deprecated;
@@ -30,6 +32,7 @@ pub mod transform;
 mod twin_tests;
 mod unlabelled;
 
+pub use baseline::{Baseline, Predicted};
 pub use cell::{Notation, Spelling, is_date_form};
 pub use column_ref::ColumnRef;
 pub use error::DataError;
@@ -56,7 +59,7 @@ pub use transform::Transform;
 pub use transform::scaling;
 pub use transform::target_scaling;
 pub use transform::target_scaling::TargetScaling;
-pub use unlabelled::{ParseOverrides, Unlabelled};
+pub use unlabelled::{KnownTargets, ParseOverrides, Unlabelled};
 // Re-exported because an earlier release had them here.
 #[doc(hidden)]
 pub use wallaby_http::{ask, send};

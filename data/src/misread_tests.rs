@@ -112,7 +112,7 @@ fn unseen_categories_are_counted() {
 #[test]
 fn dates_and_numbers_are_not_confused() {
     let plan = plan(
-        &table("day,x,y\n", |row| format!("{}.03.23,{},{}.5", 1 + row % 28, row % 5, row % 7)),
+        &table("day,x,y\n", |row| format!("{}.03.23,{},{}.5", 1 + row % 28, row % 5, row % 11)),
         |_| (),
     );
     assert_eq!(plan.columns()[0].holds, "dates from 2023-03-01 to 2023-03-28 (%d.%m.%y)");
@@ -291,7 +291,7 @@ fn keys_suggested_by_date_messages_work() {
     assert_single_message(&plan(&short, |_| ()).remarks, "data.dates = \"%y/%m/%d\" would fit too");
     let stated = plan(&short, |spec| spec.dates = vec!["%y/%m/%d".into()]);
     assert_eq!(holds(stated), "dates from 2023-01-01 to 2023-12-28 (%y/%m/%d)");
-    let serials = table("day,y\n", |row| format!("{},{}.5", 44_958 + row % 28, row % 7));
+    let serials = table("day,y\n", |row| format!("{},{}.5", 44_958 + row % 28, row % 11));
     assert_single_message(&plan(&serials, |_| ()).remarks, "set data.kinds.day = \"date\"");
     let serials = table("day,y\n", |row| match row {
         7 => "44986,1.5".to_owned(),
@@ -379,6 +379,7 @@ fn preambles_and_footers_of_any_width_are_skipped() {
     assert!(plan_error(&(sales() + "north,1"), |_| ()).contains("line 122 has 2"));
     let named = table("x,y\n", |row| format!("r{row},{},{}.5", row % 5, row % 7));
     assert_single_message(&plan(&named, |_| ()).remarks, "one cell short");
+    assert_single_message(&plan(&named.replace('r', ""), |_| ()).remarks, "one cell short");
 }
 
 #[test]
@@ -399,7 +400,11 @@ fn prediction_warns_if_the_time_step_differs_from_training() {
     let plan = plan(&series(|row| row), |spec| {
         (spec.time, spec.window, spec.horizon) = (Some("t".into()), 3, 1)
     });
-    let warnings = |time| predict(&plan, &series(time)).unwrap().warnings;
+    let warnings = |time| {
+        let mut warnings = predict(&plan, &series(time)).unwrap().warnings;
+        assert!(warnings.pop().unwrap().starts_with("2 rows get no prediction"));
+        warnings
+    };
     assert!(warnings(|row| row + 500).is_empty());
     assert_single_message(&warnings(|row| 7 * row), "a median step of 7, and training had 1");
     assert_single_message(&warnings(|row| row + row / 60 * 48), "from 59 to 108");

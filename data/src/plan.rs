@@ -1,6 +1,8 @@
 //! The plan for a data set: its inferred schema, split and fitted transform. Two passes over the
 //! rows make it, and a third writes the partitions.
 
+use crate::audit::Audit;
+use crate::baseline::{Baseline, last_known};
 use crate::cell::{Parser, as_iso_day, truncated};
 use crate::diagnostic::with_thousands_separators;
 use crate::error::DataError;
@@ -40,6 +42,8 @@ pub struct DataPlan {
     pub source: String,
     /// Warnings, one sentence each.
     pub remarks: Vec<String>,
+    /// The trivial predictor; `None` for a stored study with transform version 1.
+    pub baseline: Option<Baseline>,
 }
 
 /// A description of a column, for display.
@@ -64,7 +68,7 @@ impl DataSpec {
         self.check_holdout_fractions()?;
         let mut scan = scan_data(self, on_progress)?;
         let InferredSchema { kinds, task: InferredTask { task, reason: why }, mut warnings } =
-            match &self.stored {
+            match self.legacy_fit() {
                 Some(stored) => stored_schema(stored, &scan)?,
                 None => infer_schema(self, &scan)?,
             };
@@ -82,15 +86,16 @@ impl DataSpec {
             }
         };
         let split = Split::new(self, &scan.row_metadata, classes.as_deref())?;
-        let fitted = match self.stored.as_deref() {
+        let fitted = match self.legacy_fit() {
             Some((problem, transform)) => Fitted {
                 transform: transform.clone(),
                 target_scaling: problem.target_scaling,
                 leaking_columns: Vec::new(),
+                observations: None,
             },
             None => fit(self, &scan, &kinds, &split, classes.as_deref())?,
         };
-        let Fitted { mut transform, target_scaling, leaking_columns } = fitted;
+        let Fitted { mut transform, target_scaling, leaking_columns, observations } = fitted;
         warnings.extend(leaking_columns.iter().map(|name| {
             format!(
                 "column {name} leaks the target and is excluded; if it is known at prediction time, \
@@ -114,6 +119,18 @@ impl DataSpec {
             transform.step = steps.median().filter(|_| !transform.is_legacy());
         }
         warnings.extend(blank_images(&transform));
+        if let Some(observed) = &observations {
+            let has_classes = classes.is_some();
+            let audit = Audit {
+                spec: self,
+                scan: &scan,
+                split: &split,
+                transform: &transform,
+                has_classes,
+                observed,
+            };
+            warnings.extend(audit.warnings());
+        }
         let inputs = transform.inputs();
         if inputs.width().is_empty() {
             let unused = transform.columns.iter().filter_map(|column| match &column.becomes {
@@ -127,9 +144,26 @@ impl DataSpec {
         let folds =
             self.folds.map(|_| Folds { blocks: split.sizes.clone(), by_time: self.time.is_some() });
         let problem = Problem { inputs, task, target, target_scaling, folds };
+        let baseline = observations.map(|observed| {
+            let earlier = match self.horizon as usize {
+                0 => Vec::new(),
+                horizon => last_known(&scan.row_metadata.series(), &observed.targets, horizon),
+            };
+            Baseline::fit(&problem, &split, &observed.targets, &earlier)
+        });
         let files = scan.rows.data();
         let source = format!("{}: {files}", files.name());
-        Ok(DataPlan { scan, split, classes, problem, transform, why, source, remarks: warnings })
+        Ok(DataPlan {
+            scan,
+            split,
+            classes,
+            problem,
+            transform,
+            why,
+            source,
+            remarks: warnings,
+            baseline,
+        })
     }
 }
 
@@ -290,7 +324,7 @@ impl DataPlan {
 }
 
 /// Formats a number, in scientific notation if it is very large or small.
-fn format_number(number: f64) -> String {
+pub(crate) fn format_number(number: f64) -> String {
     let is_short = number == 0.0 || (1e-7..1e21).contains(&number.abs());
     if is_short { number.to_string() } else { format!("{number:e}") }
 }
@@ -315,7 +349,11 @@ fn describe_values(stats: &crate::inference::column_stats::ColumnStats, parser: 
         _ if 2 * stats.dates > stats.non_missing() || parser.spelling.time_unit.is_some() => {
             describe_dates(stats, parser)
         }
-        _ if 2 * stats.numbers > stats.non_missing() => range(),
+        _ if parser.spelling.time_of_day => "times of day".to_owned(),
+        _ if 2 * stats.numbers > stats.non_missing() => match parser.spelling.unit {
+            Some(unit) => format!("{} {}", range(), String::from(unit)),
+            None => range(),
+        },
         _ if 2 * stats.flags > stats.non_missing() => "booleans".to_owned(),
         _ => match stats.first_texts.cells.first() {
             Some(first) => format!("strings, such as {:?}", truncated(&first.cell)),
@@ -371,3 +409,7 @@ mod tests;
 #[cfg(test)]
 #[path = "plan_trap_tests.rs"]
 mod trap_tests;
+
+#[cfg(test)]
+#[path = "audit_tests.rs"]
+mod audit_tests;

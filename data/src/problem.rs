@@ -102,6 +102,12 @@ impl Problem {
         self.target_scaling.map_or(f64::from(prediction), |scaling| scaling.restore(prediction))
     }
 
+    /// Converts a regression target to the units of the partitions.
+    pub(crate) fn scale(&self, target: f64) -> f32 {
+        let unscaled = TargetScaling { mean: 0.0, deviation: 1.0 };
+        self.target_scaling.unwrap_or(unscaled).scale(target)
+    }
+
     /// Whether a scaled target was 0 in the file. Unscaling it would leave a rounding error.
     pub fn is_zero(&self, target: f32) -> bool {
         target == self.target_scaling.map_or(0.0, |scaling| scaling.scale(0.0))

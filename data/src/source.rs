@@ -55,6 +55,9 @@ pub struct Source {
     pub sheet: Option<String>,
     /// Whether `"` encloses cells, as it does by default.
     pub quoting: Option<bool>,
+    /// Whether the cells that a short row of a text table lacks are missing values.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pad_rows: bool,
     /// Reads as transform version 1 did: no escapes, no footer rows, and durations in their stored unit.
     #[serde(skip)]
     pub legacy: bool,

@@ -6,7 +6,7 @@ use crate::problem::Problem;
 use crate::source::Source;
 use crate::source::files::Files;
 use crate::source::format::Format;
-use crate::transform::Transform;
+use crate::transform::{Transform, VERSION};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -62,8 +62,8 @@ pub struct DataSpec {
     pub horizon: u32,
     /// Seeds the split.
     pub seed: [u8; 32],
-    /// What a stored study with transform version 1 fitted. It is applied instead of inferring again,
-    /// which rebuilds that study's partitions.
+    /// What a stored study with an earlier transform version fitted, in order to rebuild its
+    /// partitions. Version 1 is applied instead of inferring again; later ones keep their rules.
     pub stored: Option<Box<(Problem, Transform)>>,
 }
 
@@ -116,6 +116,16 @@ impl DataSpec {
             delimiter: None,
             plain: false,
         }
+    }
+
+    /// The transform version whose rules read and split the data.
+    pub(crate) fn version(&self) -> u32 {
+        self.stored.as_ref().map_or(VERSION, |stored| stored.1.version)
+    }
+
+    /// What a stored study with transform version 1 fitted.
+    pub(crate) fn legacy_fit(&self) -> Option<&(Problem, Transform)> {
+        self.stored.as_deref().filter(|stored| stored.1.is_legacy())
     }
 
     /// Whether rows are steps of series rather than examples.

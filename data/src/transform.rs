@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::deprecated::transform::*;
 
 /// The version that this build writes. It reads all earlier ones.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
 
 /// The fitted preprocessing that turns a row into model inputs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -43,6 +43,9 @@ pub struct Transform {
     /// How image files become bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tone: Option<Tone>,
+    /// The parsing settings of the target column.
+    #[serde(default, skip_serializing_if = "Spelling::is_default")]
+    pub target_spelling: Spelling,
 }
 
 impl Default for Transform {
@@ -58,6 +61,7 @@ impl Default for Transform {
             step: None,
             group: None,
             tone: None,
+            target_spelling: Spelling::default(),
         }
     }
 }
@@ -71,6 +75,9 @@ pub struct Column {
     /// Its parsing settings.
     #[serde(default, skip_serializing_if = "Spelling::is_default")]
     pub spelling: Spelling,
+    /// The smallest and largest value of a numeric column in the training rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub range: Option<[f64; 2]>,
     /// How it is encoded.
     #[serde(flatten)]
     pub becomes: ColumnEncoding,
@@ -218,6 +225,33 @@ impl Transform {
         }
         inputs
     }
+}
+
+impl Transform {
+    /// Each used column's name, and the positions of its inputs in a step.
+    pub fn column_inputs(&self) -> Vec<(&str, ColumnInputs)> {
+        let mut numbers = 0;
+        let mut categories = 0;
+        let mut all = Vec::new();
+        for Column { name, becomes, .. } in &self.columns {
+            let width = encoder::numeric_width(becomes);
+            if width > 0 {
+                all.push((&**name, ColumnInputs::Numbers(numbers..numbers + width)));
+                numbers += width;
+            } else if matches!(becomes, ColumnEncoding::Category { .. }) {
+                all.push((&**name, ColumnInputs::Category(categories)));
+                categories += 1;
+            }
+        }
+        all
+    }
+}
+
+/// The positions of a column's inputs among those of their type.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ColumnInputs {
+    Numbers(std::ops::Range<usize>),
+    Category(usize),
 }
 
 impl Inputs {

@@ -4,8 +4,10 @@
 mod decimals;
 mod layout;
 mod schema_check;
+mod targets;
+mod windows;
 
-use crate::cell::{CellValue, Notation, Parser};
+use crate::cell::{CellValue, Notation, Parser, Spelling};
 use crate::column_ref::ColumnRef;
 use crate::diagnostic::Diagnostics;
 use crate::error::DataError;
@@ -23,6 +25,10 @@ use crate::transform::{ColumnEncoding, Transform, VERSION, format_timestamp};
 use decimals::DecimalResolver;
 use layout::ColumnMapping;
 use schema_check::SchemaCheck;
+use std::collections::HashMap;
+pub use targets::KnownTargets;
+use targets::TargetReader;
+use windows::Windows;
 
 const NO_QUOTING: &str = "pass --quoting false";
 
@@ -46,6 +52,8 @@ pub struct Unlabelled {
     pub kept: Vec<(String, Vec<String>)>,
     /// Where the rows differ from the training data, and what was skipped.
     pub warnings: Vec<String>,
+    /// The targets, if the file has any.
+    pub known: Option<KnownTargets>,
     locations: Vec<RowLocations>,
     /// The row with which each example ends; empty if each row is an example.
     ends: Vec<u32>,
@@ -119,6 +127,9 @@ impl Source {
         for (column, at) in columns() {
             parsers[at].spelling = column.spelling;
             parsers[at].spelling.numeric |= matches!(column.becomes, ColumnEncoding::Number { .. });
+            // A gap mark that training never had cannot be a value either.
+            parsers[at].spelling.gap_marks |=
+                column.range.is_some() && !transform.notation.missing.is_empty();
         }
         let stats = ColumnStats::scan(files, &parsers, usize::MAX)?;
         layout.reject_unnamed_index(transform, &stats[0])?;
@@ -144,6 +155,14 @@ impl Source {
             });
         let mut order = RowOrder { time, group, history, ..RowOrder::default() };
 
+        let mut targets = layout.target(transform, problem).map(|at| {
+            let decimal = overrides
+                .decimal
+                .or(stats[at].marks.certain())
+                .or(transform.target_spelling.decimal);
+            let spelling = Spelling { decimal, ..transform.target_spelling };
+            TargetReader::new(problem, at, base.for_column(heads[at].storage_type, spelling))
+        });
         let mut all = EncodedRows::default();
         let mut places = Vec::new();
         let mut rows = files.open(true)?;
@@ -153,6 +172,9 @@ impl Source {
                 check.add(&chunk);
             }
             order.add(&chunk, files, &parsers, &stats)?;
+            if let Some(targets) = &mut targets {
+                targets.add(&chunk);
+            }
             all.extend(encoder.encode(&chunk));
             for (at, cells) in &mut kept {
                 cells.extend(
@@ -162,7 +184,10 @@ impl Source {
             }
             places.push(chunk.locations);
         }
-        let RowOrder { row_metadata, empty_rows, .. } = order;
+        let RowOrder { row_metadata, empty_rows, group_names, .. } = order;
+        let is_series = transform.steps > 1 || transform.horizon > 0;
+        let windows = is_series.then(|| Windows::new(&row_metadata, transform, &group_names));
+        let future = windows.as_ref().map_or(&[][..], |windows| &windows.future);
         if let Some(problem) = row_metadata.suspects.swallowed(NO_QUOTING)
             && self.quoting.is_none()
         {
@@ -186,7 +211,7 @@ impl Source {
                 .columns
                 .iter()
                 .filter_map(|bound| decimals.warning(bound))
-                .chain(checks.iter().flat_map(SchemaCheck::warnings)),
+                .chain(checks.iter().flat_map(|check| check.warnings(future))),
         ));
         if let Some((at, steps)) = time.zip(TimeSteps::from_rows(&row_metadata)) {
             let has_dates = stats[at].dates > 0 || parsers[at].spelling.time_unit.is_some();
@@ -196,17 +221,26 @@ impl Source {
         if !diagnostics.is_empty() {
             return Err(DataError::Mistakes(Diagnostics(diagnostics)));
         }
-        let (rows, ends) = examples(all, &row_metadata, transform, problem);
+        let (rows, ends) = examples(all, &row_metadata, windows.as_ref(), transform, problem);
         if rows.rows() == 0 {
             let (path, rows, expected) = (files.name().to_owned(), row_metadata.rows, rows.steps);
             return Err(DataError::TooFewRows { path, rows, expected });
         }
+        warnings.extend(windows.iter().flat_map(|windows| windows.warnings.clone()));
+        warnings.extend(targets.as_ref().and_then(TargetReader::warning));
+        let known = targets.and_then(|targets| match &windows {
+            None => targets.finish((0..row_metadata.rows).map(Some)),
+            Some(windows) => {
+                let later = windows.later_rows(row_metadata.rows, transform.horizon as usize);
+                targets.finish(ends.iter().map(|end| later[*end as usize]))
+            }
+        });
         let per_example = |cells: Vec<String>| match ends.is_empty() {
             true => cells,
             false => ends.iter().map(|end| cells[*end as usize].clone()).collect(),
         };
         let kept = kept.into_iter().map(|(at, cells)| (heads[at].name.clone(), per_example(cells)));
-        Ok(Unlabelled { kept: kept.collect(), rows, warnings, locations: places, ends })
+        Ok(Unlabelled { kept: kept.collect(), rows, warnings, known, locations: places, ends })
     }
 }
 
@@ -227,6 +261,7 @@ struct RowOrder {
     history: Option<usize>,
     row_metadata: RowMetadata,
     empty_rows: Examples,
+    group_names: HashMap<u64, String>,
 }
 
 impl RowOrder {
@@ -249,7 +284,13 @@ impl RowOrder {
             if self.history.is_some_and(|column| cell(column).0 == CellValue::Missing) {
                 row_metadata.rows_without_target.push((row_metadata.rows + row) as u32);
             }
-            row_metadata.groups.extend(self.group.map(|at| group_hash(cell(at), &parsers[at])));
+            if let Some(at) = self.group {
+                let hash = group_hash(cell(at), &parsers[at]);
+                self.group_names
+                    .entry(hash)
+                    .or_insert_with(|| text_of(chunk, at, row, parsers[at].form));
+                row_metadata.groups.push(hash);
+            }
             if let Some(at) = self.time {
                 let failed = || {
                     invalid_time_error(
@@ -271,6 +312,7 @@ impl RowOrder {
 fn examples(
     all: EncodedRows,
     row_metadata: &RowMetadata,
+    windows: Option<&Windows>,
     transform: &Transform,
     problem: &Problem,
 ) -> (Partition, Vec<u32>) {
@@ -281,18 +323,12 @@ fn examples(
         Task::Regression | Task::Own => Target::Values(vec![0.0; examples]),
     };
     let EncodedRows { numbers, categories, pixels } = all;
-    if steps == 1 && transform.horizon == 0 {
+    let Some(Windows { series, .. }) = windows else {
         let starts = Vec::new();
         let target = target(row_metadata.rows);
         let rows = Partition { width, steps, starts, numbers, categories, pixels, target };
         return (rows, Vec::new());
-    }
-    let mut series = row_metadata.series();
-    for rows in &mut series {
-        // Trailing rows without a target are future steps, so the last window ends before them.
-        let is_known = |row: &u32| row_metadata.rows_without_target.binary_search(row).is_err();
-        rows.truncate(rows.iter().rposition(is_known).map_or(0, |last| last + 1));
-    }
+    };
     let mut rows = Partition {
         width,
         steps,
@@ -302,7 +338,7 @@ fn examples(
         pixels: Vec::new(),
         target: target(0),
     };
-    let ends = rows.push_windows(&EncodedRows { numbers, categories, pixels }, &series);
+    let ends = rows.push_windows(&EncodedRows { numbers, categories, pixels }, series);
     rows.target = target(ends.len());
     (rows, ends)
 }

@@ -48,7 +48,8 @@ fn unreadable(error: impl ToString) -> Error {
 }
 
 impl Checkpoint {
-    pub(crate) fn encode(&self) -> Result<Vec<u8>, Error> {
+    /// The bytes to store.
+    pub fn encode(&self) -> Result<Vec<u8>, Error> {
         let mut views = BTreeMap::new();
         for (prefix, files) in [("", &self.files), (OVERWRITTEN, &self.overwritten)] {
             for (path, bytes) in files {

@@ -30,6 +30,7 @@ mod workspace;
 pub use job::{Checkpoints, Hosting, Job, NESTED, RESUMES};
 pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of_json};
 pub use machine::Machine;
+pub use trial::annotations::{ATTRIBUTE_BYTES_MAX, SuggestRequest};
 pub use wallaby_core::program::FOLDER;
 pub use workspace::{is_inside, workspace_parent};
 

@@ -61,7 +61,9 @@ pub(crate) fn run_epoch_after(
     let hosting = job.hosting;
     let machine = job.hosting.machine();
     let previous = previous.as_ref();
-    let before = previous.map(|previous| previous.header.clone()).unwrap_or_default();
+    let mut before = previous.map(|previous| previous.header.clone()).unwrap_or_default();
+    // It is the donor's program that has ended.
+    before.has_ended &= job.donor().is_none();
     let mut output =
         ProgramOutput { holds_slot: true, resumable: job.resumes(), ..ProgramOutput::default() };
     if let Some(previous) = previous

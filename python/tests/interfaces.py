@@ -19,7 +19,7 @@ from wallaby.process import program
 STUDY = """
 data = { path = "data.csv", target = "y", partitions = 2, test = 0.2 }
 search = { sampler = "random", policy = "halving" }
-budget = { trials = 12, epochs = 2 }
+budget = { trials = 60, epochs = 2 }
 """
 LOCAL = """check study.toml; run study.toml; extend runs/data-1 --trials +1; resume runs/data-1; list; models;
 devices; show runs/data-1; trials runs/data-1; best runs/data-1; hashes runs/data-1; report runs/data-1; clean;
@@ -39,7 +39,10 @@ def call(*arguments, folder=None, check=True):
 def commands(*path):
     text, name = call(*path, "--help"), " ".join(["wallaby", *path])
     usage = re.search(r"^Usage: \S+(.*)", text, re.M)[1]
-    yield f"command {name}: requires {re.findall(r'--[a-z-]+', usage)} and {usage.count('<')} values"
+    # A value that has become optional may still be given.
+    required, optional = usage.count("<"), len(re.findall(r"\[(?!OPTIONS)", usage))
+    for values in range(required, required + optional + 1):
+        yield f"command {name}: requires {re.findall(r'--[a-z-]+', usage)} and {values} values"
     for option in re.split(r"\n(?=  -\w, |      --)", text.partition("Options:")[2])[1:]:
         short, flag, value = re.match(r" +(?:(-\w), )?(--[\w-]+)( <)?", option).groups()
         yield from (f"flag {name} {it}{' VALUE' if value else ''}" for it in (short, flag) if it)
@@ -195,7 +198,7 @@ def interfaces():
         folder = pathlib.Path(name)
         (folder / "study.toml").write_text(STUDY)
         (folder / "data.csv").write_text(
-            "x,c,y\n" + "".join(f"{i % 17},{'pq'[i % 2]},{i % 3}\n" for i in range(200))
+            "x,c,y\n" + "".join(f"{i % 17},{'pq'[i % 2]},{(i % 17 + i % 4) // 7}\n" for i in range(200))
         )
         facts = {*commands(), *keys(folder), *outputs(folder), *operations(folder)}
     facts.update(*(signatures(f"wallaby.{name}", getattr(wallaby, name)) for name in wallaby.__all__))

@@ -163,6 +163,21 @@ class Files(unittest.TestCase):
         for path in ["merged.xlsx", "table.xlsx"]:
             self.assertEqual(self.inputs(run, path), self.inputs(run, "clean.csv"), path)
 
+    def test_a_far_stray_cell_is_named_and_a_blank_one_ignored(self):
+        frame = as_text(table())
+        book = openpyxl.Workbook()
+        for row in [list(frame), *frame.astype(object).values.tolist()]:
+            book.active.append(row)
+        book.active["XFD1048576"] = " "
+        book.save(self.folder / "book.xlsx")
+        run, _ = self.train("book.xlsx")
+        book.active["XFD1048576"] = "x"
+        book.save(self.folder / "book.xlsx")
+        done = subprocess.run(
+            [WALLABY, "predict", run, "--data", "book.xlsx"], cwd=self.folder, capture_output=True, text=True
+        )
+        self.assertIn("cell XFD1048576 is far from the others", done.stderr)
+
     def test_an_encoding_can_be_stated(self):
         frame = as_text(table()).assign(y=["да", "нет"] * 60, town="x", rate=numpy.arange(120) % 9)
         frame.to_csv(self.folder / "koi.csv", index=False, encoding="koi8-r")

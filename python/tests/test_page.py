@@ -59,6 +59,26 @@ trials = 40
 epochs = 1
 """
 
+# Only `sgd` has a momentum, and one optimizer fails until a file exists. Reports are lower than what is returned.
+BRANCHES = """import os, wallaby
+from PIL import Image
+
+def objective(trial):
+    optimizer = trial.suggest_categorical("optimizer", ["adam", "sgd", "broken"])
+    cost = trial.suggest_int("layers", 1, 3)
+    cost += trial.suggest_float("momentum", 0.5, 1) if optimizer == "sgd" else 0
+    assert optimizer != "broken" or os.path.exists("fixed")
+    trial.set_user_attr("size", 100 + trial.number)
+    (wallaby.folder() / "notes & more.html").write_text("<b>bold</b>")
+    Image.new("RGB", (30, 20)).save(wallaby.folder() / "plot.png")
+    for step in range(2):
+        trial.report(cost - 5, step)
+        if trial.should_prune():
+            raise wallaby.TrialPruned()
+    return cost
+"""
+DYNAMIC = '[model]\nfunction = "train.py:objective"\n[search]\nspace = "dynamic"\nsampler = "random"\n'
+
 
 class Page(unittest.TestCase):
     def setUp(self):
@@ -177,6 +197,15 @@ class Page(unittest.TestCase):
         page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
         study = json.loads(self.wallaby("list", "--json"))[0]
         self.assertEqual((study["state"], study["trials"]), ("ended", 61))
+        page.click("#ranking tbody tr >> nth=0")
+        best = int(page.evaluate("chosen.get('trials')"))
+        page.click("text=Enqueue a modified copy")
+        page.fill("[aria-label='epochs after its weights']", "1")
+        page.click("text=Clone with its weights")
+        page.wait_for_selector("text=62 completed", timeout=TRAINING_MILLIS)
+        page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
+        [clone] = json.loads(self.wallaby("trials", "runs/people-1", "--where", "trial=61", "--json"))
+        self.assertEqual(clone["from"], best)
         page.on("dialog", lambda dialog: dialog.accept())
         page.click("text=Delete")
         page.wait_for_selector("text=No studies yet")
@@ -263,6 +292,45 @@ class Page(unittest.TestCase):
             page.click("#failures button")
             self.assertEqual(page.locator("#ranking tbody tr").count(), len(failed))
 
+    def test_a_define_by_run_study_shows_true_plots_attributes_files_and_retry(self):
+        (self.folder / "train.py").write_text(BRANCHES)
+        (self.folder / "two.toml").write_text(DYNAMIC)
+        self.wallaby("run", "two.toml")
+        trials = json.loads(self.wallaby("trials", "runs/two-1", "--json"))
+        by_end = {end: [it for it in trials if it["end"] == end] for end in ("completed", "stopped", "failed")}
+        self.assertTrue(all(by_end.values()), by_end)
+        self.serve()
+        page = self.open()
+        page.wait_for_selector(f"text={len(by_end['failed'])} failed")
+        for _ in self.dashboard_and_report(page):
+            self.assertIn(f"{len(by_end['stopped'])} stopped", page.inner_text("#progress"))
+            steps = self.plot(page, "Empirical distribution")["series"][0]["data"]
+            self.assertEqual((steps, len(steps)), (sorted(steps), len(by_end["completed"])))
+            history = self.plot(page, "Optimisation history")["series"][1]["data"]
+            self.assertEqual(history[-1][1], trials[0]["objective"])
+            momenta = {it["trial"]: it["value"][1] for it in self.plot(page, "Parallel")["series"][0]["data"]}
+            self.assertTrue(all((momenta[it["trial"]] < 0.5) == (it["config.momentum"] is None) for it in trials))
+            page.fill("#filter", "end=done")
+            self.assertIn("end is one of completed, stopped", page.inner_text("#filter-problem"))
+            page.fill("#filter", f"size={trials[0]['attribute.size']}")
+            self.assertEqual(page.locator("#ranking tbody tr").count(), 1)
+        self.load(page, f"{self.root}/studies/two-1#trials={trials[0]['trial']}")
+        self.assertIn("attribute.size", page.inner_text("#compared"))
+        page.click("[aria-label='Preview notes & more.html']")
+        self.assertEqual(page.inner_text("#files pre"), "<b>bold</b>")
+        page.click("[aria-label='Preview plot.png']")
+        self.assertEqual(page.get_attribute("#files canvas", "width"), "30")
+        with page.expect_download() as download:
+            page.click("[aria-label='Download notes & more.html']")
+        self.assertEqual(pathlib.Path(download.value.path()).read_text(), "<b>bold</b>")
+        self.shoot(page, "files")
+        page.click("text=Exclude from ranking")
+        page.wait_for_selector("#ranking >> text=completed, excluded")
+        (self.folder / "fixed").touch()
+        page.click("text=Retry failed trials")
+        page.wait_for_selector("#failures:not(.has-failures)")
+        page.wait_for_selector("#state >> text=ended")
+
     def test_tabs_work_by_keyboard_by_link_and_on_a_phone(self):
         self.run_two_objectives()
         self.serve()
@@ -303,7 +371,9 @@ class Page(unittest.TestCase):
                 values = [point["value"][-1] for point in self.plot(page, title)["series"][0]["data"]]
                 self.assertEqual(sorted((it for it in values if it != "-"), reverse=True), speeds, title)
             self.assertEqual([x for x, _ in self.plot(page, "Empirical")["series"][0]["data"]], speeds)
-            self.assertEqual(self.plot(page, "Learning curves")["yAxis"][0]["name"], "speed")
+            self.assertEqual(self.plot(page, "Optimisation history")["yAxis"][0]["name"], "speed")
+            # A trial has one epoch.
+            self.assertEqual(page.locator("[aria-label^='Learning curves']").count(), 0)
             for across in ("trial", "time"):
                 page.select_option("#overview-plots label:has-text('X axis') select", label=across)
                 line = [value for _, value in self.plot(page, "Optimisation history")["series"][1]["data"]]
@@ -632,8 +702,8 @@ class Page(unittest.TestCase):
         self.wallaby("wait", "people")
         known = {"study": "people", "trial": json.loads(self.wallaby("best", "people", "--json"))["trial"]}
         for path, methods in described.raw_schema["paths"].items():
-            # Events have no end, a node shows no devices, and only programs print something.
-            if "get" in methods and not path.endswith(("/changes", "/devices", "/log")):
+            # Events have no end, a node shows no devices, and only programs print something or have files.
+            if "get" in methods and not path.endswith(("/changes", "/devices", "/log", "/files")):
                 with self.subTest(path=path):
                     ask(described[path]["GET"], path_parameters=known)
 

@@ -162,6 +162,40 @@ class Conformance(Server):
         self.assertEqual(self.rest(study)["trials"], 9)
         self.assertEqual(len(self.rest(study + "/trials?where=learning_rate=0.0125")), 1)
 
+    def test_single_trials_are_extended_cloned_excluded_and_repeated(self):
+        study = self.start("single")
+        self.wait(study, state="ended")
+        self.rest(study + "/extend", {"trial": 1, "epochs": "+1"})
+        self.wait(study, state="ended", units=3 * 6 + 3)
+        clone = {"config": {"learning_rate": 0.0125}, "from": 1, "weights": True, "epochs": 4}
+        for _ in range(2):
+            self.rest(study + "/trials", clone, Idempotency_Key="clone")
+            self.wait(study, state="ended", trials_by_end={"completed": 4})
+        [row] = self.rest(study + "/trials?where=clone_of=1")
+        self.assertEqual((row["from"], row["epochs"], row["config.learning_rate"]), (1, 4, 0.0125))
+        self.assertIn("has already ended", self.rest(study + "/cancel", {"trial": 0}, 400)["detail"])
+        self.rest(study + "/extend", {"repeats": 4})
+        best = self.wait(study, state="ended", trials_by_end={"completed": 8})["best"]
+        self.assertEqual((best["trial"], best["repeats"]["trials"]), (6, [6, 7]))
+        self.rest(study + "/label", {"trial": best["repeats"]["of"], "excluded": True})
+        run = self.wait(study, state="ended")["run"]
+        self.assertNotEqual(self.rest(study + "/best")["config"], best["config"])
+        self.cli("predict", run, "--data", "people.csv")
+        self.cli("verify", run)
+
+    def test_one_trial_is_stopped_and_its_study_goes_on(self):
+        command = COMMAND.format(folder=self.folder).replace('"command"', '"stuck"')
+        command = command.replace("echo trying {x}", "test {x} = 2 && sleep 600")
+        (self.folder / "stuck").mkdir()
+        (self.folder / "stuck/study.toml").write_text(command)
+        self.spawn(self.verb, "stuck/study.toml")
+        study, deadline = "/studies/stuck" + self.suffix, time.monotonic() + 120
+        while not any(listed["study"] == "stuck" and listed["best"] for listed in self.rest("/studies")):
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.05)
+        self.rest(study + "/cancel", {"trial": 1})
+        self.wait(study, state="ended", trials_by_end={"completed": 1, "cancelled": 1})
+
     def test_labels_are_stored_and_archived_studies_are_hidden(self):
         study = self.start("labelled")
         self.wait(study, state="ended")

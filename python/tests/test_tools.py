@@ -55,7 +55,7 @@ class Tools(unittest.TestCase):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = pathlib.Path(folder.name)
-        rows = "".join(f"{i % 97},{i % 13},{'ab'[i % 97 > 48]}\n" for i in range(500))
+        rows = "".join(f"{i % 97},{i % 13},{'ab'[i % 97 + 3 * (i % 13) > 66]}\n" for i in range(500))
         (self.folder / "people.csv").write_text("age,height,group\n" + rows)
         (self.folder / "people.toml").write_text(STUDY)
         (self.folder / "program.toml").write_text(PROGRAM)
@@ -202,7 +202,7 @@ class Tools(unittest.TestCase):
         self.assertEqual({run.info.status for run in runs}, {"FINISHED"})
         (parent,) = [run for run in runs if "mlflow.parentRunId" not in run.data.tags]
         files = {file.path for file in client.list_artifacts(parent.info.run_id, "best")}
-        self.assertEqual(files, {"best/config.json", "best/model.safetensors"})
+        self.assertEqual(files, {"best/config.json", "best/model.safetensors", "best/validation.json"})
         best = json.loads(self.wallaby("best", "runs/people-1", "--json").stdout)
         self.assertAlmostEqual(parent.data.metrics["best_accuracy"], best["objective"])
         (trial,) = [run for run in runs if run.info.run_name == f"trial {best['trial']}"]

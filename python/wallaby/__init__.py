@@ -8,6 +8,7 @@ import importlib
 from typing import Any
 
 from .dynamic import TrialPruned
+from .foreign_names import PACKAGE, no_attribute
 from .keras_model import KerasModel
 from .lightning_model import LightningModel
 from .loop import Loop, Trial
@@ -38,10 +39,10 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    """`wallaby.ray` and `wallaby.spark` are imported on first use."""
-    if name in ("ray", "spark"):
+    """`wallaby.optuna`, `wallaby.ray` and `wallaby.spark` are imported on first use."""
+    if name in ("optuna", "ray", "spark"):
         return importlib.import_module(f"{__name__}.{name}")
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    raise no_attribute(f"module {__name__!r}", PACKAGE, name)
 
 
 announce_if_importer_reports()

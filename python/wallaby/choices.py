@@ -51,8 +51,13 @@ class Choices:
             return self._encode_choices(path, [values])
         if _DOMAIN_KEYS.isdisjoint(values):
             return {name: self._encode((*path, name), member) for name, member in values.items()}
-        encoded = {key: None if key in ("values", "when") else plain(value) for key, value in values.items()}
-        return {**encoded, "values": self._encode(path, values["values"])} if "values" in values else encoded
+        later = ("values", "when", "guess")
+        encoded = {key: None if key in later else plain(value) for key, value in values.items()}
+        if "values" in values:
+            encoded["values"] = self._encode(path, values["values"])
+        if "guess" in values:
+            encoded["guess"] = self.encode_value(".".join(path), values["guess"])
+        return encoded
 
     def _encode_choices(self, path: tuple[str, ...], choices: Any) -> list[Any]:
         choices = [_without_numpy(choice) for choice in choices]

@@ -9,7 +9,6 @@ import re
 import signal
 import sys
 import threading
-import types
 import warnings
 from collections.abc import Sequence
 from typing import Any, Callable, Optional, TypeVar
@@ -32,7 +31,7 @@ class Trial:
     """
 
     def __init__(self, objectives: list[tuple[str, str]]):
-        self.number = programs.context().trial
+        self.number = self._trial_id = programs.context().trial
         self.study = _Study([direction for _, direction in objectives])
         self._metrics = [metric for metric, _ in objectives]
         self._params: dict[str, Any] = {}
@@ -68,12 +67,7 @@ class Trial:
     def suggest_categorical(self, name: str, choices: Sequence[_Choice]) -> _Choice:
         """One of `choices`. Objects are recorded by their name."""
         options = list(choices)
-        labels = [_label(choice) for choice in options]
-        # Different objects may have one name.
-        texts = [json.dumps(label) for label in labels]
-        for at, text in enumerate(texts):
-            if texts.index(text) < at:
-                labels[at] = f"{labels[at]} #{at}"
+        labels = labels_of(options)
         if self._choices.setdefault(name, labels) != labels:
             raise ValueError(f"{name!r} was suggested with other choices before; use another name")
         if name not in self._params:
@@ -161,6 +155,9 @@ class Trial:
 
 
 class _Study:
+    # Optuna's Lightning callback checks whether this is a database.
+    _storage = None
+
     def __init__(self, directions: list[str]):
         # Optuna's integrations compare with its own enum.
         known = getattr(sys.modules.get("optuna.study"), "StudyDirection", None)
@@ -169,6 +166,16 @@ class _Study:
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(f"trial.study has no {name!r}: a trial sees no other trials, so that results repeat")
+
+
+def labels_of(choices: Sequence[Any]) -> list[Any]:
+    """What the journal has for each choice. Different objects that have one name are told apart."""
+    labels, seen = [], set()
+    for index, label in enumerate(map(_label, choices)):
+        text = json.dumps(label)
+        labels.append(f"{label} #{index}" if text in seen else label)
+        seen.add(text)
+    return labels
 
 
 def _label(choice: Any) -> Any:
@@ -213,7 +220,4 @@ def call(objective: Callable[[Trial], Any]) -> Any:
 def stand_in_for_optuna() -> None:
     """Lets an objective's script `import optuna` where that is not installed."""
     if "optuna" not in sys.modules and not importlib.util.find_spec("optuna"):
-        from . import optuna
-
-        inner = {f"optuna.{name}": it for name, it in vars(optuna).items() if isinstance(it, types.ModuleType)}
-        sys.modules.update({"optuna": optuna, **inner})
+        importlib.import_module("wallaby.optuna")

@@ -314,7 +314,7 @@ class Cluster(abc.ABC):
         def change(command: str, *arguments: str) -> None:
             with self.training(submit):
                 output_of([command, name, *at, *arguments])
-                if command == "retry":
+                if command != "enqueue" or any(argument.startswith("--from=") for argument in arguments):
                     output_of(["watch", name, *at, "--quiet"])
                     self.fetch(name, run)
 

@@ -209,7 +209,8 @@ class _Trainer:
         if not rows or not partitions or type(self._model).loader is not TorchModel.loader:
             raise ValueError("the number of steps is unknown with your own loader: pass it to the module")
         size = int(self._model.config.get("batch_size", 32))
-        return int(self._data["epochs"] * partitions * math.ceil(math.ceil(rows / partitions) / size))
+        visits = self._data.get("partitions_per_epoch", partitions)
+        return int(self._data["epochs"] * visits * math.ceil(math.ceil(rows / partitions) / size))
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(f"trainer.{name} is not available in a LightningModel; use a function with a Trainer")

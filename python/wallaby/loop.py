@@ -150,7 +150,7 @@ class Loop:
             self._relay()
         self._tidy()
         if code:
-            raise StudyFailed(words_of(said))
+            raise StudyFailed(words_of(said), exit_code=code)
         return None
 
     def _said(self):

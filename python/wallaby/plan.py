@@ -13,6 +13,7 @@ from typing import Any, Callable, Optional, Union
 from . import source
 from .choices import Choices, plain
 from .manifest import EPOCH_MODE, document_parts
+from .prior_results import table_of
 from .process import output_of
 from .project_code import import_path, source_digest
 from .scratch import ScratchFolder
@@ -152,6 +153,20 @@ class Plan:
                 section[key] = name.replace("data.", f"data.{key}.")
                 self.files[section[key]] = content
                 self._parts[f"data.{key}"] = hashlib.sha256(content).hexdigest()
+
+    def set_prior_results(self) -> None:
+        """Writes the entries of `search.known` that are DataFrames or Optuna studies beside the study file."""
+        search = self.document.get("search", {})
+        if "known" not in search or isinstance(search["known"], str):
+            return
+        sources = search["known"] if isinstance(search["known"], (list, tuple)) else [search["known"]]
+        search["known"] = []
+        for index, prior in enumerate(sources):
+            if (table := table_of(prior)) is not None:
+                prior = f"data.known-{index}.csv"
+                self.files[prior] = table
+                self._parts[f"search.known[{index}]"] = hashlib.sha256(table).hexdigest()
+            search["known"].append(os.fspath(getattr(prior, "path", prior)))
 
     def _path_of(self, data: Any) -> str:
         """The path of the data. In-memory data is written beside the study file."""

@@ -36,9 +36,21 @@ _MUCH = 1 << 20
 
 
 class StudyFailed(Exception):
-    """A study cannot run, or no trial has a result. `study` is the `Study` if `run` got that far, else None."""
+    """A study cannot run, or no trial has a result.
+
+    Attributes:
+        study: The `Study` if `run` got that far, else None.
+        exit_code: That of the command line, as `wallaby --help` lists them: 3 is an invalid study, 9 no result.
+    """
+
+    NO_RESULT = 9
 
     study: Any = None
+
+    def __init__(self, *args: object, exit_code: int = 2):
+        super().__init__(*args)
+        # As in a shell, for a process that a signal has ended.
+        self.exit_code = exit_code if exit_code >= 0 else 128 - exit_code
 
 
 def program() -> str:
@@ -132,7 +144,7 @@ def follow(
     if interrupts:
         raise KeyboardInterrupt
     if running.returncode:
-        raise StudyFailed(words_of("\n".join(said)))
+        raise StudyFailed(words_of("\n".join(said)), exit_code=running.returncode)
 
 
 def _end(running):

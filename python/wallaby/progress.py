@@ -17,7 +17,7 @@ class Progress:
         self.name, self.text = name, ""
         self.began: Optional[tuple[float, float]] = None
         self.best: Optional[dict[str, Any]] = None
-        self.failed = 0
+        self.failed, self.done = 0, 0.0
         # What is said before the study begins: if it does not, the error has all of it.
         self.held: Optional[list[str]] = []
         self.notes = list(notes)
@@ -32,11 +32,17 @@ class Progress:
             self.failed += 1
             if self.failed <= _FAILURES_MAX:
                 self._say(f"trial {event['trial']} failed: {event['detail']}")
+        # A return value counts only once its trial has ended.
+        self.best = event.get("best") or self.best
         if kind == "epoch_finished":
-            self.best = event["best"] or self.best
             self._renew(event["done"])
-        if kind == "study_ended":
+        elif kind == "trial_ended" and self.began:
+            self._renew(self.done)
+        elif kind == "study_ended":
             self._renew(1.0)
+        elif kind == "run_finished" and event["phase"] == "ended" and not self.began:
+            self.text = ", ".join([f"{self.name}: already finished", *self._results()])
+            self._show(self.text)
 
     def release(self) -> None:
         """Prints the notes and the lines that were held back until the study began."""
@@ -53,14 +59,14 @@ class Progress:
         elif " failed: " not in line and "no trial of" not in line:
             self._say(for_python(line.removeprefix("wallaby: ")))
 
+    def _results(self) -> list[str]:
+        best = [f"best {self.best['objective']:.4g} by trial {self.best['trial']}"] if self.best else []
+        return best + [f"{self.failed} failed"] * bool(self.failed)
+
     def _renew(self, done):
         now = time.monotonic()
-        self.began = self.began or (now, done)
-        parts = [f"{self.name}: {100 * done:.0f} %"]
-        if self.best:
-            parts.append(f"best {self.best['objective']:.4g} by trial {self.best['trial']}")
-        if self.failed:
-            parts.append(f"{self.failed} failed")
+        self.began, self.done = self.began or (now, done), done
+        parts = [f"{self.name}: {100 * done:.0f} %", *self._results()]
         since, first = self.began
         if done > first:
             left = (now - since) / (done - first) * (1 - done)

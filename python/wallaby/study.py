@@ -7,6 +7,7 @@ import importlib
 import inspect
 import io
 import json
+import math
 import os
 import pathlib
 import re
@@ -14,8 +15,9 @@ import shlex
 import sys
 from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
-from . import dynamic, recorded_class, scoring, source
+from . import dynamic, foreign_names, recorded_class, scoring, source
 from .choices import Choices, study_file_syntax
+from .foreign_names import explaining_arguments
 from .manifest import Manifest
 from .models import Rows, TorchModel
 from .partitions import Table
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
     from .launch import Cluster
 
 
+@explaining_arguments
 def run(
     model: Model = "mlp",
     *,
@@ -53,6 +56,8 @@ def run(
     accept_changes: bool = False,
     validation: Any = None,
     test: Any = None,
+    repeats: Optional[int] = None,
+    timeout: Optional[float] = None,
 ) -> "Study":
     """Runs a hyperparameter search to its end and returns the study.
 
@@ -67,15 +72,16 @@ def run(
             Spark DataFrame. Functions and commands load their own data.
         target: The name or index of the column to predict; for a class, also a list of them.
         space: For each hyperparameter a list of choices, a fixed value, or a range such as
-            `dict(low=1e-4, high=1e-1, scale="log")`. Dicts of these may be nested.
+            `dict(low=1e-4, high=1e-1, scale="log")`, to which `guess=1e-3` adds a best guess. Dicts of these may
+            be nested.
         metric: The objective's name, or a list for multi-objective search. Required for commands, and for
             functions with a `space`.
         direction: "maximize" or "minimize", or one per metric. Default: inferred for well-known metrics.
         trials: The number of trials. Default: 20.
         epochs: Epochs per trial; for a function or command, its number of reports. Default: 1 for those, else 10.
         sampler: "auto" (default), "gp", "tpe", "cma-es", "nsga2", "random", "sobol" or "grid".
-        policy: The pruner or scheduler: "none" (default), "median", "halving", "hyperband", "asha", "pbt" or
-            "pb2", or a dict with `name` and its options.
+        policy: The pruner or scheduler: "none" (default), "auto" (recommended), "median", "halving",
+            "hyperband", "asha", "pbt" or "pb2", or a dict with `name` and its options.
         slots: How many trials train concurrently. Default: one per core or GPU.
         seed: The study's random seed.
         name: The prefix of the run's name. Default: derived from `model` or `data`.
@@ -87,6 +93,9 @@ def run(
         accept_changes: If the code or space has changed, continue the last study of this name as a new revision.
         validation: The share of `data` to validate on, or other rows, in any form that `data` takes.
         test: The same for the test set.
+        repeats: How many of the trials repeat the top configurations on new seeds. The winner is then chosen by
+            its mean, and `best.repeats` has an interval.
+        timeout: The study ends after this many seconds of running time, if `trials` has not ended it before.
 
     Raises:
         StudyFailed: The study is invalid or cannot run, or no trial has a result.
@@ -96,6 +105,8 @@ def run(
         "objective.direction": _direction(direction),
         "budget.trials": trials,
         "budget.epochs": epochs,
+        **({} if repeats is None else {"budget.repeats": repeats}),
+        **({} if timeout is None else {"budget.wall_clock": f"{math.ceil(timeout)}s"}),
         "search.sampler": sampler,
         "search.policy": policy,
         "run.slots": slots,
@@ -117,6 +128,7 @@ def run(
         plan.set_model(model, is_sent=cluster is not None)
         plan.set_data(data, target)
         plan.set_holdouts()
+        plan.set_prior_results()
         return Start(plan, pathlib.Path(folder), cluster, is_up=launched is None)
 
     start = prepare(model)
@@ -250,7 +262,7 @@ class Study:
         is_same = identify(code.model, self._start.plan.choices.table).parts == code.identity.parts
         return code.model if is_same and not self._start.is_superseded() else None
 
-    def _ask(self, command, *more):
+    def _ask(self, command: str, *more: str) -> str:
         cluster = ["--cluster", self.cluster] if self.cluster else []
         code = self._unchanged_code() if command in ("predict", "weights") and can_copy() else None
         if code and self._start and self._start.plan.choices.table:
@@ -260,7 +272,15 @@ class Study:
     @property
     def trials(self) -> Any:
         """One row per trial, best first: a DataFrame, or a list of dicts without pandas."""
-        rows, choices = json.loads(self._ask("trials", "--json")), self._choices()
+        return self._trial_table()
+
+    @property
+    def pareto_front(self) -> Any:
+        """The rows of `trials` that no other trial beats in every objective."""
+        return self._trial_table("--pareto")
+
+    def _trial_table(self, *flags: str) -> Any:
+        rows, choices = json.loads(self._ask("trials", "--json", *flags)), self._choices()
         for row in rows:
             for name in (name for name in row if name.startswith("config.")):
                 row[name] = choices.decode_value(name.removeprefix("config."), row[name])
@@ -273,9 +293,48 @@ class Study:
     @property
     def epochs(self) -> Any:
         """One row of metrics per trial and epoch: a DataFrame, or a list of dicts without pandas."""
+        return _table(self._epoch_rows())
+
+    def _epoch_rows(self) -> list[dict[str, Any]]:
         with ScratchFolder() as folder:
             self._ask("export", "--format", "json", "--out", folder)
-            return _table(json.loads(pathlib.Path(folder, "epochs.json").read_text()))
+            return list(json.loads(pathlib.Path(folder, "epochs.json").read_text()))
+
+    def metrics(self, trial: int) -> Any:
+        """The rows of `epochs` of one trial. KeyError if there is no such trial."""
+        rows = [row for row in self._epoch_rows() if row["trial"] == trial]
+        if not rows and not json.loads(self._ask("trials", "--json", f"--where=trial={int(trial)}")):
+            raise KeyError(f"{self.path} has no trial {trial}")
+        return _table(rows)
+
+    @property
+    def importances(self) -> dict[str, float]:
+        """Each hyperparameter's share of the first objective's variance over the whole space, largest first.
+
+        ValueError if the trials do not determine them.
+        """
+        return self._importances("importance")
+
+    @property
+    def importance_errors(self) -> dict[str, float]:
+        """The standard error of each of the `importances`."""
+        return self._importances("importance_errors")
+
+    def _importances(self, field: str) -> dict[str, float]:
+        about = json.loads(self._ask("show", "--json"))
+        if not about["importance"]:
+            raise ValueError(f"{self.path} has no importances: {about['no_importance']}")
+        return {name: about[field][name] for name in sorted(about[field], key=lambda it: -about["importance"][it])}
+
+    def to_optuna(self, storage: Any = None, study_name: Optional[str] = None) -> Any:
+        """A copy as a study of Optuna, for its plots; with a `storage`, for its dashboard. Needs Optuna."""
+        convert = importlib.import_module("wallaby.optuna._convert")
+        return convert.to_optuna(convert.results_of_run(self), storage, study_name)
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name):
+            raise foreign_names.no_attribute("'Study' object", foreign_names.STUDY, name)
 
     @property
     def best(self) -> "Best":
@@ -312,9 +371,64 @@ class Study:
 
     def enqueue(self, **config: Any) -> None:
         """Queues a configuration as the next trial. Omitted hyperparameters are sampled."""
+        (self._change or self._ask)("enqueue", *self._assignments(config))
+
+    def _assignments(self, config: dict[str, Any]) -> list[str]:
         choices = self._choices()
-        values = (f"{name}={study_file_syntax(choices.encode_value(name, it))}" for name, it in config.items())
-        (self._change or self._ask)("enqueue", *values)
+        return [f"{name}={study_file_syntax(choices.encode_value(name, it))}" for name, it in config.items()]
+
+    def repeat(self, repeats: int = 12) -> None:
+        """Repeats the top configurations on new seeds, in this many further trials, and waits for the study."""
+        self._train("extend", f"--repeats=+{repeats}")
+
+    def stop(self, trial: int) -> None:
+        """Stops one trial. It keeps its results, and `extend` resumes it."""
+        self._ask("cancel", f"--trial={trial}")
+
+    def extend(self, trial: int, epochs: Union[int, str, None] = None) -> None:
+        """Trains one trial on without pruning, and waits for the study.
+
+        `epochs` is its last epoch, or a number of further ones, such as "+5". Default: that of the study.
+        """
+        self._train("extend", f"--trial={trial}", *([] if epochs is None else [f"--epochs={epochs}"]))
+
+    def clone(
+        self,
+        trial: int,
+        changes: Optional[dict[str, Any]] = None,
+        *,
+        weights: bool = False,
+        epochs: Union[int, str, None] = None,
+    ) -> None:
+        """Trains a copy of a trial with changed hyperparameters, on top of the budget, and waits for the study.
+
+        With `weights` it starts from the trial's checkpoint. `epochs` is as for `extend`.
+        """
+        flags = ["--weights"] * weights + ([] if epochs is None else [f"--epochs={epochs}"])
+        self._train("enqueue", f"--from={trial}", *flags, *self._assignments(changes or {}))
+
+    def exclude(self, trial: int, excluded: bool = True) -> None:
+        """Excludes an ended trial and its repeats from the ranking, or includes them again."""
+        flags = [f"--trial={trial}", f"--excluded={str(bool(excluded)).lower()}"]
+        if self._change or self.cluster:
+            (self._change or self._ask)("label", *flags)
+        else:
+            output_of(["label", str(self.path), *flags], self._forked if self._unchanged_code() else None)
+
+    def _train(self, command: str, *arguments: str) -> None:
+        """Runs a command that gives the study more work, and waits for the study."""
+        if self._change:
+            self._change(command, *arguments)
+        elif self.cluster:
+            self._ask(command, *arguments)
+            self._ask("wait")
+        elif self._forked and not self._unchanged_code():
+            remedy = "use retry(accept_changes=True)"
+            if command != "retry":
+                remedy = "repeat the call with accept_changes=True first"
+            raise StudyFailed(f"the code has changed since {self.path} started; {remedy}")
+        else:
+            output_of([command, str(self.path), *arguments], self._forked)
 
     def retry(self, *trials: int, accept_changes: bool = False) -> None:
         """Reruns failed trials, all of them by default, and waits for the study.
@@ -324,16 +438,7 @@ class Study:
         numbers = list(map(str, trials))
         if accept_changes and self._prepare:
             return self._retry_revised(self._prepare(_redefined(self._model)), numbers)
-        numbers += ["--accept-changes"] * accept_changes
-        if self._change:
-            self._change("retry", *numbers)
-        elif self.cluster:
-            self._ask("retry", *numbers)
-            self._ask("wait")
-        elif self._forked and not self._unchanged_code():
-            raise StudyFailed(f"the code has changed since {self.path} started; use retry(accept_changes=True)")
-        else:
-            output_of(["retry", str(self.path), *numbers], self._forked)
+        self._train("retry", *numbers, *["--accept-changes"] * accept_changes)
 
     def _retry_revised(self, start: Start, numbers: list[str]) -> None:
         assert self._start is not None
@@ -400,7 +505,14 @@ class Best:
         attributes: What its function has stored besides metrics: user attributes, returned strings and lists.
         selection: For built-in models `value` is an optimistic selection score: the best of `candidates` on
             `rows` rows, with a `standard_error`. None for your own code.
+        repeats: With repeats, its configuration's `mean`, 95 % `interval` and `values` on seeds that did not
+            choose it; otherwise None.
+        within_noise: Set if its `lead` over the `runner_up` is within the `noise` that the study shows.
         ensemble: The trials whose average `predict` and `test` use, this one first.
+        ensemble_metrics: The validation metrics of that average, or None if this trial predicts alone.
+        baseline: For a table, what a predictor without features `predicts`, its `objective`, and whether it
+            is `beaten`; otherwise None.
+        column_importances: For a table, by what share the validation loss grows if a column is shuffled.
         revision: The revision of the code and space that it ran with, or None if the study was never revised.
         source_line: The printed line that `value` was read from, or None.
     """
@@ -417,9 +529,19 @@ class Best:
         self.config: dict[str, Any] = study._choices().decode(about["config"])
         self.attributes: dict[str, Any] = about.get("attributes", {})
         self.selection: Optional[dict[str, Any]] = about.get("selection")
+        self.repeats: Optional[dict[str, Any]] = about.get("repeats")
+        self.within_noise: Optional[dict[str, Any]] = about.get("within_noise")
         self.ensemble: list[int] = about.get("ensemble", [self.trial])
+        self.ensemble_metrics: Optional[dict[str, float]] = about.get("ensemble_metrics")
+        self.baseline: Optional[dict[str, Any]] = about.get("baseline")
+        self.column_importances: dict[str, float] = about.get("column_importances", {})
         self.revision: Optional[int] = about.get("revision")
         self.source_line: Optional[str] = about.get("source_line")
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name):
+            raise foreign_names.no_attribute("'Best' object", foreign_names.BEST, name)
 
     @property
     def folder(self) -> pathlib.Path:
@@ -508,7 +630,16 @@ class Best:
             if self.selection
             else ""
         )
-        return f"{self.metric} {self.value:.4g}{note} by trial {self.trial} with {self.config}"
+        text = f"{self.metric} {self.value:.4g}{note} by trial {self.trial} with {self.config}"
+        if self.baseline and not self.baseline["beaten"]:
+            text += f"; does not beat {self.baseline['predicts']}, which has {self.baseline['objective']:.4g}"
+        if self.repeats:
+            text += f"; mean {self.repeats['mean']:.4g} on {len(self.repeats['values'])} held-out seeds"
+            if interval := self.repeats["interval"]:
+                text += f", 95 % interval {interval[0]:.4g} to {interval[1]:.4g}"
+        if self.within_noise:
+            text += f"; its lead over trial {self.within_noise['runner_up']} is within the noise"
+        return text
 
 
 class _as_file:

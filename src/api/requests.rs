@@ -106,9 +106,44 @@ pub(crate) struct TrialsRequest {
 pub(crate) struct EnqueueRequest {
     /// Hyperparameter values; omitted ones are sampled
     config: Map<String, Json>,
+    /// Clone this trial at once, on top of the budget; omitted hyperparameters keep its values
+    from: Option<u32>,
+    /// Start the clone from that trial's checkpoint
+    #[serde(default)]
+    weights: bool,
+    /// The clone's last epoch, or with + its number of further epochs
+    #[serde(default, deserialize_with = "number_or_string")]
+    #[schemars(extend("type" = ["integer", "string", "null"], "minimum" = 0))]
+    epochs: Option<String>,
+}
+
+/// What makes an enqueued trial a clone.
+#[derive(Debug, Default, Args)]
+pub(crate) struct CloneOptions {
+    /// Clone this trial at once, on top of the budget; omitted hyperparameters keep its values
+    #[arg(long, value_name = "TRIAL")]
+    pub(crate) from: Option<u32>,
+    /// Start the clone from that trial's checkpoint
+    #[arg(long, requires = "from")]
+    pub(crate) weights: bool,
+    /// The clone's last epoch, or with + its number of further epochs [default: as the original]
+    #[arg(long, value_name = "N|+N", requires = "from")]
+    pub(crate) epochs: Option<String>,
+}
+
+#[derive(Debug, Default, Args, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct CancelRequest {
+    /// Stop only this trial; extending it resumes it
+    #[arg(long, value_name = "N")]
+    pub(crate) trial: Option<u32>,
 }
 
 impl EnqueueRequest {
+    pub(crate) fn clone_options(&self) -> CloneOptions {
+        CloneOptions { from: self.from, weights: self.weights, epochs: self.epochs.clone() }
+    }
+
     /// As `NAME=VALUE`, in study-file syntax.
     pub(crate) fn assignments(&self) -> Vec<String> {
         self.config.iter().map(|(name, value)| format!("{name}={value}")).collect()
@@ -131,6 +166,15 @@ pub(crate) struct ExtendRequest {
     #[serde(deserialize_with = "number_or_string")]
     #[schemars(extend("type" = ["integer", "string", "null"], "minimum" = 0))]
     pub(crate) trials: Option<String>,
+    /// Total or additional trials that repeat the top configurations on new seeds; they are added to
+    /// the trials, unless those are given too
+    #[arg(long, value_name = "N|+N")]
+    #[serde(deserialize_with = "number_or_string")]
+    #[schemars(extend("type" = ["integer", "string", "null"], "minimum" = 0))]
+    pub(crate) repeats: Option<String>,
+    /// Train only this trial longer, without pruning; a stopped or pruned one resumes
+    #[arg(long, value_name = "N")]
+    pub(crate) trial: Option<u32>,
     /// Total or additional epochs per trial
     #[arg(long, value_name = "N|+N")]
     #[serde(deserialize_with = "number_or_string")]
@@ -161,9 +205,12 @@ pub(crate) struct LabelRequest {
     /// Replace the note
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
-    /// Attach the note to this trial instead of the study
-    #[arg(long, value_name = "N", requires = "note")]
+    /// Attach the note to this trial instead of the study, or exclude this trial
+    #[arg(long, value_name = "N")]
     pub(crate) trial: Option<u32>,
+    /// Exclude the trial from the ranking and from the sampler's history
+    #[arg(long, value_name = "BOOL", requires = "trial")]
+    pub(crate) excluded: Option<bool>,
     /// Replace the tags (comma-separated)
     #[arg(long, value_name = "A,B")]
     pub(crate) tags: Option<String>,
@@ -175,6 +222,15 @@ pub(crate) struct LabelRequest {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct WeightsRequest {
+    /// Use the latest checkpoint instead of the best epoch
+    pub(crate) last: bool,
+    /// For a command or function: only this file of the checkpoint
+    pub(crate) file: Option<String>,
+}
+
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct FilesRequest {
     /// Use the latest checkpoint instead of the best epoch
     pub(crate) last: bool,
 }

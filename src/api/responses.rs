@@ -59,6 +59,14 @@ pub(crate) struct ExportedTable {
     pub(crate) bytes: usize,
 }
 
+/// A file that a trial has saved.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct SavedFile {
+    /// Its path in the trial's folder.
+    pub(crate) path: String,
+    pub(crate) bytes: usize,
+}
+
 /// A study in a list. Fields that cannot be read are null.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct ListedStudy {
@@ -75,6 +83,8 @@ pub(crate) struct ListedStudy {
     /// Why it is not making progress.
     pub(crate) why: Option<String>,
     pub(crate) trials_ended: Option<u64>,
+    /// How many of those have failed.
+    pub(crate) trials_failed: Option<u64>,
     /// The maximum number of trials.
     pub(crate) trials: Option<u64>,
     /// Progress, from 0 to 1.
@@ -137,8 +147,17 @@ pub(crate) struct Study {
     /// Recorded epochs that were trained again after a restart or a rollback.
     pub(crate) repeated_epochs: u64,
     pub(crate) best: Option<BestTrial>,
-    /// Hyperparameter importance, from 0 to 1; null while there are too few results.
+    /// Each hyperparameter's share of the objective's variance; null if the results do not determine it.
     pub(crate) importance: Option<BTreeMap<String, f64>>,
+    /// The standard error of each share.
+    pub(crate) importance_errors: Option<BTreeMap<String, f64>>,
+    /// Why `importance` is null.
+    pub(crate) no_importance: Option<String>,
+    /// What its trials were sampled from, over all revisions: for each hyperparameter `choices`, or
+    /// `type`, `low`, `high`, `log` and `step`.
+    pub(crate) space: BTreeMap<String, Json>,
+    /// The direction of each objective, in their order.
+    pub(crate) objectives: Vec<(String, &'static str)>,
     pub(crate) data: Data,
     /// Its study file.
     pub(crate) document: Json,
@@ -201,8 +220,26 @@ pub(crate) struct BestTrial {
     pub(crate) attributes: Map<String, Json>,
     /// For built-in models: `objective` is a selection score, and optimistic.
     pub(crate) selection: Option<Selection>,
-    /// The trials whose average `predict` and `test` use, this one first.
+    /// With `budget.repeats`: its configuration's value on seeds that did not choose it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) repeats: Option<Repeats>,
+    /// Set if its lead over the runner-up is within the noise that the study shows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) within_noise: Option<WithinNoise>,
+    /// How the trial ended, as in the list of trials.
+    pub(crate) end: String,
+    /// The trials whose average `predict` and `test` use, this one first. A study that is
+    /// unfinished or not yet fetched lists the candidates.
     pub(crate) ensemble: Vec<u32>,
+    /// The validation metrics of that average, once its members have been chosen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ensemble_metrics: Option<BTreeMap<String, f64>>,
+    /// For a table: what a predictor that uses no feature scores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) baseline: Option<Baseline>,
+    /// For a table: by what share the validation loss grows if a column is shuffled.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) column_importances: BTreeMap<String, f64>,
     /// The local path of its weights file.
     pub(crate) weights: Option<String>,
     /// The hash of that file.
@@ -215,6 +252,50 @@ pub(crate) struct BestTrial {
     /// The printed line that `objective` was read from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source_line: Option<String>,
+}
+
+/// The scores of a predictor that uses no feature.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Baseline {
+    /// `the majority class`, `the mean` or `the last known value`.
+    pub(crate) predicts: String,
+    /// Its value of the study's metric on the validation rows.
+    pub(crate) objective: f64,
+    /// The same on the test rows.
+    pub(crate) test: Option<f64>,
+    /// All its validation metrics.
+    pub(crate) metrics: BTreeMap<String, f64>,
+    /// Whether the best trial is better, by more than its standard error if that is known.
+    pub(crate) beaten: bool,
+    /// Whether the best model is better on the test rows.
+    pub(crate) beaten_on_test: Option<bool>,
+}
+
+/// The winning configuration's value on held-out seeds.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Repeats {
+    /// The trial that first had this configuration.
+    pub(crate) of: u32,
+    /// The held-out repeats that have a value.
+    pub(crate) trials: Vec<u32>,
+    pub(crate) values: Vec<f64>,
+    /// How many further ones failed or broke `objective.limits`.
+    pub(crate) failed: u32,
+    pub(crate) mean: f64,
+    /// The 95 % confidence interval of the mean; null for one value, or if no seed has changed it.
+    pub(crate) interval: Option<[f64; 2]>,
+}
+
+/// A lead of at most two standard deviations of the noise.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct WithinNoise {
+    /// The best trial with another configuration.
+    pub(crate) runner_up: u32,
+    pub(crate) lead: f64,
+    /// The standard deviation of the objective.
+    pub(crate) noise: f64,
+    /// What it varies between: `seeds`, `epochs` or `samples` of validation rows.
+    pub(crate) between: &'static str,
 }
 
 /// How a best validation score was selected.

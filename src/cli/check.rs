@@ -8,6 +8,7 @@ use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::json;
 use crate::report::data_table::{check_response, data_table, search_line};
+use crate::run::advice::pruning_hint;
 use crate::run::launch::read_study;
 use crate::service::Service;
 use clap::Args;
@@ -53,6 +54,9 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> CommandResult {
     let table = data_table(&analysis);
     let search = search_line(&analysis);
     show(&format!("{table}{search}\n"));
+    if let Some(hint) = pruning_hint(&analysis) {
+        show(&format!("hint: {hint}\n"));
+    }
     if args.trial {
         trial::run(analysis, registry)?;
     }

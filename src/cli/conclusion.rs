@@ -6,6 +6,7 @@ use crate::error::{Code, Error};
 use crate::format::text::{duration, number, pause_reason};
 use crate::report::progress::{event_now, problem_lines};
 use crate::report::ranking::{self, no_best_reason};
+use crate::report::{model_quality, winner};
 use crate::run::best_model::saved_test_scores;
 use crate::run::code::python_host::{PythonHost, resume_advice};
 use crate::run::folder::RunFolder;
@@ -78,14 +79,23 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
         None => no_best_reason(study),
     };
     let path = folder.path().display();
-    let front =
-        selection(study, folder).unwrap_or_default() + &ensemble(study) + &front(study, folder);
+    let certainty = winner::certainty(study, Some(folder), &path.to_string());
+    let certainty: String = certainty.iter().map(|line| format!("{line}\n")).collect();
+    let baseline = model_quality::baseline(study, Some(folder)).join("\n");
+    let baseline = if baseline.is_empty() { baseline } else { format!("baseline: {baseline}\n") };
+    let front = baseline
+        + &certainty
+        + &selection(study, folder).unwrap_or_default()
+        + &ensemble(study, folder)
+        + &front(study, folder);
     let best_result = study.best().and_then(|(id, _)| results::best_result(study.trial(id)?));
     let source = best_result.and_then(|result| result.source_line.as_ref());
     let source = source.map_or(String::new(), |line| format!("read from the line: {line}\n"));
     let model = if study.best().is_some() { "best/, " } else { "" };
+    let parameters = ranking::best_parameters(study).map(|pairs| format!("with {pairs}\n"));
+    let parameters = parameters.unwrap_or_default();
     format!(
-        "{best}; {} units in {took}\n{source}{front}results in {path}: {model}report.html, trials.csv, metrics.csv\n",
+        "{best}; {} units in {took}\n{parameters}{source}{front}results in {path}: {model}report.html, trials.csv, metrics.csv\n",
         study.commits
     )
 }
@@ -101,18 +111,14 @@ fn selection(study: &Study, folder: &RunFolder) -> Option<String> {
     })
 }
 
-fn ensemble(study: &Study) -> String {
-    let members: Vec<String> = study.ensemble().iter().map(|(id, _)| id.0.to_string()).collect();
+fn ensemble(study: &Study, folder: &RunFolder) -> String {
     let users = if study.creation.manifest.test.is_some() {
         "predict and the test score average"
     } else {
         "predict averages"
     };
-    if members.len() > 1 {
-        format!("{users} trials {}\n", members.join(", "))
-    } else {
-        String::new()
-    }
+    let members = model_quality::ensemble(study, Some(folder));
+    members.map_or(String::new(), |members| format!("{users} {members}\n"))
 }
 
 /// Formats with four decimals, except for very large values.

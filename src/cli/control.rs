@@ -2,7 +2,7 @@
 //! `drain`.
 
 use super::{CommandResult, RunPath, acknowledge, connect};
-use crate::api::requests::StudyRef;
+use crate::api::requests::{CancelRequest, StudyRef};
 use crate::cluster::ClusterArgs;
 use clap::Args;
 use wallaby_train::Registry;
@@ -23,22 +23,25 @@ pub(super) fn pause(args: &PauseArgs, registry: &Registry) -> CommandResult {
     acknowledge(&service.pause(&study)?)
 }
 
-/// Cancel a running study, keeping its results
+/// Cancel a running study or stop one trial, keeping the results
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby cancel runs/digits-1
+  wallaby cancel runs/digits-1 --trial 3
   wallaby cancel digits --cluster my-cluster
 
 A cancelled study cannot be resumed. To continue later, use `wallaby pause` instead.")]
 pub(super) struct CancelArgs {
     #[command(flatten)]
     path: RunPath,
+    #[command(flatten)]
+    request: CancelRequest,
 }
 
 pub(super) fn cancel(args: &CancelArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
-    acknowledge(&service.cancel(&study)?)
+    acknowledge(&service.cancel(&study, &args.request)?)
 }
 
 /// Set a study's share of a cluster's slots

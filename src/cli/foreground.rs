@@ -3,6 +3,7 @@
 use super::conclusion::conclude;
 use super::{CommandResult, LOG_VARIABLE, OutputMode, acknowledge, report, show};
 use crate::error::{Code, Error};
+use crate::format::text::times_epochs;
 use crate::report::progress::{
     JsonReporter, LiveReporter, PlainReporter, ProgressReporter, QuietReporter, SharedTerminal,
     SlotActivity, event_now,
@@ -125,10 +126,9 @@ impl Frontend for Terminal {
         let resumed = run.record_count > 1;
         let partitions = run.study.partitions();
         let slots = run.host.slots;
-        let is_extended = inbox::pending(&run.folder)
-            .into_iter()
-            .flatten()
-            .any(|request| matches!(request.event.bare(), Event::BudgetWanted(_)));
+        let is_extended = inbox::pending(&run.folder).into_iter().flatten().any(|request| {
+            matches!(request.event.bare(), Event::BudgetWanted(_) | Event::SteeringWanted(..))
+        });
         let (start, verb) = match (resumed, is_extended) {
             (false, _) => ("new", "new study"),
             (true, false) => ("resumed", "resuming"),
@@ -147,10 +147,18 @@ impl Frontend for Terminal {
             })));
         } else if !self.output_mode.quiet {
             let partitions = counted(partitions.into(), "partition", "partitions");
+            let partitions = match run.study.visits_per_epoch() {
+                visits if visits < run.study.partitions() => {
+                    format!("{visits} of {partitions} each")
+                }
+                _ => partitions,
+            };
+            let is_script = run.study.creation.spec.workload().keeps_slots();
+            let over = if is_script { String::new() } else { format!(" over {partitions}") };
+            let epochs = times_epochs(epochs);
             let slots = counted(slots.into(), "slot", "slots");
             show(&format!(
-                "{verb} {name} in {path}{revision}: {trials} trials × {epochs} epochs over {partitions} on \
-                 {slots}{caveat}\n"
+                "{verb} {name} in {path}{revision}: {trials} trials{epochs}{over} on {slots}{caveat}\n"
             ));
         }
         if let Some(terminal) = &self.stage {

@@ -32,7 +32,7 @@ pub(super) struct ListArgs {
     #[command(flatten)]
     request: ListRequest,
     /// Print a JSON array of objects: run, study, cluster, state, process, why, trials_ended,
-    /// trials, done (0 to 1), seconds, best (trial, objective, metric), curve (pairs of trial count
+    /// trials_failed, trials, done (0 to 1), seconds, best (trial, objective, metric), curve (pairs of trial count
     /// and best objective), label (by, note, tags, archived, trials), priority, slots (in use),
     /// began, last
     #[arg(long)]
@@ -81,7 +81,10 @@ fn row(study: &ListedStudy) -> Vec<String> {
         Some(study.run.clone()),
         Some(if study.cluster { "in the cluster".to_owned() } else { study.study.clone() }),
         Some(study.state.to_owned()),
-        study.trials_ended.zip(study.trials).map(|(ended, all)| format!("{ended}/{all}")),
+        study.trials_ended.zip(study.trials).map(|(ended, all)| match study.trials_failed {
+            Some(failed @ 1..) => format!("{ended}/{all}, {failed} failed"),
+            _ => format!("{ended}/{all}"),
+        }),
         best.map(|best| {
             format!("{} {}", best.metric, number(best.objective)).trim_start().to_owned()
         }),

@@ -3,7 +3,7 @@
 use super::{CommandResult, RunPath, report, show_bytes};
 use crate::error::{Code, Error};
 use crate::format::data_frame::Formulas;
-use crate::run::predict::PredictionInput;
+use crate::run::predict::{OutputFormat, PredictionInput};
 use crate::system::atomic_file::write_out;
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ Example:
   wallaby predict runs/sales-1 --data new.parquet --keep id --out predictions.csv
   zcat new.csv.gz | wallaby predict runs/digits-1 --data -
 
-The input needs the columns of the study's data; the target is optional. The output is CSV, with \
+The input needs the columns of the study's data; with the target, the metrics are printed too. The output has \
 the columns `class` and `probability_LABEL` per label for classification, and `value` for \
 regression. For a time series, each row with enough history gets a forecast `data.horizon` steps \
 ahead of it. Trailing rows without a target get none.")]
@@ -34,7 +34,7 @@ pub(super) struct PredictArgs {
     /// Write the preprocessed model inputs as safetensors instead of predicting
     #[arg(long, value_name = "FILE", conflicts_with_all = ["keep", "out"])]
     rows: Option<PathBuf>,
-    /// The output file [default: standard output]
+    /// The output file: .csv, .tsv, .json, .jsonl or .parquet, optionally with .gz [default: CSV on standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -92,18 +92,22 @@ impl PredictArgs {
 
 pub(super) fn predict(args: &PredictArgs, registry: &Registry) -> CommandResult {
     reject_overwriting_input(args)?;
+    let format = args.out.as_deref().map(OutputFormat::of).transpose()?;
     let (service, study) = args.path.open(registry)?;
     if let Some(path) = &args.rows {
         write_out(path, &service.preprocess(&study, args.input())?)?;
         return Ok(Code::Done);
     }
     let predictions = service.predict(&study, args.input(), &args.keep)?;
-    match &args.out {
+    match args.out.as_ref().zip(format) {
         None => show_bytes(&predictions.to_csv(args.formulas)),
-        Some(path) => {
-            write_out(path, &predictions.to_csv(args.formulas))?;
+        Some((path, format)) => {
+            write_out(path, &predictions.encode(&format, args.formulas)?)?;
             report(&format!("{} predictions written to {}", predictions.rows(), path.display()));
         }
+    }
+    if let Some(scores) = predictions.scores() {
+        report(&scores);
     }
     Ok(Code::Done)
 }

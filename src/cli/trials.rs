@@ -55,8 +55,12 @@ pub(super) fn trials(args: &TrialsArgs, registry: &Registry) -> CommandResult {
 /// Formats the trials with only the study's metrics and searched hyperparameters.
 fn table(sheet: DataFrame, spec: &Spec) -> String {
     let is_metric = |name: &str| METRICS.iter().any(|metric| metric.name == name);
+    let train_loss = sheet.column_index("train_loss").ok();
+    let has_train_loss =
+        sheet.rows.iter().any(|row| train_loss.is_some_and(|at| row[at].is_some()));
     let is_shown = |name: &String| match name.strip_prefix("config.") {
         Some(parameter) => spec.search.space.domains.keys().any(|key| own_name(key) == parameter),
+        None if name == "train_loss" => !spec.workload().keeps_slots() || has_train_loss,
         None if name == "from" => Population::of(spec).is_some(),
         None => {
             name != "state" && name != "failure" && (is_key_metric(spec, name) || !is_metric(name))
@@ -64,11 +68,21 @@ fn table(sheet: DataFrame, spec: &Spec) -> String {
     };
     let shown: Vec<bool> = sheet.columns.iter().map(is_shown).collect();
     let text = |cell: &FrameCell| cell.as_ref().map_or_else(|| "-".to_owned(), short_value);
-    let name = |name: &String| name.strip_prefix("config.").unwrap_or(name).to_owned();
+    let name = |name: &String| {
+        let short = name
+            .strip_prefix("config.")
+            .filter(|it| !sheet.columns.iter().any(|other| other == it));
+        short.unwrap_or(name).to_owned()
+    };
     let names = sheet.columns.iter().map(name).collect();
     let rows = sheet.rows.iter().map(|row| row.iter().map(text).collect());
     let keep = |row: Vec<String>| {
         row.into_iter().zip(&shown).filter_map(|(cell, shown)| shown.then_some(cell)).collect()
     };
-    aligned(&std::iter::once(names).chain(rows).map(keep).collect::<Vec<_>>())
+    let objective = sheet.column_index("objective").ok().filter(|_| !spec.limits.is_empty());
+    let note = match objective.is_some_and(|at| sheet.rows.iter().any(|row| row[at].is_none())) {
+        true => "a trial that breaks a limit or constraint has no objective\n",
+        false => "",
+    };
+    aligned(&std::iter::once(names).chain(rows).map(keep).collect::<Vec<_>>()) + note
 }

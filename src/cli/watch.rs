@@ -61,6 +61,9 @@ fn conclude(name: &str, study: &Study, output_mode: OutputMode) -> CommandResult
         show(&event_now(event));
     } else if !output_mode.quiet {
         show(&format!("\n{}\n", ranking::table(study, terminal_width())));
+        for line in crate::report::winner::certainty(study, None, name) {
+            show(&format!("{line}\n"));
+        }
         show(&format!("`wallaby fetch {name} DIR` fetches it with its best model\n"));
     }
     exit_code(name, study)

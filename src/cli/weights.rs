@@ -5,7 +5,7 @@ use crate::error::{Code, Error};
 use crate::system::atomic_file::write_out;
 use clap::Args;
 use std::path::{Path, PathBuf};
-use wallaby_programs::checkpoint::Checkpoint;
+use wallaby_programs::checkpoint::Files;
 use wallaby_train::Registry;
 
 /// Export a trial's weights at its best epoch
@@ -48,7 +48,7 @@ pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> CommandResult 
         false => service.weights(&study, args.trial)?,
     };
     match (&args.files, &args.out) {
-        (Some(folder), _) => return write_files(folder, &weights.checkpoint, args.last),
+        (Some(folder), _) => return write_files(folder, weights.files(args.last)?, args.last),
         (_, Some(path)) => write_out(path, &weights.export()?)?,
         _ => show_bytes(&weights.export()?),
     }
@@ -58,10 +58,7 @@ pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> CommandResult 
     Ok(Code::Done)
 }
 
-fn write_files(folder: &Path, state: &[u8], is_last: bool) -> CommandResult {
-    let checkpoint = Checkpoint::decode(state)
-        .map_err(|_| Error::Usage("--files is for commands and functions; use --out".to_owned()))?;
-    let files = if is_last { checkpoint.files } else { checkpoint.into_epoch_files() };
+fn write_files(folder: &Path, files: Files, is_last: bool) -> CommandResult {
     if files.is_empty() {
         let hint = if is_last { "" } else { "; --last gives the files that it ended with" };
         report(&format!("its $WALLABY_FOLDER was empty then{hint}"));

@@ -99,6 +99,15 @@ impl DataFrame {
         serde_json::to_string_pretty(self).expect("texts and numbers are JSON") + "\n"
     }
 
+    /// As [`DataFrame::to_json`], with one object on each line.
+    pub(crate) fn to_json_lines(&self) -> String {
+        let line = |row| {
+            serde_json::to_string(&Row(&self.columns, row)).expect("texts and numbers are JSON")
+                + "\n"
+        };
+        self.rows.iter().map(Vec::as_slice).map(line).collect()
+    }
+
     /// An uncompressed Parquet file: integers as INT64, floats as DOUBLE, booleans as BOOLEAN, and
     /// everything else as UTF-8. All columns are nullable.
     ///

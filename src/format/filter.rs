@@ -1,8 +1,12 @@
 //! `--where`: a comparison that selects rows of a table, like `accuracy>0.95` or `end=completed`.
 
-use crate::format::data_frame::{DataFrame, FrameCell};
+use crate::format::data_frame::{ColumnType, DataFrame, FrameCell};
+use crate::format::text::{END_NAMES, domain_text};
 use std::cmp::Ordering::{self, Equal};
+use wallaby_core::ids::Digest;
+use wallaby_core::space::{Domain, Space};
 use wallaby_core::value::Value;
+use wallaby_programs::stored_name;
 
 /// Tests how a cell compares with the value. `None` means unequal but unordered.
 type OrderingPredicate = fn(Option<Ordering>) -> bool;
@@ -30,15 +34,27 @@ impl Filter {
     /// `trials.csv`. An empty value matches an empty cell.
     ///
     /// # Errors
-    /// A missing operator, or an unknown column, with a suggestion.
-    pub(crate) fn parse(text: &str, frame: &DataFrame) -> Result<Self, String> {
+    /// A missing operator, an unknown column, or a value that no trial from `space` can have.
+    pub(crate) fn parse(text: &str, frame: &DataFrame, space: &Space) -> Result<Self, String> {
         let (name, rest) = text.split_at(text.find(['=', '!', '<', '>']).unwrap_or(text.len()));
-        let operator = |&(sign, accepts)| Some((accepts, rest.strip_prefix(sign)?.trim()));
-        let Some((accepts, value)) = OPERATORS.iter().find_map(operator) else {
+        let operator = |&(sign, accepts)| Some((sign, accepts, rest.strip_prefix(sign)?.trim()));
+        let Some((sign, accepts, value)) = OPERATORS.iter().find_map(operator) else {
             return Err("expected a comparison, as in accuracy>0.95 or end=completed".to_owned());
         };
-        let column = frame.column_index(name.trim()).map_err(|unknown| unknown.to_string());
-        Ok(Self { column: column?, accepts, value: value.to_owned() })
+        let (name, value) = match name.trim() {
+            // The column of that name holds a checkpoint's hash.
+            "state" if !value.is_empty() && Digest::from_hex(value).is_none() => {
+                (if space.domains.contains_key("state") { "config.state" } else { "end" }, value)
+            }
+            name => (name, value),
+        };
+        let value = if (name, value) == ("end", "pruned") { "stopped" } else { value };
+        let column = frame.column_index(name).map_err(|unknown| unknown.to_string())?;
+        let is_ordering = sign.starts_with(['<', '>']);
+        match impossible(frame, column, space, value, is_ordering) {
+            Some(expected) => Err(format!("{name} is never {sign} {value:?}, expected {expected}")),
+            None => Ok(Self { column, accepts, value: value.to_owned() }),
+        }
     }
 
     /// Whether `row` matches. It must come from the table that the filter was parsed for.
@@ -49,6 +65,42 @@ impl Filter {
             Some((cell, value)) => cell.partial_cmp(&value),
             None => (text == self.value).then_some(Equal),
         })
+    }
+}
+
+/// What a column can hold, if `value` cannot be compared with it, or cannot equal any of it.
+fn impossible(
+    frame: &DataFrame,
+    column: usize,
+    space: &Space,
+    value: &str,
+    is_ordering: bool,
+) -> Option<String> {
+    let name = frame.columns[column].as_str();
+    let number = value.parse::<f64>().ok();
+    let is_numeric = matches!(frame.column_type(column), ColumnType::Int | ColumnType::Float);
+    let is_same =
+        |known: &Value| known.to_string() == value || number.is_some() && known.as_f64() == number;
+    let occurs = || frame.rows.iter().filter_map(|row| row[column].as_ref()).any(is_same);
+    let domain =
+        name.strip_prefix("config.").and_then(|name| space.domains.get(&stored_name(name)));
+    match domain {
+        _ if is_ordering => number.is_none().then(|| "a number".to_owned()),
+        _ if value.is_empty() || occurs() => None,
+        _ if name == "end" => {
+            (!END_NAMES.contains(&value)).then(|| format!("one of {}", END_NAMES.join(", ")))
+        }
+        Some(domain @ (Domain::Choice(choices) | Domain::Ordered(choices))) => {
+            (!choices.iter().any(is_same)).then(|| domain_text(domain))
+        }
+        Some(domain) => {
+            let unit = number.and_then(|number| domain.nearest(&Value::Float(number)));
+            unit.is_none().then(|| domain_text(domain))
+        }
+        None if frame.column_type(column) == ColumnType::Bool => {
+            value.parse::<bool>().is_err().then(|| "true or false".to_owned())
+        }
+        None => (is_numeric && number.is_none()).then(|| "a number".to_owned()),
     }
 }
 
@@ -70,6 +122,8 @@ mod tests {
         ];
         let columns = ["trial", "end", "accuracy", "config.hidden"].map(str::to_owned).into();
         let frame = DataFrame { columns, rows };
+        let hidden = |width: i64| Value::List(vec![width.into(), 64.into()]);
+        let space = Space::from([("hidden", Domain::Choice([128, 256, 512].map(hidden).into()))]);
         for (text, expected) in [
             ("accuracy > 0.95", vec![0, 1]),
             ("accuracy>=0.96", vec![0, 1]),
@@ -80,15 +134,27 @@ mod tests {
             ("end != completed", vec![2, 3]),
             ("hidden = [256, 64]", vec![1, 3]),
             ("accuracy=", vec![3]),
+            ("state=failed", vec![3]),
+            ("end=pruned", vec![2]),
+            ("end=cancelled", vec![]),
+            ("hidden=[512, 64]", vec![]),
             ("accuracy!=0.8", vec![0, 1, 3]),
         ] {
-            let filter = Filter::parse(text, &frame).unwrap_or_else(|error| panic!("{error}"));
+            let filter =
+                Filter::parse(text, &frame, &space).unwrap_or_else(|error| panic!("{error}"));
             let accepted = (0..4).filter(|row| filter.accepts(&frame.rows[*row]));
             assert_eq!(accepted.collect::<Vec<_>>(), expected, "{text}");
         }
-        for (text, expected) in [("accuracy", "expected a comparison"), ("acuracy>0", "accuracy?")]
-        {
-            let error = Filter::parse(text, &frame).map(drop).unwrap_err();
+        for (text, expected) in [
+            ("accuracy", "expected a comparison"),
+            ("acuracy>0", "accuracy?"),
+            ("end=done", "one of completed"),
+            ("state!=FAIL", "one of completed"),
+            ("accuracy=high", "a number"),
+            ("end>failed", "a number"),
+            ("hidden=[1, 64]", "[512, 64]"),
+        ] {
+            let error = Filter::parse(text, &frame, &space).map(drop).unwrap_err();
             assert!(error.contains(expected), "{text}: {error}");
         }
     }

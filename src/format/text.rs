@@ -55,6 +55,10 @@ pub(crate) fn truncated_list<T: ToString>(items: impl IntoIterator<Item = T>) ->
     }
 }
 
+/// Every value of [`end_name`].
+pub(crate) const END_NAMES: [&str; 6] =
+    ["completed", "stopped", "failed", "cancelled", "out_of_budget", "unfinished"];
+
 /// The name of a trial's final state.
 pub(crate) fn end_name(end: Option<&TrialEnd>) -> &'static str {
     match end {

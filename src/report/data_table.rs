@@ -8,7 +8,7 @@ use crate::run::advice::study_warnings;
 use crate::run::code::sources_of;
 use crate::run::launch::{InspectedData, InspectedStudy};
 use crate::run::shards;
-use crate::study_file::search_summary;
+use crate::study_file::{is_imbalanced, search_summary};
 use wallaby_core::value::Value;
 use wallaby_data::diagnostic::counted;
 use wallaby_data::{ColumnSummary, Problem, Task};
@@ -44,9 +44,28 @@ pub(crate) fn data_table(inspection: &InspectedStudy) -> String {
     let target = inspection.problem.target.as_deref().unwrap_or("no target");
     let task = task_text(&inspection.problem);
     let test = if test > 0 { format!(", {test} test rows") } else { String::new() };
+    let shares = class_shares(inspection).unwrap_or_default();
     let held_out = || format!("{training} training rows, {validation} validation rows");
     let split = inspection.problem.folds.as_ref().map_or_else(held_out, folds_text);
-    format!("{source}\n\n{}\n{task} of {target}: {why}\n{split}{test}\n", aligned(&rows),)
+    format!("{source}\n\n{}\n{task} of {target}: {why}\n{shares}{split}{test}\n", aligned(&rows),)
+}
+
+/// A line with the shares of the commonest and the rarest classes, if they are imbalanced.
+fn class_shares(inspection: &InspectedStudy) -> Option<String> {
+    let (InspectedData::Preprocessed(plan), Task::Classification { labels }) =
+        (&inspection.data, &inspection.problem.task)
+    else {
+        return None;
+    };
+    let shares = &plan.baseline.as_ref().filter(|it| is_imbalanced(&it.class_shares))?.class_shares;
+    let mut classes: Vec<(&String, &f64)> = labels.iter().zip(shares).collect();
+    classes.sort_by(|a, b| b.1.total_cmp(a.1));
+    let mut texts: Vec<String> =
+        classes.iter().map(|(label, share)| format!("{label} {:.1} %", 100.0 * *share)).collect();
+    if texts.len() > 6 {
+        texts.splice(3..texts.len() - 3, ["…".to_owned()]);
+    }
+    Some(format!("imbalanced classes: {}\n", texts.join(", ")))
 }
 
 /// The data summary in machine-readable form, with the search.

@@ -7,9 +7,10 @@ use crate::format::text::{
     bytes_text, domain_text, duration, end_name, folds_text, number, numerics_text, one_of,
     times_epochs,
 };
-use crate::format::timestamp;
+use crate::format::{json, timestamp};
 use crate::report::progress::problem_lines;
-use crate::report::ranking::no_best_reason;
+use crate::report::ranking::{best_parameters, no_best_reason};
+use crate::report::winner;
 use crate::run::code::python_host::PythonHost;
 use crate::run::folder::disk_usage;
 use crate::run::overview::{RunProgress, RunState};
@@ -22,8 +23,9 @@ use std::collections::BTreeMap;
 use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_core::models::{FAMILY, family_of};
 use wallaby_core::record::Conclusion;
-use wallaby_core::space::{Condition, Domain};
-use wallaby_core::spec::SamplerKind;
+use wallaby_core::search::importance::{Share, Undetermined};
+use wallaby_core::space::{Condition, Domain, Scale};
+use wallaby_core::spec::{Direction, Objective, SamplerKind};
 use wallaby_core::study::Phase;
 use wallaby_core::value::Config;
 use wallaby_data::Task;
@@ -71,8 +73,12 @@ impl<'a> Description<'a> {
             ("progress", format!("{percent}%, {} units", study.commits)),
             ("trials", self.trials_text()),
             ("best", best.unwrap_or_else(|| no_best_reason(study))),
-            ("data", self.data_text()),
         ];
+        facts.extend(best_parameters(study).map(|pairs| ("", format!("with {pairs}"))));
+        let certainty =
+            winner::certainty(study, self.recorded.run_folder(), &self.recorded.title());
+        facts.extend(certainty.into_iter().map(|line| ("", line)));
+        facts.push(("data", self.data_text()));
         let labels = std::iter::once("problems").chain(std::iter::repeat(""));
         let host = PythonHost::for_recorded(self.recorded);
         facts.extend(labels.zip(problem_lines(study, &self.recorded.title(), host.as_ref())));
@@ -149,6 +155,9 @@ impl<'a> Description<'a> {
     /// Each family with its fixed settings.
     fn model_lines(&self) -> impl Iterator<Item = (&'static str, String)> {
         let line = |model: &Config| {
+            if self.recorded.study.caller.is_some() {
+                return "the objective of a script that uses wallaby.optuna".to_owned();
+            }
             let fixed = model.iter().filter(|(name, _)| *name != FAMILY);
             let fixed: Vec<String> = fixed.map(|(name, value)| format!("{name} {value}")).collect();
             let colon = if fixed.is_empty() { "" } else { ": " };
@@ -159,15 +168,21 @@ impl<'a> Description<'a> {
     }
 
     fn search_text(&self) -> String {
-        search_summary(&self.recorded.study.creation.spec)
+        match &self.recorded.study.caller {
+            Some(caller) => format!("{}, {}", caller.sampler_name, caller.pruner_name),
+            None => search_summary(&self.recorded.study.creation.spec),
+        }
     }
 
     fn space_lines(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let space = &self.recorded.study.creation.spec.search.space;
+        let search = &self.recorded.study.creation.spec.search;
+        let space = &search.space;
         let line = |(name, domain): (&String, &Domain)| {
             let conditions = space.conditions.get(name).into_iter().flatten().map(condition_text);
             let conditions: String = conditions.collect();
-            format!("{}: {}{conditions}", own_name(name), domain_text(domain))
+            let guess = search.guess.as_ref().and_then(|guess| guess.get(name));
+            let guess = guess.map_or(String::new(), |guess| format!(", guess {guess}"));
+            format!("{}: {}{guess}{conditions}", own_name(name), domain_text(domain))
         };
         let limits = space.constraints.iter().map(ToString::to_string);
         let labels = std::iter::once("space").chain(std::iter::repeat(""));
@@ -176,12 +191,16 @@ impl<'a> Description<'a> {
 
     /// Hyperparameter importances in percent, highest first.
     fn importance_lines(&self) -> Vec<(&'static str, String)> {
-        let importance = self.recorded.study.importance().unwrap_or_default();
-        let mut shares: Vec<(&str, f64)> = importance.into_iter().collect();
-        shares.sort_by(|(_, a), (_, b)| b.total_cmp(a));
-        let lines = shares
-            .into_iter()
-            .map(|(name, share)| format!("{:3.0}% {}", 100.0 * share, own_name(name)));
+        let study = &self.recorded.study;
+        let mut shares: Vec<_> = match study.importance_for(&study.creation.spec.objective) {
+            Ok(shares) => shares.into_iter().collect(),
+            Err(Undetermined::NoParameters) => Vec::new(),
+            Err(why) => return vec![("importance", why.to_string())],
+        };
+        shares.sort_by(|(_, a), (_, b)| b.value.total_cmp(&a.value));
+        let lines = shares.into_iter().map(|(name, Share { value, standard_error })| {
+            format!("{:3.0}% {} (± {:.0})", 100.0 * value, own_name(name), 100.0 * standard_error)
+        });
         std::iter::once("importance").chain(std::iter::repeat("")).zip(lines).collect()
     }
 
@@ -216,7 +235,16 @@ impl<'a> Description<'a> {
             _ => (!causes.is_empty()).then(|| causes.join("\n")),
         };
         let search = &study.creation.spec.search;
-        let owned = |(name, share): (&str, f64)| (name.to_owned(), share);
+        let shares = study.importance_for(&study.creation.spec.objective);
+        let by_name = |part: fn(&Share) -> f64| {
+            let shares = shares.as_ref().ok()?.iter();
+            Some(shares.map(|(name, share)| (own_name(name).to_owned(), part(share))).collect())
+        };
+        let domains = study.overall_space().domains.iter();
+        let direction = |objective: &Objective| match objective.direction {
+            Direction::Minimize => (objective.metric.clone(), "minimize"),
+            Direction::Maximize => (objective.metric.clone(), "maximize"),
+        };
         responses::Study {
             run: recorded.title(),
             study: study.creation.spec.name.clone(),
@@ -236,10 +264,17 @@ impl<'a> Description<'a> {
                 .keys()
                 .cloned()
                 .chain(crate::report::ranking::mixed_revisions(study))
+                .chain(winner::repeat_warnings(study, &recorded.title()))
                 .collect(),
             repeated_epochs: study.repeated_epochs,
             best: recorded.best_trial(weights),
-            importance: study.importance().map(|shares| shares.into_iter().map(owned).collect()),
+            importance: by_name(|share| share.value),
+            importance_errors: by_name(|share| share.standard_error),
+            no_importance: shares.as_ref().err().map(ToString::to_string),
+            space: domains
+                .map(|(name, domain)| (own_name(name).to_owned(), domain_json(domain)))
+                .collect(),
+            objectives: study.creation.spec.objectives().map(direction).collect(),
             data: responses::Data {
                 rows: manifest.partitions.iter().map(|partition| partition.rows).sum(),
                 partitions: manifest.partitions.len(),
@@ -255,6 +290,18 @@ impl<'a> Description<'a> {
             sizes: self.sizes,
         }
     }
+}
+
+fn domain_json(domain: &Domain) -> Json {
+    let (kind, low, high, scale) = match domain {
+        Domain::Choice(values) | Domain::Ordered(values) => {
+            return json!({"choices": values.iter().map(json::value).collect::<Vec<_>>()});
+        }
+        Domain::Int { low, high, scale, .. } => ("int", json!(low), json!(high), *scale),
+        Domain::Float { low, high, scale, .. } => ("float", json!(low), json!(high), *scale),
+    };
+    let step = if let Scale::Step(step) = scale { Some(step) } else { None };
+    json!({"type": kind, "low": low, "high": high, "log": scale == Scale::Log, "step": step})
 }
 
 fn condition_text(condition: &Condition) -> String {

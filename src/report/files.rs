@@ -27,6 +27,12 @@ pub(crate) fn write_report(
     study: &Study,
     facts: &StudyMetadata,
 ) -> Result<(), Error> {
-    let page = html::html(study, &html::Timeline::from_entries(entries), facts, folder.label());
+    let page = html::html(
+        study,
+        &html::Timeline::from_entries(entries),
+        facts,
+        Some(folder),
+        folder.label(),
+    );
     Ok(folder.write(html::FILE, page.as_bytes())?)
 }

@@ -3,6 +3,7 @@
 //! touches a file.
 
 mod facts;
+mod importance;
 mod numbers;
 mod objectives;
 mod parameters;
@@ -14,6 +15,7 @@ mod units;
 mod viewport;
 
 use crate::report::ranking::selection_text;
+use crate::run::folder::RunFolder;
 use crate::run::recorded::StudyMetadata;
 use crate::run::results::selection;
 use schemars::JsonSchema;
@@ -28,7 +30,7 @@ pub(crate) use timeline::Timeline;
 pub(crate) use viewport::Viewport;
 
 use facts::{Best, Fact};
-use numbers::round_significant;
+use importance::Importance;
 use objectives::ObjectiveResults;
 use parameters::Axis;
 use trials::Trials;
@@ -83,8 +85,8 @@ pub(crate) struct Content {
     /// How the best score of a built-in model was selected.
     selection: Option<String>,
     parameters: Vec<Axis>,
-    /// The importance of each parameter, if the results determine it.
-    importance: Option<Vec<Option<f64>>>,
+    #[serde(flatten)]
+    importance: Importance,
     trials: Trials,
     /// Users' notes on trials.
     notes: BTreeMap<TrialId, String>,
@@ -110,11 +112,12 @@ pub(crate) fn html(
     study: &Study,
     timeline: &Timeline,
     facts: &StudyMetadata,
+    folder: Option<&RunFolder>,
     label: Label,
 ) -> String {
     // User text could close the script element only with `<`, so that is escaped in the JSON. The
     // scripts insert everything as text, never as HTML.
-    let content = content(study, timeline, facts, label, &Viewport::default());
+    let content = content(study, timeline, facts, folder, label, &Viewport::default());
     let json = serde_json::to_string(&content)
         .expect("strings and numbers are JSON")
         .replace('<', "\\u003c");
@@ -133,6 +136,7 @@ pub(crate) fn content(
     study: &Study,
     timeline: &Timeline,
     facts: &StudyMetadata,
+    folder: Option<&RunFolder>,
     label: Label,
     view: &Viewport,
 ) -> Content {
@@ -152,13 +156,11 @@ pub(crate) fn content(
             .collect(),
         trials_max: study.trials_max(),
         epochs: spec.epochs(),
-        facts: facts::facts(study, facts, units.slots().len()),
+        facts: facts::facts(study, facts, folder, units.slots().len()),
         best: facts::best(study),
-        selection: selection(study, None).as_ref().map(selection_text),
+        selection: selection(study, folder).as_ref().map(selection_text),
         parameters: parameters::axes(study),
-        importance: study
-            .importance()
-            .map(|shares| shares.into_values().map(round_significant).collect()),
+        importance: Importance::of(study, &spec.objective),
         trials: Trials::of(study, timeline, view),
         notes: label.trials,
         front: front.iter().map(|trial| trial.id.0).collect(),

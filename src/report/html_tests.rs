@@ -79,6 +79,7 @@ fn train() -> UnitStep {
 /// Trial 0 is trained at its second attempt and validated, and trial 1 fails. They overlap in time.
 fn journal() -> Vec<JournalEntry> {
     let proposed = |trial, optimizer: &str| Record::TrialProposed {
+        origin: None,
         trial: TrialId(trial),
         config: [("optimizer".to_owned(), optimizer.into())].into(),
         from: None,
@@ -120,6 +121,7 @@ fn report_json_with(alter: impl FnOnce(&mut Spec)) -> Json {
         &Study::replay(&journal).unwrap(),
         &Timeline::from_entries(&journal),
         &data(),
+        None,
         Label::default(),
     );
     let json = page.split_once("id=\"content\">").unwrap().1.split_once("</script>").unwrap().0;
@@ -130,6 +132,7 @@ fn data() -> StudyMetadata {
     let task = Task::Classification { labels: vec!["yes".to_owned(), "no".to_owned()] };
     let transform = Transform {
         tone: None,
+        target_spelling: Default::default(),
         step: None,
         version: transform::VERSION,
         notation: Notation::default(),
@@ -137,6 +140,7 @@ fn data() -> StudyMetadata {
             spelling: Default::default(),
             name: "a".to_owned(),
             place: 0,
+            range: None,
             becomes: ColumnEncoding::Number { scale: Scale::None, gaps: false },
         }],
         steps: 1,
@@ -151,6 +155,8 @@ fn data() -> StudyMetadata {
         owner: None,
         epochs: None,
         origin: None,
+        baseline: None,
+        partitions_per_epoch: None,
         table: None,
         sources: Default::default(),
     }
@@ -162,6 +168,7 @@ fn user_text_cannot_close_the_script_element() {
         &Study::replay(&journal()).unwrap(),
         &Timeline::from_entries(&journal()),
         &data(),
+        None,
         Label::default(),
     );
     assert!(!page.contains(HOSTILE));
@@ -255,7 +262,8 @@ fn each_further_objective_has_its_own_best_trial_and_ranking() {
     assert_eq!(reported["ranking"], json!([0, 1]));
     assert_eq!(reported["best"]["value"], 0.12346);
     assert_eq!(reported["best"]["config"], json!({"optimizer": "adam"}));
-    assert_eq!(unreported, &json!({"ranking": [0, 1], "best": null, "importance": null}));
+    assert_eq!(unreported["ranking"], json!([0, 1]));
+    assert!(unreported["best"].is_null() && unreported["importance"].is_null());
 }
 
 #[test]
@@ -270,7 +278,8 @@ fn downsampling_keeps_longest_unit_per_bucket_and_all_of_marked_trials() {
     }
     let study = Study::replay(&journal()).unwrap();
     let units = |view: &Viewport| -> Json {
-        serde_json::to_value(content(&study, &timeline, &data(), Label::default(), view)).unwrap()
+        serde_json::to_value(content(&study, &timeline, &data(), None, Label::default(), view))
+            .unwrap()
     };
     let unit_counts = |trial: u32, content: &Json| {
         let trials = content["units"]["trial"].as_array().unwrap();

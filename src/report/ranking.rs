@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wallaby_core::ids::TrialId;
 use wallaby_core::record::TrialEnd;
 use wallaby_core::spec::Spec;
-use wallaby_core::study::Study;
+use wallaby_core::study::{Group, Study};
 use wallaby_core::trial::{EpochResult, Trial};
 use wallaby_core::value::{Config, Value};
 use wallaby_programs::{is_about_program, own_name, value_of_json};
@@ -25,18 +25,30 @@ const COLUMNS_MIN: usize = 5;
 /// The best trials, one per line, with as many searched parameters as fit in `width` characters.
 pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     let objective = &study.creation.spec.objective;
-    let space = study.overall_space();
-    let searched: Vec<&str> = space.domains.keys().map(String::as_str).collect();
+    let mut searched: Vec<&str> = varied(study).into_iter().map(String::as_str).collect();
+    let winner = study.best().and_then(|(id, _)| study.trial(id));
+    // Columns are cut from the right.
+    searched.sort_by_key(|name| winner.is_some_and(|winner| !winner.config.contains_key(*name)));
     let mut header = vec!["rank", "trial", objective.metric.as_str(), "epoch", "end"];
     let is_revised = study.revision() > 1;
+    let groups = study.repeated_groups();
+    let group_of = groups_by_trial(&groups);
     header.extend(is_revised.then_some("revision"));
+    header.extend(["mean", "seeds"].into_iter().filter(|_| !groups.is_empty()));
     header.extend(searched.iter().map(|name| own_name(name)));
     let ranking = study.ranking();
-    let over_limits = |trial: &&Trial| trial.best.is_none() && !trial.results.is_empty();
+    let over_limits =
+        |trial: &&Trial| trial.best.is_none() && !trial.results.is_empty() && !trial.is_excluded;
     let is_any_over = ranking.iter().take(ROWS_MAX).any(over_limits);
     let mut rows = vec![header.into_iter().map(str::to_owned).collect::<Vec<String>>()];
     for (rank, trial) in ranking.iter().take(ROWS_MAX).enumerate() {
         let mut row = row(rank + 1, trial, &objective.metric, &searched);
+        if !groups.is_empty() {
+            let cells = group_of
+                .get(&trial.id)
+                .map(|group| [number(group.mean()), group.values.len().to_string()]);
+            row.splice(COLUMNS_MIN..COLUMNS_MIN, cells.unwrap_or(["-", "-"].map(str::to_owned)));
+        }
         if is_revised {
             row.insert(COLUMNS_MIN, revisions_of(trial));
         }
@@ -70,10 +82,29 @@ fn row(rank: usize, trial: &Trial, metric: &str, searched: &[&str]) -> Vec<Strin
         trial.id.0.to_string(),
         value.unwrap_or_else(dash),
         result.map_or_else(dash, |result| result.epoch.0.to_string()),
-        end_name(trial.end.as_ref()).to_owned(),
+        if trial.is_excluded { "excluded" } else { end_name(trial.end.as_ref()) }.to_owned(),
     ];
     row.extend(searched.iter().map(|name| trial.config.get(*name).map_or_else(dash, short_value)));
     row
+}
+
+/// The hyperparameters that are searched, or that an initial trial sets.
+fn varied(study: &Study) -> BTreeSet<&String> {
+    let initial = study.creation.spec.search.first.iter().flat_map(Config::keys);
+    study.overall_space().domains.keys().chain(initial).collect()
+}
+
+/// The best trial's searched hyperparameters, as `a = 1, b = 2`; `None` if there are none.
+pub(crate) fn best_parameters(study: &Study) -> Option<String> {
+    let config = &study.trial(study.best()?.0)?.config;
+    let pair =
+        |name: &String| Some(format!("{} = {}", own_name(name), short_value(config.get(name)?)));
+    let pairs: Vec<String> = varied(study).into_iter().filter_map(pair).collect();
+    (!pairs.is_empty()).then(|| pairs.join(", "))
+}
+
+fn groups_by_trial(groups: &[Group]) -> BTreeMap<TrialId, &Group> {
+    groups.iter().flat_map(|group| group.trials.iter().map(move |trial| (*trial, group))).collect()
 }
 
 /// `2`, or `1-2` for a trial that continued from a checkpoint of earlier code.
@@ -136,12 +167,34 @@ pub(crate) fn trials(study: &Study, metrics: &[&str]) -> DataFrame {
     if is_revised {
         columns.extend(["revision", "first_revision"].map(str::to_owned));
     }
+    let groups = study.repeated_groups();
+    let group_of = groups_by_trial(&groups);
+    let has_exclusions = study.trials.iter().any(|trial| trial.is_excluded);
+    let optional = [
+        ("repeat_of", study.repeats > 0),
+        ("mean_objective", study.repeats > 0),
+        ("seeds", study.repeats > 0),
+        ("clone_of", study.clones > 0),
+        ("excluded", has_exclusions),
+    ];
+    let shown = optional.iter().filter(|(_, is_shown)| *is_shown);
+    columns.extend(shown.map(|(name, _)| (*name).to_owned()));
     let mut rows = Vec::new();
     for (index, trial) in study.ranking().into_iter().enumerate() {
         let mut row = cells(index + 1, trial, &metrics, [&names, &attribute_names]);
         if is_revised {
             row.extend([int_cell(trial.revision), int_cell(trial.first_revision)]);
         }
+        let group = group_of.get(&trial.id);
+        let cells = [
+            trial.repeat_of().and_then(|original| int_cell(original.0)),
+            group.map(|group| Value::Float(group.mean())),
+            group.and_then(|group| int_cell(group.values.len())),
+            trial.clone_of().and_then(|original| int_cell(original.0)),
+            Some(Value::Bool(trial.is_excluded)),
+        ];
+        let shown = cells.into_iter().zip(optional).filter(|(_, (_, is_shown))| *is_shown);
+        row.extend(shown.map(|(cell, _)| cell));
         rows.push(row);
     }
     DataFrame { columns, rows }
@@ -165,6 +218,11 @@ pub(crate) fn trials_schema(_: &mut SchemaGenerator) -> Schema {
             "failure": {"type": ["string", "null"]},
             "revision": {"type": "integer", "description": "In a revised study: the revision that it ran with"},
             "first_revision": {"type": "integer", "description": "Lower if it continued from a checkpoint of earlier code"},
+            "repeat_of": {"type": ["integer", "null"], "description": "With repeats: the trial whose configuration it repeats"},
+            "mean_objective": {"type": ["number", "null"], "description": "With repeats: the mean of a repeated configuration"},
+            "seeds": {"type": ["integer", "null"], "description": "The number of values in that mean"},
+            "clone_of": {"type": ["integer", "null"], "description": "With clones: the trial that it is a clone of"},
+            "excluded": {"type": "boolean", "description": "If any trial is excluded from the ranking: whether this one is"},
         },
         "required": ["rank", "trial", "from", "end", "epochs", "objective", "best_epoch", "state", "failure"],
     }})
@@ -232,6 +290,9 @@ pub(crate) fn no_best_reason(study: &Study) -> String {
     let spec = &study.creation.spec;
     if study.trials.iter().all(|trial| trial.results.is_empty()) {
         return "no trial has a result yet".to_owned();
+    }
+    if study.trials.iter().all(|trial| trial.is_excluded || trial.results.is_empty()) {
+        return "every trial with a result is excluded".to_owned();
     }
     let limits: Vec<String> = spec.limits.iter().map(ToString::to_string).collect();
     format!("no trial satisfies objective.limits ({})", limits.join(", "))

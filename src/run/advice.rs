@@ -1,11 +1,15 @@
 //! Warnings about settings that are valid but probably unintended. They never stop a study.
 
+mod pruning;
+
 use crate::run::launch::InspectedStudy;
 use crate::study_file::usual_direction;
 use wallaby_core::space::Domain;
-use wallaby_core::spec::{Direction, PolicyKind};
+use wallaby_core::spec::Direction;
 use wallaby_core::value::Value;
-use wallaby_programs::{RESUMES, template};
+use wallaby_programs::template;
+
+pub(crate) use pruning::pruning_hint;
 
 /// All warnings about an inspected study, one sentence each.
 pub(crate) fn study_warnings(inspection: &InspectedStudy) -> Vec<String> {
@@ -17,12 +21,58 @@ pub(crate) fn study_warnings(inspection: &InspectedStudy) -> Vec<String> {
         .chain(empty_space(inspection))
         .chain(unit_interval_of_integers(inspection))
         .chain(unused_parameters(inspection))
-        .chain(ineffective_policy(inspection))
-        .chain(restarts(inspection))
+        .chain(pruning::warnings(inspection))
         .chain(empty_flag(inspection))
         .chain(misread_placeholder(inspection))
         .chain(single_epoch(inspection))
+        .chain(repeats_after_a_limit(inspection))
+        .chain(unseen_partitions(inspection))
+        .chain(window_without_horizon(inspection))
         .collect()
+}
+
+/// A window alone does not make a forecast.
+fn window_without_horizon(inspection: &InspectedStudy) -> Option<String> {
+    let file = &inspection.file;
+    (file.data.spec.window > 1 && !file.stated.contains("data.horizon")).then(|| {
+        "data.window without data.horizon predicts the target of a window's last row, and the target's history \
+         is not an input; set data.horizon = 1 to forecast, or 0 to keep this"
+            .to_owned()
+    })
+}
+
+/// The repeats come last, so another limit may end the study before them.
+fn repeats_after_a_limit(inspection: &InspectedStudy) -> Option<String> {
+    let budget = &inspection.spec.budget;
+    let limits = [
+        ("wall_clock", budget.wall_clock_seconds.is_some()),
+        ("compute", budget.compute_seconds.is_some()),
+        ("target", budget.target.is_some()),
+    ];
+    let (key, _) = limits.into_iter().find(|(_, is_set)| *is_set && budget.repeats.is_some())?;
+    Some(format!(
+        "budget.repeats are the last trials: they do not run if budget.{key} ends the study first"
+    ))
+}
+
+/// Short epochs that do not add up to one pass over the data, or that are not short.
+fn unseen_partitions(inspection: &InspectedStudy) -> Option<String> {
+    let visits = u64::from(inspection.spec.partitions_per_epoch?);
+    let partitions = inspection.data.partitions() as u64;
+    let seen = visits * u64::from(inspection.spec.budget.epochs);
+    if visits >= partitions {
+        return Some(format!(
+            "data.partitions_per_epoch has no effect with data.partitions = {partitions}: each epoch is a \
+             whole pass"
+        ));
+    }
+    (seen < partitions).then(|| {
+        format!(
+            "a trial trains on only {seen} of the {partitions} partitions; one pass over the data takes \
+             budget.epochs = {}",
+            partitions.div_ceil(visits)
+        )
+    })
 }
 
 /// Several trials over an empty search space.
@@ -51,16 +101,6 @@ fn unit_interval_of_integers(inspection: &InspectedStudy) -> Vec<String> {
         }
     }
     warnings
-}
-
-/// A policy that cannot stop anything, because trials have one epoch.
-fn ineffective_policy(inspection: &InspectedStudy) -> Option<String> {
-    let spec = &inspection.spec;
-    (spec.search.policy != PolicyKind::None && spec.budget.epochs == 1).then(|| {
-        "search.policy stops nothing: a trial has one epoch; budget.epochs sets how many reports each of \
-         them makes"
-            .to_owned()
-    })
 }
 
 /// Unknown placeholders in a command, and parameters that it never receives.
@@ -104,19 +144,6 @@ fn reversed_direction(inspection: &InspectedStudy) -> Option<String> {
         format!(
             "objective.direction = \"{given}\": looks for the worst {metric}; is \"{meant}\" meant?"
         )
-    })
-}
-
-/// A policy that parks trials, with a program that cannot resume.
-fn restarts(inspection: &InspectedStudy) -> Option<String> {
-    let spec = &inspection.spec;
-    let parks =
-        matches!(spec.search.policy, PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. });
-    let resumes = spec.models.0.first()?.get(RESUMES)? == &Value::Bool(true);
-    (parks && !resumes && spec.budget.epochs > 1).then(|| {
-        "search.policy parks trials at each rung, and this program cannot resume: promoted trials restart \
-         and repeat their epochs. Use policy = \"asha\" or \"median\", which keep a trial running, or \
-         checkpoint to $WALLABY_FOLDER and set model.resumes = true".to_owned()
     })
 }
 

@@ -17,8 +17,9 @@ const IGNORED_KEYS: [&str; 8] = [
     "model.folder",
 ];
 /// Budget keys, with the flag of `wallaby extend` that changes each.
-const BUDGET_FLAGS: [(&str, &str); 6] = [
+const BUDGET_FLAGS: [(&str, &str); 7] = [
     ("budget.trials", "--trials"),
+    ("budget.repeats", "--repeats"),
     ("budget.epochs", "--epochs"),
     ("budget.wall_clock", "--wall-clock"),
     ("budget.compute", "--compute"),

@@ -33,12 +33,15 @@ const FOLDERS: [&str; 10] = [
 
 /// The files that Wallaby writes, apart from `blobs/` and `running/`. `run.json` is deleted last,
 /// just before the lock, so that an interrupted removal can be repeated.
-const FILES: [&str; 21] = [
+const FILES: [&str; 24] = [
     "best/model.safetensors",
     "best/model.json",
     "best/model.state",
     "best/config.json",
     "best/test.json",
+    "best/model.tar",
+    "best/standard-error.json",
+    "best/validation.json",
     "export/trials.csv",
     "export/trials.json",
     "export/trials.parquet",

@@ -12,6 +12,7 @@ pub(crate) use host::{ExecutionHost, local_execution};
 pub(crate) use reading::{parse_study, read_study};
 
 use crate::error::Error;
+use crate::run::baseline::BaselineScores;
 use crate::run::recorded::{StudyMetadata, metadata_of};
 use crate::run::shards::StudyShards;
 use crate::run::{code, warm_start};
@@ -23,15 +24,18 @@ use std::sync::Arc;
 use wallaby_actors::executor::RestoreBlob;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::{Digest, NodeId};
+use wallaby_core::models::family_of;
 use wallaby_core::parameter::Parameter;
 use wallaby_core::record::{Blob, Creation, Manifest, Shard, Shards};
-use wallaby_core::spec::Spec;
+use wallaby_core::space::Domain;
+use wallaby_core::spec::{PARTITIONS, Spec, SpecError};
 use wallaby_data::raw::RawPlan;
 use wallaby_data::{
     DataError, DataPlan, Partition, PartitionFile, PartitionFiles, Problem, ProgressCallback,
     Target, Task, Transform,
 };
 use wallaby_train::Registry;
+use wallaby_train::{DeviceKind, UnitError};
 
 /// The only node of a run on one machine.
 pub(crate) const THIS_NODE: NodeId = NodeId(1);
@@ -113,8 +117,10 @@ pub(crate) fn inspect_with_shards(
                 .plan(Arc::clone(&on_progress))
                 .map_err(|error| locate_data_error(&file, error))?;
             let [training, validation, _] = plan.rows();
-            if let Some(file) =
-                file.resolve_auto(&plan.problem, training + validation).map_err(Error::Mistakes)?
+            let shares = plan.baseline.as_ref().map_or(&[][..], |baseline| &baseline.class_shares);
+            if let Some(file) = file
+                .resolve_auto(&plan.problem, training + validation, shares)
+                .map_err(Error::Mistakes)?
             {
                 return inspect_with_shards(file, on_progress, find);
             }
@@ -141,16 +147,20 @@ pub(crate) fn inspect_reusing(
     registry: &Registry,
 ) -> Result<InspectedStudy, Error> {
     let name = &other.spec.name;
-    let StudyMetadata { problem, transform, table, .. } = metadata_of(other)?;
+    let StudyMetadata { problem, transform, table, baseline, .. } = metadata_of(other)?;
+    let shares = baseline.as_ref().map_or(&[][..], |baseline| &baseline.class_shares);
     let held_out = problem.folds.is_none().then_some(&other.manifest.validation);
     let rows: u64 = other.manifest.partitions.iter().chain(held_out).map(|blob| blob.rows).sum();
-    let file = file.resolve_auto(&problem, rows as usize).map_err(Error::Mistakes)?.unwrap_or(file);
+    let file = file
+        .resolve_auto(&problem, rows as usize, shares)
+        .map_err(Error::Mistakes)?
+        .unwrap_or(file);
     let other_file = StudyFile::parse(&other.document, "study.json", &[], &registry.declared());
     if let Some(key) = file.data.difference(&other_file.map_err(Error::Mistakes)?.data) {
         let why = format!("expected the same as in {name}, whose data is used");
         return Err(Error::Unfit(format!("data.{key}: {why}")));
     }
-    let facts = StudyMetadata { table, ..StudyMetadata::new(problem.clone(), transform) };
+    let facts = StudyMetadata { table, baseline, ..StudyMetadata::new(problem.clone(), transform) };
     let data = InspectedData::Reused((other.manifest.clone(), facts).into());
     let spec = file.spec(&problem).map_err(Error::Mistakes)?;
     let warnings = vec![format!("it reuses the data of {name}")];
@@ -173,7 +183,8 @@ impl InspectedStudy {
             Some(format!("model.family: {error}"))
         });
         let mut lines: Vec<String> = errors.collect();
-        let without_effect = self.ineffective_settings(registry);
+        let mut without_effect = self.ineffective_settings(registry);
+        without_effect.extend(self.unusable_solver(registry));
         if !without_effect.is_empty() {
             lines.extend(without_effect);
             return Err(Error::Unfit(lines.join("\n")));
@@ -185,6 +196,28 @@ impl InspectedStudy {
         let suitable: Vec<&str> = suitable.map(|family| family.name()).collect();
         lines.push(format!("expected families that fit: {}", suitable.join(", ")));
         Err(Error::Unfit(lines.join("\n")))
+    }
+
+    /// The error that every trial of an exact solver would fail with.
+    fn unusable_solver(&self, registry: &Registry) -> Option<String> {
+        let Spec { models, search, .. } = &self.spec;
+        let linear = models.0.iter().find(|model| family_of(model) == Some("linear"))?;
+        let searched = match search.space.domains.get("solver") {
+            Some(Domain::Choice(solvers)) => &solvers[..],
+            _ => &[],
+        };
+        let fixed = search.first.iter().chain([linear]).filter_map(|config| config.get("solver"));
+        fixed.chain(searched).find_map(|solver| {
+            let mut config = linear.clone();
+            config.insert("solver".to_owned(), solver.clone());
+            let (family, config) = registry.of(&config).ok()?;
+            match family.memory(&config, &self.problem, DeviceKind::Cpu, 0) {
+                Err(UnitError::BadConfig { parameter, expected, .. }) if parameter == "solver" => {
+                    Some(format!("model.solver: found {solver}, expected {expected}"))
+                }
+                _ => None,
+            }
+        })
     }
 
     /// Errors for settings that apply only to another kind of task.
@@ -211,6 +244,21 @@ impl InspectedStudy {
             }
         }
         lines
+    }
+
+    /// Applies the checks that the engine makes when a study starts.
+    pub(crate) fn check_spec(self) -> Result<Self, Error> {
+        let unfit = |error| Error::Unfit(format!("{}: {error}", self.file.file_name()));
+        self.spec.check().map_err(unfit)?;
+        let partitions = self.data.partitions();
+        if partitions > *PARTITIONS.end() as usize {
+            return Err(unfit(SpecError::Number {
+                what: "partitions",
+                found: partitions as u64,
+                expected: PARTITIONS,
+            }));
+        }
+        Ok(self)
     }
 
     /// Loads the prior results of `search.known`.
@@ -263,6 +311,8 @@ impl InspectedStudy {
             InspectedData::Absent => manifest_of(placeholder_parts(folder.path())?),
             InspectedData::Preprocessed(plan) => {
                 let parts = plan.write_partitions(folder.path()).map_err(failed)?;
+                facts.baseline =
+                    plan.baseline.as_ref().and_then(|it| BaselineScores::of(it, &plan.problem));
                 facts.transform = plan.transform;
                 manifest_of(parts)
             }
@@ -279,6 +329,7 @@ impl InspectedStudy {
         };
         facts.origin.clone_from(&file.origin);
         facts.epochs = spec.workload().uses_workers().then_some(spec.budget.epochs);
+        facts.partitions_per_epoch = spec.partitions_per_epoch;
         let archive = archive.map(|bytes| part_file(folder.join(SNAPSHOT), &bytes)).transpose()?;
         match archive {
             Some(_) => facts.owner = Some(code::submitter_id()),

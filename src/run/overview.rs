@@ -10,6 +10,7 @@ use crate::run::recorded::RecordedStudy;
 use std::io::ErrorKind;
 use std::path::Path;
 use wallaby_core::ids::Timestamp;
+use wallaby_core::record::TrialEnd;
 use wallaby_core::study::{Phase, Study};
 use wallaby_journal::JournalError;
 
@@ -60,6 +61,8 @@ impl RunState {
 pub(crate) struct RunProgress {
     /// Trials that have ended.
     pub(crate) ended: usize,
+    /// How many of those have failed.
+    pub(crate) failed: usize,
     /// The maximum number of trials.
     pub(crate) trials: u64,
     /// The fraction done, from 0 to 1.
@@ -137,6 +140,7 @@ impl Overview {
             process: self.state.process(),
             why,
             trials_ended: progress.map(|progress| progress.ended as u64),
+            trials_failed: progress.map(|progress| progress.failed as u64),
             trials: progress.map(|progress| progress.trials),
             done: progress.map(|progress| progress.done),
             seconds: progress.map(|progress| progress.seconds),
@@ -161,6 +165,11 @@ impl RunProgress {
         Self {
             done: done / total.max(1.0),
             seconds: study.active_millis as f64 / 1000.0,
+            failed: study
+                .trials
+                .iter()
+                .filter(|trial| matches!(trial.end, Some(TrialEnd::Failed(_))))
+                .count(),
             ended: study.trials.iter().filter(|trial| trial.end.is_some()).count(),
             trials: study.trials_max().max(study.trials.len() as u64),
             metric: study.creation.spec.objective.metric.clone(),

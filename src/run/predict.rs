@@ -1,8 +1,11 @@
 //! Predicts the rows of a file with a run's best model, preprocessed as in training. Trains only to
 //! restore a lost best checkpoint from the journal.
 
+mod output;
+
+pub(crate) use output::{OutputFormat, Predictions};
+
 use crate::error::Error;
-use crate::format::data_frame::{CsvWriter, Formulas};
 use crate::run::best_checkpoint::recorded_best_checkpoints;
 use crate::run::best_model::BestModel;
 use crate::run::code::python_host::{Purpose, PythonHost};
@@ -41,7 +44,12 @@ impl PredictionInput {
         let encoding = input.encoding.clone().or(trained.encoding.clone());
         let _input = input.retain_input()?;
         schema.read(
-            &Source { encoding, quoting: input.quoting.or(trained.quoting), ..input.clone() },
+            &Source {
+                encoding,
+                quoting: input.quoting.or(trained.quoting),
+                pad_rows: trained.pad_rows,
+                ..input.clone()
+            },
             keep,
         )
     }
@@ -60,6 +68,7 @@ impl PredictionInput {
         let inferred = Source {
             encoding: input.encoding.clone().or(trained.encoding.clone()),
             quoting: input.quoting.or(trained.quoting),
+            pad_rows: trained.pad_rows,
             ..input.clone()
         };
         let inherited = Source {
@@ -84,15 +93,6 @@ impl PredictionInput {
         }
         Ok(rows)
     }
-}
-
-/// Predictions in row order.
-pub(crate) struct Predictions {
-    facts: StudyMetadata,
-    /// Probabilities of all classes, or one value, for each row.
-    numbers: Vec<f32>,
-    /// Input columns that are copied to the output.
-    kept: Vec<(String, Vec<String>)>,
 }
 
 /// Predicts the rows of `data`, which need not have a target, and copies the columns in `keep` to
@@ -125,7 +125,8 @@ pub(crate) fn predict(
         let execution = local_execution(&recorded.study.creation, &file, &facts, blobs, registry)?;
         let members = recorded_best_checkpoints(recorded, &execution, &warn)?;
         let execution = execution.of_best_trial(&recorded.study)?;
-        BestModel { study: &recorded.study, execution: &execution, members }.predict(rows, table)
+        let model = BestModel { study: &recorded.study, execution: &execution, members };
+        model.chosen(&recorded.folder, || recorded.fetch_data())?.predict(rows, table)
     };
     if let Some(schema) = &facts.table {
         let RawRows { partition, rows, kept } = data.read_raw(&file.data.spec, schema, keep)?;
@@ -136,7 +137,7 @@ pub(crate) fn predict(
             &Partition::from_numbers(0, Vec::new(), Target::Values(vec![0.0; rows])),
             Some(&path),
         )?;
-        let predictions = Predictions { facts, numbers, kept };
+        let predictions = Predictions::new(facts.problem.clone(), numbers, kept, None, &warn);
         return match predictions.first_non_finite_row() {
             None => Ok(predictions),
             Some(row) => {
@@ -151,11 +152,17 @@ pub(crate) fn predict(
         steps => warn(&format!("each prediction is for {steps} steps after its row")),
     }
     let numbers = run_model(&rows.rows, None)?;
-    let predictions = Predictions { facts, numbers, kept: rows.kept.clone() };
+    let predictions = Predictions::new(
+        facts.problem.clone(),
+        numbers,
+        rows.kept.clone(),
+        rows.known.clone(),
+        &warn,
+    );
     match predictions.first_non_finite_row() {
         None => Ok(predictions),
         Some(row) => {
-            let column = most_extreme_column(&rows.rows, &predictions.facts.problem, row);
+            let column = most_extreme_column(&rows.rows, &facts.problem, row);
             Err(DataError::NoAnswer { place: rows.location(row), column }.into())
         }
     }
@@ -183,70 +190,10 @@ pub(crate) fn preprocess_rows(
     Ok(rows.rows.to_bytes(facts.problem.inputs.image.map(|image| image.size)))
 }
 
-impl Predictions {
-    /// As CSV with a header: the columns that were kept, then `class` and `probability_LABEL` for
-    /// each label, or `value`.
-    pub(crate) fn to_csv(&self, formulas: Formulas) -> Vec<u8> {
-        let mut writer = CsvWriter::new(formulas);
-        let mut write = |row: usize, cells: Vec<String>| {
-            let kept = self.kept.iter().map(|(name, cells)| match row.checked_sub(1) {
-                None => name,
-                Some(row) => &cells[row],
-            });
-            writer.row(kept.chain(&cells));
-        };
-        match &self.facts.problem.task {
-            Task::Regression | Task::Own => {
-                write(0, vec!["value".to_owned()]);
-                for (row, value) in (1..).zip(&self.numbers) {
-                    write(row, vec![format!("{:?}", self.facts.problem.restore(*value))]);
-                }
-            }
-            Task::Classification { labels } => {
-                let probabilities = labels.iter().map(|label| format!("probability_{label}"));
-                write(0, std::iter::once("class".to_owned()).chain(probabilities).collect());
-                for (row, numbers) in (1..).zip(self.numbers.chunks_exact(labels.len().max(1))) {
-                    let label = labels[argmax(numbers)].clone();
-                    let numbers = numbers.iter().map(|number| format!("{number:?}"));
-                    write(row, std::iter::once(label).chain(numbers).collect());
-                }
-            }
-        }
-        writer.finish()
-    }
-
-    /// The zero-based index of the first row with a non-finite prediction.
-    fn first_non_finite_row(&self) -> Option<usize> {
-        let problem = &self.facts.problem;
-        let is_finite = |number: &f32| match problem.task {
-            Task::Regression | Task::Own => problem.restore(*number).is_finite(),
-            Task::Classification { .. } => number.is_finite(),
-        };
-        let index = self.numbers.iter().position(|number| !is_finite(number))?;
-        Some(index / problem.outputs().max(1))
-    }
-
-    /// The number of predicted rows.
-    pub(crate) fn rows(&self) -> usize {
-        self.numbers.len() / self.facts.problem.outputs().max(1)
-    }
-}
-
 /// The name of the row's input with the largest magnitude.
 fn most_extreme_column(rows: &Partition, problem: &Problem, row: usize) -> String {
     let names = &problem.inputs.numbers;
     let numbers = &rows.numbers[rows.start(row) * names.len()..][..rows.steps * names.len()];
     let largest = (0..numbers.len()).max_by(|a, b| numbers[*a].abs().total_cmp(&numbers[*b].abs()));
     largest.map_or_else(|| "content".to_owned(), |index| names[index % names.len()].clone())
-}
-
-/// The most probable class. Ties go to the first, as in validation.
-fn argmax(row: &[f32]) -> usize {
-    let mut best = 0;
-    for (class, probability) in row.iter().enumerate() {
-        if *probability > row[best] {
-            best = class;
-        }
-    }
-    best
 }

@@ -3,6 +3,7 @@
 use crate::api::responses::BestTrial;
 use crate::cluster::{RemoteSource, RemoteStudy};
 use crate::error::Error;
+use crate::run::baseline::BaselineScores;
 use crate::run::code::InlineCode;
 use crate::run::folder::{FolderError, Lock, RunFolder};
 use crate::run::open::LOCAL_STUDY;
@@ -51,9 +52,15 @@ pub(crate) struct StudyMetadata {
     /// receives only what it received then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) epochs: Option<u32>,
+    /// `data.partitions_per_epoch`, for a class or worker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) partitions_per_epoch: Option<u32>,
     /// Where `--accept-changes` looks for the study file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<FileOrigin>,
+    /// The scores of a predictor that uses no feature.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) baseline: Option<BaselineScores>,
 }
 
 impl StudyMetadata {
@@ -67,7 +74,9 @@ impl StudyMetadata {
             owner: None,
             table: None,
             epochs: None,
+            partitions_per_epoch: None,
             origin: None,
+            baseline: None,
         }
     }
 
@@ -87,6 +96,10 @@ impl StudyMetadata {
             "partitions": manifest.partitions.len(),
             "epochs": self.epochs?,
         });
+        if let Some(visits) = self.partitions_per_epoch {
+            description["partitions_per_epoch"] =
+                json!(manifest.partitions.len().min(visits as usize));
+        }
         if self.problem.task == Task::Own {
             (description["format"], description["task"]) = (json!("files"), Json::Null);
         }

@@ -1,9 +1,10 @@
 //! Writes a run's results to its folder: the best model and its description.
 
-use crate::api::responses::{BestTrial, Selection};
+use crate::api::responses::{BestTrial, Repeats, Selection, WithinNoise};
 use crate::error::Error;
 use crate::format::json;
-use crate::run::best_model::{saved_standard_error, saved_test_scores};
+use crate::run::baseline;
+use crate::run::best_model::{Validation, members, saved_standard_error, saved_test_scores};
 use crate::run::folder::RunFolder;
 use crate::run::recorded::{StudyMetadata, metadata_of};
 use serde_json::{Value as Json, json};
@@ -12,7 +13,7 @@ use std::path::PathBuf;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::models::family_of;
-use wallaby_core::study::Study;
+use wallaby_core::study::{NoiseSource, Study};
 use wallaby_core::trial::{EpochResult, Trial};
 use wallaby_programs::checkpoint::Checkpoint;
 use wallaby_programs::project::archive;
@@ -102,8 +103,11 @@ pub(crate) fn final_checkpoint(study: &Study) -> Option<Digest> {
 /// The blobs besides the best checkpoint that cannot be rebuilt: top trials' files, and the code.
 pub(crate) fn irreplaceable(study: &Study) -> impl Iterator<Item = Digest> {
     let code = study.snapshots().map(|blob| blob.digest);
+    // An excluded trial may be included again.
+    let excluded = study.trials.iter().filter(|trial| trial.is_excluded).flat_map(Trial::lasting);
     study
         .top_states()
+        .chain(excluded.map(|checkpoint| checkpoint.state))
         .chain(final_checkpoint(study))
         .chain(code)
         .collect::<BTreeSet<_>>()
@@ -119,6 +123,7 @@ pub(crate) fn best_trial(
     let (id, best) = study.best()?;
     let trial = study.trial(id)?;
     let spec = &study.creation.spec;
+    let validation = Validation::saved(folder, study);
     Some(BestTrial {
         study: spec.name.clone(),
         trial: id.0,
@@ -133,7 +138,13 @@ pub(crate) fn best_trial(
         config: hyperparameters(&trial.config),
         attributes: attributes(trial).map(|(name, value)| (name.clone(), value)).collect(),
         selection: selection(study, Some(folder)),
-        ensemble: study.ensemble().iter().map(|(id, _)| id.0).collect(),
+        repeats: repeats(study),
+        within_noise: within_noise(study, Some(folder)),
+        end: crate::format::text::end_name(trial.end.as_ref()).to_owned(),
+        ensemble: members(study, Some(folder)),
+        ensemble_metrics: validation.as_ref().and_then(|it| it.metrics.clone()),
+        baseline: baseline::comparison(study, Some(folder)),
+        column_importances: validation.map(|it| it.importances).unwrap_or_default(),
         weights: model_file(folder).map(|path| path.display().to_string()),
         weights_blake3: weights.map(|digest| digest.to_string()),
         revision: (study.revision() > 1).then_some(study.best_definition().revision_number()),
@@ -169,6 +180,38 @@ pub(crate) fn selection(study: &Study, folder: Option<&RunFolder>) -> Option<Sel
     let standard_error = accuracy_error.or_else(|| saved_standard_error(folder?, best.state));
     let folds = folds.map(|folds| folds.validation().count());
     Some(Selection { candidates, rows, folds, standard_error })
+}
+
+/// The winner's value on its held-out seeds, if it has any.
+pub(crate) fn repeats(study: &Study) -> Option<Repeats> {
+    let estimate = study.estimate()?;
+    Some(Repeats {
+        of: estimate.original.0,
+        trials: estimate.trials.iter().map(|trial| trial.0).collect(),
+        values: estimate.values,
+        failed: estimate.failures,
+        mean: estimate.mean,
+        interval: estimate.interval.map(Into::into),
+    })
+}
+
+/// The best trial's lead, if it is at most twice the largest standard deviation that the study shows.
+pub(crate) fn within_noise(study: &Study, folder: Option<&RunFolder>) -> Option<WithinNoise> {
+    let lead = study.lead()?;
+    let seen = lead.noise.map(|(noise, source)| match source {
+        NoiseSource::Seeds => (noise, "seeds"),
+        NoiseSource::Epochs => (noise, "epochs"),
+    });
+    let sampling = selection(study, folder).and_then(|selection| selection.standard_error);
+    let all = seen.into_iter().chain(sampling.map(|error| (error, "samples")));
+    let (noise, between) = all.max_by(|a, b| a.0.total_cmp(&b.0))?;
+    let runner_up = lead.runner_up.0;
+    (lead.margin <= 2.0 * noise).then_some(WithinNoise {
+        runner_up,
+        lead: lead.margin,
+        noise,
+        between,
+    })
 }
 
 /// The content of `best/config.json`: the best trial, with everything needed to use its weights.

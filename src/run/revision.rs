@@ -168,6 +168,8 @@ impl Differences {
             .and_then(|file| file.spec(&stored_facts.problem))
             .map_err(Error::Mistakes)?;
         spec.name.clone_from(&stored.spec.name);
+        spec.search.policy = stored.spec.search.policy;
+        spec.search.uses_hypervolume = stored.spec.search.uses_hypervolume;
         // A study keeps its rule for printed metrics, so that its values stay comparable.
         let single_source = stored.spec.program.as_ref().and_then(|program| program.single_source);
         spec.program = spec.program.map(|program| ProgramSpec { single_source, ..program });

@@ -104,12 +104,23 @@ pub(crate) fn is_changed_default(
     stored: &Creation,
     new: &Creation,
 ) -> bool {
+    // A document leaves out the cohort that follows from the first rung, whose default has changed.
+    if key == "search.policy.cohort" && cohort(stored) == cohort(new) {
+        return true;
+    }
     let was_default = match &stored.stated {
         Some(stated) => !is_stated(key, stated),
         None => was_default_in_format_2(key, then.as_ref(), &stored.spec),
     };
     let is_default = new.stated.as_ref().is_some_and(|stated| !is_stated(key, stated));
     key != "study.name" && was_default && is_default
+}
+
+fn cohort(creation: &Creation) -> Option<u32> {
+    match creation.spec.search.policy {
+        PolicyKind::Halving { cohort, .. } | PolicyKind::Auto { cohort, .. } => Some(cohort),
+        _ => None,
+    }
 }
 
 /// Whether a key of the canonical document follows from one that the user set.

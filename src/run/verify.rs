@@ -222,7 +222,7 @@ impl Verifier {
             source: None,
             config: trial.config.clone(),
             closes_epoch: false,
-            epochs: Some(study.creation.spec.budget.epochs),
+            epochs: Some(study.epochs_of(trial)),
             history: study.history(trial),
             revision: None,
         };

@@ -3,12 +3,16 @@
 use crate::error::Error;
 use std::path::{Path, PathBuf};
 use wallaby_core::space::{Domain, Space};
-use wallaby_core::spec::{Known, Spec};
+use wallaby_core::spec::{Known, Objective, Spec};
 use wallaby_core::value::{Config, Value};
 use wallaby_data::formula::unescape;
+use wallaby_programs::{own_name, stored_name};
+
+/// Optuna's tables have this before the name of each parameter.
+const OPTUNA_PREFIX: &str = "params_";
 
 /// Reads `search.known`: run folders, and tables whose columns are named after parameters (with or
-/// without `config.`) and the study's metrics. Skips rows that are outside the search space or have
+/// without `config.`) and the study's metrics, or as Optuna's `trials_dataframe` names them. Skips rows that are outside the search space or have
 /// no result, and also returns their number.
 ///
 /// # Errors
@@ -33,8 +37,10 @@ struct ResultsTable<'a> {
     path: PathBuf,
     reader: csv::Reader<std::fs::File>,
     space: &'a Space,
-    /// The column of each parameter that the table has.
-    parameters: Vec<(usize, &'a String, &'a Domain)>,
+    /// The column of each parameter that the table has. In a dynamic space its domain is not known yet.
+    parameters: Vec<(usize, String, Option<&'a Domain>)>,
+    /// The column of a trial's state, and the only state whose results count.
+    completed: Option<(usize, &'static str)>,
     /// The column of each objective.
     objectives: Vec<usize>,
 }
@@ -49,24 +55,50 @@ impl<'a> ResultsTable<'a> {
             |why: String| Error::Usage(format!("search.known: {}: {why}", path.display()));
         let header = reader.headers().map_err(|error| invalid(error.to_string()))?.clone();
         let column = |name: &str| header.iter().position(|column| unescape(column).trim() == name);
+        if ["number", "params", "state"].into_iter().all(|name| column(name).is_some()) {
+            let why = "expected one header row; export trials_dataframe() without multi_index";
+            return Err(invalid(why.to_owned()));
+        }
         let space = &spec.search.space;
-        let parameters = space.domains.iter().filter_map(|(name, domain)| {
-            let index = column(&format!("config.{name}")).or_else(|| column(name))?;
-            Some((index, name, domain))
+        let prefixed = |prefix: &str| -> Vec<_> {
+            let name = |(index, cell)| {
+                Some((index, stored_name(unescape(cell).trim().strip_prefix(prefix)?), None))
+            };
+            header.iter().enumerate().filter_map(name).collect()
+        };
+        let is_optuna = column("rank").is_none() && !prefixed(OPTUNA_PREFIX).is_empty();
+        let prefix = if is_optuna { OPTUNA_PREFIX } else { "config." };
+        let declared = space.domains.iter().filter_map(|(name, domain)| {
+            let index = column(&format!("{prefix}{}", own_name(name))).or_else(|| column(name))?;
+            Some((index, name.clone(), Some(domain)))
         });
-        let parameters: Vec<_> = parameters.collect();
+        let parameters: Vec<_> = match spec.dynamic() {
+            None => declared.collect(),
+            Some(_) if prefixed(prefix).is_empty() => prefixed(""),
+            Some(_) => prefixed(prefix),
+        };
+        // A define-by-run trial that did not complete has only what it reported.
+        let completed = match is_optuna {
+            true => column("state").map(|index| (index, "COMPLETE")),
+            false => spec.dynamic().and(column("end")).map(|index| (index, "completed")),
+        };
         if parameters.is_empty() {
             let names: Vec<&str> = space.domains.keys().map(String::as_str).collect();
             let why = format!("expected a column for at least one of {}", names.join(", "));
             return Err(invalid(why));
         }
-        let objective = |metric: &String| {
-            let why = || invalid(format!("expected a column named {metric}"));
-            column(metric).ok_or_else(why)
+        let objective = |(index, goal): (usize, &Objective)| {
+            let metric = &goal.metric;
+            let unnamed =
+                if spec.others.is_empty() { "value".to_owned() } else { format!("values_{index}") };
+            let aliases = [format!("value_{metric}"), format!("values_{metric}"), unnamed];
+            let alias = || aliases.iter().filter(|_| is_optuna).find_map(|name| column(name));
+            column(metric)
+                .or_else(alias)
+                .ok_or_else(|| invalid(format!("expected a column named {metric}")))
         };
-        let objectives =
-            spec.objectives().map(|goal| objective(&goal.metric)).collect::<Result<_, _>>()?;
-        Ok(Self { path, reader, space, parameters, objectives })
+        let objectives = spec.objectives().enumerate().map(objective).collect::<Result<_, _>>()?;
+        Ok(Self { path, reader, space, parameters, completed, objectives })
     }
 
     fn rows(mut self) -> Result<(Vec<Known>, usize), Error> {
@@ -79,12 +111,19 @@ impl<'a> ResultsTable<'a> {
             };
             let row = row.map_err(invalid)?;
             let cell = |index: usize| row.get(index).unwrap_or_default().trim();
+            if self.completed.is_some_and(|(index, state)| cell(index) != state) {
+                continue;
+            }
             let value =
                 |index: &usize| cell(*index).parse().ok().filter(|value: &f64| !value.is_nan());
             let Some(values) = self.objectives.iter().map(value).collect() else { continue };
             let filled = self.parameters.iter().filter(|(index, ..)| !cell(*index).is_empty());
             let config = filled.map(|(index, name, domain)| {
-                Some(((*name).clone(), read_value(domain, cell(*index))?))
+                let text = cell(*index);
+                Some((
+                    name.clone(),
+                    domain.map_or_else(|| Some(untyped(text)), |it| read_value(it, text))?,
+                ))
             });
             let Some(mut config) = config.collect::<Option<Config>>() else { continue };
             // Tables also list defaults for inactive conditional parameters.
@@ -93,7 +132,7 @@ impl<'a> ResultsTable<'a> {
                 let point = self.space.point_of(config);
                 point.iter().filter(|coordinate| !coordinate.is_nan()).count() == config.len()
             };
-            if is_in_space(&config) {
+            if self.space.is_empty() || is_in_space(&config) {
                 known.push(Known { config, values });
             }
         }
@@ -102,13 +141,22 @@ impl<'a> ResultsTable<'a> {
     }
 }
 
+/// Parses a cell without its domain. Python's spelling of booleans is understood.
+fn untyped(cell: &str) -> Value {
+    let number = cell.parse().ok().filter(|number: &f64| number.is_finite()).map(Value::Float);
+    let flag = cell.to_lowercase().parse().ok().map(Value::Bool);
+    let integer = cell.parse().ok().map(Value::Int);
+    integer.or(number).or(flag).unwrap_or_else(|| Value::Text(unescape(cell).to_owned()))
+}
+
 /// Parses a cell as a value of `domain`.
 fn read_value(domain: &Domain, cell: &str) -> Option<Value> {
     match domain {
         Domain::Choice(values) | Domain::Ordered(values) => {
             let find =
                 |text: &str| values.iter().find(|value| value.to_string().trim() == text.trim());
-            find(unescape(cell)).or_else(|| find(cell)).cloned()
+            let spelled = find(unescape(cell)).or_else(|| find(cell)).cloned();
+            spelled.or_else(|| domain.nearest(&untyped(cell)))
         }
         // Other tools write integers as floats in columns with missing values.
         Domain::Int { .. } => Value::Float(cell.parse().ok()?).as_i64().map(Value::Int),
@@ -143,9 +191,20 @@ mod tests {
     }
 
     #[test]
+    fn the_completed_rows_of_an_optuna_table_are_read() {
+        let table = ",number,value,params_kind,params_rate,state\n0,0,0.5,adam,0.1,COMPLETE\n\
+                     1,1,0.1,sgd,0.2,PRUNED\n2,2,,sgd,0.3,FAIL\n";
+        let config =
+            Config::from([("kind".to_owned(), "adam".into()), ("rate".to_owned(), 0.1.into())]);
+        assert_eq!(read_text(table).unwrap(), [Known { config, values: vec![0.5] }]);
+    }
+
+    #[test]
     fn unrelated_table_is_rejected() {
         let error = read_text("loss,width\n1,2\n").err().unwrap().to_string();
         assert!(error.contains("at least one of kind, rate"), "{error}");
+        let error = read_text("number,loss,params,state\n,,rate,\n0,1,0.5,COMPLETE\n").unwrap_err();
+        assert!(error.to_string().contains("without multi_index"), "{error}");
         let error = read_text("rate,accuracy\n1,2\n").err().unwrap().to_string();
         assert!(error.contains("a column named loss"), "{error}");
     }

@@ -10,10 +10,18 @@ use wallaby_blobs::BlobStore;
 use wallaby_core::engine::Event;
 use wallaby_core::policy::Population;
 use wallaby_core::record::Conclusion;
-use wallaby_core::spec::{Budget, LAGS};
+use wallaby_core::spec::{Budget, LAGS, PolicyKind, REPEATS};
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::trial::Trial;
 use wallaby_train::Registry;
+
+/// Turns `+N` into the total. Other text is left for the caller to validate.
+pub(super) fn resolve_count(text: &str, base: u32) -> String {
+    match text.strip_prefix('+').map(str::parse::<u32>) {
+        Some(Ok(more)) => base.saturating_add(more).to_string(),
+        _ => text.to_owned(),
+    }
+}
 
 /// The whole new budget.
 pub(super) fn extended_budget(
@@ -22,11 +30,6 @@ pub(super) fn extended_budget(
     registry: &Registry,
 ) -> Result<Budget, Error> {
     let current = recorded.study.creation.spec.budget;
-    let resolve_count =
-        |text: &String, base: u32| match text.strip_prefix('+').map(str::parse::<u32>) {
-            Some(Ok(more)) => base.saturating_add(more).to_string(),
-            _ => text.clone(),
-        };
     let resolve_duration =
         |text: &String, base: u64| match text.strip_prefix('+').and_then(parse_duration) {
             Some(more) => format!("{}s", base.saturating_add(more)),
@@ -53,8 +56,12 @@ pub(super) fn extended_budget(
     ];
     let requested = requested.into_iter().filter_map(|(key, text)| Some((key, text?)));
     let (cleared, changed): (Vec<_>, Vec<_>) = requested.partition(|(_, text)| text == "none");
-    if cleared.is_empty() && changed.is_empty() && request.lag.is_none() {
-        let why = "nothing to change, expected --trials, --epochs, --wall-clock, --compute, --target or --lag";
+    if cleared.is_empty()
+        && changed.is_empty()
+        && request.lag.is_none()
+        && request.repeats.is_none()
+    {
+        let why = "nothing to change, expected --trials, --epochs, --repeats, --wall-clock, --compute, --target or --lag";
         return Err(Error::Usage(why.to_owned()));
     }
     let overrides: Vec<String> =
@@ -90,7 +97,51 @@ pub(super) fn extended_budget(
             _ => return Err(Error::Usage(format!("--{key} none: expected a number"))),
         }
     }
+    if let Some(text) = &request.repeats {
+        budget = with_repeats(budget, text, request.trials.is_none(), study)?;
+    }
+    if let Some((repeats, trials)) = budget.repeats.zip(budget.trials)
+        && trials <= repeats
+    {
+        let why = format!("{trials} trials: expected more than the {repeats} repeats among them");
+        return Err(Error::Usage(why));
+    }
     Ok(budget)
+}
+
+/// `budget` with the repeats of `--repeats`. With `adds_trials`, the search keeps its number of trials,
+/// and one that has ended stays so.
+fn with_repeats(
+    budget: Budget,
+    text: &str,
+    adds_trials: bool,
+    study: &Study,
+) -> Result<Budget, Error> {
+    if matches!(study.creation.spec.search.policy, PolicyKind::Population { .. }) {
+        let why =
+            "--repeats: a population's trials continue from each other, and cannot be repeated";
+        return Err(Error::Usage(why.to_owned()));
+    }
+    let allowed = study.repeats.max(*REPEATS.start())..=*REPEATS.end();
+    let repeats = resolve_count(text, budget.repeats.unwrap_or(0)).parse::<u32>().ok();
+    let repeats = repeats.filter(|repeats| allowed.contains(repeats)).ok_or_else(|| {
+        let (least, most) = (allowed.start(), allowed.end());
+        Error::Usage(format!("--repeats {text}: expected a total of {least} to {most}"))
+    })?;
+    if repeats == study.repeats && adds_trials {
+        let why =
+            format!("{repeats} repeats have already started, expected more, such as +{repeats}");
+        return Err(Error::Usage(format!("--repeats {text}: {why}")));
+    }
+    let searched = match study.phase {
+        Phase::Ended(_) => Some(study.trials.len() as u32 - study.repeats - study.clones),
+        _ => budget.search_trials(),
+    };
+    let trials = match adds_trials {
+        true => searched.map(|searched| searched.saturating_add(repeats)),
+        false => budget.trials,
+    };
+    Ok(Budget { trials, repeats: Some(repeats), ..budget })
 }
 
 /// The study's budget, raised to what `file` states. Limits that the file no longer has are lifted.
@@ -119,6 +170,7 @@ pub(super) fn raised_budget(file: &StudyFile, study: &Study) -> Budget {
             // The user's number replaces a default.
             (true, false) => new.trials.max(Some(study.trials.len() as u32)),
         },
+        repeats: current.repeats.max(new.repeats),
         epochs: if is_stated("epochs") { current.epochs.max(new.epochs) } else { current.epochs },
         wall_clock_seconds: limit("wall_clock", current.wall_clock_seconds, new.wall_clock_seconds),
         compute_seconds: limit("compute", current.compute_seconds, new.compute_seconds),
@@ -190,6 +242,15 @@ pub(super) fn check_extension(
         warn(&format!(
             "{final_trials} completed trials of an earlier revision cannot resume: they keep their results, and get \
              no more epochs"
+        ));
+    }
+    let best = study.best().and_then(|(id, _)| study.trial(id));
+    if let Some(clone) = best.filter(|best| best.from.is_some() && budget.repeats > before.repeats)
+    {
+        warn(&format!(
+            "{}, the best so far, started from other weights and cannot be repeated: the winner of the \
+             repeats takes its place",
+            clone.id
         ));
     }
     if study.began_in_format_1() {
@@ -287,6 +348,11 @@ pub(super) fn require_remaining_work(
                      more --epochs"
                 ));
             }
+            if budget.repeats > Some(study.repeats) {
+                return reject(format!(
+                    "has had its {trials} trials, and none is left for the repeats, expected more trials"
+                ));
+            }
             if budget.trials.is_some_and(|wanted| wanted as usize > trials) {
                 return reject(format!(
                     "has tried all {trials} configurations of its grid; widen search.space in its study file, and \
@@ -303,7 +369,7 @@ pub(super) fn require_remaining_work(
 
 fn has_reached_target(study: &Study, budget: &Budget) -> bool {
     let direction = study.creation.spec.objective.direction;
-    let best = study.best().map(|(_, best)| best.value);
+    let best = study.best_single().map(|(_, best)| best.value);
     best.zip(budget.target).is_some_and(|(best, target)| !direction.better(target, best))
 }
 

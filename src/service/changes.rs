@@ -4,7 +4,9 @@ use super::Service;
 use super::budget::{check_extension, extended_budget, reparse, require_remaining_work};
 use super::handle::{ChangeOutcome, StudyHandle};
 use super::training::Runnable;
-use crate::api::requests::{ExtendRequest, LabelRequest, RetryRequest, StudyRef};
+use crate::api::requests::{
+    CancelRequest, CloneOptions, ExtendRequest, LabelRequest, RetryRequest, StudyRef,
+};
 use crate::api::responses::Ack;
 use crate::api::roles::Operation;
 use crate::error::Error;
@@ -15,8 +17,10 @@ use std::path::Path;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::TrialId;
+use wallaby_core::record::Steering;
 use wallaby_core::spec::PolicyKind;
 use wallaby_core::study::{Phase, Study};
+use wallaby_core::value::Config;
 
 /// A change after which the study has work to do.
 pub(crate) struct Accepted {
@@ -38,7 +42,10 @@ impl Service {
         Ok(Ack::of(study, format!("{study} pauses; {} resumes it", resume_hint(&*handle, study))))
     }
 
-    pub(crate) fn cancel(&self, study: &StudyRef) -> Result<Ack, Error> {
+    pub(crate) fn cancel(&self, study: &StudyRef, request: &CancelRequest) -> Result<Ack, Error> {
+        if let Some(trial) = request.trial {
+            return Ok(self.steer(study, TrialId(trial), Steering::Stop)?.ack);
+        }
         self.open(Operation::CancelStudy, study)?.send(Event::CancelRequested)?;
         Ok(Ack::of(study, format!("{study} is cancelled")))
     }
@@ -58,6 +65,9 @@ impl Service {
         study: &StudyRef,
         request: &ExtendRequest,
     ) -> Result<Accepted, Error> {
+        if let Some(trial) = request.trial {
+            return self.extend_trial(study, TrialId(trial), request);
+        }
         let handle = self.open(Operation::ExtendStudy, study)?;
         self.apply_once(&*handle, study, request, |mut recorded, key| {
             let revision = self.plan_current_revision(&*handle, &mut recorded)?;
@@ -71,18 +81,44 @@ impl Service {
     }
 
     /// `assignments` are `NAME=VALUE`, in study-file syntax.
-    pub(crate) fn enqueue(&self, study: &StudyRef, assignments: &[String]) -> Result<Ack, Error> {
+    pub(crate) fn enqueue(
+        &self,
+        study: &StudyRef,
+        assignments: &[String],
+        options: &CloneOptions,
+    ) -> Result<Accepted, Error> {
+        match options.from {
+            Some(trial) => self.clone_trial(study, TrialId(trial), assignments, options),
+            None if options.weights || options.epochs.is_some() => Err(Error::Usage(
+                "weights and epochs: expected `from`, the trial to clone".to_owned(),
+            )),
+            None => self.enqueue_config(study, assignments).map(Accepted::from),
+        }
+    }
+
+    /// Validates hyperparameter values as `search.first` of the study's file.
+    pub(super) fn parse_config(
+        &self,
+        recorded: &RecordedStudy,
+        assignments: &[String],
+    ) -> Result<Config, Error> {
+        if assignments.is_empty() {
+            return Ok(Config::new());
+        }
+        let overrides: Vec<_> =
+            assignments.iter().map(|assignment| format!("search.first.{assignment}")).collect();
+        let file = reparse(recorded, &overrides, &self.registry)
+            .map_err(|error| Error::Usage(error.to_string().replace("--set search.first.", "")))?;
+        Ok(file.search.first.into_iter().next().unwrap_or_default())
+    }
+
+    fn enqueue_config(&self, study: &StudyRef, assignments: &[String]) -> Result<Ack, Error> {
         let handle = self.open(Operation::TryConfiguration, study)?;
         if assignments.is_empty() {
             return Err(Error::Usage("config: expected at least one hyperparameter".to_owned()));
         }
         self.apply_once(&*handle, study, assignments, |recorded, key| {
-            let overrides: Vec<_> =
-                assignments.iter().map(|assignment| format!("search.first.{assignment}")).collect();
-            let file = reparse(&recorded, &overrides, &self.registry).map_err(|error| {
-                Error::Usage(error.to_string().replace("--set search.first.", ""))
-            })?;
-            let config = file.search.first.into_iter().next().unwrap_or_default();
+            let config = self.parse_config(&recorded, assignments)?;
             let has_budget = allows_another_trial(&recorded)?;
             let host = PythonHost::for_recorded(&recorded);
             drop(recorded);
@@ -144,7 +180,26 @@ impl Service {
         ack.into()
     }
 
-    pub(crate) fn label(&self, study: &StudyRef, request: &LabelRequest) -> Result<Ack, Error> {
+    /// A finished local study is returned as runnable if a trial's exclusion changes its results.
+    pub(crate) fn label(
+        &self,
+        study: &StudyRef,
+        request: &LabelRequest,
+    ) -> Result<Accepted, Error> {
+        let Some(is_excluded) = request.excluded else {
+            return self.change_label(study, request).map(Accepted::from);
+        };
+        let no_trial = || Error::Usage("excluded: expected a trial too".to_owned());
+        let trial = TrialId(request.trial.ok_or_else(no_trial)?);
+        let steering = if is_excluded { Steering::Exclude } else { Steering::Include };
+        let accepted = self.steer(study, trial, steering)?;
+        if request.note.is_some() || request.tags.is_some() || request.archived.is_some() {
+            self.change_label(study, request)?;
+        }
+        Ok(accepted)
+    }
+
+    fn change_label(&self, study: &StudyRef, request: &LabelRequest) -> Result<Ack, Error> {
         let handle = self.open(Operation::LabelStudy, study)?;
         let tags = request.tags.as_ref().map(|tags| {
             tags.split(',')
@@ -156,7 +211,10 @@ impl Service {
         let mut change = LabelChange { tags, archived: request.archived, ..LabelChange::default() };
         match (request.trial, request.note.clone()) {
             (None, note) => change.note = note,
-            (Some(_), None) => return Err(Error::Usage("trial: expected a note too".to_owned())),
+            (Some(_), None) if request.excluded.is_some() => {}
+            (Some(_), None) => {
+                return Err(Error::Usage("trial: expected a note too, or `excluded`".to_owned()));
+            }
             (Some(trial), Some(note)) => {
                 let count = self.view(Operation::LabelStudy, study, |snapshot| {
                     Ok(snapshot.recorded.study.trials.len())
@@ -201,7 +259,7 @@ fn allows_another_trial(recorded: &RecordedStudy) -> Result<bool, Error> {
             "trains a population: its new trials continue from others, expected another policy";
         return Err(Error::Usage(format!("{} {why}", recorded.title())));
     }
-    Ok((study.trials.len() as u64) < study.trials_max() && !matches!(study.phase, Phase::Ended(_)))
+    Ok((study.trials.len() as u64) < study.search_end() && !matches!(study.phase, Phase::Ended(_)))
 }
 
 /// The `named` trials, which must have failed; by default all that have.

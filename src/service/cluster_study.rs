@@ -179,6 +179,13 @@ impl StudyHandle for ClusterStudy {
         if matches!(event.bare(), Event::BudgetWanted(budget) if budget.lag.is_some()) {
             require_protocol(client, "--lag", 3)?;
         }
+        match event.bare() {
+            Event::BudgetWanted(budget) if budget.repeats.is_some() => {
+                require_protocol(client, "budget.repeats", 6)?;
+            }
+            Event::SteeringWanted(..) => require_protocol(client, "steering a trial", 6)?,
+            _ => {}
+        }
         let request = operations::event_request(name, &event)
             .ok_or_else(|| Error::Unexpected(format!("no endpoint takes {event:?}")))?;
         if let Err(error) = block_on(client.call(request)) {

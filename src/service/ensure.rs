@@ -55,7 +55,7 @@ impl Service {
                 recorded => recorded?,
             };
             let study = &recorded.study;
-            if matches!(study.phase, Phase::Ended(_)) && study.best().is_none() {
+            if matches!(study.phase, Phase::Ended(_)) && !study.has_values() {
                 // Whatever made every trial fail may have been fixed.
                 self.delete(&name)?;
                 self.warn(&format!("{name} had ended without a result, and starts over"));
@@ -113,6 +113,11 @@ impl Service {
         let is_finished = matches!(study.phase, Phase::Ended(_));
         let extends = budget != study.creation.spec.budget
             && check_extension(recorded, &budget, |warning| self.warn(warning)).is_ok();
+        if !extends && budget.repeats != study.creation.spec.budget.repeats {
+            self.warn(&format!(
+                "{name} has no trial left for more repeats: they are part of budget.trials, so raise that too"
+            ));
+        }
         let runnable = if extends {
             let outcome = handle.send(Event::BudgetWanted(budget))?;
             self.accept(handle, &name, outcome, String::new()).runnable

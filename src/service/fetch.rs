@@ -77,7 +77,7 @@ pub(crate) async fn fetch(
     let rows = manifest.data().map(|blob| blob.digest).filter(|_| with_data);
     let test =
         manifest.test_blobs().map(|blob| blob.digest).filter(|_| !with_data && options.computed);
-    let best = study.best().map(|(_, best)| best.state);
+    let best = study.stored_best();
     let others = irreplaceable(study).filter(|digest| Some(*digest) != best);
     let digests = best.into_iter().chain(others).chain(test).chain(rows);
     let fetched = fetch_blobs(client, digests, &store, Some(&warn)).await?;

@@ -26,11 +26,25 @@ pub(super) trait RequestText {
 
 impl RequestText for ExtendRequest {
     fn text(&self) -> String {
-        let Self { trials, epochs, wall_clock, compute, trial_timeout, target, lag } = self;
+        let Self {
+            trials,
+            epochs,
+            wall_clock,
+            compute,
+            trial_timeout,
+            target,
+            lag,
+            repeats,
+            trial,
+        } = self;
+        let later = match (repeats, trial) {
+            (None, None) => String::new(),
+            _ => format!(", repeats: {repeats:?}, trial: {trial:?}"),
+        };
         format!(
             "ExtendRequest {{ trials: {trials:?}, epochs: {epochs:?}, wall_clock: {wall_clock:?}, \
              compute: {compute:?}, trial_timeout: {trial_timeout:?}, target: {target:?}, \
-             lag: {lag:?} }}"
+             lag: {lag:?}{later} }}"
         )
     }
 }

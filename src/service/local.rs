@@ -11,12 +11,12 @@ use crate::format::text::truncated_list;
 use crate::run::clean::{CleanPlan, CleanScope, SkipReason};
 use crate::run::code;
 use crate::run::code::python_host::{Purpose, PythonHost};
-use crate::run::folder::{FolderError, LOGS, RunFolder};
+use crate::run::folder::{FolderError, LOGS, Lock, RunFolder};
 use crate::run::inbox::{self, Delivery};
 use crate::run::launch::{InspectedStudy, PreparedStudy, THIS_NODE};
 use crate::run::open::LOCAL_STUDY;
 use crate::run::recorded::{RecordedStudy, metadata_of, report_recovery};
-use crate::run::results::weights_digest;
+use crate::run::results::{BEST, weights_digest};
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use std::fs::File;
@@ -28,8 +28,8 @@ use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::ClusterRecord;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
-use wallaby_core::ids::Digest;
-use wallaby_core::record::{JournalEntry, Record};
+use wallaby_core::ids::{Digest, TrialId};
+use wallaby_core::record::{JournalEntry, Record, Steering, TrialEnd};
 use wallaby_core::spec::Budget;
 use wallaby_core::study::Phase;
 use wallaby_journal::Journal;
@@ -50,8 +50,45 @@ impl LocalStudy {
             }
             // The configuration waits for the next process that runs the study.
             Event::ConfigWanted(_) => false,
+            Event::SteeringWanted(_, steering) => steering.trains(),
             other => other.may_reopen_study(),
         }
+    }
+
+    /// Records a steering that trains nothing, for a study that no process runs. That needs neither
+    /// its code nor its data. A study that has ended is returned, so that its results are written again.
+    fn steer_idle(
+        &self,
+        lock: Lock,
+        trial: TrialId,
+        steering: &Steering,
+    ) -> Result<ChangeOutcome, Error> {
+        let folder = &self.0;
+        let mut recorded = RecordedStudy::read_locked(folder.clone(), &lock)?;
+        recorded.study.check_steering(trial, steering).map_err(Error::Usage)?;
+        let best_before = recorded.study.best();
+        let steered = Record::TrialSteered { trial, steering: steering.clone(), key: None };
+        let ended = (*steering == Steering::Stop)
+            .then_some(Record::TrialEnded { trial, end: TrialEnd::Cancelled });
+        let records = apply_all(&mut recorded, [steered].into_iter().chain(ended))?;
+        let best = folder.join(BEST);
+        if recorded.study.best() != best_before && best.exists() {
+            std::fs::remove_dir_all(&best).map_err(|source| Error::file(&best, source))?;
+        }
+        self.append(records)?;
+        Ok(match recorded.study.phase {
+            Phase::Ended(_) => ChangeOutcome::Idle(Runnable::new(folder.clone(), lock)),
+            _ => ChangeOutcome::Applied,
+        })
+    }
+
+    /// Appends encoded records to the journal, whose lock the caller holds.
+    fn append(&self, records: Vec<Vec<u8>>) -> Result<(), Error> {
+        Ok(block_on(async {
+            let (journal, _) = Journal::open(&self.0.journal(), THIS_NODE).await?;
+            journal.append(records).await?;
+            journal.close().await
+        })?)
     }
 
     /// Fails if the study is idle and its code, which runs in place, has changed.
@@ -87,6 +124,21 @@ impl LocalStudy {
         let path = self.0.path().display();
         Error::NotFound(format!("{path} is a local run, expected a cluster study"))
     }
+}
+
+/// Applies records to an idle study, and returns them encoded for its journal.
+fn apply_all(
+    recorded: &mut RecordedStudy,
+    records: impl Iterator<Item = Record>,
+) -> Result<Vec<Vec<u8>>, Error> {
+    // The time while no process ran the study must not count.
+    let at = recorded.entries.last().map(|entry| entry.at).unwrap_or_default();
+    let apply = |record| {
+        let entry = JournalEntry { at, record };
+        recorded.apply(entry.clone())?;
+        Ok(ClusterRecord::Study { study: LOCAL_STUDY, entry }.encode())
+    };
+    records.map(apply).collect()
 }
 
 impl StudyHandle for LocalStudy {
@@ -179,6 +231,14 @@ impl StudyHandle for LocalStudy {
         let folder = &self.0;
         folder.require()?;
         let needs_code = self.needs_code(&event);
+        let only_ranks = match event.bare() {
+            Event::SteeringWanted(_, Steering::Exclude | Steering::Include) => true,
+            Event::ResumeRequested => !needs_code,
+            _ => false,
+        };
+        if let Some(host) = PythonHost::for_ask_and_tell(folder).filter(|_| !only_ranks) {
+            return Err(self.needs_host(&host));
+        }
         let host = if needs_code { self.python_host() } else { None };
         let missing_host = host.filter(|host| !host.is_attached());
         // A host that is running the study picks up the request itself.
@@ -202,15 +262,21 @@ impl StudyHandle for LocalStudy {
             inbox::withdraw(folder, &event);
             return Err(self.needs_host(host));
         }
-        match delivery {
-            Delivery::Delivered => Ok(ChangeOutcome::Applied),
+        match (delivery, &event) {
+            (Delivery::Delivered, _) => Ok(ChangeOutcome::Applied),
+            (Delivery::Idle(lock), Event::SteeringWanted(trial, steering))
+                if !steering.trains() =>
+            {
+                inbox::withdraw(folder, &event);
+                self.steer_idle(lock, *trial, steering)
+            }
             _ if !event.may_reopen_study() => {
                 inbox::withdraw(folder, &event);
                 let path = folder.path().display();
                 Err(Error::Usage(format!("{path} is not running, expected a running study")))
             }
-            Delivery::Idle(lock) => Ok(idle(lock)),
-            Delivery::Pending(process) => Ok(ChangeOutcome::Blocked(process)),
+            (Delivery::Idle(lock), _) => Ok(idle(lock)),
+            (Delivery::Pending(process), _) => Ok(ChangeOutcome::Blocked(process)),
         }
     }
 
@@ -225,15 +291,9 @@ impl StudyHandle for LocalStudy {
         let creation = &prepared.creation;
         let lock = folder.lock()?;
         let mut recorded = RecordedStudy::read_locked(folder.clone(), &lock)?;
-        // The time while no process ran the study must not count.
-        let at = recorded.entries.last().map(|entry| entry.at).unwrap_or_default();
         let budget = lowered.map(|budget| Record::BudgetChanged { budget, key: None });
-        let mut records = Vec::new();
-        for record in budget.into_iter().chain([Record::StudyRevised(creation.clone().into())]) {
-            let entry = JournalEntry { at, record };
-            recorded.apply(entry.clone())?;
-            records.push(ClusterRecord::Study { study: LOCAL_STUDY, entry }.encode());
-        }
+        let revised = Record::StudyRevised(creation.clone().into());
+        let records = apply_all(&mut recorded, budget.into_iter().chain([revised]))?;
 
         let originals = folder.join(&code::originals(creation));
         let unwritable = |source| Error::file(&originals, source);
@@ -245,11 +305,7 @@ impl StudyHandle for LocalStudy {
         let mut metadata = folder.require()?;
         metadata.ended &= recorded.study.phase != Phase::Running;
         folder.set_metadata(&metadata)?;
-        block_on(async {
-            let (journal, _) = Journal::open(&folder.journal(), THIS_NODE).await?;
-            journal.append(records).await?;
-            journal.close().await
-        })?;
+        self.append(records)?;
         Ok(folder.write("study.json", creation.document.as_bytes())?)
     }
 

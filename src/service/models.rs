@@ -18,6 +18,7 @@ use std::sync::Arc;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::TrialId;
 use wallaby_data::ColumnRef;
+use wallaby_programs::checkpoint::{Checkpoint, Files};
 use wallaby_train::device::{DeviceError, DeviceKind, Devices, candidates};
 use wallaby_train::{Family, exported};
 
@@ -37,6 +38,33 @@ impl Weights {
             |error| Error::Unexpected(format!("the state of trial {}: {error}", self.trial));
         Ok(exported(&self.checkpoint).map_err(failed)?.bytes)
     }
+
+    /// The files that a command or function had saved at its best epoch, or at its end.
+    pub(crate) fn files(&self, is_last: bool) -> Result<Files, Error> {
+        let checkpoint = Checkpoint::decode(&self.checkpoint).map_err(|_| {
+            Error::Usage("--files is for commands and functions; use --out".to_owned())
+        })?;
+        Ok(if is_last { checkpoint.files } else { checkpoint.into_epoch_files() })
+    }
+
+    /// The model file, or else the saved file at `path`.
+    pub(crate) fn download(&self, path: Option<&str>, is_last: bool) -> Result<TrialFile, Error> {
+        let trial = self.trial;
+        let Some(path) = path else {
+            let bytes = self.export()?;
+            let extension = if bytes.starts_with(b"{") { "json" } else { "safetensors" };
+            return Ok(TrialFile { name: format!("trial-{trial}.{extension}"), bytes });
+        };
+        let missing = || Error::NotFound(format!("trial {trial} has no file {path:?}"));
+        let bytes = self.files(is_last)?.remove(path).ok_or_else(missing)?;
+        Ok(TrialFile { name: path.rsplit('/').next().unwrap_or(path).to_owned(), bytes })
+    }
+}
+
+/// A file of a trial, to download.
+pub(crate) struct TrialFile {
+    pub(crate) name: String,
+    pub(crate) bytes: Vec<u8>,
 }
 
 impl Service {

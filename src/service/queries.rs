@@ -120,7 +120,7 @@ impl Service {
                 Ok(TrialsTable { sheet: frame, spec })
             })?;
         let parse = |text: &String| {
-            Filter::parse(text, &frame)
+            Filter::parse(text, &frame, &spec.search.space)
                 .map_err(|why| Error::Usage(format!("--where '{text}': {why}")))
         };
         let filters: Vec<Filter> = request.filters.iter().map(parse).collect::<Result<_, _>>()?;
@@ -185,6 +185,7 @@ impl Service {
                 &recorded.study,
                 &snapshot.timeline,
                 &recorded.facts()?,
+                recorded.run_folder(),
                 recorded.label(),
                 &view,
             ))
@@ -201,7 +202,13 @@ impl Service {
             handle.acquire()?
         };
         let timeline = html::Timeline::from_entries(&recorded.entries);
-        let page = html::html(&recorded.study, &timeline, &recorded.facts()?, recorded.label());
+        let page = html::html(
+            &recorded.study,
+            &timeline,
+            &recorded.facts()?,
+            recorded.run_folder(),
+            recorded.label(),
+        );
         match out {
             Some(path) => write_out(path, page.as_bytes())?,
             None => recorded.folder.write(html::FILE, page.as_bytes())?,
@@ -242,6 +249,7 @@ fn to_listed_study(study: StudyInfo) -> ListedStudy {
         process: None,
         why: study.cause.or_else(|| Some(study.causes.first()?.words.clone())),
         trials_ended: Some(study.trials_done),
+        trials_failed: Some(study.trials_failed),
         trials: Some(study.trials_max),
         done: Some(study.done),
         seconds: Some(study.seconds),

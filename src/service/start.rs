@@ -57,7 +57,7 @@ impl Service {
                 inspect_reusing(file, creation, &self.registry)?
             }
         };
-        inspection.check_models(&self.registry)?.with_prior_results()
+        inspection.check_models(&self.registry)?.with_prior_results()?.check_spec()
     }
 
     /// Also returns why some of its trials may not fit into memory.

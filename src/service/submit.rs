@@ -76,6 +76,17 @@ impl Service {
         if is_new_kind && stored.is_empty() {
             require_protocol(client, "a class, a worker or a population of functions", 3)?;
         }
+        let needs_format_6 = [
+            ("search.policy = \"auto\"", matches!(file.search.policy, PolicyKind::Auto { .. })),
+            ("a guess in search.space", file.search.guess.is_some()),
+            ("budget.repeats", file.budget.repeats.is_some()),
+            ("data.partitions_per_epoch", file.data.partitions_per_epoch.is_some()),
+        ];
+        if let Some((setting, _)) = needs_format_6.into_iter().find(|(_, is_set)| *is_set)
+            && stored.is_empty()
+        {
+            require_protocol(client, setting, 6)?;
+        }
         let find_shards = |file: &StudyFile| self.find_shards(file, !stored.is_empty());
         let inspection = self.analyse(file, options.data_of.as_deref(), on_rows, &find_shards)?;
         let spec = &inspection.spec;
@@ -133,6 +144,21 @@ impl Service {
         {
             self.warn(&format!("{why}; this study gets a fixed lag and the earlier sampler"));
             search.adaptation = None;
+        }
+        if let PolicyKind::Hyperband { trials: trials @ Some(_), .. } = &mut search.policy
+            && stored.is_empty()
+            && let Some(why) = block_on(client.missing_upgrade("scaling hyperband's brackets", 6))?
+        {
+            self.warn(&format!("{why}; this study fills its brackets one after another"));
+            *trials = None;
+        }
+        if search.uses_hypervolume.is_some()
+            && stored.is_empty()
+            && let Some(why) =
+                block_on(client.missing_upgrade("expected hypervolume improvement", 6))?
+        {
+            self.warn(&format!("{why}; this study weights its objectives at random"));
+            search.uses_hypervolume = None;
         }
         if let Some(program) = &mut prepared.creation.spec.program
             && program.single_source.is_some()
@@ -239,7 +265,7 @@ impl Service {
         let name = &study.creation.spec.name;
         let code = study.creation.manifest.code;
         let Some((new, code)) = snapshot.as_ref().zip(code) else { return Ok(()) };
-        let has_failed = matches!(study.phase, Phase::Ended(_)) && study.best().is_none();
+        let has_failed = matches!(study.phase, Phase::Ended(_)) && !study.has_values();
         if has_failed || Digest::of(new) == code.digest {
             return Ok(());
         }

@@ -217,7 +217,7 @@ fn listeners(
 }
 
 /// Writes the results. A failure is an error only if the study has ended.
-async fn finalize(run: &OpenRun, study: &Study) -> Result<(), Error> {
+pub(super) async fn finalize(run: &OpenRun, study: &Study) -> Result<(), Error> {
     let ended = matches!(study.phase, Phase::Ended(_));
     match write_results(run, study).await {
         // The study may have paused for the same cause. They are written again when it next stops.

@@ -6,7 +6,7 @@ use super::sink::DiagnosticSink;
 use super::tree::{NodeValue, Table};
 use super::{Diagnostics, SECTIONS, StudyFile, check};
 use wallaby_core::models::FAMILY;
-use wallaby_data::Problem;
+use wallaby_data::{Problem, Task};
 use wallaby_train::Declared;
 
 pub(super) const AUTO: &str = "auto";
@@ -19,6 +19,10 @@ const CROSS_VALIDATION_VALUES_MAX: usize = 1_000_000;
 /// partitions.
 const BOOSTED_VALUES_MAX: usize = 250_000_000;
 
+/// Trees screen the categorical features that have more levels.
+const SCREENED_LEVELS: u32 = 32;
+/// Least squares is tried below this many regressors.
+const REGRESSORS_MAX: usize = 400;
 /// With at least this many images, a ResNet is also tried.
 const RESNET_ROWS_MIN: usize = 10_000;
 
@@ -54,9 +58,13 @@ impl StudyFile {
         &self,
         problem: &Problem,
         rows: usize,
+        class_shares: &[f64],
     ) -> Result<Option<Self>, Diagnostics> {
         let Some(PendingAuto { mut root, families }) = self.auto.clone() else { return Ok(None) };
         choose(&mut root, problem, rows);
+        if is_imbalanced(class_shares) {
+            set_default(&mut root, "objective.metric", r#""balanced_accuracy""#);
+        }
         let mut report = DiagnosticSink::new(&self.file, SECTIONS);
         let chosen = check(&root, &self.file, &families, &mut report);
         let StudyFile { mut data, models, mut search, objective, budget, .. } =
@@ -67,6 +75,14 @@ impl StudyFile {
         data.confine(self.data.spec.source.confined_to.clone());
         Ok(Some(Self { data, models, search, objective, budget, auto: None, ..self.clone() }))
     }
+}
+
+/// Whether accuracy would hide that a class is never predicted: all other classes together have
+/// at most a fifth of the rows, or one of a few has at most a tenth of the rows of the commonest.
+pub(crate) fn is_imbalanced(class_shares: &[f64]) -> bool {
+    let largest = class_shares.iter().copied().fold(0.0, f64::max);
+    largest >= 0.8
+        || class_shares.len() <= 5 && class_shares.iter().any(|share| 10.0 * share <= largest)
 }
 
 fn choose(root: &mut Table, problem: &Problem, rows: usize) {
@@ -82,6 +98,15 @@ fn choose(root: &mut Table, problem: &Problem, rows: usize) {
         () => vec!["linear", "recurrent", "trees"],
     };
     replace(root, "model.family", &format!("{families:?}"));
+    if families.contains(&"trees")
+        && inputs.categories.iter().any(|column| column.classes > SCREENED_LEVELS + 1)
+        && table_at(root, &["search", "space"]).is_none_or(|it| !it.contains_key("screen_levels"))
+    {
+        set_default(root, "model.screen_levels", &SCREENED_LEVELS.to_string());
+    }
+    if families.contains(&"recurrent") && families.contains(&"linear") {
+        start_with_least_squares(root, problem);
+    }
     if !is_table || families.len() == 1 {
         return;
     }
@@ -92,6 +117,8 @@ fn choose(root: &mut Table, problem: &Problem, rows: usize) {
     let validates = is_set("data", &["validation", "split", "folds", "partitions"]);
     let has_space = is_set("search", &["space"]);
     let has_policy = is_set("search", &["policy"]);
+    let is_sized = is_set("search", &["space", "sampler", "policy", "first"])
+        || is_set("budget", &["repeats", "wall_clock", "compute", "target"]);
     // A handful of groups or times may not fill the folds.
     let is_plain = !is_set("data", &["time", "group"]);
     if !validates
@@ -104,6 +131,14 @@ fn choose(root: &mut Table, problem: &Problem, rows: usize) {
         set_default(root, "data.validation", "0.1");
     }
     set_default(root, "budget.epochs", "30");
+    if !is_sized {
+        // The initial trials and their ensemble give nearly all that further ones would.
+        set_default(
+            root,
+            "budget.trials",
+            if rows > CROSS_VALIDATION_ROWS_MAX { "7" } else { "10" },
+        );
+    }
     let keep = table_at(root, &["objective"])
         .and_then(|table| table.get("keep"))
         .map(|node| &node.content);
@@ -113,7 +148,43 @@ fn choose(root: &mut Table, problem: &Problem, rows: usize) {
         set_default(root, "search.patience", "5");
     }
     if !has_space {
+        // A share of a few columns is one or two, which cannot show their interactions.
+        if width.numbers + width.categories < 8 {
+            set_default(root, "model.column_share", "1.0");
+        }
         set_tabular_defaults(root, rows);
+    }
+}
+
+/// The first trials of a series are exact linear fits. Unlike trees and networks, they follow a trend.
+fn start_with_least_squares(root: &mut Table, problem: &Problem) {
+    let inputs = &problem.inputs;
+    let steps = inputs.steps as usize;
+    let levels: usize = inputs.categories.iter().map(|column| column.classes as usize).sum();
+    let has_history = problem.target.as_ref().is_some_and(|target| inputs.numbers.contains(target));
+    let solvers = [
+        ("autoregression", has_history && steps < REGRESSORS_MAX),
+        ("least_squares", steps * inputs.numbers.len() + levels < REGRESSORS_MAX),
+    ];
+    let solvers = solvers.into_iter().filter(|(_, fits)| *fits && problem.task == Task::Regression);
+    let first: Vec<String> = solvers
+        .map(|(solver, _)| format!("{{ family = \"linear\", solver = {solver:?} }}"))
+        .collect();
+    // By default a date stops at the end of the training rows, and so would a trend that is fitted to it.
+    let time =
+        table_at(root, &["data"]).and_then(|data| data.get("time")).map(|it| it.content.clone());
+    if let Some(NodeValue::Text(time)) = time
+        && inputs.numbers.contains(&time)
+        && !first.is_empty()
+    {
+        set_default(
+            root,
+            "data.scaling",
+            &format!("{{ {} = \"deviation\" }}", serde_json::Value::from(time)),
+        );
+    }
+    if !first.is_empty() {
+        set_default(root, "search.first", &format!("[{}]", first.join(", ")));
     }
 }
 

@@ -4,7 +4,7 @@ use super::field::Field;
 use super::section::Section;
 use super::sink::DiagnosticSink;
 use super::tree::{NodeValue, Table};
-use wallaby_core::spec::{Budget, EPOCHS, SamplerKind};
+use wallaby_core::spec::{Budget, EPOCHS, REPEATS, SamplerKind};
 
 const DEFAULT_TRIALS: u32 = 20;
 const DEFAULT_EPOCHS: u32 = 10;
@@ -30,8 +30,10 @@ pub(super) fn check(
     let compute = section.get("compute");
     let target = section.get("target");
     let stall = section.get("stall").and_then(|field| duration(&field, report));
+    let trials = trials.or((sampler != Some(SamplerKind::Grid)).then_some(DEFAULT_TRIALS));
     Budget {
-        trials: trials.or((sampler != Some(SamplerKind::Grid)).then_some(DEFAULT_TRIALS)),
+        trials,
+        repeats: section.get("repeats").and_then(|field| repeats(&field, trials, report)),
         // How often a program reports is unknown.
         epochs: epochs.unwrap_or(if is_program { 1 } else { DEFAULT_EPOCHS }),
         wall_clock_seconds: wall_clock.and_then(|field| duration(&field, report)),
@@ -44,6 +46,16 @@ pub(super) fn check(
         stall_seconds: stall
             .map_or(DEFAULT_STALL_SECONDS, |seconds| seconds.min(STALL_SECONDS_MAX) as u32),
     }
+}
+
+fn repeats(field: &Field<'_>, trials: Option<u32>, report: &mut DiagnosticSink) -> Option<u32> {
+    let repeats = field.integer(REPEATS, report)?;
+    if let Some(trials) = trials.filter(|trials| *trials <= repeats) {
+        let problem = format!("expected fewer than budget.trials = {trials}, which includes them");
+        field.reject(problem, report);
+        return None;
+    }
+    Some(repeats)
 }
 
 pub(crate) fn duration(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<u64> {

@@ -118,6 +118,8 @@ struct Range<'a> {
     values: Values,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     when: BTreeMap<&'a str, Vec<Json>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    guess: Option<Json>,
 }
 
 #[derive(Serialize)]
@@ -161,6 +163,8 @@ struct ObjectiveDocument {
 struct BudgetDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     trials: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repeats: Option<u32>,
     epochs: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     wall_clock: Option<String>,
@@ -230,6 +234,7 @@ impl<'a> StudyDocument<'a> {
             objective: ObjectiveDocument::of(file),
             budget: BudgetDocument {
                 trials: file.budget.trials,
+                repeats: file.budget.repeats,
                 epochs: file.budget.epochs,
                 wall_clock: file.budget.wall_clock_seconds.map(seconds),
                 compute: file.budget.compute_seconds.map(seconds),
@@ -272,13 +277,16 @@ impl<'a> SearchDocument<'a> {
                 (condition.parameter.as_str(), values)
             });
             let when: BTreeMap<&str, Vec<Json>> = when.collect();
+            let guess = search.guess.as_ref().and_then(|guess| guess.get(name)).map(json::value);
             let searched = match domain {
                 Domain::Choice(values) | Domain::Ordered(values)
-                    if when.is_empty() && Domain::of(values.clone()) == *domain =>
+                    if when.is_empty()
+                        && guess.is_none()
+                        && Domain::of(values.clone()) == *domain =>
                 {
                     DomainDocument::List(values.iter().map(json::value).collect())
                 }
-                _ => DomainDocument::Range(Range { values: Values::of(domain), when }),
+                _ => DomainDocument::Range(Range { values: Values::of(domain), when, guess }),
             };
             (name.as_str(), searched)
         });

@@ -8,8 +8,16 @@ use super::tree::NodeValue;
 use wallaby_data::raw::RawSpec;
 
 /// The keys that apply to the user's own files.
-const FILES_KEYS: [&str; 7] =
-    ["path", "folder", "format", "validation", "test", "partitions", "replicas"];
+const FILES_KEYS: [&str; 8] = [
+    "path",
+    "folder",
+    "format",
+    "validation",
+    "test",
+    "partitions",
+    "partitions_per_epoch",
+    "replicas",
+];
 
 const PREPROCESSING_KEYS: [&str; 10] = [
     "scaling",

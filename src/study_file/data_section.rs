@@ -48,6 +48,8 @@ pub struct DataSection {
     pub(crate) layout: DataLayout,
     /// Overrides `cluster.replicas`.
     pub(crate) replicas: Option<u32>,
+    /// How many partitions a trial visits between two validations; `None` for all.
+    pub(crate) partitions_per_epoch: Option<u32>,
     /// The keys that the user set, as written.
     explicit: Map<String, Json>,
 }
@@ -104,7 +106,7 @@ impl DataSection {
             }
         }
         self.spec.source.skips_lists = skips_lists;
-        if transform.is_legacy() && !self.is_absent() {
+        if transform.version < wallaby_data::transform::VERSION && !self.is_absent() {
             self.spec.stored = Some(Box::new((problem, transform)));
         }
     }
@@ -167,7 +169,13 @@ pub(super) fn check(
         let empty_source = Source { folder: PathBuf::from(folder), ..Source::default() };
         let spec = DataSpec::of(empty_source);
         let layout = DataLayout::Preprocessed;
-        return DataSection { spec, layout, replicas: None, explicit: Map::new() };
+        return DataSection {
+            spec,
+            layout,
+            replicas: None,
+            partitions_per_epoch: None,
+            explicit: Map::new(),
+        };
     }
     section.reject_unknown_keys(report);
     let source = source(&section, folder, report);
@@ -226,7 +234,16 @@ pub(super) fn check(
     }
     let replicas =
         section.get("replicas").and_then(|field| field.integer(1..=REPLICAS_MAX, report));
-    DataSection { spec, layout, replicas, explicit: explicit_settings(&section) }
+    let partitions_per_epoch = section
+        .get("partitions_per_epoch")
+        .and_then(|field| field.integer(1..=partitions.unwrap_or(*PARTITIONS.end()), report));
+    DataSection {
+        spec,
+        layout,
+        replicas,
+        partitions_per_epoch,
+        explicit: explicit_settings(&section),
+    }
 }
 
 fn folds(section: &Section<'_>, is_class: bool, report: &mut DiagnosticSink) -> Option<u32> {
@@ -267,6 +284,7 @@ fn source(section: &Section<'_>, folder: &str, report: &mut DiagnosticSink) -> S
             .and_then(|field| field.text("the name of a sheet", report))
             .map(str::to_owned),
         quoting: section.get("quoting").and_then(|field| field.boolean(report)),
+        pad_rows: section.get("pad_rows").and_then(|field| field.boolean(report)) == Some(true),
         ..Source::default()
     }
 }

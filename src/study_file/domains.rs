@@ -1,4 +1,4 @@
-//! `[search.space]`: each searched parameter's domain and conditions. Checks that the parameter
+//! `[search.space]`: each searched parameter's domain, conditions and best guess. Checks that the parameter
 //! accepts every value, and that the sampler supports the whole space.
 
 use super::field::{EnumNames, Field};
@@ -6,26 +6,28 @@ use super::model_section::{ModelSection, accepted_value, find};
 use super::section::Section;
 use super::sink::DiagnosticSink;
 use super::tree::NodeValue;
+use crate::format::text::domain_text;
 use wallaby_core::models::FAMILY;
 use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::search::MAX_DIMENSIONS;
 use wallaby_core::space::{Condition, Domain, POINTS_MAX, Scale, Space};
 use wallaby_core::spec::{GRID_MAX, SamplerKind};
-use wallaby_core::value::Value;
+use wallaby_core::value::{Config, Value};
 
 pub(super) const SCALES: &EnumNames<Scale> = &[("linear", Scale::Linear), ("log", Scale::Log)];
 
 /// Parses the space in `field`, and validates it against the model and the sampler, if one is
-/// named.
+/// named. Also returns the guesses.
 pub(super) fn check(
     field: &Field<'_>,
     model: &ModelSection<'_>,
     sampler: Option<SamplerKind>,
     report: &mut DiagnosticSink,
-) -> Space {
+) -> (Space, Config) {
     let section = Section::from_field(field, report);
-    let Some(parameters) = &model.parameters else { return Space::default() };
+    let Some(parameters) = &model.parameters else { return Default::default() };
     let mut space = Space::default();
+    let mut guesses = Config::new();
     for (name, entry) in section.fields() {
         let Some(parameter) = find(parameters, name, &entry, report) else { continue };
         if model.fixed.contains_key(name) {
@@ -36,6 +38,8 @@ pub(super) fn check(
         if let Some(domain) =
             domain.filter(|domain| validate_domain(domain, &entry, sampler, report))
         {
+            let guess = guess(parameter, &domain, &entry, report);
+            guesses.extend(guess.map(|guess| (name.to_owned(), guess)));
             space.domains.insert(name.to_owned(), domain);
         }
     }
@@ -51,7 +55,32 @@ pub(super) fn check(
         entry.reject_key("its conditions form a cycle, expected no dependency on itself", report);
     }
     check_size(&space, field, sampler, report);
-    space
+    (space, guesses)
+}
+
+/// The user's best guess, as the domain has it: `guess = 1e-3`.
+fn guess(
+    parameter: &Parameter,
+    domain: &Domain,
+    entry: &Field<'_>,
+    report: &mut DiagnosticSink,
+) -> Option<Value> {
+    let NodeValue::Table(table) = &entry.node.content else { return None };
+    let field = Field { key: format!("{}.guess", entry.key), node: table.get("guess")? };
+    let stated = accepted_value(parameter, &field, report)?;
+    let guess =
+        domain.nearest(&stated).filter(|nearest| match nearest.as_f64().zip(stated.as_f64()) {
+            // Multiples of a step differ from their decimal form by rounding.
+            Some((nearest, stated)) => (nearest - stated).abs() <= 1e-9 * stated.abs(),
+            None => true,
+        });
+    if guess.is_none() {
+        field.reject(
+            format!("expected a value in the search space, {}", domain_text(domain)),
+            report,
+        );
+    }
+    guess
 }
 
 /// The values that other parameters must have: `when = { optimizer = "sgd" }`.
@@ -98,7 +127,7 @@ fn domain(parameter: &Parameter, field: &Field<'_>, report: &mut DiagnosticSink)
         NodeValue::List(_) => values(parameter, field, report).map(Domain::of),
         NodeValue::Table(table) if table.contains_key("values") => {
             let section = Section::from_field(field, report);
-            section.reject_keys_except(&["values", "ordered", "when"], report);
+            section.reject_keys_except(&["values", "ordered", "when", "guess"], report);
             let values = values(parameter, &section.get("values")?, report)?;
             let is_ordered = section.get("ordered").and_then(|field| field.boolean(report));
             Some(match is_ordered {
@@ -147,7 +176,10 @@ fn range(parameter: &Parameter, field: &Field<'_>, report: &mut DiagnosticSink) 
     if let Some(log) = section.get("log") {
         log.reject("expected `scale = \"log\"` instead", report);
     }
-    section.reject_keys_except(&["low", "high", "scale", "step", "points", "when", "log"], report);
+    section.reject_keys_except(
+        &["low", "high", "scale", "step", "points", "when", "guess", "log"],
+        report,
+    );
     let mut bound = |key| {
         let expected = match parameter.accepts {
             Accepts::Any => "a number".to_owned(),

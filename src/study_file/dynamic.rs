@@ -52,9 +52,7 @@ pub(super) fn check(
             "expected a table of hyperparameters; only model.function can define its own",
         );
     }
-    for key in ["constraints", "known"] {
-        reject(key, "needs a declared search.space");
-    }
+    reject("constraints", "needs a declared search.space");
     if matches!(search.sampler, SamplerKind::Grid | SamplerKind::Sobol) {
         reject(
             "sampler",

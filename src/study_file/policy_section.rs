@@ -6,17 +6,18 @@ use super::sink::DiagnosticSink;
 use super::tree::NodeValue;
 use serde_json::{Map, Value as Json};
 use std::ops::RangeInclusive;
-use wallaby_core::policy::Halving;
-use wallaby_core::spec::{COHORT, ETA, Explore, MIN_TRIALS, PolicyKind};
+use wallaby_core::policy::{Auto, Halving};
+use wallaby_core::spec::{AUTO_COHORT, COHORT, ETA, Explore, MIN_TRIALS, PolicyKind};
 
 /// The policies by name, with their default settings. Settings that are 0 here are derived from the
 /// budget.
 const POLICIES: &EnumNames<PolicyKind> = &[
     ("none", PolicyKind::None),
-    ("median", PolicyKind::Median { grace_epochs: 1, min_trials: 5 }),
-    ("halving", PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 0 }),
-    ("hyperband", PolicyKind::Hyperband { min_epochs: 1, eta: 3, epochs: 0 }),
-    ("asha", PolicyKind::Asha { min_epochs: 1, eta: 3 }),
+    ("auto", PolicyKind::Auto { min_epochs: 0, cohort: 0 }),
+    ("median", PolicyKind::Median { grace_epochs: 0, min_trials: 5 }),
+    ("halving", PolicyKind::Halving { min_epochs: 0, eta: 3, cohort: 0 }),
+    ("hyperband", PolicyKind::Hyperband { min_epochs: 0, eta: 3, epochs: 0, trials: None }),
+    ("asha", PolicyKind::Asha { min_epochs: 0, eta: 3 }),
     ("pbt", PolicyKind::Population { size: 0, interval: 0, explore: Explore::Perturb }),
     ("pb2", PolicyKind::Population { size: 0, interval: 0, explore: Explore::Bandit }),
 ];
@@ -28,7 +29,11 @@ const DEFAULT_ROUNDS: u32 = 10;
 #[derive(Clone, Copy)]
 pub(super) struct PolicyBudget {
     pub(super) trials: Option<u32>,
+    /// The number of trials, which is that of a grid's points if there is no smaller budget.
+    pub(super) planned_trials: u32,
     pub(super) epochs: u32,
+    /// The default for the first epoch after which a trial may be pruned.
+    pub(super) first_rung: u32,
 }
 
 /// Parses the policy in `field`. No setting may exceed a trial's epochs.
@@ -56,27 +61,32 @@ pub(super) fn check(
         let field = section.as_ref().and_then(|section| section.get(key));
         field.and_then(|field| field.integer(range, report)).unwrap_or(default)
     };
-    let PolicyBudget { trials, epochs } = policy_budget;
+    let PolicyBudget { trials, planned_trials, epochs, first_rung } = policy_budget;
     let kind = match kind {
         PolicyKind::None => PolicyKind::None,
-        PolicyKind::Median { grace_epochs, min_trials } => PolicyKind::Median {
-            grace_epochs: setting("grace_epochs", 1..=epochs, grace_epochs),
+        PolicyKind::Auto { .. } => {
+            let default = first_rung.max(Auto::default_min_epochs(epochs));
+            let min_epochs = setting("min_epochs", 1..=epochs, default);
+            let cohort = setting("cohort", AUTO_COHORT, Auto::default_cohort(min_epochs, epochs));
+            PolicyKind::Auto { min_epochs, cohort }
+        }
+        PolicyKind::Median { min_trials, .. } => PolicyKind::Median {
+            grace_epochs: setting("grace_epochs", 1..=epochs, first_rung),
             min_trials: setting("min_trials", MIN_TRIALS, min_trials),
         },
-        PolicyKind::Halving { min_epochs, eta, .. } => {
-            let min_epochs = setting("min_epochs", 1..=epochs, min_epochs);
+        PolicyKind::Halving { eta, .. } => {
+            let min_epochs = setting("min_epochs", 1..=epochs, first_rung);
             let eta = setting("eta", ETA, eta);
             let cohort = Halving::usual_cohort(min_epochs, eta, epochs);
             let cohort = setting("cohort", COHORT, cohort);
             PolicyKind::Halving { min_epochs, eta, cohort }
         }
-        PolicyKind::Hyperband { min_epochs, eta, .. } => PolicyKind::Hyperband {
-            min_epochs: setting("min_epochs", 1..=epochs, min_epochs),
-            eta: setting("eta", ETA, eta),
-            epochs,
-        },
-        PolicyKind::Asha { min_epochs, eta } => PolicyKind::Asha {
-            min_epochs: setting("min_epochs", 1..=epochs, min_epochs),
+        PolicyKind::Hyperband { eta, .. } => {
+            let min_epochs = setting("min_epochs", 1..=epochs, first_rung);
+            PolicyKind::hyperband(min_epochs, setting("eta", ETA, eta), epochs, planned_trials)
+        }
+        PolicyKind::Asha { eta, .. } => PolicyKind::Asha {
+            min_epochs: setting("min_epochs", 1..=epochs, first_rung),
             eta: setting("eta", ETA, eta),
         },
         PolicyKind::Population { explore, .. } => PolicyKind::Population {
@@ -106,6 +116,9 @@ fn default_interval(epochs: u32) -> u32 {
 pub(crate) fn name_and_settings(policy: PolicyKind) -> (&'static str, Vec<(&'static str, u32)>) {
     match policy {
         PolicyKind::None => ("none", vec![]),
+        PolicyKind::Auto { min_epochs, cohort } => {
+            ("auto", vec![("min_epochs", min_epochs), ("cohort", cohort)])
+        }
         PolicyKind::Median { grace_epochs, min_trials } => {
             ("median", vec![("grace_epochs", grace_epochs), ("min_trials", min_trials)])
         }
@@ -131,6 +144,9 @@ pub(super) fn canonical(policy: PolicyKind, epochs: u32) -> Json {
     let is_derived = |(key, value): &(&'static str, u32)| match policy {
         PolicyKind::Halving { min_epochs, eta, .. } => {
             *key == "cohort" && *value == Halving::usual_cohort(min_epochs, eta, epochs)
+        }
+        PolicyKind::Auto { min_epochs, .. } => {
+            *key == "cohort" && *value == Auto::default_cohort(min_epochs, epochs)
         }
         PolicyKind::Population { .. } => *value == default_interval(epochs),
         _ => false,

@@ -10,6 +10,7 @@ use super::policy_section::{self, PolicyBudget};
 use super::section::Section;
 use super::sink::DiagnosticSink;
 use super::tree::NodeValue;
+use super::warmup::warmup_epochs;
 use std::collections::BTreeSet;
 use std::path::Path;
 use wallaby_core::parameter::default_space;
@@ -44,15 +45,10 @@ pub(super) fn check(
     report: &mut DiagnosticSink,
 ) -> Search {
     section.reject_unknown_keys(report);
-    let policy_budget = PolicyBudget { trials: budget.trials, epochs: budget.epochs };
-    let policy = section
-        .get("policy")
-        .and_then(|field| policy_section::check(&field, policy_budget, report));
-    let policy = policy.unwrap_or(PolicyKind::None);
-    let mut space = match section.get("space") {
-        _ if is_dynamic => Space::default(),
+    let (mut space, guess) = match section.get("space") {
+        _ if is_dynamic => (Space::default(), Config::new()),
         Some(field) => domains::check(&field, model, sampler, report),
-        None => suggested_space(model),
+        None => (suggested_space(model), Config::new()),
     };
     if let Some(field) = section.get("constraints")
         && !is_dynamic
@@ -68,7 +64,29 @@ pub(super) fn check(
     let integer = |key, range, report: &mut DiagnosticSink| {
         section.get(key).and_then(|field| field.integer(range, report))
     };
-    let trials = budget.trials.unwrap_or(u32::MAX);
+    let trials = budget.search_trials().unwrap_or(u32::MAX);
+    let is_grid = sampler.unwrap_or_else(|| SamplerKind::fit_for(&space, PolicyKind::None, trials))
+        == SamplerKind::Grid;
+    let grid_len = space.grid_len().filter(|_| is_grid).and_then(|len| u32::try_from(len).ok());
+    let policy_budget = PolicyBudget {
+        trials: budget.search_trials(),
+        planned_trials: trials.min(grid_len.unwrap_or(trials)).max(1),
+        epochs: budget.epochs,
+        first_rung: warmup_epochs(model, &space, budget.epochs)
+            .min(budget.epochs.saturating_sub(1))
+            .max(1),
+    };
+    let policy = section
+        .get("policy")
+        .and_then(|field| policy_section::check(&field, policy_budget, report));
+    let policy = policy.unwrap_or(PolicyKind::None);
+    if let (PolicyKind::Population { .. }, Some(_), Some(field)) =
+        (policy, budget.repeats, section.get("policy"))
+    {
+        let problem = "expected another policy with budget.repeats: a population's trials continue \
+             from each other, and cannot be repeated";
+        field.reject(problem, report);
+    }
     let waits = sampler.is_some_and(|kind| kind.learns() || kind == SamplerKind::Grid);
     if let (PolicyKind::Population { .. }, true, Some(field)) =
         (policy, waits, section.get("sampler"))
@@ -99,6 +117,7 @@ pub(super) fn check(
         patience: integer("patience", EPOCHS, report),
         concurrency: integer("concurrency", CONCURRENCY, report),
         shaping,
+        guess: Some(guess).filter(|guess| !guess.is_empty()),
         first: section.get("first").map_or_else(Vec::new, |field| {
             initial_configs(&field, model, (!is_dynamic).then_some(&space), report)
         }),
@@ -107,7 +126,7 @@ pub(super) fn check(
     if is_dynamic {
         dynamic::check(section, &search, (model.program(), budget.epochs), report);
     }
-    lag::check(section, &mut search, budget.trials.unwrap_or(0), report);
+    lag::check(section, &mut search, budget.search_trials().unwrap_or(0), report);
     search
 }
 

@@ -93,6 +93,11 @@ pub const SECTIONS: Sections = &[
                 "Number of partitions of the training rows; default: 8, fewer for small data and more for large",
             ),
             (
+                "partitions_per_epoch",
+                "Shortens an epoch to this many partitions, so that trials are validated and pruned \
+                 within a pass over the data; default: all",
+            ),
+            (
                 "format",
                 "The file format, or `files` to pass the files to a class unopened, as shards; \
                  default: detected from the name or content",
@@ -105,6 +110,10 @@ pub const SECTIONS: Sections = &[
             ("header", "Whether the first line is a header; default: inferred"),
             ("delimiter", "The field delimiter; default: inferred"),
             ("quoting", "`false` reads double quotes as ordinary characters; default: `true`"),
+            (
+                "pad_rows",
+                "`true` reads the cells that a short row lacks as missing; default: `false`",
+            ),
             (
                 "encoding",
                 "The encoding of text that is not UTF-8, such as `windows-1252`; default: guessed, with a warning",
@@ -149,7 +158,7 @@ pub const SECTIONS: Sections = &[
             (
                 "lag",
                 "How many of the latest trials an adaptive sampler does not wait for, or `slots` to keep \
-                 all slots busy; default: 3, or a sixteenth of the trials, and at least 8 with halving",
+                 all slots busy; default: 3, or a sixteenth of the trials, and at least 8 with `auto`, `halving` or `hyperband`",
             ),
             (
                 "lag_rule",
@@ -190,6 +199,11 @@ pub const SECTIONS: Sections = &[
         "budget",
         &[
             ("trials", "Number of trials; without it, a grid search runs every point"),
+            (
+                "repeats",
+                "How many of the trials repeat the top configurations on new seeds, to choose the \
+                 winner by its mean and report an interval; default: none",
+            ),
             (
                 "epochs",
                 "Epochs per trial, unless it is stopped early; default: 10, or 1 for a command or function",

@@ -18,5 +18,6 @@ pub(crate) fn search_summary(spec: &Spec) -> String {
     let sampler = Some(spec.search.sampler)
         .filter(|_| spec.dynamic().is_none_or(|dynamic| !dynamic.chooses_sampler));
     let sampler = enum_name(SAMPLERS, &sampler);
-    format!("sampler {sampler}, policy {policy}{settings}, {objectives}")
+    let repeats = spec.budget.repeats.map_or(String::new(), |count| format!(", {count} repeats"));
+    format!("sampler {sampler}, policy {policy}{settings}{repeats}, {objectives}")
 }

@@ -21,7 +21,7 @@ const STUDIES: (&str, &str) =
 const NEW: (&str, &str) = (include_str!("pages/new.html"), include_str!("pages/new.js"));
 const CLUSTER: (&str, &str) =
     (include_str!("pages/cluster.html"), include_str!("pages/cluster.js"));
-const STUDY: &str = include_str!("pages/study.js");
+const STUDY: &str = concat!(include_str!("pages/files.js"), include_str!("pages/study.js"));
 const STYLE: &str = include_str!("pages/pages.css");
 
 const NO_STUDY: &str = "<main><h1>Study not found</h1><p><a href=\"/\">All studies</a></p></main>";

@@ -2,7 +2,7 @@
 
 use crate::api::responses::Ack;
 use crate::error::Error;
-use crate::service::{TemporaryDownload, Weights};
+use crate::service::{TemporaryDownload, TrialFile};
 use axum::Json;
 use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
@@ -94,15 +94,13 @@ impl Reply for Ack {
     }
 }
 
-impl Reply for Weights {
+impl Reply for TrialFile {
     fn describe(_: &mut SchemaGenerator) -> Value {
         binary()
     }
 
     fn into_response(self, _: ReplyContext) -> Result<Response, Error> {
-        let bytes = self.export()?;
-        let extension = if bytes.starts_with(b"{") { "json" } else { "safetensors" };
-        Ok((attachment(&format!("trial-{}.{extension}", self.trial)), bytes).into_response())
+        Ok((attachment(&self.name), self.bytes).into_response())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::rest::Api;
 use crate::api::requests::*;
-use crate::api::responses::Ack;
+use crate::api::responses::{Ack, SavedFile};
 use crate::api::roles::Operation::*;
 use crate::error::Error;
 use crate::format::data_frame::Formulas;
@@ -47,7 +47,13 @@ fn queries(api: &mut Api) {
         service.log(&study, trial, false, |text| log += text).map(|()| log)
     });
     api.handle(DownloadWeights, |service, (study, trial): Trial, request: WeightsRequest| {
-        service.stored_weights(&study, trial, request.last)
+        let weights = service.stored_weights(&study, trial, request.last)?;
+        weights.download(request.file.as_deref(), request.last)
+    });
+    api.handle(ListFiles, |service, (study, trial): Trial, request: FilesRequest| {
+        let files = service.stored_weights(&study, trial, request.last)?.files(request.last)?;
+        let listed = |(path, content): (String, Vec<u8>)| SavedFile { path, bytes: content.len() };
+        Ok(Json(files.into_iter().map(listed).collect::<Vec<_>>()))
     });
     api.handle(ExportTables, |service, study: Study, request| {
         service.temporary_download(&study.name(), |out| {
@@ -69,17 +75,19 @@ fn changes(api: &mut Api) {
     api.handle(ResumeStudy, |service, study: Study, _: Empty| {
         service.detach(service.resume(&study)?)
     });
-    api.handle(CancelStudy, |service, study: Study, _: Empty| service.cancel(&study));
+    api.handle(CancelStudy, |service, study: Study, request| service.cancel(&study, &request));
     api.handle(ExtendStudy, |service, study: Study, request| {
         service.detach(service.extend(&study, &request)?)
     });
     api.handle(TryConfiguration, |service, study: Study, request: EnqueueRequest| {
-        service.enqueue(&study, &request.assignments())
+        service.detach(service.enqueue(&study, &request.assignments(), &request.clone_options())?)
     });
     api.handle(RetryTrials, |service, study: Study, request| {
         service.detach(service.retry(&study, &request)?)
     });
-    api.handle(LabelStudy, |service, study: Study, request| service.label(&study, &request));
+    api.handle(LabelStudy, |service, study: Study, request| {
+        service.detach(service.label(&study, &request)?)
+    });
     api.handle(PrioritiseStudy, |service, (study, priority): (Study, u32), _: Empty| {
         service.prioritise(&study, priority)
     });

@@ -91,7 +91,7 @@ fn symlink_targets_are_kept() {
     std::fs::remove_dir_all(sandbox.path("run/best")).unwrap();
     std::os::unix::fs::symlink("../models", sandbox.path("run/best")).unwrap();
     clean(&sandbox, &["--all", "--yes", "run"]);
-    assert_eq!(sandbox.list("models"), ["config.json", "model.safetensors"]);
+    assert_eq!(sandbox.list("models"), ["config.json", "model.safetensors", "validation.json"]);
     assert!(!sandbox.path("run").exists());
 }
 

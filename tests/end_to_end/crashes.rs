@@ -77,6 +77,28 @@ fn kills_at_random_points_give_bit_identical_results() {
 }
 
 #[test]
+fn auto_prunes_the_same_trials_after_kills() {
+    let sandbox = Sandbox::new();
+    let arguments =
+        ["--set", "search.policy=auto", "--set", "budget.trials=14", "--set", "budget.epochs=5"];
+    let expected = sandbox.baseline_hashes(&arguments);
+    run_through_kills(&sandbox, "run", 4, &arguments);
+    assert_eq!(sandbox.hashes("run"), expected);
+    sandbox.wallaby(&["verify", "run"]).finish().expect(0);
+}
+
+#[test]
+fn repeats_and_short_epochs_are_the_same_after_kills() {
+    let sandbox = Sandbox::new();
+    let settings = ["budget.trials=14", "budget.repeats=8", "data.partitions_per_epoch=3"];
+    let arguments: Vec<&str> = settings.iter().flat_map(|setting| ["--set", setting]).collect();
+    let expected = sandbox.baseline_hashes(&arguments);
+    run_through_kills(&sandbox, "run", 5, &arguments);
+    assert_eq!(sandbox.hashes("run"), expected);
+    sandbox.wallaby(&["verify", "run"]).finish().expect(0);
+}
+
+#[test]
 fn timing_dependent_runs_verify_after_kills() {
     let sandbox = Sandbox::new();
     for (run, set) in [("free", "run.order=free"), ("asha", "search.policy=asha")] {

@@ -22,7 +22,10 @@ fn assert_folder_is_complete(sandbox: &Sandbox, run: &str) {
     for name in ["run.json", "study.json", "journal.redb", "blobs", "metrics.csv", "trials.csv"] {
         assert!(found.iter().any(|found| found == name), "{name} is not in {found:?}");
     }
-    assert_eq!(sandbox.list(&format!("{run}/best")), ["config.json", "model.safetensors"]);
+    assert_eq!(
+        sandbox.list(&format!("{run}/best")),
+        ["config.json", "model.safetensors", "validation.json"]
+    );
 }
 
 fn assert_best_model_is_valid(sandbox: &Sandbox, run: &str) {

@@ -91,7 +91,10 @@ fn entries(creation: Creation, size: Size) -> Vec<JournalEntry> {
     log.push(0, term_began);
     for trial in 0..size.trials {
         let config = space.at(|at, _| noise(trial as usize, at));
-        log.push(0, Record::TrialProposed { trial: TrialId(trial), config, from: None });
+        log.push(
+            0,
+            Record::TrialProposed { trial: TrialId(trial), config, from: None, origin: None },
+        );
     }
     for wave in 0..size.trials / size.slots {
         log.wave(wave);
@@ -158,7 +161,8 @@ impl JournalBuilder {
 }
 
 fn commit(unit: Unit, assignment: Assignment, millis: u64, step: u32) -> Commit {
-    let quality = noise(unit.trial.0 as usize, 91);
+    // It follows the first hyperparameter.
+    let quality = noise(unit.trial.0 as usize, 0);
     let loss = 0.1
         + quality
         + 2.0 / f64::from(step + 1)

@@ -85,14 +85,14 @@ fn json_keys_of_every_listing_are_stable() {
         (
             &["list", "--json"][..],
             "began best cluster curve done label last priority process run seconds slots state study trials \
-             trials_ended why",
+             trials_ended trials_failed why",
         ),
         (&["trials", run, "--json"], &trials),
         (&["hashes", run, "--json"], "epochs state trial"),
         (
             &["best", run, "--json"],
-            "attributes config direction ensemble epoch family metric metrics objective selection \
-             state_blake3 study test trial weights weights_blake3",
+            "attributes baseline column_importances config direction end ensemble epoch family metric metrics objective selection \
+             state_blake3 study test trial weights weights_blake3 within_noise",
         ),
         (&["export", run, "--format", "json", "--json"], "bytes path rows table"),
         (&["clean", "--json"], "bytes files removed run why"),
@@ -189,13 +189,26 @@ fn show_summarises_a_run() {
     assert!(shown["sizes"]["whole"].as_u64() > shown["sizes"]["blobs"].as_u64(), "{shown}");
     let text = sandbox.wallaby(&["show", "run"]).finish().expect(0).out;
     for message in [
-        "state     ended\n",
-        "trials    6 × 3 epochs: 6 completed\n",
-        "data      161 training rows in 4 partitions, 39 validation rows, 4 features, 3 classes\n",
-        "space     learning_rate: 0.001 to 0.1, log\n",
+        "state       ended\n",
+        "trials      6 × 3 epochs: 6 completed\n",
+        "data        161 training rows in 4 partitions, 39 validation rows, 4 features, 3 classes\n",
+        "space       learning_rate: 0.001 to 0.1, log\n",
     ] {
         assert!(text.contains(message), "{message:?} is not in {text}");
     }
+}
+
+#[test]
+fn hyperparameter_keeps_its_prefix_only_beside_a_column_of_its_name() {
+    let sandbox = Sandbox::new();
+    sandbox.write(
+        "study.toml",
+        "[model]\ncommand = \"echo loss: {rank}{x}\"\n[search.space]\nrank = [1]\nx = [2, 3]\n\
+         [objective]\nmetric = \"loss\"\n[budget]\ntrials = 1\n",
+    );
+    sandbox.run("run", &[]);
+    let listed = sandbox.wallaby(&["trials", "run"]).finish().expect(0).out;
+    assert!(listed.lines().next().unwrap().trim_end().ends_with("  config.rank  x"), "{listed}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use vt100::Parser;
 
-const ROWS: NonZero<u16> = NonZero::new(26).unwrap();
+const ROWS: NonZero<u16> = NonZero::new(28).unwrap();
 const COLUMNS: NonZero<u16> = NonZero::new(80).unwrap();
 
 /// Runs `wallaby run study.toml --run RUN` on a terminal. Writes its process id to the file `pid`
@@ -108,7 +108,8 @@ fn the_ranking_fits_the_terminal() {
     let Some(invocation) = on_terminal(&sandbox, "run", searched) else { return };
     let finished = invocation.finish().expect(0);
     let table = finished.out.rsplit_once("\nrank ").unwrap().1;
-    assert!(table.lines().all(|line| line.trim_end().chars().count() <= 80), "{table}");
+    let mut lines = table.lines().map(str::trim_end).take_while(|line| !line.is_empty());
+    assert!(lines.all(|line| line.chars().count() <= 80), "{table}");
     assert!(last_screen(&finished).contains("more columns in trials.csv\n"), "{table}");
     let piped = sandbox.study("run", &[]).finish();
     assert!(!piped.out.contains("more columns"), "{piped:#?}");

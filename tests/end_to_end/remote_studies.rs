@@ -29,7 +29,10 @@ fn commands_give_the_same_output_for_cluster_studies_and_runs() {
     }
     assert!(remote["weights"].is_null());
     let shown = dev.run_ok(&["show", "small"]);
-    assert!(shown.contains("run       small\n") && shown.contains("state     ended\n"), "{shown}");
+    assert!(
+        shown.contains("run         small\n") && shown.contains("state       ended\n"),
+        "{shown}"
+    );
     dev.run_ok(&["report", "small", "--out", "report.html"]);
     assert!(sandbox.read("report.html").contains("echarts"));
     dev.wallaby(&["report", "small"]).finish().expect(2).expect_stderr("expected --out FILE");
@@ -63,7 +66,7 @@ fn labels_persist_and_archived_studies_are_listed_only_with_all() {
             "tags: a, b; archived\nwide\n",
             "the rest stays"
         );
-        assert!(dev.run_ok(&["show", run]).contains("label     #a #b wide\n"));
+        assert!(dev.run_ok(&["show", run]).contains("label       #a #b wide\n"));
         let of_trial = |text| label(&["--trial", "0", "--note", text]);
         assert!(of_trial("slow").ends_with("wide\ntrial 0: slow\n"), "the study's note stays");
         assert!(of_trial("").ends_with("wide\n"));

@@ -113,8 +113,8 @@ fn reports_of_unusual_runs_render() {
             [_, activation, ..] if activation.contains("activation") => 7,
             // Two more figures: the number of trials at each rung, and their scores there.
             [_, _, _, policy, ..] if policy.contains("asha") => 8,
-            // A single result has no distribution plot.
-            _ => 5,
+            // A single result has neither a distribution nor learning curves.
+            _ => 4,
         };
         assert_rendered(&shown, figures);
     }
@@ -137,7 +137,7 @@ fn report_without_any_result_renders() {
     let faults = "panic:0,panic:1,panic:2,panic:3,panic:4,panic:5";
     sandbox.study("run", &[]).faults(faults).finish().expect(9);
     let Some(shown) = open(&sandbox.path("run/report.html")) else { return };
-    assert_rendered(&shown, 5);
+    assert_rendered(&shown, 3);
     assert!(shown.document.contains("no trial has a result"));
 }
 

@@ -72,8 +72,13 @@ impl Plan {
 
     /// The `--set` arguments that override the study file.
     pub(crate) fn settings(&self) -> Vec<String> {
-        let settings =
-            [format!("budget.trials={}", self.trials), format!("budget.epochs={}", self.epochs())];
+        let settings = [
+            format!("budget.trials={}", self.trials),
+            format!("budget.epochs={}", self.epochs()),
+            // The default lag and concurrency leave slots idle without any fault.
+            "search.sampler=sobol".to_owned(),
+            format!("search.concurrency={}", self.trials),
+        ];
         settings.into_iter().flat_map(|setting| ["--set".to_owned(), setting]).collect()
     }
 

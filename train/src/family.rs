@@ -141,6 +141,19 @@ pub trait Family: Send + Sync {
     ) -> Result<Vec<f32>, UnitError> {
         self.predict(unit, partition)
     }
+
+    /// With folds, cuts the rows into equal parts, and predicts each by the model of its fold.
+    ///
+    /// # Errors
+    /// As [`Family::predict`].
+    #[doc(hidden)]
+    fn predict_by_fold(
+        &self,
+        unit: &Unit<'_>,
+        partition: &dyn PartitionRows,
+    ) -> Result<Vec<f32>, UnitError> {
+        self.predict(unit, partition)
+    }
 }
 
 /// The inputs of a unit, apart from the partition.

@@ -185,6 +185,23 @@ impl Family for Folded<'_> {
         Ok(folds.into_iter().flat_map(|(_, predictions)| predictions).collect())
     }
 
+    fn predict_by_fold(
+        &self,
+        unit: &Unit<'_>,
+        all: &dyn PartitionRows,
+    ) -> Result<Vec<f32>, UnitError> {
+        let models = self.models(unit)?;
+        let folds = self.folds.validation().count();
+        let size = all.rows() / folds;
+        let mut predictions = Vec::new();
+        for fold in 0..folds {
+            let rows = RowSubset::new(all, (fold * size..(fold + 1) * size).collect());
+            predictions
+                .extend(self.family.predict(&fold_unit(unit, fold, models.as_ref()), &rows)?);
+        }
+        Ok(predictions)
+    }
+
     fn predict(&self, unit: &Unit<'_>, rows: &dyn PartitionRows) -> Result<Vec<f32>, UnitError> {
         let models = self.models(unit)?;
         let folds = models.as_ref().map_or(0..1, FoldModels::predicting);

@@ -1,8 +1,8 @@
 //! The families that a study may name, ordered by name. Never builds a model.
 
+use crate::families::linear::family::LinearFamily;
 use crate::{
-    Cnn, Family, Linear, Mlp, Neural, Program, Recurrent, Resnet, Transformer, Trees, UnitError,
-    Workers,
+    Cnn, Family, Mlp, Neural, Program, Recurrent, Resnet, Transformer, Trees, UnitError, Workers,
 };
 use std::collections::BTreeMap;
 use std::fmt;
@@ -49,7 +49,7 @@ impl Registry {
     pub fn built_in() -> Self {
         let families: [Arc<dyn Family>; 7] = [
             Arc::new(Neural(Cnn)),
-            Arc::new(Neural(Linear)),
+            Arc::new(LinearFamily),
             Arc::new(Neural(Mlp)),
             Arc::new(Neural(Recurrent)),
             Arc::new(Neural(Resnet)),

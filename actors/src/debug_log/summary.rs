@@ -173,6 +173,8 @@ impl Summary {
         match record {
             Record::TrialProposed { trial, .. }
             | Record::TrialRetried { trial }
+            | Record::TrialSteered { trial, .. }
+            | Record::TrialAnnotated { trial, .. }
             | Record::TrialRevised { trial, .. } => summary.trial(*trial),
             Record::UnitCommitted(commit) => {
                 summary.unit(commit.unit, commit.slot, commit.fence).blob(commit.output.state)

@@ -1,5 +1,6 @@
 //! Decides when new trials are proposed and when the study ends.
 
+use super::repeats::{NextRepeat, next_repeat};
 use super::suggestions::{Proposal, Suggestions};
 use super::{Command, Engine};
 use crate::ids::{Digest, TrialId};
@@ -79,8 +80,8 @@ impl Engine {
     /// Whether the best trial has reached `budget.target`.
     fn has_reached_target(&self) -> bool {
         let spec = &self.study.creation.spec;
-        let best =
-            self.study.best().filter(|(_, best)| !best.is_provisional).map(|(_, best)| best.value);
+        let best = self.study.best_single().filter(|(_, best)| !best.is_provisional);
+        let best = best.map(|(_, best)| best.value);
         let reached = |(best, target)| !spec.objective.direction.better(target, best);
         best.zip(spec.budget.target).is_some_and(reached)
     }
@@ -90,10 +91,10 @@ impl Engine {
         self.wall_clock_deadline().is_some_and(|end| end <= self.now)
     }
 
-    /// The expected total number of trials.
+    /// The expected number of trials at the end of the search.
     pub(super) fn trials_expected(&self) -> u32 {
         let proposed = self.study.trials.len() as u64;
-        let total = if self.exhausted { proposed } else { self.study.trials_max().max(proposed) };
+        let total = if self.exhausted { proposed } else { self.study.search_end().max(proposed) };
         u32::try_from(total).unwrap_or(u32::MAX)
     }
 
@@ -102,9 +103,12 @@ impl Engine {
     /// remainder that starts late would run alone.
     fn should_propose(&self) -> bool {
         let spec = &self.study.creation.spec;
-        let remaining = self.study.trials_max().saturating_sub(self.study.trials.len() as u64);
+        let remaining = match self.is_search_over() {
+            true => self.study.repeats_left().into(),
+            false => self.study.search_end() - self.study.trials.len() as u64,
+        };
         let slots = self.view.slots_len().min(self.bounds.units_max) as u64;
-        if remaining == 0 || self.exhausted || self.awaits_results || slots == 0 {
+        if remaining == 0 || self.awaits_results || slots == 0 {
             return false;
         }
         if self.withholds_proposals() {
@@ -119,8 +123,11 @@ impl Engine {
         }
     }
 
-    /// Proposes one trial. Returns false if the sampler is exhausted or waits for results.
+    /// Proposes one trial. Returns false if there is no more to propose for now.
     fn propose(&mut self) -> bool {
+        if self.is_search_over() {
+            return self.propose_repeat();
+        }
         let trial = TrialId(self.study.trials.len() as u32);
         let (config, from) = match self.suggestions.next(&self.study) {
             Proposal::Begin(point) => (self.study.creation.spec.models.complete(point), None),
@@ -131,16 +138,31 @@ impl Engine {
             }
             Proposal::Nothing => {
                 (self.exhausted, self.has_new_results) = (true, true);
-                return false;
+                return self.study.repeats_left() > 0;
             }
         };
-        self.record(Record::TrialProposed { trial, config, from });
+        self.record(Record::TrialProposed { trial, config, from, origin: None });
         self.make_ready(trial);
         true
     }
 
+    fn propose_repeat(&mut self) -> bool {
+        let NextRepeat::Start(origin, config) = next_repeat(&self.study) else {
+            self.awaits_results = true;
+            return false;
+        };
+        let trial = TrialId(self.study.trials.len() as u32);
+        self.record(Record::TrialProposed { trial, config, from: None, origin: Some(origin) });
+        self.make_ready(trial);
+        true
+    }
+
+    fn is_search_over(&self) -> bool {
+        self.exhausted || self.study.trials.len() as u64 >= self.study.search_end()
+    }
+
     pub(super) fn enqueue(&mut self, config: Config, key: Option<Digest>) {
-        self.exhausted = false;
+        (self.exhausted, self.awaits_results) = (false, false);
         self.record(Record::ConfigEnqueued { config, key });
     }
 
@@ -213,8 +235,7 @@ impl Engine {
     }
 
     fn has_no_trials_left(&self) -> bool {
-        self.exhausted
-            || self.study.trials.len() as u64 >= self.study.trials_max()
+        self.is_search_over() && next_repeat(&self.study) == NextRepeat::Nothing
             || self.study.fails_always()
     }
 

@@ -240,7 +240,7 @@ impl Engine {
     }
 
     /// Frees the slot of an attempt whose result will not count, and stops it.
-    fn cancel(&mut self, attempt: UnitAttempt) {
+    pub(super) fn cancel(&mut self, attempt: UnitAttempt) {
         self.reclaim_slot(attempt.slot);
         self.audit(|auditor| auditor.observe_event(&Event::SlotLost(attempt.slot)));
         self.commands.push_back(Command::StopUnit(attempt));

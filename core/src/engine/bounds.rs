@@ -125,8 +125,8 @@ impl Engine {
             return self.running.len();
         }
         let remaining = self.study.trials_max() - self.study.trials.len() as u64;
-        let proposable = if self.exhausted { 0 } else { remaining as usize };
-        self.active_trials.len().saturating_add(proposable)
+        let proposable = if self.exhausted { self.study.repeats_left().into() } else { remaining };
+        self.active_trials.len().saturating_add(proposable as usize)
     }
 
     /// The checkpoints that trials may resume from, and the best one, each with the node that will
@@ -237,7 +237,7 @@ impl Engine {
     }
 
     fn closes_epoch(&self, checkpoint: &Checkpoint) -> bool {
-        checkpoint.visited >= self.study.partitions()
+        checkpoint.visited >= self.study.visits_per_epoch()
     }
 
     /// The checkpoints that rollbacks have abandoned since the last call. They may be recomputed;

@@ -45,7 +45,7 @@ pub struct Start {
     /// can be recomputed from it.
     #[n(3)]
     pub closes_epoch: bool,
-    /// The current `budget.epochs`, for users' programs.
+    /// The trial's last epoch, for users' programs.
     #[n(4)]
     #[serde(skip)]
     pub epochs: Option<u32>,

@@ -28,7 +28,7 @@ impl Engine {
         let trial = self.study.trial(trial)?;
         let (unit, nodes) = trial.failed_on.as_ref()?;
         // After a rollback, other units come first.
-        let is_next = trial.rejection_reason(unit, self.study.partitions()).is_none()
+        let is_next = self.study.rejection_reason(trial, unit).is_none()
             && self.study.open_steps(trial).contains(&unit.step);
         is_next.then_some((*unit, nodes))
     }

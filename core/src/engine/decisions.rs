@@ -1,10 +1,11 @@
 //! Verifies a journal by replay: recomputes every decision from the results that were known at the
 //! time, and compares it with the recorded one.
 
+use super::repeats::{NextRepeat, next_repeat};
 use super::suggestions::{Proposal, Suggestions};
 use crate::ids::TrialId;
-use crate::policy::{Boundary, Successor, policy};
-use crate::record::{JournalEntry, Record};
+use crate::policy::{Boundary, Successor, decide, policy};
+use crate::record::{JournalEntry, Origin, Record};
 use crate::study::Study;
 use crate::value::Config;
 use thiserror::Error;
@@ -54,11 +55,25 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
     let mut study = Study::new((**creation).clone());
     let mut suggestions = Suggestions::of(&study);
     let policy = policy(&creation.spec.search);
-    let mut proposals = proposals_until_revision(journal);
+    let mut proposals = proposals_until_reopened(journal);
     let mut decisions = 0;
     for (index, entry) in journal.iter().enumerate().skip(1) {
         match &entry.record {
-            Record::TrialProposed { trial, config, from } => {
+            Record::TrialProposed {
+                trial,
+                config,
+                origin: Some(origin @ Origin::Repeat { .. }),
+                ..
+            } => {
+                decisions += 1;
+                let expected = next_repeat(&study);
+                if expected != NextRepeat::Start(*origin, config.clone()) {
+                    let found = config.clone();
+                    let expected = format!("{expected:?}");
+                    return Err(DecisionMismatch::Proposal { trial: *trial, found, expected });
+                }
+            }
+            Record::TrialProposed { trial, config, from, origin: None } => {
                 decisions += 1;
                 let expected = suggestions.next(&study);
                 let is_same = match &expected {
@@ -83,14 +98,15 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
                 if *epoch > trial.decided {
                     decisions += 1;
                     let proposed = study.trials.len();
-                    let is_exhausted = proposed == proposals
-                        && (proposed as u64) < study.trials_max()
+                    let is_exhausted = proposed
+                        == proposals + (study.repeats + study.clones) as usize
+                        && (proposed as u64) < study.search_end()
                         && suggestions.next(&study) == Proposal::Nothing;
-                    let total = study.trials_max().max(proposed as u64);
+                    let total = study.search_end().max(proposed as u64);
                     let total = if is_exhausted { proposed as u64 } else { total };
                     let trials = u32::try_from(total).unwrap_or(u32::MAX);
                     let boundary = Boundary { study: &study, trial: *id, epoch: *epoch, trials };
-                    let expected = policy.decide(&boundary);
+                    let expected = decide(&*policy, &boundary);
                     if expected != Some(*decision) {
                         let what = format!("{id} after {epoch}: {decision:?}");
                         let expected = format!("{expected:?}");
@@ -104,12 +120,17 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
         match entry.record {
             Record::BudgetChanged { .. }
             | Record::TrialRetried { .. }
+            | Record::TrialSteered { .. }
+            | Record::SearchChanged(_)
             | Record::TrialRevised { .. } => {
                 suggestions = Suggestions::of(&study);
             }
             Record::StudyRevised(_) => {
                 suggestions = Suggestions::of(&study);
-                proposals += proposals_until_revision(&journal[index + 1..]);
+                proposals += proposals_until_reopened(&journal[index + 1..]);
+            }
+            Record::ConfigEnqueued { .. } => {
+                proposals += proposals_until_reopened(&journal[index + 1..]);
             }
             _ => {}
         }
@@ -117,8 +138,11 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
     Ok(decisions)
 }
 
-fn proposals_until_revision(entries: &[JournalEntry]) -> usize {
+/// Counts the sampler's proposals before the next record that can give an exhausted sampler more to propose.
+fn proposals_until_reopened(entries: &[JournalEntry]) -> usize {
     let records = entries.iter().map(|entry| &entry.record);
-    let records = records.take_while(|record| !matches!(record, Record::StudyRevised(_)));
-    records.filter(|record| matches!(record, Record::TrialProposed { .. })).count()
+    let records = records.take_while(|record| {
+        !matches!(record, Record::StudyRevised(_) | Record::ConfigEnqueued { .. })
+    });
+    records.filter(|record| matches!(record, Record::TrialProposed { origin: None, .. })).count()
 }

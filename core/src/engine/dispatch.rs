@@ -97,8 +97,8 @@ impl Engine {
 
     /// Units until the last epoch, the validations included.
     fn units_left(&self, trial: &Trial) -> f64 {
-        let units = f64::from(self.study.partitions()) + 1.0;
-        let epochs = Epoch(self.study.creation.spec.budget.epochs);
+        let units = f64::from(self.study.visits_per_epoch()) + 1.0;
+        let epochs = Epoch(self.study.epochs_of(trial));
         let epochs_left = f64::from((epochs.0 + 1).saturating_sub(trial.epoch.0));
         epochs_left * units - trial.visited.len() as f64
     }
@@ -164,7 +164,8 @@ impl Engine {
         let config = trial.config.clone();
         let history = self.study.history(trial);
         let revision = Some(trial.revision).filter(|revision| *revision > 1);
-        let closes_epoch = trial.visited.len() + 1 == self.study.partitions() as usize;
+        let closes_epoch = trial.visited.len() + 1 == self.study.visits_per_epoch() as usize;
+        let epochs = Some(self.study.epochs_of(trial));
         self.orphans.remove(&planned.trial);
         self.running.insert(attempt, kind, self.is_suspect(planned.trial), self.now);
         self.checkpoints.mark_changed(planned.trial);
@@ -172,7 +173,6 @@ impl Engine {
             self.watch_timeout(&attempt);
             self.watch_unit(attempt.slot);
         }
-        let epochs = Some(self.study.creation.spec.budget.epochs);
         let start = Start { attempt, source, config, closes_epoch, epochs, history, revision };
         self.commands.push_back(Command::StartUnit(start));
     }

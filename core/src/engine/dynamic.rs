@@ -4,7 +4,7 @@
 use crate::ids::Epoch;
 use crate::record::TrialEnd;
 use crate::search::{History, TrialOutcome};
-use crate::space::Space;
+use crate::space::{Domain, Space};
 use crate::study::Study;
 use crate::trial::Trial;
 use crate::value::Config;
@@ -47,11 +47,34 @@ pub(super) fn infer(study: &Study, results: &[(Epoch, TrialOutcome)]) -> Inferre
     space.domains.retain(|name, _| spec.models.0.iter().all(|fixed| !fixed.contains_key(name)));
     space.infer_conditions(&measured.iter().map(|index| &configs[*index]).collect::<Vec<_>>());
     let mut history = History::of(&spec.search);
+    for prior in &spec.search.known {
+        if let Some(config) = prior_config(&space, &prior.config) {
+            history.push(&space, &config, TrialOutcome::Measured(prior.measurement(spec)));
+        }
+    }
     let mut outcomes = impute_pruned(study, results).into_iter();
     for config in &configs {
         history.push(&space, config, outcomes.next().unwrap_or(TrialOutcome::Pending));
     }
     Inferred { is_static: !ranges_differ && space.conditions.is_empty(), space, history }
+}
+
+/// The values of a prior result that are in `space`, whose types a table does not state. `None` if it
+/// has none, or one is outside its domain.
+fn prior_config(space: &Space, prior: &Config) -> Option<Config> {
+    let typed = |(name, domain): (&String, &Domain)| {
+        let value = prior.get(name)?;
+        let by_text = || match domain {
+            Domain::Choice(choices) | Domain::Ordered(choices) => {
+                let text = value.to_string();
+                choices.iter().find(|choice| choice.to_string() == text).cloned()
+            }
+            _ => None,
+        };
+        Some(domain.nearest(value).or_else(by_text).map(|value| (name.clone(), value)))
+    };
+    let config: Config = space.domains.iter().filter_map(typed).collect::<Option<_>>()?;
+    (!config.is_empty()).then_some(config)
 }
 
 /// A function may report one metric and return another. So a pruned trial counts as its last report plus

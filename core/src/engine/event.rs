@@ -2,7 +2,7 @@
 
 use crate::ids::{Digest, Fence, NodeId, Seq, SlotId, TrialId};
 use crate::membership::Offer;
-use crate::record::Creation;
+use crate::record::{Creation, Steering};
 use crate::spec::Budget;
 use crate::unit::{Failure, Unit, UnitOutput};
 use crate::value::Config;
@@ -109,6 +109,9 @@ pub enum Event {
     /// A user has accepted changed code or another search space.
     #[n(19)]
     RevisionWanted(#[n(0)] Box<Creation>),
+    /// A user steers one trial.
+    #[n(20)]
+    SteeringWanted(#[n(0)] TrialId, #[n(1)] Steering),
 }
 
 impl Event {
@@ -126,8 +129,11 @@ impl Event {
         if let Event::Once(_, event) = self { event } else { self }
     }
 
-    /// Whether this request may reopen a study that has ended.
+    /// Whether this request may change or reopen a study that has ended.
     pub fn may_reopen_study(&self) -> bool {
+        if let Event::SteeringWanted(_, steering) = self.bare() {
+            return *steering != Steering::Stop;
+        }
         matches!(
             self.bare(),
             Event::BudgetWanted(_)

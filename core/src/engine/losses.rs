@@ -80,7 +80,7 @@ impl Engine {
         };
         let fits = |c: &&Checkpoint| {
             let (epoch, visited) = self.resume_point(trial, **c);
-            trial.can_roll_back(epoch, visited, self.study.partitions())
+            trial.can_roll_back(epoch, visited, self.study.visits_per_epoch())
         };
         let fallbacks = self.checkpoints.old_fallbacks(trial).filter(|c| {
             let (_, visited) = self.resume_point(trial, **c);
@@ -138,7 +138,7 @@ impl Engine {
         if checkpoint.epoch == trial.epoch {
             (checkpoint.epoch, checkpoint.visited)
         } else {
-            checkpoint.resumes_at(self.study.partitions())
+            checkpoint.resumes_at(self.study.visits_per_epoch())
         }
     }
 

@@ -6,7 +6,7 @@ use super::running::Assignment;
 use super::{Command, Engine, UnitAttempt};
 use crate::ids::{SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
-use crate::policy::Boundary;
+use crate::policy::{self, Boundary};
 use crate::program::{Annotations, Exit};
 use crate::record::{Commit, Decision, Pause, Record, TrialEnd};
 use crate::trouble::Others;
@@ -55,7 +55,7 @@ impl Engine {
         let is_inherited = attempt.fence.term < self.term && trial.failed.is_none_or(is_newest);
         (is_inherited || self.orphans.get(&id) == Some(attempt))
             && self.view.holds(attempt.slot.node, attempt.unit.step)
-            && trial.rejection_reason(&attempt.unit, self.study.partitions()).is_none()
+            && self.study.rejection_reason(trial, &attempt.unit).is_none()
             && trial.newest().map(|checkpoint| checkpoint.state) == attempt.input
     }
 
@@ -281,10 +281,10 @@ impl Engine {
 
     /// Applies the policy to the epoch that a trial has validated. The decision may have to wait
     /// for other trials.
-    fn decide(&mut self, id: TrialId) {
+    pub(super) fn decide(&mut self, id: TrialId) {
         let trial = self.study.trial(id).expect("only a known trial is validated");
         let epoch = trial.epoch;
-        if epoch.0 >= self.study.creation.spec.budget.epochs || trial.exit.is_some() {
+        if epoch.0 >= self.study.epochs_of(trial) || trial.exit.is_some() {
             let end = trial.exit.as_ref().map_or(TrialEnd::Completed, Exit::end);
             return self.record(Record::TrialEnded { trial: id, end });
         }
@@ -295,7 +295,10 @@ impl Engine {
             Some(Decision::Continue)
         } else {
             let trials = self.trials_expected();
-            self.policy.decide(&Boundary { study: &self.study, trial: id, epoch, trials })
+            policy::decide(
+                &*self.policy,
+                &Boundary { study: &self.study, trial: id, epoch, trials },
+            )
         };
         let Some(decision) = decision else { return };
         self.record(Record::EpochDecided { trial: id, epoch, decision });
@@ -318,7 +321,8 @@ impl Engine {
     /// trial that ends may unblock others.
     pub(super) fn decide_waiting(&mut self) {
         while std::mem::take(&mut self.has_new_results) {
-            for trial in self.active_trials.undecided().clone() {
+            let waiting = self.active_trials.undecided();
+            for trial in self.policy.decidable(&self.study, self.trials_expected(), waiting) {
                 self.decide(trial);
                 if self.study.trial(trial).is_some_and(|trial| !trial.undecided) {
                     self.reschedule(trial);

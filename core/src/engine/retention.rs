@@ -67,7 +67,7 @@ impl Retention {
             lasting.map(|(_, checkpoint)| checkpoint.state).filter(exists).collect()
         });
         let mut kept: Vec<Digest> = kept.unwrap_or_default();
-        self.update_fallbacks(trial, live, study.partitions(), &is_safe);
+        self.update_fallbacks(trial, live, study.visits_per_epoch(), &is_safe);
         for fallback in self.fallbacks_of(trial) {
             if !kept.contains(&fallback.state) {
                 kept.push(fallback.state);

@@ -34,7 +34,7 @@ impl Engine {
         let trial = &self.study.trials[id.0 as usize];
         // A program's validation only reads what it has already reported.
         let has_reported = self.study.creation.spec.workload().keeps_slots()
-            && trial.is_at_boundary(self.study.partitions());
+            && trial.is_at_boundary(self.study.visits_per_epoch());
         self.study.is_outdated(trial) && !self.has_process(id) && !trial.undecided && !has_reported
     }
 

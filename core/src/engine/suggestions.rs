@@ -7,17 +7,15 @@
 
 use super::dynamic;
 use crate::ids::{Epoch, TrialId};
-use crate::policy::{Halving, Population, Successor};
+use crate::policy::{Auto, Halving, PROPOSALS_PER_RUNG, Population, Successor};
 use crate::record::TrialEnd;
 use crate::search::{Ask, History, Measurement, Sampler, TrialOutcome, sampler};
-use crate::spec::{Inputs, PolicyKind, Ranking, SamplerKind, Spec};
+use crate::spec::{Inputs, Ranking, SamplerKind, Spec};
 use crate::study::Study;
-use crate::trial::{EpochResult, Trial};
+use crate::trial::Trial;
+use crate::unit::Metrics;
 use crate::value::Config;
-
-/// How many trials can be proposed while one trial trains to its first rung. With more slots, the
-/// study waits.
-const PROPOSALS_PER_RUNG: u64 = 4;
+use std::ops::Range;
 
 /// The sampler and its history.
 pub(super) struct Suggestions {
@@ -51,10 +49,7 @@ impl Suggestions {
         let search = &spec.search;
         let mut history = History::of(search);
         for prior in &search.known {
-            let values = spec.objectives().zip(&prior.values);
-            let values =
-                values.map(|(objective, value)| objective.direction.cost(*value)).collect();
-            let measured = Measurement { values, violation: 0.0, epochs: spec.budget.epochs };
+            let measured = prior.measurement(spec);
             history.push(&search.space, &prior.config, TrialOutcome::Measured(measured));
         }
         let halving = Halving::of(search.policy);
@@ -100,7 +95,7 @@ impl Suggestions {
 
     fn ask(&mut self, study: &Study, trial: u32) -> Proposal {
         let Spec { search, seed, models, .. } = &study.creation.spec;
-        let planned = u32::try_from(study.trials_max()).unwrap_or(u32::MAX);
+        let planned = u32::try_from(study.search_end()).unwrap_or(u32::MAX);
         let history = &self.history;
         let ask = Ask { space: &search.space, models, history, seed: *seed, trial, planned };
         let config = match study.enqueued.front() {
@@ -117,11 +112,11 @@ impl Suggestions {
                     }
                 }
             }
-            // Enqueued trials do not consume grid points.
             None if search.sampler == SamplerKind::Grid => {
-                self.sampler.propose(&Ask { trial: trial - study.wanted, ..ask })
+                let point = trial - study.wanted - study.repeats - study.clones;
+                self.sampler.propose(&Ask { trial: point, ..ask })
             }
-            None => self.sampler.propose(&ask),
+            None => ask.near_guess().or_else(|| self.sampler.propose(&ask)),
             Some(enqueued) => Some(ask.completed(enqueued)),
         };
         config.map_or(Proposal::Nothing, Proposal::Begin)
@@ -129,12 +124,19 @@ impl Suggestions {
 
     fn next_in_dynamic_space(&self, study: &Study, trial: u32, chooses_sampler: bool) -> Proposal {
         let Spec { search, seed, models, .. } = &study.creation.spec;
-        let is_designing = !self.is_adaptive() || (trial as usize) < search.design();
-        let through = if is_designing { 0 } else { visible_trials(study, trial) };
-        let results = (0..through).map(|other| self.result(study, other, through));
+        let is_random = match search.sampler {
+            SamplerKind::Sobol => false,
+            _ => !self.is_adaptive() || search.known.len() + (trial as usize) < search.design(),
+        };
+        // Prior results are of use once the first trial has shown the space.
+        let first = u32::from(!search.known.is_empty()).min(trial);
+        let through = if is_random { 0 } else { visible_trials(study, trial).max(first) };
+        let Some(epochs) = self.visible_epochs(study, 0..through) else { return Proposal::Wait };
+        let results =
+            (0..).zip(epochs).map(|(other, epoch)| Some((epoch, result(study, other, epoch)?)));
         let Some(results) = results.collect::<Option<Vec<_>>>() else { return Proposal::Wait };
         let dynamic::Inferred { space, history, is_static } = dynamic::infer(study, &results);
-        let planned = u32::try_from(study.trials_max()).unwrap_or(u32::MAX);
+        let planned = u32::try_from(study.search_end()).unwrap_or(u32::MAX);
         let ask = Ask { space: &space, models, history: &history, seed: *seed, trial, planned };
         let kind = match SamplerKind::fit_for(&space, search.policy, planned) {
             SamplerKind::Gp | SamplerKind::Grid if chooses_sampler && is_static => SamplerKind::Gp,
@@ -151,8 +153,10 @@ impl Suggestions {
     /// one is missing.
     fn update_history(&mut self, study: &Study, trial: u32) -> bool {
         let through = visible_trials(study, trial);
-        for other in self.settled..through {
-            let Some((epoch, outcome)) = self.result(study, other, through) else { return false };
+        let unsettled = self.settled..through;
+        let Some(epochs) = self.visible_epochs(study, unsettled.clone()) else { return false };
+        for (other, epoch) in unsettled.zip(epochs) {
+            let Some(outcome) = result(study, other, epoch) else { return false };
             if let Some(position) = self.positions[other as usize] {
                 self.history.set(position, outcome);
             }
@@ -163,15 +167,19 @@ impl Suggestions {
         true
     }
 
-    /// The last epoch of `trial` that counts for a proposal based on all trials below `through`,
-    /// and the outcome at that epoch. `None` if it is not known yet.
-    fn result(&self, study: &Study, trial: u32, through: u32) -> Option<(Epoch, TrialOutcome)> {
-        let spec = &study.creation.spec;
-        let current = &study.trials[trial as usize];
-        let has_arrived = spec.search.inputs == Inputs::Arrived;
-        let epoch = if has_arrived { Epoch(u32::MAX) } else { self.visible_epoch(trial, through) };
-        let is_known = has_arrived || is_settled(current, epoch) || current.last_epoch() >= epoch;
-        is_known.then(|| (epoch, outcome(spec, current, epoch)))
+    /// The last epoch that counts of each of `trials`, for a proposal based on all trials up to
+    /// their end. `None` if one is not known yet. The `auto` policy hides the newest cohorts, which
+    /// are left out.
+    fn visible_epochs(&self, study: &Study, trials: Range<u32>) -> Option<Vec<Epoch>> {
+        let search = &study.creation.spec.search;
+        let through = trials.end;
+        if search.inputs == Inputs::Arrived {
+            return Some(vec![Epoch(u32::MAX); trials.len()]);
+        }
+        let Some(auto) = Auto::of(search.policy) else {
+            return Some(trials.map(|trial| self.visible_epoch(trial, through)).collect());
+        };
+        auto.visible_epochs(study, trials)
     }
 
     /// The last epoch of `trial` that counts for a proposal based on all trials below `through`.
@@ -191,6 +199,19 @@ impl Suggestions {
     }
 }
 
+/// A trial's outcome up to `epoch`; `None` if a proposal has to wait for it.
+fn result(study: &Study, trial: u32, epoch: Epoch) -> Option<TrialOutcome> {
+    let spec = &study.creation.spec;
+    let current = &study.trials[trial as usize];
+    // The value of a clone with weights is not that of its configuration.
+    if current.is_excluded || (current.origin.is_some() && current.from.is_some()) {
+        return Some(TrialOutcome::Pending);
+    }
+    let has_arrived = spec.search.inputs == Inputs::Arrived;
+    let is_known = has_arrived || is_settled(current, epoch) || current.last_epoch() >= epoch;
+    is_known.then(|| outcome(study, current, epoch))
+}
+
 /// How many of the first trials the proposal of `trial` depends on.
 fn visible_trials(study: &Study, trial: u32) -> u32 {
     match study.creation.spec.search.inputs {
@@ -207,16 +228,14 @@ fn is_settled(trial: &Trial, epoch: Epoch) -> bool {
 
 /// A trial's outcome up to an epoch: its best feasible result, or else the one with the smallest
 /// violation.
-fn outcome(spec: &Spec, trial: &Trial, through: Epoch) -> TrialOutcome {
+fn outcome(study: &Study, trial: &Trial, through: Epoch) -> TrialOutcome {
+    let spec = &study.creation.spec;
     // Under multi-fidelity policies, results are comparable only at equal epoch counts.
-    let is_multi_fidelity = matches!(
-        spec.search.policy,
-        PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. } | PolicyKind::Asha { .. }
-    );
+    let is_multi_fidelity = spec.search.policy.has_rungs();
     let epochs =
         if is_multi_fidelity { trial.last_epoch().min(through).0 } else { spec.budget.epochs };
-    let measure = |result: &EpochResult| {
-        let value = |metric: &str| result.metrics.get(metric).copied();
+    let measure = |metrics: &Metrics| {
+        let value = |metric: &str| metrics.get(metric).copied();
         let values = spec
             .objectives()
             .map(|objective| Some(objective.direction.cost(value(&objective.metric)?)));
@@ -232,7 +251,12 @@ fn outcome(spec: &Spec, trial: &Trial, through: Epoch) -> TrialOutcome {
         Some(Ranking::Returned) if is_final => trial.best_result(),
         _ => None,
     };
-    let results = ranked.into_iter().chain(results.filter(|_| ranked.is_none()));
+    // The constraints of an ask-and-tell trial are known only at its end.
+    let told = trial.exit.as_ref().filter(|_| is_final && study.caller.is_some());
+    let ranked =
+        told.and_then(|exit| exit.returned.as_ref()).or(ranked.map(|result| &result.metrics));
+    let others = results.filter(|_| ranked.is_none()).map(|result| &result.metrics);
+    let results = ranked.into_iter().chain(others);
     let best = results.filter_map(measure).reduce(|best, next| {
         let order = next.violation.total_cmp(&best.violation);
         if order.then(next.values[0].total_cmp(&best.values[0])).is_lt() { next } else { best }

@@ -121,10 +121,9 @@ impl Leader {
         for command in &mut commands {
             // Checked here, so that the scripts need not repeat it.
             if let Command::StartUnit(start) = command {
-                assert_eq!(
-                    start.epochs.take(),
-                    Some(self.engine.study().creation.spec.budget.epochs)
-                );
+                let study = self.engine.study();
+                let own = study.trials[start.attempt.unit.trial.0 as usize].own_epochs;
+                assert_eq!(start.epochs.take(), own.or(Some(study.creation.spec.budget.epochs)));
             }
             if let Command::Append { first, entries } = command {
                 assert_eq!(first.0, self.journal.len() as u64, "records follow each other");

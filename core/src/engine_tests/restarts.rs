@@ -58,7 +58,9 @@ proptest! {
     fn a_parking_policy_restarts_a_trial_once_per_rung_and_once_if_it_was_live(
         policy in prop::sample::select(vec![
             PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 4 },
-            PolicyKind::Hyperband { min_epochs: 1, eta: 2, epochs: EPOCHS },
+            PolicyKind::Hyperband { min_epochs: 1, eta: 2, epochs: EPOCHS, trials: None },
+            PolicyKind::hyperband(1, 2, EPOCHS, 8),
+            PolicyKind::Auto { min_epochs: 1, cohort: 4 },
         ]),
         slots in 1..5_u32, steps in 0..40_usize, is_killed: bool, seed: u64,
     ) {

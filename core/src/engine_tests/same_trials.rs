@@ -12,10 +12,15 @@ use crate::value::Config;
 /// A trial's configuration, donor, end and last checkpoint.
 type TrialSummary = (Config, Option<(TrialId, Epoch)>, Option<TrialEnd>, Option<Digest>);
 
-const PARTITIONS: u32 = 2;
+pub(super) const PARTITIONS: u32 = 2;
 
 /// A study over a rate and a kind of model.
-fn search_study(trials: u32, epochs: u32, sampler: SamplerKind, policy: PolicyKind) -> Creation {
+pub(super) fn search_study(
+    trials: u32,
+    epochs: u32,
+    sampler: SamplerKind,
+    policy: PolicyKind,
+) -> Creation {
     let mut creation = creation(trials, epochs, PARTITIONS);
     let search = &mut creation.spec.search;
     search.space = Space::from([
@@ -45,7 +50,7 @@ fn result(leader: &Leader, attempt: UnitAttempt) -> UnitOutput {
 
 /// Runs a study to its end. `seed` determines the order in which units finish, and when the leader
 /// changes.
-fn run(leader: &mut Leader, mut attempts: Vec<UnitAttempt>, slots: u32, seed: u64) {
+pub(super) fn run(leader: &mut Leader, mut attempts: Vec<UnitAttempt>, slots: u32, seed: u64) {
     let mut rng = Random::new(seed);
     while !attempts.is_empty() {
         if rng.bernoulli(0.01) {
@@ -68,7 +73,7 @@ fn run(leader: &mut Leader, mut attempts: Vec<UnitAttempt>, slots: u32, seed: u6
 }
 
 /// The seed of a study in which some trials fail in their second epoch.
-const FRAGILE_SEED: u64 = 13;
+pub(super) const FRAGILE_SEED: u64 = 13;
 
 fn diverges(leader: &Leader, unit: Unit) -> bool {
     let is_fragile = leader.engine.study().creation.spec.seed == FRAGILE_SEED;
@@ -82,7 +87,7 @@ fn summarize(leader: &Leader) -> Vec<TrialSummary> {
 }
 
 /// The trials of a study, which must be the same on any number of slots.
-fn assert_deterministic(creation: Creation) -> Vec<TrialSummary> {
+pub(super) fn assert_deterministic(creation: Creation) -> Vec<TrialSummary> {
     let on = |slots: u32| {
         let offer = offer(slots, 0..PARTITIONS);
         let (mut leader, attempts) = Leader::with_nodes(creation.clone(), [offer]);
@@ -116,9 +121,37 @@ fn trials_that_fail_after_the_sampler_used_them_keep_determinism() {
 
 #[test]
 fn gp_with_hyperband_is_deterministic() {
-    let hyperband = PolicyKind::Hyperband { min_epochs: 1, eta: 3, epochs: 9 };
+    let hyperband = PolicyKind::Hyperband { min_epochs: 1, eta: 3, epochs: 9, trials: None };
     let summaries = assert_deterministic(search_study(20, 9, SamplerKind::Gp, hyperband));
     assert_eq!(summaries.len(), 20);
+}
+
+#[test]
+fn auto_is_deterministic_with_an_adaptive_sampler_and_failing_trials() {
+    let auto = PolicyKind::Auto { min_epochs: 1, cohort: 16 };
+    let mut creation = search_study(70, 9, SamplerKind::Tpe, auto);
+    creation.spec.seed = FRAGILE_SEED;
+    let summaries = assert_deterministic(creation.clone());
+    let stopped = summaries.iter().filter(|summary| summary.2 == Some(TrialEnd::Stopped)).count();
+    assert!((40..=66).contains(&stopped), "{stopped} of 70 were stopped");
+    // The last proposal depends on the results of the first cohorts.
+    creation.spec.search.inputs = Inputs::Named { lag: 100 };
+    let blind = assert_deterministic(creation);
+    assert_eq!(blind[20].0, summaries[20].0);
+    assert_ne!(blind[69].0, summaries[69].0);
+}
+
+#[test]
+fn auto_is_deterministic_with_patience_and_two_objectives() {
+    let auto = PolicyKind::Auto { min_epochs: 1, cohort: 16 };
+    let mut creation = search_study(30, 9, SamplerKind::Sobol, auto);
+    creation.spec.search.patience = Some(2);
+    creation.spec.search.prunes_by_front = Some(true);
+    let mut opposite = creation.spec.objective.clone();
+    opposite.direction = crate::spec::Direction::Maximize;
+    creation.spec.others = vec![opposite];
+    let summaries = assert_deterministic(creation);
+    assert!(summaries.iter().any(|summary| summary.2 == Some(TrialEnd::Stopped)));
 }
 
 #[test]

@@ -11,6 +11,13 @@ use std::collections::BTreeMap;
 /// remembers them.
 const HISTORY_EPOCHS: u32 = 9;
 
+/// The number of a study's partitions, and how many of them an epoch visits.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct EpochShape {
+    pub(super) partitions: u32,
+    pub(super) visits: u32,
+}
+
 /// What the auditor knows about an active trial.
 #[derive(Debug, Clone)]
 pub(super) struct Account {
@@ -66,17 +73,20 @@ impl Account {
     }
 
     /// Checks that `unit` is a valid next unit.
-    pub(super) fn check_next(&self, unit: &Unit, partitions: u32) -> Result<(), Violation> {
+    pub(super) fn check_next(&self, unit: &Unit, shape: EpochShape) -> Result<(), Violation> {
+        let EpochShape { partitions, visits } = shape;
         require(1, unit.epoch == self.epoch && !self.validated, || {
             format!("{unit}, but the trial is in {}, validated: {}", self.epoch, self.validated)
         })?;
         match unit.step {
             UnitStep::Train(partition) => {
-                let fresh = partition.0 < partitions && !self.visited.contains(&partition);
+                let fresh = partition.0 < partitions
+                    && !self.visited.contains(&partition)
+                    && self.visited.len() < visits as usize;
                 require(1, fresh, || format!("{unit} is committed already, or no such partition"))
             }
-            UnitStep::Validate => require(6, self.visited.len() == partitions as usize, || {
-                format!("{unit} after {} of {partitions} partitions", self.visited.len())
+            UnitStep::Validate => require(6, self.visited.len() == visits as usize, || {
+                format!("{unit} after {} of {visits} partitions", self.visited.len())
             }),
         }
     }
@@ -84,10 +94,10 @@ impl Account {
     pub(super) fn commit(
         &mut self,
         commit: &Commit,
-        partitions: u32,
+        shape: EpochShape,
         seq: Seq,
     ) -> Result<(), Violation> {
-        self.check_next(&commit.unit, partitions)?;
+        self.check_next(&commit.unit, shape)?;
         self.newest_record = seq;
         match commit.unit.step {
             UnitStep::Validate => self.validated = true,

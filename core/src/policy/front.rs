@@ -5,6 +5,20 @@ use crate::ids::TrialId;
 use crate::search::pareto::{crowding, dominates, fronts};
 use crate::spec::Objective;
 
+/// The indices of `costs`, best first: by Pareto front, and within a front by descending crowding
+/// distance.
+pub(super) fn front_order(costs: &[Vec<f64>]) -> Vec<usize> {
+    let mut order = Vec::with_capacity(costs.len());
+    for mut front in fronts(costs, &vec![0.0; costs.len()], costs.len()) {
+        front.sort_unstable();
+        let members: Vec<Vec<f64>> = front.iter().map(|index| costs[*index].clone()).collect();
+        let mut ranked: Vec<(usize, f64)> = front.into_iter().zip(crowding(&members)).collect();
+        ranked.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+        order.extend(ranked.into_iter().map(|(index, _)| index));
+    }
+    order
+}
+
 impl Boundary<'_> {
     /// Whether trials are compared in all objectives.
     pub(super) fn prunes_by_front(&self) -> bool {
@@ -13,26 +27,11 @@ impl Boundary<'_> {
     }
 
     /// How many of `trials` rank before this one at the epoch, and how many have reached it.
-    /// Earlier fronts come first; within a front, larger crowding distances.
     pub(super) fn rank_among(&self, trials: impl Iterator<Item = TrialId>) -> (usize, usize) {
         let (ids, costs): (Vec<TrialId>, Vec<Vec<f64>>) =
             trials.filter_map(|trial| Some((trial, self.costs_of(trial)?))).unzip();
-        let mut ahead = 0;
-        for mut front in fronts(&costs, &vec![0.0; costs.len()], costs.len()) {
-            front.sort_unstable();
-            let Some(own) = front.iter().position(|index| ids[*index] == self.trial) else {
-                ahead += front.len();
-                continue;
-            };
-            let distances =
-                crowding(&front.iter().map(|index| costs[*index].clone()).collect::<Vec<_>>());
-            let is_ahead = |index: &usize| {
-                distances[own].total_cmp(&distances[*index]).then(index.cmp(&own)).is_lt()
-            };
-            ahead += (0..front.len()).filter(is_ahead).count();
-            break;
-        }
-        (ahead, ids.len())
+        let rank = front_order(&costs).into_iter().position(|index| ids[index] == self.trial);
+        (rank.unwrap_or(ids.len()), ids.len())
     }
 
     /// Whether one of `trials` is at least as good in every objective, and better in one.
@@ -43,7 +42,7 @@ impl Boundary<'_> {
     }
 
     /// A trial's costs at this epoch. An infeasible result is the worst in every objective.
-    fn costs_of(&self, trial: TrialId) -> Option<Vec<f64>> {
+    pub(super) fn costs_of(&self, trial: TrialId) -> Option<Vec<f64>> {
         let is_usable = self.value_of(trial)?.is_finite();
         let trial = self.study.trial(trial)?;
         let result = trial.results.get((self.epoch.0 - trial.start_epoch().0 - 1) as usize)?;

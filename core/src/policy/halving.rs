@@ -30,6 +30,8 @@ pub struct Halving {
     eta: u32,
     /// The brackets that consecutive cohorts cycle through.
     brackets: Vec<Bracket>,
+    /// A smaller round of them that comes first; may be empty.
+    first_round: Vec<Bracket>,
 }
 
 impl Halving {
@@ -39,8 +41,8 @@ impl Halving {
             PolicyKind::Halving { min_epochs, eta, cohort } => {
                 Some(Self::of_cohorts(min_epochs, eta, cohort))
             }
-            PolicyKind::Hyperband { min_epochs, eta, epochs } => {
-                Some(Self::hyperband(min_epochs, eta, epochs))
+            PolicyKind::Hyperband { min_epochs, eta, epochs, trials } => {
+                Some(Self::hyperband(min_epochs, eta, epochs).scaled_to(trials))
             }
             _ => None,
         }
@@ -49,7 +51,7 @@ impl Halving {
     /// Plain successive halving: all cohorts have the same bracket.
     pub fn of_cohorts(min_epochs: u32, eta: u32, cohort: u32) -> Self {
         let bracket = Bracket { min_epochs: min_epochs.max(1), cohort: cohort.max(1) };
-        Self { eta: eta.max(2), brackets: vec![bracket] }
+        Self { eta: eta.max(2), brackets: vec![bracket], first_round: Vec::new() }
     }
 
     /// The default cohort size: large enough that one trial trains to the end, but capped so that
@@ -72,7 +74,29 @@ impl Halving {
             min_epochs: first.saturating_mul(eta.saturating_pow(s_max - s)),
             cohort: ((s_max + 1) * eta.saturating_pow(s)).div_ceil(s + 1),
         };
-        Self { eta, brackets: (0..=s_max).rev().map(bracket).collect() }
+        Self { eta, brackets: (0..=s_max).rev().map(bracket).collect(), first_round: Vec::new() }
+    }
+
+    /// Scales the first round of the brackets to this many trials, if a number is given. The trials
+    /// of an extension get full rounds.
+    #[must_use]
+    pub fn scaled_to(mut self, trials: Option<u32>) -> Self {
+        let Some(trials) = trials.map(|trials| u64::from(trials.max(1))) else { return self };
+        let round = self.round_len();
+        let mut unscaled_end = 0;
+        let mut start = 0;
+        for bracket in &self.brackets {
+            unscaled_end += u64::from(bracket.cohort);
+            let end = (unscaled_end * trials + round / 2) / round;
+            self.first_round.push(Bracket { cohort: (end - start) as u32, ..*bracket });
+            start = end;
+        }
+        self
+    }
+
+    /// The number of trials in one round of all brackets.
+    pub fn round_len(&self) -> u64 {
+        self.brackets.iter().map(|bracket| u64::from(bracket.cohort)).sum()
     }
 
     /// The brackets, in the order in which cohorts use them.
@@ -92,9 +116,12 @@ impl Halving {
 
     /// The trial ids of a trial's cohort, and its bracket.
     pub fn cohort_of(&self, trial: TrialId) -> (Range<u32>, Bracket) {
-        let round: u32 = self.brackets.iter().map(|bracket| bracket.cohort).sum();
-        let mut first = trial.0 - trial.0 % round;
-        for bracket in &self.brackets {
+        let len = |round: &[Bracket]| round.iter().map(|bracket| bracket.cohort).sum::<u32>();
+        let (mut first, round) = match trial.0.checked_sub(len(&self.first_round)) {
+            None => (0, &self.first_round),
+            Some(later) => (trial.0 - later % len(&self.brackets), &self.brackets),
+        };
+        for bracket in round {
             let next = first.saturating_add(bracket.cohort);
             if trial.0 < next {
                 return (first..next, *bracket);
@@ -140,7 +167,8 @@ impl Policy for Halving {
         for other in cohort.clone().map(TrialId) {
             match at.value_of(other) {
                 Some(value) => {
-                    arrived += 1;
+                    // A trial that a user has extended has taken no promotion.
+                    arrived += u32::from(at.study.trials[other.0 as usize].own_epochs.is_none());
                     // Ties go to the earlier trial.
                     ahead +=
                         u32::from(direction.compare(value, own).then(other.cmp(&at.trial)).is_lt());
@@ -174,6 +202,24 @@ mod tests {
             halving.brackets().iter().map(|bracket| (bracket.min_epochs, bracket.cohort)).collect();
         // Table 1 of the paper.
         assert_eq!(brackets, [(1, 81), (3, 34), (9, 15), (27, 8), (81, 5)]);
+    }
+
+    #[test]
+    fn a_small_budget_is_shared_among_the_brackets() {
+        let cohorts = |trials| {
+            let halving = Halving::hyperband(1, 3, 10).scaled_to(trials);
+            let cohorts = (0..30).map(|trial| halving.cohort_of(TrialId(trial)));
+            let mut cohorts: Vec<_> =
+                cohorts.map(|(ids, bracket)| (ids, bracket.min_epochs)).collect();
+            cohorts.dedup();
+            cohorts
+        };
+        assert_eq!(cohorts(None), [(0..27, 1), (27..39, 3)]);
+        assert_eq!(
+            cohorts(Some(20)),
+            [(0..11, 1), (11..16, 3), (16..18, 9), (18..20, 27), (20..47, 1)]
+        );
+        assert_eq!(cohorts(Some(3)), [(0..2, 1), (2..3, 9), (3..30, 1)]);
     }
 
     #[test]

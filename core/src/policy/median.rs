@@ -1,5 +1,5 @@
 //! The median stopping rule (Golovin et al., "Google Vizier", KDD 2017, section 3.2.2), with the running
-//! mean of the trial itself instead of its best value.
+//! mean of the trial itself instead of its best value. A define-by-run study uses Optuna's variant.
 
 use super::{Boundary, Policy};
 use crate::ids::TrialId;
@@ -27,7 +27,7 @@ impl Policy for Median {
             return Some(Decision::Continue);
         }
         let objective = &at.study.creation.spec.objective;
-        let mean = |trial: TrialId| Some(at.study.trial(trial)?.standing_at(at.epoch)?.mean);
+        let mean = |trial: TrialId| Some(at.standing_of(trial)?.mean);
         let Some(own) = mean(at.trial) else { return Some(Decision::Continue) };
         let is_named = matches!(self.inputs, Inputs::Named { .. });
         let others = (0..at.trial.0).map(TrialId);
@@ -40,6 +40,10 @@ impl Policy for Median {
             let is_behind = all > self.min_trials as usize && 2 * ahead >= all;
             let stops = is_behind && at.is_dominated((0..end).map(TrialId));
             return Some(if stops { Decision::Stop } else { Decision::Continue });
+        }
+        if at.study.creation.spec.search.prunes_by_best == Some(true) {
+            let end = if is_named { at.trial.0 } else { at.study.trials.len() as u32 };
+            return Some(self.decide_by_best(at, (0..end).map(TrialId)));
         }
         let median = match self.inputs {
             Inputs::Named { .. } => {
@@ -59,6 +63,20 @@ impl Policy for Median {
 }
 
 impl Median {
+    /// Stops a trial whose best value so far is worse than the median of the others' at this epoch.
+    fn decide_by_best(&self, at: &Boundary<'_>, trials: impl Iterator<Item = TrialId>) -> Decision {
+        let direction = at.study.creation.spec.objective.direction;
+        let others = trials.filter(|trial| *trial != at.trial);
+        let mut values: Vec<f64> = others.filter_map(|trial| at.value_of(trial)).collect();
+        values.sort_by(f64::total_cmp);
+        let own = at.study.trial(at.trial).into_iter().flat_map(|trial| &trial.results);
+        let mut own = own.filter_map(|result| Some(result.standing?.objective));
+        match self.median(values.len(), |place| values[place]) {
+            Some(median) if own.all(|value| direction.better(median, value)) => Decision::Stop,
+            _ => Decision::Continue,
+        }
+    }
+
     /// The median of `len` sorted values; `None` if there are too few.
     fn median(&self, len: usize, value_at: impl Fn(usize) -> f64) -> Option<f64> {
         let enough = len >= self.min_trials.max(1) as usize;

@@ -3,6 +3,8 @@
 use super::{Boundary, Policy};
 use crate::ids::{Epoch, TrialId};
 use crate::record::Decision;
+use crate::study::Study;
+use std::collections::BTreeSet;
 
 /// Stops a trial whose best epoch is too long ago; otherwise delegates to another policy.
 pub struct Patience {
@@ -15,6 +17,10 @@ pub struct Patience {
 impl Policy for Patience {
     fn has_chosen(&self, trial: TrialId, done: Epoch) -> bool {
         self.policy.has_chosen(trial, done)
+    }
+
+    fn decidable(&self, study: &Study, trials: u32, waiting: &BTreeSet<TrialId>) -> Vec<TrialId> {
+        self.policy.decidable(study, trials, waiting)
     }
 
     fn decide(&self, at: &Boundary<'_>) -> Option<Decision> {

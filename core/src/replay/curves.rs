@@ -2,7 +2,8 @@
 //! them trains nothing but still sees real curves.
 
 use super::{Replay, Replayed};
-use crate::search::Spread;
+use crate::program::ProgramSpec;
+use crate::search::{LagRule, Spread};
 use crate::space::{Domain, Scale, Space};
 use crate::spec::{Inputs, PolicyKind, SamplerKind, Spec};
 use crate::value::{Config, Value};
@@ -33,6 +34,12 @@ pub struct Case {
     pub unevenness: f64,
     /// The study's seed.
     pub seed: u64,
+    /// The trial budget; `None` for as many as the table has.
+    pub trials: Option<u32>,
+    /// Whether the lag of `inputs` is replaced by that of a study file without `search.lag`.
+    pub default_lag: bool,
+    /// Whether trials are programs that cannot resume, and start again after each pause.
+    pub restarts: bool,
 }
 
 impl Curves {
@@ -55,12 +62,20 @@ impl Curves {
     /// Runs a study. Returns its normalised regret (see [`Spread::regret`]) and the replay's
     /// result.
     pub fn study(&self, case: &Case) -> (f64, Replayed) {
-        let trials = self.losses.len() as u32;
+        let trials = case.trials.unwrap_or(u32::MAX).min(self.losses.len() as u32);
         let mut spec = Spec::new("curves", self.space(case.sampler), trials, self.epochs);
         spec.seed = case.seed;
         spec.search.sampler = case.sampler;
         spec.search.policy = case.policy;
         spec.search.inputs = case.inputs;
+        if case.default_lag && case.inputs != Inputs::Arrived {
+            let full_trials = case.epochs.div_ceil(self.epochs.max(1).into()) as u32;
+            let lag = spec.search.default_lag(case.trials.unwrap_or(full_trials));
+            spec.search.inputs = Inputs::Named { lag };
+            spec.search.adapt(LagRule::Growing);
+        }
+        spec.program =
+            case.restarts.then(|| ProgramSpec { keeps_slots: true, ..ProgramSpec::default() });
         let slots = case.slots;
         let epochs = case.epochs;
         let unevenness = case.unevenness;
@@ -141,7 +156,48 @@ mod tests {
 
     fn case(sampler: SamplerKind, policy: PolicyKind, slots: u32) -> Case {
         let inputs = Inputs::Named { lag: 4 };
-        Case { sampler, policy, inputs, slots, epochs: 270, unevenness: 1.0, seed: 3 }
+        Case {
+            sampler,
+            policy,
+            inputs,
+            slots,
+            epochs: 270,
+            unevenness: 1.0,
+            seed: 3,
+            trials: None,
+            default_lag: false,
+            restarts: false,
+        }
+    }
+
+    #[test]
+    fn a_parked_program_repeats_its_epochs() {
+        let policy = PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 9 };
+        let rows = (0..50).map(|row| (vec![f64::from(row)], vec![f64::from(row); 9]));
+        let curves = Curves::new(rows.collect());
+        let epochs = |restarts| {
+            let case = Case { trials: Some(9), restarts, ..case(SamplerKind::Sobol, policy, 1) };
+            curves.study(&case).1.epochs
+        };
+        assert_eq!(epochs(false), 9.0 + 3.0 * 2.0 + 6.0);
+        assert!((22.0..=9.0 + 3.0 * 3.0 + 9.0).contains(&epochs(true)), "{}", epochs(true));
+    }
+
+    #[test]
+    fn auto_keeps_the_slow_starter_that_halving_prunes() {
+        // The better a configuration ends, the worse it starts.
+        let curve = |row: u32| {
+            let loss = |epoch| if epoch < 3 { 200 - row } else { row };
+            (vec![f64::from(row)], (1..=9).map(loss).map(f64::from).collect())
+        };
+        let curves = Curves::new((0..100).map(curve).collect());
+        let replay = |policy| {
+            curves.study(&Case { trials: Some(20), ..case(SamplerKind::Sobol, policy, 4) }).1
+        };
+        assert!(replay(PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 9 }).missed_winner);
+        let auto = replay(PolicyKind::Auto { min_epochs: 1, cohort: 16 });
+        assert!(!auto.missed_winner);
+        assert!(auto.epochs < 20.0 * 9.0, "{auto:?}");
     }
 
     #[test]

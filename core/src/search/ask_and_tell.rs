@@ -92,7 +92,7 @@ impl AskAndTell {
             trial: self.configs.len() as u32,
             planned: self.planned,
         };
-        let config = self.sampler.propose(&ask)?;
+        let config = ask.near_guess().or_else(|| self.sampler.propose(&ask))?;
         let trial = self.history.push(&self.space, &config, TrialOutcome::Pending);
         self.configs.push(config.clone());
         Some((trial, config))

@@ -5,12 +5,14 @@
 mod acquisition;
 mod candidates;
 mod fit;
+mod hypervolume;
 mod kernel;
 mod lbfgs;
 mod log_ei;
 mod model;
 mod outputs;
 mod pb2;
+mod surrogate;
 mod training_data;
 mod warp;
 
@@ -24,13 +26,15 @@ use kernel::Axis;
 use training_data::TrainingData;
 
 pub(crate) use pb2::{IntervalStart, Pb2Bandit};
+pub(super) use surrogate::Surrogate;
 
 /// The LogEI below which the expected improvement is negligible.
 const NEGLIGIBLE_LOG_EI: f64 = -10.0;
 
 /// Bayesian optimisation. Pending trials are assumed to yield the posterior mean (kriging
 /// believer). Failures and constraint violations lower the probability of feasibility nearby.
-/// Several objectives are scalarised with new random weights for each trial (ParEGO).
+/// For two objectives it maximises the expected hypervolume improvement (EHVI). More are scalarised
+/// with new random weights for each trial (ParEGO).
 #[derive(Debug, Clone, Copy)]
 pub struct Gp;
 

@@ -14,6 +14,10 @@ pub struct History {
     design: Option<usize>,
     /// It belongs to a study without a [`super::Adaptation`], whose proposals must not change.
     pub(super) is_legacy: bool,
+    /// See [`Search::guess`].
+    pub(super) guess: Option<Config>,
+    /// The GP scalarises two objectives, as it does more. See [`Search::uses_hypervolume`].
+    pub(super) scalarises: bool,
 }
 
 /// The outcome of a trial, as a sampler sees it.
@@ -56,6 +60,8 @@ impl History {
         Self {
             design: Some(search.design()),
             is_legacy: search.adaptation.is_none(),
+            guess: search.guess.clone(),
+            scalarises: search.uses_hypervolume.is_none(),
             ..Self::new()
         }
     }

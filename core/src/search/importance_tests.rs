@@ -1,7 +1,6 @@
 use super::*;
-use crate::random::Random;
 use crate::search::AskAndTell;
-use crate::space::Scale;
+use crate::space::{Condition, Domain, Scale};
 use crate::spec::{Direction, SamplerKind};
 use crate::value::Value;
 
@@ -13,150 +12,123 @@ fn categories(count: i64) -> Domain {
     Domain::Choice((0..count).map(|at| Value::Text(format!("word {at}"))).collect())
 }
 
-/// Two continuous ranges, a categorical and a small integer range.
-fn mixed() -> Space {
-    let few = Domain::Int { low: 1, high: 5, scale: Scale::Linear, points: None };
-    Space::from([("a", float()), ("b", float()), ("c", categories(3)), ("d", few)])
+fn floats() -> Space {
+    ["a", "b", "c", "d"].map(|name| (name.to_owned(), float())).into_iter().collect()
 }
 
-/// Random points of a space, with their costs.
-fn drawn(
+/// The points that a sampler chooses, with their costs.
+fn searched(
     space: &Space,
-    count: usize,
-    seed: u64,
-    cost: impl Fn(&[f64]) -> f64,
+    sampler: SamplerKind,
+    (count, seed): (usize, u64),
+    mut cost: impl FnMut(&[f64]) -> f64,
 ) -> Vec<(Point, f64)> {
-    let mut rng = Random::new(seed);
-    let points = (0..count).map(|_| space.point_of(&space.at(|_, _| rng.uniform())));
-    points.map(|point| (point.clone(), cost(&point))).collect()
-}
-
-fn argmax(shares: &[f64]) -> usize {
-    (0..shares.len()).max_by(|a, b| shares[*a].total_cmp(&shares[*b])).unwrap()
-}
-
-#[test]
-fn the_only_parameter_that_matters_matters_most() {
-    for parameter in 0..4 {
-        for (count, least) in [(30, 0.5), (100, 0.8), (1000, 0.95)] {
-            let results = drawn(&mixed(), count, 3, |point| (point[parameter] - 0.8).abs());
-            let shares = importance(&mixed(), &results).unwrap();
-            assert!(shares[parameter] > least, "{parameter} of {count}: {shares:?}");
-            assert!((shares.iter().sum::<f64>() - 1.0).abs() < 1e-9);
-        }
-    }
-}
-
-#[test]
-fn a_stronger_effect_has_the_larger_share() {
-    let cost = |point: &[f64]| (point[0] - 0.5).powi(2) + 0.3 * (point[1] - 0.5).powi(2);
-    let shares = importance(&mixed(), &drawn(&mixed(), 1000, 5, cost)).unwrap();
-    assert!(
-        shares[0] > 2.0 * shares[1] && shares[1] > 5.0 * shares[2].max(shares[3]),
-        "{shares:?}"
-    );
-}
-
-#[test]
-fn importance_is_found_in_the_trials_of_an_adaptive_sampler() {
-    let mut sums = [0.0; 4];
-    for seed in 0..8 {
-        let mut search = AskAndTell::new(mixed(), SamplerKind::Tpe, &[Direction::Minimize], seed);
-        let mut results = Vec::new();
-        while results.len() < 200 {
-            let (trial, config) = search.ask().unwrap();
-            let point = mixed().point_of(&config);
-            let cost = (point[1] - 0.3).abs();
-            search.tell(trial, &[cost]).unwrap();
-            results.push((point, cost));
-        }
-        let shares = importance(&mixed(), &results).unwrap();
-        for (sum, share) in sums.iter_mut().zip(shares) {
-            *sum += share;
-        }
-    }
-    // What else good trials have in common is different each time.
-    assert_eq!(argmax(&sums), 1, "{sums:?}");
-}
-
-#[test]
-fn parameter_names_and_order_do_not_matter() {
-    let results = drawn(&mixed(), 60, 7, |point| point[0] + 0.2 * point[2]);
-    let shares = importance(&mixed(), &results).unwrap();
-    let mut domains: Vec<Domain> = mixed().domains.into_values().collect();
-    domains.reverse();
-    let names = ["k", "l", "m", "n"].map(str::to_owned);
-    let renamed: Space = names.into_iter().zip(domains).collect();
-    let turned = results.into_iter().map(|(mut point, cost)| {
-        point.reverse();
-        (point, cost)
-    });
-    let mut again = importance(&renamed, &turned.collect::<Vec<_>>()).unwrap();
-    again.reverse();
-    for (share, again) in shares.iter().zip(&again) {
-        assert!((share - again).abs() < 1e-12, "{shares:?} {again}");
-    }
-}
-
-#[test]
-fn uninformative_results_give_no_importance() {
-    let costs =
-        |count, cost: fn(&[f64]) -> f64| importance(&mixed(), &drawn(&mixed(), count, 1, cost));
-    assert_eq!(costs(0, |point| point[0]), None);
-    assert_eq!(costs(RESULTS_MIN - 1, |point| point[0]), None);
-    assert_eq!(costs(100, |_| 1.0), None, "all are equal");
-    assert_eq!(costs(100, |_| f64::INFINITY), None);
-    assert_eq!(costs(100, |_| f64::NAN), None);
-    assert_eq!(importance(&Space::default(), &vec![(Vec::new(), 1.0); 20]), None);
-    assert_eq!(
-        importance(&Space::from([("a", categories(1))]), &one_value()),
-        None,
-        "only one value"
-    );
-}
-
-fn one_value() -> Vec<(Point, f64)> {
-    (0..20).map(|at| (vec![0.5], f64::from(at))).collect()
-}
-
-#[test]
-fn ties_and_infinite_costs_are_results() {
-    // Nine in ten have failed alike.
-    let results = drawn(&mixed(), 300, 2, |point| if point[0] > 0.9 { 0.1 } else { f64::INFINITY });
-    assert!(importance(&mixed(), &results).unwrap()[0] > 0.9);
-    let results = drawn(&mixed(), 300, 2, |point| if point[0] > 0.1 { 0.1 } else { f64::INFINITY });
-    assert!(importance(&mixed(), &results).unwrap()[0] > 0.9);
-}
-
-#[test]
-fn a_conditional_parameter_is_judged_where_it_is_active() {
-    let with_inactive = |mut point: Point, cost: f64| {
-        if point[0] < 0.5 {
-            point[1] = f64::NAN;
-        }
+    let mut search = AskAndTell::new(space.clone(), sampler, &[Direction::Minimize], seed);
+    let mut evaluate = |_| {
+        let (trial, config) = search.ask().unwrap();
+        let point = space.point_of(&config);
+        let cost = cost(&point);
+        search.tell(trial, &[cost]).unwrap();
         (point, cost)
     };
-    let of = |cost: fn(&[f64]) -> f64| {
-        let results = drawn(&mixed(), 500, 4, cost).into_iter();
-        let results = results.map(|(point, cost)| with_inactive(point, cost)).collect::<Vec<_>>();
-        importance(&mixed(), &results).unwrap()
-    };
-    // That the second parameter is active says nothing about its values.
-    assert!(of(|point| point[0])[0] > 0.95);
-    // Where it is inactive, the costs look random.
-    assert!(of(|point| point[1])[1] > 0.9);
+    (0..count).map(&mut evaluate).collect()
+}
+
+fn assert_shares(space: &Space, results: &[(Point, f64)], expected: &[f64]) {
+    let found = importance(space, results).unwrap();
+    let total: f64 = expected.iter().sum();
+    let is_close = |(found, expected): (&f64, &f64)| (found - expected / total).abs() < 0.04;
+    assert!(found.iter().zip(expected).all(is_close), "{found:?}");
+    assert!((found.iter().sum::<f64>() - 1.0).abs() < 1e-9);
+}
+
+fn centred(coordinate: f64) -> f64 {
+    2.0 * coordinate - 1.0
 }
 
 #[test]
-fn many_categories_seem_no_more_important_than_few() {
-    let space =
-        Space::from([("few", categories(2)), ("many", categories(200)), ("range", float())]);
-    let means = (0..40).filter_map(|seed| {
+fn the_shares_of_the_variance_are_found_after_any_sampler() {
+    let bowl = |point: &[f64]| {
+        [10.0, 3.0, 1.0].iter().zip(point).map(|(weight, x)| weight * centred(*x).powi(2)).sum()
+    };
+    for (sampler, trials) in [
+        (SamplerKind::Gp, 60),
+        (SamplerKind::Tpe, 60),
+        (SamplerKind::Random, 60),
+        (SamplerKind::Random, 5000),
+    ] {
+        let results = searched(&floats(), sampler, (trials, 1), bowl);
+        assert_shares(&floats(), &results, &[100.0, 9.0, 1.0, 0.0]);
+    }
+}
+
+#[test]
+fn a_cluster_of_trials_at_a_kink_does_not_distort_the_shares() {
+    // The variances are 0.1575 for a, and 0.0316 for b.
+    let cost =
+        |point: &[f64]| 1.0 / (1.0 + libm::exp(12.0 * (0.6 - point[0]))) + (point[1] - 0.35).abs();
+    let results = searched(&floats(), SamplerKind::Gp, (60, 4), cost);
+    let found = importance(&floats(), &results).unwrap();
+    assert!((found[0] - 0.833).abs() < 0.1 && found[3] < 0.05, "{found:?}");
+}
+
+#[test]
+fn an_interaction_is_split_between_its_parameters() {
+    // The variances are 1/9 for the product, and 1/12 for c.
+    let cost = |point: &[f64]| centred(point[0]) * centred(point[1]) + point[2];
+    let results = searched(&floats(), SamplerKind::Gp, (60, 2), cost);
+    assert_shares(&floats(), &results, &[1.0 / 18.0, 1.0 / 18.0, 1.0 / 12.0, 0.0]);
+}
+
+#[test]
+fn a_conditional_parameter_counts_where_it_is_active() {
+    let mut space = Space::from([("a", categories(2)), ("b", float()), ("c", float())]);
+    let parent = Condition { parameter: "a".to_owned(), values: vec!["word 0".into()] };
+    space.conditions.insert("b".to_owned(), vec![parent]);
+    // Half of the variance is b's own, and half its interaction with a.
+    let cost = |point: &[f64]| if point[1].is_nan() { 0.0 } else { centred(point[1]) };
+    assert_shares(&space, &searched(&space, SamplerKind::Tpe, (60, 3), cost), &[1.0, 3.0, 0.0]);
+}
+
+#[test]
+fn noise_widens_the_standard_errors() {
+    let error_with = |noise: f64| {
+        let mut rng = Random::new(5);
+        let cost = |point: &[f64]| 2.0 * point[0] + point[1] + noise * rng.normal();
+        let results = searched(&floats(), SamplerKind::Random, (40, 4), cost);
+        shares(&floats(), &results).unwrap()[0].standard_error
+    };
+    assert!(error_with(0.0) < 0.01 && error_with(0.4) > 0.03);
+}
+
+#[test]
+fn uninformative_results_say_why_they_give_no_importance() {
+    let reason = |count, cost: fn(&[f64]) -> f64| {
+        shares(&floats(), &searched(&floats(), SamplerKind::Random, (count, 1), cost)).unwrap_err()
+    };
+    assert_eq!(reason(11, |point| point[0]), Undetermined::TooFewResults { found: 11, needed: 12 });
+    assert_eq!(reason(50, |_| f64::NAN), Undetermined::TooFewResults { found: 0, needed: 12 });
+    assert_eq!(reason(50, |_| 1.0), Undetermined::Unexplained);
+    assert_eq!(reason(50, |_| f64::INFINITY), Undetermined::Unexplained);
+    let constant = Space::from([("a", categories(1))]);
+    assert_eq!(shares(&constant, &vec![(vec![0.5], 1.0); 20]), Err(Undetermined::NoParameters));
+}
+
+#[test]
+fn pure_noise_is_rarely_explained() {
+    let is_explained = |seed: &u64| {
         let mut rng = Random::new(seed + 100);
-        let results = drawn(&space, 100, seed, |_| 0.0).into_iter();
-        importance(&space, &results.map(|(point, _)| (point, rng.uniform())).collect::<Vec<_>>())
-    });
-    let all: Vec<Vec<f64>> = means.collect();
-    let mean = |at: usize| all.iter().map(|shares| shares[at]).sum::<f64>() / all.len() as f64;
-    assert!((0..3).all(|at| mean(at) < 0.6), "{} {} {}", mean(0), mean(1), mean(2));
+        let results = searched(&floats(), SamplerKind::Tpe, (40, *seed), |_| rng.normal());
+        importance(&floats(), &results).is_some()
+    };
+    assert!((0..20).filter(is_explained).count() <= 2);
+}
+
+#[test]
+fn infinite_and_huge_costs_are_results() {
+    for cost in [f64::INFINITY, f64::MAX] {
+        let cost = |point: &[f64]| if point[0] > 0.5 { -f64::MAX } else { cost };
+        let results = searched(&floats(), SamplerKind::Random, (200, 2), cost);
+        assert!(importance(&floats(), &results).unwrap()[0] > 0.8);
+    }
 }

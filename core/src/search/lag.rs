@@ -2,11 +2,14 @@
 //! same trials on any number of slots.
 
 use super::INITIAL_DESIGN_SIZE;
-use crate::spec::{Inputs, LAG, LAGS, PolicyKind, SamplerKind, Search};
+use crate::spec::{Inputs, LAG, LAGS, SamplerKind, Search};
 use minicbor::{Decode, Encode};
 
 /// The minimum default lag: four trials run at once.
 const LAG_MIN: u32 = 3;
+
+/// How many trials of a study with a guess wait for no result.
+const GUESS_DESIGN_SIZE: usize = 4;
 
 /// The default lag is the trial budget divided by this.
 const BUDGET_DIVISOR: u32 = 16;
@@ -48,10 +51,9 @@ pub fn lag_for_slots(slots: u32) -> u32 {
 impl Search {
     /// The initial lag of a study with this many trials that does not set one.
     pub fn default_lag(&self, trials: u32) -> u32 {
-        let has_rungs =
-            matches!(self.policy, PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. });
         // Such a study starts many short trials.
-        (trials / BUDGET_DIVISOR).clamp(if has_rungs { LAG } else { LAG_MIN }, *LAGS.end())
+        let lag_min = if self.policy.pauses_trials() { LAG } else { LAG_MIN };
+        (trials / BUDGET_DIVISOR).clamp(lag_min, *LAGS.end())
     }
 
     /// Makes a new study follow `rule`, if its sampler is adaptive.
@@ -59,6 +61,8 @@ impl Search {
         let design = match (rule, self.inputs) {
             (LagRule::Growing, Inputs::Named { lag }) => {
                 let for_space = match self.sampler {
+                    // The first results show whether to follow the guess.
+                    SamplerKind::Gp if self.guess.is_some() => GUESS_DESIGN_SIZE,
                     SamplerKind::Gp => self.space.len().next_multiple_of(4).clamp(8, 16),
                     _ => INITIAL_DESIGN_SIZE,
                 };

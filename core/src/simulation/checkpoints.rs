@@ -3,7 +3,7 @@
 use super::study::StudyPlan;
 use crate::hop::rotation_order;
 use crate::ids::{Digest, Epoch, PartitionId, TrialId};
-use crate::record::{JournalEntry, Record, TrialEnd};
+use crate::record::{JournalEntry, Record, Steering, TrialEnd};
 use crate::seed::Seed;
 use crate::spec::{PartitionOrder, PolicyKind};
 use crate::study::Study;
@@ -38,8 +38,16 @@ pub(super) fn check_checkpoint_chain(
     let mut states: BTreeMap<(TrialId, Epoch, u32), Digest> = BTreeMap::new();
     let mut progress: BTreeMap<TrialId, (Epoch, u32)> = BTreeMap::new();
     let mut validated: BTreeMap<(TrialId, Epoch), Digest> = BTreeMap::new();
-    for entry in journal {
+    for (index, entry) in journal.iter().enumerate() {
         match &entry.record {
+            Record::TrialSteered { trial, steering: Steering::Extend { .. }, .. } => {
+                let study =
+                    Study::replay(&journal[..=index]).map_err(|(_, why)| why.to_string())?;
+                if study.trial(*trial).is_some_and(|trial| trial.last_state.is_none()) {
+                    progress.remove(trial);
+                    states.retain(|(other, ..), _| other != trial);
+                }
+            }
             Record::TrialProposed { trial, from: Some(from), .. } => {
                 let state = validated.get(from).copied();
                 let state = state.ok_or_else(|| format!("{trial} continues from nothing"))?;
@@ -83,8 +91,11 @@ pub(super) fn check_trial(plan: &StudyPlan, study: &Study, trial: &Trial) -> Res
     let epochs = trial.last_epoch().0;
     let is_bad = plan.always_panics(id) || plan.kills_its_node(id);
     let expected = match &trial.end {
-        Some(TrialEnd::Completed) => epochs == plan.epochs && !is_bad,
-        Some(TrialEnd::Stopped) => plan.policy != PolicyKind::None,
+        Some(TrialEnd::Completed) => epochs == trial.own_epochs.unwrap_or(plan.epochs) && !is_bad,
+        Some(TrialEnd::Cancelled) => plan.steerings > 0,
+        Some(TrialEnd::Stopped) => {
+            plan.policy != PolicyKind::None && trial.origin.is_none() && trial.own_epochs.is_none()
+        }
         // The only copy of the checkpoint that it was to inherit may have been lost.
         Some(TrialEnd::Failed(Failure::StateUnusable { .. })) if trial.from.is_some() => true,
         Some(TrialEnd::Failed(_)) => {
@@ -115,7 +126,9 @@ fn fault_free_checkpoint(
         Some((donor, epoch)) => fault_free_checkpoint(plan, study, study.trial(donor)?, epoch),
         None => Some(plan.untrained()),
     };
-    let epochs = (trial.start_epoch().0 + 1..=through.0).map(Epoch);
-    let visits = epochs.flat_map(|e| rotation_order(id, plan.partitions).map(move |p| (e, p)));
+    let per_epoch = plan.partitions_per_epoch.unwrap_or(plan.partitions) as usize;
+    let epochs = (1..=through.0).flat_map(|epoch| std::iter::repeat_n(Epoch(epoch), per_epoch));
+    let cycle = std::iter::repeat_with(|| rotation_order(id, plan.partitions)).flatten();
+    let visits = epochs.zip(cycle).filter(|(epoch, _)| *epoch > trial.start_epoch());
     visits.fold(first, |state, (epoch, partition)| Some(trained(state, id, epoch, partition)))
 }

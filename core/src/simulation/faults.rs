@@ -292,8 +292,11 @@ impl World {
             let listed = self.catalog.study_by_name(name);
             listed.is_some_and(|(_, listed)| matches!(listed.study.phase, Phase::Ended(_)))
         };
-        let open = self.creations.iter().filter(|creation| !ended(&creation.spec.name));
-        let mut data = open.flat_map(|creation| {
+        // Steering may reopen a study that has ended.
+        let plans = self.creations.iter().zip(&self.scenario.studies);
+        let open =
+            plans.filter(|(creation, plan)| plan.steerings > 0 || !ended(&creation.spec.name));
+        let mut data = open.flat_map(|(creation, _)| {
             let placement =
                 self.catalog.study_by_name(&creation.spec.name).map(|(_, l)| &l.placement);
             let manifest = &creation.manifest;

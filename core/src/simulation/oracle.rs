@@ -4,6 +4,7 @@ use super::auditor::is_retained;
 use super::checkpoints::{check_checkpoint_chain, check_trial};
 use super::world::{SimulationEvent, World};
 use crate::cluster::{CatalogEntry, LeaderCommand, LeaderMessage, Message, NodeMessage, StudyId};
+use crate::engine::check_decisions;
 use crate::ids::{Digest, NodeId};
 use crate::record::Conclusion;
 use crate::study::{Phase, Study};
@@ -42,10 +43,14 @@ pub(super) fn check_study(world: &World, id: StudyId, listed: &CatalogEntry) -> 
     if study.phase != Phase::Ended(Conclusion::TrialsSpent) {
         return Err(format!("ended as {:?}", study.phase));
     }
-    let expected = study.trials_max();
-    if study.trials.len() as u64 != expected {
+    // Repeats need a trial with a value, which a user may have excluded for a while.
+    let may_lack_repeats = plan.steerings > 0 || study.groups(study.trials.len()).is_empty();
+    let expected = if may_lack_repeats { study.search_end() } else { study.trials_max() };
+    // It gives up if all of its nodes are broken; each failure must still be excused.
+    if study.trials.len() as u64 != expected && !study.gave_up() {
         return Err(format!("{} trials of {expected}", study.trials.len()));
     }
+    check_decisions(journal).map_err(|mismatch| mismatch.to_string())?;
     let mut trials = study.trials.iter().filter(|trial| !world.is_failure_excused(trial));
     trials.try_for_each(|trial| check_trial(plan, study, trial))
 }
@@ -70,10 +75,10 @@ fn check_disks(world: &World) -> Result<(), String> {
         }
     }
     for (id, listed) in world.catalog.studies() {
-        let Some((_, best)) = listed.study.best() else { continue };
-        let copies = live.iter().filter(|machine| machine.disk.contains(&best.state)).count();
+        let Some(best) = listed.study.stored_best() else { continue };
+        let copies = live.iter().filter(|machine| machine.disk.contains(&best)).count();
         // Corruption of a blob that is never read goes undetected.
-        if copies < live.len().min(2) && !world.corrupted.contains(&best.state) {
+        if copies < live.len().min(2) && !world.corrupted.contains(&best) {
             return Err(format!("the best state of {id} lies on {copies} nodes"));
         }
     }

@@ -56,6 +56,21 @@ pub struct Scenario {
 impl Scenario {
     /// The random scenario of a seed.
     pub fn draw(seed: u64) -> Self {
+        let mut scenario = Self::draw_without_auto(seed);
+        let mut random = Random::new(seed ^ 0xa070_0000_0000_0003);
+        for study in scenario.studies.iter_mut() {
+            study.draw_auto(&mut random);
+        }
+        let mut random = Random::new(seed ^ 0x57ee_0000_0000_0004);
+        for study in scenario.studies.iter_mut() {
+            study.draw_steering(&mut random);
+        }
+        scenario
+    }
+
+    /// Like [`Scenario::draw`], without the features of format 6. Regression seeds depend on the order of
+    /// its draws.
+    pub(crate) fn draw_without_auto(seed: u64) -> Self {
         let mut scenario = Self::draw_without_programs(seed);
         let mut random = Random::new(!seed);
         for study in scenario.studies.iter_mut() {

@@ -46,6 +46,12 @@ pub struct StudyPlan {
     pub partition_millis: u64,
     /// If its trials are processes that hold their slots: what each reserves.
     pub program: Option<Request>,
+    /// How many of its trials are repeats.
+    pub repeats: Option<u32>,
+    /// The partitions of an epoch, if not all.
+    pub partitions_per_epoch: Option<u32>,
+    /// How many requests users send to steer its trials.
+    pub steerings: u32,
 }
 
 impl StudyPlan {
@@ -85,6 +91,9 @@ impl StudyPlan {
             checkpoint_millis: random.pick(&[1, 10, 10, 100, 2000]),
             partition_millis: random.pick(&[10, 100, 1000, 10_000]),
             program: None,
+            repeats: None,
+            partitions_per_epoch: None,
+            steerings: 0,
         }
     }
 
@@ -94,6 +103,31 @@ impl StudyPlan {
             let milligpus = random.pick(&[None, Some(0), Some(500), Some(2000)]);
             self.program = Some(Request { milligpus, ..Request::default() });
             (self.epochs, self.partitions) = (self.epochs * self.partitions.div_ceil(2), 1);
+        }
+    }
+
+    /// Gives some studies the `auto` policy.
+    pub(super) fn draw_auto(&mut self, random: &mut Random) {
+        if random.bernoulli(0.1) {
+            self.policy = PolicyKind::Auto { min_epochs: 1, cohort: random.pick(&[3, 16]) };
+            // Smaller studies have no paused trials to resume.
+            self.trials += 6;
+            self.epochs += 1;
+        }
+    }
+
+    /// Gives some studies repeats, short epochs, or users who steer their trials.
+    pub(super) fn draw_steering(&mut self, random: &mut Random) {
+        if random.bernoulli(0.1) && !matches!(self.policy, PolicyKind::Population { .. }) {
+            let repeats = random.from(4..=8) as u32;
+            (self.trials, self.repeats) = (self.trials + repeats, Some(repeats));
+        }
+        if random.bernoulli(0.1) && self.partitions > 1 {
+            self.partitions_per_epoch =
+                Some(random.from(1..=u64::from(self.partitions) - 1) as u32);
+        }
+        if random.bernoulli(0.2) {
+            self.steerings = random.from(1..=8) as u32;
         }
     }
 
@@ -147,6 +181,8 @@ impl StudyPlan {
             keeps_slots: true,
             ..ProgramSpec::default()
         });
+        (spec.budget.repeats, spec.partitions_per_epoch) =
+            (self.repeats, self.partitions_per_epoch);
         spec.keep = self.program.map(|_| 2);
         let fingerprint = Digest::of(name.as_bytes());
         let validation = blob("validation");

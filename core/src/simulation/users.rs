@@ -1,13 +1,14 @@
-//! Simulated users, who submit, control, resume and remove studies.
+//! Simulated users, who submit, steer, resume and remove studies.
 
 use super::scenario::Scenario;
 use super::world::{SimulationEvent, World};
 use crate::cluster::{ClusterEvent, StudyId};
 use crate::engine::Event;
-use crate::ids::{Digest, Timestamp};
-use crate::record::Pause;
+use crate::ids::{Digest, Timestamp, TrialId};
+use crate::record::{Pause, Steering};
 use crate::study::Phase;
-use std::collections::BTreeSet;
+use crate::value::Config;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How often users check their studies.
 const POLL_MILLIS: u64 = 1000;
@@ -30,13 +31,20 @@ pub(super) struct Users {
     pub(super) cancelled: Vec<String>,
     /// The studies that a user has paused.
     pub(super) paused: BTreeSet<StudyId>,
+    /// How many requests to steer a trial each study has had.
+    steerings: BTreeMap<StudyId, u32>,
 }
 
 impl Users {
     pub(super) fn new(scenario: &Scenario) -> Self {
         let submissions =
             scenario.studies.iter().map(|plan| Submission::Planned(Timestamp(plan.at)));
-        Self { submissions: submissions.collect(), cancelled: Vec::new(), paused: BTreeSet::new() }
+        Self {
+            submissions: submissions.collect(),
+            cancelled: Vec::new(),
+            paused: BTreeSet::new(),
+            steerings: BTreeMap::new(),
+        }
     }
 
     pub(super) fn is_submitting(&self) -> bool {
@@ -54,6 +62,7 @@ impl World {
             self.submit(plan_index);
         }
         self.resume_paused_studies();
+        self.steer_trials();
         self.remove_ended_studies();
     }
 
@@ -140,6 +149,32 @@ impl World {
             if self.rng.bernoulli(0.4) {
                 self.send_user_request(study, Event::ResumeRequested);
             }
+        }
+    }
+
+    /// Steers random trials, also in ways that do not fit them.
+    fn steer_trials(&mut self) {
+        let is_due = |id: &StudyId| {
+            let sent = self.users.steerings.get(id).copied().unwrap_or(0);
+            self.idle_since.is_none() && self.plan_of(*id).is_some_and(|plan| sent < plan.steerings)
+        };
+        let due = self.catalog.studies().filter(|(id, _)| is_due(id));
+        let due: Vec<_> = due.map(|(id, listed)| (id, listed.study.trials.len() as u64)).collect();
+        for (study, trials) in due {
+            if trials == 0 || !self.rng.bernoulli(0.3) {
+                continue;
+            }
+            let trial = TrialId(self.rng.from(0..=trials - 1) as u32);
+            let epochs = self.rng.from(1..=5) as u32;
+            let steering = match self.rng.from(0..=7) {
+                0 | 1 => Steering::Stop,
+                2 | 3 => Steering::Extend { epochs },
+                4 => Steering::Exclude,
+                5 => Steering::Include,
+                kind => Steering::Clone { changes: Config::new(), with_weights: kind == 6, epochs },
+            };
+            *self.users.steerings.entry(study).or_default() += 1;
+            self.send_user_request(study, Event::SteeringWanted(trial, steering));
         }
     }
 

@@ -7,7 +7,8 @@ use super::{Budget, Inputs, PolicyKind, SamplerKind, Search, Spec};
 use crate::policy::Halving;
 use crate::record::Creation;
 use crate::search::MAX_DIMENSIONS;
-use crate::space::{DomainError, POINTS_MAX, Space};
+use crate::space::{Domain, DomainError, POINTS_MAX, Space};
+use crate::value::DEPTH_MAX;
 use std::ops::RangeInclusive;
 use thiserror::Error;
 
@@ -27,10 +28,14 @@ pub const GRID_MAX: u64 = 1 << 32;
 pub const ETA: RangeInclusive<u32> = 2..=16;
 /// Trials that are compared with each other.
 pub const COHORT: RangeInclusive<u32> = 2..=100_000;
+/// The trials of a cohort of the `auto` policy, whose decisions take quadratic time in it.
+pub const AUTO_COHORT: RangeInclusive<u32> = 2..=256;
 /// Members of a population.
 pub const POPULATION: RangeInclusive<u32> = 2..=10_000;
 /// The lag: how many of the newest trials a proposal ignores.
 pub const LAGS: RangeInclusive<u32> = 0..=1_000_000;
+/// Trials that repeat the top configurations.
+pub const REPEATS: RangeInclusive<u32> = 4..=10_000;
 /// Searched parameters.
 pub(super) const PARAMETERS_MAX: u64 = 4096;
 /// Objectives of a study.
@@ -96,6 +101,20 @@ pub enum SpecError {
     /// The number of trials is not set.
     #[error("the number of trials is missing; only a grid search can omit it")]
     NoTrials,
+    /// The repeats leave no trial for the search.
+    #[error("{repeats} repeats, expected fewer than the {trials} trials that they are part of")]
+    Repeats {
+        /// `budget.repeats`.
+        repeats: u32,
+        /// `budget.trials`.
+        trials: u32,
+    },
+    /// The trials of a population do not start from scratch.
+    #[error("a population's trials continue from each other, and cannot be repeated")]
+    RepeatedPopulation,
+    /// The journal could not read this setting back.
+    #[error("{0}: lists are nested more than {DEPTH_MAX} deep, which is the limit")]
+    Nested(String),
 }
 
 /// Whether this is a valid study name. Names appear in paths, URLs and log lines.
@@ -145,8 +164,34 @@ impl Spec {
         if target.is_some_and(|target| !target.is_finite()) {
             return Err(SpecError::Target);
         }
+        if let Some(repeats) = self.budget.repeats {
+            check_within("repeats", repeats.into(), REPEATS)?;
+            if let Some(trials) = trials.filter(|trials| *trials <= repeats) {
+                return Err(SpecError::Repeats { repeats, trials });
+            }
+            if matches!(self.search.policy, PolicyKind::Population { .. }) {
+                return Err(SpecError::RepeatedPopulation);
+            }
+        }
+        if let Some(partitions) = self.partitions_per_epoch {
+            check_within("partitions_per_epoch", partitions.into(), PARTITIONS)?;
+        }
         check_within("objectives", self.objectives().count() as u64, 1..=OBJECTIVES_MAX)?;
+        self.check_nesting()?;
         self.search.check(epochs, self.objectives().count())
+    }
+
+    fn check_nesting(&self) -> Result<(), SpecError> {
+        let Search { space, first, known, .. } = &self.search;
+        let configs =
+            self.models.0.iter().chain(first).chain(known.iter().map(|known| &known.config));
+        let choices = space.domains.iter().flat_map(|(name, domain)| {
+            let values = if let Domain::Choice(values) = domain { &values[..] } else { &[] };
+            values.iter().map(move |value| (name, value))
+        });
+        let mut values = configs.flatten().chain(choices);
+        let nested = values.find(|(_, value)| value.depth() > DEPTH_MAX.into());
+        nested.map_or(Ok(()), |(name, _)| Err(SpecError::Nested(name.clone())))
     }
 }
 
@@ -187,12 +232,19 @@ impl Search {
                 check_within("min_epochs", min_epochs.into(), 1..=budget)?;
                 check_within("eta", eta.into(), ETA)?;
             }
-            PolicyKind::Hyperband { min_epochs, eta, epochs } => {
+            PolicyKind::Hyperband { min_epochs, eta, epochs, trials } => {
                 check_within("min_epochs", min_epochs.into(), 1..=budget)?;
                 check_within("eta", eta.into(), ETA)?;
                 check_within("epochs", epochs.into(), EPOCHS)?;
                 let cohort = Halving::hyperband(min_epochs, eta, epochs).cohort_max();
                 check_within("trials of a cohort", cohort.into(), COHORT)?;
+                if let Some(trials) = trials {
+                    check_within("trials of a round", trials.into(), 1..=1_000_000)?;
+                }
+            }
+            PolicyKind::Auto { min_epochs, cohort } => {
+                check_within("min_epochs", min_epochs.into(), 1..=budget)?;
+                check_within("cohort", cohort.into(), AUTO_COHORT)?;
             }
             PolicyKind::Population { size, interval, explore: _ } => {
                 if self.sampler.learns() || self.sampler == SamplerKind::Grid {

@@ -1,6 +1,9 @@
 //! The search of a study: its space, its sampler and its early-stopping policy.
 
-use crate::search::{Adaptation, MAX_DIMENSIONS};
+use super::Spec;
+use crate::encoding::Format;
+use crate::policy::Halving;
+use crate::search::{Adaptation, MAX_DIMENSIONS, Measurement};
 use crate::space::Space;
 use crate::value::Config;
 use minicbor::{Decode, Encode};
@@ -45,6 +48,20 @@ pub struct Search {
     #[n(10)]
     #[serde(skip)]
     pub prunes_by_front: Option<bool>,
+    /// The user's best guess for some of the parameters. Format 6.
+    #[n(11)]
+    #[serde(skip)]
+    pub guess: Option<Config>,
+    /// The GP maximises the expected hypervolume improvement of two objectives. `None` for studies
+    /// that predate it, which scalarise them. Format 6.
+    #[n(12)]
+    #[serde(skip)]
+    pub uses_hypervolume: Option<bool>,
+    /// The median rule compares a trial's best value so far with the others' values at its epoch, as
+    /// Optuna's does. `None` compares running means. Format 6.
+    #[n(13)]
+    #[serde(skip)]
+    pub prunes_by_best: Option<bool>,
 }
 
 impl Search {
@@ -62,6 +79,9 @@ impl Search {
             known: Vec::new(),
             adaptation: None,
             prunes_by_front: None,
+            guess: None,
+            uses_hypervolume: None,
+            prunes_by_best: None,
         }
     }
 }
@@ -110,10 +130,6 @@ impl SamplerKind {
             let values = domain.values_len().filter(|len| Some(*len) == domain.grid_len());
             Some(product.saturating_mul(values?))
         });
-        let prunes_at_rungs = matches!(
-            policy,
-            PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. } | PolicyKind::Asha { .. }
-        );
         if space.is_empty() {
             SamplerKind::Random
         } else if matches!(policy, PolicyKind::Population { .. }) {
@@ -121,7 +137,7 @@ impl SamplerKind {
         } else if grid_size.is_some_and(|all| all <= trials.into()) {
             SamplerKind::Grid
         } else if trials <= GP_TRIALS_MAX
-            && !prunes_at_rungs
+            && !policy.has_rungs()
             && space.len() <= GP_PARAMETERS_MAX
             && space.conditions.is_empty()
         {
@@ -162,6 +178,15 @@ pub struct Known {
     /// One value for each objective, as the metrics give it.
     #[n(1)]
     pub values: Vec<f64>,
+}
+
+impl Known {
+    /// The result as the sampler of a study sees it.
+    pub(crate) fn measurement(&self, spec: &Spec) -> Measurement {
+        let values = spec.objectives().zip(&self.values);
+        let values = values.map(|(objective, value)| objective.direction.cost(*value)).collect();
+        Measurement { values, violation: 0.0, epochs: spec.budget.epochs }
+    }
 }
 
 /// The policies, with their settings.
@@ -205,6 +230,11 @@ pub enum PolicyKind {
         /// The epochs of a full trial when the study was created.
         #[n(2)]
         epochs: u32,
+        /// The trials of the first round of the brackets, if the study was created with fewer than a
+        /// full round has. Format 6.
+        #[n(3)]
+        #[serde(skip)]
+        trials: Option<u32>,
     },
     /// Asynchronous successive halving, stopping form: uses the results that have arrived.
     #[n(4)]
@@ -230,6 +260,42 @@ pub enum PolicyKind {
         #[n(2)]
         explore: Explore,
     },
+    /// Successive halving that resumes paused trials where early ranks turn out not to predict
+    /// later ones. Format 6.
+    #[n(6)]
+    Auto {
+        /// The first rung, in epochs.
+        #[n(0)]
+        min_epochs: u32,
+        /// The number of trials that are compared with each other.
+        #[n(1)]
+        cohort: u32,
+    },
+}
+
+impl PolicyKind {
+    /// Hyperband for a study of `trials` trials, which uses all its brackets.
+    pub fn hyperband(min_epochs: u32, eta: u32, epochs: u32, trials: u32) -> Self {
+        let round = Halving::hyperband(min_epochs, eta, epochs).round_len();
+        let trials = (u64::from(trials) < round).then_some(trials);
+        Self::Hyperband { min_epochs, eta, epochs, trials }
+    }
+
+    /// Whether it prunes at rungs, so that trials' results differ in fidelity.
+    pub fn has_rungs(self) -> bool {
+        self.pauses_trials() || matches!(self, Self::Asha { .. })
+    }
+
+    /// Whether a trial waits at a rung for the others of its cohort, without a slot.
+    pub fn pauses_trials(self) -> bool {
+        matches!(self, Self::Halving { .. } | Self::Hyperband { .. } | Self::Auto { .. })
+    }
+
+    /// The format that it needs, if format 3 cannot express it.
+    pub fn required_format(self) -> Option<Format> {
+        matches!(self, Self::Auto { .. } | Self::Hyperband { trials: Some(_), .. })
+            .then_some(Format::V6)
+    }
 }
 
 /// How a successor in a population gets its hyperparameters.

@@ -4,8 +4,9 @@ use super::standings::Standings;
 use super::{LOSSES_MAX, Loss, Phase, Study};
 use crate::ids::{Digest, Epoch, NodeId, Term, Timestamp, TrialId};
 use crate::policy::Population;
-use crate::record::{Commit, Conclusion, Decision, JournalEntry, Record};
-use crate::spec::Budget;
+use crate::record::{CallerSearch, Commit, Conclusion, Decision, JournalEntry, Origin, Record};
+use crate::search::{Adaptation, LagRule};
+use crate::spec::{Budget, SamplerKind};
 use crate::trial::{Definition, Trial};
 use crate::unit::{Failure, Unit, UnitStep};
 use crate::value::Config;
@@ -62,7 +63,9 @@ impl Study {
                 | Record::BudgetChanged { .. }
                 | Record::ConfigEnqueued { .. }
                 | Record::TrialRetried { .. }
+                | Record::TrialSteered { .. }
                 | Record::StudyRevised(_)
+                | Record::CallerNoted(_)
         );
         if matches!(self.phase, Phase::Ended(_)) && !is_allowed_after_end {
             return Err(Contradiction::Ended);
@@ -112,8 +115,12 @@ impl Study {
         match record {
             Record::StudyCreated(_) => return Err(Contradiction::Creation),
             Record::TermBegan { term, numerics } => self.start_term(*term, *numerics)?,
-            Record::TrialProposed { trial, config, from } => {
-                self.propose(*trial, config, *from)?;
+            Record::TrialProposed { trial, config, from, origin } => {
+                self.propose(*trial, config, *from, *origin)?;
+            }
+            Record::TrialSteered { trial, steering, key } => {
+                self.steer(*trial, steering)?;
+                self.idempotency_keys.extend(key);
             }
             Record::ConfigEnqueued { config, key } => {
                 self.idempotency_keys.extend(key);
@@ -145,6 +152,13 @@ impl Study {
             Record::TrialRetried { trial } => self.retry(*trial)?,
             Record::StudyRevised(revised) => self.revise(revised)?,
             Record::TrialRevised { trial, fence } => self.revise_trial(*trial, *fence)?,
+            Record::SearchChanged(search) => self.change_search(search),
+            Record::TrialAnnotated { trial, annotations } => {
+                let epoch = self.active_trial_mut(*trial, record)?.epoch;
+                let unit = Unit { trial: *trial, epoch, step: UnitStep::Validate };
+                self.annotate(unit, Some(annotations));
+            }
+            Record::CallerNoted(_) => {}
             Record::StudyPaused { cause } => self.phase = Phase::Paused(cause.clone()),
             Record::StudyResumed => self.phase = Phase::Running,
             Record::StudyEnded { cause } => {
@@ -164,20 +178,26 @@ impl Study {
         id: TrialId,
         config: &Config,
         from: Option<(TrialId, Epoch)>,
+        origin: Option<Origin>,
     ) -> Result<(), Contradiction> {
         let expected = TrialId(self.trials.len() as u32);
         if id != expected {
             return Err(Contradiction::Numbering { expected, found: id });
         }
+        let own_epochs = match origin {
+            None => None,
+            Some(Origin::Clone { epochs, .. }) => Some(epochs),
+            Some(Origin::Repeat { of, .. }) => {
+                self.trial(of).ok_or(Contradiction::UnknownTrial(of))?.own_epochs
+            }
+        };
         let mut trial = match from {
             None => Trial::new(id, config.clone()),
             Some((donor, epoch)) => {
                 let pinned = self.trial(donor).map(|donor| donor.pinned.iter());
-                let state = pinned
-                    .into_iter()
-                    .flatten()
-                    .find(|checkpoint| checkpoint.epoch == epoch)
-                    .copied();
+                let cloned = origin.and_then(|_| self.checkpoint_to_clone(donor));
+                let mut states = pinned.into_iter().flatten().copied().chain(cloned);
+                let state = states.find(|checkpoint| checkpoint.epoch == epoch);
                 let state = state.ok_or_else(|| Contradiction::Progress {
                     what: format!("{id} after {epoch} of {donor}"),
                     why: "that checkpoint is not pinned for cloning".to_owned(),
@@ -186,24 +206,41 @@ impl Study {
             }
         };
         (trial.first_revision, trial.revision) = (self.revision(), self.revision());
+        (trial.origin, trial.own_epochs) = (origin, own_epochs);
+        self.repeats += u32::from(trial.repeat_of().is_some());
+        self.clones += u32::from(trial.clone_of().is_some());
+        let is_sampled = from.is_none() && origin.is_none();
+        let enqueued = if is_sampled { self.enqueued.pop_front() } else { None };
+        self.wanted += u32::from(enqueued.is_some());
         if self.creation.spec.dynamic().is_some() {
             let mut proposed = config.clone();
             proposed.retain(|name, _| {
                 self.creation.spec.models.0.iter().all(|fixed| !fixed.contains_key(name))
             });
-            trial.definition = Some(
-                Definition::new(proposed, self.enqueued.front().cloned().unwrap_or_default())
-                    .into(),
-            );
+            // A warning says if the function does not use what a user has asked for.
+            let requested = match trial.clone_of().and_then(|original| self.trial(original)) {
+                Some(original) => changed_values(&original.config, &proposed),
+                None => enqueued.unwrap_or_default(),
+            };
+            trial.definition = Some(Definition::new(proposed, requested).into());
         }
         self.trials.push(trial);
-        if from.is_none() {
-            self.wanted += u32::from(self.enqueued.pop_front().is_some());
-        }
         if let Some(population) = Population::of(&self.creation.spec) {
             self.unpin(population.settled(self.trials.len() as u32));
         }
         Ok(())
+    }
+
+    fn change_search(&mut self, caller: &CallerSearch) {
+        let spec = &mut self.creation.spec;
+        spec.seed = caller.seed;
+        spec.search.sampler = caller.sampler.unwrap_or(SamplerKind::Tpe);
+        let design = caller.startup_trials.max(1);
+        spec.search.adaptation = Some(Adaptation { design, rule: LagRule::Fixed });
+        if let Some(dynamic) = spec.program.as_mut().and_then(|program| program.dynamic.as_mut()) {
+            dynamic.chooses_sampler = caller.sampler.is_none();
+        }
+        self.caller = Some(caller.clone());
     }
 
     fn unpin(&mut self, through: Epoch) {
@@ -220,7 +257,12 @@ impl Study {
         if trials > 0 && search.known.len() + trials > search.design() {
             self.visible_trials_min = self.visible_trials(trials as u32 - 1);
         }
-        self.creation.spec.budget = budget;
+        self.start_round_if_raised(budget);
+        let epochs_before = std::mem::replace(&mut self.creation.spec.budget, budget).epochs;
+        let own_epochs = self.trials.iter_mut().filter_map(|trial| trial.own_epochs.as_mut());
+        for epochs in own_epochs.filter(|epochs| **epochs >= epochs_before) {
+            *epochs = budget.epochs.max(*epochs);
+        }
         let population = Population::of(&self.creation.spec);
         for index in 0..self.trials.len() {
             if !self.can_extend(&self.trials[index], budget.epochs) {
@@ -252,17 +294,17 @@ impl Study {
     }
 
     fn commit(&mut self, commit: &Commit) -> Result<(), Contradiction> {
-        let partitions = self.partitions();
         // Format 1 gave ties to the earlier epoch and trial, and kept only that checkpoint.
         let loss_breaks_ties = !self.began_in_format_1();
         let id = commit.unit.trial;
-        let trial = self.trials.get_mut(id.0 as usize).ok_or(Contradiction::UnknownTrial(id))?;
-        if let Some(why) = trial.rejection_reason(&commit.unit, partitions) {
+        let trial = self.trial(id).ok_or(Contradiction::UnknownTrial(id))?;
+        if let Some(why) = self.rejection_reason(trial, &commit.unit) {
             return Err(Contradiction::Progress {
                 what: format!("commit of {}", commit.unit),
                 why,
             });
         }
+        let trial = &mut self.trials[id.0 as usize];
         let spec = &self.creation.spec;
         let objective = &spec.objective;
         trial.commit(commit, spec, loss_breaks_ties);
@@ -286,6 +328,7 @@ impl Study {
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
         self.note_program_output(commit);
         self.update_best(id);
+        self.released_best.take_if(|state| *state == commit.output.state);
         Ok(())
     }
 
@@ -313,9 +356,9 @@ impl Study {
         visited: u32,
         record: &Record,
     ) -> Result<(), Contradiction> {
-        let partitions = self.partitions();
+        let visits = self.visits_per_epoch();
         let trial = self.active_trial_mut(id, record)?;
-        if !trial.can_roll_back(epoch, visited, partitions) {
+        if !trial.can_roll_back(epoch, visited, visits) {
             return Err(Contradiction::Progress {
                 what: format!("roll-back of {id} to {epoch} after {visited} partitions"),
                 why: "no checkpoint is kept for that point".to_owned(),
@@ -340,4 +383,11 @@ impl Study {
         }
         Ok(trial)
     }
+}
+
+/// The entries of `config` that `original` does not have.
+fn changed_values(original: &Config, config: &Config) -> Config {
+    let mut changed = config.clone();
+    changed.retain(|name, value| original.get(name) != Some(value));
+    changed
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 const LOSS_RATIO_MAX: f64 = 1.15;
 
 impl Study {
-    /// The models that predict: the best trial, then up to [`crate::spec::Spec::average`] in all.
+    /// The candidates for an ensemble: the best trial, then up to [`crate::spec::Spec::average`] in all.
     /// Families take turns, since models that differ correct each other's errors.
     pub fn ensemble(&self) -> Vec<(TrialId, Best)> {
         let Some((winner, best)) = self.best() else { return Vec::new() };

@@ -71,12 +71,13 @@ impl Study {
     pub fn top_states(&self) -> impl Iterator<Item = Digest> {
         self.top
             .iter()
+            .chain(self.winner.iter().filter(|winner| !self.top.contains(winner)))
             .filter_map(|id| self.trial(*id))
             .flat_map(Trial::lasting)
             .map(|checkpoint| checkpoint.state)
     }
 
-    fn ranked(&self, id: TrialId) -> Option<(TrialId, Best)> {
+    pub(super) fn ranked(&self, id: TrialId) -> Option<(TrialId, Best)> {
         Some((id, self.trial(id)?.best?))
     }
 
@@ -117,7 +118,19 @@ impl Study {
             let why = "not used: the function asked for other values, or not for this name";
             self.warn(&format!("enqueued {} was {why}", ignored.join(", ")), id);
         }
+        let original = self.trials[id.0 as usize].repeat_of().and_then(|of| self.trial(of));
+        if original.is_some_and(|original| original.is_excluded) {
+            self.trials[id.0 as usize].set_excluded(true);
+        }
+        self.rank(id);
+    }
+
+    /// Updates the best and the top trials after an ended trial's rank has changed.
+    pub(super) fn rank(&mut self, id: TrialId) {
         self.update_best(id);
+        if self.trials[id.0 as usize].repeat_of().is_some() {
+            self.update_winner();
+        }
         let Some(keep) = self.creation.spec.keep else { return };
         // A retry or a larger budget may have reopened some.
         let others = self
@@ -127,7 +140,10 @@ impl Study {
         let mut top: Vec<_> = others.chain([&id]).filter_map(|other| self.ranked(*other)).collect();
         top.sort_by(|a, b| self.compare(a, b));
         for (dropped, _) in top.split_off(top.len().min(keep as usize)) {
-            self.trials[dropped.0 as usize].kept_best = None;
+            let trial = &mut self.trials[dropped.0 as usize];
+            if trial.repeat_of().is_none() {
+                trial.kept_best = None;
+            }
         }
         self.top = top.into_iter().map(|(id, _)| id).collect();
     }

@@ -120,7 +120,7 @@ impl Study {
     }
 
     /// A program that cannot resume would repeat its epochs with the new code anyway.
-    fn must_restart(&self, trial: &Trial) -> bool {
+    pub(super) fn must_restart(&self, trial: &Trial) -> bool {
         let is_in_lineage = trial.from.is_some() || !trial.pinned.is_empty();
         trial.revision < self.revisions.code_changed_in
             && self.creation.spec.workload().keeps_slots()
@@ -172,7 +172,8 @@ impl Study {
             let space = &self.creation.spec.search.space;
             let is_off_grid =
                 |trial: &&Trial| self.is_outside_space(trial) || !is_on_grid(space, &trial.config);
-            self.revisions.off_grid = self.trials.iter().filter(is_off_grid).count() as u64;
+            let sampled = self.trials.iter().filter(|trial| trial.origin.is_none());
+            self.revisions.off_grid = sampled.filter(is_off_grid).count() as u64;
         }
         // Earlier failures say nothing about the new code.
         (self.ended_with, self.fails_always) = (self.trials.len(), false);
@@ -205,6 +206,15 @@ impl Study {
         }
         (trial.failed, trial.lost) = (trial.failed.max(Some(fence)), None);
         Ok(())
+    }
+
+    /// The configuration of a new trial that repeats or clones this one.
+    pub(crate) fn config_to_reuse(&self, trial: &Trial) -> Config {
+        if trial.revision == self.revision() {
+            trial.config.clone()
+        } else {
+            self.revised_config(trial)
+        }
     }
 
     /// A trial's sampled values with the current fixed settings. A hyperparameter that is new in the
@@ -252,6 +262,7 @@ impl Spec {
         // A dynamic space is what the trials have asked for.
         if self.dynamic().is_none() {
             spec.search.space = revised.search.space.clone();
+            spec.search.guess = revised.search.guess.clone();
             spec.search.shaping = revised.search.shaping.clone();
             spec.search.sampler = revised.search.sampler;
         }

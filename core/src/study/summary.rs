@@ -1,11 +1,9 @@
-//! Summaries of a study's results: progress, the Pareto front and parameter importance. For reports
-//! only; no decision depends on them.
+//! Summaries of a study's results: progress and the Pareto front. For reports only;
+//! no decision depends on them.
 
 use super::Study;
-use crate::search::importance::importance;
 use crate::search::pareto::fronts;
 use crate::trial::{Best, Trial};
-use std::collections::BTreeMap;
 
 /// The most points in the best-so-far curve.
 const CURVE_POINTS: usize = 40;
@@ -14,7 +12,7 @@ impl Study {
     /// The study's progress in units: done, and expected in total. Trials that ended early count as
     /// fully done.
     pub fn progress_units(&self) -> (f64, f64) {
-        let units = f64::from(self.partitions()) + 1.0;
+        let units = f64::from(self.visits_per_epoch()) + 1.0;
         let ended = self.trials.iter().filter(|trial| trial.end.is_some());
         let longest = || ended.map(|trial| trial.last_epoch().0).max().unwrap_or(0).max(1);
         let trial_units = units * f64::from(self.creation.spec.epochs().unwrap_or_else(longest));
@@ -48,8 +46,11 @@ impl Study {
     /// The Pareto front, best first by the primary objective. Each trial counts with its best
     /// epoch.
     pub fn front(&self) -> Vec<&Trial> {
+        let is_provisional = |best: Best| best.is_provisional;
+        let has_final = self.best().is_some_and(|(_, best)| !is_provisional(best));
         let costs = |trial: &&Trial| {
-            let values = self.values(trial)?;
+            let is_outranked = has_final && trial.best.is_some_and(is_provisional);
+            let values = self.values(trial).filter(|_| !is_outranked)?;
             let objectives = self.creation.spec.objectives();
             Some(
                 objectives
@@ -72,20 +73,6 @@ impl Study {
         let result = trial.best_result()?;
         let objectives = self.creation.spec.objectives();
         objectives.map(|objective| result.metrics.get(&objective.metric).copied()).collect()
-    }
-
-    /// Each searched parameter's importance for the primary objective, summing to 1. `None` if the
-    /// results are uninformative. See [`importance`].
-    pub fn importance(&self) -> Option<BTreeMap<&str, f64>> {
-        let spec = &self.creation.spec;
-        let space = self.overall_space();
-        let result = |trial: &Trial| {
-            let cost = spec.objective.direction.cost(trial.best?.value);
-            Some((space.point_of(&trial.config), cost))
-        };
-        let results: Vec<_> = self.trials.iter().filter_map(result).collect();
-        let names = space.domains.keys().map(String::as_str);
-        Some(names.zip(importance(space, &results)?).collect())
     }
 }
 

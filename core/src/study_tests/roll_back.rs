@@ -151,7 +151,7 @@ fn a_pbt_donor_that_retrains_an_epoch_donates_only_the_new_state() {
     records.extend(epoch(retrained));
     let trial = TrialId(2);
     let from = Some((TrialId(0), Epoch(1)));
-    records.push(Record::TrialProposed { trial, config: Config::new(), from });
+    records.push(Record::TrialProposed { trial, config: Config::new(), from, origin: None });
     assert_eq!(study(creation, records).trials[2].last_state, Some(retrained));
 }
 

@@ -90,12 +90,15 @@ impl Trial {
 
     fn set_best(&mut self, best: Option<Best>, result: Option<EpochResult>, spec: &Spec) {
         (self.best, self.best_override) = (best, result);
-        self.kept_best = self.newest().copied().filter(|_| best.is_some() && spec.keep.is_some());
+        // A repeat may stand for the winner whatever its value is.
+        let may_be_needed = spec.keep.is_some() || self.repeat_of().is_some();
+        self.kept_best = self.newest().copied().filter(|_| best.is_some() && may_be_needed);
     }
 
     /// None of its values count any more.
     pub(crate) fn discard_results(&mut self) {
         (self.best, self.peak, self.best_override, self.kept_best) = (None, None, None, None);
+        self.excluded_best = None;
         self.results.clear();
     }
 }

@@ -10,7 +10,7 @@ use serde::de::{
 use std::fmt;
 
 /// The maximum nesting depth of lists.
-const DEPTH_MAX: u8 = 8;
+pub const DEPTH_MAX: u8 = 8;
 /// The most items that are preallocated from an untrusted length.
 const PREALLOCATED_ITEMS_MAX: usize = 64;
 

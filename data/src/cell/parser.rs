@@ -4,6 +4,7 @@
 use super::clock;
 use super::date::{Date, FieldOrder};
 use super::number::{self, MarkEvidence, Number, are_digits, zero_padded};
+use super::quantity::{self, Unit};
 use super::text::normalised;
 use super::timestamp::{TimeUnit, parse_with_format};
 use super::{CellValue, DOTTED_MONTH, EXACT_INTEGER_LIMIT, Notation, Spelling};
@@ -46,6 +47,13 @@ pub(crate) enum Detail<'a> {
     Date(Date),
     /// A date in this configured format.
     Format(&'a str),
+    /// A number with a unit. It stays text unless the column's spelling reads it, as do the next two.
+    Quantity {
+        mark: MarkEvidence,
+        unit: Unit,
+    },
+    TimeOfDay,
+    GapMark,
 }
 
 impl Parser {
@@ -178,6 +186,9 @@ impl Parser {
         {
             return (CellValue::Flag(*flag), Detail::None);
         }
+        if let Some(parsed) = self.parse_quantity(text) {
+            return parsed;
+        }
         match (!text.is_ascii() && !shared.legacy).then(|| normalised(text)) {
             Some(visible) if visible.len() < text.len() => match self.parse(&visible) {
                 (cell, Detail::Number { mark, .. }) => (cell, Detail::Number { mark, unit: "" }),
@@ -186,6 +197,21 @@ impl Parser {
             },
             _ => (CellValue::Text, Detail::None),
         }
+    }
+
+    fn parse_quantity(&self, text: &str) -> Option<(CellValue, Detail<'static>)> {
+        let Spelling { unit: expected, time_of_day, gap_marks, .. } = self.spelling;
+        let (value, is_read, detail) = if quantity::is_gap_mark(text) {
+            (CellValue::Missing, gap_marks, Detail::GapMark)
+        } else if let Some(seconds) = quantity::time_of_day(text) {
+            (CellValue::Number(seconds), time_of_day, Detail::TimeOfDay)
+        } else {
+            let (number, mark, unit) = quantity::with_unit(text, self.decimal())?;
+            let is_marker = self.is_sentinel(number);
+            let value = if is_marker { CellValue::Missing } else { CellValue::Number(number) };
+            (value, expected == Some(unit), Detail::Quantity { mark, unit })
+        };
+        Some((if is_read { value } else { CellValue::Text }, detail))
     }
 
     fn is_sentinel(&self, value: f64) -> bool {

@@ -5,6 +5,7 @@ use crate::cell::{CellValue, DOTTED_MONTH, Detail, EXACT_INTEGER_LIMIT, Parser, 
 use crate::error::DataError;
 use crate::inference::date_evidence::DateEvidence;
 use crate::inference::decimal_marks::DecimalMarks;
+use crate::inference::quantities::QuantityEvidence;
 use crate::rows::{Cells, ColumnHeader, RowLocations};
 use crate::source::files::Files;
 use std::fmt;
@@ -55,12 +56,15 @@ pub(crate) struct ColumnStats {
     /// The earliest and the latest date.
     pub(crate) time_range: [f64; 2],
     pub(crate) date_evidence: DateEvidence,
+    pub(crate) quantities: QuantityEvidence,
     pub(crate) marks: DecimalMarks,
     /// The first number such as `1.234`.
     pub(crate) first_ambiguous: Option<Example>,
     pub(crate) styles: Styles,
     /// The first few currency and percent signs.
     pub(crate) units: Vec<String>,
+    /// Whether a number between 0 and 1 has no such sign.
+    pub(crate) has_bare_fraction: bool,
     sum: f64,
     first_text: Option<String>,
     /// Whether there are two different texts.
@@ -177,10 +181,12 @@ impl ColumnStats {
             last: 0.0,
             time_range: [f64::INFINITY, f64::NEG_INFINITY],
             date_evidence: DateEvidence::default(),
+            quantities: QuantityEvidence::default(),
             marks: DecimalMarks::default(),
             first_ambiguous: None,
             styles: Styles::default(),
             units: Vec::new(),
+            has_bare_fraction: false,
             sum: 0.0,
             first_text: None,
             texts_vary: false,
@@ -202,6 +208,7 @@ impl ColumnStats {
                     if let Some(Number { value, mark, .. }) = reader.parse_plain(text) {
                         self.add_mark(mark, text, &place);
                         self.styles.add_plain(text, mark);
+                        self.has_bare_fraction |= value > 0.0 && value < 1.0;
                         self.add_number_cell(value, text, &place);
                     } else {
                         let (cell, detail) = reader.parse(text);
@@ -229,10 +236,16 @@ impl ColumnStats {
         text: &str,
         place: impl Fn() -> String,
     ) {
+        self.quantities.add(cell, detail, text);
         match detail {
+            Detail::Quantity { mark, .. } if cell != CellValue::Text => {
+                self.add_mark(mark, text, &place)
+            }
             Detail::Number { mark, unit } => {
                 self.add_mark(mark, text, &place);
                 self.styles.add(text, mark);
+                self.has_bare_fraction |= unit.is_empty()
+                    && matches!(cell, CellValue::Number(number) if number > 0.0 && number < 1.0);
                 if !unit.is_empty()
                     && self.units.len() < EXAMPLES
                     && self.units.iter().all(|other| other != unit)

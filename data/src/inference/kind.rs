@@ -2,7 +2,7 @@
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::error::DataError;
-use crate::inference::column_stats::{ColumnStats, NEARLY_ALL};
+use crate::inference::column_stats::{ColumnStats, Example, NEARLY_ALL};
 use crate::inference::scan::Scan;
 use crate::inference::spelling::{ambiguity_warnings, numeric_column_marks};
 use crate::inference::task::{InferredTask, ambiguous_task_warning, infer_task};
@@ -61,10 +61,6 @@ pub(crate) fn infer_schema(spec: &DataSpec, scan: &Scan) -> Result<InferredSchem
             continue;
         }
         let kind = infer_kind(spec, scan, at, &mut diagnostics);
-        warnings.extend(
-            mixed_column_warning(&kind, stats)
-                .filter(|_| !spec.kinds.contains_key(&stats.head.name)),
-        );
         match &kind {
             InferredKind::Number | InferredKind::Date => warnings.extend(doubts(at)),
             InferredKind::Unused(UnusedReason::UnresolvedDates(reason)) => {
@@ -80,6 +76,11 @@ pub(crate) fn infer_schema(spec: &DataSpec, scan: &Scan) -> Result<InferredSchem
     }
     let target = &scan.columns[scan.roles.target];
     let task = infer_task(spec, scan, target, &mut diagnostics, &mut warnings);
+    if spec.version() >= 3
+        && let Some(header) = second_header_row(scan)
+    {
+        diagnostics = vec![header];
+    }
     if !diagnostics.is_empty() {
         return Err(DataError::Mistakes(Diagnostics(diagnostics)));
     }
@@ -112,17 +113,24 @@ pub(crate) fn infer_schema(spec: &DataSpec, scan: &Scan) -> Result<InferredSchem
     Ok(InferredSchema { kinds, task, warnings })
 }
 
-/// Warns of a column of mostly numbers or dates that is categorical because of other text in it.
-fn mixed_column_warning(kind: &InferredKind, stats: &ColumnStats) -> Option<String> {
-    let expected = [ExpectedType::Numbers, ExpectedType::Dates]
-        .into_iter()
-        .find(|expected| 2 * expected.matching_count(stats) > stats.non_missing())?;
-    let expected =
-        Some(expected).filter(|_| *kind == InferredKind::Category && !stats.holds_codes())?;
-    let Diagnostic { problem, examples, .. } = type_mismatch(stats, expected, "")?;
-    let example = examples.first()?;
-    let fix = expected.advice(stats);
-    Some(format!("{problem}, such as {example}, so it is treated as categorical; otherwise {fix}"))
+/// Reports a first row with text in most columns of numbers, such as their units.
+fn second_header_row(scan: &Scan) -> Option<Diagnostic> {
+    let place = &scan.row_metadata.first_place;
+    let numeric = scan.columns.iter().filter(|stats| stats.numbers > stats.texts);
+    let names = numeric.clone().filter(|stats| (1..=3).contains(&(stats.texts - stats.codes)));
+    let names = names.filter_map(|stats| stats.first_texts.cells.first());
+    let names: Vec<Example> = names.filter(|text| text.place == *place).cloned().collect();
+    (names.len() >= 2 && 2 * names.len() >= numeric.count()).then(|| {
+        let problem = format!(
+            "{place} has text in {} columns of numbers, like a second header row",
+            names.len()
+        );
+        Diagnostic::new(
+            problem,
+            &names,
+            "expected one header row: delete the others, or join them with the first".to_owned(),
+        )
+    })
 }
 
 /// Whether a column is the index of a table: pandas writes it without a name.

@@ -40,6 +40,8 @@ pub(crate) struct ColumnRoles {
 #[derive(Debug, Default)]
 pub(crate) struct RowMetadata {
     pub(crate) rows: usize,
+    /// The location of the first row.
+    pub(crate) first_place: String,
     /// The first row of each holdout file, and its subset.
     pub(crate) holdout_starts: Vec<(usize, Subset)>,
     pub(crate) labels: Labels,
@@ -58,7 +60,7 @@ pub(crate) struct RowMetadata {
 
 /// Runs the first pass. Reads the rows a second time if the guessed spelling was wrong.
 pub(crate) fn scan_data(spec: &DataSpec, on_progress: ProgressCallback) -> Result<Scan, DataError> {
-    let stored = spec.stored.as_deref();
+    let stored = spec.legacy_fit();
     let find = |source: &Source| {
         Source { legacy: stored.is_some(), legacy_files: stored.is_some(), ..source.clone() }
             .find(spec.target.as_ref())
@@ -142,6 +144,9 @@ fn collect_stats(
                 // A held-out file has its own index and its own spelling.
                 (stats.is_consecutive, stats.is_increasing, stats.marks, stats.styles) = before;
             }
+        }
+        if first == 0 {
+            row_metadata.first_place = chunk.locations.name(0);
         }
         row_metadata.suspects.add(chunk, rows.files_of(subset));
         if let Some(subset) = subset.filter(|subset| {

@@ -1,12 +1,14 @@
 //! Infers the notation of the training data from the column statistics. A configured setting wins,
 //! then the column's own cells, then the dialect and the other columns.
 
+use crate::cell::quantity::is_gap_mark;
 use crate::cell::timestamp::TimeUnit;
 use crate::cell::{Notation, Parser, Spelling};
 use crate::column_ref::ColumnRef;
 use crate::inference::column_stats::{ColumnStats, NEARLY_ALL};
 use crate::inference::decimal_marks::DecimalMarks;
 use crate::inference::kind::toml_key;
+use crate::inference::quantities;
 use crate::inference::scan::ColumnRoles;
 use crate::source::files::Files;
 use crate::source::format::Format;
@@ -56,6 +58,8 @@ pub(crate) fn infer(
             orders.push(order);
         }
     }
+    let reads_gap_marks =
+        !notation.missing.is_empty() && !spec.present.iter().any(|value| is_gap_mark(value));
     let parser = |(at, stats): (usize, &ColumnStats)| {
         let kind = spec.kinds.get(&stats.head.name).copied();
         let has_classes =
@@ -63,8 +67,16 @@ pub(crate) fn infer(
         let is_declared = kind == Some(ColumnKind::Category)
             || roles.group == Some(at)
             || at == roles.target && has_classes;
-        let is_categorical =
-            is_declared || kind.is_none() && (!stats.is_mostly_numbers() || stats.holds_codes());
+        // A target with few values, such as `3 stars`, keeps them as its labels.
+        let has_labels = at == roles.target && spec.task.is_none() && !stats.quantities.is_varied();
+        let quantity = quantities::reading(stats, reads_gap_marks)
+            .filter(|_| spec.version() >= 3 && !is_declared)
+            .filter(|reading| !has_labels || reading.unit.is_none() && !reading.time_of_day);
+        let is_categorical = is_declared
+            || quantity.is_none()
+                && kind.is_none()
+                && (!stats.is_mostly_numbers() || stats.holds_codes());
+        let quantity = quantity.unwrap_or_default();
         let mut shared_orders = stats.date_evidence.candidates();
         shared_orders.retain(|order| orders.contains(order));
         let by_dialect = stats.marks.are_plain_points(files.delimiter()).then_some('.');
@@ -75,6 +87,7 @@ pub(crate) fn infer(
             decimal: stats
                 .marks
                 .certain()
+                .or(quantity.decimal)
                 .or(by_dialect)
                 .filter(|mark| !is_configured && *mark != notation.decimal),
             date_order: stats
@@ -88,6 +101,7 @@ pub(crate) fn infer(
                 && stats.numbers > 0
                 && (stats.dates as f64) < NEARLY_ALL * stats.non_missing() as f64,
             percent: stats.units.iter().any(|unit| unit == "%"),
+            ..quantity
         };
         base.for_column(stats.head.storage_type, spelling)
     };
@@ -147,6 +161,11 @@ pub(crate) fn ambiguity_warnings(
     if let ([one, other, ..], true) = (&stats.units[..], stats.is_mostly_numbers()) {
         warnings.push(format!(
             "column {name} mixes the units {one} and {other}, which are dropped, not converted"
+        ));
+    }
+    if stats.has_bare_fraction && stats.units == ["%"] && stats.is_mostly_numbers() {
+        warnings.push(format!(
+            "column {name} mixes percentages and fractions, and 12% is read as 12, not 0.12; write them one way"
         ));
     }
     if parser.spelling.time_unit == Some(TimeUnit::Seconds) && stats.max.abs() < 1e8 {

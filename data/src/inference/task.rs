@@ -38,11 +38,14 @@ pub(crate) fn infer_task(
     // Among numbers, a missing-value marker is unlikely to be a class.
     let kept = target.missing_marker.as_ref().filter(|_| 2 * target.texts > target.non_missing());
     let kept = kept.map(|marker| format!("data.present = [{marker:?}] makes {marker:?} a label"));
-    if target.missing > 0 && target.missing <= target.non_missing() {
+    // A marker that is the commonest value among labels, such as `None`, is probably one of them.
+    let is_refused =
+        target.non_missing() == 0 || kept.is_some() && target.missing > target.non_missing();
+    if target.missing > 0 && !is_refused {
         let kept = kept.as_ref().map_or_else(String::new, |kept| format!("; {kept}"));
         warnings.push(format!("{rows} no target (column {name}) and are dropped{kept}"));
     }
-    if target.missing > target.non_missing() {
+    if target.missing > 0 && is_refused {
         let problem = format!("{rows} no target (column {name}), more than all others");
         let kept = kept.map_or_else(String::new, |kept| format!("; {kept}"));
         let advice = format!("expected a target in most rows{kept}");
@@ -89,7 +92,13 @@ pub(crate) fn infer_task(
                 ExpectedType::Numbers,
                 CLASSIFICATION_SETTING,
             ));
-            Some(infer_numeric_task(target, labels))
+            let rarely_recur = |labels: usize| {
+                labels > DOUBTFUL_CLASSES && 2 * labels as u64 > target.non_missing()
+            };
+            match labels.is_some_and(rarely_recur) && target.all_integers && spec.version() >= 3 {
+                true => inferred(TaskKind::Regression, "its integers rarely recur"),
+                false => Some(infer_numeric_task(target, labels)),
+            }
         }
         None if target.flags == target.non_missing() => {
             inferred(TaskKind::Classification, "its values are booleans")

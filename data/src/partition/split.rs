@@ -157,6 +157,8 @@ struct SubsetAssignment {
     subsets: Vec<Option<Subset>>,
     /// Whether a row is the target of an example.
     is_example: Vec<bool>,
+    /// Whether rows of one time stay in one subset.
+    keeps_times_whole: bool,
 }
 
 impl SubsetAssignment {
@@ -180,7 +182,7 @@ impl SubsetAssignment {
                 is_example[*row as usize] = false;
             }
         }
-        Self { subsets, is_example }
+        Self { subsets, is_example, keeps_times_whole: spec.version() >= 3 }
     }
 
     fn is_unassigned(&self, row: usize) -> bool {
@@ -209,6 +211,9 @@ impl SubsetAssignment {
         }
         let mut quotas = match strata {
             Some(strata) => self.stratified_quotas(&strata[..main_rows], fraction),
+            None if self.keeps_times_whole && !row_metadata.times.is_empty() => {
+                vec![self.nearest_change_of_time(holdout_rows, order, &row_metadata.times)]
+            }
             None => vec![holdout_rows],
         };
         for row in order.iter().map(|row| *row as usize) {
@@ -218,6 +223,14 @@ impl SubsetAssignment {
                 self.subsets[row] = Some(subset);
             }
         }
+    }
+
+    /// The number of latest rows, nearest to `wanted`, after which the time changes.
+    fn nearest_change_of_time(&self, wanted: usize, order: &[u32], times: &[f64]) -> usize {
+        let rows = || order.iter().map(|row| *row as usize).filter(|row| self.is_unassigned(*row));
+        let pairs = (1_usize..).zip(rows().zip(rows().skip(1)));
+        let changes = pairs.filter(|(_, (row, next))| times[*row] != times[*next]);
+        changes.map(|(count, _)| count).min_by_key(|count| count.abs_diff(wanted)).unwrap_or(wanted)
     }
 
     /// How many rows of each stratum to hold out: at least one, but never all.

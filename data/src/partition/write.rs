@@ -143,10 +143,7 @@ impl Partitioner<'_> {
         let target = self.scan.roles.target;
         let parser = &self.scan.parsers[target];
         match parser.value(parser.cell(&chunk.columns[target], row)) {
-            Some(value) => EncodedTarget::Value(match &self.problem.target_scaling {
-                Some(scaling) => scaling.scale(value),
-                None => crate::transform::scaling::standardized(value, 0.0, 1.0),
-            }),
+            Some(value) => EncodedTarget::Value(self.problem.scale(value)),
             _ => EncodedTarget::Missing,
         }
     }

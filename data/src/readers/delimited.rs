@@ -2,6 +2,7 @@
 
 pub(crate) mod csv_rows;
 pub(crate) mod dialect;
+mod extent;
 pub mod formula;
 pub(crate) mod header;
 pub(crate) mod lines;

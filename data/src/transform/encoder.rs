@@ -139,7 +139,7 @@ impl<'a> Encoder<'a> {
 }
 
 /// The number of numeric inputs that a column produces.
-fn numeric_width(encoding: &ColumnEncoding) -> usize {
+pub(super) fn numeric_width(encoding: &ColumnEncoding) -> usize {
     match encoding {
         ColumnEncoding::Number { gaps: has_missing, .. } => 1 + usize::from(*has_missing),
         ColumnEncoding::Date { gaps: has_missing, cycles, .. } => {

@@ -1,5 +1,6 @@
 //! The second pass: fits each column's encoding on the training rows, and detects target leakage.
 
+use crate::audit::{LevelUsage, Observations};
 use crate::cell::{CellValue, Parser};
 use crate::error::DataError;
 use crate::inference::kind::InferredKind;
@@ -11,7 +12,7 @@ use crate::rows::{Cells, Chunk, ImageSize};
 use crate::spec::{DataSpec, ScalingKind};
 use crate::transform::scaling::{Moments, ScaleFit};
 use crate::transform::target_scaling::TargetScaling;
-use crate::transform::{Column, ColumnEncoding, Cycle, Transform, VERSION};
+use crate::transform::{Column, ColumnEncoding, Cycle, Transform};
 use foldhash::HashMap;
 
 /// The largest vocabulary of a categorical column.
@@ -32,6 +33,8 @@ pub(crate) struct Fitted {
     pub(crate) target_scaling: Option<TargetScaling>,
     /// The columns excluded for target leakage.
     pub(crate) leaking_columns: Vec<String>,
+    /// `None` if the transform was not fitted now.
+    pub(crate) observations: Option<Observations>,
 }
 
 /// Fits the transform on the training rows. For a classification, `classes` has the class of each
@@ -49,7 +52,9 @@ pub(crate) fn fit(
     let largest = target.min.abs().max(target.max.abs());
     let mut targets = Moments::new(largest);
     let pixels = kinds.iter().any(|kind| matches!(kind, InferredKind::Image(_)));
+    let mut observations = Observations::new(spec, scan, kinds, split);
     scan.rows.for_each_chunk(pixels, |first, _, chunk| {
+        observations.add(scan, split, classes, first, chunk);
         let mut rows = Vec::with_capacity(chunk.locations.len());
         for row in 0..chunk.locations.len() {
             // The first steps of a series are inputs, although they are not targets.
@@ -90,7 +95,18 @@ pub(crate) fn fit(
     let mut leaking_columns = Vec::new();
     // In a forecast, the target's history is an input.
     let is_input = |column: &ColumnFitter| column.index != scan.roles.target || spec.horizon > 0;
+    for column in &columns {
+        if let Accumulator::Category(counts) = &column.accumulator {
+            observations.filled.insert(column.index, counts.usage(rare));
+        }
+    }
+    observations.rare = rare;
+    let is_current = spec.version() >= 3;
     let mut finish = |column: ColumnFitter| Column {
+        range: match &column.accumulator {
+            Accumulator::Number(fit) if is_current => fit.range(),
+            _ => None,
+        },
         name: column.name.clone(),
         place: column.index,
         spelling: scan.parsers[column.index].spelling,
@@ -99,7 +115,7 @@ pub(crate) fn fit(
     let finished = columns.into_iter().filter(is_input).map(&mut finish).collect();
     let name = |at: usize| scan.columns[at].head.name.clone();
     let transform = Transform {
-        version: VERSION,
+        version: spec.version(),
         notation: scan.notation.clone(),
         columns: finished,
         steps: spec.window.max(1),
@@ -112,11 +128,14 @@ pub(crate) fn fit(
             .filter(|tone| *tone != Default::default()),
         time: scan.roles.time.filter(|_| spec.is_series()).map(name),
         step: None,
+        target_spelling: Some(scan.parsers[scan.roles.target].spelling)
+            .filter(|_| is_current)
+            .unwrap_or_default(),
         group: scan.roles.group.filter(|_| spec.is_series()).map(name),
     };
     let scales = classes.is_none() && spec.scaling != ScalingKind::None;
     let target_scaling = scales.then(|| TargetScaling::from_moments(&targets));
-    Ok(Fitted { transform, target_scaling, leaking_columns })
+    Ok(Fitted { transform, target_scaling, leaking_columns, observations: Some(observations) })
 }
 
 /// Rejects a number such as 20241341 among dates written as digits.
@@ -176,6 +195,7 @@ impl ColumnFitter {
         let largest = low.abs().max(high.abs());
         let scaling = spec.scalings.get(&name).copied().unwrap_or(spec.scaling);
         let fit = |kind| ScaleFit::new(kind, largest, spec.seed);
+        let of_date = spec.scalings.get(&name).copied().filter(|_| spec.version() >= 3);
         let is_target_history = at == scan.roles.target && spec.horizon > 0;
         let accumulator = match kind {
             InferredKind::Unused(_) if is_target_history && scan.columns[at].numbers > 0 => {
@@ -187,12 +207,14 @@ impl ColumnFitter {
             InferredKind::Number => Accumulator::Number(fit(scaling)),
             // Future rows lie beyond the training range. Quantiles clamp them instead of
             // extrapolating.
-            InferredKind::Date if Some(at) == scan.roles.time => {
-                Accumulator::Date(fit(ScalingKind::Quantiles), CycleCoverage::default())
-            }
-            InferredKind::Date => {
-                Accumulator::Date(fit(ScalingKind::Deviation), CycleCoverage::default())
-            }
+            InferredKind::Date if Some(at) == scan.roles.time => Accumulator::Date(
+                fit(of_date.unwrap_or(ScalingKind::Quantiles)),
+                CycleCoverage::default(),
+            ),
+            InferredKind::Date => Accumulator::Date(
+                fit(of_date.unwrap_or(ScalingKind::Deviation)),
+                CycleCoverage::default(),
+            ),
             InferredKind::Category => Accumulator::Category(CategoryCounts::default()),
             InferredKind::Image(size) => {
                 Accumulator::Image { size: *size, images: 0, bytes: 0, sum: 0, squares: 0 }
@@ -319,28 +341,44 @@ impl CycleCoverage {
 
 /// How often each category occurs.
 #[derive(Default)]
-struct CategoryCounts(HashMap<Box<str>, u32>);
+struct CategoryCounts {
+    counts: HashMap<Box<str>, u32>,
+    /// The number of cells, including those of categories that were dropped.
+    filled: u64,
+}
 
 impl CategoryCounts {
     fn add(&mut self, category: &str) {
-        if let Some(count) = self.0.get_mut(category) {
+        self.filled += 1;
+        if let Some(count) = self.counts.get_mut(category) {
             *count += 1;
             return;
         }
         // Frequent categories have recurred by now, so they survive the pruning.
-        if self.0.len() >= COUNTED_MAX {
+        if self.counts.len() >= COUNTED_MAX {
             let mut least = 1;
-            while self.0.len() > COUNTED_MAX / 2 {
-                self.0.retain(|_, count| *count > least);
+            while self.counts.len() > COUNTED_MAX / 2 {
+                self.counts.retain(|_, count| *count > least);
                 least *= 2;
             }
         }
-        self.0.insert(category.into(), 1);
+        self.counts.insert(category.into(), 1);
+    }
+
+    fn usage(&self, rare: u32) -> LevelUsage {
+        let mut counts: Vec<u32> =
+            self.counts.values().copied().filter(|count| *count >= rare).collect();
+        counts.sort_unstable();
+        LevelUsage {
+            filled: self.filled,
+            commonest: counts.last().map_or(0, |count| u64::from(*count)),
+            kept: counts.into_iter().rev().take(VOCABULARY_MAX).map(u64::from).sum(),
+        }
     }
 
     fn finish(self, rare: u32, has_missing: bool) -> ColumnEncoding {
-        let distinct = self.0.len();
-        let frequent = self.0.into_iter().filter(|(_, count)| *count >= rare.max(1));
+        let distinct = self.counts.len();
+        let frequent = self.counts.into_iter().filter(|(_, count)| *count >= rare.max(1));
         let mut words: Vec<(Box<str>, u32)> = frequent.collect();
         words.sort_by(|(a, m), (b, n)| n.cmp(m).then(a.cmp(b)));
         words.truncate(VOCABULARY_MAX);

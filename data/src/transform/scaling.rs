@@ -222,6 +222,11 @@ impl ScaleFit {
         }
     }
 
+    /// The smallest and largest number, if there is any.
+    pub(crate) fn range(&self) -> Option<[f64; 2]> {
+        (self.low <= self.high).then_some([self.low, self.high])
+    }
+
     /// The fitted scale.
     pub(crate) fn finish(mut self) -> Scale {
         let mean = self.moments.mean();

@@ -6,6 +6,7 @@ use crate::cell::{CellValue, Parser};
 use crate::column_ref::join_names;
 use crate::error::DataError;
 use crate::inference::column_stats::ColumnStats;
+use crate::problem::Problem;
 use crate::readers::column_names::{NameIndex, default_name};
 use crate::readers::list_length::parse_feature_name;
 use crate::rows::StorageType;
@@ -120,6 +121,22 @@ impl ColumnMapping {
         }
         let has_spare_column = by_position && !has_index && width > columns.len();
         Ok(Self { files, positions, warnings, has_spare_column })
+    }
+
+    /// The position of the target, if the file has it.
+    pub(super) fn target(&self, transform: &Transform, problem: &Problem) -> Option<usize> {
+        let name = problem.target.as_ref()?;
+        if let Some(history) = transform.columns.iter().find(|column| column.name == *name) {
+            return self.positions.get(&history.place).copied();
+        }
+        let heads = self.files.headers();
+        let taken: HashSet<&usize> = self.positions.values().collect();
+        match self.has_spare_column {
+            true => (0..heads.len()).find(|at| !taken.contains(at)),
+            false => NameIndex::new(heads, [&**name].into_iter())
+                .find(name)
+                .filter(|at| !taken.contains(at)),
+        }
     }
 
     /// Without names, an index before the features looks like a target after them.

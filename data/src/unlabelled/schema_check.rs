@@ -8,12 +8,20 @@ use crate::transform::ColumnEncoding;
 use crate::transform::encoder::BoundColumn;
 use std::collections::HashSet;
 
+/// Whether a value lies outside the training range by more than its length.
+fn is_far(value: f64, [low, high]: [f64; 2]) -> bool {
+    (low - value).max(value - high) > high - low
+}
+
 pub(super) struct SchemaCheck<'a> {
     bound: &'a BoundColumn<'a>,
     stats: &'a ColumnStats,
     /// The known categories, case-folded.
     folded: HashSet<String>,
     filled: u64,
+    /// The number of rows so far, and those of them without a value.
+    rows: u32,
+    gaps: Vec<u32>,
     /// Cells of the wrong type, or unknown categories.
     mismatches: u64,
     examples: Vec<Example>,
@@ -34,6 +42,8 @@ impl<'a> SchemaCheck<'a> {
             stats,
             folded,
             filled: 0,
+            rows: 0,
+            gaps: Vec::new(),
             mismatches: 0,
             examples: Vec::new(),
             near_miss: None,
@@ -52,14 +62,23 @@ impl<'a> SchemaCheck<'a> {
                 cell: super::text_of(chunk, *at, row, parser.form),
             };
             let fits = match (&column.becomes, self.bound.value(cell)) {
-                _ if cell.0 == CellValue::Missing => continue,
+                _ if cell.0 == CellValue::Missing => {
+                    self.gaps.push(self.rows + row as u32);
+                    continue;
+                }
                 (ColumnEncoding::Category { .. }, _) => vocabulary.id(cell, parser) > 0,
+                // `1930` could be seconds or half past seven. A typed time has no text.
+                _ if column.spelling.time_of_day && !cell.1.is_empty() && !cell.1.contains(':') => {
+                    false
+                }
                 (ColumnEncoding::Number { scale, .. }, Some(value))
-                    if !scale.is_plausible(value) =>
+                    if column
+                        .range
+                        .map_or(!scale.is_plausible(value), |range| is_far(value, range)) =>
                 {
                     self.outliers += 1;
                     self.outlier.get_or_insert_with(example);
-                    !matches!(cell.0, CellValue::Flag(_))
+                    scale.is_plausible(value) || !matches!(cell.0, CellValue::Flag(_))
                 }
                 (ColumnEncoding::Date { .. }, Some(time))
                     if matches!(cell.0, CellValue::Number(_))
@@ -79,6 +98,7 @@ impl<'a> SchemaCheck<'a> {
                 }
             }
         }
+        self.rows += chunk.locations.len() as u32;
     }
 
     /// Reports cells of the wrong type.
@@ -86,6 +106,9 @@ impl<'a> SchemaCheck<'a> {
         let dates = &self.stats.date_evidence;
         let (kind, advice) = match (&self.bound.column.becomes, dates.suggestions()) {
             _ if self.mismatches == 0 => return None,
+            _ if self.bound.column.spelling.time_of_day => {
+                ("time of day", "expected times such as 19:30, as in training".to_owned())
+            }
             (ColumnEncoding::Number { .. }, _) => (
                 "number",
                 "expected numbers, as in training; an empty cell is a missing value".to_owned(),
@@ -111,12 +134,16 @@ impl<'a> SchemaCheck<'a> {
         Some(Diagnostic::new(problem, &self.examples, advice))
     }
 
-    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+    /// The values of the `ignored` rows, which are ascending, are not imputed.
+    pub(super) fn warnings(&self, ignored: &[u32]) -> impl Iterator<Item = String> {
         let column = self.bound.column;
         let stats = self.stats;
         let is_number = matches!(column.becomes, ColumnEncoding::Number { .. });
-        let outliers =
-            self.outlier.as_ref().filter(|_| self.outliers > 1 && 2 * self.outliers > self.filled);
+        let outliers = self.outlier.as_ref().filter(|_| {
+            column.range.is_some() || self.outliers > 1 && 2 * self.outliers > self.filled
+        });
+        let gaps =
+            self.gaps.iter().filter(|row| ignored.binary_search(row).is_err()).count() as u64;
         let has_percent = stats.units.iter().any(|unit| unit == "%");
         let percent = match (column.spelling.percent, has_percent) {
             _ if !is_number || self.bound.parser.is_legacy() => None,
@@ -127,11 +154,11 @@ impl<'a> SchemaCheck<'a> {
             _ => None,
         };
         let missing = match column.becomes {
-            _ if stats.missing == 0 => None,
+            _ if gaps == 0 => None,
             ColumnEncoding::Number { gaps: false, .. }
             | ColumnEncoding::Date { gaps: false, .. } => Some(format!(
                 "{} missing, unlike in training, and imputed",
-                counted(stats.missing, "value is", "values are")
+                counted(gaps, "value is", "values are")
             )),
             _ => (self.filled == 0 && stats.missing > 1)
                 .then(|| format!("all {} values are missing", stats.missing)),

@@ -128,7 +128,7 @@ impl Entry {
             Record::StudyCreated(creation) => New::StudyCreated(Box::new(creation.convert()?)),
             Record::TermBegan(term, _) => New::TermBegan { term, numerics: FORMAT_1_CLASS },
             Record::TrialProposed(trial, config) => {
-                New::TrialProposed { trial, config, from: None }
+                New::TrialProposed { trial, config, from: None, origin: None }
             }
             Record::UnitCommitted(unit, fence, slot, started, (state, bytes, metrics, millis)) => {
                 let (unit, output) = (

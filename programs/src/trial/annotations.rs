@@ -11,14 +11,26 @@ use wallaby_core::space::{Domain, Scale};
 
 /// These bound the journal's records.
 const SUGGESTIONS_MAX: usize = 1000;
-const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
+/// The most bytes of attributes that a trial's records hold.
+pub const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
 
 /// A call of `suggest_float`, `suggest_int` or `suggest_categorical`.
 #[derive(Debug, Deserialize)]
-pub(crate) struct SuggestRequest {
+pub struct SuggestRequest {
     name: String,
     #[serde(flatten)]
     values: Values,
+}
+
+impl SuggestRequest {
+    /// The hyperparameter's stored name, and its domain.
+    ///
+    /// # Errors
+    /// The domain is invalid; the message names the hyperparameter.
+    pub fn parameter(&self) -> Result<(String, Domain), String> {
+        let domain = self.values.domain().map_err(|reason| format!("{:?} {reason}", self.name))?;
+        Ok((stored_name(&self.name), domain))
+    }
 }
 
 /// The domain that a `suggest_*` call samples from.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 use wallaby_core::models::Models;
-use wallaby_core::replay::{Case, Curves};
+use wallaby_core::replay::{Case, Curves, Replayed};
 use wallaby_core::search::{Ask, History, Measurement, Problem, TrialOutcome, sampler};
 use wallaby_core::space::{Domain, Scale, Space};
 use wallaby_core::spec::SamplerKind;
@@ -72,6 +72,14 @@ pub(super) struct ReplaySummary {
     pub(super) trials: f64,
     /// The mean fraction of time for which slots were idle.
     pub(super) idle: f64,
+    /// The standard error of the mean regret.
+    pub(super) regret_error: f64,
+    /// The mean number of epochs trained.
+    pub(super) epochs: f64,
+    /// The fraction of studies in which an unfinished trial would have been the best.
+    pub(super) missed_winner: f64,
+    /// The largest initial lag; `None` if the sampler waits for no result.
+    pub(super) lag: Option<u32>,
 }
 
 impl ReplaySummary {
@@ -81,11 +89,20 @@ impl ReplaySummary {
         let cases: Vec<(&Curves, Case)> = (0..seeds).flat_map(each).collect();
         let runs = in_parallel(&cases, |(curves, case)| curves.study(case));
         let trials = runs.iter().map(|(_, replayed)| f64::from(replayed.trials)).collect();
+        let count = runs.len().max(1) as f64;
+        let mean = |value: fn(&Replayed) -> f64| {
+            runs.iter().map(|(_, replayed)| value(replayed)).sum::<f64>() / count
+        };
+        let regret = Quartiles::of(runs.iter().map(|(regret, _)| *regret).collect());
+        let squares: f64 = runs.iter().map(|(value, _)| (value - regret.mean).powi(2)).sum();
         Self {
-            regret: Quartiles::of(runs.iter().map(|(regret, _)| *regret).collect()),
+            regret,
+            regret_error: (squares / (count - 1.0).max(1.0) / count).sqrt(),
             trials: Quartiles::of(trials).median,
-            idle: runs.iter().map(|(_, replayed)| replayed.idle).sum::<f64>()
-                / runs.len().max(1) as f64,
+            lag: runs.iter().filter_map(|(_, replayed)| replayed.lag).max(),
+            idle: mean(|replayed| replayed.idle),
+            epochs: mean(|replayed| replayed.epochs),
+            missed_winner: mean(|replayed| f64::from(u8::from(replayed.missed_winner))),
         }
     }
 }

@@ -26,13 +26,17 @@ const SAMPLERS: [NamedChoice<SamplerKind>; 6] = [
 
 /// The policies with their default settings. Population-based training is excluded: no table covers
 /// hyperparameters that change during training.
-const POLICIES: [NamedChoice<PolicyKind>; 5] = [
+const POLICIES: [NamedChoice<PolicyKind>; 6] = [
     ("none", PolicyKind::None),
+    ("auto", PolicyKind::Auto { min_epochs: 1, cohort: 64 }),
     ("median", PolicyKind::Median { grace_epochs: 1, min_trials: 5 }),
     ("asha", PolicyKind::Asha { min_epochs: 1, eta: 3 }),
     ("halving", PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 81 }),
-    ("hyperband", PolicyKind::Hyperband { min_epochs: 1, eta: 3, epochs: 50 }),
+    ("hyperband", PolicyKind::Hyperband { min_epochs: 1, eta: 3, epochs: 50, trials: None }),
 ];
+
+/// The default number of trials of a search on a function or table.
+const TRIALS: u32 = 100;
 
 /// The history lengths at which proposals are timed.
 const HISTORY_LENGTHS: [u32; 3] = [100, 1_000, 10_000];
@@ -64,9 +68,9 @@ pub(super) struct SearchArgs {
     /// A folder of tabular benchmarks and learning curves
     #[arg(long, value_name = "DIR")]
     tables: Option<PathBuf>,
-    /// Trials per search
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
-    trials: u32,
+    /// Trials per search [default: 100; on curves as many as --epochs allows]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    trials: Option<u32>,
     /// Searches per problem, one per seed
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     seeds: u32,
@@ -85,9 +89,12 @@ pub(super) struct SearchArgs {
     /// On learning curves: a study's epoch budget, summed over its trials
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     epochs: u32,
-    /// On learning curves: how many of the latest trials the sampler ignores
-    #[arg(long, value_name = "N", default_value_t = LAG, value_parser = clap::value_parser!(u32).range(0..=100_000))]
-    lag: u32,
+    /// On learning curves: how many of the latest trials the sampler ignores [default: 8]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=100_000))]
+    lag: Option<u32>,
+    /// On learning curves: trials are programs that cannot resume, and repeat their epochs after a pause
+    #[arg(long)]
+    restarts: bool,
     /// On learning curves: ratio of the slowest trials' duration to the fastest
     #[arg(long, value_name = "X", default_value_t = 1.0, value_parser = unevenness)]
     unevenness: f64,
@@ -155,7 +162,7 @@ impl SearchArgs {
     }
 
     fn measure_samplers(&self, problems: &[Problem], report: &mut Report) {
-        let trials = self.trials as usize;
+        let trials = self.trials.unwrap_or(TRIALS) as usize;
         let seeds = u64::from(self.seeds);
         report.print(&format!("regret after {trials} trials, {seeds} seeds"));
         report.print(&format!(
@@ -182,39 +189,70 @@ impl SearchArgs {
         if curves.is_empty() {
             return;
         }
-        let Self { slots, epochs, seeds, lag, .. } = self;
+        let Self { slots, epochs, seeds, restarts, .. } = *self;
         let tasks = curves.len();
         report.print(&format!(
             "normalised regret after {epochs} epochs on {slots} slots, {tasks} tasks, {seeds} seeds"
         ));
         report.print(&format!(
-            "{:9}  {:7}  {:>8}  {:>20}  trials  idle",
-            "policy", "sampler", "median", "quartiles"
+            "{:9}  {:7}  {:>8}  {:>20}  {:>13}  trials  epochs  winner missed  idle",
+            "policy", "sampler", "median", "quartiles", "mean"
         ));
         let policies = if self.policy.is_empty() { POLICIES.to_vec() } else { self.policy.clone() };
         for (name, policy) in policies {
             for (sampler_name, sampler) in self.samplers(&["sobol"]) {
-                let is_asynchronous = matches!(policy, PolicyKind::Asha { .. });
-                let inputs =
-                    if is_asynchronous { Inputs::Arrived } else { Inputs::Named { lag: *lag } };
-                let slots = *slots;
-                let epochs = u64::from(*epochs);
-                let seed = 0;
-                let unevenness = self.unevenness;
-                let case = Case { sampler, policy, inputs, slots, epochs, unevenness, seed };
-                let summary = ReplaySummary::run(case, curves, u64::from(*seeds));
-                let ReplaySummary { regret, trials, idle } = summary;
+                let case = self.case(sampler, policy);
+                let ReplaySummary {
+                    regret,
+                    regret_error,
+                    trials,
+                    idle,
+                    epochs: trained,
+                    missed_winner,
+                    lag,
+                } = ReplaySummary::run(case, curves, u64::from(seeds));
                 let line = format!(
-                    "{name:9}  {sampler_name:7}  {regret}  {trials:6.0}  {:.1} %",
+                    "{name:9}  {sampler_name:7}  {regret}  {:.3} ± {regret_error:.3}  {trials:6.0}  \
+                     {trained:6.0}  {:11.0} %  {:.1} %",
+                    regret.mean,
+                    100.0 * missed_winner,
                     100.0 * idle.max(0.0)
                 );
+                let lag = lag.or(self.lag).unwrap_or(LAG);
                 let object = json!({
                     "policy": name, "sampler": sampler_name, "tasks": tasks, "epochs": epochs, "slots": slots,
-                    "seeds": seeds, "lag": lag, "regret": as_json(&regret), "trials": trials,
-                    "idle": idle,
+                    "seeds": seeds, "lag": lag, "regret": as_json(&regret), "regret_error": regret_error,
+                    "trials": trials, "idle": idle, "epochs_trained": trained,
+                    "missed_winner": missed_winner, "restarts": restarts,
                 });
                 report.add(&line, object);
             }
+        }
+    }
+
+    /// The settings of a study on learning curves.
+    fn case(&self, sampler: SamplerKind, policy: PolicyKind) -> Case {
+        let policy = match (policy, self.trials) {
+            (PolicyKind::Hyperband { min_epochs, eta, epochs, .. }, Some(trials)) => {
+                PolicyKind::hyperband(min_epochs, eta, epochs, trials)
+            }
+            _ => policy,
+        };
+        let inputs = match policy {
+            PolicyKind::Asha { .. } => Inputs::Arrived,
+            _ => Inputs::Named { lag: self.lag.unwrap_or(LAG) },
+        };
+        Case {
+            sampler,
+            policy,
+            inputs,
+            slots: self.slots,
+            epochs: self.epochs.into(),
+            unevenness: self.unevenness,
+            seed: 0,
+            trials: self.trials,
+            default_lag: self.default_lag && self.lag.is_none(),
+            restarts: self.restarts,
         }
     }
 

@@ -37,7 +37,7 @@ pub(super) fn run(analysis: InspectedStudy, registry: &Registry) -> Result<(), E
     let searched =
         config.iter().filter(|(name, _)| creation.spec.search.space.domains.contains_key(*name));
     show(&format!("\n{TRIAL}: {}\n", assignments(searched)));
-    record(&mut study, Record::TrialProposed { trial: TRIAL, config, from: None });
+    record(&mut study, Record::TrialProposed { trial: TRIAL, config, from: None, origin: None });
     if let Err(failure) = train(&mut study, &execution.executor()) {
         let log = std::fs::read(scratch.join("trial-0.txt")).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);

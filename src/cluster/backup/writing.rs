@@ -87,7 +87,7 @@ fn blobs_to_back_up(replay: &CatalogReplay, checkpoints: bool) -> BTreeSet<Diges
         let manifest = &study.creation.manifest;
         let data = manifest.data().filter(|_| !manifest.is_in_place()).chain(study.snapshots());
         let data = data.map(|blob| blob.digest);
-        let best = study.best().map(|(_, best)| best.state);
+        let best = study.stored_best();
         // Only the newest checkpoint is needed; older ones may already be deleted.
         let unfinished = study.trials.iter().filter(|trial| checkpoints && trial.end.is_none());
         let newest = unfinished.filter_map(|trial| Some(trial.newest()?.state));

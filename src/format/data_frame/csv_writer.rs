@@ -21,7 +21,14 @@ pub(crate) struct CsvWriter {
 
 impl CsvWriter {
     pub(crate) fn new(formulas: Formulas) -> Self {
-        Self { writer: csv::Writer::from_writer(Vec::new()), formulas }
+        Self::with_delimiter(formulas, b',')
+    }
+
+    pub(crate) fn with_delimiter(formulas: Formulas, delimiter: u8) -> Self {
+        Self {
+            writer: csv::WriterBuilder::new().delimiter(delimiter).from_writer(Vec::new()),
+            formulas,
+        }
     }
 
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {

@@ -1,9 +1,12 @@
 //! The report's summary of a study: its setup, progress and best trial.
 
 use super::numbers::round_significant;
-use crate::format::text::{duration, end_name, folds_text, pause_reason};
+use crate::format::text::{duration, end_name, folds_text, pause_reason, truncated_list};
+use crate::report::model_quality;
+use crate::report::winner::{estimate_lines, noise_lines};
+use crate::run::folder::RunFolder;
 use crate::run::recorded::StudyMetadata;
-use crate::run::results::best_result;
+use crate::run::results::{best_result, repeats, within_noise};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value as Json;
@@ -52,8 +55,26 @@ pub(super) fn best(study: &Study) -> Option<Best> {
 }
 
 /// The summary lines of a study, most important first.
-pub(super) fn facts(study: &Study, data: &StudyMetadata, slots: usize) -> Vec<Fact> {
+pub(super) fn facts(
+    study: &Study,
+    data: &StudyMetadata,
+    folder: Option<&RunFolder>,
+    slots: usize,
+) -> Vec<Fact> {
     let mut facts = progress(study, slots);
+    let baseline = model_quality::baseline(study, folder);
+    facts.extend((!baseline.is_empty()).then(|| ("baseline", baseline.join("; "))));
+    facts.extend(model_quality::ensemble(study, folder).map(|text| ("ensemble", text)));
+    facts.extend(
+        model_quality::column_importances(study, folder).map(|text| ("column importances", text)),
+    );
+    facts.extend(repeats(study).map(|repeats| ("best trial", estimate_lines(&repeats).join(" "))));
+    facts.extend(
+        within_noise(study, folder).map(|within| ("best trial", noise_lines(&within).join(" "))),
+    );
+    let excluded: Vec<u32> =
+        study.trials.iter().filter(|trial| trial.is_excluded).map(|trial| trial.id.0).collect();
+    facts.extend((!excluded.is_empty()).then(|| ("excluded trials", truncated_list(&excluded))));
     facts.extend(setup(study, data));
     facts.push(("fingerprint", study.creation.fingerprint.to_string().chars().take(16).collect()));
     facts
@@ -90,16 +111,16 @@ fn trials(trials: &[Trial]) -> String {
     for trial in trials {
         *ends.entry(end_name(trial.end.as_ref())).or_default() += 1;
     }
-    let ends = ends.iter().map(|(end, count)| format!("{count} {}", end.replace('_', " ")));
+    let ends = ends.iter().map(|(end, count)| format!("{count} {end}"));
     let ends: Vec<String> = ends.collect();
     if ends.is_empty() { "0".to_owned() } else { format!("{}: {}", trials.len(), ends.join(", ")) }
 }
 
 fn setup(study: &Study, data: &StudyMetadata) -> Vec<Fact> {
     let Spec { seed, models, search, .. } = &study.creation.spec;
-    let manifest = &study.creation.manifest;
+    let (manifest, caller) = (&study.creation.manifest, study.caller.as_ref());
     let rows: u64 = manifest.partitions.iter().map(|blob| blob.rows).sum();
-    vec![
+    let mut facts = vec![
         (
             "epochs of a trial",
             study.creation.spec.epochs().map_or("any".to_owned(), |epochs| epochs.to_string()),
@@ -115,11 +136,21 @@ fn setup(study: &Study, data: &StudyMetadata) -> Vec<Fact> {
         ("task", task(data)),
         ("model", models.families().collect::<Vec<_>>().join(", ")),
         ("searched", format!("{} parameters", search.space.len())),
-        ("sampler", study_file_value(study, "/search/sampler")),
-        ("policy", policy(study)),
+        (
+            "sampler",
+            caller.map_or_else(
+                || study_file_value(study, "/search/sampler"),
+                |it| it.sampler_name.clone(),
+            ),
+        ),
+        ("policy", caller.map_or_else(|| policy(study), |it| it.pruner_name.clone())),
         ("order", study_file_value(study, "/run/order")),
         ("seed", seed.to_string()),
-    ]
+    ];
+    if study.creation.spec.workload().keeps_slots() {
+        facts.retain(|(label, _)| !["partitions", "rows", "order"].contains(label));
+    }
+    facts
 }
 
 fn task(data: &StudyMetadata) -> String {

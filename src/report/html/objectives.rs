@@ -2,10 +2,9 @@
 //! A trial counts with the values of its best epoch, as it does in the Pareto front.
 
 use super::facts::Best;
-use super::numbers::round_significant;
+use super::importance::Importance;
 use schemars::JsonSchema;
 use serde::Serialize;
-use wallaby_core::search::importance::importance;
 use wallaby_core::spec::Objective;
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
@@ -17,8 +16,8 @@ pub(super) struct ObjectiveResults {
     ranking: Vec<u32>,
     /// The best trial, if any trial has a value.
     best: Option<Best>,
-    /// The importance of each searched parameter, if the results determine it.
-    importance: Option<Vec<Option<f64>>>,
+    #[serde(flatten)]
+    importance: Importance,
 }
 
 impl ObjectiveResults {
@@ -38,14 +37,10 @@ impl ObjectiveResults {
             let by_cost = cost(a).unwrap_or(0.0).total_cmp(&cost(b).unwrap_or(0.0));
             group(a).cmp(&group(b)).then(by_cost)
         });
-        let space = study.overall_space();
-        let result = |trial: &Trial| Some((space.point_of(&trial.config), cost(trial)?));
-        let results: Vec<_> = study.trials.iter().filter_map(result).collect();
-        let shares = importance(space, &results);
         Self {
             ranking: ranking.iter().map(|trial| trial.id.0).collect(),
             best: ranking.first().and_then(|trial| Best::of(trial, value(trial)?)),
-            importance: shares.map(|shares| shares.into_iter().map(round_significant).collect()),
+            importance: Importance::of(study, objective),
         }
     }
 }

@@ -15,6 +15,8 @@ pub(super) struct Axis {
     range: Range,
     /// For each trial: the number, or the index in the list of values.
     at: Vec<Option<f64>>,
+    /// Whether it is a range of integers.
+    integer: bool,
 }
 
 /// What an axis spans.
@@ -35,7 +37,8 @@ pub(super) fn axes(study: &Study) -> Vec<Axis> {
 fn axis(study: &Study, name: &str, domain: &Domain) -> Axis {
     let values = study.trials.iter().map(|trial| trial.config.get(name));
     let at = values.map(|value| axis_position(domain, value?)).collect();
-    Axis { name: name.to_owned(), range: range(domain), at }
+    let integer = matches!(domain, Domain::Int { .. });
+    Axis { name: name.to_owned(), range: range(domain), at, integer }
 }
 
 fn range(domain: &Domain) -> Range {

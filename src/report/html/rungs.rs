@@ -1,7 +1,8 @@
 //! The rungs of successive halving, and the trials that reached each.
 
 use std::collections::BTreeMap;
-use wallaby_core::policy::Halving;
+use wallaby_core::ids::TrialId;
+use wallaby_core::policy::{Auto, Halving};
 use wallaby_core::spec::PolicyKind;
 use wallaby_core::study::Study;
 
@@ -9,18 +10,27 @@ use wallaby_core::study::Study;
 /// the last rung. Empty if the policy does no halving.
 pub(super) fn rungs(study: &Study) -> BTreeMap<u32, Vec<u32>> {
     let mut rungs: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-    let Some(halving) = halving(study.creation.spec.search.policy) else { return rungs };
+    let policy = study.creation.spec.search.policy;
     let epochs = study.creation.spec.budget.epochs;
     for trial in &study.trials {
+        let Some(compared) = rungs_of(trial.id, policy, epochs) else { break };
         let reached = trial.last_epoch().0;
-        let first = halving.cohort_of(trial.id).1.min_epochs;
-        let next = |rung: &u32| rung.checked_mul(halving.eta());
-        let compared = std::iter::successors(Some(first), next).take_while(|rung| *rung < epochs);
-        for rung in compared.chain([epochs]).take_while(|rung| *rung <= reached) {
+        for rung in compared.into_iter().chain([epochs]).take_while(|rung| *rung <= reached) {
             rungs.entry(rung).or_default().push(trial.id.0);
         }
     }
     rungs
+}
+
+/// A trial's rungs before its final epoch.
+fn rungs_of(trial: TrialId, policy: PolicyKind, epochs: u32) -> Option<Vec<u32>> {
+    if let Some(auto) = Auto::of(policy) {
+        return Some(auto.rungs(epochs).collect());
+    }
+    let halving = halving(policy)?;
+    let first = halving.cohort_of(trial).1.min_epochs;
+    let next = |rung: &u32| rung.checked_mul(halving.eta());
+    Some(std::iter::successors(Some(first), next).take_while(|rung| *rung < epochs).collect())
 }
 
 fn halving(policy: PolicyKind) -> Option<Halving> {

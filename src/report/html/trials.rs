@@ -5,14 +5,18 @@ use super::timeline::Timeline;
 use super::viewport::Viewport;
 use crate::format::text::end_name;
 use crate::report::ranking::{mixed_revisions, revisions_of};
-use crate::run::results::best_result;
+use crate::run::results::{attributes, best_result};
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 use wallaby_core::record::TrialEnd;
 use wallaby_core::spec::Direction;
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
+
+/// The most characters of an attribute that the page shows.
+const ATTRIBUTE_CHARS_MAX: usize = 200;
 
 /// All trials. Lists are indexed by trial number; sparse data is keyed by it.
 #[derive(Debug, Default, Serialize, JsonSchema)]
@@ -25,6 +29,12 @@ pub(super) struct Trials {
     from: BTreeMap<u32, (u32, u32)>,
     /// The failure reason of each failed trial.
     failures: BTreeMap<u32, String>,
+    /// The trials whose value is not final: it ranks after those that are.
+    provisional: Vec<u32>,
+    /// The trials that a user has excluded from the ranking.
+    excluded: Vec<u32>,
+    /// For each attribute, the trials' values. Long ones are cut, and become texts.
+    attributes: BTreeMap<String, BTreeMap<u32, Json>>,
     /// In a revised study: the revision of each, such as `2` or `1-2`.
     #[serde(skip_serializing_if = "Option::is_none")]
     revisions: Option<Vec<String>>,
@@ -64,6 +74,9 @@ impl Trials {
             let value = |trial| round_significant(*best_result(trial)?.metrics.get(name)?);
             trials.iter().map(|trial| trial.best.and_then(|_| value(trial))).collect()
         };
+        let numbers = |test: fn(&&Trial) -> bool| {
+            trials.iter().filter(test).map(|trial| trial.id.0).collect()
+        };
         let objective = &study.creation.spec.objective.metric;
         let others = names.iter().filter(|name| **name != objective);
         Self {
@@ -71,6 +84,9 @@ impl Trials {
             ends: trials.iter().map(|trial| end_name(trial.end.as_ref())).collect(),
             from: trials.iter().filter_map(from).collect(),
             failures: trials.iter().filter_map(failure).collect(),
+            provisional: numbers(|trial| trial.best.is_some_and(|best| best.is_provisional)),
+            excluded: numbers(|trial| trial.is_excluded),
+            attributes: attribute_columns(trials),
             revisions: (study.revision() > 1).then(|| trials.iter().map(revisions_of).collect()),
             mixed_revisions: mixed_revisions(study),
             objective: trials.iter().map(|trial| round_significant(best(trial)?.value)).collect(),
@@ -88,6 +104,20 @@ impl Trials {
             best_so_far: best_so_far(study, timeline),
         }
     }
+}
+
+fn attribute_columns(trials: &[Trial]) -> BTreeMap<String, BTreeMap<u32, Json>> {
+    let mut columns: BTreeMap<String, BTreeMap<u32, Json>> = BTreeMap::new();
+    for trial in trials {
+        for (name, mut value) in attributes(trial) {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            if let Some((end, _)) = text.char_indices().nth(ATTRIBUTE_CHARS_MAX) {
+                value = Json::from(format!("{}…", &text[..end]));
+            }
+            columns.entry(name.clone()).or_default().insert(trial.id.0, value);
+        }
+    }
+    columns
 }
 
 fn failure(trial: &Trial) -> Option<(u32, String)> {
@@ -116,6 +146,7 @@ fn best_so_far(study: &Study, timeline: &Timeline) -> Vec<(u64, Option<f64>)> {
     let results = study
         .trials
         .iter()
+        .filter(|trial| !trial.is_excluded)
         .flat_map(|trial| trial.results.iter().map(move |result| (trial, result)));
     let points = results.filter_map(|(trial, result)| {
         let at = timeline.validated.get(&(trial.id, result.epoch))?;

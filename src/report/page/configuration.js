@@ -10,18 +10,14 @@ const FACT_LABELS = {
   "order": "partition order",
 };
 
-// A study of user code without data has placeholders for these.
-const DATA_FACTS = ["partitions", "rows", "order"];
-
 function rangeText({ range, values, low, high, log }) {
   return range === "choice" ? values.join(" | ") : `${low} to ${high}${log ? ", log scale" : ""}`;
 }
 
 // deno-lint-ignore no-unused-vars -- main.js calls it
 function showConfiguration() {
-  const hasData = facts.get("rows") !== "1 training, 1 validation";
   // The overview has the trial counts.
-  const isShown = label => label !== "trials" && (hasData || !DATA_FACTS.includes(label));
+  const isShown = label => label !== "trials";
   const { config = {}, metrics = {} } = objective.best ?? {};
   const searched = new Set(parameters.map(({ name }) => name));
   const lists = {

@@ -14,7 +14,9 @@ const parameterNamed = (name, otherwise) => {
   return at < 0 ? otherwise : at;
 };
 let across = parameterNamed(chosen.get("across"), byImportance[0]);
-let upwards = parameterNamed(chosen.get("upwards"), byImportance[1]);
+// Conditional parameters may exclude each other.
+const occursWithAcross = at => at !== across && ranked.some(trial => parameters[at].at[trial] !== null && parameters[across].at[trial] !== null);
+let upwards = parameterNamed(chosen.get("upwards"), byImportance.find(occursWithAcross));
 
 // Where a trial lies on a parameter, from 0 to 1.
 function shareOf(parameter, trial) {
@@ -118,7 +120,7 @@ function parameterChoice(label, at, choose) {
 }
 
 function showContour() {
-  if (parameters.length < 2 || ranked.length < CONTOUR_TRIALS_MIN) return;
+  if (upwards === undefined || ranked.length < CONTOUR_TRIALS_MIN) return;
   const { frame, controls } = section("Contour plot",
     `One point per trial. The shading is the mean rank of nearby trials by ${objective.metric}, paler where there are few.`, { isHalf: true });
   const redrawn = (name, choose) => at => {

@@ -9,9 +9,11 @@ const goals = [{ metric: content.metric, maximize: content.maximize }, ...conten
 
 // The objective that the plots, the ranks and the best trial refer to.
 const objectiveAt = Math.max(0, goals.findIndex(({ metric }) => metric === chosen.get("objective")));
+const ofFirstObjective = Object.fromEntries(
+  ["best", "importance", "importance_errors", "no_importance"].map(name => [name, content[name]]));
 const objective = {
   ...goals[objectiveAt],
-  ...[{ ranking: trials.ranking, best: content.best, importance: content.importance }, ...content.other_results][objectiveAt],
+  ...[{ ranking: trials.ranking, ...ofFirstObjective }, ...content.other_results][objectiveAt],
   values: trials.ends.map((_, trial) => valueAtBest(trial, goals[objectiveAt].metric)),
 };
 const ranks = new Array(trialCount);
@@ -21,16 +23,16 @@ let units, start, term, attempt;
 readUnits(content.units);
 const ranked = objective.ranking.filter(trial => objective.values[trial] !== null);
 
-// How a trial ended, by its name in the JSON.
-const STATE_NAMES = {
-  completed: "completed",
-  stopped: "pruned",
-  out_of_budget: "out of budget",
-  cancelled: "cancelled",
-  failed: "failed",
-  unfinished: "unfinished",
-};
-const stateOf = trial => STATE_NAMES[trials.ends[trial]];
+// The trials whose values can be compared with the winner's: the final ones, if there are any.
+const provisional = new Set(trials.provisional);
+const comparable = ranked.every(trial => provisional.has(trial)) ? ranked : ranked.filter(trial => !provisional.has(trial));
+
+// A trial's states, as the command line and trials.csv name them.
+const STATES = ["completed", "stopped", "out_of_budget", "cancelled", "failed", "unfinished"];
+const stateOf = trial => trials.ends[trial];
+
+// A command or function has no partitions.
+const hasPartitions = facts.has("partitions");
 
 // The trials that are marked in every figure.
 const marked = new Set(chosen.get("trials").split(" ").filter(Boolean).map(Number).filter(trial => trial in trials.ends));

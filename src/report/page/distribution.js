@@ -1,9 +1,10 @@
-// How many trials come to a value of the objective, or to a better one.
+// The empirical distribution function (EDF) of the objective.
 
 function distribution() {
-  const values = ranked.map(trial => objective.values[trial]);
+  const sign = objective.maximize ? -1 : 1;
+  const values = comparable.map(trial => objective.values[trial]).sort((a, b) => sign * (a - b));
   const log = wantsLog(values);
-  const steps = values.map((value, rank) => [value, (rank + 1) / trialCount]);
+  const steps = values.map((value, rank) => [value, (rank + 1) / values.length]);
   const words = ([{ value }]) =>
     `${Math.round(100 * value[1])}% of trials reach ${number(value[0])} or better`;
   return {
@@ -19,8 +20,8 @@ function distribution() {
 }
 
 function showDistribution() {
-  if (ranked.length < 2) return;
+  if (comparable.length < 2) return;
   const { frame } = section("Empirical distribution (EDF)",
-    "The fraction of trials that reach a given objective value or better.", { isHalf: true });
+    `Of ${comparable.length} trials with a comparable value, the fraction that reach a given one or better.`, { isHalf: true });
   figure(frame, 340, distribution);
 }

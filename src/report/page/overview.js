@@ -27,13 +27,13 @@ function showProgress() {
   const total = Math.max(content.trials_max, trialCount);
   const countOf = state => trials.ends.filter(end => end === state).length;
   const [bar, legend] = [element("div", "bar"), element("p", "legend")];
-  for (const [state, name] of Object.entries(STATE_NAMES)) {
+  for (const state of STATES) {
     const count = countOf(state);
     if (count === 0) continue;
     const part = element("i", "is-" + state);
     part.style.width = `${100 * count / total}%`;
     bar.append(part);
-    legend.append(element("span", "", element("i", "is-" + state), `${count} ${name}`), " ");
+    legend.append(element("span", "", element("i", "is-" + state), `${count} ${state}`), " ");
   }
   const finished = headlineValue(`${trialCount - countOf("unfinished")} of ${total}`, "trials finished");
   document.querySelector("#progress div").replaceChildren(finished, bar, legend);
@@ -58,7 +58,7 @@ function showFailedButton(text) {
   const button = element("button", "link", text);
   button.addEventListener("click", () => {
     const filter = document.getElementById("filter");
-    filter.value = "state=failed";
+    filter.value = "end=failed";
     filter.oninput();
     chooseTab("trials");
     filter.focus();
@@ -85,7 +85,7 @@ function showBest() {
   };
   if (!best) return place.replaceChildren(element("p", "note", "So far, no trial has a result."));
   const others = goals.filter(({ metric }) => metric !== objective.metric).map(({ metric }) => `${metric} ${number(best.metrics[metric])}`);
-  const where = [`trial ${best.trial}`, `epoch ${best.epoch}${content.epochs ? ` of ${content.epochs}` : ""}`, ...others].join(" · ");
+  const where = [`trial ${best.trial}`, `epoch ${best.epoch}${best.epoch <= content.epochs ? ` of ${content.epochs}` : ""}`, ...others].join(" · ");
   const list = element("dl", "scroll");
   pairs(list, parameters.filter(({ name }) => Object.hasOwn(best.config, name)).map(parameter => {
     const text = best.config[parameter.name];
@@ -93,6 +93,9 @@ function showBest() {
   }));
   place.replaceChildren(headlineValue(number(best.value), objective.metric), element("p", "note", where), list);
   if (trials.mixed_revisions) place.append(element("p", "note", `Note: ${trials.mixed_revisions}.`));
+  if (facts.has("best trial") && objective.metric === content.metric) {
+    place.append(element("p", "note", `Note: ${facts.get("best trial")}.`));
+  }
   if (content.selection && objective.metric === content.metric) {
     place.append(element("p", "note", `An optimistic selection score: ${content.selection}. Set data.test for an unbiased one.`));
   }

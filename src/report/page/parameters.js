@@ -25,10 +25,26 @@ function parallelAxis(parameter, dim) {
   };
   if (parameter.range === "choice") {
     const axisLabel = { ...shared.axisLabel, formatter: text => cut(text, 14), interval: parameter.values.length > 25 ? "auto" : 0 };
-    return { ...shared, type: "category", data: parameter.values, axisLabel };
+    return { ...shared, type: "category", data: [...(isOptional(parameter) ? [NOT_SET] : []), ...parameter.values], axisLabel };
   }
-  const { low, high, log } = parameter;
-  return { ...shared, type: log ? "log" : "value", min: low, max: high };
+  const { low, high, log, integer } = parameter;
+  const min = isOptional(parameter) ? placeOfNotSet(parameter) : low;
+  const formatter = value => {
+    if (value < low && !isNear(value, low)) return isNear(value, min) ? NOT_SET : "";
+    return integer && !isNear(value, Math.round(value)) ? "" : number(value);
+  };
+  const axisLabel = { ...shared.axisLabel, formatter: value => (formatter(value) ? `{shown|${formatter(value)}}` : ""), backgroundColor: undefined };
+  axisLabel.rich = { shown: { color: palette.ink, backgroundColor: palette.card, padding: [1, 3], borderRadius: 2 } };
+  return { ...shared, type: log ? "log" : "value", min, max: high, axisLabel, ...(integer && { minInterval: 1 }) };
+}
+
+// A trial without a conditional parameter crosses its axis at this label, below the range.
+const NOT_SET = "not set";
+const isOptional = parameter => parameter.at?.includes(null);
+const isNear = (a, b) => Math.abs(a - b) <= 1e-6 * Math.max(Math.abs(a), Math.abs(b));
+
+function placeOfNotSet({ low, high, log }) {
+  return log ? low * (low / high) ** 0.2 : low - 0.2 * (high - low);
 }
 
 // The objective as the last axis, with the range that its values ask for.
@@ -41,7 +57,8 @@ function parallel() {
   const axes = [...parameters.map(parallelAxis), objectiveAxis(parameters.length)];
   const place = (parameter, trial) => {
     const at = parameter.at[trial];
-    return at !== null && parameter.range === "choice" ? parameter.values[at] : at;
+    if (parameter.range === "choice") return at === null ? NOT_SET : parameter.values[at];
+    return at ?? placeOfNotSet(parameter);
   };
   const line = trial => {
     const result = objective.values[trial];
@@ -65,6 +82,7 @@ function parallel() {
 }
 
 function showParallel() {
+  if (parameters.length === 0 || trialCount === 0) return;
   const { frame, controls } = section("Parallel coordinates",
     "One line per trial. Drag along an axis to filter by a range; click the axis to clear it." + ofSome);
   ramp(controls);
@@ -89,7 +107,8 @@ function selectOnAxes(chart) {
 function parameterAxis(parameter) {
   const name = { name: cut(parameter.name, 40), nameGap: 28 };
   if (parameter.range === "numbers") {
-    return numberAxis(name.name, { ...name, type: parameter.log ? "log" : "value", min: parameter.low, max: parameter.high });
+    const range = { min: parameter.low, max: parameter.high, ...(parameter.integer && { minInterval: 1 }) };
+    return numberAxis(name.name, { ...name, type: parameter.log ? "log" : "value", ...range });
   }
   const formatter = at => cut(parameter.values[at] ?? "", 12);
   const last = parameter.values.length - 0.5;
@@ -103,7 +122,7 @@ function against(parameter) {
   const dot = trial => {
     const at = parameter.at[trial] + (parameter.range === "choice" ? jitter(trial) : 0);
     const { color, opacity } = lineOf(trial);
-    return { trial, value: [at, objective.values[trial]], itemStyle: { color, opacity } };
+    return { trial, value: [at, objective.values[trial]], symbol: symbolOf(trial), itemStyle: { color, opacity } };
   };
   const known = drawingOrder().filter(trial => objective.values[trial] !== null && parameter.at[trial] !== null);
   return {
@@ -118,13 +137,15 @@ function against(parameter) {
 }
 
 function showAgainst() {
+  const shown = parameters.filter(({ at }) => ranked.some(trial => at[trial] !== null));
+  if (shown.length === 0) return;
   const { frame, controls } = section("Slice plots",
-    "The objective against each hyperparameter, one point per trial. Categorical values are jittered." + ofSome);
+    "The objective against each hyperparameter, one point per trial. Categorical values are jittered." + ofProvisional + ofSome);
   ramp(controls);
   const many = document.createElement("div");
   many.className = "many";
   frame.append(many);
-  for (const parameter of parameters) {
+  for (const parameter of shown) {
     figure(many, 250, () => against(parameter), { name: parameter.name });
   }
 }

@@ -10,7 +10,21 @@ function pairs(list, rows) {
 // How a trial ended, and why if it failed.
 function endInWords(trial) {
   const why = trials.failures[trial];
-  return stateOf(trial) + (why === undefined ? "" : ": " + why);
+  return stateOf(trial) + (why === undefined ? "" : ": " + why) + (trials.excluded.includes(trial) ? ", excluded" : "");
+}
+
+// More attributes are offered under "Columns".
+const ATTRIBUTES_SHOWN = 4;
+
+function attributeColumn([name, values], at) {
+  const text = value => (typeof value === "string" ? value : typeof value === "number" && !Number.isInteger(value) ? number(value) : JSON.stringify(value));
+  const areNumbers = Object.values(values).every(value => typeof value === "number");
+  return {
+    head: `attribute.${name}`,
+    text: trial => (trial in values ? text(values[trial]) : "–"),
+    key: trial => (trial in values ? (areNumbers ? values[trial] : text(values[trial])) : null),
+    isExtra: at >= ATTRIBUTES_SHOWN,
+  };
 }
 
 // Head, text and what to sort by, of each column; whether its cells are buttons that mark, and whether the ranking
@@ -26,14 +40,16 @@ function columns() {
     ...(content.others.length ? [{ head: "Pareto front", id: "front", text: trial => (front.has(trial) ? "yes" : "no"), key: trial => Number(!front.has(trial)) }] : []),
     plain("best epoch", trial => trials.best_epoch[trial]),
     plain("epochs", trial => born(trial) + trials.epochs[trial]),
-    { head: "state", id: "end", text: endInWords, key: trial => trials.ends[trial] },
+    { head: "end", text: endInWords, key: trial => trials.ends[trial], values: STATES },
     ...(trials.revisions ? [{ head: "revision", text: trial => trials.revisions[trial], key: trial => parseInt(trials.revisions[trial]) }] : []),
     ...parameters.map(parameter => ({
       head: parameter.name,
       text: trial => valueOf(parameter, trial),
       key: trial => parameter.at[trial],
+      values: parameter.values,
     })),
     ...metrics.map(metric => ({ ...plain(metric, trial => valueAtBest(trial, metric)), isExtra: true })),
+    ...Object.entries(trials.attributes).map(attributeColumn),
     ...(Object.keys(content.notes).length ? [{ head: "note", text: trial => content.notes[trial] ?? "", key: trial => content.notes[trial] ?? null }] : []),
   ];
 }
@@ -134,14 +150,21 @@ function sorted(list, key, descending) {
 // All words must stand in a row; `accuracy>0.9` compares a column.
 function filterOf(all) {
   const typed = chosen.get("filter").toLowerCase().replace(/\s*(<=|>=|=|<|>)\s*/g, "$1");
+  const problem = document.getElementById("filter-problem");
+  problem.textContent = "";
+  const named = name => all.find(one => nameOfColumn(one).toLowerCase() === name)
+    ?? all.find(one => one.head.replaceAll(" ", "_").toLowerCase() === name);
   const tests = typed.split(/\s+/).filter(Boolean).map(word => {
-    const [, name, sign, value] = word.match(/^(.+?)(<=|>=|=|<|>)(.+)$/) || [];
-    const column = all.find(one => nameOfColumn(one).toLowerCase() === name)
-      ?? all.find(one => one.head.replaceAll(" ", "_").toLowerCase() === name);
+    const [, name, sign, given] = word.match(/^(.+?)(<=|>=|=|<|>)(.+)$/) || [];
+    const column = named(name) ?? named(name === "state" ? "end" : `attribute.${name}`);
+    const value = column?.values === STATES && given === "pruned" ? "stopped" : given;
+    const canOccur = one => one.toLowerCase().split(" ")[0] === value || Number(one) === Number(value);
+    if (name && !column) problem.textContent = `There is no column ${name}.`;
+    else if (sign === "=" && column.values?.some(canOccur) === false) problem.textContent = `${name} is one of ${column.values.join(", ")}.`;
     if (!column) return trial => trials.ends[trial] === word || all.some(one => one.isShown && one.text(trial).toLowerCase().includes(word));
     const found = trial => Number(column.text(trial));
     const limit = Number(value);
-    // The key too: `state=failed` whatever the error, and `stopped`, which is the command line's name for pruned.
+    // The key too: `end=failed` whatever the error.
     if (Number.isNaN(limit)) return trial => [column.text(trial), column.key(trial)].some(it => String(it).toLowerCase() === value);
     return {
       "<": trial => found(trial) < limit, ">": trial => found(trial) > limit, "=": trial => found(trial) === limit,

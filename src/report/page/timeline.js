@@ -50,7 +50,7 @@ function slotName(at) {
 function unitInWords(at) {
   const partition = units.partition[at];
   const lines = [
-    `<b>trial ${units.trial[at]}</b>, epoch ${units.epoch[at]}, ${partition < 0 ? "validation" : "partition " + partition}`,
+    `<b>trial ${units.trial[at]}</b>, epoch ${units.epoch[at]}${partition < 0 ? ", validation" : hasPartitions ? ", partition " + partition : ""}`,
     `loss ${number(units.loss[at])}`,
     `${escaped(slotName(units.slot[at]))}, ${number(units.millis[at])} ms from ${number(start[at] / clock.millis)} ${clock.unit}`,
     `attempt ${units.retried[at] || 1} (term ${term[at]}, assignment ${attempt[at]})`,
@@ -59,7 +59,7 @@ function unitInWords(at) {
 }
 
 function failureInWords(failed) {
-  const what = failed.partition < 0 ? "validation" : "partition " + failed.partition;
+  const what = failed.partition < 0 ? "validation" : hasPartitions ? "partition " + failed.partition : "training";
   return `<b>failed: trial ${failed.trial}</b>, epoch ${failed.epoch}, ${what}<br>${escaped(failed.why)}`;
 }
 

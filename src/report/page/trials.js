@@ -19,6 +19,11 @@ const drawnWorstFirst = [...drawable()].reverse();
 const isDrawn = new Set(drawnWorstFirst);
 const ofSome = drawnWorstFirst.length < trialCount ? ` Shows the best ${drawnWorstFirst.length / 2} trials and a sample of the rest.` : "";
 
+// A value that is not final must not look like one that is.
+const hasProvisional = comparable.length < ranked.length;
+const symbolOf = trial => (hasProvisional && provisional.has(trial) ? "triangle" : "circle");
+const ofProvisional = hasProvisional ? " Triangles are trials that have not completed." : "";
+
 // Worst first, so that the best lies on top; marked trials above all.
 function drawingOrder() {
   return [...drawnWorstFirst.filter(trial => !marked.has(trial)), ...marked];
@@ -78,6 +83,7 @@ function curveInWords(trial, values) {
 }
 
 function showCurves() {
+  if (!trials.epochs.some((epochs, trial) => born(trial) + epochs > 1)) return;
   const { frame, controls } = section("Learning curves",
     "One line per trial, up to its last validated epoch." + ofSome, { isHalf: true });
   const choose = name => value => {
@@ -114,7 +120,8 @@ let hidesStopped = chosen.get("stopped") === "no";
 function bestOverTrials(shown) {
   const better = objective.maximize ? Math.max : Math.min;
   let best = null;
-  return [...shown].sort((a, b) => a - b).map(trial => {
+  const counted = new Set(comparable);
+  return shown.filter(trial => counted.has(trial)).sort((a, b) => a - b).map(trial => {
     best = best === null ? objective.values[trial] : better(best, objective.values[trial]);
     return [trial, best];
   });
@@ -150,7 +157,7 @@ function optimisationHistory() {
   const words = at => `${trialInWords(at.data.trial)}<br>epoch ${at.data.epoch}: ${number(at.data.value[1])}`;
   const dot = ({ trial, epoch, at, value }) => {
     const { color, opacity } = lineOf(trial);
-    return { trial, epoch, value: [at, value], itemStyle: { color, opacity } };
+    return { trial, epoch, value: [at, value], symbol: symbolOf(trial), itemStyle: { color, opacity } };
   };
   const overTime = bestOverTime().map(([at, best]) => [at / clock.millis, best]);
   if (overTime.length) overTime.push([lastMoment / clock.millis, overTime.at(-1)[1]]);
@@ -187,7 +194,7 @@ function choice(label, options, chosen, choose) {
 
 function showHistory() {
   const { frame, controls } = section("Optimisation history",
-    "The line is the best value so far. Crosses are failed trials, dashed lines interruptions." + ofSome, { place: "overview-plots" });
+    "The line is the best value so far. Crosses are failed trials, dashed lines interruptions." + ofProvisional + ofSome, { place: "overview-plots" });
   const kept = (name, keep) => value => {
     keep(value);
     chosen.set(name, value);
@@ -197,6 +204,6 @@ function showHistory() {
   controls.append(
     choice("X axis ", { "": "trial", time: "time" }, isOverTrials ? "" : "time", kept("over", value => { isOverTrials = value !== "time"; })),
     choice("Scale ", SCALES, chosenScale, kept("scale", value => { chosenScale = value; })),
-    choice("Pruned ", { "": "shown", no: "hidden" }, chosen.get("stopped"), kept("stopped", value => { hidesStopped = value === "no"; })));
+    choice("Stopped trials ", { "": "shown", no: "hidden" }, chosen.get("stopped"), kept("stopped", value => { hidesStopped = value === "no"; })));
   const chart = figure(frame, 290, optimisationHistory);
 }

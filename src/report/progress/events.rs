@@ -8,7 +8,9 @@ use serde_json::{Value as Json, json};
 use std::io::Write;
 use wallaby_actors::clock::Clock;
 use wallaby_core::ids::Timestamp;
-use wallaby_core::record::{Conclusion, Decision, JournalEntry, Record, TrialEnd};
+use wallaby_core::record::{
+    Conclusion, Decision, JournalEntry, Origin, Record, Steering, TrialEnd,
+};
 use wallaby_core::study::Study;
 use wallaby_core::unit::UnitStep;
 
@@ -38,10 +40,28 @@ fn with_timestamp(mut event: Json, at: Timestamp) -> Json {
 fn event(study: &Study, record: &Record) -> Option<Json> {
     Some(match record {
         Record::TermBegan { term, .. } => json!({"event": "term_began", "term": term.0}),
-        Record::TrialProposed { trial, config, from } => json!({
-            "event": "trial_proposed", "trial": trial.0, "config": json::config(config),
-            "from": from.map(|(donor, epoch)| json!({"trial": donor.0, "epoch": epoch.0})),
-        }),
+        Record::TrialProposed { trial, config, from, origin } => {
+            let mut event = json!({
+                "event": "trial_proposed", "trial": trial.0, "config": json::config(config),
+                "from": from.map(|(donor, epoch)| json!({"trial": donor.0, "epoch": epoch.0})),
+            });
+            match origin {
+                Some(Origin::Repeat { of, .. }) => event["repeat_of"] = json!(of.0),
+                Some(Origin::Clone { of, .. }) => event["clone_of"] = json!(of.0),
+                None => {}
+            }
+            event
+        }
+        Record::TrialSteered { trial, steering, .. } => {
+            let action = match steering {
+                Steering::Stop => "stop",
+                Steering::Extend { .. } => "extend",
+                Steering::Exclude => "exclude",
+                Steering::Include => "include",
+                Steering::Clone { .. } => "clone",
+            };
+            json!({"event": "trial_steered", "trial": trial.0, "action": action})
+        }
         Record::ConfigEnqueued { config, .. } => {
             json!({"event": "config_enqueued", "config": json::config(config)})
         }
@@ -75,7 +95,7 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
             "event": "trial_rolled_back", "trial": trial.0, "epoch": epoch.0, "visited": visited,
         }),
         Record::TrialEnded { trial, end } => {
-            json!({"event": "trial_ended", "trial": trial.0, "end": end_name(Some(end)), "detail": detail(end)})
+            json!({"event": "trial_ended", "trial": trial.0, "end": end_name(Some(end)), "detail": detail(end), "best": best(study)})
         }
         Record::StudyPaused { cause } => {
             json!({"event": "study_paused", "cause": pause_reason(cause)})
@@ -97,19 +117,25 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
             };
             json!({"event": "study_ended", "cause": cause})
         }
-        Record::StudyCreated(_) => return None,
+        Record::StudyCreated(_)
+        | Record::SearchChanged(_)
+        | Record::TrialAnnotated { .. }
+        | Record::CallerNoted(_) => return None,
     })
 }
 
 fn epoch_finished(study: &Study, trial: &wallaby_core::trial::Trial) -> Json {
     let result = trial.results.last();
     let (done, total) = study.progress_units();
-    let best = study.best().map(|(id, best)| json!({"trial": id.0, "objective": best.value}));
     json!({
         "event": "epoch_finished", "trial": trial.id.0, "epoch": result.map(|r| r.epoch.0),
-        "metrics": result.map(|r| json::metrics(&r.metrics)), "best": best,
+        "metrics": result.map(|r| json::metrics(&r.metrics)), "best": best(study),
         "done": done / total.max(1.0),
     })
+}
+
+fn best(study: &Study) -> Option<Json> {
+    study.best().map(|(id, best)| json!({"trial": id.0, "objective": best.value}))
 }
 
 fn detail(end: &TrialEnd) -> Option<String> {

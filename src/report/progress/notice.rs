@@ -3,10 +3,15 @@
 use wallaby_core::ids::Epoch;
 use wallaby_core::record::{JournalEntry, Record, TrialEnd};
 use wallaby_core::study::Study;
-use wallaby_core::unit::Failure;
+use wallaby_core::unit::{Failure, Unit};
 
 /// The notice for a new warning, a failure, a rollback or a trial that ends early.
 pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
+    // A command or function has no partitions.
+    let place = |unit: &Unit| match study.creation.spec.workload().keeps_slots() {
+        true => format!("{} {}", unit.trial, unit.epoch),
+        false => unit.to_string(),
+    };
     match &entry.record {
         Record::UnitCommitted(commit) => {
             let mut warnings = commit.output.program.as_ref()?.warnings.iter();
@@ -17,10 +22,10 @@ pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
         }
         // The closing lines quote it in full.
         Record::UnitFailed { unit, failure: Failure::Misread(_), .. } => {
-            Some(format!("{unit}: its output is ambiguous"))
+            Some(format!("{}: its output is ambiguous", place(unit)))
         }
         Record::TrialEnded { end: TrialEnd::Failed(Failure::Misread(_)), .. } => None,
-        Record::UnitFailed { unit, failure, .. } => Some(format!("{unit}: {failure}")),
+        Record::UnitFailed { unit, failure, .. } => Some(format!("{}: {failure}", place(unit))),
         Record::TrialRolledBack { trial, epoch, visited, .. } => {
             let from = if (*epoch, *visited) == (Epoch(1), 0) {
                 "from its start".to_owned()

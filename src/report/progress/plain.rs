@@ -15,11 +15,13 @@ use wallaby_core::unit::UnitStep;
 pub(crate) struct PlainReporter<W> {
     out: W,
     estimator: ProgressEstimator,
+    /// The best trial as the last line named it.
+    shown_best: Option<String>,
 }
 
 impl<W: Write + Send> PlainReporter<W> {
     pub(crate) fn new(out: W) -> Self {
-        Self { out, estimator: ProgressEstimator::default() }
+        Self { out, estimator: ProgressEstimator::default(), shown_best: None }
     }
 
     fn line(&mut self, line: &str) {
@@ -33,14 +35,15 @@ impl<W: Write + Send> PlainReporter<W> {
         let percent = (100.0 * estimate.done).floor();
         let left = estimate.seconds_left.map_or("?".to_owned(), duration);
         let spec = &study.creation.spec;
-        let epochs = epoch_limit_suffix(spec.budget.epochs);
+        let epochs = epoch_limit_suffix(study.epochs_of(trial));
         let metrics: Vec<String> = result
             .metrics
             .iter()
             .filter(|(name, _)| is_key_metric(spec, name))
             .map(|(name, value)| format!("{name} {}", number(*value)))
             .collect();
-        let best = study.best().map(|(id, best)| format!("best {} ({id})", number(best.value)));
+        let best = best_text(study);
+        self.shown_best.clone_from(&best);
         self.line(&format!(
             "{percent:>3}%  {:<9}  epoch {}{epochs}  {}  | {}  left {left}",
             trial.id.to_string(),
@@ -49,6 +52,10 @@ impl<W: Write + Send> PlainReporter<W> {
             best.unwrap_or_default(),
         ));
     }
+}
+
+fn best_text(study: &Study) -> Option<String> {
+    study.best().map(|(id, best)| format!("best {} ({id})", number(best.value)))
 }
 
 impl<W: Write + Send> ProgressReporter for PlainReporter<W> {
@@ -65,6 +72,12 @@ impl<W: Write + Send> ProgressReporter for PlainReporter<W> {
             _ => {
                 if let Some(text) = notice(study, entry) {
                     self.line(&format!("      {text}"));
+                }
+                // A return value counts only once its trial has ended.
+                if let (Record::TrialEnded { .. }, Some(best)) = (&entry.record, best_text(study))
+                    && self.shown_best.replace(best.clone()).as_ref() != Some(&best)
+                {
+                    self.line(&format!("      {best}"));
                 }
             }
         }

@@ -30,6 +30,7 @@ fn failure_lines_for(
         None => format!("`wallaby retry {study}`"),
         Some(HostKind::Call) => "`retry()` of the study that `wallaby.run` returns".to_owned(),
         Some(HostKind::Loop) => "`loop.study.retry()`, while the loop has trials left,".to_owned(),
+        Some(HostKind::Optuna) => "`study.enqueue_trial(trial.params)` in Python".to_owned(),
     };
     let head = (failed > 0).then(|| format!("{count} failed; {retry} runs failed trials again"));
     let lines = groups.iter().take(GROUPS_MAX).map(|FailureGroup { error, trials }| {
@@ -62,6 +63,7 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
         ));
     }
     lines.extend(exhausted_space(study));
+    lines.extend(crate::report::winner::repeat_warnings(study, title));
     lines.extend(crate::report::ranking::mixed_revisions(study));
     for (_, error) in study.health.quarantined() {
         lines.push(format!("a node was quarantined, see `wallaby status`: {error}"));
@@ -86,9 +88,9 @@ fn exhausted_space(study: &Study) -> Option<String> {
     let creation = &study.creation;
     let budget = creation.spec.budget.trials?;
     let is_stated = creation.stated.as_ref().is_some_and(|stated| stated.contains("budget.trials"));
-    let tried = study.trials.len();
+    let tried = study.trials.len() - study.clones as usize;
     let is_exhausted = study.phase == Phase::Ended(Conclusion::TrialsSpent)
-        && tried < budget as usize
+        && tried + (study.repeats_left() as usize) < budget as usize
         && !study.gave_up()
         && Population::of(&creation.spec).is_none();
     (is_stated && is_exhausted).then(|| {

@@ -14,6 +14,7 @@ use std::{env, fs, io};
 use wallaby_blobs::BlobStore;
 use wallaby_core::models::Models;
 use wallaby_core::record::Creation;
+use wallaby_core::value::Value;
 use wallaby_programs::FOLDER;
 use wallaby_programs::project::archive;
 
@@ -27,6 +28,9 @@ const CALL_HEADER: &str =
 /// The whole script of a `wallaby.Loop`, and the function in it. Frozen likewise.
 const LOOP_SCRIPT: &str = "from wallaby.loop import pass_on\n";
 const LOOP_FUNCTION: &str = "pass_on";
+
+/// The `model.function` of a study of `wallaby.optuna`, which has no script. Frozen likewise.
+const IN_CALLER: &str = "study_code.py:objective_in_caller";
 
 /// The Python process that a study's trials cannot run without.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +46,8 @@ pub(crate) enum HostKind {
     Call,
     /// A `wallaby.Loop`, which evaluates the trials itself.
     Loop,
+    /// A study of `wallaby.optuna`, whose trials the caller asks for.
+    Optuna,
 }
 
 /// What the code is needed for.
@@ -55,6 +61,9 @@ pub(crate) enum Purpose {
 impl PythonHost {
     /// For code that runs in place. `None` if any process can load it.
     fn for_models(models: &Models) -> Option<Self> {
+        if models.0.first()?.get("function").and_then(Value::as_text) == Some(IN_CALLER) {
+            return Some(Self { kind: HostKind::Optuna, missing_script: None });
+        }
         let entry = GeneratedEntry::of(models)?;
         match fs::read_to_string(entry.folder.join(&entry.script)) {
             Ok(script) => Self::from_script(&script),
@@ -90,6 +99,14 @@ impl PythonHost {
         Self::for_recorded(&RecordedStudy::read_snapshot(folder.clone()).ok()?)
     }
 
+    /// Set if the run is a study of `wallaby.optuna`. Does not read the journal.
+    pub(crate) fn for_ask_and_tell(folder: &RunFolder) -> Option<Self> {
+        let document = fs::read_to_string(folder.join("study.json")).ok()?;
+        document
+            .contains(IN_CALLER)
+            .then_some(Self { kind: HostKind::Optuna, missing_script: None })
+    }
+
     fn from_script(script: &str) -> Option<Self> {
         let kind = if script.starts_with(CALL_HEADER) {
             HostKind::Call
@@ -104,6 +121,7 @@ impl PythonHost {
     /// Whether the host has started this process, and can run its trials.
     pub(crate) fn is_attached(&self) -> bool {
         match self.kind {
+            HostKind::Optuna => false,
             // Its trials are forks, which need no script.
             HostKind::Call => env::var_os("WALLABY_CALLER").is_some(),
             HostKind::Loop => {
@@ -135,6 +153,7 @@ impl PythonHost {
         let cause = match self.kind {
             HostKind::Call => "only the script or notebook that called `wallaby.run` has its code",
             HostKind::Loop => "its trials are evaluated by a `wallaby.Loop`",
+            HostKind::Optuna => "its trials are started and stopped by `wallaby.optuna`",
         };
         let remedy = match (purpose, self.kind) {
             (Purpose::RunTrials, HostKind::Call) => {
@@ -144,6 +163,9 @@ impl PythonHost {
             (Purpose::RunTrials, HostKind::Loop) => {
                 "create the same loop again to resume the study, with more `trials` to extend it; \
                  `loop.study.retry()` works while that loop has trials left"
+            }
+            (Purpose::RunTrials, HostKind::Optuna) => {
+                "load the study in Python, and use its `optimize`, `enqueue_trial` or `stop`"
             }
             (Purpose::Retrain, _) => {
                 "to verify or retrain trials, define the function or class in a file, and run a \
@@ -173,6 +195,7 @@ pub(crate) fn resume_advice(host: Option<&PythonHost>, run: &Path) -> String {
         None => format!("`{}`", resume_command(run)),
         Some(HostKind::Call) => "repeating the `wallaby.run` call".to_owned(),
         Some(HostKind::Loop) => "creating the same `wallaby.Loop` again".to_owned(),
+        Some(HostKind::Optuna) => "loading it in Python and calling `optimize`".to_owned(),
     }
 }
 

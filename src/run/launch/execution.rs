@@ -23,6 +23,7 @@ pub(crate) struct Execution {
     /// `None` if the units run through a model family.
     pub(crate) program: Option<ProgramKind>,
     pub(crate) seed: u64,
+    pub(crate) partitions_per_epoch: Option<u32>,
     /// The families that its trials may name.
     pub(crate) registry: Registry,
     pub(crate) devices: Devices,
@@ -93,9 +94,14 @@ impl Execution {
     }
 
     fn family_executor(&self, hosting: Hosting) -> FamilyExecutor {
-        let families = self.registry.clone();
-        let devices = self.devices.clone();
-        FamilyExecutor { families, devices, data: Arc::clone(&self.data), seed: self.seed, hosting }
+        FamilyExecutor {
+            families: self.registry.clone(),
+            devices: self.devices.clone(),
+            data: Arc::clone(&self.data),
+            seed: self.seed,
+            partitions_per_epoch: self.partitions_per_epoch,
+            hosting,
+        }
     }
 
     fn worker_executor(&self, kind: ProgramKind, hosting: Hosting) -> WorkerExecutor {

@@ -102,6 +102,7 @@ impl ExecutionHost {
         Ok(Execution {
             program: registry.built_in_program(spec.workload()),
             seed: spec.seed,
+            partitions_per_epoch: spec.partitions_per_epoch,
             registry,
             devices: self.devices.clone(),
             data: Arc::new(data),

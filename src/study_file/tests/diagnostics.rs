@@ -152,15 +152,15 @@ fn search_section_errors() {
         ),
         (
             "policy = 'ahsa'",
-            "search.policy = \"ahsa\": expected one of none, median, halving, hyperband, asha, pbt, pb2; did you mean \"asha\"?",
+            "search.policy = \"ahsa\": expected one of none, auto, median, halving, hyperband, asha, pbt, pb2; did you mean \"asha\"?",
         ),
         (
             "policy = { eta = 3 }",
-            "search.policy.name: missing, expected one of none, median, halving, hyperband, asha, pbt, pb2",
+            "search.policy.name: missing, expected one of none, auto, median, halving, hyperband, asha, pbt, pb2",
         ),
         (
             "policy = { name = 'medan' }",
-            "search.policy.name = \"medan\": expected one of none, median, halving, hyperband, asha, pbt, pb2; did you mean \"median\"?",
+            "search.policy.name = \"medan\": expected one of none, auto, median, halving, hyperband, asha, pbt, pb2; did you mean \"median\"?",
         ),
         (
             "policy = { name = 'asha', eta = 1 }",

@@ -24,14 +24,15 @@ const resume = button("Resume", () => ask(here + "/resume", {}), true);
 const cancel = button("Cancel", async () => {
   if (confirm("Cancel this study? It stops after its running work units and keeps its results.")) await ask(here + "/cancel", {});
 });
+// A plain number is an addition: typing 5 must not lower a budget.
+const more = text => (/^\d+$/.test(text) ? "+" + text : text);
 const extend = make("form", {},
   make("input", { name: "trials", placeholder: "+16", ariaLabel: "additional trials" }), "trials",
   make("input", { name: "epochs", placeholder: "+5", ariaLabel: "additional epochs" }), "epochs",
+  make("input", { name: "repeats", placeholder: "+12", ariaLabel: "additional repeats" }), "repeats",
   make("button", { textContent: "Extend" }));
 extend.addEventListener("submit", event => {
   event.preventDefault();
-  // So many more: who writes 5 does not want to have fewer than there are.
-  const more = text => (/^\d+$/.test(text) ? "+" + text : text);
   const given = Object.fromEntries([...new FormData(extend)].map(([name, text]) => [name, more(text.trim())]).filter(([, text]) => text));
   attempt(extend.lastChild, async () => {
     await ask(here + "/extend", given);
@@ -62,7 +63,8 @@ const remove = button("Delete", async () => {
 });
 const copy = make("a", { className: "do clone", href: "/new?from=" + encodeURIComponent(name), textContent: "Clone" });
 const folder = make("a", { href: `/api/v1${here}/run`, className: "do", download: "", textContent: "Download run folder" });
-steer.append(extend, pause, resume, cancel, copy, remove);
+const retry = button("Retry failed trials", () => ask(here + "/retry", {}));
+steer.append(extend, pause, resume, retry, cancel, copy, remove);
 const settings = make("section", { id: "settings" },
   make("h2", { textContent: "Settings" }), make("div", { className: "steer" }, label, priorityLabel));
 const studyFile = make("pre", {});
@@ -83,6 +85,9 @@ async function nameNodes(slots) {
   for (const number of unknown) nodeNames.set(number, nodes.find(node => node.id === number)?.name ?? null);
 }
 
+// Only its Python process can start or stop the trials of a study of `wallaby.optuna`.
+const isAskAndTell = () => about.document.model.function === "study_code.py:objective_in_caller";
+
 function showState() {
   const isRunning = about.state === "running";
   state.textContent = about.state;
@@ -93,10 +98,12 @@ function showState() {
   const file = JSON.stringify(about.document, null, 2);
   if (studyFile.textContent !== file) studyFile.textContent = file;
   pause.hidden = cancel.hidden = !isRunning;
+  retry.hidden = !about.trials_by_end.failed;
   resume.hidden = !["paused", "interrupted"].includes(about.state);
   priorityLabel.hidden = folder.hidden = about.priority === null;
   remove.hidden = about.priority === null ? isRunning : about.state !== "ended";
   extend.hidden = about.state === "ended" && /cancelled/.test(about.why);
+  if (isAskAndTell()) for (const control of [extend, pause, resume, retry, cancel, copy]) control.hidden = true;
   offer(priority, about.priority ?? "");
   offer(label.elements.tags, about.label.tags.join(", "));
   offer(label.elements.note, about.label.note);
@@ -124,6 +131,27 @@ const [bestWeights, lastWeights] = ["best", "last"].map(which => button(`Downloa
   download(file.replace(".", `-${which}.`), await answer.blob());
 }));
 
+// The controls that stop, extend and exclude a trial.
+function steeringOf(trial) {
+  const outcome = make("p", { role: "status" });
+  const send = async (path, request) => {
+    const { said, remarks } = await ask(here + path, { trial, ...request });
+    outcome.textContent = [said, remarks].filter(Boolean).join("; ");
+  };
+  const epochs = make("input", { placeholder: "+5", ariaLabel: "additional epochs of this trial" });
+  const training = [
+    button("Stop trial", () => send("/cancel", {})),
+    epochs, "epochs",
+    button("Train longer", () => send("/extend", { epochs: more(epochs.value.trim()) || null })),
+    figuresShown.trials.ends[trial] === "failed" ? button("Retry trial", () => ask(here + "/retry", { trials: [trial] })) : null,
+  ];
+  const controls = make("p", { className: "steer" },
+    ...(isAskAndTell() ? [] : training),
+    button("Exclude from ranking", () => send("/label", { excluded: true })),
+    button("Include in ranking", () => send("/label", { excluded: false })));
+  return [controls, outcome];
+}
+
 // For a marked trial: what it printed, and the same with other values.
 function showDetails() {
   // Only of the best trial the best epoch is stored.
@@ -138,6 +166,7 @@ function showDetails() {
     said.textContent = await ask(`${here}/trials/${trial}/log`);
     said.hidden = false;
   });
+  const isScript = ["command", "function"].some(kind => kind in about.document.model);
   const isProgram = ["command", "function", "class", "worker"].some(kind => kind in about.document.model);
   const form = make("form", { className: "fields" });
   for (const { name, range, values, at } of figuresShown.parameters) {
@@ -148,18 +177,24 @@ function showDetails() {
   const go = make("button", { textContent: "Enqueue trial" });
   const next = make("p", { role: "status" });
   form.append(make("span", {}), go);
+  const submit = async clone => {
+    const exact = new Map(await configOf(trial));
+    const meant = ({ name, value, defaultValue }) =>
+      (value === defaultValue && exact.has(name) ? exact.get(name) : typeof exact.get(name) === "string" ? value : valueIn(value));
+    const given = [...form.querySelectorAll("input")].filter(({ value, defaultValue }) => value.trim() !== "" && !(clone && value === defaultValue));
+    const config = Object.fromEntries(given.map(input => [input.name, meant(input)]));
+    const { said, remarks } = await ask(here + "/trials", { config, ...clone });
+    next.textContent = [said, remarks].filter(Boolean).join("; ");
+  };
   form.addEventListener("submit", event => {
     event.preventDefault();
-    attempt(go, async () => {
-      const exact = new Map(await configOf(trial));
-      const meant = ({ name, value, defaultValue }) =>
-        (value === defaultValue && exact.has(name) ? exact.get(name) : typeof exact.get(name) === "string" ? value : valueIn(value));
-      const given = [...form.querySelectorAll("input")].filter(({ value }) => value.trim() !== "");
-      const config = Object.fromEntries(given.map(input => [input.name, meant(input)]));
-      const { said, remarks } = await ask(here + "/trials", { config });
-      next.textContent = [said, remarks].filter(Boolean).join("; ");
-    });
+    attempt(go, () => submit(null));
   });
+  const cloneEpochs = make("input", { placeholder: "+5", ariaLabel: "epochs after its weights" });
+  const cloning = make("p", { className: "steer" },
+    button("Clone now", () => submit({ from: trial })),
+    cloneEpochs, "epochs",
+    button("Clone with its weights", () => submit({ from: trial, weights: true, epochs: more(cloneEpochs.value.trim()) || null })));
   const code = make("pre", { hidden: true });
   const literals = Object.entries({ Python: inPython, Rust: inRust }).map(([language, written]) =>
     button(`Show as ${language}`, async () => {
@@ -168,10 +203,13 @@ function showDetails() {
     }));
   note.elements.note.defaultValue = note.elements.note.value = about.label.trials[trial] || "";
   details.replaceChildren(
-    note,
-    make("p", { className: "controls" }, bestWeights, lastWeights, ...literals), code,
+    note, ...steeringOf(trial),
+    make("p", { className: "controls" }, ...(isScript ? [] : [bestWeights, lastWeights]), ...literals), code);
+  if (isAskAndTell()) return;
+  details.append(
+    ...(isScript ? [filesOf(`${here}/trials/${trial}`)] : []),
     ...(isProgram ? [make("p", { className: "controls" }, log), said] : []),
-    make("details", {}, make("summary", { textContent: "Enqueue a modified copy" }), form, next));
+    make("details", {}, make("summary", { textContent: "Enqueue a modified copy" }), form, cloning, next));
 }
 
 // Names and exact values of a trial: the figures have rounded ones.

@@ -4,7 +4,7 @@ use super::harness::ClusterLayout;
 use super::reference::TestStudy;
 use super::waiting::{DEADLINE, poll_until};
 use crate::small_disk::SmallDisk;
-use wallaby_actors::cluster::api_types::NodeState;
+use wallaby_actors::cluster::api_types::{NodeState, StudyPhase};
 
 /// Enough space for a node's partitions and one or two checkpoints.
 const KILOBYTES: u32 = 900;
@@ -32,10 +32,16 @@ fn last_message_of_a_voter_names_its_full_disk() {
     let mut cluster = ClusterLayout::voters(1, "").set_up();
     cluster.node_mut("node1").move_data(folder.path());
     cluster.start_all();
-    std::fs::write(folder.path().join("filler"), vec![1; 16_000 << 10]).unwrap_err();
-    // Each command appends a record, until the journal needs another page.
+    let test_study = TestStudy { trials: 1, epochs: 1, ..TestStudy::default() };
+    cluster.submit(&test_study, &[]);
+    cluster.await_phase(test_study.name, StudyPhase::Ended, DEADLINE);
+    // Each record takes several pages, so the journal's free ones soon run out.
+    let note = "\u{1f998}".repeat(9_000);
+    let mut fillers = (0..).map(|number| folder.path().join(format!("filler{number}")));
     poll_until("the node exits", DEADLINE, || {
-        cluster.wallaby(&["members", "promote", "node1"]).finish();
+        // The node may have freed space since.
+        std::fs::write(fillers.next().unwrap(), vec![1; 16_000 << 10]).unwrap_err();
+        cluster.wallaby(&["label", test_study.name, "--note", &note]).finish();
         cluster.node_mut("node1").try_wait().ok_or("it still runs".to_owned())
     });
     let log = cluster.node("node1").current_log();

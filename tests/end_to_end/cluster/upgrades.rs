@@ -74,6 +74,33 @@ fn a_feature_that_needs_an_upgrade_names_the_outdated_nodes() {
 }
 
 #[test]
+fn auto_needs_protocol_6_and_hyperband_does_without() {
+    let mut cluster = ClusterLayout::voters(3, "").set_up();
+    cluster.set_variable_of("node2", PROTOCOLS, "1-5");
+    cluster.start_all();
+    let test_study = TestStudy { trials: 2, epochs: 2, ..TestStudy::default() };
+    cluster.submit(&test_study, &[]);
+    let submit = |policy: &str| {
+        let set = format!("search.policy={policy}");
+        let budget = ["--set", "budget.trials=2", "--set", "budget.epochs=4"];
+        let arguments = ["submit", "study.toml", "--name", policy, "--set", &set];
+        cluster.wallaby(&[&arguments[..], &budget].concat()).finish()
+    };
+    let rejected = submit("auto");
+    assert_ne!(rejected.code(), Some(0));
+    rejected.expect_stderr("needs a release with protocol 6 on every node: upgrade node2\n");
+    submit("hyperband").expect(0).expect_stderr("fills its brackets one after another");
+    cluster.await_phase("hyperband", StudyPhase::Ended, DEADLINE);
+    for change in [["--repeats", "4", "--epochs", "4"], ["--trial", "0", "--epochs", "+1"]] {
+        let rejected = cluster.wallaby(&[&["extend", "hyperband"], &change[..]].concat()).finish();
+        assert_ne!(
+            rejected.expect_stderr("protocol 6 on every node: upgrade node2").code(),
+            Some(0)
+        );
+    }
+}
+
+#[test]
 fn nodes_show_the_version_and_commit_of_their_binary() {
     let cluster = ClusterLayout::voters(1, "").start();
     let printed = cluster.run_ok(&["--version"]);

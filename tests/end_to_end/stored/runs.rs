@@ -6,6 +6,7 @@ use super::{
 use crate::raw_data::python;
 use crate::sandbox::Sandbox;
 use std::collections::BTreeSet;
+use wallaby_core::record::FORMAT;
 use wallaby_journal::read_journal;
 
 fn reads_resumes_and_extends(format: u16, study: &str) {
@@ -42,6 +43,11 @@ fn folds_ensembles_lag_rules_and_dynamic_spaces_are_read_resumed_and_extended() 
     for study in ["auto", "dynamic", "lag"] {
         continues(&sandbox, 3, study, 14);
     }
+}
+
+#[test]
+fn transform_version_3_and_least_squares_are_read_resumed_and_extended() {
+    continues(&unpack("6-tables"), 6, "trips", 6);
 }
 
 #[test]
@@ -131,6 +137,21 @@ fn only_a_revised_run_has_records_of_format_4() {
     sandbox.run("new", &[]);
     assert_eq!(record_formats(&sandbox, "new"), [3].into());
     assert_eq!(record_formats(&sandbox, "runs/revised-1"), [3, 4].into());
+}
+
+/// A new format without a fixture fails this test.
+#[test]
+fn runs_of_the_newest_format_are_read_and_resumed_with_the_same_decisions() {
+    let sandbox = unpack(FORMAT);
+    for study in ["auto", "hyperband"] {
+        assert_eq!(record_formats(&sandbox, &format!("runs/{study}-1")), [3, FORMAT].into());
+        succeed(&sandbox, &format!("verify runs/{study}-1"));
+        continues(&sandbox, FORMAT, study, 14);
+    }
+    for run in ["steered-1", "front-1"] {
+        assert_matches_fixture(&sandbox, run, &format!("runs/{run}"));
+        succeed(&sandbox, &format!("verify runs/{run}"));
+    }
 }
 
 #[test]

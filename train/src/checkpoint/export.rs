@@ -2,6 +2,7 @@
 
 use crate::CheckpointError;
 use crate::checkpoint::weights_only;
+use crate::families::linear::least_squares;
 use crate::families::trees::for_xgboost;
 use crate::folded::FoldModels;
 use std::collections::BTreeMap;
@@ -34,6 +35,9 @@ pub fn exported(checkpoint: &[u8]) -> Result<Exported, CheckpointError> {
     }
     if let Some(trees) = for_xgboost(checkpoint) {
         return Ok(Exported { ending: "json", bytes: trees? });
+    }
+    if least_squares::is_model(checkpoint) {
+        return Ok(Exported { ending: "json", bytes: checkpoint.to_vec() });
     }
     match weights_only(checkpoint) {
         Ok(bytes) => Ok(Exported { ending: "safetensors", bytes }),

@@ -5,6 +5,7 @@ use super::predictor::{PredictError, Predictor};
 use super::study_data::{Input, StudyData};
 use crate::{Devices, Family, Folded, Hosting, Progress, Registry, UnitError};
 use std::sync::Arc;
+use wallaby_core::hop::first_of_epoch;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::seed::Seed;
@@ -23,6 +24,8 @@ pub struct FamilyExecutor {
     pub data: Arc<StudyData>,
     /// The study's seed.
     pub seed: u64,
+    /// How many partitions an epoch visits; `None` for all.
+    pub partitions_per_epoch: Option<u32>,
     /// For a user's family that starts a program itself.
     pub hosting: Hosting,
 }
@@ -128,11 +131,13 @@ impl FamilyExecutor {
     fn part(&self, unit: &Unit) -> [f64; 2] {
         let epochs = f64::from(unit.epoch.0.saturating_sub(1));
         let partitions = self.data.manifest.partitions.len().max(1) as u32;
+        let visits = self.partitions_per_epoch.unwrap_or(partitions).min(partitions);
+        let first = first_of_epoch(unit.trial, unit.epoch, visits, partitions);
         let visited = match unit.step {
-            UnitStep::Train(id) => (id.0 + partitions - unit.trial.0 % partitions) % partitions,
-            UnitStep::Validate => partitions - 1,
+            UnitStep::Train(id) => (id.0 + partitions - first.0) % partitions,
+            UnitStep::Validate => visits - 1,
         };
-        [visited, visited + 1].map(|visited| epochs + f64::from(visited) / f64::from(partitions))
+        [visited, visited + 1].map(|visited| epochs + f64::from(visited) / f64::from(visits))
     }
 }
 
@@ -197,6 +202,14 @@ impl Predictor for FamilyExecutor {
     fn predict_validation(&self, model: TrainedModel<'_>) -> Result<Vec<f32>, PredictError> {
         let input = Input::Stored(self.data.manifest.validation);
         self.predict_by(model, input, |family, unit, rows| family.predict_validation(unit, rows))
+    }
+
+    fn predict_by_fold(
+        &self,
+        model: TrainedModel<'_>,
+        input: Input<'_>,
+    ) -> Result<Vec<f32>, PredictError> {
+        self.predict_by(model, input, |family, unit, rows| family.predict_by_fold(unit, rows))
     }
 
     fn evaluate(&self, model: TrainedModel<'_>, input: Input<'_>) -> Result<Metrics, Failure> {

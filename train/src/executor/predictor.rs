@@ -17,6 +17,15 @@ pub trait Predictor {
     /// The predictions that validation scores. With folds by time they lack the first rows.
     fn predict_validation(&self, model: TrainedModel<'_>) -> Result<Vec<f32>, PredictError>;
 
+    /// With folds, cuts the rows into equal parts, and predicts each by the model of its fold.
+    fn predict_by_fold(
+        &self,
+        model: TrainedModel<'_>,
+        input: Input<'_>,
+    ) -> Result<Vec<f32>, PredictError> {
+        self.predict(model, input)
+    }
+
     /// The model's metrics, in the units of the data file.
     fn evaluate(&self, model: TrainedModel<'_>, input: Input<'_>) -> Result<Metrics, Failure>;
 }

@@ -1,6 +1,9 @@
 //! The linear model, the family `linear`: logistic regression for classification, linear regression
 //! otherwise. It is the baseline for larger models.
 
+pub(crate) mod family;
+pub(crate) mod least_squares;
+
 use crate::families::mlp::Perceptron;
 use crate::optimization::recipe::Recipe;
 use crate::{Architecture, InputLayer, UnitError};

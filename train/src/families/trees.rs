@@ -6,6 +6,8 @@
 mod ensemble;
 mod recording;
 mod rows;
+mod screening;
+mod wide_splits;
 mod xgboost;
 
 use crate::checkpoint::CheckpointError;
@@ -41,6 +43,8 @@ const COLUMN_SHARE: &str = "Fraction of features sampled per tree (XGBoost's `co
 const LEAF_WEIGHT: &str =
     "Minimum Hessian sum in a leaf, or rows for regression (XGBoost's `min_child_weight`).";
 const LEAF_PENALTY: &str = "L2 regularisation of leaf values (XGBoost's `lambda`).";
+const SCREEN_LEVELS: &str = "A categorical feature with more levels is used in an epoch only if it \
+    explains the residuals significantly; 0 uses all.";
 
 /// The family `trees`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -89,6 +93,12 @@ impl Family for Trees {
                 Scale::Log,
             )),
             Parameter::new("leaf_penalty", large(), 1.0, LEAF_PENALTY),
+            Parameter::new(
+                "screen_levels",
+                Accepts::Int { low: 0, high: 10_000 },
+                0,
+                SCREEN_LEVELS,
+            ),
         ]
     }
 
@@ -101,7 +111,11 @@ impl Family for Trees {
     ) -> Result<u64, UnitError> {
         Settings(config).check(&self.parameters())?;
         // Each output has four copies of its margin, a gradient and a Hessian.
-        let features = FEATURE_BYTES * inference::example_values(&problem.inputs) as u64;
+        let screens =
+            Settings(config).count("screen_levels")? > 0 && !problem.inputs.categories.is_empty();
+        let features = (1 + u64::from(screens))
+            * FEATURE_BYTES
+            * inference::example_values(&problem.inputs) as u64;
         Ok(rows.saturating_mul(features + 24 * problem.outputs() as u64))
     }
 
@@ -162,7 +176,16 @@ fn boost(unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, Unit
         Target::Values(values) => values.clone(),
     };
     let before = before.as_ref().map(|margins| margins.values.as_slice());
-    let labelled = rows.with_base_margin(before)?.with_labels(&labels).map_err(hessboost_error)?;
+    let scores_before = || match before {
+        Some(margins) => scores(margins, unit.problem),
+        None => vec![0.0; partition.rows() * unit.problem.outputs()],
+    };
+    let levels_max = Settings(unit.config).count("screen_levels")?;
+    let unused = screening::uninformative(unit.problem, partition, scores_before, levels_max)?;
+    let labelled = BinnedRows::without(unit, partition, &unused, &rows)?
+        .with_base_margin(before)?
+        .with_labels(&labels)
+        .map_err(hessboost_error)?;
     let rounds = Settings(unit.config).count("rounds")?;
     let mut params = params(unit, segments.len())?;
     let loss = params.loss(1).map_err(hessboost_error)?;

@@ -19,6 +19,7 @@ use wallaby_core::engine::Event;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::record::DecodeError;
 use wallaby_core::spec::{Budget, Spec, SpecError};
+use wallaby_core::study::Study;
 use wallaby_core::value::Config;
 
 /// The request whose handler below passes `event` to the study. `None` if users cannot send it.
@@ -31,6 +32,7 @@ pub fn event_request<'a>(study: &str, event: &'a Event) -> Option<Request<'a, ()
         Event::BudgetWanted(budget) => operations::set_budget(study, budget),
         Event::ConfigWanted(config) => operations::enqueue_trial(study, config),
         Event::RetryWanted(trials) => operations::retry_trials(study, trials),
+        Event::SteeringWanted(..) => operations::steer_trial(study, event),
         _ => return None,
     })
 }
@@ -116,6 +118,9 @@ pub(super) async fn extend(
     if budget.lag.is_some() {
         require_format_3(&context, "a change of search.lag")?;
     }
+    if budget.repeats.is_some() {
+        require_format_6(&context, "budget.repeats")?;
+    }
     let study = study_named(&context, &name)?;
     let spec = history(&context)?
         .read(|catalog| Some(catalog.study(study)?.study.creation.spec.clone()))
@@ -164,6 +169,41 @@ pub(super) async fn retry(
     require_format_3(&context, "retry")?;
     let study = study_named(&context, &name)?;
     send_event(&context, study, Event::RetryWanted(trials), caller, cancelled(&name)).await
+}
+
+pub(super) async fn steer(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+    Query(idempotency): Query<Idempotency>,
+    caller: Caller,
+    body: Bytes,
+) -> Result<StatusCode, ApiRejection> {
+    require_format_6(&context, "steering a trial")?;
+    let Ok(Event::SteeringWanted(trial, steering)) = decode(&body) else {
+        let error = "expected a request to steer a trial".to_owned();
+        return Err(ApiRejection::new(StatusCode::BAD_REQUEST, error));
+    };
+    let key = idempotency.key()?;
+    let id = study_named(&context, &name)?;
+    let check = |study: &Study| match key {
+        Some(key) if study.idempotency_keys.contains(&key) => None,
+        _ => Some(study.check_steering(trial, &steering)),
+    };
+    let checked = history(&context)?
+        .read(|catalog| Some(check(&catalog.study(id)?.study)))
+        .ok_or_else(|| ApiRejection::no_study(&name))?;
+    let Some(checked) = checked else { return Ok(StatusCode::NO_CONTENT) };
+    checked.map_err(|error| ApiRejection::new(StatusCode::CONFLICT, error))?;
+    let event = Event::SteeringWanted(trial, steering).once(key);
+    send_event(&context, id, event, caller, format!("study {name:?} has ended")).await
+}
+
+pub(super) fn require_format_6(context: &ApiContext, feature: &str) -> Result<(), ApiRejection> {
+    if context.directory().common_protocol() >= 6 {
+        return Ok(());
+    }
+    let error = upgrade_required(feature, 6, &context.directory().outdated());
+    Err(ApiRejection::new(StatusCode::CONFLICT, error))
 }
 
 /// During a rolling upgrade the journal is written in format 2, which would drop these features.

@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use wallaby_core::cluster::label::LabelChange;
 use wallaby_core::cluster::user::{self, UserRole::*};
+use wallaby_core::engine::Event;
 use wallaby_core::ids::TrialId;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::Budget;
@@ -73,8 +74,11 @@ operations! {
             = GET "/v1/studies/{name}/trials/{trial}/log" => leader_or_voter(logs::from_all_nodes);
     }
     DownloadWeights, Some(Viewer),
-    "The weights of a trial at its best epoch, if they are still stored" {
+    "The weights of a trial at its best epoch, or one of its files, if they are still stored" {
         rest get("/studies/{study}/trials/{trial}/weights").limited_by(Pool::Heavy);
+    }
+    ListFiles, Some(Viewer), "The files that a trial of a command or function has saved" {
+        rest get("/studies/{study}/trials/{trial}/files").limited_by(Pool::Heavy);
     }
     ExportTables, Some(Viewer),
     "A tar archive of a study's trial and epoch tables, or of its TensorBoard files" {
@@ -142,23 +146,28 @@ operations! {
             = POST "/v1/studies/{name}/resume" => leader(changes::resume),
             verify "wallaby status {name}";
     }
-    CancelStudy, Some(User), "Cancels a running study, keeping its results" {
+    CancelStudy, Some(User), "Cancels a running study or stops one trial, keeping the results" {
         rest post("/studies/{study}/cancel");
         fn cancel_study(name) -> ()
             = POST "/v1/studies/{name}/cancel" => leader(changes::cancel),
             verify "wallaby status {name}";
     }
-    ExtendStudy, Some(User), "Increases the budget of a study; a finished one resumes" {
+    ExtendStudy, Some(User), "Increases the budget of a study, or the epochs of one trial; a finished study resumes" {
         rest post("/studies/{study}/extend").limited_by(Pool::Heavy).with_idempotency_key();
         fn set_budget(name; Json<Budget>) -> ()
             = PUT "/v1/studies/{name}/budget" => leader(changes::extend),
             verify "wallaby status {name}";
     }
-    TryConfiguration, Some(User), "Queues a configuration as a study's next trial" {
+    TryConfiguration, Some(User), "Queues a configuration as a study's next trial, or clones a trial" {
         rest post("/studies/{study}/trials").limited_by(Pool::Heavy).with_idempotency_key();
         fn enqueue_trial(name; Encoded<Config>) -> ()
             = POST "/v1/studies/{name}/trials" => leader(changes::enqueue),
             verify "wallaby status {name}";
+    }
+    SteerTrial, Some(User), "Stops, extends, clones or excludes one trial" {
+        fn steer_trial(name; Encoded<Event>) -> ()
+            = POST "/v1/studies/{name}/steering" => leader(changes::steer),
+            verify "wallaby trials {name}";
     }
     RetryTrials, Some(User), "Runs failed trials again" {
         rest post("/studies/{study}/retry").limited_by(Pool::Heavy);
@@ -166,7 +175,7 @@ operations! {
             = PUT "/v1/studies/{name}/retry" => leader(changes::retry),
             verify "wallaby status {name}";
     }
-    LabelStudy, Some(User), "Sets a study's note or tags, or archives it" {
+    LabelStudy, Some(User), "Sets a study's note or tags, archives it, or excludes a trial from its ranking" {
         rest post("/studies/{study}/label");
         fn change_label(name; Json<LabelChange>) -> ()
             = PUT "/v1/studies/{name}/label" => leader(labels::label),

@@ -4,7 +4,7 @@
 use super::super::api_types::{Created, Holder, PlanRequest, PlanResponse};
 use super::binding::JsonBody;
 use super::caller::Caller;
-use super::changes::{checked_priority, require_format_3};
+use super::changes::{checked_priority, require_format_3, require_format_6};
 use super::context::ApiContext;
 use super::operations;
 use super::rejection::ApiRejection;
@@ -92,6 +92,9 @@ pub(super) async fn submit(
     if creation.revision.is_some() && protocol < 4 {
         let error = upgrade_required("--accept-changes", 4, &context.directory().outdated());
         return Err(ApiRejection::new(StatusCode::CONFLICT, error));
+    }
+    if let Some(setting) = spec.format_6_setting() {
+        require_format_6(&context, setting)?;
     }
     let priority = checked_priority(submission.priority.unwrap_or(DEFAULT_PRIORITY))?;
     let held = find_data(&context, &creation).await?;

@@ -9,6 +9,7 @@ use crate::cluster::record::{ClusterRecord, StudyId};
 use crate::deadlines::Deadlines;
 use crate::engine::Event;
 use crate::ids::{NodeId, Timestamp};
+use crate::record::Steering;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Within this window, only the first [`ENTRIES_PER_WINDOW_MAX`] events of a topic get their own entries.
@@ -191,6 +192,13 @@ impl Coordinator {
                     }
                     Event::RevisionWanted(_) => EventKind::StudySubmitted { study },
                     Event::BudgetWanted(..) => EventKind::StudyExtended { study },
+                    Event::SteeringWanted(_, Steering::Clone { .. }) => {
+                        EventKind::StudyEnqueued { study }
+                    }
+                    Event::SteeringWanted(_, Steering::Extend { .. }) => {
+                        EventKind::StudyExtended { study }
+                    }
+                    Event::SteeringWanted(..) => EventKind::StudyLabelled { study },
                     _ => return None,
                 }
             }

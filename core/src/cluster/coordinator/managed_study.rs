@@ -242,7 +242,9 @@ impl ManagedStudy {
     /// if the budget were raised.
     fn retained_blobs(&self) -> impl Iterator<Item = Digest> {
         let trials = self.study().trials.iter().flat_map(Trial::lasting);
-        self.replicated_blobs().chain(trials.map(|checkpoint| checkpoint.state))
+        // A copy of a released checkpoint may have survived until it became the best.
+        let best = self.study().best().map(|(_, best)| best.state);
+        self.replicated_blobs().chain(best).chain(trials.map(|checkpoint| checkpoint.state))
     }
 
     /// The blobs that always have two copies, whatever `replicas` is: the best checkpoints, the test
@@ -263,7 +265,7 @@ impl ManagedStudy {
 
     /// The checkpoint of its best epoch.
     pub(super) fn best(&self) -> Option<Digest> {
-        self.study().best().map(|(_, best)| best.state)
+        self.study().stored_best()
     }
 
     /// What one of its trials reserves; `None` for built-in models.

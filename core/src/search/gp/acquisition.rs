@@ -1,10 +1,12 @@
-//! The acquisition function: LogEI plus the log probability of feasibility.
+//! The acquisition function: LogEI or log EHVI, plus the log probability of feasibility.
 
 use super::fit::{Hyperparameters, Prior};
+use super::hypervolume::HypervolumeImprovement;
 use super::kernel::Axis;
 use super::log_ei::{log_ei, log_normal_cdf};
 use super::model::{GaussianProcess, Posterior};
 use super::training_data::{Observations, TrainingData};
+use super::warp::Warp;
 use crate::search::linear::add_scaled;
 use crate::space::Point;
 
@@ -25,6 +27,8 @@ const FEASIBILITY_NOISE_MIN: f64 = 0.1;
 pub(super) struct Acquisition {
     /// The cost model, and the incumbent: the lowest posterior mean at a feasible or pending point.
     objective: Option<(GaussianProcess, f64)>,
+    /// Takes the place of `objective` for two objectives.
+    hypervolume: Option<HypervolumeImprovement>,
     /// The infeasibility model, and the threshold above which a point is infeasible.
     feasibility: Option<(GaussianProcess, f64)>,
 }
@@ -32,9 +36,18 @@ pub(super) struct Acquisition {
 impl Acquisition {
     /// Fits the models; `None` if the data is uninformative.
     pub(super) fn new(axes: &[Axis], data: &TrainingData) -> Option<Self> {
-        let objective = fit_objective(axes, data);
+        let has_results = data.costs.points.len() >= RESULTS_MIN && data.feasible.contains(&true);
+        let (objective, hypervolume) = match &data.objectives {
+            _ if !has_results => (None, None),
+            None => (Some(fit_objective(axes, data)), None),
+            Some(objectives) => (None, Some(fit_hypervolume(axes, data, objectives))),
+        };
         let feasibility = fit_feasibility(axes, data);
-        (objective.is_some() || feasibility.is_some()).then_some(Self { objective, feasibility })
+        (has_results || feasibility.is_some()).then_some(Self {
+            objective,
+            hypervolume,
+            feasibility,
+        })
     }
 
     /// Switches to pure exploration: feasible points score higher the more uncertain they are.
@@ -44,12 +57,14 @@ impl Acquisition {
         let observations = Observations { outputs: vec![0.0; points.len()], points };
         let model =
             GaussianProcess::new(axes, &Hyperparameters::prior_mode(axes.len()), &observations);
-        Self { objective: Some((model, 0.0)), ..self }
+        Self { objective: Some((model, 0.0)), hypervolume: None, ..self }
     }
 
     pub(super) fn value_at(&self, point: &[f64]) -> f64 {
         let improvement =
             self.objective.as_ref().map(|(model, best)| log_ei(*best, model.predict(point)).0);
+        let improvement =
+            improvement.or_else(|| Some(self.hypervolume.as_ref()?.log_value_at(point)));
         let log_feasible = self
             .feasibility
             .as_ref()
@@ -59,8 +74,10 @@ impl Acquisition {
 
     /// The acquisition value and its gradient.
     pub(super) fn value_and_gradient_at(&self, point: &[f64]) -> (f64, Vec<f64>) {
-        let mut score = 0.0;
-        let mut gradient = vec![0.0; point.len()];
+        let (mut score, mut gradient) = match &self.hypervolume {
+            Some(hypervolume) => hypervolume.log_value_and_gradient_at(point),
+            None => (0.0, vec![0.0; point.len()]),
+        };
         let mut take = |(value, gradient): (f64, (f64, f64))| {
             score += value;
             gradient
@@ -82,15 +99,13 @@ fn prior(data: &TrainingData) -> Prior {
     if data.is_legacy { Prior::WIDE } else { Prior::SMOOTH }
 }
 
-fn fit_objective(axes: &[Axis], data: &TrainingData) -> Option<(GaussianProcess, f64)> {
-    let costs = &data.costs;
-    if costs.points.len() < RESULTS_MIN || !data.feasible.contains(&true) {
-        return None;
-    }
-    let mut observations = costs.clone();
+/// A model of `outputs`, one for each measured point, and its output warping.
+fn fit_costs(axes: &[Axis], data: &TrainingData, outputs: &[f64]) -> (GaussianProcess, Warp) {
+    let mut observations =
+        Observations { points: data.costs.points.clone(), outputs: outputs.to_vec() };
     let mut failed = data.failed.as_slice();
     if !data.is_legacy {
-        let mut sorted = costs.outputs.clone();
+        let mut sorted = outputs.to_vec();
         sorted.sort_by(f64::total_cmp);
         // At least 1, the median, also where most results tie for the best.
         let poor = sorted[((sorted.len() - 1) as f64 * FAILED_QUANTILE) as usize].max(1.0);
@@ -98,27 +113,41 @@ fn fit_objective(axes: &[Axis], data: &TrainingData) -> Option<(GaussianProcess,
             observations.push(point.clone(), poor);
         }
     }
-    let mut model = GaussianProcess::new(
-        axes,
-        &Hyperparameters::fit(axes, &observations, true, prior(data)),
-        &observations,
-    );
+    let settings = Hyperparameters::fit(axes, &observations, true, prior(data));
+    let mut model = GaussianProcess::new(axes, &settings, &observations);
     for point in failed.iter().chain(&data.pending) {
         model.add(point);
     }
-    let measured = costs.points.iter().zip(&data.feasible).filter(|(_, is_usable)| **is_usable);
-    let points = measured.map(|(point, _)| point).chain(&data.pending);
-    let expected = |point: &Point| {
+    (model, settings.warp)
+}
+
+/// The feasible and the pending points, at full fidelity.
+fn incumbents(data: &TrainingData) -> impl Iterator<Item = Point> {
+    let feasible =
+        data.costs.points.iter().zip(&data.feasible).filter(|(_, is_usable)| **is_usable);
+    feasible.map(|(point, _)| point).chain(&data.pending).map(|point| {
         let mut point = point.clone();
         if data.has_epochs {
-            // Predict at full fidelity.
             point.pop();
             point.push(1.0);
         }
-        model.mean_at(&point)
-    };
-    let best = points.map(expected).fold(f64::INFINITY, f64::min);
-    Some((model, best))
+        point
+    })
+}
+
+fn fit_objective(axes: &[Axis], data: &TrainingData) -> (GaussianProcess, f64) {
+    let (model, _) = fit_costs(axes, data, &data.costs.outputs);
+    let best = incumbents(data).map(|point| model.mean_at(&point)).fold(f64::INFINITY, f64::min);
+    (model, best)
+}
+
+fn fit_hypervolume(
+    axes: &[Axis],
+    data: &TrainingData,
+    objectives: &[Vec<f64>; 2],
+) -> HypervolumeImprovement {
+    let models = objectives.each_ref().map(|outputs| fit_costs(axes, data, outputs));
+    HypervolumeImprovement::new(models, incumbents(data))
 }
 
 fn fit_feasibility(axes: &[Axis], data: &TrainingData) -> Option<(GaussianProcess, f64)> {

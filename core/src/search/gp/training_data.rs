@@ -24,6 +24,8 @@ pub(super) struct Observations {
 pub(super) struct TrainingData {
     /// Normalised costs: 0 for the best result and 1 for the median.
     pub(super) costs: Observations,
+    /// For EHVI: the same for each of two objectives, at the points of `costs`.
+    pub(super) objectives: Option<[Vec<f64>; 2]>,
     /// Whether each measured point satisfies the study's limits.
     pub(super) feasible: Vec<bool>,
     /// 0 for feasible trials, 1 for failed ones, and in between for violated limits.
@@ -43,6 +45,8 @@ struct Ended<'a> {
     point: &'a [f64],
     /// `None` if it failed.
     cost: Option<f64>,
+    /// The normalised costs of exactly two objectives.
+    pair: Option<[f64; 2]>,
     infeasibility: f64,
     epochs: u32,
 }
@@ -78,6 +82,11 @@ impl TrainingData {
             if let Some(cost) = trial.cost {
                 data.costs.push(point.clone(), cost);
                 data.feasible.push(trial.infeasibility == 0.0);
+                if let Some(pair) = trial.pair {
+                    let [first, second] = data.objectives.get_or_insert_default();
+                    first.push(pair[0]);
+                    second.push(pair[1]);
+                }
             } else {
                 data.failed.push(point.clone());
             }
@@ -109,17 +118,31 @@ fn ended<'a>(ask: &Ask<'a>) -> Vec<Ended<'a>> {
     let measured: Vec<&Measurement> =
         ask.history.measured().map(|(_, measured)| measured).collect();
     let costs: Vec<&[f64]> = measured.iter().map(|measured| measured.values.as_slice()).collect();
+    let has_pairs = !ask.history.scalarises && costs.iter().all(|costs| costs.len() == 2);
+    let column = |objective: usize| {
+        let costs = costs.iter().filter(|_| has_pairs).map(|costs| costs[objective]);
+        normalise(&costs.collect::<Vec<f64>>())
+    };
+    let mut pairs = column(0).into_iter().zip(column(1)).map(<[f64; 2]>::from);
     let mut costs =
         normalise(&scalarise(&costs, &mut ask.rng("weights of objectives"))).into_iter();
     let violations: Vec<f64> = measured.iter().map(|measured| measured.violation).collect();
     let mut faults = infeasibilities(&violations).into_iter();
     let trial = |(point, outcome): (&'a [f64], &TrialOutcome)| match outcome {
         TrialOutcome::Pending => None,
-        TrialOutcome::Failed => Some(Ended { point, cost: None, infeasibility: 1.0, epochs: 0 }),
+        TrialOutcome::Failed => {
+            Some(Ended { point, cost: None, pair: None, infeasibility: 1.0, epochs: 0 })
+        }
         TrialOutcome::Measured(measured) => {
             let cost = costs.next();
             let fault = faults.next().unwrap_or_default();
-            Some(Ended { point, cost, infeasibility: fault, epochs: measured.epochs })
+            Some(Ended {
+                point,
+                cost,
+                pair: pairs.next(),
+                infeasibility: fault,
+                epochs: measured.epochs,
+            })
         }
     };
     let mut ended: Vec<Ended<'a>> = ask.history.all().filter_map(trial).collect();

@@ -12,6 +12,15 @@ impl Warp {
         Self { strength: libm::exp(log_strength) }
     }
 
+    pub(super) fn strength(self) -> f64 {
+        self.strength
+    }
+
+    /// The inverse of [`Warp::apply`].
+    pub(super) fn invert(self, warped: f64) -> f64 {
+        libm::expm1(warped) / self.strength
+    }
+
     pub(super) fn apply(self, output: f64) -> f64 {
         libm::log1p(self.strength * output)
     }

@@ -17,6 +17,7 @@ use crate::rows::{
 };
 use crate::source::data_file::DataFile;
 use std::collections::BTreeMap;
+use std::iter::repeat;
 
 /// A longer run of summary and note rows than this is data, not a footer.
 const FOOTER_MAX: usize = 30;
@@ -163,13 +164,14 @@ impl CsvRows {
     }
 
     fn push(&self, record: &CsvRecord, line: u64, batch: &mut ChunkBuilder) {
-        if !self.is_complete(record) {
+        let is_padded = self.dialect.pad_rows && record.len() < self.heads.len();
+        if !self.is_complete(record) && !is_padded {
             batch.has_short_rows |= record.len() < self.heads.len();
             batch.ragged.add(|| format!("line {line} has {}", record.len()));
         } else if batch.ragged.count == 0 {
             batch.lines.push(line);
             batch.bytes += record.text().len();
-            for (column, cell) in batch.columns.iter_mut().zip(record.iter()) {
+            for (column, cell) in batch.columns.iter_mut().zip(record.iter().chain(repeat(""))) {
                 column.push(unescaped(cell, self.dialect));
             }
         }
@@ -255,8 +257,12 @@ impl RowReader for CsvRows {
                 _ if self.records.has_stray_quotes() => {
                     "; if quotes are part of the values, set data.quoting = false (predict: --quoting false)"
                 }
-                false => "; a value that contains the delimiter must be quoted",
-                true => "",
+                false => {
+                    "; row names need a header cell, and a value that contains the delimiter must be quoted"
+                }
+                true => {
+                    "; if rows leave out their last cells when those are empty, set data.pad_rows = true"
+                }
             };
             return Err(DataError::Ragged {
                 path: self.file.name.to_string(),

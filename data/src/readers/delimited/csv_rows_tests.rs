@@ -41,7 +41,8 @@ fn compression_line_endings_empty_rows_and_bom_change_nothing() {
 fn all_rows_of_another_length_are_counted() {
     let message = error_message("a,b\n1,2\n1\n1,2,3\n,\n5,6\n1,2,3\n9\n");
     let expected = "t.csv: expected 2 cells in each row, as in the first, but line 3 has 1, \
-                    line 4 has 3, line 7 has 3 and 1 more";
+                    line 4 has 3, line 7 has 3 and 1 more; if rows leave out their last cells \
+                    when those are empty, set data.pad_rows = true";
     assert_eq!(message, expected);
     assert!(
         error_message("a,b\n1,2,3\n")

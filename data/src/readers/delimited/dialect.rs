@@ -47,6 +47,8 @@ pub(crate) struct Dialect {
     pub(crate) header_excess: usize,
     /// Whether empty rows and totals are kept as rows, as they are for prediction.
     pub(crate) keeps_all_rows: bool,
+    /// See [`Source::pad_rows`].
+    pub(crate) pad_rows: bool,
 }
 
 impl Dialect {
@@ -87,7 +89,15 @@ impl Dialect {
             .header
             .unwrap_or_else(|| named.is_some() || row_names || header::has_header(table));
         let header_excess = if header { header::excess(table) } else { 0 };
-        Ok(Self { syntax, title_rows, header, row_names, header_excess, keeps_all_rows: false })
+        Ok(Self {
+            syntax,
+            title_rows,
+            header,
+            row_names,
+            header_excess,
+            keeps_all_rows: false,
+            pad_rows: source.pad_rows,
+        })
     }
 }
 

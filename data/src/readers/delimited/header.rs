@@ -83,7 +83,9 @@ pub(crate) fn has_row_names(table: &[CsvRecord], are_quoted: impl FnOnce() -> bo
         return false;
     }
     let names: HashSet<&str> = rows.iter().map(|row| &row[0]).collect();
-    let count_up = rows.iter().zip(1..).all(|(row, number)| row[0].parse() == Ok(number));
+    let counts_from =
+        |first| rows.iter().zip(first..).all(|(row, number)| row[0].parse() == Ok(number));
+    let count_up = counts_from(0_usize) || counts_from(1);
     names.len() == rows.len()
         && (rows.len() > 2
             && header.len() > 1

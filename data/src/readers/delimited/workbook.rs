@@ -4,6 +4,7 @@
 use crate::cell::case_folded;
 use crate::error::DataError;
 use crate::readers::delimited::dialect::SAMPLE_RECORDS;
+use crate::readers::delimited::extent::Extent;
 use crate::readers::delimited::formula;
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
@@ -74,7 +75,26 @@ pub(crate) fn to_csv(
     file.warnings.extend(
         total.map(|row| format!("excluded: {path}:{}, the totals row of a table", row + 1)),
     );
-    Ok(file.with_content(catch_corrupt(&path, || convert(&mut book, sheet, total))?))
+    let [all, visible] = catch_corrupt(&path, || extents(&mut book, sheet))?;
+    let extent = if all.is_sparse() { visible } else { all };
+    if extent.is_sparse() {
+        return Err(DataError::Key { key: "path", problem: extent.sparseness(&path) });
+    }
+    Ok(file.with_content(catch_corrupt(&path, || convert(&mut book, sheet, total, &extent))?))
+}
+
+/// The extent of all cells, and that of the cells with more than white space. A sheet's own
+/// `dimension` is optional, and counts formatted empty cells.
+fn extents(book: &mut Workbook, sheet: &str) -> Result<[Extent; 2], XlsxError> {
+    let [mut all, mut visible] = [Extent::EMPTY; 2];
+    for_each_cell(book, sheet, |row, column, value| {
+        all.add(row, column);
+        if matches!(value, DataRef::Float(_)) || !text_of(value).trim().is_empty() {
+            visible.add(row, column);
+        }
+        Ok(())
+    })?;
+    Ok([all, visible])
 }
 
 fn catch_corrupt<T>(
@@ -133,14 +153,9 @@ fn convert(
     book: &mut Workbook,
     sheet: &str,
     skipped: Option<u32>,
+    extent: &Extent,
 ) -> Result<NamedTempFile, XlsxError> {
-    // A sheet's own `dimension` is optional, and counts formatted empty cells.
-    let mut left = COLUMNS_MAX;
-    let mut right = 0;
-    for_each_cell(book, sheet, |_, column, _| {
-        (left, right) = (left.min(column), right.max(column));
-        Ok(())
-    })?;
+    let Extent { left, right, bottom, .. } = *extent;
     let merged = book.merge_cells_by_sheet_name(sheet)?;
     let last_rows: HashMap<_, _> = merged.iter().map(|range| (range.start, range.end.0)).collect();
     let mut out = BufWriter::new(NamedTempFile::new()?);
@@ -152,7 +167,7 @@ fn convert(
     };
     let mut line = 0;
     for_each_cell(book, sheet, |row, column, value| {
-        if Some(row) == skipped {
+        if Some(row) == skipped || row > bottom || !(left..=right).contains(&column) {
             return Ok(());
         }
         for finished_row in std::mem::replace(&mut line, row)..row {

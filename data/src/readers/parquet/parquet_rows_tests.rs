@@ -67,6 +67,7 @@ fn kept_columns_are_as_in_the_file() {
     let folder = Folder::with(&[("t.parquet", &file(1, Compression::SNAPPY))]);
     let transform = Transform {
         tone: None,
+        target_spelling: Default::default(),
         step: None,
         version: VERSION,
         notation: Notation::default(),
@@ -74,6 +75,7 @@ fn kept_columns_are_as_in_the_file() {
             spelling: Default::default(),
             name: "number".to_owned(),
             place: 7,
+            range: None,
             becomes: ColumnEncoding::Unused { why: String::new() },
         }],
         steps: 1,

@@ -96,6 +96,9 @@ impl<'a> SlotTable<'a> {
             LabelStyle::Short => [loss, format!("{rate}/s")],
         };
         let time = duration(now.millis_since(running.since) as f64 / 1000.0);
+        if self.board.is_script {
+            return vec![self.slot_name(slot), trial, epoch, time];
+        }
         vec![self.slot_name(slot), trial, epoch, step, loss, rate, time]
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct ViewState {
     pub(crate) metric: String,
     pub(crate) epochs: u32,
     pub(crate) partitions: u32,
+    /// Whether it runs a command or function, which has no partitions, training loss or throughput.
+    pub(crate) is_script: bool,
     pub(crate) slots: u32,
     /// Slot names, if any. In a cluster they include the node.
     pub(crate) slot_names: Vec<String>,
@@ -58,14 +60,13 @@ impl ViewState {
         let mut state = Self {
             metric: spec.objective.metric.clone(),
             epochs: spec.budget.epochs,
-            partitions: study.partitions(),
+            partitions: study.visits_per_epoch(),
+            is_script: spec.workload().keeps_slots(),
             slots,
             counts: TrialCounts { expected: spec.trials_max(), ..TrialCounts::default() },
             ..Self::default()
         };
-        for end in study.trials.iter().filter_map(|trial| trial.end.as_ref()) {
-            state.count_end(end);
-        }
+        state.count_ended(study);
         state.refresh(study);
         state
     }
@@ -77,6 +78,14 @@ impl ViewState {
             Record::TrialEnded { trial, end } => {
                 self.last_units.remove(trial);
                 self.count_end(end);
+            }
+            Record::TrialSteered { .. } => {
+                self.counts =
+                    TrialCounts { expected: self.counts.expected, ..TrialCounts::default() };
+                self.count_ended(study);
+            }
+            Record::TrialProposed { origin: Some(_), .. } => {
+                self.counts.expected = study.trials_max();
             }
             _ => {}
         }
@@ -96,6 +105,12 @@ impl ViewState {
             let seconds = commit.output.millis.max(1) as f64 / 1000.0;
             let rows_per_second = metrics.get("rows").unwrap_or(&0.0) / seconds;
             self.last_units.insert(commit.unit.trial, LastUnit { loss: *loss, rows_per_second });
+        }
+    }
+
+    fn count_ended(&mut self, study: &Study) {
+        for end in study.trials.iter().filter_map(|trial| trial.end.as_ref()) {
+            self.count_end(end);
         }
     }
 

@@ -54,7 +54,7 @@ fn committed(unit: Unit, loss: f64) -> Record {
 }
 
 fn proposed(trial: u32) -> Record {
-    Record::TrialProposed { trial: TrialId(trial), config: Config::new(), from: None }
+    Record::TrialProposed { trial: TrialId(trial), config: Config::new(), from: None, origin: None }
 }
 
 /// The study and view state after these records, one second apart.

@@ -2,7 +2,7 @@
 //! neither bins the features nor evaluates the trees of earlier units again.
 
 use super::ensemble::{Prefix, Segment};
-use super::hessboost_error;
+use super::{hessboost_error, wide_splits};
 use crate::checkpoint::CheckpointError;
 use crate::family::Unit;
 use crate::units::inference::example_values;
@@ -35,11 +35,32 @@ impl<'a> BinnedRows<'a> {
         unit: &'a Unit<'a>,
         partition: &dyn PartitionRows,
     ) -> Result<Self, UnitError> {
-        let entry = CacheEntry::new(unit, b"features");
+        Self::cached(unit, partition, &[])
+    }
+
+    /// The rows with a constant in place of the categories at the positions `unused`.
+    pub(super) fn without(
+        unit: &'a Unit<'a>,
+        partition: &dyn PartitionRows,
+        unused: &[usize],
+        all: &Self,
+    ) -> Result<Self, UnitError> {
+        match unused {
+            [] => Ok(Self { unit, features: Arc::clone(&all.features) }),
+            _ => Self::cached(unit, partition, unused),
+        }
+    }
+
+    fn cached(
+        unit: &'a Unit<'a>,
+        partition: &dyn PartitionRows,
+        unused: &[usize],
+    ) -> Result<Self, UnitError> {
+        let entry = CacheEntry::new(unit, format!("features without {unused:?}").as_bytes());
         if let Some(features) = entry.and_then(CacheEntry::get) {
             return Ok(Self { unit, features });
         }
-        let features = Arc::new(matrix(partition, &unit.problem.inputs)?);
+        let features = Arc::new(matrix(partition, &unit.problem.inputs, unused)?);
         if let Some(CacheEntry { cache, key }) = entry {
             let values = (features.n_rows() * features.n_cols()) as u64;
             cache.put(key, Arc::clone(&features) as _, FEATURE_BYTES * values);
@@ -98,10 +119,14 @@ impl<'a> BinnedRows<'a> {
                 return Err(CheckpointError::Mismatch { kind, found, expected }.into());
             }
         }
-        let values = model
-            .predict_margin(&self.with_base_margin(before)?, round..)
-            .map_err(hessboost_error)?;
-        let margins = Arc::new(Margins { prefix, values: values.into_vec() });
+        let values = match wide_splits::margins(model, round, &self.features, before) {
+            Some(values) => values,
+            None => model
+                .predict_margin(&self.with_base_margin(before)?, round..)
+                .map_err(hessboost_error)?
+                .into_vec(),
+        };
+        let margins = Arc::new(Margins { prefix, values });
         if let Some(CacheEntry { cache, key }) = self.entry() {
             cache.put(key, Arc::clone(&margins) as _, size_of_val(&*margins.values) as u64);
         }
@@ -133,7 +158,11 @@ impl<'a> CacheEntry<'a> {
 }
 
 /// The feature matrix: each row has an example's numbers, then categories, then pixels.
-pub(super) fn matrix(partition: &dyn PartitionRows, inputs: &Inputs) -> Result<DMatrix, UnitError> {
+pub(super) fn matrix(
+    partition: &dyn PartitionRows,
+    inputs: &Inputs,
+    unused: &[usize],
+) -> Result<DMatrix, UnitError> {
     let width = partition.width();
     let steps = partition.steps();
     let rows = partition.rows();
@@ -151,6 +180,9 @@ pub(super) fn matrix(partition: &dyn PartitionRows, inputs: &Inputs) -> Result<D
         let mut gathered = Vec::with_capacity(rows * categories);
         partition.categories(&all, &mut |some| gathered.extend_from_slice(some))?;
         check_categories(inputs, &gathered)?;
+        for at in unused {
+            gathered.iter_mut().skip(*at).step_by(categories).for_each(|class| *class = 0);
+        }
         copy_columns(&gathered, categories, &mut features, columns, numbers, |class| class as f32);
     }
     if pixels > 0 {

@@ -1,0 +1,288 @@
+//! The `auto` policy: successive halving that checks whether early ranks predict later ones, and
+//! resumes paused trials where they do not.
+//!
+//! Trials are compared within cohorts of consecutive trials. A trial that misses a promotion is
+//! paused, not pruned, until its cohort's [`Race`] is over. The race is a function of the cohort's
+//! results alone, so timing changes nothing.
+
+mod race;
+
+use super::front::front_order;
+use super::{Boundary, PROPOSALS_PER_RUNG, Policy};
+use crate::ids::{Epoch, TrialId};
+use crate::record::{Decision, TrialEnd};
+use crate::spec::{EPOCHS, PolicyKind};
+use crate::study::Study;
+use crate::trial::Trial;
+use race::{Race, Ranking, Rung};
+use std::collections::BTreeSet;
+use std::ops::{Range, RangeInclusive};
+
+/// The ratio of consecutive rungs' epochs.
+const RUNG_RATIO: u32 = 3;
+
+/// One trial in this many passes a rung that predicts well.
+const REDUCTION: usize = 4;
+
+/// By default, the first rung is at this fraction of a trial's epochs.
+const FIRST_RUNG_DIVISOR: u32 = 50;
+
+/// The range of the default cohort size.
+const DEFAULT_COHORT: RangeInclusive<u32> = 16..=64;
+
+/// How many of a study's trials pass a rung at least, by the share of the epochs that the rung is
+/// below. This protects small studies, in which pruning saves little and may cost the winner.
+const SURVIVORS_MIN: [(f64, u32); 4] = [(0.05, 12), (0.15, 9), (0.4, 6), (f64::INFINITY, 4)];
+
+/// The last rung, which a trial reaches by ending.
+const END: Epoch = Epoch(u32::MAX);
+
+/// Successive halving with rungs at `min_epochs · 3^k`, whose quotas grow where ranks are unreliable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Auto {
+    /// The first rung, in epochs.
+    pub min_epochs: u32,
+    /// The number of trials that are compared with each other.
+    pub cohort: u32,
+}
+
+impl Auto {
+    /// The settings of `policy`, if it is `auto`.
+    pub fn of(policy: PolicyKind) -> Option<Self> {
+        match policy {
+            PolicyKind::Auto { min_epochs, cohort } => Some(Self { min_epochs, cohort }),
+            _ => None,
+        }
+    }
+
+    /// The default first rung for trials of this many epochs.
+    pub fn default_min_epochs(epochs: u32) -> u32 {
+        let is_unknown = epochs == *EPOCHS.end();
+        if is_unknown { 1 } else { (epochs / FIRST_RUNG_DIVISOR).max(1) }
+    }
+
+    /// The default cohort size: about one trial of a cohort trains to the end.
+    pub fn default_cohort(min_epochs: u32, epochs: u32) -> u32 {
+        let rungs = rungs(min_epochs, epochs).count() as u32;
+        let cohort = (REDUCTION as u32).saturating_pow(rungs);
+        cohort.clamp(*DEFAULT_COHORT.start(), *DEFAULT_COHORT.end())
+    }
+
+    /// The epochs after which trials of `epochs` epochs are compared.
+    pub fn rungs(self, epochs: u32) -> impl Iterator<Item = u32> {
+        rungs(self.min_epochs, epochs)
+    }
+
+    /// The cohort of `trial` in a study of `trials` trials. A remainder of less than half a cohort
+    /// joins the one before it.
+    pub fn cohort_of(self, trial: TrialId, trials: u32) -> Range<u32> {
+        let size = self.cohort.max(1);
+        let last = (trials.saturating_add(size / 2) / size).saturating_sub(1);
+        let index = (trial.0 / size).min(last);
+        let end = if index == last { trials } else { (index + 1) * size };
+        index * size..end
+    }
+
+    /// How many trials after a cohort's last one a proposal must be based on to see the cohort.
+    pub const SAMPLER_DELAY: u32 = RUNG_RATIO * PROPOSALS_PER_RUNG as u32;
+
+    /// The last epoch of each of `visible` that a proposal based on all trials up to their end may
+    /// see, or `None` while one is missing. The older a cohort is, the higher its visible rung. If
+    /// its ranks disagree up to there, all its results are awaited instead.
+    ///
+    /// The list ends before the first cohort that is too young for its second rung. Results of the
+    /// first alone would steer the sampler towards configurations that only start fast.
+    pub(crate) fn visible_epochs(self, study: &Study, visible: Range<u32>) -> Option<Vec<Epoch>> {
+        let trials = planned_trials(study);
+        let mut epochs = Vec::new();
+        let mut next = visible.start;
+        while next < trials {
+            let cohort = self.cohort_of(TrialId(next), trials);
+            // In multiples of the time to the first rung.
+            let age = u64::from(visible.end.saturating_sub(cohort.end)) / PROPOSALS_PER_RUNG;
+            let level = age.checked_ilog(RUNG_RATIO.into()).unwrap_or(0) as usize;
+            if level == 0 {
+                break;
+            }
+            let rank = |members: &[TrialId], epoch: Epoch| ranking(study, members, epoch);
+            let mut race = self.race(study, cohort.clone());
+            let mut first_pass = race.clone();
+            if level < race.last_level() && first_pass.run_first_pass(level, &rank)? {
+                epochs.extend((next..cohort.end).map(|trial| first_pass.epoch_of(TrialId(trial))));
+            } else {
+                race.run(&rank)?;
+                epochs.extend((next..cohort.end).map(|_| END));
+            }
+            next = cohort.end;
+        }
+        Some(epochs)
+    }
+
+    /// A cohort's race before any result.
+    fn race(self, study: &Study, members: Range<u32>) -> Race {
+        let epochs = study.creation.spec.budget.epochs;
+        let share = members.len() as f64 / f64::from(planned_trials(study).max(1));
+        let mut quota = members.len();
+        let mut rungs = Vec::new();
+        for epoch in self.rungs(epochs) {
+            quota /= REDUCTION;
+            let progress = f64::from(epoch) / f64::from(epochs);
+            let survivors = SURVIVORS_MIN.iter().find(|(limit, _)| progress < *limit);
+            let survivors = survivors.map_or(0.0, |(_, count)| f64::from(*count) * share);
+            let quota = quota.max(libm::round(survivors) as usize).max(1);
+            rungs.push(Rung { epoch: Epoch(epoch), quota });
+        }
+        rungs.push(Rung { epoch: END, quota: 0 });
+        Race::new(members, rungs)
+    }
+
+    /// Runs the race of a trial's cohort as far as the results allow.
+    fn progress(self, at: &Boundary<'_>) -> Progress {
+        let mut members = self.cohort_of(at.trial, planned_trials(at.study));
+        // A sampler may run out of configurations before the budget does.
+        members.end = members.end.min(at.trials.max(at.trial.0 + 1));
+        let initial = self.race(at.study, members);
+        let mut race = initial.clone();
+        let outcome = race.run(&|members, epoch| ranking(at.study, members, epoch));
+        Progress { initial, race, is_over: outcome.is_some() }
+    }
+}
+
+/// The state of a cohort's race.
+struct Progress {
+    /// The race before any result, whose quotas are lower bounds.
+    initial: Race,
+    race: Race,
+    is_over: bool,
+}
+
+impl Progress {
+    fn decision(&self, at: &Boundary<'_>) -> Option<Decision> {
+        if self.race.epoch_of(at.trial) > at.epoch || self.is_certain_to_pass(at) {
+            Some(Decision::Continue)
+        } else {
+            self.is_over.then_some(Decision::Stop)
+        }
+    }
+
+    /// Whether the trial is within the rung's quota, whatever the missing results are. It then
+    /// continues at once, which saves a program its restart.
+    fn is_certain_to_pass(&self, at: &Boundary<'_>) -> bool {
+        let Some(quota) = self.initial.quota_at(at.epoch) else { return true };
+        let Some(own) = at.value_of(at.trial) else { return true };
+        let direction = at.study.creation.spec.objective.direction;
+        let is_behind = |other: TrialId| {
+            let value = at.value_of(other).filter(|_| !at.prunes_by_front());
+            value.is_some_and(|value| direction.better(own, value))
+        };
+        let rivals = self.initial.members().filter(|other| *other != at.trial);
+        rivals.filter(|other| !is_behind(*other)).count() < quota
+    }
+}
+
+impl Policy for Auto {
+    fn has_chosen(&self, _: TrialId, done: Epoch) -> bool {
+        done.0 >= self.min_epochs
+    }
+
+    fn decide(&self, at: &Boundary<'_>) -> Option<Decision> {
+        if self.rungs(at.study.creation.spec.budget.epochs).all(|rung| rung != at.epoch.0) {
+            return Some(Decision::Continue);
+        }
+        self.progress(at).decision(at)
+    }
+
+    fn decidable(&self, study: &Study, trials: u32, waiting: &BTreeSet<TrialId>) -> Vec<TrialId> {
+        let mut current: Option<Progress> = None;
+        let mut decidable = Vec::new();
+        for trial in waiting.iter().filter_map(|id| study.trial(*id)) {
+            let at = Boundary { study, trial: trial.id, epoch: trial.epoch, trials };
+            current.take_if(|progress| !progress.race.contains(trial.id));
+            if current.get_or_insert_with(|| self.progress(&at)).decision(&at).is_some() {
+                decidable.push(trial.id);
+            }
+        }
+        decidable
+    }
+}
+
+/// The rungs from `first` on. After the first, a rung in the last third of training would save too
+/// little.
+fn rungs(first: u32, epochs: u32) -> impl Iterator<Item = u32> {
+    let next = move |rung: &u32| {
+        let next = rung.checked_mul(RUNG_RATIO)?;
+        (u64::from(next) * 3 <= u64::from(epochs) * 2).then_some(next)
+    };
+    std::iter::successors(Some(first.max(1)).filter(|first| *first < epochs), next)
+}
+
+/// The study's trial budget. Unlike [`Boundary::trials`], it does not depend on timing.
+fn planned_trials(study: &Study) -> u32 {
+    u32::try_from(study.search_end().max(study.trials.len() as u64)).unwrap_or(u32::MAX)
+}
+
+/// Ranks `members` at `epoch`, leaving out repeats, clones and those that failed before it. `None` while a result is
+/// missing.
+fn ranking(study: &Study, members: &[TrialId], epoch: Epoch) -> Option<Ranking> {
+    let mut results = Vec::with_capacity(members.len());
+    for &id in members {
+        let trial = study.trial(id)?;
+        if trial.origin.is_some() {
+            continue;
+        }
+        if trial.end.is_none() && trial.standing_at(epoch).is_none() {
+            return None;
+        }
+        if let Some(epoch) = compared_epoch(trial, epoch) {
+            results.push(Boundary { study, trial: id, epoch, trials: 0 });
+        }
+    }
+    if results.first().is_some_and(Boundary::prunes_by_front) {
+        let costs: Option<Vec<_>> = results.iter().map(|at| at.costs_of(at.trial)).collect();
+        let order = front_order(&costs?).into_iter().enumerate();
+        return Some(order.map(|(rank, index)| (results[index].trial, rank as f64)).collect());
+    }
+    let direction = study.creation.spec.objective.direction;
+    let cost = |at: &Boundary<'_>| Some((at.trial, direction.cost(at.value_of(at.trial)?)));
+    let mut ranking: Ranking = results.iter().filter_map(cost).collect();
+    ranking.sort_by(|(a, a_cost), (b, b_cost)| a_cost.total_cmp(b_cost).then(a.cmp(b)));
+    Some(ranking)
+}
+
+/// The epoch whose result stands for a trial at a rung: the rung, or the best epoch of a trial that
+/// ended earlier. `None` if it failed earlier.
+fn compared_epoch(trial: &Trial, rung: Epoch) -> Option<Epoch> {
+    if trial.standing_at(rung).is_some() {
+        return Some(rung);
+    }
+    let has_failed = matches!(trial.end, Some(TrialEnd::Failed(_)));
+    let best = trial.peak.map_or(trial.last_epoch(), |peak| peak.epoch);
+    (!has_failed && trial.standing_at(best).is_some()).then_some(best)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_defaults_follow_the_epochs() {
+        let defaults = |epochs| {
+            let min_epochs = Auto::default_min_epochs(epochs);
+            let auto = Auto { min_epochs, cohort: Auto::default_cohort(min_epochs, epochs) };
+            (auto.rungs(epochs).collect::<Vec<_>>(), auto.cohort)
+        };
+        assert_eq!(defaults(1), (vec![], 16));
+        assert_eq!(defaults(2), (vec![1], 16));
+        assert_eq!(defaults(10), (vec![1, 3], 16));
+        assert_eq!(defaults(50), (vec![1, 3, 9, 27], 64));
+        assert_eq!(defaults(1000), (vec![20, 60, 180, 540], 64));
+    }
+
+    #[test]
+    fn a_small_remainder_joins_the_last_cohort() {
+        let auto = Auto { min_epochs: 1, cohort: 16 };
+        let cohort = |trial, trials| auto.cohort_of(TrialId(trial), trials);
+        assert_eq!([cohort(2, 3), cohort(0, 23), cohort(22, 23)], [0..3, 0..23, 0..23]);
+        assert_eq!([cohort(15, 24), cohort(16, 24), cohort(33, 39)], [0..16, 16..24, 16..39]);
+    }
+}

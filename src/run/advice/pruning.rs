@@ -1,0 +1,98 @@
+//! Advice on `search.policy`.
+
+use crate::run::launch::InspectedStudy;
+use crate::study_file::StudyFile;
+use wallaby_core::ids::TrialId;
+use wallaby_core::policy::Auto;
+use wallaby_core::spec::{EPOCHS, Inputs, PolicyKind, Spec};
+use wallaby_core::value::Value;
+use wallaby_programs::{RESUMES, own_name};
+
+/// The smallest study for which `auto` saves about half of the epochs.
+const HINT_TRIALS_MIN: u64 = 20;
+const HINT_EPOCHS_MIN: u32 = 9;
+
+pub(super) fn warnings(inspection: &InspectedStudy) -> impl Iterator<Item = String> {
+    let InspectedStudy { spec, file, .. } = inspection;
+    [ineffective_policy(spec), restarts(spec), own_warmup(spec, file), blind_sampler(spec, file)]
+        .into_iter()
+        .flatten()
+}
+
+/// Suggests pruning for a study that sets no policy and is long enough to gain from one.
+pub(crate) fn pruning_hint(inspection: &InspectedStudy) -> Option<String> {
+    let spec = &inspection.spec;
+    let is_unset =
+        spec.search.policy == PolicyKind::None && !inspection.file.stated.contains("search.policy");
+    let is_long = spec.trials_max() >= HINT_TRIALS_MIN
+        && (HINT_EPOCHS_MIN..*EPOCHS.end()).contains(&spec.budget.epochs);
+    (is_unset && is_long).then(|| {
+        "search.policy = \"auto\" prunes trials that fall behind, so that the same time fits about \
+         twice as many"
+            .to_owned()
+    })
+}
+
+/// A policy that cannot stop anything, because trials have one epoch.
+fn ineffective_policy(spec: &Spec) -> Option<String> {
+    (spec.search.policy != PolicyKind::None && spec.budget.epochs == 1).then(|| {
+        "search.policy stops nothing: a trial has one epoch; budget.epochs sets how many reports each of \
+         them makes"
+            .to_owned()
+    })
+}
+
+/// A policy that parks trials, with a program that cannot resume.
+fn restarts(spec: &Spec) -> Option<String> {
+    let resumes = spec.models.0.first()?.get(RESUMES)? == &Value::Bool(true);
+    let remedy = match spec.search.policy {
+        PolicyKind::Auto { .. } => "To avoid that,",
+        _ => "Use policy = \"asha\" or \"median\", which keep a trial running, or",
+    };
+    (spec.search.policy.pauses_trials() && !resumes && spec.budget.epochs > 1).then(|| {
+        format!(
+            "search.policy parks trials at each rung, and this program cannot resume: promoted trials \
+             restart and repeat their epochs. {remedy} checkpoint to $WALLABY_FOLDER and set \
+             model.resumes = true"
+        )
+    })
+}
+
+/// A fixed policy that prunes from the first epoch on, for user code that seems to have a warm-up.
+fn own_warmup(spec: &Spec, file: &StudyFile) -> Option<String> {
+    let key = match spec.search.policy {
+        PolicyKind::Median { .. } => "grace_epochs",
+        PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. } | PolicyKind::Asha { .. } => {
+            "min_epochs"
+        }
+        _ => return None,
+    };
+    let is_stated = file.stated.contains(&format!("search.policy.{key}"));
+    if is_stated || !spec.workload().is_user_code() || spec.budget.epochs == 1 {
+        return None;
+    }
+    let mut names = spec.search.space.domains.keys().chain(spec.models.0.first()?.keys());
+    let name = names.find(|name| name.to_lowercase().replace(['_', '-'], "").contains("warmup"))?;
+    Some(format!(
+        "search.policy prunes from epoch 1, and {} suggests a warm-up, during which good trials look \
+         bad: set search.policy.{key} to its length in epochs, or use policy = \"auto\"",
+        own_name(name)
+    ))
+}
+
+/// An adaptive sampler that the user chose, and to which `auto` never shows a result.
+fn blind_sampler(spec: &Spec, file: &StudyFile) -> Option<String> {
+    let search = &spec.search;
+    let trials = u32::try_from(spec.trials_max()).unwrap_or(u32::MAX);
+    let cohort = Auto::of(search.policy)?.cohort_of(TrialId(0), trials);
+    let is_chosen = search.sampler.learns() && file.stated.contains("search.sampler");
+    let visible = search.visible_trials(trials.saturating_sub(1));
+    let is_blind = visible < cohort.end.saturating_add(Auto::SAMPLER_DELAY);
+    (is_chosen && is_blind && search.inputs != Inputs::Arrived).then(|| {
+        format!(
+            "search.sampler learns nothing from this study: with policy = \"auto\" it sees a cohort only \
+             some time after its last trial, and {trials} trials are too few. Raise budget.trials, or \
+             use policy = \"median\""
+        )
+    })
+}
