@@ -1,6 +1,6 @@
 """Model hopping against Ray Tune and PyTorch DDP: four configurations of an MLP 1000-500 on augmented MNIST.
 
-    pip install torch "ray[tune]" psutil
+    pip install . torch "ray[tune]" psutil
     sudo python3 benches/peers/hopping WALLABY --mnist FOLDER
 
 FOLDER has the four MNIST files. Each node is a network namespace with a rate-limited link, one core, and no route
