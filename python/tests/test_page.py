@@ -1,5 +1,6 @@
 """The pages in a real browser, and the interface for programs as its description has it."""
 
+import fcntl
 import importlib.util
 import json
 import os
@@ -329,6 +330,12 @@ class Page(unittest.TestCase):
         (self.folder / "fixed").touch()
         page.click("text=Retry failed trials")
         page.wait_for_selector("#failures:not(.has-failures)")
+        # The page may still show the state from before the retry, so wait for the study's own process.
+        with open(self.folder / "runs/two-1/run.lock") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH)
+        retried = json.loads(self.wallaby("trials", "runs/two-1", "--json"))
+        self.assertEqual(len(retried), len(trials))
+        self.assertLessEqual({it["end"] for it in retried}, {"completed", "stopped"})
         page.wait_for_selector("#state >> text=ended")
 
     def test_tabs_work_by_keyboard_by_link_and_on_a_phone(self):
