@@ -1,6 +1,7 @@
 //! The devices that slots compute on, selected by name at run time. A device that is not built in,
 //! absent, or emulated in software is an error here, never a panic later.
 
+pub mod activity;
 pub mod canary;
 pub(crate) mod gpu;
 
@@ -57,6 +58,17 @@ pub enum DeviceError {
     Odd { name: String },
 }
 
+impl DeviceError {
+    /// How far opening the device got.
+    fn stage(&self) -> u8 {
+        match self {
+            Self::NotBuilt(_) => 0,
+            Self::Absent { .. } | Self::Software { .. } => 1,
+            _ => 2,
+        }
+    }
+}
+
 /// Likely reasons why an existing GPU is not found.
 fn hint(kind: DeviceKind) -> &'static str {
     match kind {
@@ -86,7 +98,7 @@ impl Device {
     }
 
     /// A device that is driven as a GPU: nothing is read back from it between batches.
-    #[cfg(any(feature = "wgpu", feature = "cuda", test))]
+    #[cfg(any(feature = "gpu-common", test))]
     pub(crate) fn gpu(kind: DeviceKind, inner: burn::tensor::Device) -> Self {
         Self { kind, inner, rows: Some(Arc::default()) }
     }
@@ -94,6 +106,14 @@ impl Device {
     /// The kind of device.
     pub fn kind(&self) -> DeviceKind {
         self.kind
+    }
+
+    /// The model name of a GPU.
+    pub fn name(&self) -> Option<String> {
+        #[cfg(feature = "gpu-common")]
+        return self.inner.identity().map(|identity| identity.name);
+        #[cfg(not(feature = "gpu-common"))]
+        None
     }
 
     /// The device for passes without gradients.
@@ -135,12 +155,25 @@ impl Devices {
     /// # Errors
     /// None can be used.
     pub fn open(kind: Option<DeviceKind>) -> Result<Self, DeviceError> {
-        let Some(kind) = kind else {
-            let best =
-                DeviceKind::ALL.into_iter().rev().find_map(|kind| Self::open_kind(kind).ok());
-            return Ok(best.unwrap_or_else(Self::cpu));
-        };
-        Self::open_kind(kind)
+        match kind {
+            Some(kind) => Self::open_kind(kind),
+            None => Ok(Self::open_gpus(None).unwrap_or_else(|_| Self::cpu())),
+        }
+    }
+
+    /// Opens the GPUs of one kind. Without a kind, or for the CPU, opens the best GPUs.
+    ///
+    /// # Errors
+    /// No GPU can be used. Of several reasons, the one that got furthest is given.
+    pub fn open_gpus(kind: Option<DeviceKind>) -> Result<Self, DeviceError> {
+        if let Some(kind) = kind.filter(|kind| *kind != DeviceKind::Cpu) {
+            return Self::open_kind(kind);
+        }
+        Self::open_kind(DeviceKind::Cuda).or_else(|cuda| {
+            let more_telling =
+                |wgpu: DeviceError| if wgpu.stage() > cuda.stage() { wgpu } else { cuda };
+            Self::open_kind(DeviceKind::Wgpu).map_err(more_telling)
+        })
     }
 
     fn open_kind(kind: DeviceKind) -> Result<Self, DeviceError> {
@@ -209,7 +242,7 @@ pub fn candidates(kind: DeviceKind) -> Result<Vec<Candidate>, DeviceError> {
     if found.is_empty() { Err(DeviceError::Absent { kind }) } else { Ok(found) }
 }
 
-#[cfg(any(feature = "wgpu", feature = "cuda"))]
+#[cfg(feature = "gpu-common")]
 mod accelerator;
 
 #[cfg(all(test, feature = "wgpu"))]

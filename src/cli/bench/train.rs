@@ -1,33 +1,36 @@
 //! `wallaby bench train`: training throughput for networks of typical sizes.
 
+mod case;
+mod check;
+mod launches;
+
 use super::{CommandResult, show};
 use crate::error::{Code, Error};
 use crate::format::table::aligned;
 use crate::study_file::run_section::DEVICES;
+use case::Case;
 use clap::Args;
+use clap::builder::PossibleValuesParser;
 use serde_json::json;
 use std::time::{Duration, Instant};
-use wallaby_core::ids::Digest;
-use wallaby_core::parameter::complete;
-use wallaby_core::seed::Seed;
-use wallaby_core::value::{Config, Value};
-use wallaby_data::{Category, ImageSize, Partition, Problem, Width};
-use wallaby_train::{DeviceKind, Devices, Progress, Registry, Unit, UnitError, synthetic};
+use wallaby_train::{DeviceKind, Devices, Registry, UnitError};
 
-/// Measure the training throughput of four networks: two MLPs, a CNN and a tabular model
+/// Measure the training throughput of the built-in networks, or check a GPU
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby bench train
-  wallaby bench train --device auto --slots 1
+  wallaby bench train --device auto --slots 1 --model resnet
+  wallaby bench train --check
 
 The data is synthetic. mlp is 784-256-128-10; small is 64-32-10; cnn is 32-64-128 on 28 × 28 \
 images; table is 256-128-1 on 13 numeric and 26 categorical features, each with 1,000 categories \
-and a 16-dimensional embedding. Each slot trains its own network with adam and batch size 128 \
-(32 for small). benches/peers/train.py compares with PyTorch.")]
+and a 16-dimensional embedding. linear and resnet get the same images, and transformer, gru and \
+lstm a window of 48 steps, with their default sizes. Each slot trains its own network with adam \
+and batch size 128 (32 for small). benches/peers/train.py compares with PyTorch.")]
 pub(super) struct TrainArgs {
-    /// Only this network: mlp, cnn, table or small
-    #[arg(long, value_name = "NAME", value_parser = ["mlp", "cnn", "table", "small"])]
+    /// Only this network; default: mlp, cnn, table and small, or all with --check and --launches
+    #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(case::ALL))]
     model: Option<String>,
     /// Numbers of networks to train concurrently, one per slot
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_values_t = [1, 2], value_parser = clap::value_parser!(u32).range(1..=1024))]
@@ -38,7 +41,16 @@ pub(super) struct TrainArgs {
     /// Minimum training time of each, in seconds
     #[arg(long, value_name = "S", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
-    /// Print a JSON array of objects: model, slots, samples_per_cpu_second, samples_per_second
+    /// Train each network on a GPU and on the CPU, compare their losses and speeds, and repeat
+    /// for equal bits. Prints a Markdown table, and exits with 10 if a check fails
+    #[arg(long, conflicts_with_all = ["launches", "json", "slots"])]
+    check: bool,
+    /// Count the kernel launches, uploads and blocking reads of a training step on a GPU, and the
+    /// longest serial loop of any thread
+    #[arg(long, conflicts_with_all = ["seconds", "slots"])]
+    launches: bool,
+    /// Print a JSON array of objects: model, slots, samples_per_cpu_second, samples_per_second.
+    /// With --launches: model, augmented, launches, uploads, blocking_reads, longest_loop, kernels
     #[arg(long)]
     json: bool,
 }
@@ -55,15 +67,6 @@ fn device(text: &str) -> Result<RequestedDevice, String> {
         .ok_or_else(|| format!("expected one of {}", names()))
 }
 
-/// A network and its synthetic training data.
-struct Case {
-    name: &'static str,
-    family: &'static str,
-    settings: Config,
-    problem: Problem,
-    rows: Partition,
-}
-
 struct Throughput {
     model: &'static str,
     slots: u32,
@@ -73,95 +76,63 @@ struct Throughput {
 }
 
 pub(super) fn train(args: &TrainArgs, registry: &Registry) -> CommandResult {
+    let time = Duration::from_secs(args.seconds);
+    let selected = |default: &[&'static str]| -> Vec<Case> {
+        let names = args.model.as_deref().map_or(default.to_vec(), |name| vec![name]);
+        names.into_iter().filter_map(|name| Case::named(name, registry)).collect()
+    };
+    let failed = |error: UnitError| Error::Unexpected(error.to_string());
+    if args.launches || args.check {
+        let gpus = Devices::open_gpus(args.device.0)?;
+        let cases = selected(case::ALL);
+        if args.launches {
+            show(&launches::report(&cases, gpus.first(), args.json).map_err(failed)?);
+            return Ok(Code::Done);
+        }
+        return Ok(if check::run(&cases, &gpus, time) { Code::Done } else { Code::CheckFailed });
+    }
     let devices = Devices::open(args.device.0)?;
     let mut all = Vec::new();
-    for case in cases().filter(|case| args.model.as_ref().is_none_or(|name| name == case.name)) {
+    for case in selected(case::DEFAULT) {
         for slots in &args.slots {
-            let time = Duration::from_secs(args.seconds);
-            let measured = case.measure(*slots, time, &devices, registry);
-            all.push(measured.map_err(|error| Error::Unexpected(error.to_string()))?);
+            all.push(measure(&case, *slots, time, &devices).map_err(failed)?);
         }
     }
     show(&if args.json { as_json(&all) } else { table(&all) });
     Ok(Code::Done)
 }
 
-fn cases() -> impl Iterator<Item = Case> {
-    let widths = |widths: &[i64]| Value::List(widths.iter().map(|width| (*width).into()).collect());
-    let case = |name, family, settings: &[(&str, Value)], (problem, rows)| {
-        let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
-        Case { name, family, settings: settings.collect(), problem, rows }
+/// Trains one network per slot for at least `time`.
+fn measure(
+    case: &Case,
+    slots: u32,
+    time: Duration,
+    devices: &Devices,
+) -> Result<Throughput, UnitError> {
+    let rows = case.rows(case.batches);
+    let pass = |slot: u32, state: Option<&[u8]>| {
+        Ok(case.train(devices.of_slot(slot), &rows, slot.into(), state)?.state)
     };
-    let size = ImageSize { height: 28, width: 28, channels: 1 };
-    let layers = ("hidden", widths(&[256, 128]));
-    let narrow = [("hidden", widths(&[32])), ("batch_size", 32.into())];
-    let blocks = [("channels", widths(&[32, 64])), ("hidden", widths(&[128]))];
-    [
-        case("mlp", "mlp", std::slice::from_ref(&layers), synthetic::images(1, 12_800, size, 10)),
-        case("cnn", "cnn", &blocks, synthetic::images(1, 1_280, size, 10)),
-        case("table", "mlp", &[layers, ("embedding", 16.into())], clicks(12_800)),
-        case("small", "mlp", &narrow, synthetic::classification(1, 12_800, 64, 10)),
-    ]
-    .into_iter()
-}
-
-/// A table like those of click-through prediction: few numeric features, many categorical ones.
-fn clicks(rows: usize) -> (Problem, Partition) {
-    const CATEGORIES: usize = 26;
-    const CLASSES: u32 = 1000;
-    let (mut problem, mut table) = synthetic::regression(1, rows, 13);
-    let drawn = synthetic::regression(2, rows, CATEGORIES).1.numbers;
-    table.categories =
-        drawn.iter().map(|value| (value.to_bits() >> 3) as i32 % CLASSES as i32).collect();
-    table.width = Width { categories: CATEGORIES, ..table.width };
-    let column = |index| Category { name: format!("c{index}"), classes: CLASSES };
-    problem.inputs.categories = (0..CATEGORIES).map(column).collect();
-    (problem, table)
-}
-
-impl Case {
-    fn measure(
-        &self,
-        slots: u32,
-        time: Duration,
-        devices: &Devices,
-        registry: &Registry,
-    ) -> Result<Throughput, UnitError> {
-        let family = registry.get(self.family).expect("it is built in");
-        let mut settings = self.settings.clone();
-        settings.entry("batch_size".to_owned()).or_insert(128.into());
-        let config = &complete(&family.parameters(), &settings);
-        let pass = |slot: u32, state: Option<&[u8]>| {
-            let seed = Seed::of_study(u64::from(slot));
-            let progress = Progress::default();
-            let device = devices.of_slot(slot);
-            let first = Unit::first(config, &self.problem, seed, device, &progress);
-            let partition = Some(Digest::of(self.name.as_bytes()));
-            let unit = Unit { state, partition, ..first };
-            Ok::<_, UnitError>(family.train(&unit, &self.rows)?.state)
-        };
-        // Warm-up: each slot's first pass selects kernels and moves the data to the device.
-        let first = |slot| pass(slot, None);
-        let states = each_slot(slots, first)?;
-        let started = Instant::now();
-        let processor = process_cpu_time();
-        let passes = each_slot(slots, |slot| {
-            let mut state = states[slot as usize].clone();
-            let mut passes = 0u64;
-            while started.elapsed() < time {
-                state = pass(slot, Some(&state))?;
-                passes += 1;
-            }
-            Ok(passes)
-        })?;
-        Ok(Throughput {
-            model: self.name,
-            slots,
-            samples: passes.into_iter().sum::<u64>() * self.rows.rows() as u64,
-            wall: started.elapsed(),
-            cpu_time: process_cpu_time().saturating_sub(processor),
-        })
-    }
+    // Warm-up: each slot's first pass compiles kernels and moves the data to the device.
+    let states = each_slot(slots, |slot| pass(slot, None))?;
+    let started = Instant::now();
+    let processor = process_cpu_time();
+    let passes = each_slot(slots, |slot| {
+        let mut state = states[slot as usize].clone();
+        let mut passes = 0u64;
+        while started.elapsed() < time {
+            state = pass(slot, Some(&state))?;
+            passes += 1;
+        }
+        Ok(passes)
+    })?;
+    Ok(Throughput {
+        model: case.name,
+        slots,
+        samples: passes.into_iter().sum::<u64>() * rows.1.rows() as u64,
+        wall: started.elapsed(),
+        cpu_time: process_cpu_time().saturating_sub(processor),
+    })
 }
 
 /// Runs `work` for all slots concurrently, one thread each.

@@ -2,6 +2,7 @@
 //! partition was checked, except for its categories.
 
 use crate::UnitError;
+use crate::device::activity::upload;
 use crate::units::partition_check::check_categories;
 use burn::tensor::kind::Basic;
 use burn::tensor::{Device, Int, Tensor, TensorData};
@@ -78,18 +79,18 @@ impl Batch {
         let steps = partition.steps();
         let numbers = (width.numbers > 0).then(|| {
             let shape = [rows, steps * width.numbers];
-            Tensor::from_data(TensorData::new(numbers, shape), device)
+            upload(TensorData::new(numbers, shape), device)
         });
         let categories = (width.categories > 0).then(|| {
             let shape = [rows, steps * width.categories];
-            Tensor::from_data(TensorData::new(categories, shape), device)
+            upload(TensorData::new(categories, shape), device)
         });
         let image = inputs.image.map(|image| {
             let [channels, height, width] =
                 [image.size.channels, image.size.height, image.size.width]
                     .map(|size| size as usize);
             let shape = [rows, steps * channels, height, width];
-            Tensor::from_data(TensorData::new(pixels, shape), device)
+            upload(TensorData::new(pixels, shape), device)
         });
         Ok(Self { numbers, categories, image })
     }
@@ -118,7 +119,7 @@ impl Batch {
         ) -> Option<Tensor<D, K>> {
             let all = all.as_ref()?;
             let indices = TensorData::new(examples.to_vec(), [examples.len()]);
-            Some(all.clone().select(0, Tensor::from_data(indices, &all.device())))
+            Some(all.clone().select(0, upload(indices, &all.device())))
         }
         let examples: Vec<i32> = examples.iter().map(|example| *example as i32).collect();
         Self {

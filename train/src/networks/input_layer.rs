@@ -1,6 +1,7 @@
 //! The first layer of a network that takes any data: concatenates all inputs of an example into one
 //! vector.
 
+use crate::device::activity::upload;
 use crate::{Batch, Mode};
 use burn::module::Module;
 use burn::nn::{Embedding, EmbeddingConfig};
@@ -66,7 +67,7 @@ impl InputLayer {
     }
 
     fn embed(&self, table: &Embedding, ids: Tensor<2, Int>, mode: &mut Mode) -> Tensor<2> {
-        let starts = Tensor::<1, Int>::from_data(self.starts.as_slice(), &ids.device());
+        let starts = upload::<1, Int>(self.starts.as_slice().into(), &ids.device());
         let embedded = table.forward(ids + starts.unsqueeze());
         mode.dropout(embedded.flatten(1, 2), self.dropout)
     }

@@ -1,6 +1,7 @@
 //! Whether a forward pass trains, and the randomness it may use then.
 //! Nothing else in a forward pass is random.
 
+use crate::device::activity::upload;
 use burn::tensor::{Tensor, TensorData};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
@@ -42,7 +43,7 @@ impl Mode {
         match self.dropout_mask(shape.num_elements(), probability) {
             Some(factors) => {
                 let factors = TensorData::new(factors, shape);
-                tensor.clone() * Tensor::from_data(factors, &tensor.device())
+                tensor.clone() * upload(factors, &tensor.device())
             }
             None => tensor,
         }

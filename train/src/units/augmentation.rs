@@ -1,5 +1,6 @@
 //! Image augmentation: random translations and flips, drawn again for every training batch.
 
+use crate::device::activity::{download, upload};
 use crate::kernels::images::channels_last;
 use crate::settings::Settings;
 use crate::{Batch, Mode, UnitError};
@@ -44,7 +45,8 @@ impl Augmentation {
         let [_, channels, height, width] = images.dims();
         let device = images.device();
         let shape = images.shape();
-        let pixels: Vec<f32> = images.into_data().try_into_vec().expect("images are numbers");
+        let pixels: Vec<f32> =
+            download(images).expect("a readable batch").try_into_vec().expect("images are numbers");
         let mut augmented = Vec::with_capacity(pixels.len());
         for image in pixels.chunks_exact(channels * height * width) {
             let mut below = |end| mode.below(end).unwrap_or_default();
@@ -62,7 +64,7 @@ impl Augmentation {
                 }
             }
         }
-        Tensor::from_data(TensorData::new(augmented, shape), &device)
+        upload(TensorData::new(augmented, shape), &device)
     }
 }
 

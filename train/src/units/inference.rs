@@ -2,6 +2,7 @@
 //! rows.
 
 use crate::checkpoint::restore;
+use crate::device::activity::download;
 use crate::networks::weights;
 use crate::units::batch_source::BatchSource;
 use crate::units::memory;
@@ -77,6 +78,5 @@ pub(crate) fn output_to_vec(
     family: &'static str,
 ) -> Result<Vec<f32>, UnitError> {
     check_shape(&output, shape, family)?;
-    let data = output.try_into_data().map_err(UnitError::device)?;
-    data.try_into_vec().map_err(UnitError::device)
+    download(output)?.try_into_vec().map_err(UnitError::device)
 }

@@ -1,6 +1,7 @@
 //! Losses computed on a GPU. They stay on the device until their value is needed.
 
 use crate::UnitError;
+use crate::device::activity::{download, upload};
 use crate::optimization::loss::Criterion;
 use burn::tensor::{Device, Int, Tensor, TensorData, activation};
 use wallaby_data::Target;
@@ -23,11 +24,11 @@ impl TargetTensor {
         match target {
             Target::Classes(all) => {
                 let some: Vec<i32> = rows.iter().map(|row| all[*row]).collect();
-                Self::Classes(Tensor::from_data(TensorData::new(some, shape), device))
+                Self::Classes(upload(TensorData::new(some, shape), device))
             }
             Target::Values(all) => {
                 let some: Vec<f32> = rows.iter().map(|row| all[*row]).collect();
-                Self::Values(Tensor::from_data(TensorData::new(some, shape), device))
+                Self::Values(upload(TensorData::new(some, shape), device))
             }
         }
     }
@@ -47,7 +48,8 @@ impl Criterion {
                 }
                 if !self.weights.is_empty() {
                     let weights = TensorData::new(self.weights.clone(), [width, 1]);
-                    let weights = Tensor::<2>::from_data(weights, &log_likelihood.device());
+                    let weights =
+                        upload::<2, burn::tensor::Float>(weights, &log_likelihood.device());
                     log_likelihood = log_likelihood * weights.select(0, classes.flatten::<1>(0, 1));
                 }
                 -log_likelihood.sum()
@@ -92,7 +94,7 @@ impl LossAccumulator {
     /// Reads back and returns the total loss.
     pub(crate) fn total(&mut self) -> Result<f64, UnitError> {
         if let Some(sum) = self.on_device.take() {
-            let sum = sum.try_into_data().map_err(UnitError::device)?;
+            let sum = download(sum)?;
             self.on_host += sum.iter::<f64>().sum::<f64>();
         }
         Ok(self.on_host)
