@@ -1,5 +1,6 @@
 //! Finds this machine's GPUs without loading a driver, and makes some of them visible to a process.
 
+use std::cell::LazyCell;
 use std::io::{Read, Seek};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -25,6 +26,32 @@ impl Gpus {
     /// The inherited list if there is one, even an empty one; else what the driver lists.
     pub fn discover() -> Self {
         Self::find(|name| std::env::var(name).ok(), listing)
+    }
+
+    /// The list in this process's environment, if there is one.
+    pub fn inherited() -> Option<Self> {
+        let is_set = [HIP, CUDA, ROCR].into_iter().any(|name| std::env::var(name).is_ok());
+        is_set.then(Self::discover)
+    }
+
+    /// Whether ROCm has listed them.
+    pub fn are_amd(&self) -> bool {
+        [HIP, ROCR, "rocminfo"].contains(&self.source)
+    }
+
+    /// The driver's index of each GPU. One that `nvidia-smi` does not know as a whole GPU is left out.
+    pub fn indices(&self) -> Vec<usize> {
+        let listed = LazyCell::new(|| listing(&["nvidia-smi", "-L"]).unwrap_or_default());
+        self.ids
+            .iter()
+            .filter_map(|id| id.parse().ok().or_else(|| uuid_index(&listed, id)))
+            .collect()
+    }
+
+    /// Only the GPU at `position`, modulo their number.
+    pub fn only(self, position: usize) -> Self {
+        let ids = self.ids.iter().cycle().nth(position).cloned().into_iter().collect();
+        Self { ids, ..self }
     }
 
     fn find(
@@ -82,6 +109,12 @@ fn nvidia_ids(listing: &str) -> Vec<String> {
     ids
 }
 
+/// The index of the GPU whose UUID starts with `uuid`.
+fn uuid_index(listing: &str, uuid: &str) -> Option<usize> {
+    let line = listing.lines().find(|line| line.contains(&format!("(UUID: {uuid}")))?;
+    line.strip_prefix("GPU ")?.split_once(':')?.0.parse().ok()
+}
+
 fn listing(arguments: &[&str]) -> Option<String> {
     let mut file = tempfile::tempfile().ok()?;
     let mut command = Command::new(arguments[0]);
@@ -124,6 +157,10 @@ mod tests {
         let nvidia = "GPU 0: T4 (UUID: GPU-a)\nGPU 1: A100 (UUID: GPU-b)\n  MIG 1g.5gb Device 0: (UUID: MIG-c)\n  \
                       MIG 1g.5gb Device 1: (UUID: MIG-d)\n";
         assert_eq!(listed("nvidia-smi", nvidia), ["0", "MIG-c", "MIG-d"]);
+        assert_eq!(
+            ["GPU-b", "MIG-c", "GPU-x"].map(|id| uuid_index(nvidia, id)),
+            [Some(1), None, None]
+        );
         assert_eq!(listed("rocminfo", " Device Type:  CPU\n Device Type:  GPU\n"), ["0"]);
     }
 }

@@ -3,12 +3,19 @@
 
 pub mod activity;
 pub mod canary;
+#[cfg(feature = "cuda")]
+mod cuda;
+mod error;
+#[cfg(feature = "gpu-common")]
 pub(crate) mod gpu;
+mod row_cache;
+mod unused;
 
-use crate::device::gpu::GpuRowCache;
+pub use error::{CudaProblem, DeviceError};
+
+use row_cache::GpuRowCache;
 use std::fmt;
 use std::sync::Arc;
-use thiserror::Error;
 use wallaby_data::diagnostic::counted;
 
 /// A kind of device.
@@ -38,50 +45,6 @@ impl fmt::Display for DeviceKind {
     }
 }
 
-/// Why a device cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum DeviceError {
-    /// The program was built without it.
-    #[error("this build has no {0}: build with --features {0}")]
-    NotBuilt(DeviceKind),
-    /// The machine has no such GPU, or no driver for it.
-    #[error("no GPU is found through {kind}: {}", hint(*kind))]
-    Absent { kind: DeviceKind },
-    /// The GPU is a software renderer, which is slower than `cpu`.
-    #[error("{name} is a software renderer that runs on the CPU: device cpu is faster")]
-    Software { name: String },
-    /// The GPU exists, but its first use failed.
-    #[error("{name} failed on first use, expected a working driver")]
-    Unusable { name: String },
-    /// The GPU is a different model from a preferred one, so their results would differ.
-    #[error("{name} is a different model from the first GPU, so its results would differ")]
-    Odd { name: String },
-}
-
-impl DeviceError {
-    /// How far opening the device got.
-    fn stage(&self) -> u8 {
-        match self {
-            Self::NotBuilt(_) => 0,
-            Self::Absent { .. } | Self::Software { .. } => 1,
-            _ => 2,
-        }
-    }
-}
-
-/// Likely reasons why an existing GPU is not found.
-fn hint(kind: DeviceKind) -> &'static str {
-    match kind {
-        DeviceKind::Cuda => {
-            "if there is one, its driver (libcuda) is missing, CUDA_VISIBLE_DEVICES hides it, or this \
-             container was started without GPUs"
-        }
-        _ => {
-            "if there is one, its driver for Vulkan is missing, or this container was started without it"
-        }
-    }
-}
-
 /// An open device. Cloning shares it.
 #[derive(Debug, Clone)]
 pub struct Device {
@@ -97,10 +60,10 @@ impl Device {
         Self { kind: DeviceKind::Cpu, inner: burn::tensor::Device::flex(), rows: None }
     }
 
-    /// A device that is driven as a GPU: nothing is read back from it between batches.
+    /// A device that keeps up to `cache_bytes` of rows.
     #[cfg(any(feature = "gpu-common", test))]
-    pub(crate) fn gpu(kind: DeviceKind, inner: burn::tensor::Device) -> Self {
-        Self { kind, inner, rows: Some(Arc::default()) }
+    pub(crate) fn gpu(kind: DeviceKind, inner: burn::tensor::Device, cache_bytes: u64) -> Self {
+        Self { kind, inner, rows: Some(Arc::new(GpuRowCache::new(cache_bytes))) }
     }
 
     /// The kind of device.
@@ -179,7 +142,7 @@ impl Devices {
     fn open_kind(kind: DeviceKind) -> Result<Self, DeviceError> {
         let all = candidates(kind)?.into_iter().map(|candidate| candidate.device);
         let (open, failed): (Vec<_>, Vec<_>) = all.partition(Result::is_ok);
-        match failed.into_iter().find_map(Result::err) {
+        match failed.into_iter().filter_map(Result::err).rev().max_by_key(DeviceError::stage) {
             Some(error) if open.is_empty() => Err(error),
             _ => Ok(Self(open.into_iter().flatten().collect())),
         }
@@ -198,6 +161,11 @@ impl Devices {
     /// The device of a slot. Slots are assigned to GPUs round-robin.
     pub fn of_slot(&self, slot: u32) -> &Device {
         &self.0[slot as usize % self.0.len()]
+    }
+
+    /// Only the device of this slot.
+    pub fn only(&self, slot: u32) -> Self {
+        Self(vec![self.of_slot(slot).clone()])
     }
 
     /// The recommended number of slots: one per GPU, or one per CPU core.
@@ -262,7 +230,7 @@ mod tests {
 
     #[test]
     fn slots_share_gpus_evenly() {
-        let gpu = || Device::gpu(DeviceKind::Wgpu, burn::tensor::Device::flex());
+        let gpu = || Device::gpu(DeviceKind::Wgpu, burn::tensor::Device::flex(), 0);
         let devices = Devices(vec![gpu(), gpu(), gpu()]);
         assert_eq!(devices.slots(), 3);
         let held = |slot| std::ptr::from_ref(devices.of_slot(slot).rows().unwrap());
@@ -273,6 +241,6 @@ mod tests {
     #[test]
     fn a_device_that_is_not_built_in_says_how_to_build_it() {
         let error = Devices::open(Some(DeviceKind::Cuda)).unwrap_err();
-        assert_eq!(error.to_string(), "this build has no cuda: build with --features cuda");
+        assert!(error.to_string().contains("cargo install --locked --path . --features cuda"));
     }
 }

@@ -6,6 +6,12 @@ use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
 use wallaby_data::{Category, ImageSize, Partition, Problem, Target, Width};
 
+/// A GPU, or the software Vulkan driver if `WALLABY_SOFTWARE_CARDS` is set.
+#[cfg(feature = "wgpu")]
+pub(crate) fn gpu() -> Device {
+    crate::Devices::open(Some(crate::DeviceKind::Wgpu)).unwrap().first().clone()
+}
+
 /// The metrics of a family with these settings after `passes` over one partition.
 pub(crate) fn trained(
     family: &dyn Family,

@@ -1,12 +1,20 @@
 //! Finds GPUs, and checks that they work before a trial depends on them. Drivers are not trusted:
 //! their results are verified, and their panics are caught.
 
-use super::{Candidate, Device, DeviceError, DeviceKind};
+use super::{Candidate, Device, DeviceError, DeviceKind, gpu};
 use burn::tensor::{DeviceType, Tensor};
+use cubecl::ir::{PciVendor, PhysicalDevice};
 use std::panic::catch_unwind;
+use wallaby_programs::gpus::Gpus;
 
 /// If this variable is set, a software renderer counts as a GPU. For tests.
 const SOFTWARE: &str = "WALLABY_SOFTWARE_CARDS";
+
+/// The most memory that cached rows take.
+const CACHE_BYTES_MAX: u64 = 2 << 30;
+
+/// Assumed if the driver does not report the GPU's memory, as with WebGPU.
+const SMALL_GPU_BYTES: u64 = 2 << 30;
 
 /// All GPUs that `device_type` lists, each opened or with its error.
 pub(super) fn gpus(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate> {
@@ -16,24 +24,77 @@ pub(super) fn gpus(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate> 
         found.sort_by_key(|device| !is_discrete(device, all));
         found
     };
-    let mut model = None;
-    let mut check = |inner: burn::tensor::Device| {
-        let identity = catch_unwind(|| inner.identity()).unwrap_or_default();
-        let name = identity.as_ref().map_or("a GPU", |identity| &identity.name).to_owned();
-        // A software renderer has no physical location.
-        let software = identity.is_some_and(|identity| identity.physical.is_none());
-        let device = if software && std::env::var_os(SOFTWARE).is_none() {
-            Err(DeviceError::Software { name: name.clone() })
-        } else if !catch_unwind(|| passes_smoke_test(&inner)).unwrap_or_default() {
-            Err(DeviceError::Unusable { name: name.clone() })
-        } else if *model.get_or_insert_with(|| name.clone()) != name {
-            Err(DeviceError::Odd { name: name.clone() })
-        } else {
-            Ok(Device::gpu(kind, inner))
-        };
-        Candidate { name, device }
+    silently(|| {
+        let found = catch_unwind(list).unwrap_or_default();
+        let identities: Vec<_> = found
+            .iter()
+            .map(|inner| catch_unwind(|| inner.identity()).unwrap_or_default())
+            .collect();
+        let cards: Vec<&PhysicalDevice> =
+            identities.iter().flatten().filter_map(|identity| identity.physical.as_ref()).collect();
+        // CUDA applies CUDA_VISIBLE_DEVICES itself.
+        let assigned = Gpus::inherited().filter(|_| kind == DeviceKind::Wgpu);
+        let mut model = None;
+        let mut candidates = Vec::new();
+        for (inner, identity) in found.into_iter().zip(&identities) {
+            let name = identity.as_ref().map_or("a GPU", |identity| &identity.name).to_owned();
+            let card = identity.as_ref().map(|identity| identity.physical.as_ref());
+            let device = match (card, &assigned) {
+                // A software renderer has no physical location.
+                (Some(None), _) if std::env::var_os(SOFTWARE).is_none() => {
+                    Err(DeviceError::Software { name: name.clone() })
+                }
+                (Some(Some(card)), Some(assigned)) if !is_assigned(card, &cards, assigned) => {
+                    Err(DeviceError::Hidden { name: name.clone(), variable: assigned.source })
+                }
+                _ => open(kind, inner, &name).and_then(|device| {
+                    let is_odd = *model.get_or_insert_with(|| name.clone()) != name;
+                    if is_odd { Err(DeviceError::Odd { name: name.clone() }) } else { Ok(device) }
+                }),
+            };
+            candidates.push(Candidate { name, device });
+        }
+        candidates
+    })
+}
+
+fn open(kind: DeviceKind, inner: burn::tensor::Device, name: &str) -> Result<Device, DeviceError> {
+    #[cfg(feature = "cuda")]
+    if let Some(problem) = (kind == DeviceKind::Cuda).then(super::cuda::missing_part).flatten() {
+        return Err(DeviceError::Cuda(problem));
+    }
+    if catch_unwind(|| passes_smoke_test(&inner)).unwrap_or_default() {
+        let cache_bytes = cache_bytes(&inner);
+        return Ok(Device::gpu(kind, inner, cache_bytes));
+    }
+    #[cfg(feature = "cuda")]
+    if let Some(problem) = (kind == DeviceKind::Cuda).then(super::cuda::old_driver).flatten() {
+        return Err(DeviceError::Cuda(problem));
+    }
+    Err(DeviceError::Unusable { name: name.to_owned() })
+}
+
+/// A quarter of the GPU's memory, and no more than one allocation can have.
+fn cache_bytes(device: &burn::tensor::Device) -> u64 {
+    gpu::client(device).map_or(0, |client| {
+        let memory = &client.properties().memory;
+        let quarter = memory.max_memory().unwrap_or(SMALL_GPU_BYTES) / 4;
+        quarter.min(memory.max_page_size).min(CACHE_BYTES_MAX)
+    })
+}
+
+/// Whether `assigned` includes `card`. Its indices count the cards of one vendor in PCI order, as
+/// those of CUDA and ROCm do for identical cards. It says nothing about other vendors' cards.
+fn is_assigned(card: &PhysicalDevice, cards: &[&PhysicalDevice], assigned: &Gpus) -> bool {
+    if !matches!(card.vendor, Some(PciVendor::Nvidia | PciVendor::Amd)) {
+        return true;
+    }
+    let address = |card: &PhysicalDevice| {
+        card.pci_address.map(|pci| (pci.domain, pci.bus, pci.device, pci.function))
     };
-    silently(|| catch_unwind(list).unwrap_or_default().into_iter().map(&mut check).collect())
+    let precedes =
+        |other: &&&PhysicalDevice| other.vendor == card.vendor && address(other) < address(card);
+    assigned.indices().contains(&cards.iter().filter(precedes).count())
 }
 
 /// Suppresses what drivers print to standard error during `work`. The result has the same
@@ -72,6 +133,33 @@ fn is_discrete(_: &burn::tensor::Device, _: usize) -> bool {
 
 /// Runs a test computation. Without a driver, a GPU's service thread only dies at its first tensor.
 fn passes_smoke_test(device: &burn::tensor::Device) -> bool {
-    let sum = Tensor::<1>::ones([4], device).sum().try_into_data();
+    let sum = (Tensor::<1>::ones([1], device) + 3.0).try_into_data();
     sum.is_ok_and(|data| data.as_slice::<f32>().is_ok_and(|values| values == [4.0]))
+}
+
+#[cfg(test)]
+mod gpu_tests {
+    use super::*;
+
+    #[test]
+    fn visible_devices_count_one_vendors_cards_in_pci_order() {
+        let card = |vendor, address: &str| {
+            let mut card = PhysicalDevice::default();
+            (card.vendor, card.pci_address) = (Some(vendor), address.parse().ok());
+            card
+        };
+        let cards = [
+            card(PciVendor::Nvidia, "0000:af:00.0"),
+            card(PciVendor::Intel, "0000:00:02.0"),
+            card(PciVendor::Nvidia, "0000:3b:00.0"),
+        ];
+        let visible = |ids: &[&str]| {
+            let assigned =
+                Gpus { ids: ids.iter().map(|id| (*id).to_owned()).collect(), source: "" };
+            cards.each_ref().map(|card| is_assigned(card, &cards.each_ref(), &assigned))
+        };
+        assert_eq!(visible(&["0"]), [false, true, true]);
+        assert_eq!(visible(&["1"]), [true, true, false]);
+        assert_eq!(visible(&[]), [false, true, false]);
+    }
 }

@@ -4,8 +4,8 @@
 
 use crate::checkpoint::{Checkpoint, digest_of};
 use crate::family::{Family, Unit};
-use crate::synthetic;
 use crate::{Architecture, Batch, Device, InputLayer, Mode, Network, Neural, Progress, UnitError};
+use crate::{DeviceKind, synthetic};
 use burn::module::Module;
 use burn::nn::{BatchNorm, BatchNormConfig, Linear, LinearConfig};
 use burn::tensor::{Tensor, activation};
@@ -26,6 +26,9 @@ const HIDDEN: usize = 13;
 /// Increment this whenever a built-in family computes different bits on the same machine. Stored
 /// studies then see another class, rather than results that do not reproduce.
 const REVISION: u8 = 1;
+
+/// The same for changes that leave the CPU's bits as they are.
+const GPU_REVISION: u8 = 1;
 
 /// A network made of the operations in which CPUs are known to differ.
 #[derive(Debug, Module)]
@@ -102,7 +105,9 @@ pub fn canary(device: &Device) -> Result<Digest, UnitError> {
     let unit = Unit::first(&config, &problem, seed, device, &progress);
     let state = family.train(&unit, &partition)?.state;
     let hardware = class_of(Checkpoint::parse(&state)?.tensors);
-    Ok(Digest::of(&[&hardware.0[..], &[REVISION]].concat()))
+    let revisions: &[u8] =
+        if device.kind() == DeviceKind::Cpu { &[REVISION] } else { &[REVISION, GPU_REVISION] };
+    Ok(Digest::of(&[&hardware.0[..], revisions].concat()))
 }
 
 /// A digest of the tensors alone, whatever else a checkpoint holds. The framing is frozen: stored

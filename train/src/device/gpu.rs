@@ -1,11 +1,19 @@
-//! The GPU training path. Rows, losses, weights and optimizer moments stay on the device, so
-//! nothing is read back between the batches of a unit. The CPU has its own, faster path, but this
-//! code also runs there and is tested there.
+//! The state of training on a GPU: losses and optimizer moments stay on the device, so that no
+//! step waits for a read.
 
 mod losses;
 mod moments;
-mod row_cache;
 
-pub(crate) use losses::{LossAccumulator, TargetTensor};
-pub(crate) use moments::{GpuOptimizerState, StepOptions};
-pub(crate) use row_cache::GpuRowCache;
+pub(crate) use losses::GpuLosses;
+pub(crate) use moments::GpuOptimizerState;
+
+use burn::backend::DispatchDevice;
+use cubecl::client::Client;
+
+/// The CubeCL client of a GPU, given without autodiff; `None` for the CPU.
+pub(crate) fn client(device: &burn::tensor::Device) -> Option<Client> {
+    match device.as_dispatch() {
+        DispatchDevice::Cube(gpu) => Some(gpu.client()),
+        _ => None,
+    }
+}

@@ -1,72 +1,76 @@
 //! Compares families on a GPU with the CPU. A software renderer will do.
 
-use crate::checkpoint::restore;
-use crate::kernels::operation::is_on_cpu;
-use crate::{Architecture, Batch, Device, DeviceKind, Devices, Family, Mode, Network, Neural};
+use super::activity;
+use crate::testing::gpu;
+use crate::{Architecture, Device, DeviceKind, Family, Neural, Trained};
 use crate::{Cnn, Linear, Mlp, Recurrent, Resnet, Transformer};
-use crate::{Progress, Registry, Unit, canary, conformance, synthetic, testing};
-use std::io::Write;
+use crate::{Progress, Registry, Unit, UnitError, canary, conformance, synthetic};
 use std::sync::Arc;
+use wallaby_core::ids::Digest;
 use wallaby_core::parameter::complete;
 use wallaby_core::seed::Seed;
 use wallaby_core::value::Value;
 use wallaby_data::{ImageSize, Partition, Problem};
 
-/// A GPU, or `None` to skip the test. With `WALLABY_SOFTWARE_CARDS` set, its absence is a failure.
-fn open_gpu() -> Option<Device> {
-    match Devices::open(Some(DeviceKind::Wgpu)) {
-        Ok(devices) => Some(devices.first().clone()),
-        Err(error) if std::env::var_os("WALLABY_SOFTWARE_CARDS").is_none() => {
-            let _ = writeln!(std::io::stderr(), "SKIPPED: training on a GPU: {error}");
-            None
-        }
-        Err(error) => panic!("{error}"),
-    }
+/// Two passes with clipping, and the validation loss after them.
+fn train(
+    family: &dyn Family,
+    device: &Device,
+    settings: &[(&str, Value)],
+    (problem, rows): &(Problem, Partition),
+) -> Result<(Trained, f64), UnitError> {
+    let overrides = [&[("batch_size", Value::Int(16)), ("clip", 0.5.into())], settings].concat();
+    let config = overrides.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    let config = complete(&family.parameters(), &config);
+    let progress = Progress::default();
+    let first = Unit::first(&config, problem, Seed::of_study(1), device, &progress);
+    let unit = Unit { partition: Some(Digest::of(format!("{rows:?}").as_bytes())), ..first };
+    let state = family.train(&unit, rows)?.state;
+    let trained = family.train(&Unit { state: Some(&state), ..unit }, rows)?;
+    let loss = family.validate(&Unit { state: Some(&trained.state), ..unit }, rows)?["loss"];
+    Ok((trained, loss))
 }
 
-/// Requires that a network computes on the GPU, and reaches the CPU's loss there.
-fn check<A: Architecture + Copy>(
+/// Requires the CPU's losses, and equal bits whether the rows are cached on the GPU or streamed.
+fn check<A: Architecture>(
     gpu: &Device,
     architecture: A,
     settings: &[(&str, Value)],
-    (problem, rows): &(Problem, Partition),
+    data: &(Problem, Partition),
 ) {
     let family = Neural(architecture);
-    let name = architecture.name();
-    let overrides = [settings, &[("batch_size", Value::Int(16)), ("clip", 1.0.into())]].concat();
-    let config =
-        overrides.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-    let config = complete(&family.parameters(), &config);
-    let progress = Progress::default();
-    let unit = Unit::first(&config, problem, Seed::of_study(1), gpu, &progress);
-    let network = restore::network(&architecture, &unit, None, &gpu.training()).unwrap();
-    let batch = Batch::gather(rows, &problem.inputs, &[0, 1], &gpu.training()).unwrap();
-    let output = network.forward(batch, &mut Mode::training(unit.unit_seed));
-    assert!(output.device() == gpu.training() && !is_on_cpu(&output), "{name}");
-
-    let on = |device| testing::trained_on(device, &family, &overrides, problem, rows, 2)["loss"];
-    let cpu_loss = on(&Device::cpu());
-    let gpu_loss = on(gpu);
-    assert!(
-        (gpu_loss / cpu_loss - 1.0).abs() < 1e-3,
-        "{name} {settings:?}: {gpu_loss} against {cpu_loss}"
-    );
+    let case = format!("{} {settings:?}", family.name());
+    let on = |device: &Device| train(&family, device, settings, data).unwrap();
+    let (cpu_trained, cpu_loss) = on(&Device::cpu());
+    let ((trained, loss), activity) = activity::record(|| on(gpu));
+    assert!(!activity.launches.is_empty() && activity.has_all_loops(), "{case}: {activity:?}");
+    for (found, expected) in
+        [(loss, cpu_loss), (trained.metrics["loss"], cpu_trained.metrics["loss"])]
+    {
+        assert!((found / expected - 1.0).abs() < 1e-3, "{case}: {found} against {expected}");
+    }
+    let (streamed, streamed_loss) = on(&Device::gpu(DeviceKind::Wgpu, gpu.inference(), 0));
+    assert!(streamed.state == trained.state, "{case}");
+    assert_eq!((streamed.metrics, streamed_loss), (trained.metrics, loss), "{case}");
 }
 
 #[test]
 fn every_network_learns_on_a_gpu_what_it_learns_on_the_cpu() {
-    let Some(gpu) = open_gpu() else { return };
-    let size = ImageSize { height: 6, width: 6, channels: 1 };
+    let gpu = gpu();
+    let size = ImageSize { height: 6, width: 7, channels: 3 };
     let images = synthetic::images(1, 40, size, 2);
     let sequences = synthetic::categories(1, 40, 3);
     check(&gpu, Linear, &[], &sequences);
     check(&gpu, Mlp, &[("dropout", 0.2.into())], &sequences);
+    check(&gpu, Mlp, &[], &synthetic::regression(1, 40, 5));
+    check(&gpu, Mlp, &[("huber", 0.5.into())], &synthetic::regression(1, 40, 5));
     check(&gpu, Cnn, &[], &images);
     check(&gpu, Cnn, &[("batch_norm", Value::Bool(true)), ("pooling", "mean".into())], &images);
-    check(&gpu, Resnet, &[], &images);
+    check(&gpu, Cnn, &[("shift", 2.into()), ("mirror", Value::Bool(true))], &images);
+    check(&gpu, Resnet, &[("shift", 1.into())], &images);
     check(&gpu, Recurrent, &[], &sequences);
     check(&gpu, Recurrent, &[("cell", "lstm".into()), ("layers", 2.into())], &sequences);
-    check(&gpu, Transformer, &[], &sequences);
+    check(&gpu, Transformer, &[("dropout", 0.1.into())], &sequences);
     let registry = Registry::built_in();
     let is_network =
         |family: &&Arc<dyn Family>| !family.wants_all_rows() && family.program().is_none();
@@ -74,8 +78,19 @@ fn every_network_learns_on_a_gpu_what_it_learns_on_the_cpu() {
 }
 
 #[test]
+fn the_loss_of_a_long_pass_is_complete_and_divergence_is_noticed() {
+    // Three reads of the loss, in two upload pieces, and a last batch that is not full.
+    let data = synthetic::regression(1, 2100, 3);
+    check(&gpu(), Linear, &[], &data);
+    let diverging =
+        [("optimizer", "sgd".into()), ("learning_rate", 9.0.into()), ("clip", 0.0.into())];
+    let error = train(&Neural(Linear), &gpu(), &diverging, &data).unwrap_err();
+    assert!(matches!(error, UnitError::Diverged { quantity: "loss", steps: ..132 }), "{error:?}");
+}
+
+#[test]
 fn gpu_canary_is_deterministic_and_differs_from_the_cpu() {
-    let Some(gpu) = open_gpu() else { return };
+    let gpu = gpu();
     let class = canary(&gpu).unwrap();
     assert_eq!(class, canary(&gpu).unwrap());
     assert_ne!(class, canary(&Device::cpu()).unwrap());
@@ -83,7 +98,7 @@ fn gpu_canary_is_deterministic_and_differs_from_the_cpu() {
 
 #[test]
 fn linear_model_conforms_on_a_gpu() {
-    let Some(gpu) = open_gpu() else { return };
+    let gpu = gpu();
     let registry = Registry::built_in();
     conformance::check(&**registry.get("linear").unwrap(), &gpu).unwrap();
 }

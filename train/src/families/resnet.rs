@@ -6,6 +6,7 @@
 use crate::families::cnn::image_shape;
 use crate::families::mlp::Perceptron;
 use crate::kernels::images::{batch_norm, convolve};
+use crate::kernels::sequence::mean_pool;
 use crate::settings::Settings;
 use crate::units::augmentation::Augmentation;
 use crate::{Architecture, Batch, Initial, Mlp, Mode, Network, UnitError};
@@ -157,7 +158,7 @@ impl Network for Residual {
         let images = self.augmentation.take_from(&mut batch, mode);
         let images = self.entry.forward(images, None, true);
         let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
-        self.head.forward_head(images.flatten::<3>(1, 2).mean_dim(1).flatten(1, 2), batch, mode)
+        self.head.forward_head(mean_pool(images.flatten(1, 2)), batch, mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {

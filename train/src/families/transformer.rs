@@ -10,6 +10,7 @@ use crate::families::sequence::{self, sequence_length};
 use crate::kernels::attention::self_attention;
 use crate::kernels::dense::dense;
 use crate::kernels::layer_norm::layer_norm;
+use crate::kernels::sequence::{add_positions, mean_pool};
 use crate::settings::Settings;
 use crate::{Activation, Architecture, Batch, Initial, InputLayer, Mode, Network, UnitError};
 use burn::module::Module;
@@ -147,12 +148,11 @@ impl Network for Encoder {
         let [steps, units] = positions.dims();
         let projected = dense(&self.entry, self.inputs.forward(batch.unfolded(steps), mode), None);
         let rows = projected.dims()[0] / steps;
-        let mut values = projected.reshape([rows, steps, units]) + positions.unsqueeze();
+        let mut values = add_positions(projected.reshape([rows, steps, units]), positions);
         for block in &self.blocks {
             values = block.forward(values, self.dropout, mode);
         }
-        let mean = layer_norm(&self.norm, values).mean_dim(1).reshape([rows, units]);
-        self.head.forward_layers(mean, mode)
+        self.head.forward_layers(mean_pool(layer_norm(&self.norm, values)), mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {

@@ -5,22 +5,23 @@
 
 use super::dense::dense;
 use super::exponential::exp;
-use super::operation::{BackwardPass, apply, is_on_cpu};
+use super::operation::{BackwardPass, apply};
 use super::product::{Matrix, multiply};
 use super::vector::{add, vectorized};
-use burn::nn::attention::{MhaInput, MultiHeadAttention};
+use burn::nn::attention::MultiHeadAttention;
 use burn::tensor::Tensor;
 
 /// `layer`, which must have no dropout, over `[examples, steps, units]`.
 pub(crate) fn self_attention(layer: &MultiHeadAttention, input: Tensor<3>) -> Tensor<3> {
-    if !is_on_cpu(&input) {
-        return layer.forward(MhaInput::self_attn(input)).context;
-    }
     let shape @ [examples, steps, units] = input.dims();
     let heads = Heads { examples, steps, units, width: layer.d_k };
     let projections = [&layer.query, &layer.key, &layer.value];
-    let operands = projections.map(|projection| dense(projection, input.clone(), None).into());
-    let context = apply(operands, shape, |inputs| {
+    let projections = projections.map(|projection| dense(projection, input.clone(), None));
+    #[cfg(feature = "gpu-common")]
+    if super::gpu::holds(&input) {
+        return dense(&layer.output, super::gpu::attention::attend(projections, layer.d_k), None);
+    }
+    let context = apply(projections.map(Into::into), shape, |inputs| {
         let (context, weights) = heads.forward(inputs);
         (context, move |pass: BackwardPass<'_, 3>| heads.backward(pass, &weights))
     });
@@ -165,6 +166,7 @@ fn softmax_gradient(gradient: &mut [f32], weights: &[f32], scale: f32, means: &m
 mod tests {
     use super::*;
     use crate::kernels::comparison::{assert_same, linear, scaled};
+    use burn::nn::attention::MhaInput;
     use burn::nn::attention::MultiHeadAttentionConfig;
 
     #[test]

@@ -44,15 +44,27 @@ pub(super) fn assert_same<const D: usize, const E: usize>(
     input: &Tensor<E>,
     module: &impl Module,
 ) {
-    let results = |output: Tensor<D>| {
-        let gradients = (output.clone() * random_tensor(99, output.dims())).sum().backward();
-        let first = vec![values(output.clone().inner()), values(input.grad(&gradients).unwrap())];
-        let mut all = Collected(&gradients, first);
-        module.visit(&mut all);
-        (output.dims(), all.1)
-    };
-    let (shape, found) = results(found());
-    let (expected_shape, expected) = results(expected());
+    assert_same_results(results(found(), input, module), results(expected(), input, module));
+}
+
+/// An output's shape, and its values followed by all gradients.
+pub(super) type Results = (Vec<usize>, Vec<Vec<f32>>);
+
+pub(super) fn results<const D: usize, const E: usize>(
+    output: Tensor<D>,
+    input: &Tensor<E>,
+    module: &impl Module,
+) -> Results {
+    let factors = Tensor::from_data(random_tensor(99, output.dims()).into_data(), &output.device());
+    let gradients = (output.clone() * factors).sum().backward();
+    let first = vec![values(output.clone().inner()), values(input.grad(&gradients).unwrap())];
+    let mut all = Collected(&gradients, first);
+    module.visit(&mut all);
+    (output.dims().to_vec(), all.1)
+}
+
+#[track_caller]
+pub(super) fn assert_same_results((shape, found): Results, (expected_shape, expected): Results) {
     assert_eq!((shape, found.len()), (expected_shape, expected.len()));
     for (found, expected) in found.iter().zip(&expected) {
         assert_near(found, expected);

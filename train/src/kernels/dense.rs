@@ -1,6 +1,6 @@
 //! A linear layer, with its bias and ReLU in the same operation.
 
-use super::operation::{BackwardPass, apply, is_on_cpu};
+use super::operation::{BackwardPass, apply};
 use super::product::{Matrix, multiply};
 use super::vector::{add_rows, mask_inactive, rectify};
 use crate::Activation;
@@ -20,7 +20,9 @@ pub(crate) fn dense<const D: usize>(
     activation: Option<Activation>,
 ) -> Tensor<D> {
     let rectifies = activation == Some(Activation::Relu);
-    let output = match layer.bias.as_ref().filter(|_| is_on_cpu(&input)) {
+    let output = match layer.bias.as_ref() {
+        #[cfg(feature = "gpu-common")]
+        _ if super::gpu::holds(&input) => super::gpu::dense::dense(layer, input),
         Some(bias) if rectifies => return affine(input, layer.weight.val(), bias.val(), true),
         Some(bias) => affine(input, layer.weight.val(), bias.val(), false),
         None => layer.forward(input),

@@ -9,6 +9,8 @@ mod pooling;
 pub(crate) use batch_norm::batch_norm;
 pub(crate) use convolution::convolve;
 pub(crate) use flatten::flatten;
+#[cfg(feature = "gpu-common")]
+pub(crate) use pooling::pooled;
 pub(crate) use pooling::{Pooling, pool};
 
 use burn::tensor::Tensor;

@@ -2,19 +2,23 @@
 //!
 //! Source: Ba et al., Layer Normalization (2016), section 3.
 
-use super::operation::{BackwardPass, apply, is_on_cpu};
+use super::operation::{BackwardPass, apply};
 use super::vector::{add, sum_of, vectorized};
 use burn::nn::LayerNorm;
 use burn::tensor::Tensor;
 
 /// The default epsilon of burn's `LayerNorm`, which does not expose it.
-const EPSILON: f32 = 1e-5;
+pub(super) const EPSILON: f32 = 1e-5;
 
 /// `norm`, which must have the default epsilon.
 pub(crate) fn layer_norm<const D: usize>(norm: &LayerNorm, input: Tensor<D>) -> Tensor<D> {
-    let Some(beta) = norm.beta.as_ref().filter(|_| is_on_cpu(&input)) else {
+    let Some(beta) = norm.beta.as_ref() else {
         return norm.forward(input);
     };
+    #[cfg(feature = "gpu-common")]
+    if super::gpu::holds(&input) {
+        return super::gpu::layer_norm::layer_norm(input, norm.gamma.val(), beta.val());
+    }
     let shape = input.dims();
     let operands = [input.into(), norm.gamma.val().into(), beta.val().into()];
     apply(operands, shape, |[input, gamma, beta]| {

@@ -1,14 +1,14 @@
 //! A GRU or LSTM layer over a whole sequence as one operation, with backpropagation through time.
 
 use super::exponential::{sigmoid, tanh};
-use super::operation::{BackwardPass, apply, is_on_cpu};
+use super::operation::{BackwardPass, apply};
 use super::product::{Matrix, multiply};
 use super::vector::{add, add_rows, vectorized};
 use burn::nn::Linear;
-use burn::tensor::{Tensor, activation};
+use burn::tensor::Tensor;
 
 /// Added to an LSTM's forget gate, so that it starts open.
-const FORGET_BIAS: f32 = 1.0;
+pub(super) const FORGET_BIAS: f32 = 1.0;
 
 /// A gradient that has decayed below this is dropped: subnormal numbers are slow on many CPUs.
 const VANISHED: f32 = 1e-25;
@@ -38,9 +38,17 @@ impl RecurrentCell {
     pub(crate) fn run(self, layers: [&Linear; 2], sequence: Tensor<3>) -> Tensor<3> {
         let [input, recurrent] = layers;
         let biases = input.bias.as_ref().zip(recurrent.bias.as_ref());
-        let Some((input_bias, recurrent_bias)) = biases.filter(|_| is_on_cpu(&sequence)) else {
-            return self.unrolled(layers, sequence);
-        };
+        let (input_bias, recurrent_bias) = biases.expect("recurrent layers are built with biases");
+        #[cfg(feature = "gpu-common")]
+        if super::gpu::holds(&sequence) {
+            let inputs = super::gpu::dense::dense(input, sequence);
+            return super::gpu::recurrence::run(
+                self,
+                inputs,
+                recurrent.weight.val(),
+                recurrent_bias.val(),
+            );
+        }
         let [steps, rows, inputs] = sequence.dims();
         let [units, _] = recurrent.weight.dims();
         let layer = Layer { cell: self, rows, inputs, units };
@@ -55,42 +63,6 @@ impl RecurrentCell {
             let (hidden, saved) = layer.forward(inputs);
             (hidden, move |pass: BackwardPass<'_, 5>| layer.backward(pass, &saved))
         })
-    }
-
-    /// The same in burn's operations.
-    fn unrolled(self, [input, recurrent]: [&Linear; 2], sequence: Tensor<3>) -> Tensor<3> {
-        let [units, _] = recurrent.weight.dims();
-        let mut hidden = Tensor::zeros([sequence.dims()[1], units], &sequence.device());
-        let mut cell = hidden.clone();
-        let gate = |gates: &Tensor<2>, at: usize| gates.clone().narrow(1, at * units, units);
-        let step = |step| {
-            let input = input.forward(step);
-            let recurrent = recurrent.forward(hidden.clone());
-            let sum = input.clone() + recurrent.clone();
-            let [first, second] = [0, 1].map(|at| activation::sigmoid(gate(&sum, at)));
-            hidden = match self {
-                Self::Gru => {
-                    let new = activation::tanh(gate(&input, 2) + first * gate(&recurrent, 2));
-                    new.clone() + second * (hidden.clone() - new)
-                }
-                Self::Lstm => {
-                    let forget = activation::sigmoid(gate(&sum, 2) + FORGET_BIAS);
-                    cell = forget * cell.clone() + first * activation::tanh(gate(&sum, 3));
-                    second * activation::tanh(cell.clone())
-                }
-            };
-            hidden.clone()
-        };
-        Tensor::stack(unbind(sequence).into_iter().map(step).collect(), 0)
-    }
-}
-
-/// The steps of a sequence. It is split in halves, since the gradient of a slice is as large as the
-/// tensor that it was cut from.
-fn unbind(sequence: Tensor<3>) -> Vec<Tensor<2>> {
-    match sequence.dims() {
-        [1, rows, features] => vec![sequence.reshape([rows, features])],
-        _ => sequence.chunk(2, 0).into_iter().flat_map(unbind).collect(),
     }
 }
 
@@ -365,6 +337,45 @@ fn lstm_gradient(
 mod tests {
     use super::*;
     use crate::kernels::comparison::{assert_same, linear, random_tensor};
+    use burn::tensor::activation;
+
+    impl RecurrentCell {
+        /// [`RecurrentCell::run`] in burn's operations.
+        fn unrolled(self, [input, recurrent]: [&Linear; 2], sequence: Tensor<3>) -> Tensor<3> {
+            let [units, _] = recurrent.weight.dims();
+            let mut hidden = Tensor::zeros([sequence.dims()[1], units], &sequence.device());
+            let mut cell = hidden.clone();
+            let gate = |gates: &Tensor<2>, at: usize| gates.clone().narrow(1, at * units, units);
+            let step = |step| {
+                let input = input.forward(step);
+                let recurrent = recurrent.forward(hidden.clone());
+                let sum = input.clone() + recurrent.clone();
+                let [first, second] = [0, 1].map(|at| activation::sigmoid(gate(&sum, at)));
+                hidden = match self {
+                    Self::Gru => {
+                        let new = activation::tanh(gate(&input, 2) + first * gate(&recurrent, 2));
+                        new.clone() + second * (hidden.clone() - new)
+                    }
+                    Self::Lstm => {
+                        let forget = activation::sigmoid(gate(&sum, 2) + FORGET_BIAS);
+                        cell = forget * cell.clone() + first * activation::tanh(gate(&sum, 3));
+                        second * activation::tanh(cell.clone())
+                    }
+                };
+                hidden.clone()
+            };
+            Tensor::stack(unbind(sequence).into_iter().map(step).collect(), 0)
+        }
+    }
+
+    /// The steps of a sequence. It is split in halves, since the gradient of a slice is as large as the
+    /// tensor that it was cut from.
+    fn unbind(sequence: Tensor<3>) -> Vec<Tensor<2>> {
+        match sequence.dims() {
+            [1, rows, features] => vec![sequence.reshape([rows, features])],
+            _ => sequence.chunk(2, 0).into_iter().flat_map(unbind).collect(),
+        }
+    }
 
     #[test]
     fn outputs_and_gradients_are_those_of_burn() {

@@ -6,7 +6,7 @@ use std::f32::consts::FRAC_1_SQRT_2;
 use std::str::FromStr;
 
 /// An element-wise non-linearity.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Activation {
     /// max(x, 0).
     Relu,
@@ -25,10 +25,10 @@ pub enum Activation {
 }
 
 /// Slope of [`Activation::LeakyRelu`] below zero.
-const LEAK: f64 = 0.01;
+pub(crate) const LEAK: f64 = 0.01;
 
 /// The standard normal density at 0, 1 / √(2π).
-const DENSITY: f32 = 0.398_942_3;
+pub(crate) const DENSITY: f32 = 0.398_942_3;
 
 impl Activation {
     /// The names, as [`Activation::from_str`] takes them.
@@ -37,10 +37,19 @@ impl Activation {
 
     /// Applies it to every element.
     pub fn forward<const D: usize>(self, tensor: Tensor<D>) -> Tensor<D> {
+        #[cfg(feature = "gpu-common")]
+        if crate::kernels::gpu::holds(&tensor) {
+            return crate::kernels::gpu::activation::activate(self, tensor);
+        }
         match self {
             Self::Relu => activation::relu(tensor),
             Self::LeakyRelu => activation::leaky_relu(tensor, LEAK),
-            Self::Elu => activation::elu(tensor, 1.0),
+            Self::Elu => {
+                // burn's takes the exponential of positive inputs too, and its overflow makes the
+                // gradient NaN.
+                let below = tensor.clone().clamp_max(0).exp().sub_scalar(1);
+                tensor.clone().mask_where(tensor.lower_equal_scalar(0), below)
+            }
             Self::Gelu => activation::gelu(tensor),
             Self::Silu => activation::silu(tensor),
             Self::Tanh => activation::tanh(tensor),
@@ -142,7 +151,7 @@ mod tests {
 
     #[test]
     fn outputs_and_derivatives_match_burn() {
-        let points = [-8.0, -1.5, -0.3, 0.2, 1.0, 6.0f32];
+        let points = [-100.0, -8.0, -1.5, -0.3, 0.2, 1.0, 6.0, 100.0f32];
         for name in Activation::NAMES {
             let activation: Activation = name.parse().unwrap();
             let at = Tensor::<1>::from_data(points, &Device::flex().autodiff()).require_grad();

@@ -95,20 +95,36 @@ impl Batch {
         Ok(Self { numbers, categories, image })
     }
 
-    /// Concatenates batches of one problem.
-    pub(crate) fn concat(batches: Vec<Self>) -> Self {
-        fn all<const D: usize, K: Basic>(parts: Vec<Tensor<D, K>>) -> Option<Tensor<D, K>> {
-            (!parts.is_empty()).then(|| Tensor::cat(parts, 0))
+    /// Concatenates batches of one problem that have `rows` examples in all. It holds one of them
+    /// at a time.
+    pub(crate) fn concat(
+        batches: impl Iterator<Item = Result<Self, UnitError>>,
+        rows: usize,
+    ) -> Result<Self, UnitError> {
+        /// Writes `part` from row `start` on, and returns its number of rows.
+        fn place<const D: usize, K: Basic>(
+            all: &mut Option<Tensor<D, K>>,
+            part: Option<Tensor<D, K>>,
+            [start, rows]: [usize; 2],
+        ) -> usize {
+            let Some(part) = part else { return 0 };
+            let mut shape = part.dims();
+            let count = std::mem::replace(&mut shape[0], rows);
+            // Allocated flat, since CUDA would pad each row of a matrix.
+            let empty = || Tensor::<1, K>::empty([shape.iter().product::<usize>()], &part.device());
+            let target = all.take().unwrap_or_else(|| empty().reshape(shape));
+            *all = Some(target.slice_assign(start..start + count, part));
+            count
         }
-        let mut numbers = Vec::new();
-        let mut categories = Vec::new();
-        let mut images = Vec::new();
+        let mut all = Self { numbers: None, categories: None, image: None };
+        let mut start = 0;
         for batch in batches {
-            numbers.extend(batch.numbers);
-            categories.extend(batch.categories);
-            images.extend(batch.image);
+            let Self { numbers, categories, image } = batch?;
+            start += place(&mut all.numbers, numbers, [start, rows])
+                .max(place(&mut all.categories, categories, [start, rows]))
+                .max(place(&mut all.image, image, [start, rows]));
         }
-        Self { numbers: all(numbers), categories: all(categories), image: all(images) }
+        Ok(all)
     }
 
     /// Selects these examples, on the batch's device.

@@ -1,7 +1,6 @@
 //! The first layer of a network that takes any data: concatenates all inputs of an example into one
 //! vector.
 
-use crate::device::activity::upload;
 use crate::{Batch, Mode};
 use burn::module::Module;
 use burn::nn::{Embedding, EmbeddingConfig};
@@ -67,7 +66,15 @@ impl InputLayer {
     }
 
     fn embed(&self, table: &Embedding, ids: Tensor<2, Int>, mode: &mut Mode) -> Tensor<2> {
-        let starts = upload::<1, Int>(self.starts.as_slice().into(), &ids.device());
+        #[cfg(feature = "gpu-common")]
+        if crate::kernels::gpu::holds(&table.weight.val()) {
+            // Each step repeats the starts of the first.
+            let columns = self.starts.windows(2).take_while(|pair| pair[0] < pair[1]).count() + 1;
+            let starts = &self.starts[..columns];
+            let embedded = crate::kernels::gpu::embedding::embed(table.weight.val(), ids, starts);
+            return mode.dropout(embedded, self.dropout);
+        }
+        let starts = Tensor::<1, Int>::from_data(self.starts.as_slice(), &ids.device());
         let embedded = table.forward(ids + starts.unsqueeze());
         mode.dropout(embedded.flatten(1, 2), self.dropout)
     }

@@ -1,7 +1,6 @@
 //! Whether a forward pass trains, and the randomness it may use then.
 //! Nothing else in a forward pass is random.
 
-use crate::device::activity::upload;
 use burn::tensor::{Tensor, TensorData};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
@@ -39,11 +38,18 @@ impl Mode {
     /// Source: Srivastava et al., Dropout: A Simple Way to Prevent Neural Networks from
     /// Overfitting (JMLR 2014), section 4, in the inverted form of section 10.
     pub fn dropout<const D: usize>(&mut self, tensor: Tensor<D>, probability: f64) -> Tensor<D> {
+        #[cfg(feature = "gpu-common")]
+        if crate::kernels::gpu::holds(&tensor) {
+            let Some((rng, threshold, scale)) = self.dropout_rule(probability) else {
+                return tensor;
+            };
+            return crate::kernels::gpu::dropout::dropout(tensor, rng, threshold, scale);
+        }
         let shape = tensor.shape();
         match self.dropout_mask(shape.num_elements(), probability) {
             Some(factors) => {
                 let factors = TensorData::new(factors, shape);
-                tensor.clone() * upload(factors, &tensor.device())
+                tensor.clone() * Tensor::from_data(factors, &tensor.device())
             }
             None => tensor,
         }
@@ -52,11 +58,15 @@ impl Mode {
     /// The mask that [`Mode::dropout`] multiplies `count` elements by; `None` if dropout is
     /// inactive.
     pub(crate) fn dropout_mask(&mut self, count: usize, probability: f64) -> Option<Vec<f32>> {
-        let rng = self.0.as_mut().filter(|_| probability > 0.0)?;
-        let threshold = (probability * 2f64.powi(32)) as u32;
-        let scale = (1.0 / (1.0 - probability)) as f32;
+        let (rng, threshold, scale) = self.dropout_rule(probability)?;
         let mut draw = || if rng.next_u32() < threshold { 0.0 } else { scale };
         Some((0..count).map(|_| draw()).collect())
+    }
+
+    /// The RNG, the draw below which an element is dropped, and the factor of the others.
+    fn dropout_rule(&mut self, probability: f64) -> Option<(&mut ChaCha8Rng, u32, f32)> {
+        let rng = self.0.as_mut().filter(|_| probability > 0.0)?;
+        Some((rng, (probability * 2f64.powi(32)) as u32, (1.0 / (1.0 - probability)) as f32))
     }
 }
 

@@ -1,7 +1,9 @@
 //! Training losses and their gradients, in host memory. Sums are in double precision, and the
 //! results are the same on every machine.
 
+use crate::UnitError;
 use crate::kernels::exponential::exp;
+use burn::tensor::{Gradients, Tensor, TensorData};
 use wallaby_data::{Target, Task};
 
 /// The loss function and its options.
@@ -26,6 +28,43 @@ pub(crate) struct Loss {
     pub(crate) total: f64,
     /// The gradient of the *mean* loss with respect to the outputs, rows × width.
     pub(crate) gradient: Vec<f32>,
+}
+
+/// Computes the losses of the mini-batches of a pass. Their values may arrive later.
+pub(crate) trait Losses {
+    /// Backpropagates the mean loss of `outputs` against the targets of these rows. Also returns the
+    /// sum of the losses that have become known.
+    fn backward(
+        &mut self,
+        criterion: &Criterion,
+        outputs: Tensor<2>,
+        targets: (&Target, &[usize]),
+    ) -> Result<(Gradients, f64), UnitError>;
+
+    /// The sum of the losses that have not been returned yet.
+    fn finish(&mut self) -> Result<f64, UnitError> {
+        Ok(0.0)
+    }
+}
+
+/// [`Losses`] in host memory, where each is known at once.
+pub(crate) struct HostLosses;
+
+impl Losses for HostLosses {
+    fn backward(
+        &mut self,
+        criterion: &Criterion,
+        outputs: Tensor<2>,
+        (target, rows): (&Target, &[usize]),
+    ) -> Result<(Gradients, f64), UnitError> {
+        let shape = outputs.dims();
+        let values = outputs.clone().inner().try_into_data().map_err(UnitError::device)?;
+        let values = values.as_slice().map_err(UnitError::device)?;
+        let loss = criterion.loss(values, shape[1], target, rows);
+        let gradient = Tensor::from_data(TensorData::new(loss.gradient, shape), &outputs.device());
+        // The sum of the outputs times the loss's gradient has the same weight gradients as the loss.
+        Ok(((outputs * gradient).sum().backward(), loss.total))
+    }
 }
 
 impl Criterion {

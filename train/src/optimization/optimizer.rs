@@ -1,15 +1,16 @@
 //! The optimizer of one trial: its update rule, its step count and its moments by parameter path.
 //! On the CPU it updates each parameter in one pass, outside burn's optimizers. That is faster, and
-//! makes the checkpoint's bytes a function of the unit alone. For GPUs see [`GpuOptimizerState`].
+//! makes the checkpoint's bytes a function of the unit alone. For GPUs see `device::gpu`.
 
 use crate::UnitError;
 use crate::checkpoint::{Checkpoint, CheckpointError, Section};
-use crate::device::gpu::{GpuOptimizerState, StepOptions};
+#[cfg(feature = "gpu-common")]
+use crate::device::gpu::GpuOptimizerState;
 use crate::networks::weights::{FieldPath, Shapes, Tensors};
 use crate::optimization::recipe::Recipe;
-use crate::optimization::rule::UpdateRule;
+use crate::optimization::rule::{UpdateRule, UpdateStep};
 use burn::module::{Module, ModuleMapper, ModuleVisitor, Param};
-use burn::tensor::{Device, Gradients, Tensor, TensorData};
+use burn::tensor::{Gradients, Tensor, TensorData};
 use std::borrow::Cow;
 
 /// The optimizer's state for each trainable parameter.
@@ -23,14 +24,24 @@ pub(crate) struct OptimizerState {
     pub(crate) averages: Tensors,
 }
 
+/// The options of one optimizer step.
+pub(crate) struct StepOptions {
+    pub(crate) step: UpdateStep,
+    /// The threshold for clipping the global gradient norm.
+    pub(crate) clip: Option<f64>,
+    /// The decay of the weights' exponential moving average.
+    pub(crate) average_decay: Option<f32>,
+}
+
 /// An update rule with its state, gradient clipping and weight averaging.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Optimizer {
     rule: UpdateRule,
     /// Steps taken since the trial began.
     pub(crate) steps: u64,
     state: OptimizerState,
     /// Replaces `state` while training on a GPU.
+    #[cfg(feature = "gpu-common")]
     on_gpu: Option<GpuOptimizerState>,
     average: Option<f64>,
     clip: Option<f64>,
@@ -51,6 +62,7 @@ impl Optimizer {
                 second: zeros(recipe.rule.has_second_moment()),
                 averages: zeros(recipe.average.is_some()),
             },
+            #[cfg(feature = "gpu-common")]
             on_gpu: None,
             average: recipe.average,
             clip: recipe.clip,
@@ -79,30 +91,27 @@ impl Optimizer {
                 second: section(Section::SecondMoments, recipe.rule.has_second_moment())?,
                 averages: section(Section::Averages, recipe.average.is_some())?,
             },
+            #[cfg(feature = "gpu-common")]
             on_gpu: None,
             average: recipe.average,
             clip: recipe.clip,
         })
     }
 
-    /// Moves the state to the GPU that `network` is on.
-    pub(crate) fn into_gpu(
-        mut self,
-        gpu: &Device,
-        network: &impl Module,
-        trainable: Shapes,
-    ) -> Result<Self, UnitError> {
-        let state = std::mem::take(&mut self.state);
-        self.on_gpu = Some(GpuOptimizerState::upload(&state, trainable, network, gpu)?);
+    /// Moves the state to a GPU.
+    #[cfg(feature = "gpu-common")]
+    pub(crate) fn into_gpu(mut self, gpu: &burn::tensor::Device) -> Result<Self, UnitError> {
+        self.on_gpu = Some(GpuOptimizerState::upload(std::mem::take(&mut self.state), gpu)?);
         Ok(self)
     }
 
     /// The state in host memory.
     pub(crate) fn state(&self) -> Result<Cow<'_, OptimizerState>, UnitError> {
-        Ok(match &self.on_gpu {
-            Some(moments) => Cow::Owned(moments.download()?),
-            None => Cow::Borrowed(&self.state),
-        })
+        #[cfg(feature = "gpu-common")]
+        if let Some(moments) = &self.on_gpu {
+            return moments.download().map(Cow::Owned);
+        }
+        Ok(Cow::Borrowed(&self.state))
     }
 
     /// One step of all parameters that have a gradient. The learning rate is multiplied by `lr_factor`.
@@ -116,6 +125,7 @@ impl Optimizer {
         lr_factor: f64,
     ) -> Result<M, UnitError> {
         let options = self.next_step(lr_factor);
+        #[cfg(feature = "gpu-common")]
         if let Some(moments) = &mut self.on_gpu {
             return Ok(moments.step(network, &gradients, &options));
         }

@@ -72,7 +72,7 @@ pub(crate) fn check_shape(
 }
 
 /// Checks a network's output, and reads it into host memory.
-pub(crate) fn output_to_vec(
+fn output_to_vec(
     output: Tensor<2>,
     shape: [usize; 2],
     family: &'static str,

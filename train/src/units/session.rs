@@ -3,15 +3,17 @@
 
 use crate::checkpoint::CheckpointContents;
 use crate::checkpoint::restore;
-use crate::device::gpu::{LossAccumulator, TargetTensor};
+#[cfg(feature = "gpu-common")]
+use crate::device::gpu;
 use crate::kernels::mlp_backprop::CpuMlp;
 use crate::networks::weights::{self, Tensors};
+use crate::optimization::loss::{HostLosses, Losses};
 use crate::optimization::optimizer::Optimizer;
 use crate::optimization::recipe::Recipe;
 use crate::units::batch_source::BatchSource;
 use crate::units::{inference, shuffle};
 use crate::{Architecture, Mode, Network, Unit, UnitError};
-use burn::tensor::{Device, Tensor, TensorData};
+use burn::tensor::Device;
 use wallaby_data::PartitionRows;
 
 /// A network and its optimizer, in memory between two checkpoints.
@@ -22,7 +24,6 @@ pub(crate) struct TrainingSession<N> {
     family: &'static str,
     outputs: usize,
     device: Device,
-    is_gpu: bool,
 }
 
 impl<N: Network> TrainingSession<N> {
@@ -36,7 +37,7 @@ impl<N: Network> TrainingSession<N> {
         let checkpoint = restore::checkpoint(architecture, unit)?;
         let network = restore::network(architecture, unit, checkpoint.as_ref(), &device)?;
         let trainable = weights::trainable(&network);
-        let mut optimizer = match checkpoint {
+        let optimizer = match checkpoint {
             Some(checkpoint) => Optimizer::restored(&recipe, &trainable, &checkpoint)?,
             None => Optimizer::new(&recipe, &trainable),
         };
@@ -44,21 +45,35 @@ impl<N: Network> TrainingSession<N> {
             // Memory that earlier trials left on the device is of no use to this one.
             unit.device.release_memory();
         }
-        let is_gpu = unit.device.rows().is_some();
-        if is_gpu {
-            optimizer = optimizer.into_gpu(&unit.device.inference(), &network, trainable)?;
-        }
+        #[cfg(feature = "gpu-common")]
+        let optimizer = match unit.device.kind() {
+            crate::DeviceKind::Cpu => optimizer,
+            _ => optimizer.into_gpu(&unit.device.inference())?,
+        };
         let family = architecture.name();
         let outputs = unit.problem.outputs();
-        Ok(Self { network, optimizer, recipe, family, outputs, device, is_gpu })
+        Ok(Self { network, optimizer, recipe, family, outputs, device })
     }
 
     /// Trains for one pass over the partition in mini-batches, shuffled by the unit's seed. Returns
     /// the mean loss of the rows, each taken before its batch's step.
     pub(crate) fn train_pass(
+        self,
+        partition: &dyn PartitionRows,
+        unit: &Unit<'_>,
+    ) -> Result<(Self, f64), UnitError> {
+        #[cfg(feature = "gpu-common")]
+        if let Some(client) = gpu::client(&unit.device.inference()) {
+            return self.train_batches(partition, unit, &mut gpu::GpuLosses::new(&client));
+        }
+        self.train_batches(partition, unit, &mut HostLosses)
+    }
+
+    fn train_batches(
         mut self,
         partition: &dyn PartitionRows,
         unit: &Unit<'_>,
+        losses: &mut dyn Losses,
     ) -> Result<(Self, f64), UnitError> {
         let order = shuffle::shuffled(partition.rows(), unit.unit_seed.child("shuffle"));
         let mut mode = Mode::training(unit.unit_seed.child("noise"));
@@ -67,23 +82,25 @@ impl<N: Network> TrainingSession<N> {
         }
         let device = self.device.clone();
         let examples = BatchSource::new(partition, unit, &device)?;
-        let mut losses = LossAccumulator::default();
+        let mut total = 0.0;
         let schedule = self.recipe.schedule;
         let batches = order.chunks(self.recipe.batch_rows);
         let expected = batches.len();
         let [from, to] = unit.part;
-        let perceptron = self.network.as_perceptron().filter(|_| !self.is_gpu);
+        let perceptron = self.network.as_perceptron().filter(|_| unit.device.rows().is_none());
         let mut layers = perceptron.map(CpuMlp::from_network).transpose()?;
         for (done, rows) in batches.enumerate() {
             let lr_factor =
                 schedule.lr_factor(from + (to - from) * (done + 1) as f64 / expected as f64);
             match &mut layers {
                 Some(layers) => {
-                    losses.on_host +=
-                        self.step_cpu_mlp(layers, &examples, rows, lr_factor, &mut mode)?;
+                    total += self.step_cpu_mlp(layers, &examples, rows, lr_factor, &mut mode)?;
                 }
                 None => {
-                    self = self.step_autodiff(&examples, rows, lr_factor, &mut mode, &mut losses)?
+                    let loss;
+                    (self, loss) =
+                        self.step_autodiff(&examples, rows, lr_factor, &mut mode, losses)?;
+                    total += loss;
                 }
             }
             unit.progress.batch_done(expected)?;
@@ -91,7 +108,7 @@ impl<N: Network> TrainingSession<N> {
         if let Some(layers) = layers {
             self.network = weights::load(self.network, layers.into_weights());
         }
-        let total = losses.total()?;
+        total += losses.finish()?;
         if !total.is_finite() {
             return Err(self.diverged("loss"));
         }
@@ -120,44 +137,28 @@ impl<N: Network> TrainingSession<N> {
     }
 
     /// One optimizer step through burn's autodiff, with the learning rate multiplied by `lr_factor`.
-    /// Adds the loss of these rows before the step to `losses`.
+    /// Also returns the losses that have become known.
     fn step_autodiff(
         mut self,
         examples: &BatchSource<'_>,
         rows: &[usize],
         lr_factor: f64,
         mode: &mut Mode,
-        losses: &mut LossAccumulator,
-    ) -> Result<Self, UnitError> {
+        losses: &mut dyn Losses,
+    ) -> Result<(Self, f64), UnitError> {
         let output = self.network.forward(examples.batch(rows)?, mode);
         if !output.is_tracked() {
             let reason = "answers without its weights, expected some that train".to_owned();
             return Err(UnitError::BadNetwork { family: self.family, reason });
         }
-        let shape = [rows.len(), self.outputs];
-        let target = examples.partition.target();
-        let criterion = &self.recipe.criterion;
-        let gradients = if self.is_gpu {
-            inference::check_shape(&output, shape, self.family)?;
-            let sum = criterion.sum(output, TargetTensor::gather(target, rows, &self.device));
-            let gradients = (sum.clone() / rows.len() as f64).backward();
-            losses.add_deferred(sum.inner())?;
-            gradients
-        } else {
-            let host_output = inference::output_to_vec(output.clone().inner(), shape, self.family)?;
-            let loss = criterion.loss(&host_output, self.outputs, target, rows);
-            losses.on_host += loss.total;
-            let grad_output =
-                Tensor::from_data(TensorData::new(loss.gradient, shape), &self.device);
-            // The sum of the outputs times the loss's gradient has the same weight gradients as the
-            // loss.
-            (output * grad_output).sum().backward()
-        };
-        if !losses.on_host.is_finite() {
+        inference::check_shape(&output, [rows.len(), self.outputs], self.family)?;
+        let targets = (examples.partition.target(), rows);
+        let (gradients, loss) = losses.backward(&self.recipe.criterion, output, targets)?;
+        if !loss.is_finite() {
             return Err(self.diverged("loss"));
         }
         self.network = self.optimizer.step(self.network, gradients, lr_factor)?;
-        Ok(self)
+        Ok((self, loss))
     }
 
     /// Encodes a checkpoint. Fails with [`UnitError::Diverged`] if any value is not finite.

@@ -114,8 +114,19 @@ fn saving_and_restoring_at_every_unit_changes_no_bit() {
 }
 
 #[test]
-fn gpu_path_learns_what_the_cpu_path_learns() {
-    let gpu = || Device::gpu(DeviceKind::Wgpu, burn::tensor::Device::flex());
+fn autodiff_on_cached_rows_learns_what_the_mlp_path_learns() {
+    assert_learns_as_the_cpu(|| {
+        Device::gpu(DeviceKind::Cpu, burn::tensor::Device::flex(), 1 << 20)
+    });
+}
+
+#[cfg(feature = "wgpu")]
+#[test]
+fn gpu_tests_of_every_optimizer_match_the_cpu() {
+    assert_learns_as_the_cpu(crate::testing::gpu);
+}
+
+fn assert_learns_as_the_cpu(gpu: impl Fn() -> Device) {
     let numbers = synthetic::classification(3, 250, 6, 4);
     for (name, data) in [
         ("sgd", &numbers),

@@ -1,140 +1,66 @@
-//! Losses computed on a GPU. They stay on the device until their value is needed.
+//! The running loss of a pass on a GPU.
+//!
+//! It is read periodically, to notice divergence and to bound how far the host runs ahead. Each
+//! read is awaited one period after it was queued, so the GPU never runs out of work.
 
 use crate::UnitError;
-use crate::device::activity::{download, upload};
-use crate::optimization::loss::Criterion;
-use burn::tensor::{Device, Int, Tensor, TensorData, activation};
+use crate::kernels::gpu::buffer::Buffer;
+use crate::kernels::gpu::loss;
+use crate::optimization::loss::{Criterion, Losses};
+use burn::tensor::{Gradients, Tensor};
+use cubecl::client::Client;
+use std::pin::Pin;
 use wallaby_data::Target;
 
-/// The loss is read back after this many batches, to detect divergence.
-const READBACK_BATCHES: usize = 64;
+const BATCHES_PER_READ: usize = 64;
 
-/// The targets of a batch, on the device.
-pub(crate) enum TargetTensor {
-    /// Class indices, `[rows, 1]`.
-    Classes(Tensor<2, Int>),
-    /// Values, `[rows, 1]`.
-    Values(Tensor<2>),
-}
+type PendingRead<'a> = Pin<Box<dyn Future<Output = Result<f64, UnitError>> + 'a>>;
 
-impl TargetTensor {
-    /// The targets of these rows.
-    pub(crate) fn gather(target: &Target, rows: &[usize], device: &Device) -> Self {
-        let shape = [rows.len(), 1];
-        match target {
-            Target::Classes(all) => {
-                let some: Vec<i32> = rows.iter().map(|row| all[*row]).collect();
-                Self::Classes(upload(TensorData::new(some, shape), device))
-            }
-            Target::Values(all) => {
-                let some: Vec<f32> = rows.iter().map(|row| all[*row]).collect();
-                Self::Values(upload(TensorData::new(some, shape), device))
-            }
-        }
-    }
-}
-
-impl Criterion {
-    /// The summed loss of `outputs`, as [`Criterion::loss`] defines it.
-    pub(crate) fn sum(&self, outputs: Tensor<2>, targets: TargetTensor) -> Tensor<1> {
-        match targets {
-            TargetTensor::Classes(classes) => {
-                let log_probabilities = activation::log_softmax(outputs, 1);
-                let width = log_probabilities.dims()[1];
-                let mut log_likelihood = log_probabilities.clone().gather(1, classes.clone());
-                if self.smoothing > 0.0 {
-                    let uniform = log_probabilities.sum_dim(1) * (self.smoothing / width as f32);
-                    log_likelihood = log_likelihood * (1.0 - self.smoothing) + uniform;
-                }
-                if !self.weights.is_empty() {
-                    let weights = TensorData::new(self.weights.clone(), [width, 1]);
-                    let weights =
-                        upload::<2, burn::tensor::Float>(weights, &log_likelihood.device());
-                    log_likelihood = log_likelihood * weights.select(0, classes.flatten::<1>(0, 1));
-                }
-                -log_likelihood.sum()
-            }
-            TargetTensor::Values(values) => {
-                let error = outputs - values;
-                if self.huber > 0.0 {
-                    let bounded = error.clone().clamp(-self.huber, self.huber);
-                    (bounded.clone() * (error * 2.0 - bounded)).sum()
-                } else {
-                    (error.clone() * error).sum()
-                }
-            }
-        }
-    }
-}
-
-/// The running loss of a pass.
-#[derive(Default)]
-pub(crate) struct LossAccumulator {
-    /// The sum that has been read back.
-    pub(crate) on_host: f64,
-    /// The sum that is still on the device.
-    on_device: Option<Tensor<1>>,
+pub(crate) struct GpuLosses<'a> {
+    client: &'a Client,
+    /// This period's loss for each row position of a batch.
+    totals: Option<Buffer>,
     batches: usize,
+    pending: Option<PendingRead<'a>>,
 }
 
-impl LossAccumulator {
-    /// Adds the loss of a batch. It is read back only periodically.
-    pub(crate) fn add_deferred(&mut self, sum: Tensor<1>) -> Result<(), UnitError> {
-        self.on_device = Some(match self.on_device.take() {
-            Some(others) => others + sum,
-            None => sum,
+impl<'a> GpuLosses<'a> {
+    pub(crate) fn new(client: &'a Client) -> Self {
+        Self { client, totals: None, batches: 0, pending: None }
+    }
+
+    /// Queues the read of this period's loss, and returns that of the previous period.
+    fn end_period(&mut self) -> Result<f64, UnitError> {
+        let client = self.client;
+        let queued = self.totals.take().map(|totals| -> PendingRead<'a> {
+            let read = client.read_async(vec![totals.handle()]);
+            Box::pin(async move {
+                let bytes = read.await.map_err(UnitError::device)?;
+                let values = &bytes[0].as_chunks().0[..totals.len()];
+                Ok(values.iter().map(|value| f64::from(f32::from_ne_bytes(*value))).sum())
+            })
         });
-        self.batches += 1;
-        if self.batches.is_multiple_of(READBACK_BATCHES) {
-            self.total()?;
-        }
-        Ok(())
-    }
-
-    /// Reads back and returns the total loss.
-    pub(crate) fn total(&mut self) -> Result<f64, UnitError> {
-        if let Some(sum) = self.on_device.take() {
-            let sum = download(sum)?;
-            self.on_host += sum.iter::<f64>().sum::<f64>();
-        }
-        Ok(self.on_host)
+        std::mem::replace(&mut self.pending, queued).map_or(Ok(0.0), cubecl::future::block_on)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::synthetic;
+impl Losses for GpuLosses<'_> {
+    fn backward(
+        &mut self,
+        criterion: &Criterion,
+        outputs: Tensor<2>,
+        targets: (&Target, &[usize]),
+    ) -> Result<(Gradients, f64), UnitError> {
+        // No batch of a pass is larger than the one before it.
+        let zeros = || Buffer::of(outputs.clone()).zeros(targets.1.len());
+        let totals = self.totals.get_or_insert_with(zeros);
+        let gradients = loss::backward(criterion, outputs, targets, totals);
+        self.batches += 1;
+        let is_due = self.batches.is_multiple_of(BATCHES_PER_READ);
+        Ok((gradients, if is_due { self.end_period()? } else { 0.0 }))
+    }
 
-    #[test]
-    fn losses_and_gradients_match_the_cpu_path() {
-        let rows = 40;
-        let device = Device::flex().autodiff();
-        let plain = Criterion::default();
-        let weights = vec![0.5, 1.0, 2.0];
-        let classes = synthetic::classification(1, rows, 3, 3).1;
-        let values = synthetic::regression(1, rows, 1).1;
-        let which: Vec<usize> = (0..rows).rev().collect();
-        for (criterion, width, partition) in [
-            (plain.clone(), 3, &classes),
-            (Criterion { smoothing: 0.2, weights, ..plain.clone() }, 3, &classes),
-            (plain.clone(), 1, &values),
-            (Criterion { huber: 0.5, ..plain }, 1, &values),
-        ] {
-            let outputs = partition.numbers[..rows * width].to_vec();
-            let expected = criterion.loss(&outputs, width, &partition.target, &which);
-            let outputs = TensorData::new(outputs, [rows, width]);
-            let outputs = Tensor::<2>::from_data(outputs, &device).require_grad();
-            let targets = TargetTensor::gather(&partition.target, &which, &device);
-            let sum = criterion.sum(outputs.clone(), targets);
-            let gradients = outputs.grad(&(sum.clone() / rows as f64).backward()).unwrap();
-            let mut losses = LossAccumulator::default();
-            losses.add_deferred(sum.inner()).unwrap();
-            let total = losses.total().unwrap();
-            assert!((total / expected.total - 1.0).abs() < 1e-5, "{total}, {}", expected.total);
-            for (gradient, expected) in gradients.into_data().iter::<f32>().zip(expected.gradient) {
-                assert!((gradient - expected).abs() < 1e-6, "{gradient} against {expected}");
-            }
-        }
+    fn finish(&mut self) -> Result<f64, UnitError> {
+        Ok(self.end_period()? + self.end_period()?)
     }
 }

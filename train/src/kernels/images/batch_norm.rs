@@ -2,10 +2,10 @@
 //!
 //! Source: Ioffe and Szegedy, Batch Normalization (ICML 2015), section 3.
 
-use crate::kernels::operation::{BackwardPass, Operand, apply, is_on_cpu};
+use crate::kernels::operation::{BackwardPass, Operand, apply};
 use crate::kernels::vector::{add, mask_inactive, relu, vectorized};
 use burn::nn::BatchNorm;
-use burn::tensor::{Tensor, activation};
+use burn::tensor::Tensor;
 
 /// The minimum number of values in a stripe. Loops run over stripes of whole pixels, since one
 /// pixel may not fill a vector.
@@ -22,8 +22,9 @@ pub(crate) fn batch_norm(
     residual: Option<Tensor<4>>,
     rectifies: bool,
 ) -> Tensor<4> {
-    if !is_on_cpu(&images) {
-        return by_burn(norm, images, residual, rectifies);
+    #[cfg(feature = "gpu-common")]
+    if crate::kernels::gpu::holds(&images) {
+        return crate::kernels::gpu::batch_norm::batch_norm(norm, images, residual, rectifies);
     }
     let shape = images.dims();
     let device = images.device();
@@ -51,20 +52,6 @@ pub(crate) fn batch_norm(
         let kernel = Normalization { means, scales, rectifies };
         (kernel.forward(inputs), move |pass: BackwardPass<'_, 4>| kernel.backward(pass))
     })
-}
-
-fn by_burn(
-    norm: &BatchNorm,
-    images: Tensor<4>,
-    residual: Option<Tensor<4>>,
-    rectifies: bool,
-) -> Tensor<4> {
-    let shape = images.dims();
-    let mut output = norm.forward(images.flatten::<2>(0, 2)).reshape(shape);
-    if let Some(residual) = residual {
-        output = output + residual;
-    }
-    if rectifies { activation::relu(output) } else { output }
 }
 
 struct Normalization {
@@ -207,6 +194,21 @@ mod tests {
     use crate::kernels::comparison::{assert_near, assert_same, random_tensor, values};
     use burn::module::{Module, Param};
     use burn::nn::BatchNormConfig;
+    use burn::tensor::activation;
+
+    fn by_burn(
+        norm: &BatchNorm,
+        images: Tensor<4>,
+        residual: Option<Tensor<4>>,
+        rectifies: bool,
+    ) -> Tensor<4> {
+        let shape = images.dims();
+        let mut output = norm.forward(images.flatten::<2>(0, 2)).reshape(shape);
+        if let Some(residual) = residual {
+            output = output + residual;
+        }
+        if rectifies { activation::relu(output) } else { output }
+    }
 
     fn layer(channels: usize) -> BatchNorm {
         let gamma = random_tensor(7, [channels]);

@@ -5,10 +5,9 @@
 //! sparse.
 
 use super::patches::Patches;
-use super::pooling::{self, Pooling};
-use super::{channels_first, channels_last};
+use super::{channels_last, pooling};
 use crate::Activation;
-use crate::kernels::operation::{BackwardPass, apply, is_on_cpu};
+use crate::kernels::operation::{BackwardPass, apply};
 use crate::kernels::product::{Matrix, multiply};
 use crate::kernels::sparse::Sparse;
 use crate::kernels::vector::{add, at_least, column_sums, mask_inactive, rectify, vectorized};
@@ -35,8 +34,13 @@ pub(crate) fn convolve(
     pools: bool,
     activation: Option<Activation>,
 ) -> Tensor<4> {
-    if !is_on_cpu(&images) {
-        return by_burn(layer, images, pools, activation);
+    #[cfg(feature = "gpu-common")]
+    if crate::kernels::gpu::holds(&images) {
+        let output = crate::kernels::gpu::convolution::convolve(layer, images);
+        let output = if pools { pooling::pool(output, pooling::Pooling::Max) } else { output };
+        return activation
+            .into_iter()
+            .fold(output, |output, activation| activation.forward(output));
     }
     let [outputs, _, side, _] = layer.weight.dims();
     let patches =
@@ -55,20 +59,6 @@ pub(crate) fn convolve(
     match activation {
         Some(activation) if !rectifies => activation.forward(output),
         _ => output,
-    }
-}
-
-fn by_burn(
-    layer: &Conv2d,
-    images: Tensor<4>,
-    pools: bool,
-    activation: Option<Activation>,
-) -> Tensor<4> {
-    let output = channels_last(layer.forward(channels_first(images)));
-    let output = if pools { pooling::by_burn(output, Pooling::Max) } else { output };
-    match activation {
-        Some(activation) => activation.forward(output),
-        None => output,
     }
 }
 
@@ -297,9 +287,24 @@ impl Convolution {
 mod tests {
     use super::*;
     use crate::kernels::comparison::{assert_same, random_tensor, scaled};
+    use crate::kernels::images::{Pooling, channels_first};
     use burn::module::Param;
     use burn::nn::PaddingConfig2d;
     use burn::nn::conv::Conv2dConfig;
+
+    fn by_burn(
+        layer: &Conv2d,
+        images: Tensor<4>,
+        pools: bool,
+        activation: Option<Activation>,
+    ) -> Tensor<4> {
+        let output = channels_last(layer.forward(channels_first(images)));
+        let output = if pools { pooling::by_burn(output, Pooling::Max) } else { output };
+        match activation {
+            Some(activation) => activation.forward(output),
+            None => output,
+        }
+    }
 
     #[test]
     fn outputs_and_gradients_are_those_of_burn() {

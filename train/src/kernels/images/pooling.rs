@@ -1,12 +1,8 @@
 //! Pooling of 2 × 2 windows. An odd last row or column is dropped, unless it is the only one.
 
-use super::{channels_first, channels_last};
-use crate::kernels::operation::{BackwardPass, apply, is_on_cpu};
+use crate::kernels::operation::{BackwardPass, apply};
 use crate::kernels::vector::vectorized;
-use burn::nn::pool::AvgPool2dConfig;
 use burn::tensor::Tensor;
-use burn::tensor::module::max_pool2d;
-use burn::tensor::ops::MaxPoolOptions;
 
 /// What a window is reduced to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +12,7 @@ pub(crate) enum Pooling {
 }
 
 /// The shape after pooling.
-pub(super) fn pooled([examples, height, width, channels]: [usize; 4]) -> [usize; 4] {
+pub(crate) fn pooled([examples, height, width, channels]: [usize; 4]) -> [usize; 4] {
     [examples, (height / 2).max(1), (width / 2).max(1), channels]
 }
 
@@ -58,8 +54,9 @@ pub(super) fn route(gradient: &[f32], argmax: &[u8], pixel: usize, to: &mut [f32
 
 /// Halves the height and width.
 pub(crate) fn pool(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
-    if !is_on_cpu(&images) {
-        return by_burn(images, pooling);
+    #[cfg(feature = "gpu-common")]
+    if crate::kernels::gpu::holds(&images) {
+        return crate::kernels::gpu::pooling::pool(images, pooling);
     }
     let shape @ [examples, height, width, channels] = images.dims();
     let image_windows = move |example: usize| {
@@ -123,7 +120,13 @@ fn backward(
     grad_images
 }
 
+#[cfg(test)]
 pub(super) fn by_burn(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
+    use super::{channels_first, channels_last};
+    use burn::nn::pool::AvgPool2dConfig;
+    use burn::tensor::module::max_pool2d;
+    use burn::tensor::ops::MaxPoolOptions;
+
     let [_, height, width, _] = images.dims();
     let images = channels_first(images);
     let window = [height.min(2), width.min(2)];

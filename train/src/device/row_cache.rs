@@ -9,9 +9,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use wallaby_core::ids::Digest;
 use wallaby_data::{Image, Inputs, PartitionRows};
 
-/// The capacity in values: 2 GiB. A larger partition is uploaded batch by batch.
-const CAPACITY_VALUES: usize = 1 << 29;
-
 /// Includes the image statistics, because images are normalised on upload.
 type Key = (Digest, Option<Image>);
 
@@ -21,17 +18,26 @@ struct CachedPartition {
     rows: Arc<Batch>,
 }
 
-/// The cached partitions, least recently used first.
-#[derive(Default)]
-pub(crate) struct GpuRowCache(Mutex<Vec<CachedPartition>>);
+pub(crate) struct GpuRowCache {
+    /// In values. A larger partition is uploaded batch by batch.
+    capacity: usize,
+    /// Least recently used first.
+    entries: Mutex<Vec<CachedPartition>>,
+}
 
 impl fmt::Debug for GpuRowCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HeldRows").finish_non_exhaustive()
+        f.debug_struct("GpuRowCache").finish_non_exhaustive()
     }
 }
 
 impl GpuRowCache {
+    #[cfg(any(feature = "gpu-common", test))]
+    pub(crate) fn new(bytes: u64) -> Self {
+        let capacity = usize::try_from(bytes).unwrap_or(usize::MAX) / size_of::<f32>();
+        Self { capacity, entries: Mutex::default() }
+    }
+
     /// All rows of a partition on `device`; `None` if they exceed the capacity.
     ///
     /// # Errors
@@ -44,27 +50,26 @@ impl GpuRowCache {
         device: &Device,
     ) -> Result<Option<Arc<Batch>>, UnitError> {
         let numbers = partition.rows().saturating_mul(example_values(inputs));
-        if numbers > CAPACITY_VALUES {
+        if numbers > self.capacity {
             return Ok(None);
         }
         let key = (digest, inputs.image);
         // The lock is held during the upload, so other callers wait for the same rows.
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(at) = entries.iter().position(|cached| cached.key == key) {
             let cached = entries.remove(at);
             let rows = Arc::clone(&cached.rows);
             entries.push(cached);
             return Ok(Some(rows));
         }
-        while entries.iter().map(|cached| cached.numbers).sum::<usize>() + numbers > CAPACITY_VALUES
-        {
+        while entries.iter().map(|cached| cached.numbers).sum::<usize>() + numbers > self.capacity {
             entries.remove(0);
         }
-        // Upload in pieces, so that host memory never holds all rows.
+        // Upload in pieces, so that neither the host nor the device holds a second copy of all rows.
         let order: Vec<usize> = (0..partition.rows()).collect();
         let pieces = order.chunks(batch_rows(example_values(inputs)));
         let pieces = pieces.map(|rows| Batch::gather(partition, inputs, rows, device));
-        let rows = Arc::new(Batch::concat(pieces.collect::<Result<_, _>>()?));
+        let rows = Arc::new(Batch::concat(pieces, partition.rows())?);
         entries.push(CachedPartition { key, numbers, rows: Arc::clone(&rows) });
         Ok(Some(rows))
     }
@@ -78,7 +83,7 @@ mod tests {
     #[test]
     fn rows_are_uploaded_once_and_match_the_partition() {
         let (problem, partition) = synthetic::classification(3, 3000, 6, 4);
-        let cache = GpuRowCache::default();
+        let cache = GpuRowCache::new(1 << 20);
         let device = Device::flex();
         let get = |digest| {
             cache.get_or_upload(&partition, digest, &problem.inputs, &device).unwrap().unwrap()
@@ -94,20 +99,19 @@ mod tests {
 
     #[test]
     fn least_recently_used_is_evicted_and_oversized_is_not_cached() {
-        // Only the declared number of values matters here, not the actual rows.
-        let (problem, partition) = synthetic::classification(3, 4, 2, 2);
-        let cache = GpuRowCache::default();
         let device = Device::flex();
-        let inputs = |steps| Inputs { steps, ..problem.inputs.clone() };
-        let steps_max = u32::try_from(CAPACITY_VALUES / 8).unwrap();
-        let oversized = cache
-            .get_or_upload(&partition, Digest::of(b"a"), &inputs(steps_max + 1), &device)
-            .unwrap();
-        assert!(oversized.is_none());
-        let keys = || cache.0.lock().unwrap().iter().map(|cached| cached.key.0).collect::<Vec<_>>();
+        // Room for 20 rows of two values.
+        let cache = GpuRowCache::new(160);
+        let get = |digest, rows| {
+            let (problem, partition) = synthetic::classification(3, rows, 2, 2);
+            cache.get_or_upload(&partition, digest, &problem.inputs, &device).unwrap()
+        };
+        let keys =
+            || cache.entries.lock().unwrap().iter().map(|cached| cached.key.0).collect::<Vec<_>>();
         let [a, b, c] = [b"a", b"b", b"c"].map(|name| Digest::of(name));
-        for (digest, steps) in [(a, 1), (b, 1), (a, 1), (c, steps_max - 1)] {
-            cache.get_or_upload(&partition, digest, &inputs(steps), &device).unwrap().unwrap();
+        assert!(get(a, 21).is_none());
+        for (digest, rows) in [(a, 4), (b, 4), (a, 4), (c, 16)] {
+            get(digest, rows).unwrap();
         }
         assert_eq!(keys(), [a, c]);
     }
