@@ -13,13 +13,14 @@ services:
     environment:
       WALLABY_NODE_DEVICE: ${WALLABY_DEVICE:-cuda}
       NVIDIA_DRIVER_CAPABILITIES: compute,graphics,utility
-      # Where compiled kernels are kept.
+      # Every node sees all GPUs, and takes one by a lock in this folder.
+      WALLABY_NODE_GPU_LOCKS: /data/gpus
+      # Where the driver caches compiled kernels.
       HOME: /data
     deploy:
       resources:
         reservations:
           devices:
             - driver: nvidia
-              # A variable would be a text here, which Compose 1.29 does not take for a number.
-              count: 1
+              count: all
               capabilities: [gpu]

@@ -12,5 +12,7 @@ services:
     group_add: ["${WALLABY_RENDER_GROUP:-109}"]
     environment:
       WALLABY_NODE_DEVICE: wgpu
-      # Where compiled kernels are kept.
+      # Every node sees all GPUs, and takes one by a lock in this folder.
+      WALLABY_NODE_GPU_LOCKS: /data/gpus
+      # Where the driver caches compiled kernels.
       HOME: /data

@@ -4,6 +4,7 @@ pub(crate) mod create;
 mod data_roots;
 #[cfg(unix)]
 pub(crate) mod dev;
+mod gpu_share;
 mod interpreter;
 mod programs;
 pub(crate) mod serve;

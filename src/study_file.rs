@@ -185,6 +185,11 @@ impl StudyFile {
             .filter(|_| self.stated.contains("run.device") && !self.workload().is_user_code())
     }
 
+    /// Whether any of its models can train on a GPU. Trees never do, and user code has its own ways.
+    pub(crate) fn trains_networks(&self) -> bool {
+        !self.workload().is_user_code() && self.models.families().any(|name| name != "trees")
+    }
+
     /// What its trials run.
     pub(crate) fn workload(&self) -> Workload {
         Workload::of(&self.models, self.program.as_ref().map(|program| &program.spec))

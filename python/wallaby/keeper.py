@@ -118,7 +118,6 @@ def _configure(settings: Settings, scratch: pathlib.Path) -> tuple[pathlib.Path,
     if node.get("slots") != 0:
         # It is the user's own allocation, so their code runs as it would without Wallaby.
         node.update(python=sys.executable, user=os.geteuid(), env=["*"], device="auto" if gpus else "cpu")
-        node.update({"slots": gpus} if gpus else {})
     # User code needs some of it too.
     memory: Optional[int] = node.pop("memory", None)
     node.update({"memory": memory * 3 // 4} if memory else {})

@@ -31,7 +31,7 @@ def cluster(
 
     Args:
         nodes: The number of nodes, which Ray spreads over its hosts.
-        cpus: CPUs per node. A node runs one trial per CPU, or per GPU if it has any.
+        cpus: CPUs per node. A node runs one trial per CPU, or per GPU if the trials use GPUs.
         gpus: Whole GPUs per node.
         memory: Bytes per node.
         folder: Where the driver keeps the journal and checkpoints.

@@ -1,6 +1,7 @@
 //! Runs a cluster node from its configuration, until it is signalled or fails.
 
 use super::data_roots::DataRoots;
+use super::gpu_share::GpuShare;
 use super::programs::ProgramHost;
 use super::webhooks;
 use crate::cluster::config::{ClusterConfig, NodeConfig};
@@ -46,15 +47,22 @@ pub(crate) fn serve(
     print_status: impl Fn(&str),
 ) -> Result<Code, Error> {
     let memory = config.memory.unwrap_or_else(granted);
+    let share = config.gpu_locks.as_deref().map(GpuShare::claim).transpose()?;
+    let mut devices = Devices::open(config.device)?;
+    let mut gpus = Gpus::discover();
+    if let Some(share) = &share {
+        devices = devices.only(share.index);
+        gpus = gpus.only(share.index as usize);
+    }
+    if config.slots != Some(0)
+        && let Some(warning) = devices.unused_gpus(&gpus, config.device, "node.device")
+    {
+        print_status(&format!("{warning}\n"));
+    }
     let machine = config.python.as_ref().map(|_| {
-        Machine::with_cpus(
-            config.cpus,
-            Gpus::discover(),
-            memory,
-            config.slots.map(|slots| slots.max(1)),
-        )
+        Machine::with_cpus(config.cpus, gpus, memory, config.slots.map(|slots| slots.max(1)))
     });
-    let args = node_args(config, machine.clone(), registry)?;
+    let args = node_args(config, devices, machine.clone(), registry)?;
     let pages = dashboard(config)?;
     quiet_panics_of_trainers();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -168,11 +176,11 @@ fn explain_bind_error(config: &NodeConfig, error: ClusterNodeError) -> Error {
 
 fn node_args(
     config: &NodeConfig,
+    devices: Devices,
     machine: Option<Arc<Machine>>,
     registry: &Registry,
 ) -> Result<ClusterNodeArgs, Error> {
     let secret = Secret::read(&config.cluster.secret_file).map_err(ClusterError::from)?;
-    let devices = Devices::open(config.device)?;
     let numerics = canary(devices.first()).map_err(|error| Error::Unexpected(error.to_string()))?;
     let device = devices.kind().to_string();
     let capacity = machine.as_ref().map(|machine| machine.capacity());

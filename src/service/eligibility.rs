@@ -47,6 +47,19 @@ pub(super) fn check_nodes(
             )));
         }
     }
+    let wastes_gpus = |node: &&&NodeInfo| {
+        node.gpus.is_some_and(|gpus| gpus > 0) && node.device.as_deref() == Some("cpu")
+    };
+    if file.trains_networks()
+        && device != Some(DeviceKind::Cpu)
+        && let Some(node) = workers.iter().find(wastes_gpus)
+    {
+        warn(&format!(
+            "{} has a GPU, but trains built-in models on its CPU: its log, or `wallaby devices` on \
+             its host, says why",
+            node.name
+        ));
+    }
     match (outside_largest_class(&workers, nodes), file.run.mixed_numerics) {
         (None, _) => {}
         (Some(_), true) => warn(

@@ -399,6 +399,9 @@ fn announce(run: &OpenRun, numerics: Digest, view: &dyn Frontend) {
     {
         report(&share);
     }
+    if let Some(warning) = run.host.unused_gpus(&run.file) {
+        report(&warning);
+    }
     let mut spec = study.creation.spec.clone();
     for request in inbox::pending(&run.folder).into_iter().flatten() {
         if let Event::BudgetWanted(budget) = *request.event.bare() {

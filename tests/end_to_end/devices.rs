@@ -31,7 +31,7 @@ fn gpu_losses_match_cpu_losses() {
         let device = format!("run.device={device}");
         let study =
             sandbox.study("run", &[&set[..], &["--set", &device, "--new", "--json"]].concat());
-        let run = study.variable("WALLABY_SOFTWARE_CARDS", "1").finish().expect(0);
+        let run = study.env("WALLABY_SOFTWARE_CARDS", "1").finish().expect(0);
         let epochs = run.events_named("epoch_finished");
         assert!(!epochs.is_empty(), "{}", run.out);
         std::fs::remove_dir_all(sandbox.path("run")).unwrap();
@@ -51,4 +51,51 @@ fn gpu_losses_match_cpu_losses() {
             "trial {trial}: {gpu_loss} against {cpu_loss}"
         );
     }
+}
+
+#[cfg(not(any(feature = "wgpu", feature = "cuda")))]
+#[test]
+fn a_gpu_that_this_build_cannot_use_is_reported_with_its_install_command() {
+    let stderr = |variable: &str, gpus: &str, family: &str| {
+        let sandbox = Sandbox::new();
+        let rows: String =
+            (0..60).map(|row| format!("{row}.5,{}\n", ["a", "b"][row % 2])).collect();
+        sandbox.write("rows.csv", &format!("x,y\n{rows}"));
+        let study = format!(
+            "[data]\npath = 'rows.csv'\ntarget = 'y'\n[model]\nfamily = '{family}'\n\
+             [budget]\ntrials = 1\nepochs = 1\n"
+        );
+        sandbox.write("small.toml", &study);
+        sandbox.wallaby(&["run", "small.toml"]).env(variable, gpus).finish().expect(0).err
+    };
+    let nvidia = stderr("CUDA_VISIBLE_DEVICES", "0,1", "mlp");
+    for part in [
+        "built-in models train on the CPU, but CUDA_VISIBLE_DEVICES lists 2 GPUs",
+        "cargo install --locked --path . --features cuda",
+        "MATURIN_PEP517_ARGS='--features cuda' pip install",
+        "then set run.device = \"auto\"",
+    ] {
+        assert!(nvidia.contains(part), "{nvidia}");
+    }
+    assert!(stderr("HIP_VISIBLE_DEVICES", "0", "mlp").contains("--features wgpu"));
+    assert!(!stderr("CUDA_VISIBLE_DEVICES", "", "mlp").contains("GPU"));
+    assert!(!stderr("CUDA_VISIBLE_DEVICES", "0", "trees").contains("GPU"));
+}
+
+#[cfg(feature = "wgpu")]
+#[test]
+fn the_gpu_check_passes_and_a_step_waits_for_no_read() {
+    let sandbox = Sandbox::new();
+    let bench = |flags: &[&str]| {
+        let arguments =
+            [&["bench", "train", "--device", "wgpu", "--model", "small"], flags].concat();
+        sandbox.wallaby(&arguments).env("WALLABY_SOFTWARE_CARDS", "1").finish().expect(0).out
+    };
+    let report = bench(&["--check", "--seconds", "1"]);
+    assert!(report.contains("| small | ") && report.contains("All checks passed"), "{report}");
+    let steps: Vec<Json> = serde_json::from_str(&bench(&["--launches", "--json"])).unwrap();
+    let counts = |step: &Json| {
+        [&step["launches"], &step["uploads"], &step["blocking_reads"]].map(Json::as_u64)
+    };
+    assert_eq!(counts(&steps[0]), [16, 2, 0].map(Some));
 }

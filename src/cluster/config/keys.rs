@@ -46,6 +46,11 @@ pub(super) const SECTIONS: Sections = &[
                  cpu",
             ),
             (
+                "gpu_locks",
+                "A folder that the nodes of a host share. Each then uses one GPU, and they spread \
+                 evenly; default: a node uses all GPUs",
+            ),
+            (
                 "metrics",
                 "The address, host:port, that serves GET /metrics without TLS or authentication; \
                  by default only `listen` serves it",

@@ -44,6 +44,8 @@ pub(crate) struct NodeConfig {
     pub(crate) slots: Option<u32>,
     /// `None` for the best available device.
     pub(crate) device: Option<DeviceKind>,
+    /// The folder through which the nodes of a host take different GPUs.
+    pub(crate) gpu_locks: Option<PathBuf>,
     /// The address that serves metrics without TLS.
     pub(crate) metrics: Option<String>,
     /// The dashboard's listen address.
@@ -167,6 +169,9 @@ impl NodeConfig {
             device: device
                 .and_then(|field| field.enum_value(DEVICES, &mut report))
                 .unwrap_or(Some(DeviceKind::Cpu)),
+            gpu_locks: section
+                .get("gpu_locks")
+                .map(|_| path(&section, "gpu_locks", "a folder", folder, &mut report)),
             metrics: metrics.and_then(|field| address::parse(&field, &mut report)),
             web,
             web_advertise,

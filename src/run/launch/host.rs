@@ -18,6 +18,7 @@ use wallaby_core::constraint::Constraint;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::Spec;
 use wallaby_programs::Machine;
+use wallaby_programs::gpus::Gpus;
 use wallaby_train::executor::{Memory, StudyData};
 use wallaby_train::{Devices, Hosting, Registry};
 
@@ -53,6 +54,12 @@ impl ExecutionHost {
             resources::local_slots(file, machine)?;
         }
         Ok(())
+    }
+
+    /// A warning if the study's networks could train on a GPU of this machine, but do not.
+    pub(crate) fn unused_gpus(&self, file: &StudyFile) -> Option<String> {
+        let gpus = file.trains_networks().then(Gpus::discover)?;
+        self.devices.unused_gpus(&gpus, file.run.device, "run.device")
     }
 
     /// Builds a study's executor. `source` restores a missing blob.

@@ -28,11 +28,11 @@ fn gpu_node_runs_no_unit_of_a_study_started_on_cpu() {
     let stderr = cluster.wallaby(&arguments).finish().expect(0).err;
     assert!(stderr.contains("node2 will not run this study"), "{stderr}");
     cluster.await_phase(test_study.name, StudyPhase::Ended, DEADLINE);
-    let entries = cluster.ask(|api, node| api.records(node, test_study.name)).unwrap();
+    let entries = cluster.query(|api, node| api.records(node, test_study.name)).unwrap();
     let nodes = entries.iter().filter_map(|entry| match &entry.record {
         Record::UnitCommitted(commit) => Some(commit.slot.node),
         _ => None,
     });
     assert!(nodes.into_iter().all(|node| node == NodeId(cpu_node.id)));
-    cluster.conclude(&test_study);
+    cluster.finish_and_check(&test_study);
 }
