@@ -28,24 +28,9 @@ impl Gpus {
         Self::find(|name| std::env::var(name).ok(), listing)
     }
 
-    /// The list in this process's environment, if there is one.
-    pub fn inherited() -> Option<Self> {
-        let is_set = [HIP, CUDA, ROCR].into_iter().any(|name| std::env::var(name).is_ok());
-        is_set.then(Self::discover)
-    }
-
     /// Whether ROCm has listed them.
     pub fn are_amd(&self) -> bool {
         [HIP, ROCR, "rocminfo"].contains(&self.source)
-    }
-
-    /// The driver's index of each GPU. One that `nvidia-smi` does not know as a whole GPU is left out.
-    pub fn indices(&self) -> Vec<usize> {
-        let listed = LazyCell::new(|| listing(&["nvidia-smi", "-L"]).unwrap_or_default());
-        self.ids
-            .iter()
-            .filter_map(|id| id.parse().ok().or_else(|| uuid_index(&listed, id)))
-            .collect()
     }
 
     /// Only the GPU at `position`, modulo their number.
@@ -91,6 +76,42 @@ impl Gpus {
             // CUDA's default numbering is not that of nvidia-smi.
             "nvidia-smi" => vec![(CUDA, ids), ("CUDA_DEVICE_ORDER", "PCI_BUS_ID".to_owned())],
             _ => vec![(CUDA, ids.clone()), (HIP, ids)],
+        }
+    }
+}
+
+/// The GPUs of one vendor that the environment leaves visible.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VisibleGpus {
+    /// The driver's indices. A MIG instance or an unknown UUID has none.
+    pub indices: Vec<usize>,
+    /// The variable that was applied last.
+    pub variable: &'static str,
+}
+
+impl VisibleGpus {
+    /// As ROCm or else CUDA would apply the variables; `None` if none restricts this vendor.
+    pub fn inherited(is_amd: bool) -> Option<Self> {
+        Self::find(is_amd, |name| std::env::var(name).ok())
+    }
+
+    fn find(is_amd: bool, variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
+        let list = |source: &'static str| {
+            let text = variable(source)?;
+            let ids = Gpus::find(|name| (name == source).then(|| text.clone()), |_| None).ids;
+            let listed = LazyCell::new(|| listing(&["nvidia-smi", "-L"]).unwrap_or_default());
+            let index = |id: &String| id.parse().ok().or_else(|| uuid_index(&listed, id));
+            Some(Self { indices: ids.iter().filter_map(index).collect(), variable: source })
+        };
+        if !is_amd {
+            return list(CUDA);
+        }
+        match (list(ROCR), list(HIP).or_else(|| list(CUDA))) {
+            (Some(outer), Some(inner)) => {
+                let indices = inner.indices.iter().filter_map(|at| outer.indices.get(*at));
+                Some(Self { indices: indices.copied().collect(), ..inner })
+            }
+            (outer, inner) => outer.or(inner),
         }
     }
 }
@@ -147,6 +168,18 @@ mod tests {
         let expected =
             [(ROCR, "6"), (CUDA, "0"), (HIP, "0")].map(|(name, ids)| (name, ids.to_owned()));
         assert_eq!(inherited(ROCR, "4,6").variables(&[1]), expected);
+    }
+
+    #[test]
+    fn each_vendor_applies_its_own_variables() {
+        let visible = |is_amd, set: &[(&str, &str)]| {
+            let variable = |name: &str| Some(set.iter().find(|pair| pair.0 == name)?.1.to_owned());
+            VisibleGpus::find(is_amd, variable).map(|visible| visible.indices)
+        };
+        assert_eq!(visible(true, &[(ROCR, "4,6"), (HIP, "1")]), Some(vec![6]));
+        assert_eq!(visible(true, &[(CUDA, "2")]), Some(vec![2]));
+        assert_eq!(visible(false, &[(ROCR, "2,3"), (CUDA, "2,3")]), Some(vec![2, 3]));
+        assert_eq!(visible(false, &[(HIP, "0")]), None);
     }
 
     #[test]

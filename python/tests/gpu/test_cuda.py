@@ -141,6 +141,23 @@ def test_rows_are_cached_only_if_they_fit(gpu, mebibytes, is_cached):
     assert (["upload", str(batch_bytes)] not in gpu.take_calls()) == is_cached
 
 
+def test_a_trial_that_runs_out_of_memory_fails_alone(gpu):
+    gpu.environment["STAND_IN_MIB"] = "32"
+    (gpu.folder / "study.toml").write_text(TABLE.replace("hidden = [8]\n", ""))
+    grid = "search.space.hidden=[[1000,1000,1000,1000],[2],[3]]"
+    output = gpu.wallaby("run", "study.toml", "--run", "run", "--set", grid)
+    assert "out of GPU memory" in output
+    trials = json.loads(gpu.wallaby("trials", "run", "--json"))
+    assert {trial["trial"]: trial["end"] for trial in trials} == {0: "failed", 1: "completed", 2: "completed"}
+
+
+def test_a_study_from_a_gpu_predicts_without_one(gpu):
+    gpu.wallaby("run", "study.toml", "--run", "run", "--set", "search.space.batch_size=[64]")
+    gpu.environment["STAND_IN_GPUS"] = "0"
+    assert "computing on the CPU" in gpu.wallaby("predict", "run", "--data", "table.csv", "--out", "out.csv")
+    assert len((gpu.folder / "out.csv").read_text().splitlines()) == 601
+
+
 def test_check_fails_on_a_gpu_that_computes_nothing(gpu):
     output = gpu.wallaby("bench", "train", "--check", "--model", "small", "--seconds", "1", code=10)
     assert "Stand-in GPU through cuda" in output and "**too large**" in output and "Failed: small." in output

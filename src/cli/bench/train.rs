@@ -35,7 +35,7 @@ pub(super) struct TrainArgs {
     /// Numbers of networks to train concurrently, one per slot
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_values_t = [1, 2], value_parser = clap::value_parser!(u32).range(1..=1024))]
     slots: Vec<u32>,
-    /// The device: auto, cpu, wgpu or cuda
+    /// The device: auto, cpu, wgpu or cuda. With --check and --launches, cpu means the best GPU
     #[arg(long, value_name = "DEVICE", default_value = "cpu", value_parser = device)]
     device: RequestedDevice,
     /// Minimum training time of each, in seconds

@@ -7,6 +7,7 @@ use crate::error::Error;
 use crate::run::code::{self, resources};
 use crate::run::recorded::StudyMetadata;
 use crate::study_file::StudyFile;
+use crate::system::stderr::report;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,12 +41,15 @@ pub(crate) struct ExecutionHost {
 impl ExecutionHost {
     /// For a study that has this machine to itself.
     pub(crate) fn local(file: &StudyFile) -> Result<Self, Error> {
-        let devices = Devices::open(file.run.device)?;
+        Ok(Self::with_devices(file, Devices::open(file.run.device)?))
+    }
+
+    fn with_devices(file: &StudyFile, devices: Devices) -> Self {
         let machine = resources::local_machine(file);
         let slots = machine.as_ref().and_then(|machine| resources::local_slots(file, machine).ok());
         let slots = slots.or(file.run.slots).unwrap_or_else(|| devices.slots()).max(1);
         let memory = Memory::new(file.run.memory.unwrap_or_else(granted), slots);
-        Ok(Self { devices, memory, slots, machine, projects: std::env::temp_dir() })
+        Self { devices, memory, slots, machine, projects: std::env::temp_dir() }
     }
 
     /// Fails if one trial needs more resources than this machine has.
@@ -147,7 +151,13 @@ pub(crate) fn local_execution(
         let why = "a node does not run user code for this; `wallaby fetch` downloads the study";
         return Err(Error::Unfit(format!("model.{program}: {why}")));
     }
-    let site = ExecutionHost { memory: Memory::new(granted(), 1), ..ExecutionHost::local(file)? };
+    // A study that trained on a GPU can be used on any machine.
+    let devices = Devices::open(file.run.device).unwrap_or_else(|error| {
+        report(&format!("computing on the CPU, since the study's device is unavailable: {error}"));
+        Devices::cpu()
+    });
+    let memory = Memory::new(granted(), 1);
+    let site = ExecutionHost { memory, ..ExecutionHost::with_devices(file, devices) };
     let source = blob_restorer(file, &blobs);
     site.execution(creation, facts, blobs, source, registry)
 }

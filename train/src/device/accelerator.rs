@@ -5,7 +5,7 @@ use super::{Candidate, Device, DeviceError, DeviceKind, gpu};
 use burn::tensor::{DeviceType, Tensor};
 use cubecl::ir::{PciVendor, PhysicalDevice};
 use std::panic::catch_unwind;
-use wallaby_programs::gpus::Gpus;
+use wallaby_programs::gpus::VisibleGpus;
 
 /// If this variable is set, a software renderer counts as a GPU. For tests.
 const SOFTWARE: &str = "WALLABY_SOFTWARE_CARDS";
@@ -32,21 +32,22 @@ pub(super) fn gpus(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate> 
             .collect();
         let cards: Vec<&PhysicalDevice> =
             identities.iter().flatten().filter_map(|identity| identity.physical.as_ref()).collect();
-        // CUDA applies CUDA_VISIBLE_DEVICES itself.
-        let assigned = Gpus::inherited().filter(|_| kind == DeviceKind::Wgpu);
         let mut model = None;
         let mut candidates = Vec::new();
         for (inner, identity) in found.into_iter().zip(&identities) {
             let name = identity.as_ref().map_or("a GPU", |identity| &identity.name).to_owned();
             let card = identity.as_ref().map(|identity| identity.physical.as_ref());
-            let device = match (card, &assigned) {
+            // CUDA applies CUDA_VISIBLE_DEVICES itself.
+            let hidden_by = card
+                .flatten()
+                .filter(|_| kind == DeviceKind::Wgpu)
+                .and_then(|card| hidden_by(card, &cards));
+            let device = match (card, hidden_by) {
                 // A software renderer has no physical location.
                 (Some(None), _) if std::env::var_os(SOFTWARE).is_none() => {
                     Err(DeviceError::Software { name: name.clone() })
                 }
-                (Some(Some(card)), Some(assigned)) if !is_assigned(card, &cards, assigned) => {
-                    Err(DeviceError::Hidden { name: name.clone(), variable: assigned.source })
-                }
+                (_, Some(variable)) => Err(DeviceError::Hidden { name: name.clone(), variable }),
                 _ => open(kind, inner, &name).and_then(|device| {
                     let is_odd = *model.get_or_insert_with(|| name.clone()) != name;
                     if is_odd { Err(DeviceError::Odd { name: name.clone() }) } else { Ok(device) }
@@ -83,18 +84,25 @@ fn cache_bytes(device: &burn::tensor::Device) -> u64 {
     })
 }
 
-/// Whether `assigned` includes `card`. Its indices count the cards of one vendor in PCI order, as
-/// those of CUDA and ROCm do for identical cards. It says nothing about other vendors' cards.
-fn is_assigned(card: &PhysicalDevice, cards: &[&PhysicalDevice], assigned: &Gpus) -> bool {
-    if !matches!(card.vendor, Some(PciVendor::Nvidia | PciVendor::Amd)) {
-        return true;
-    }
+/// The environment variable that hides `card` from this process, if any.
+fn hidden_by(card: &PhysicalDevice, cards: &[&PhysicalDevice]) -> Option<&'static str> {
+    let visible = match card.vendor? {
+        PciVendor::Nvidia => VisibleGpus::inherited(false),
+        PciVendor::Amd => VisibleGpus::inherited(true),
+        _ => None,
+    }?;
+    (!visible.indices.contains(&driver_index(card, cards))).then_some(visible.variable)
+}
+
+/// The position among its vendor's cards in PCI order, as CUDA and ROCm number identical cards.
+fn driver_index(card: &PhysicalDevice, cards: &[&PhysicalDevice]) -> usize {
     let address = |card: &PhysicalDevice| {
         card.pci_address.map(|pci| (pci.domain, pci.bus, pci.device, pci.function))
     };
-    let precedes =
-        |other: &&&PhysicalDevice| other.vendor == card.vendor && address(other) < address(card);
-    assigned.indices().contains(&cards.iter().filter(precedes).count())
+    cards
+        .iter()
+        .filter(|other| other.vendor == card.vendor && address(other) < address(card))
+        .count()
 }
 
 /// Suppresses what drivers print to standard error during `work`. The result has the same
@@ -142,7 +150,7 @@ mod gpu_tests {
     use super::*;
 
     #[test]
-    fn visible_devices_count_one_vendors_cards_in_pci_order() {
+    fn each_vendors_cards_are_numbered_in_pci_order() {
         let card = |vendor, address: &str| {
             let mut card = PhysicalDevice::default();
             (card.vendor, card.pci_address) = (Some(vendor), address.parse().ok());
@@ -153,13 +161,6 @@ mod gpu_tests {
             card(PciVendor::Intel, "0000:00:02.0"),
             card(PciVendor::Nvidia, "0000:3b:00.0"),
         ];
-        let visible = |ids: &[&str]| {
-            let assigned =
-                Gpus { ids: ids.iter().map(|id| (*id).to_owned()).collect(), source: "" };
-            cards.each_ref().map(|card| is_assigned(card, &cards.each_ref(), &assigned))
-        };
-        assert_eq!(visible(&["0"]), [false, true, true]);
-        assert_eq!(visible(&["1"]), [true, true, false]);
-        assert_eq!(visible(&[]), [false, true, false]);
+        assert_eq!(cards.each_ref().map(|card| driver_index(card, &cards.each_ref())), [1, 0, 0]);
     }
 }

@@ -4,8 +4,8 @@
 
 use crate::checkpoint::{Checkpoint, digest_of};
 use crate::family::{Family, Unit};
+use crate::synthetic;
 use crate::{Architecture, Batch, Device, InputLayer, Mode, Network, Neural, Progress, UnitError};
-use crate::{DeviceKind, synthetic};
 use burn::module::Module;
 use burn::nn::{BatchNorm, BatchNormConfig, Linear, LinearConfig};
 use burn::tensor::{Tensor, activation};
@@ -105,9 +105,9 @@ pub fn canary(device: &Device) -> Result<Digest, UnitError> {
     let unit = Unit::first(&config, &problem, seed, device, &progress);
     let state = family.train(&unit, &partition)?.state;
     let hardware = class_of(Checkpoint::parse(&state)?.tensors);
-    let revisions: &[u8] =
-        if device.kind() == DeviceKind::Cpu { &[REVISION] } else { &[REVISION, GPU_REVISION] };
-    Ok(Digest::of(&[&hardware.0[..], revisions].concat()))
+    // The probe runs few of the GPU kernels, so each GPU model is a class of its own.
+    let gpu = device.name().map(|model| [&[GPU_REVISION], model.as_bytes()].concat());
+    Ok(Digest::of(&[&hardware.0[..], &[REVISION], &gpu.unwrap_or_default()].concat()))
 }
 
 /// A digest of the tensors alone, whatever else a checkpoint holds. The framing is frozen: stored

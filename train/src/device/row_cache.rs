@@ -38,7 +38,8 @@ impl GpuRowCache {
         Self { capacity, entries: Mutex::default() }
     }
 
-    /// All rows of a partition on `device`; `None` if they exceed the capacity.
+    /// All rows of a partition on `device`; `None` if they exceed the capacity, or the device has no
+    /// memory left for them.
     ///
     /// # Errors
     /// As [`Batch::gather`].
@@ -70,9 +71,21 @@ impl GpuRowCache {
         let pieces = order.chunks(batch_rows(example_values(inputs)));
         let pieces = pieces.map(|rows| Batch::gather(partition, inputs, rows, device));
         let rows = Arc::new(Batch::concat(pieces, partition.rows())?);
+        if !is_written(&rows) {
+            return Ok(None);
+        }
         entries.push(CachedPartition { key, numbers, rows: Arc::clone(&rows) });
         Ok(Some(rows))
     }
+}
+
+/// Waits for the upload by reading one row. A failed allocation only shows at a read, and the streams
+/// of other slots would not wait for writes in place.
+fn is_written(rows: &Batch) -> bool {
+    let Batch { numbers, categories, image } = rows.select(&[0]);
+    numbers.is_none_or(|values| values.try_into_data().is_ok())
+        && categories.is_none_or(|values| values.try_into_data().is_ok())
+        && image.is_none_or(|values| values.try_into_data().is_ok())
 }
 
 #[cfg(test)]

@@ -90,7 +90,19 @@ pub enum UnitError {
 impl UnitError {
     /// A failure reported by the device.
     pub(crate) fn device(error: impl ToString) -> Self {
-        Self::Device { reason: error.to_string() }
+        let reason = error.to_string();
+        // CubeCL's allocation error arrives as text, several levels deep.
+        let bytes = reason.split_once("can't allocate buffer of size: ").and_then(|(_, rest)| {
+            rest.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u64>().ok()
+        });
+        let out_of_memory = |bytes: u64| {
+            format!(
+                "out of GPU memory for a buffer of {} MiB; use a smaller batch_size or model, or \
+                 fewer slots",
+                bytes.div_ceil(1 << 20)
+            )
+        };
+        Self::Device { reason: bytes.map_or(reason, out_of_memory) }
     }
 }
 

@@ -90,15 +90,19 @@ fn compare(case: &Case, gpus: &Devices, time: Duration) -> Result<Comparison, Un
     let cpu = Devices::cpu();
     let on_cpu = train(cpu.first())?;
     let on_gpu = train(gpus.first())?;
-    // On another GPU if there is one, since a trial's units may run on any of them.
-    let again = train(gpus.of_slot(1))?;
+    // On each GPU, since a trial's units may run on any of them.
+    let mut repeats = true;
+    for slot in 0..gpus.slots() {
+        let again = train(gpus.of_slot(slot))?;
+        repeats &= again.state == on_gpu.state && again.metrics == on_gpu.metrics;
+    }
     let speed = |devices: &Devices| {
         measure(case, 1, time, devices).map(|measured| measured.per_second(measured.wall))
     };
     Ok(Comparison {
         cpu_loss: augmented.loss(cpu.first(), &rows, &on_cpu.state)?,
         gpu_loss: augmented.loss(gpus.first(), &rows, &on_gpu.state)?,
-        repeats: again.state == on_gpu.state && again.metrics == on_gpu.metrics,
+        repeats,
         cpu_speed: speed(&cpu)?,
         gpu_speed: speed(gpus)?,
     })
