@@ -60,7 +60,7 @@ fn a_gpu_that_this_build_cannot_use_is_reported_with_its_install_command() {
         let sandbox = Sandbox::new();
         let rows: String =
             (0..60).map(|row| format!("{row}.5,{}\n", ["a", "b"][row % 2])).collect();
-        sandbox.write("rows.csv", &format!("x,y\n{rows}"));
+        sandbox.write("rows.csv", format!("x,y\n{rows}"));
         let study = format!(
             "[data]\npath = 'rows.csv'\ntarget = 'y'\n[model]\nfamily = '{family}'\n\
              [budget]\ntrials = 1\nepochs = 1\n"

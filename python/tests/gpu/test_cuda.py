@@ -65,7 +65,7 @@ class StandIn:
     def wallaby(self, *arguments, code=0):
         with self.start(*arguments) as process:
             output = process.stdout.read()
-        assert process.returncode == code and "panicked" not in output, output
+        assert process.returncode == code and "panicked at" not in output, output
         return output
 
     def run(self, *settings, study="study.toml", code=0):
@@ -82,7 +82,9 @@ class StandIn:
 @pytest.fixture(scope="session")
 def driver(tmp_path_factory):
     folder = tmp_path_factory.mktemp("driver")
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", folder / "libcuda.so", ROOT / "tests/gpu/driver.c"], check=True)
+    subprocess.run(
+        ["cc", "-shared", "-fPIC", "-o", folder / "libcuda.so", ROOT / "tests/gpu/driver.c"], check=True
+    )
     return folder
 
 
@@ -106,7 +108,9 @@ def test_every_kernel_compiles_and_launches(gpu, capability):
         gpu.run(*settings)
     images = gpu.folder / "mnist"
     images.mkdir()
-    (images / "train-images-idx3-ubyte").write_bytes(struct.pack(">4I", 0x803, 200, 4, 4) + random.Random(1).randbytes(3200))
+    (images / "train-images-idx3-ubyte").write_bytes(
+        struct.pack(">4I", 0x803, 200, 4, 4) + random.Random(1).randbytes(3200)
+    )
     (images / "train-labels-idx1-ubyte").write_bytes(struct.pack(">2I", 0x801, 200) + bytes([0, 1] * 100))
     (gpu.folder / "images.toml").write_text(TABLE.replace('"table.csv"\ntarget = "y"', '"mnist"'))
     gpu.run("model.family='cnn'", "model.batch_norm=true", "search.space.pooling=['mean']", study="images.toml")
@@ -146,7 +150,7 @@ def test_a_trial_that_runs_out_of_memory_fails_alone(gpu):
     (gpu.folder / "study.toml").write_text(TABLE.replace("hidden = [8]\n", ""))
     grid = "search.space.hidden=[[1000,1000,1000,1000],[2],[3]]"
     output = gpu.wallaby("run", "study.toml", "--run", "run", "--set", grid)
-    assert "out of GPU memory" in output
+    assert "out of GPU memory" in output and "trial 1: " not in output, output
     trials = json.loads(gpu.wallaby("trials", "run", "--json"))
     assert {trial["trial"]: trial["end"] for trial in trials} == {0: "failed", 1: "completed", 2: "completed"}
 

@@ -3,8 +3,8 @@
 //! They fuse what burn launches separately, and spread long sums over many threads. Every sum has
 //! an order that follows from the shapes alone: no atomics, and no choice by timing.
 
-// A kernel's parameters are its buffers and scalars.
-#![allow(clippy::too_many_arguments)]
+// A kernel's parameters are its buffers and scalars, and it has no iterators.
+#![allow(clippy::too_many_arguments, clippy::needless_range_loop)]
 
 /// `launch!(kernel, grid, arguments…)`, where `grid` is a [`buffer::Grid`].
 macro_rules! launch {

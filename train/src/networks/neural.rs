@@ -60,11 +60,15 @@ impl<A: Architecture> Family for Neural<A> {
 
     fn train(&self, unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, UnitError> {
         partition_check::check(unit.problem, partition)?;
-        let session = TrainingSession::open(&self.0, unit)?;
-        let (session, loss) = session.train_pass(partition, unit)?;
-        let rows = partition.rows() as f64;
-        let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), rows)]);
-        Ok(Trained { state: session.save()?, metrics })
+        let train = || -> Result<Trained, UnitError> {
+            let session = TrainingSession::open(&self.0, unit)?;
+            let (session, loss) = session.train_pass(partition, unit)?;
+            let rows = partition.rows() as f64;
+            let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), rows)]);
+            Ok(Trained { state: session.save()?, metrics })
+        };
+        // Otherwise this slot's pool would keep all memory of a model that was too large.
+        train().inspect_err(|_| unit.device.release_memory())
     }
 
     fn validate(

@@ -91,10 +91,11 @@ impl UnitError {
     /// A failure reported by the device.
     pub(crate) fn device(error: impl ToString) -> Self {
         let reason = error.to_string();
-        // CubeCL's allocation error arrives as text, several levels deep.
-        let bytes = reason.split_once("can't allocate buffer of size: ").and_then(|(_, rest)| {
-            rest.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u64>().ok()
-        });
+        // CubeCL's allocation errors arrive as text, several levels deep.
+        let bytes = ["can't allocate buffer of size: ", "out of device memory allocating "]
+            .into_iter()
+            .filter_map(|prefix| reason.split_once(prefix))
+            .find_map(|(_, rest)| rest.split_whitespace().next()?.parse::<u64>().ok());
         let out_of_memory = |bytes: u64| {
             format!(
                 "out of GPU memory for a buffer of {} MiB; use a smaller batch_size or model, or \
