@@ -242,8 +242,7 @@ fn device_missing_from_the_build_is_rejected_with_the_feature_to_enable() {
         let sandbox = Sandbox::new();
         let set = format!("run.device={device}");
         let rejected = sandbox.study("run", &["--set", &set]).finish().expect(5);
-        rejected
-            .expect_stderr(&format!("this build has no {device}: build with --features {device}"));
+        rejected.expect_stderr(&format!("cargo install --locked --path . --features {device}"));
         assert!(!sandbox.path("run").exists());
     }
 }
