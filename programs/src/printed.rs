@@ -1,6 +1,6 @@
 //! Reads metrics from what a command prints. `docs/metrics.md` states the rules.
 //!
-//! [`single_source`] is the rule of new studies, and [`frozen_rule`] that of older ones. This file
+//! `single_source` is the rule of new studies, and `frozen_rule` that of older ones. This file
 //! holds what they share.
 
 pub(crate) mod frozen_rule;

@@ -1,7 +1,7 @@
 //! Atomic replacement of a file: it is written under a temporary name and then renamed, so readers
 //! see the old content or the new, never a part.
 //!
-//! [`write`] does it in one call, [`AtomicFile`] for content that is produced piece by piece, and
+//! [`write()`] does it in one call, [`AtomicFile`] for content that is produced piece by piece, and
 //! [`replace`] for a temporary file that other code has made, such as a database.
 
 use crate::scratch;

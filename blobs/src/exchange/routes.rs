@@ -87,7 +87,7 @@ fn digest_of(path_param: DigestParam) -> Result<Digest, ErrorResponse> {
     })
 }
 
-/// The header that carries a blob's [`FileStamp`](wallaby_core::ids::FileStamp).
+/// The header that carries a blob's file stamp.
 pub const STAMP: HeaderName = HeaderName::from_static("wallaby-stamp");
 
 /// `HEAD`: whether a blob is here, its length and its stamp.

@@ -2,7 +2,7 @@
 //! nothing, but send the same events at the same rate as real ones.
 //!
 //! Core reads no clock. The benchmark calls [`World::next_event`], [`World::decide`] and
-//! [`World::execute`] in turn, and times only `decide`, which is the leader's cost.
+//! [`World::carry_out`] in turn, and times only `decide`, which is the leader's cost.
 
 use super::coordinator::{ClusterCommand, ClusterEvent, Coordinator, Ticket};
 use super::message::NodeReport;
@@ -144,7 +144,7 @@ impl World {
         self.inbox.pop_front().filter(|_| !self.ended)
     }
 
-    /// Runs the coordinator on an event. Its commands are buffered for [`World::execute`].
+    /// Runs the coordinator on an event. Its commands are buffered for [`World::carry_out`].
     pub fn decide(&mut self, event: ClusterEvent) {
         self.coordinator.handle(self.now, event);
         self.commands.extend(std::iter::from_fn(|| self.coordinator.poll()));

@@ -24,7 +24,7 @@ const CANDIDATES_MAX: usize = 2000;
 /// optimum would set the surrogate's length scales, which must suit the whole space.
 const DISTANCE_MIN: f64 = 0.06;
 
-/// The most parameters: [`FITTED_MAX`] results say too little about more.
+/// The most parameters: `FITTED_MAX` results say too little about more.
 pub const PARAMETERS_MAX: usize = FITTED_MAX / RESULTS_PER_PARAMETER;
 
 /// The number of jackknife groups.

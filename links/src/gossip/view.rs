@@ -1,6 +1,6 @@
 //! Turns the failure detector's observations into membership changes.
 //!
-//! A state machine without clock or socket: [`MembershipView::update`] takes the current observations and
+//! A state machine without clock or socket: `MembershipView::update` takes the current observations and
 //! returns the changes. It tracks one incarnation per name.
 
 use std::{
