@@ -30,19 +30,19 @@ pub(super) fn gpus(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate> 
             .iter()
             .map(|inner| catch_unwind(|| inner.identity()).unwrap_or_default())
             .collect();
-        let cards: Vec<&PhysicalDevice> =
+        let all_physical: Vec<&PhysicalDevice> =
             identities.iter().flatten().filter_map(|identity| identity.physical.as_ref()).collect();
         let mut model = None;
         let mut candidates = Vec::new();
         for (inner, identity) in found.into_iter().zip(&identities) {
             let name = identity.as_ref().map_or("a GPU", |identity| &identity.name).to_owned();
-            let card = identity.as_ref().map(|identity| identity.physical.as_ref());
+            let physical = identity.as_ref().map(|identity| identity.physical.as_ref());
             // CUDA applies CUDA_VISIBLE_DEVICES itself.
-            let hidden_by = card
+            let hidden_by = physical
                 .flatten()
                 .filter(|_| kind == DeviceKind::Wgpu)
-                .and_then(|card| hidden_by(card, &cards));
-            let device = match (card, hidden_by) {
+                .and_then(|physical| hidden_by(physical, &all_physical));
+            let device = match (physical, hidden_by) {
                 // A software renderer has no physical location.
                 (Some(None), _) if std::env::var_os(SOFTWARE).is_none() => {
                     Err(DeviceError::Software { name: name.clone() })
@@ -84,24 +84,24 @@ fn cache_bytes(device: &burn::tensor::Device) -> u64 {
     })
 }
 
-/// The environment variable that hides `card` from this process, if any.
-fn hidden_by(card: &PhysicalDevice, cards: &[&PhysicalDevice]) -> Option<&'static str> {
-    let visible = match card.vendor? {
+/// The environment variable that hides `physical` from this process, if any.
+fn hidden_by(physical: &PhysicalDevice, all_physical: &[&PhysicalDevice]) -> Option<&'static str> {
+    let visible = match physical.vendor? {
         PciVendor::Nvidia => VisibleGpus::inherited(false),
         PciVendor::Amd => VisibleGpus::inherited(true),
         _ => None,
     }?;
-    (!visible.indices.contains(&driver_index(card, cards))).then_some(visible.variable)
+    (!visible.indices.contains(&driver_index(physical, all_physical))).then_some(visible.variable)
 }
 
-/// The position among its vendor's cards in PCI order, as CUDA and ROCm number identical cards.
-fn driver_index(card: &PhysicalDevice, cards: &[&PhysicalDevice]) -> usize {
-    let address = |card: &PhysicalDevice| {
-        card.pci_address.map(|pci| (pci.domain, pci.bus, pci.device, pci.function))
+/// The position among its vendor's GPUs in PCI order, as CUDA and ROCm number identical GPUs.
+fn driver_index(physical: &PhysicalDevice, all_physical: &[&PhysicalDevice]) -> usize {
+    let address = |physical: &PhysicalDevice| {
+        physical.pci_address.map(|pci| (pci.domain, pci.bus, pci.device, pci.function))
     };
-    cards
+    all_physical
         .iter()
-        .filter(|other| other.vendor == card.vendor && address(other) < address(card))
+        .filter(|other| other.vendor == physical.vendor && address(other) < address(physical))
         .count()
 }
 
@@ -150,17 +150,22 @@ mod gpu_tests {
     use super::*;
 
     #[test]
-    fn each_vendors_cards_are_numbered_in_pci_order() {
-        let card = |vendor, address: &str| {
-            let mut card = PhysicalDevice::default();
-            (card.vendor, card.pci_address) = (Some(vendor), address.parse().ok());
-            card
+    fn each_vendors_gpus_are_numbered_in_pci_order() {
+        let physical = |vendor, address: &str| {
+            let mut physical = PhysicalDevice::default();
+            (physical.vendor, physical.pci_address) = (Some(vendor), address.parse().ok());
+            physical
         };
-        let cards = [
-            card(PciVendor::Nvidia, "0000:af:00.0"),
-            card(PciVendor::Intel, "0000:00:02.0"),
-            card(PciVendor::Nvidia, "0000:3b:00.0"),
+        let all_physical = [
+            physical(PciVendor::Nvidia, "0000:af:00.0"),
+            physical(PciVendor::Intel, "0000:00:02.0"),
+            physical(PciVendor::Nvidia, "0000:3b:00.0"),
         ];
-        assert_eq!(cards.each_ref().map(|card| driver_index(card, &cards.each_ref())), [1, 0, 0]);
+        assert_eq!(
+            all_physical
+                .each_ref()
+                .map(|physical| driver_index(physical, &all_physical.each_ref())),
+            [1, 0, 0]
+        );
     }
 }
