@@ -94,15 +94,15 @@ fn hidden_by(physical: &PhysicalDevice, all_physical: &[&PhysicalDevice]) -> Opt
     (!visible.indices.contains(&driver_index(physical, all_physical))).then_some(visible.variable)
 }
 
-/// The position among its vendor's GPUs in PCI order, as CUDA and ROCm number identical GPUs.
+/// The position among its vendor's GPUs in PCI order, as CUDA and ROCm number identical GPUs. Without
+/// PCI addresses it is the listed order, so that different indices still select different GPUs.
 fn driver_index(physical: &PhysicalDevice, all_physical: &[&PhysicalDevice]) -> usize {
-    let address = |physical: &PhysicalDevice| {
-        physical.pci_address.map(|pci| (pci.domain, pci.bus, pci.device, pci.function))
-    };
-    all_physical
-        .iter()
-        .filter(|other| other.vendor == physical.vendor && address(other) < address(physical))
-        .count()
+    let mut peers = all_physical.to_vec();
+    peers.retain(|other| other.vendor == physical.vendor);
+    peers.sort_by_key(|gpu| {
+        gpu.pci_address.map(|pci| (pci.domain, pci.bus, pci.device, pci.function))
+    });
+    peers.iter().take_while(|other| !std::ptr::eq(**other, physical)).count()
 }
 
 /// Suppresses what drivers print to standard error during `work`. The result has the same
@@ -160,12 +160,14 @@ mod gpu_tests {
             physical(PciVendor::Nvidia, "0000:af:00.0"),
             physical(PciVendor::Intel, "0000:00:02.0"),
             physical(PciVendor::Nvidia, "0000:3b:00.0"),
+            physical(PciVendor::Amd, "unknown"),
+            physical(PciVendor::Amd, "unknown"),
         ];
         assert_eq!(
             all_physical
                 .each_ref()
                 .map(|physical| driver_index(physical, &all_physical.each_ref())),
-            [1, 0, 0]
+            [1, 0, 0, 0, 1]
         );
     }
 }
