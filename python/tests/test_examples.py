@@ -12,7 +12,7 @@ DOCS = pathlib.Path(__file__).parents[2] / "docs"
 
 class Examples(unittest.TestCase):
     def test_what_stands_beside_other_tools_runs(self):
-        blocks = re.findall(r"```python\n(.*?)```", (DOCS / "moving.md").read_text(), re.DOTALL)
+        blocks = re.findall(r"```python\n(.*?)```", (DOCS / "migration.md").read_text(), re.DOTALL)
         ours = [block for block in blocks if "import wallaby" in block]
         self.assertGreater(len(ours), 5)
         for block in ours:

@@ -13,7 +13,7 @@ Example:
   wallaby logs runs/train-1 3 --follow
   wallaby logs train 3 --cluster my-cluster
 
-Only your own code produces output, not the built-in models; see docs/programs.md.")]
+Only your own code produces output, not the built-in models; see docs/training-code.md.")]
 pub(super) struct LogsArgs {
     #[command(flatten)]
     path: RunPath,
