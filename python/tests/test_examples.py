@@ -14,7 +14,7 @@ class Examples(unittest.TestCase):
     def test_what_stands_beside_other_tools_runs(self):
         blocks = re.findall(r"```python\n(.*?)```", (DOCS / "migration.md").read_text(), re.DOTALL)
         ours = [block for block in blocks if "import wallaby" in block]
-        self.assertGreater(len(ours), 5)
+        self.assertEqual(len(ours), 4)
         for block in ours:
             title = next(line for line in block.splitlines() if "wallaby." in line)
             with self.subTest(title):

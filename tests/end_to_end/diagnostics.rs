@@ -1,4 +1,4 @@
-//! Common user errors and their messages, which `docs/mistakes.md` documents.
+//! Common user errors and their messages, compared with a snapshot.
 
 mod scenes;
 
@@ -7,7 +7,7 @@ use crate::sandbox::Sandbox;
 use std::fmt::Write as _;
 use std::io::Write as _;
 
-const PAGE: &str = "mistakes.md";
+const PAGE: &str = "tests/end_to_end/diagnostics/messages.md";
 
 /// A user error, and how to reproduce it.
 pub(super) struct ErrorCase {
@@ -56,7 +56,7 @@ fn documented_section(page: &str, number: usize) -> String {
 }
 
 #[test]
-fn error_messages_match_the_documentation() {
+fn common_errors_are_documented() {
     let (_, page) = pages::parts(PAGE);
     let sections = (1..).zip(scenes::ERROR_CASES).map(|(number, case)| {
         section(number, case).unwrap_or_else(|| {

@@ -1,4 +1,4 @@
-//! The README's study, run as a new user would, and the files that it produces.
+//! The digits example, run as a new user would, and the files that it produces.
 
 use crate::process::Finished;
 use crate::sandbox::Sandbox;

@@ -1,4 +1,4 @@
-//! Pages of `docs/` whose last part is generated from the program's output. The tests fail if a
+//! Pages whose last part is generated from the program's output. The tests fail if a
 //! page is out of date. To regenerate them:
 //!
 //! `WALLABY_WRITE_PAGES=1 cargo test --release --test end_to_end documented`
@@ -48,7 +48,7 @@ pub(crate) fn compare(page: &str, generated: &str) {
     };
     assert!(
         old == generated,
-        "docs/{page} (-) is not what the program says (+):\n{}{}\nif that is better, write it: \
+        "{page} (-) is not what the program says (+):\n{}{}\nif that is better, write it: \
          WALLABY_WRITE_PAGES=1 cargo test --release --test end_to_end documented",
         lines("-", &old, generated),
         lines("+", generated, &old),
@@ -56,26 +56,61 @@ pub(crate) fn compare(page: &str, generated: &str) {
 }
 
 fn path(page: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(page)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(page)
 }
 
 #[test]
 fn every_command_is_documented() {
-    compare("commands.md", &help(&Sandbox::new(), "wallaby"));
+    let sandbox = Sandbox::new();
+    let help = help(&sandbox, "wallaby");
+    let mut text = "\n| Command | Does | Options |\n|---|---|---|\n".to_owned();
+    for name in subcommands(&help) {
+        text += &command_rows(&sandbox, &format!("wallaby {name}"));
+    }
+    text += "\n## Exit codes\n\n| Code | Meaning |\n|---|---|\n";
+    for line in section(&help, "Exit codes") {
+        let (code, meaning) = line.trim().split_once(' ').unwrap();
+        text += &format!("| {code} | {} |\n", meaning.trim());
+    }
+    compare("docs/commands.md", &text);
 }
 
-/// The help of a command and of its subcommands.
 fn help(sandbox: &Sandbox, command: &str) -> String {
     let arguments: Vec<&str> = command.split(' ').skip(1).chain(["--help"]).collect();
-    let text = sandbox.wallaby(&arguments).finish().expect(0).out;
-    assert!(command == "wallaby" || text.contains("\nExample:\n  wallaby"), "{text}");
-    let (_, commands_section) = text.split_once("\nCommands:\n").unwrap_or_default();
-    let names = commands_section.lines().take_while(|line| !line.is_empty());
-    let names = names.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-    let names = names.filter(|name| !["", "help"].contains(name));
-    let subcommand_help: String =
-        names.map(|name| help(sandbox, &format!("{command} {name}"))).collect();
-    format!("\n## {command}\n\n```text\n{}\n```\n{subcommand_help}", text.trim_end())
+    sandbox.wallaby(&arguments).finish().expect(0).out
+}
+
+/// The lines under a heading of a help text, up to the next heading.
+fn section<'a>(help: &'a str, heading: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let (_, rest) = help.split_once(&format!("\n{heading}:\n")).unwrap_or_default();
+    rest.lines().take_while(|line| line.is_empty() || line.starts_with(' '))
+}
+
+fn subcommands(help: &str) -> impl Iterator<Item = &str> {
+    section(help, "Commands")
+        .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
+        .filter(|name| !["", "help"].contains(name))
+}
+
+/// The table rows of a command and of its subcommands.
+fn command_rows(sandbox: &Sandbox, command: &str) -> String {
+    let help = help(sandbox, command);
+    assert!(help.contains("\nExample:\n  wallaby"), "{help}");
+    let (summary, rest) = help.split_once("\n\nUsage: wallaby ").unwrap();
+    let usage = rest.lines().next().unwrap().replace(" [OPTIONS]", "").replace(['<', '>'], "");
+    // Long flags start in the seventh column; descriptions are indented further.
+    let flags = section(&help, "Options")
+        .filter_map(|line| line.get(6..)?.split(' ').next())
+        .filter(|flag| flag.starts_with("--") && *flag != "--help" && !usage.contains(flag));
+    let flags: Vec<String> = flags.map(|flag| format!("`{flag}`")).collect();
+    let mut rows = String::new();
+    if !rest.lines().next().unwrap().ends_with(" <COMMAND>") {
+        rows = format!("| `{usage}` | {} | {} |\n", summary.replace('\n', " "), flags.join(" "));
+    }
+    for name in subcommands(&help) {
+        rows += &command_rows(sandbox, &format!("{command} {name}"));
+    }
+    rows
 }
 
 #[test]
@@ -143,7 +178,7 @@ fn every_key_of_a_study_is_documented() {
         let better = if metric.more_is_better { "higher" } else { "lower" };
         text += &format!("| `{}`{alias} | {task} | {better} | {} |\n", metric.name, metric.about);
     }
-    compare("study-file.md", &text);
+    compare("docs/study-file.md", &text);
 }
 
 /// The rows for `model.command`, `function`, `class` and `worker`, and for the keys that go with them.
