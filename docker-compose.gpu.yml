@@ -1,4 +1,4 @@
-# The cluster on NVIDIA GPUs: all nodes, because a study stays within one class of arithmetic.
+# The cluster on NVIDIA GPUs: all nodes, because a study stays within one numerics class.
 #   docker/build --gpu cuda
 #   echo COMPOSE_FILE=docker-compose.yml:docker-compose.gpu.yml >>.env
 #   docker compose up -d

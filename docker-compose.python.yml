@@ -1,15 +1,15 @@
-# Nodes that run programs of users, with Python and PyTorch:
+# Nodes that run users' code, with Python and PyTorch:
 #   docker/build --python     also adds this file to COMPOSE_FILE in .env
 #   docker compose up -d
-# Whoever may submit studies may run programs here. They run as users of their own, without the environment of
-# the node, and cannot read the secret of the cluster. For that the node itself has to be root.
+# Whoever may submit studies can run code here. It runs under other user ids, without the node's environment,
+# and cannot read the cluster secret. That requires the node itself to run as root.
 
 services:
   node:
     image: wallaby:python
     user: "0:0"
     cap_add: [CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID, SETUID, SYS_PTRACE]
-    # What programs leave behind is somebody's to take away.
+    # Reaps orphaned processes.
     init: true
     tmpfs:
       - /tmp:size=4g,mode=1777,exec

@@ -1,5 +1,5 @@
-# The cluster on AMD or Intel GPUs, by Vulkan: all nodes, because a study stays within one class
-# of arithmetic.
+# The cluster on AMD or Intel GPUs, by Vulkan: all nodes, because a study stays within one
+# numerics class.
 #   docker/build --gpu vulkan
 #   echo COMPOSE_FILE=docker-compose.yml:docker-compose.vulkan.yml >>.env
 #   docker compose up -d

@@ -1,19 +1,18 @@
-# A cluster on one machine, of as many nodes as you like. All are alike: three of them vote, and when one
-# of these is gone for good, another one takes its place.
-#   docker/build                           the image, and the cluster's secret
+# A cluster on one machine. All nodes are alike: three of them vote, and another replaces one that is lost.
+#   docker/build                           builds the image and generates the cluster secret
 #   docker compose up -d                   starts four nodes
 #   docker compose up -d --scale node=8
-# What can be chosen, in the environment or in a file `.env`: WALLABY_IMAGE, WALLABY_SLOTS (units
-# at once on each node), WALLABY_CPUS, WALLABY_MEMORY (limits of each node; 0 is none, which rootless
-# Docker may need), WALLABY_PORTS and WALLABY_WEB_PORTS (where the nodes answer on this machine to programs
-# and to browsers, a port for each),
-# WALLABY_SECRET_FILE, WALLABY_LOG. Of these docker/build reads WALLABY_SECRET_FILE, from the
-# environment only.
+# Settings, in the environment or in `.env`:
+#   WALLABY_SLOTS                          concurrent units per node
+#   WALLABY_CPUS, WALLABY_MEMORY           limits per node; 0 is none, which rootless Docker may need
+#   WALLABY_PORTS, WALLABY_WEB_PORTS       host ports for clients and for the dashboard, one per node
+#   WALLABY_IMAGE, WALLABY_LOG
+#   WALLABY_SECRET_FILE                    docker/build reads it too, from the environment only
 
 services:
   node:
     image: ${WALLABY_IMAGE:-wallaby:latest}
-    # Its name is nobody's in any registry.
+    # The image is built locally, and is in no registry.
     pull_policy: never
     command: ["node"]
     scale: 4
@@ -45,23 +44,22 @@ services:
       start_period: 30s
     environment:
       WALLABY_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
-      # Any of the nodes.
+      # Resolves to all nodes.
       WALLABY_CLUSTER_SEEDS: node:7701
       WALLABY_CLUSTER_VOTERS: "3"
       WALLABY_CLUSTER_REPLICAS: "2"
-      # Each node takes a folder of its own in their volume, and has its name from that. One that is made
-      # anew finds the folder again.
+      # Each node claims a numbered folder of the shared volume, so a recreated container finds its data.
       WALLABY_NODE_DATA: "/data/{n}"
       WALLABY_NODE_NAME: "node{n}"
       WALLABY_NODE_LISTEN: 0.0.0.0:7701
-      # The host's name and this port.
+      # The hostname, with this port.
       WALLABY_NODE_ADVERTISE: ":7701"
-      # Pages for a browser. `docker compose exec node wallaby user add NAME` prints a token for them.
+      # The dashboard. `docker compose exec node wallaby user add NAME` prints a token for it.
       WALLABY_NODE_WEB: 0.0.0.0:7780
-      # If a node is gone, its pages look for the others there.
+      # Where an open page looks for the other nodes if its own fails.
       WALLABY_NODE_WEB_ADVERTISE: 127.0.0.1:${WALLABY_WEB_PORTS:-7780-7795}
       WALLABY_NODE_SLOTS: ${WALLABY_SLOTS:-1}
-      # As it is here, if it is set.
+      # Passed on if it is set.
       WALLABY_LOG:
     volumes:
       - nodes:/data
