@@ -110,6 +110,8 @@ fn a_progression_needs_no_pattern_and_no_warning() {
         "epoch 1 batch 0 loss: 9\nepoch 1 val loss: 0.5\nepoch 2 batch 0 loss: 9\nepoch 2 val loss: 0.25",
         "Train Epoch: 1 [0/64]\tLoss: 9\nTest loss: 0.5\nTrain Epoch: 2 [0/64]\tLoss: 9\nTest loss: 0.25",
         "epoch 1 loss: 0.5\nsaving with loss 0.5\nepoch 2 loss: 0.25\nbest loss: 0.25\nfinal loss: 0.25",
+        "new best loss: 0.5\nepoch 1 val loss: 0.5\nnew best loss: 0.25\nepoch 2 val loss: 0.25",
+        "epoch 1 loss: 0.5\nepoch 2 loss: 0.25\nBest val loss: 0.25",
         "epoch 1 loss: 0.5\nepoch 1 loss: 0.5\nepoch 2 loss: 0.25\nepoch 2 loss: 0.25",
         "epoch 1 loss: 0.5 (best epoch 1)\nepoch 2 loss: 0.25 (best epoch 1)",
         "epoch  loss  cp  time\n    1  0.5    +  3.25\n    2  0.25      3.25",
@@ -225,6 +227,10 @@ fn rows_that_happen_to_be_equal_are_still_ambiguous() {
         "class 0 acc: 1.0\nclass 1 acc: X",
         "wiki\nacc: 1.0\nnews\nacc: X",
         "acc: 1.0, X",
+        "Best val acc: 1.0\nTest acc: X",
+        "Test acc: 1.0\nBest val acc: X",
+        "Best acc: 1.0\nTest acc: X",
+        "Best acc: 1.0\nFinal acc: X",
     ] {
         let found = choices_for("acc", 1, &log.replace('X', "1.0"), &log.replace('X', "0.5"));
         assert_eq!(found[..2], [[1.0], [0.5]], "{log}");

@@ -4,9 +4,9 @@ use crate::format::text::truncated_list;
 use crate::run::code::python_host::{HostKind, PythonHost};
 use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_core::policy::Population;
-use wallaby_core::record::Conclusion;
+use wallaby_core::record::{Conclusion, TrialEnd};
 use wallaby_core::study::{Phase, Study};
-use wallaby_core::unit::RejectionKind;
+use wallaby_core::unit::{Failure, RejectionKind};
 use wallaby_data::diagnostic::counted;
 use wallaby_programs::template::quoted;
 
@@ -62,6 +62,7 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
             study.trials_max()
         ));
     }
+    lines.extend(ambiguous_ranking(study));
     lines.extend(exhausted_space(study));
     lines.extend(crate::report::winner::repeat_warnings(study, title));
     lines.extend(crate::report::ranking::mixed_revisions(study));
@@ -81,6 +82,16 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
         ));
     }
     lines
+}
+
+/// Output that is ambiguous in some trials may have passed in the others only by coincidence.
+fn ambiguous_ranking(study: &Study) -> Option<String> {
+    let mut ends = study.trials.iter().map(|trial| &trial.end);
+    ends.any(|end| matches!(end, Some(TrialEnd::Failed(Failure::Misread(_))))).then(|| {
+        "warning: the ranking may be wrong: it lacks the trials with ambiguous output, and the others \
+         may have been read from the wrong line; set objective.pattern, and start a new run"
+            .to_owned()
+    })
 }
 
 /// A study that had fewer configurations to try than the user asked for.

@@ -33,6 +33,15 @@ fn an_ambiguous_metric_stops_the_study_and_the_suggested_name_works() {
 }
 
 #[test]
+fn an_ambiguity_after_a_completed_trial_casts_doubt_on_the_ranking() {
+    let script = "print('loss: 1')\nprint(f'final loss: {sys.argv[1]}')";
+    let keys = ["search.space.x = [1, 2]", "search.concurrency = 1", "budget.epochs = 1"];
+    let sandbox = project(COMMAND, &keys, script);
+    let finished = run(&sandbox, "run", &["--set", "search.first=[{ x = 1 }]"]).expect(0);
+    assert!((finished.out + &finished.err).contains("the ranking may be wrong"));
+}
+
+#[test]
 fn the_return_value_ranks_unless_a_key_chooses_an_epoch() {
     let script = "import wallaby\ndef objective(config):\n    *epochs, result = config['x']\n    \
                   for loss in epochs: wallaby.report(loss=loss)\n    return result";

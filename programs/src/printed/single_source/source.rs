@@ -196,13 +196,21 @@ impl Source {
         {
             return false;
         }
+        let is_best = other.last.kind == SourceKind::Best;
+        if is_best && other.last.split.zip(source.last.split).is_some_and(|(a, b)| a != b) {
+            return false;
+        }
         if !self.is_finished {
             return true;
         }
-        if other.last.kind == SourceKind::Best {
+        if is_best {
+            // A single evaluation after the best value is another quantity, even if they are equal.
+            let is_later_evaluation = source.values.len() == 1
+                && !source.last.progress.is_own
+                && source.first_line_number > other.last.value.line_number;
             // After a restart, the best value may be from an earlier process.
             return options.resumes
-                || source.contains(&other.last.value)
+                || source.contains(&other.last.value) && !is_later_evaluation
                 || !other.last.value.number.is_finite();
         }
         // A line in front of all batches, such as `initial loss`, does not sum them up.
