@@ -142,8 +142,8 @@ fn explain(
         let remedy = differences.remedy(&study, &path, &format!("--run {path} "));
         warn(&match remedy {
             _ if differences.is_empty() => format!(
-                "{path} is a finished run of the same study; instead of running it again, `wallaby show {path}` \
-                 shows it and `wallaby extend {path} --trials +N` continues it"
+                "{path} is a finished run of the same study, and this starts another; `wallaby show {path}` \
+                 shows that one and `wallaby extend {path} --trials +N` continues it"
             ),
             Some(remedy) => {
                 format!("this is a new study, as it differs from {path}:\n  {list}\n{remedy}")

@@ -38,7 +38,10 @@ pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
         }
         Record::TrialEnded { trial, end: TrialEnd::Stopped } => {
             let epoch = study.trial(*trial).map_or(Epoch(0), |trial| trial.epoch);
-            Some(format!("{trial} stopped by the policy after {epoch}"))
+            // The record does not say whether the policy or patience stopped it.
+            let has_patience = study.creation.spec.search.patience.is_some();
+            let how = if has_patience { "early" } else { "by the policy" };
+            Some(format!("{trial} stopped {how} after {epoch}"))
         }
         Record::TrialEnded { trial, end: TrialEnd::Failed(failure) } => {
             let again = if matches!(failure, Failure::TrainerLost) { " too often" } else { "" };
