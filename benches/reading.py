@@ -59,7 +59,9 @@ def main() -> None:
             runs = [[measure(command, folder) for command in commands] for _ in range(arguments.runs)]
         medians = [[statistics.median(figures) for figures in zip(*each)] for each in zip(*runs)]
         cells = " | ".join(f"{seconds:.2f} s, {megabytes:,.0f} MB" for seconds, megabytes in medians)
-        print(f"| {rows:,} × {columns:,} | {cells} | {medians[0][0] / medians[1][0]:.2f} |", flush=True)
+        ratios = [ours[0] / pandas[0] for ours, pandas, _ in runs]
+        ratio = f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+        print(f"| {rows:,} × {columns:,} | {cells} | {ratio} |", flush=True)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ import torch
 import wallaby
 from wallaby import frames
 
-RATES, ROWS, PARTITIONS, EPOCHS = [3e-4, 3e-3], 10_000, 10, 3
+RATE, SEEDS, ROWS, PARTITIONS, EPOCHS = 3e-3, range(3), 10_000, 10, 3
 
 
 class Net(wallaby.TorchModel):
@@ -48,16 +48,16 @@ def digits(folder: pathlib.Path, name: str, count: int) -> Any:
 def hopping(data: str, settings: dict[str, Any]) -> list[float]:
     settings = {**settings, "objective.epoch": "last", "data.validation": "validation.parquet"}
     search: dict[str, Any] = {"sampler": "grid", "metric": "accuracy", "epochs": EPOCHS}
-    study = wallaby.run(Net, data=data, space={"rate": RATES}, settings=settings, **search)
-    return list(study.trials.sort_values("rate")["objective"])
+    search.update(data=data, space={"rate": [RATE]}, settings=settings)
+    return [wallaby.run(Net, seed=seed, **search).best.value for seed in SEEDS]
 
 
-def shuffled_loop(train: Any, validation: Any, rate: float) -> float:
-    torch.manual_seed(0)
+def shuffled_loop(train: Any, validation: Any, seed: int) -> float:
+    torch.manual_seed(seed)
     model = Net()
-    model.build({"rate": rate}, {})
+    model.build({"rate": RATE}, {})
     for epoch in range(EPOCHS):
-        for x, y in batches(train, epoch):
+        for x, y in batches(train, seed * EPOCHS + epoch):
             model.step(x, y)
     return sum(int((model.net(x).argmax(1) == y).sum()) for x, y in batches(validation, 0)) / len(validation)
 
@@ -79,13 +79,13 @@ def main() -> None:
         mixed = frames.stage(pathlib.Path(folder), write_all, lambda call, count: list(map(call, range(count))))
         table = {"data.raw": True, "data.target": "label", "data.partitions": PARTITIONS}
         results = {
-            "shuffled loop": [shuffled_loop(train, validation, rate) for rate in RATES],
+            "shuffled loop": [shuffled_loop(train, validation, seed) for seed in SEEDS],
             "sorted table": hopping("train.parquet", table),
             "sorted shards, staged as on Spark or Ray": hopping(str(mixed), {"data.format": "files"}),
             "sorted shards of your own": hopping(str(unmixed), {"data.format": "files"}),
         }
     for name, accuracies in results.items():
-        print(f"| {name} | {' | '.join(f'{it:.1%}' for it in accuracies)} |")
+        print(f"| {name} | {np.mean(accuracies):.1%} ± {np.std(accuracies, ddof=1):.1%} |")
 
 
 if __name__ == "__main__":

@@ -112,7 +112,8 @@ def main() -> None:
             print(json.dumps({**results[-1], "seed": seed}), flush=True)
     means = pd.DataFrame(results).groupby("table", sort=False).mean()
     print(means.to_string(float_format="{:.5g}".format))
-    print(f"mean ratio of errors: {(means['auto'] / means['catboost']).mean():.3f}")
+    ratios = means["auto"] / means["catboost"]
+    print(f"mean ratio of errors, with its standard error over tables: {ratios.mean():.3f} ± {ratios.sem():.3f}")
     print(f"ratio of total CPU times: {means['auto_s'].sum() / means['catboost_s'].sum():.2f}")
     print(f"median ratio of CPU times: {(means['auto_s'] / means['catboost_s']).median():.2f}")
 

@@ -11,12 +11,12 @@ overhead    trivial trials per CPU second, helper processes included
 import argparse
 import gc
 import importlib
+import itertools
 import math
 import os
 import random
 import statistics
 import tempfile
-import time
 from typing import Any, Callable
 
 import wallaby.optuna
@@ -88,24 +88,26 @@ def importance(seeds: int) -> None:
         print(line, flush=True)
 
 
-def overhead(trials: int) -> None:
-    print(f"{'':34} {'per CPU s':>9} {'per s':>7}")
-    for sampler in ("default", "RandomSampler"):
-        for module in (wallaby.optuna, optuna):
-            for is_stored in (False, True):
-                with tempfile.TemporaryDirectory(dir=".") as folder:
-                    cpu, wall = sum(os.times()[:4]), time.perf_counter()
-                    study = module.create_study(
-                        storage=f"sqlite:///{folder}/study.db" if is_stored else None,
-                        sampler=None if sampler == "default" else module.samplers.RandomSampler(),
-                    )
-                    study.optimize(lambda trial: (trial.suggest_float("x", -10, 10) - 2) ** 2, n_trials=trials)
-                    # A helper's time counts once it has exited.
-                    del study
-                    gc.collect()
-                    rates = trials / (sum(os.times()[:4]) - cpu), trials / (time.perf_counter() - wall)
-                label = f"{module.__name__}, {sampler[:7]}, {'stored' if is_stored else 'memory'}"
-                print(f"{label:34} {rates[0]:9.0f} {rates[1]:7.0f}", flush=True)
+def trials_per_cpu_second(module: Any, sampler: str, is_stored: bool, trials: int) -> float:
+    with tempfile.TemporaryDirectory(dir=".") as folder:
+        began = sum(os.times()[:4])
+        study = module.create_study(
+            storage=f"sqlite:///{folder}/study.db" if is_stored else None,
+            sampler=None if sampler == "default" else module.samplers.RandomSampler(),
+        )
+        study.optimize(lambda trial: (trial.suggest_float("x", -10, 10) - 2) ** 2, n_trials=trials)
+        # A helper's time counts once it has exited.
+        del study
+        gc.collect()
+        return trials / (sum(os.times()[:4]) - began)
+
+
+def overhead(trials: int, runs: int) -> None:
+    systems = list(itertools.product((wallaby.optuna, optuna), ("default", "random"), (False, True)))
+    rounds = [[trials_per_cpu_second(*system, trials) for system in systems] for _ in range(runs)]
+    for (module, sampler, is_stored), rates in zip(systems, zip(*rounds)):
+        label = f"{module.__name__}, {sampler}, {'stored' if is_stored else 'memory'}"
+        print(f"{label:34} {statistics.median(rates):6.0f} ({min(rates):.0f} to {max(rates):.0f})")
 
 
 def main() -> None:
@@ -113,12 +115,13 @@ def main() -> None:
     parser.add_argument("measure", choices=["importance", "overhead"])
     parser.add_argument("--seeds", type=int, default=10)
     parser.add_argument("--trials", type=int, default=1000)
+    parser.add_argument("--runs", type=int, default=3, help="interleaved runs of the overhead")
     arguments = parser.parse_args()
     wallaby.optuna.logging.set_verbosity(wallaby.optuna.logging.WARNING)
     if arguments.measure == "importance":
         importance(arguments.seeds)
     else:
-        overhead(arguments.trials)
+        overhead(arguments.trials, arguments.runs)
 
 
 if __name__ == "__main__":

@@ -3,13 +3,13 @@
     pip install optuna torch scipy
     python3 benches/peers/tabular.py noise DIR --seeds 20
 
+    search       regret after 20 and after 50 trials
     noise        each trial gets one of its configuration's recorded seeds; with and without repeats
     guess        the best configuration of a sibling table as the guess, and one of the worst tenth
     front        two objectives: the share of the hypervolume that is missed
     conditional  define-by-run objectives with branches; needs no tables
 
-DIR holds tables as `wallaby bench search` reads them. Those of `front` are named front-*.txt.gz, and each line has
-a digit for each hyperparameter and two costs. Prints means with their standard errors.
+DIR is written by benches/make_tables.py. Prints means with their standard errors.
 """
 
 import argparse
@@ -33,6 +33,7 @@ Figures = dict[str, list[float]]
 
 # For each kind of table: its unordered hyperparameters, and the sign that makes a result a cost.
 KINDS = {"hpolib": ({0, 1, 6}, 1), "hpobench": (set(), -1), "nasbench201": (set(range(6)), -1)}
+SAMPLERS = {"tpe": "TPESampler", "gp": "GPSampler", "random": "RandomSampler"}
 REPEATS = 12
 
 
@@ -61,7 +62,9 @@ class Table:
     def __init__(self, path: Path, scratch: Path) -> None:
         self.name = path.name.removesuffix(".txt.gz")
         self.kind = self.name.split("-")[0]
-        self.unordered, sign = KINDS.get(self.kind, (set(), 1))
+        self.unordered, sign = KINDS[self.name.removeprefix("front-").split("-")[0]]
+        if self.kind == "front":
+            sign = 1
         with gzip.open(path, "rt") as lines:
             rows = sorted(line.split() for line in lines)
         shape = [int(digit) + 1 for digit in rows[-1][0]]
@@ -108,7 +111,7 @@ def run_optuna(
     import optuna
 
     optuna.logging.set_verbosity(optuna.logging.ERROR)
-    sampler = {"tpe": optuna.samplers.TPESampler, "gp": optuna.samplers.GPSampler}[side](seed=seed)
+    sampler = getattr(optuna.samplers, SAMPLERS[side])(seed=seed)
     study = optuna.create_study(sampler=sampler, directions=["minimize"] * costs)
     if first:
         study.enqueue_trial(first)
@@ -128,25 +131,36 @@ def noise(table: Table, side: str, seed: int, scratch: Path, figures: Figures) -
         study = run_optuna(lambda trial: float(draw(list(lookup(table.suggest(trial))))), side, seed, 50)
         add("plain", study.best_params, study.best_value)
         return
-    search = dict(space=table.space(), metric="loss", trials=50, seed=seed)
-    best = run_wallaby(noisy_cost, scratch, **search).best
+    study_keys = dict(space=table.space(), metric="loss", trials=50, seed=seed)
+    best = run_wallaby(noisy_cost, scratch, **study_keys).best
     add("plain", best.config, best.value)
-    best = run_wallaby(noisy_cost, scratch, repeats=REPEATS, **search).best
+    best = run_wallaby(noisy_cost, scratch, repeats=REPEATS, **study_keys).best
     assert best.repeats is not None
     true = add("repeats", best.config, best.repeats["mean"])
     low, high = best.repeats["interval"] or (math.nan, math.nan)
     figures["repeats: coverage"].append(low <= true <= high)
 
 
+def regrets(table: Table, side: str, seed: int, scratch: Path, first: Optional[Config] = None) -> list[float]:
+    """The regret of each of 50 trials."""
+    if side == "wallaby":
+        study = run_wallaby(mean_cost, scratch, space=table.space(first), metric="loss", trials=50, seed=seed)
+        return list(study.trials.sort_values("trial")["objective"])
+    peer = run_optuna(lambda trial: mean_cost(table.suggest(trial)), side, seed, 50, first=first)
+    return [trial.value for trial in peer.trials]
+
+
+def search(table: Table, side: str, seed: int, scratch: Path, figures: Figures) -> None:
+    values = regrets(table, side, seed, scratch)
+    figures["regret at 20"].append(min(values[:20]))
+    figures["regret at 50"].append(min(values))
+    figures[f"{table.kind}: regret at 50"].append(min(values))
+
+
 def guess(table: Table, sibling: Table, side: str, seed: int, scratch: Path, figures: Figures) -> None:
     poor = table.config_at(len(table.order) * (90 + seed % 10) // 100)
     for label, first in {"no guess": None, "good guess": sibling.config_at(0), "bad guess": poor}.items():
-        if side == "wallaby":
-            study = run_wallaby(mean_cost, scratch, space=table.space(first), metric="loss", trials=50, seed=seed)
-            values = list(study.trials.sort_values("trial")["objective"])
-        else:
-            peer = run_optuna(lambda trial: mean_cost(table.suggest(trial)), side, seed, 50, first=first)
-            values = [trial.value for trial in peer.trials]
+        values = regrets(table, side, seed, scratch, first)
         for trials in (8, 20, 50):
             figures[f"{label}: regret at {trials}"].append(min(values[:trials]))
 
@@ -215,16 +229,16 @@ def measure(arguments: argparse.Namespace, scratch: Path) -> Figures:
                 siblings = [other for other in tables if other.kind == table.kind and other is not table]
                 guess(table, siblings[seed % len(siblings)], arguments.side, own_seed, scratch, figures)
             else:
-                one_study = noise if arguments.measure == "noise" else front
+                one_study = {"search": search, "noise": noise, "front": front}[arguments.measure]
                 one_study(table, arguments.side, own_seed, scratch, figures)
     return figures
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("measure", choices=["noise", "guess", "front", "conditional"])
+    parser.add_argument("measure", choices=["search", "noise", "guess", "front", "conditional"])
     parser.add_argument("tables", type=Path, nargs="?")
-    parser.add_argument("--side", choices=["wallaby", "tpe", "gp"], default="wallaby", help="or Optuna's sampler")
+    parser.add_argument("--side", choices=["wallaby", *SAMPLERS], default="wallaby", help="or Optuna's sampler")
     parser.add_argument("--seeds", type=int, default=30, help="studies for each table")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch:

@@ -102,10 +102,11 @@ def measure(name: str, args: argparse.Namespace, folder: Path, peak: float) -> N
     flops = workload.epochs * workload.flops(len(data.target[0]), len(data.target[1]))
     for at, system in enumerate(systems):
         seconds, scores = statistics.median(run[at][0] for run in runs), [run[at][1] for run in runs]
-        ratio = statistics.median(run[at][0] / run[0][0] for run in runs)
+        ratios = [run[at][0] / run[0][0] for run in runs]
+        ratio = f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
         share = f"{flops / seconds / peak:.0%}" if flops else ""
         score = f"{statistics.fmean(scores):.4f} ± {statistics.stdev(scores) if args.runs > 1 else 0:.4f}"
-        print(f"{name:<12}{system:<24}{seconds:>8.2f}{ratio:>11.2f}{share:>9}  {data.metric} {score}", flush=True)
+        print(f"{name:<12}{system:<24}{seconds:>8.2f}{ratio:>24}{share:>9}  {data.metric} {score}", flush=True)
 
 
 def measure_functions(args: argparse.Namespace) -> None:
@@ -115,7 +116,8 @@ def measure_functions(args: argparse.Namespace) -> None:
         [functions.trials_per_cpu_second(it, args.wallaby, trials) for it in systems] for _ in range(args.runs)
     ]
     for system, rates in zip(systems, zip(*runs)):
-        print(f"{'function':<12}{system:<24}{statistics.median(rates):>8.0f} trials per CPU second")
+        rate = f"{statistics.median(rates):>8.0f} ({min(rates):.0f} to {max(rates):.0f})"
+        print(f"{'function':<12}{system:<24}{rate} trials per CPU second")
 
 
 def main() -> None:
@@ -133,7 +135,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         peak = peak_flops(Path(folder))
         print(f"Peak of one core: {peak / 1e9:.0f} GFLOP/s")
-        print(f"{'':<36}{'CPU s':>8}{'× Wallaby':>11}{'of peak':>9}  validation")
+        print(f"{'':<36}{'CPU s':>8}{'× Wallaby':>24}{'of peak':>9}  validation")
         for name in args.only:
             if name == "function":
                 measure_functions(args)
