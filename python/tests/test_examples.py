@@ -1,29 +1,34 @@
-"""Runs the examples of the documentation, each in a process and a folder of its own, as a notebook would not."""
+"""The manual's complete Python examples run as they are."""
 
 import pathlib
 import re
 import subprocess
 import sys
-import tempfile
-import unittest
 
-DOCS = pathlib.Path(__file__).parents[2] / "docs"
+import pytest
 
-
-class Examples(unittest.TestCase):
-    def test_what_stands_beside_other_tools_runs(self):
-        blocks = re.findall(r"```python\n(.*?)```", (DOCS / "migration.md").read_text(), re.DOTALL)
-        ours = [block for block in blocks if "import wallaby" in block]
-        self.assertEqual(len(ours), 4)
-        for block in ours:
-            title = next(line for line in block.splitlines() if "wallaby." in line)
-            with self.subTest(title):
-                with tempfile.TemporaryDirectory() as folder:
-                    script = pathlib.Path(folder, "script.py")
-                    script.write_text(block)
-                    done = subprocess.run([sys.executable, script], cwd=folder, capture_output=True, text=True)
-                    self.assertEqual(done.returncode, 0, done.stderr)
+ROOT = pathlib.Path(__file__).parents[2]
 
 
-if __name__ == "__main__":
-    unittest.main()
+def block(page, marker):
+    blocks = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+    (found,) = (text for text in blocks if marker in text)
+    return found
+
+
+@pytest.mark.parametrize(
+    "page, markers",
+    [
+        ("README.md", ["wallaby.run"]),
+        ("docs/optuna.md", ["parabola"]),
+        ("docs/python.md", ["class Digits", "load_digits"]),
+        ("docs/migration.md", ["wallaby.report"]),
+        ("docs/migration.md", ["wallaby.folder"]),
+    ],
+)
+def test_example_runs(page, markers, tmp_path):
+    script = tmp_path / "script.py"
+    script.write_text("\n".join(block(page, marker) for marker in markers))
+    done = subprocess.run([sys.executable, script], cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    assert any((tmp_path / "runs").iterdir())
