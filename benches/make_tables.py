@@ -22,7 +22,13 @@ BENCHMARKS = {
     "hpolib": ("val_loss", {"naval_propulsion", "slice_localization"}),
     "nasbench201": ("val_acc", {"cifar10"}),
 }
-TUNING_CURVES = ("embed128", "relu_last", "E128", "VRNN64_tanh")
+#: The tasks that the `auto` policy's settings were chosen on.
+TUNING_CURVES = {
+    "patch128_LSTM128_avg_bs64",
+    "patch32_GRU128_bs128",
+    "patch32_IRNN64_relu_avg_bs128",
+    "patch32_VRNN128_tanh_bs128",
+}
 
 
 def write(path: Path, rows: Iterable[Iterable[object]]) -> None:
@@ -48,7 +54,7 @@ def write_tables(folder: Path, is_tuning: bool) -> None:
 def write_curves(folder: Path, source: Path, is_tuning: bool) -> None:
     for path in sorted(source.glob("*.json")):
         name = path.stem.partition("_imdb_")[2]
-        if any(part in name for part in TUNING_CURVES) == is_tuning:
+        if (name in TUNING_CURVES) == is_tuning:
             rows = ([*run["hp"].values(), "|", *run["valid"]["loss"]] for run in json.loads(path.read_text()))
             write(folder / f"taskset-{name}.txt.gz", rows)
 

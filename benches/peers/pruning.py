@@ -1,11 +1,13 @@
 """Compares Wallaby's pruning policies with Optuna's on recorded learning curves.
 
     pip install optuna
-    python3 benches/peers/pruning.py target/release/wallaby DIR --problem taskset-warm
+    python3 benches/peers/pruning.py target/release/wallaby DIR
 
-DIR holds tables named taskset-*.txt.gz. Each line has a configuration's hyperparameters, `|`, and its losses from
-before the first epoch on. As in `wallaby bench search`, a sampler proposes the hyperparameters' quantiles and gets
-the nearest unused row. Both sides run one trial at a time. Prints the mean regret and its standard error.
+DIR holds tables named taskset-*.txt.gz, as benches/make_tables.py writes them. Each line has a configuration's
+hyperparameters, `|`, and its losses from before the first epoch on.
+
+As in `wallaby bench search`, a sampler proposes the hyperparameters' quantiles and gets the nearest unused row.
+Both sides run one trial at a time. Prints the mean regret and its standard error.
 """
 
 import argparse
@@ -90,7 +92,8 @@ def main() -> None:
     paths = sorted(path for path in args.tables.glob("taskset-*.txt.gz") if args.problem in path.name)
     tables = [Curves(path) for path in paths]
     for pruner in PRUNERS:
-        regrets = [table.regret(pruner, args.epochs, seed) for table in tables for seed in range(args.seeds)]
+        # The tables share their configurations, so studies with one seed would be correlated.
+        regrets = [table.regret(pruner, args.epochs, seed) for seed, table in enumerate(tables * args.seeds)]
         error = statistics.stdev(regrets) / math.sqrt(len(regrets))
         print(f"Optuna  {pruner:10} {statistics.fmean(regrets):.3f} ± {error:.3f}", flush=True)
 

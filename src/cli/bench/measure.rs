@@ -83,10 +83,12 @@ pub(super) struct ReplaySummary {
 }
 
 impl ReplaySummary {
-    /// Replays one study for each task and seed.
+    /// Replays `seeds` studies on each task. No two share a seed: tasks often have the same
+    /// configurations, and correlated studies would make the standard error too small.
     pub(super) fn run(case: Case, curves: &[(String, Curves)], seeds: u64) -> Self {
-        let each = |seed| curves.iter().map(move |(_, curves)| (curves, Case { seed, ..case }));
-        let cases: Vec<(&Curves, Case)> = (0..seeds).flat_map(each).collect();
+        let tasks = (0..seeds).flat_map(|_| curves.iter().map(|(_, curves)| curves));
+        let cases: Vec<(&Curves, Case)> =
+            tasks.zip(0..).map(|(curves, seed)| (curves, Case { seed, ..case })).collect();
         let runs = in_parallel(&cases, |(curves, case)| curves.study(case));
         let trials = runs.iter().map(|(_, replayed)| f64::from(replayed.trials)).collect();
         let count = runs.len().max(1) as f64;
@@ -165,6 +167,7 @@ fn in_parallel<J: Sync, R: Send>(jobs: &[J], work: impl Fn(&J) -> R + Sync) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
+    use wallaby_core::spec::{Inputs, PolicyKind};
 
     #[test]
     fn quartiles_are_interpolated() {
@@ -177,6 +180,30 @@ mod tests {
     fn results_are_in_the_order_of_their_jobs() {
         let jobs: Vec<usize> = (0..100).collect();
         assert_eq!(in_parallel(&jobs, |job| job * 2), (0..200).step_by(2).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_copy_of_a_task_adds_independent_studies() {
+        let task = || {
+            let row = |index| (vec![f64::from(index)], vec![f64::from(index * 37 % 100); 3]);
+            (String::new(), Curves::new((0..100).map(row).collect()))
+        };
+        let case = Case {
+            sampler: SamplerKind::Random,
+            policy: PolicyKind::None,
+            inputs: Inputs::Named { lag: 0 },
+            slots: 1,
+            epochs: 9,
+            unevenness: 1.0,
+            seed: 0,
+            trials: None,
+            default_lag: false,
+            restarts: false,
+        };
+        let one = ReplaySummary::run(case, &[task()], 8);
+        let two = ReplaySummary::run(case, &[task(), task()], 4);
+        assert!(one.regret_error > 0.0);
+        assert_eq!((two.regret, two.regret_error), (one.regret, one.regret_error));
     }
 
     #[test]
