@@ -220,6 +220,9 @@ impl ComposeCluster {
 
 impl Drop for ComposeCluster {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}", self.logs());
+        }
         let filter = format!("label=com.docker.compose.project={}", self.project);
         for container in run(&mut docker(&["ps", "-q", "--filter", &filter])).lines() {
             // A paused container cannot be stopped.

@@ -277,24 +277,18 @@ impl ActiveFault<'_> {
         all.sort_by_key(|container| container.node == leader);
         each(&all, |container| {
             let restarted = try_run(&mut docker(&["restart", "-t", "10", &container.id]));
-            self.await_healthy(&container.node);
+            self.await_healthy(&container.id);
             restarted
         })
     }
 
-    /// Waits until a node has rejoined the cluster.
-    fn await_healthy(&self, node: &str) {
-        let healthy = || {
-            let Some(container) =
-                self.cluster.container(node).filter(|container| container.pid != 0)
-            else {
-                return false;
-            };
-            let probe =
-                ["exec", &container.id, "wallaby", "nodes", "--cluster", "/etc/wallaby/self.toml"];
-            try_run(&mut docker(&probe))
-        };
-        assert!(wait_until(Duration::from_secs(60), healthy), "{node} does not come back");
+    /// Waits until a container's node has rejoined the cluster, or another fault has removed it. The
+    /// node's name would not do: a restarted container takes the first free folder, and its name.
+    fn await_healthy(&self, id: &str) {
+        let probe = ["exec", id, "wallaby", "nodes", "--cluster", "/etc/wallaby/self.toml"];
+        let is_removed = || self.cluster.containers().iter().all(|container| container.id != id);
+        let healthy = || try_run(&mut docker(&probe)) || is_removed();
+        assert!(wait_until(Duration::from_secs(60), healthy), "container {id} does not come back");
     }
 
     fn scale(&self, trainers: u32) -> bool {
