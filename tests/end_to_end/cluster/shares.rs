@@ -7,11 +7,10 @@ use super::waiting::{DEADLINE, ensure, poll_until};
 
 #[test]
 fn two_studies_share_the_slots_by_their_priorities() {
-    let mut cluster =
-        ClusterLayout { slots: 2, ..ClusterLayout::voters(2 + 1, "delay:120") }.start();
-    // Long enough to still be running when the urgent study arrives, even on a slow machine.
-    let background = TestStudy { name: "humble", epochs: 12, ..TestStudy::default() };
-    let urgent = TestStudy { name: "urgent", epochs: 4, ..TestStudy::default() };
+    let cluster = ClusterLayout { slots: 2, ..ClusterLayout::voters(3, "delay:500") }.start();
+    // Neither ends, so the shares last however slow the machine is.
+    let background = TestStudy { name: "humble", epochs: 10_000, ..TestStudy::default() };
+    let urgent = TestStudy { name: "urgent", ..background.clone() };
     cluster.submit(&background, &["--priority", "10"]);
     cluster.await_units(background.name, 5);
     cluster.submit(&urgent, &["--priority", "20"]);
@@ -33,5 +32,14 @@ fn two_studies_share_the_slots_by_their_priorities() {
             ensure(in_use == (slots / 3, slots * 2 / 3), || format!("slots in use: {in_use:?}"))
         },
     );
+}
+
+#[test]
+fn concurrent_studies_give_the_results_that_they_give_alone() {
+    let mut cluster = ClusterLayout { slots: 2, ..ClusterLayout::voters(3, "delay:120") }.start();
+    let background = TestStudy { name: "humble", epochs: 3, ..TestStudy::default() };
+    let urgent = TestStudy { name: "urgent", ..TestStudy::default() };
+    cluster.submit(&background, &["--priority", "10"]);
+    cluster.submit(&urgent, &["--priority", "20"]);
     cluster.finish_and_check_with(&[&background, &urgent], &Tolerances::default());
 }
