@@ -7,6 +7,9 @@ import time
 
 from engines import ROOT, TRAIN, block
 
+# Seconds until a script trains: the engine's own start, and then a cluster's timeout of 120 s.
+START_SECONDS = 400
+
 FUNCTION = """
 import sys
 import time
@@ -67,9 +70,13 @@ class Launched:
         done = self.call("status", "--json", "--cluster", f"runs/{self.engine}-cluster")
         return max([it["done"] for it in json.loads(done.stdout or "[]")], default=0)
 
+    def wait_for_progress(self, script):
+        self.wait_for(lambda: self.progress() > 0.1 or script.poll() is not None or time.sleep(0.5), START_SECONDS)
+        self.assertIsNone(script.poll(), self.log("script"))
+
     def test_the_manuals_example_has_the_hashes_of_a_local_run_although_a_worker_is_killed(self):
         script = self.script(block(f"{self.engine}.md", "python") + self.checks, WALLABY_FAULTS="delay:150")
-        self.wait_for(lambda: self.progress() > 0.1 or script.poll() is not None)
+        self.wait_for_progress(script)
         self.assert_secret_is_hidden(self.project / f"runs/{self.engine}-cluster")
         nodes = {
             it["pid"]
@@ -88,7 +95,7 @@ class Launched:
         self.write("train.py", TRAIN)
         for number in (signal.SIGINT, signal.SIGKILL):
             script, epochs = self.script(self.program(FUNCTION)), len(self.trained()) + 6
-            self.wait_for(lambda epochs=epochs: len(self.trained()) >= epochs)
+            self.wait_for(lambda epochs=epochs: len(self.trained()) >= epochs, START_SECONDS)
             script.send_signal(number)
             script.wait(60)
             self.wait_for(lambda: not self.of_wallaby(), 5 if number == signal.SIGINT else 60)
@@ -105,8 +112,7 @@ class Launched:
         """Returns the best trial of a run with a kill, which has the hashes of a local run."""
         path = self.write(f"{name}.py", (ROOT / f"examples/cerebro/{name}.py").read_text())
         script = self.start(self.python, "-u", path, *arguments, name="script", KERAS_BACKEND="tensorflow")
-        self.wait_for(lambda: self.progress() > 0.1 or script.poll() is not None or time.sleep(0.5), 400)
-        self.assertIsNone(script.poll(), self.log("script"))
+        self.wait_for_progress(script)
         self.kill_a_worker()
         self.assertEqual(script.wait(900), 0, self.log("script"))
         self.environment["KERAS_BACKEND"] = "tensorflow"
