@@ -3,6 +3,7 @@
 
 pub mod archive;
 mod comments;
+mod import_root;
 mod rules;
 pub mod sources;
 

@@ -63,6 +63,63 @@ fn makefiles_and_computed_working_directories_are_followed() {
     assert_eq!(sources.paths().collect::<Vec<_>>(), files.map(|(name, _)| name));
 }
 
+fn tracked(folder: &Path, command: &str, rules: &Rules) -> Vec<String> {
+    Sources::find(folder, &[command], rules).paths().map(str::to_owned).collect()
+}
+
+#[test]
+fn imports_are_not_followed_into_installed_packages() {
+    let folder = project(&[
+        ("env/site-packages/linked/__init__.py", "import other"),
+        ("env/site-packages/single.py", ""),
+        ("elsewhere/shared.py", ""),
+        ("work/lib/copied/__init__.py", "import other"),
+        ("work/lib/copied/core.py", ""),
+        ("work/lib/copied-1.0.dist-info/RECORD", "copied/__init__.py,,\ncopied/core.py,,\n"),
+        ("work/lib/mine.py", ""),
+        ("work/other.py", ""),
+        (
+            "work/train.py",
+            "import copied, linked, mine, shared, single\nimport_module(f'copied.{a}')",
+        ),
+    ]);
+    let work = folder.path().join("work");
+    for target in ["env/site-packages/linked", "env/site-packages/single.py", "elsewhere/shared.py"]
+    {
+        let target = folder.path().join(target);
+        symlink(&target, work.join("lib").join(target.file_name().unwrap())).unwrap();
+    }
+    let command = "PYTHONPATH=lib python train.py";
+    let mut rules = Rules::default();
+    assert_eq!(tracked(&work, command, &rules), ["lib/mine.py", "lib/shared.py", "train.py"]);
+    rules.include.push("lib/copied/core.py".into());
+    assert_eq!(tracked(&work, command, &rules)[0], "lib/copied/core.py");
+}
+
+#[test]
+fn a_project_inside_site_packages_is_tracked() {
+    let folder =
+        project(&[("site-packages/a/train.py", "import util"), ("site-packages/a/util.py", "")]);
+    let work = folder.path().join("site-packages/a");
+    assert_eq!(tracked(&work, "python train.py", &Rules::default()), ["train.py", "util.py"]);
+}
+
+#[test]
+fn a_file_is_found_however_its_path_is_written_and_however_full_its_folder_is() {
+    let names = [".a.yaml", "B.v2.yaml", "c.yaml", "d/e.yaml", "f.yaml", "g.yaml", "über.yaml"];
+    let folder = project(&names.map(|name| (name, "")));
+    let absolute = folder.path().join("g.yaml");
+    let command = format!(
+        "run .a.yaml B.v2.yaml ./c.yaml d//e.yaml none/../f.yaml {} über.yaml",
+        absolute.display()
+    );
+    assert_eq!(tracked(folder.path(), &command, &Rules::default()), names);
+    for index in 0..12_000 {
+        fs::File::create(folder.path().join(format!("{index}.png"))).unwrap();
+    }
+    assert_eq!(tracked(folder.path(), &command, &Rules::default()), names);
+}
+
 #[test]
 fn an_archive_follows_the_rules_and_keeps_execute_bits() {
     let names = [

@@ -3,12 +3,14 @@
 
 use super::Rules;
 use super::comments::{code_digest, identity};
+use super::import_root::{self, ImportRoot, is_in_site_packages};
 use super::rules::{extension, is_config, is_source, non_project_reason};
 use crate::{is_inside, workspace};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
 use std::{env, fs, io};
 use wallaby_core::ids::Digest;
 
@@ -36,9 +38,12 @@ impl Sources {
     /// Starts from `texts`: the command or entry point, and hyperparameter values.
     pub fn find(folder: &Path, texts: &[&str], rules: &Rules) -> Self {
         let folder = normalised(folder);
-        let mut search = DependencySearch::default();
+        let mut search = DependencySearch {
+            tracks_site_packages: is_in_site_packages(&folder),
+            ..DependencySearch::default()
+        };
         let python_path = env::var_os("PYTHONPATH").unwrap_or_default();
-        search.roots.insert(folder.clone());
+        search.roots.insert(folder.clone(), Rc::new(ImportRoot::read(&folder)));
         for fragment in env::split_paths(&python_path).chain(["src".into()]) {
             search.add_root(&folder.join(fragment));
         }
@@ -108,13 +113,16 @@ fn normalised(path: &Path) -> PathBuf {
 const RECIPES: [(&str, &str); 3] =
     [("make", "Makefile"), ("make", "makefile"), ("just", "justfile")];
 
-/// A search for a program's dependencies. Every mention is looked up under every root; no data
-/// folder is ever listed.
+/// A search for a program's dependencies. Every mention is looked up under every root. Imports
+/// are not followed into installed packages.
 #[derive(Default)]
 struct DependencySearch {
-    roots: BTreeSet<PathBuf>,
+    roots: BTreeMap<PathBuf, Rc<ImportRoot>>,
+    /// Those found since the last round of lookups.
     mentions: BTreeSet<Mention>,
     files: BTreeSet<PathBuf>,
+    /// Set if the project itself is there.
+    tracks_site_packages: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,6 +133,19 @@ enum Mention {
     Argument(String),
     /// An entry of `sys.path`.
     Root(String),
+}
+
+impl Mention {
+    fn is_absolute(&self) -> bool {
+        matches!(self, Self::Path(name) | Self::Argument(name) | Self::Root(name) if name.starts_with('/'))
+    }
+
+    fn key(&self) -> Option<String> {
+        match self {
+            Self::Module(name) => import_root::key(name.trim_start_matches('.')),
+            Self::Path(name) | Self::Argument(name) | Self::Root(name) => import_root::key(name),
+        }
+    }
 }
 
 fn tokens(text: &str) -> impl Iterator<Item = &str> {
@@ -139,20 +160,28 @@ fn strings(line: &str) -> impl Iterator<Item = &str> {
 
 impl DependencySearch {
     fn run_to_fixpoint(&mut self) {
-        let mut old_roots = BTreeSet::new();
-        let mut old_mentions = BTreeSet::new();
-        while old_roots != self.roots || old_mentions != self.mentions {
-            let roots = self.roots.clone();
-            let mentions = self.mentions.clone();
-            for root in &roots {
-                let new = mentions.iter().filter(|mention| {
-                    !old_roots.contains(root) || !old_mentions.contains(*mention)
-                });
-                for mention in new {
-                    self.resolve(root, mention);
+        let mut seen = BTreeSet::new();
+        let mut relative = Vec::new();
+        // How many of `relative` have been looked up under each root.
+        let mut progress: BTreeMap<PathBuf, usize> = BTreeMap::new();
+        while !self.mentions.is_empty() || progress.len() < self.roots.len() {
+            for mention in std::mem::take(&mut self.mentions) {
+                if !seen.insert(mention.clone()) {
+                    continue;
+                }
+                match mention.is_absolute() {
+                    true => self.resolve(Path::new("/"), &mention),
+                    false => relative.push((mention.key(), mention)),
                 }
             }
-            (old_roots, old_mentions) = (roots, mentions);
+            for (folder, root) in self.roots.clone() {
+                let done = progress.insert(folder.clone(), relative.len()).unwrap_or(0);
+                for (key, mention) in &relative[done..] {
+                    if root.may_contain(key.as_deref()) {
+                        self.resolve(&folder, mention);
+                    }
+                }
+            }
         }
     }
 
@@ -174,7 +203,9 @@ impl DependencySearch {
                         .iter()
                         .any(|folder_name| path.ends_with(folder_name))
                     {
-                        self.add_all(&path, is_config);
+                        for file in files_below(&path, is_config) {
+                            self.add_file(&file);
+                        }
                     }
                 } else if is_source(&path)
                     || RECIPES.iter().any(|(_, file)| path.ends_with(file))
@@ -191,8 +222,10 @@ impl DependencySearch {
     fn add_root(&mut self, folder: &Path) {
         let folder = normalised(folder);
         // The bound ends cycles of links.
-        if self.roots.len() < 256 && folder.is_dir() && non_project_reason(&folder).is_none() {
-            self.roots.insert(folder);
+        let is_new = self.roots.len() < 256 && !self.roots.contains_key(&folder);
+        if is_new && folder.is_dir() && non_project_reason(&folder).is_none() {
+            let root = Rc::new(ImportRoot::read(&folder));
+            self.roots.insert(folder, root);
         }
     }
 
@@ -204,25 +237,28 @@ impl DependencySearch {
             .take_while(|part| !part.contains('/') && *part != "wallaby")
         {
             path.push(part);
-            self.add_file(&path.with_extension("py"));
+            self.add_imported(root, &path.with_extension("py"));
             if !path.is_dir() {
                 return;
             }
-            self.add_file(&path.join("__init__.py"));
+            self.add_imported(root, &path.join("__init__.py"));
         }
         // `import_module(f"models.{name}")`
         if name.ends_with('.') && path != root {
-            self.add_all(&path, is_source);
+            for file in files_below(&path, is_source) {
+                self.add_imported(root, &file);
+            }
         }
     }
 
-    fn add_all(&mut self, folder: &Path, select: fn(&Path) -> bool) {
-        for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
-            if select(&path) {
-                self.add_file(&path);
-            } else if path.is_dir() && !path.is_symlink() {
-                self.add_all(&path, select);
-            }
+    fn add_imported(&mut self, root: &Path, file: &Path) {
+        if self.files.contains(file) || !file.is_file() {
+            return;
+        }
+        let is_installed = self.roots.get(root).is_some_and(|root| root.is_installed(file))
+            || !self.tracks_site_packages && is_in_site_packages(file);
+        if !is_installed {
+            self.add_file(file);
         }
     }
 
@@ -373,6 +409,18 @@ impl DependencySearch {
             }
         }
     }
+}
+
+fn files_below(folder: &Path, select: fn(&Path) -> bool) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        if select(&path) {
+            files.push(path);
+        } else if path.is_dir() && !path.is_symlink() {
+            files.extend(files_below(&path, select));
+        }
+    }
+    files
 }
 
 /// `test.csv` is not the module `test`; `models.ResNet` is the module `models`.
