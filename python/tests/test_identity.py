@@ -117,6 +117,30 @@ class Identity(unittest.TestCase):
         first, again, changed = (self.output(script, train=train, net=f"K = {k}") for k in (100, 100, 1))
         self.assertEqual((again, first.split()[0], changed.split()[0]), (first, "100.0", "1.0"))
 
+    def test_a_stored_command_that_tracked_an_installed_package_is_continued(self):
+        package = self.folder / "site-packages" / "library.py"
+        package.parent.mkdir()
+        package.write_text("K = 1\n")
+        (self.folder / "library.py").symlink_to(package)
+        script = (
+            "import wallaby\nfrom wallaby.plan import Plan\n{}\n"
+            "s = wallaby.run('python3 train.py {{x}}', space={{'x': [1, 2]}}, metric='val_mse', name='{}')\n"
+            "print(s.path)"
+        )
+        train = "import library\nprint('val_mse:', library.K)"
+        tracks_package = "Plan._sources_of_command = lambda plan: ['library.py', 'train.py']\n"
+        has_old_title = "Plan.title = lambda plan, attempt=0: plan.legacy_titles(plan.document.get('budget', {}))[1]"
+
+        first = self.output(script.format(tracks_package, "a"), train=train)
+        self.assertEqual(self.output(script.format("", "a")), first)
+
+        first = self.output(script.format(tracks_package + has_old_title, "b"))
+        run = self.folder / first.strip()
+        (run.with_suffix(".study") / ".manifest.json").unlink()
+        self.assertEqual(os.listdir(run / "code"), ["train.py"])
+        (run / "code" / "library.py").write_text("K = 1\n")
+        self.assertEqual(self.output(script.format("", "b")), first)
+
     def test_changed_data_behind_a_glob_starts_a_new_study_and_the_old_data_finds_the_old_one(self):
         script = (
             "import wallaby\n"

@@ -9,7 +9,7 @@ import re
 from typing import TYPE_CHECKING, Any, Optional
 
 from .manifest import EPOCH_MODE, Manifest, differences, document_parts, is_revisable
-from .project_code import source_digest
+from .project_code import is_project_file, source_digest
 
 if TYPE_CHECKING:
     from .plan import Plan
@@ -53,6 +53,14 @@ class Entry:
                 found.append(name)
         return found
 
+    def command_sources(self) -> list[str]:
+        """The files that a command study tracks, sorted."""
+        if self.manifest:
+            return sorted(label[len("file ") :] for label in self.manifest.parts if label.startswith("file "))
+        copies = self.folder.with_name(self.title) / "code"
+        names = (str(path.relative_to(copies)) for path in copies.rglob("*") if path.is_file())
+        return sorted(re.sub("^_outside/", "/", name) for name in names)
+
     def last_used(self) -> float:
         file = self.folder / "study.json"
         return file.stat().st_mtime if file.exists() else 0.0
@@ -94,11 +102,27 @@ class Catalog:
         return Entry(title, folder, Manifest.read(folder, self._is_cluster))
 
     def exact(self, plan: "Plan") -> Optional[Entry]:
-        parts = plan.parts()
+        return self._exact_among(self._entries, plan) or self._tracking_packages(plan)
+
+    def _tracking_packages(self, plan: "Plan") -> Optional[Entry]:
+        """Stored command studies may also track installed packages that were on `PYTHONPATH`."""
+        if not plan.sources or plan.code:
+            return None
         for entry in self._entries:
+            paths = entry.command_sources()
+            if not set(paths) > plan.sources.keys() or not all(map(os.path.isfile, paths)):
+                continue
+            has_packages = not all(is_project_file(os.path.realpath(path)) for path in paths)
+            if has_packages and self._exact_among([entry], plan.with_sources(paths)):
+                return entry
+        return None
+
+    def _exact_among(self, entries: list[Entry], plan: "Plan") -> Optional[Entry]:
+        parts = plan.parts()
+        for entry in entries:
             if entry.manifest and entry.manifest.parts == parts and not entry.manifest.is_revising:
                 return entry
-        unclaimed = [entry for entry in self._entries if entry.manifest is None]
+        unclaimed = [entry for entry in entries if entry.manifest is None]
         own = next((entry for entry in unclaimed if entry.title == plan.title()), None)
         return own or next((entry for entry in unclaimed if self._has_legacy_title(entry, plan)), None)
 

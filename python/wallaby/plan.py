@@ -1,5 +1,6 @@
 """Turns the arguments of `run` into a study file, the files that it needs, and what identifies the study."""
 
+import copy
 import hashlib
 import importlib
 import io
@@ -89,7 +90,17 @@ class Plan:
     def _set_command(self, command: str) -> None:
         self._table("model")["command"] = command
         self._places["folder"] = os.getcwd()
-        paths = self._sources_of_command()
+        self._set_sources(self._sources_of_command())
+
+    def with_sources(self, paths: list[str]) -> "Plan":
+        """The plan of this command, if it depended on `paths`."""
+        other = copy.copy(self)
+        other._parts = dict(self._parts)
+        other._set_sources(paths)
+        return other
+
+    def _set_sources(self, paths: list[str]) -> None:
+        command = self.document["model"]["command"]
         self.sources = {path: source_digest(path) for path in paths}
         self._parts.update({f"file {path}": it for path, it in self.sources.items()}, **{"the model": "command"})
         self._code_marks = [(path, hashlib.sha256(pathlib.Path(path).read_bytes()).hexdigest()) for path in paths]
