@@ -133,6 +133,7 @@ pub(crate) fn usual_direction(metric: &str) -> Option<Direction> {
     let name =
         match prefixes.iter().find_map(|prefix| metric.strip_prefix(prefix)).unwrap_or(&metric) {
             "acc" => "accuracy",
+            name if LOSS_ALIASES.iter().any(|(alias, _)| *alias == name) => "loss",
             name if name.ends_with("loss") && !name.contains("neg") => "loss",
             name => name,
         };
