@@ -150,9 +150,10 @@ async fn until_closed(closed: &mut watch::Receiver<bool>) {
 fn listener(listen: SocketAddr) -> io::Result<TcpListener> {
     let socket = socket2::Socket::new(
         socket2::Domain::for_address(listen),
-        socket2::Type::STREAM.nonblocking().cloexec(),
+        socket2::Type::STREAM,
         Some(socket2::Protocol::TCP),
     )?;
+    socket.set_nonblocking(true)?;
     // Lets a restarted node bind its address while old connections are in TIME_WAIT.
     #[cfg(unix)]
     socket.set_reuse_address(true)?;

@@ -8,6 +8,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
 /// How long data may stay unacknowledged, or a peer's window closed, before a connection fails.
+#[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(5);
 
 /// The idle time before keepalive probes start and, below, their interval and number.

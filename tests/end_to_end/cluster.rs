@@ -44,6 +44,7 @@ mod prometheus;
 pub(crate) mod reference;
 mod secrets;
 mod shares;
+#[cfg(target_os = "linux")]
 mod slow_links;
 mod stragglers;
 mod upgrades;

@@ -3,6 +3,7 @@
 use super::harness::{Cluster, ClusterLayout};
 use super::waiting::DEADLINE;
 use std::fs;
+#[cfg(target_os = "linux")]
 use wallaby_actors::cluster::api_types::StudyPhase;
 
 /// The data of [`STUDY`] takes 123 MB, of which 98 MB are in its only partition.
