@@ -129,7 +129,7 @@ class Identity(unittest.TestCase):
         )
         train = "import library\nprint('val_mse:', library.K)"
         tracks_package = "Plan._sources_of_command = lambda plan: ['library.py', 'train.py']\n"
-        has_old_title = "Plan.title = lambda plan, attempt=0: plan.legacy_titles(plan.document.get('budget', {}))[1]"
+        has_old_title = "Plan.title = lambda it, attempt=0: it.legacy_titles(it.document.get('budget', {}))[1]"
 
         first = self.output(script.format(tracks_package, "a"), train=train)
         self.assertEqual(self.output(script.format("", "a")), first)
