@@ -75,7 +75,10 @@ fn imports_are_not_followed_into_installed_packages() {
         ("elsewhere/shared.py", ""),
         ("work/lib/copied/__init__.py", "import other"),
         ("work/lib/copied/core.py", ""),
-        ("work/lib/copied-1.0.dist-info/RECORD", "copied/__init__.py,,\ncopied/core.py,,\n"),
+        (
+            "work/lib/copied-1.0.dist-info/RECORD",
+            "copied/__init__.py,h,12\r\ncopied/core.py,h,0\r\n",
+        ),
         ("work/lib/mine.py", ""),
         ("work/other.py", ""),
         (
@@ -94,6 +97,23 @@ fn imports_are_not_followed_into_installed_packages() {
     assert_eq!(tracked(&work, command, &rules), ["lib/mine.py", "lib/shared.py", "train.py"]);
     rules.include.push("lib/copied/core.py".into());
     assert_eq!(tracked(&work, command, &rules)[0], "lib/copied/core.py");
+}
+
+#[test]
+fn own_code_that_looks_installed_is_tracked() {
+    let folder = project(&[
+        ("my-packages/plain.py", ""),
+        ("own.py", ""),
+        ("own-1.dist-info/RECORD", "own.py,h,0\n"),
+        ("own-1.dist-info/direct_url.json", r#"{"dir_info": {}, "url": "file:///own"}"#),
+        ("patched.py", "K = 1"),
+        ("patched-1.dist-info/RECORD", "patched.py,h,0\n"),
+        ("train.py", "import own, patched, plain"),
+    ]);
+    assert_eq!(
+        tracked(folder.path(), "PYTHONPATH=my-packages python train.py", &Rules::default()),
+        ["my-packages/plain.py", "own.py", "patched.py", "train.py"]
+    );
 }
 
 #[test]

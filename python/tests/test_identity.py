@@ -141,6 +141,31 @@ class Identity(unittest.TestCase):
         (run / "code" / "library.py").write_text("K = 1\n")
         self.assertEqual(self.output(script.format("", "b")), first)
 
+    def test_own_code_that_looks_installed_is_compared(self):
+        self.folder /= "my-packages"
+        metadata = self.folder / "net-1.dist-info"
+        metadata.mkdir(parents=True)
+        (metadata / "RECORD").write_text("net.py,h,6\n")
+        (metadata / "direct_url.json").write_text('{"dir_info": {}, "url": "file:///net"}')
+        script = (
+            "import net, wallaby\n"
+            "def f(config): return net.K\n"
+            "print(wallaby.run(f, space={'x': [1, 2]}, metric='loss').best.value)"
+        )
+        self.assertEqual([self.output(script, net=f"K = {k}") for k in (1, 2)], ["1.0\n", "2.0\n"])
+
+    def test_a_command_that_no_longer_imports_an_own_file_is_a_new_study(self):
+        package = self.folder / "site-packages" / "library.py"
+        package.parent.mkdir()
+        package.write_text("")
+        script = (
+            "import wallaby\nfrom wallaby.plan import Plan\n{}\n"
+            "print(wallaby.run('python3 train.py {{x}}', space={{'x': [1, 2]}}, metric='loss').path)"
+        )
+        tracks_more = "Plan._sources_of_command = lambda it: ['net.py', 'site-packages/library.py', 'train.py']"
+        first = self.output(script.format(tracks_more), train="print('loss: 1')", net="")
+        self.assertNotEqual(self.output(script.format("")), first)
+
     def test_changed_data_behind_a_glob_starts_a_new_study_and_the_old_data_finds_the_old_one(self):
         script = (
             "import wallaby\n"

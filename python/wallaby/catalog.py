@@ -112,8 +112,10 @@ class Catalog:
             paths = entry.command_sources()
             if not set(paths) > plan.sources.keys() or not all(map(os.path.isfile, paths)):
                 continue
-            has_packages = not all(is_project_file(os.path.realpath(path)) for path in paths)
-            if has_packages and self._exact_among([entry], plan.with_sources(paths)):
+            dropped = set(paths) - plan.sources.keys()
+            if any(is_project_file(os.path.realpath(path)) for path in dropped):
+                continue
+            if self._exact_among([entry], plan.with_sources(paths)):
                 return entry
         return None
 

@@ -17,7 +17,14 @@ from typing import Any, Optional
 
 from .fingerprint import Fingerprint
 from .inputs import Inputs
-from .project_code import ProjectCode, import_path, is_project_file, is_project_module, nested_code
+from .project_code import (
+    ProjectCode,
+    import_path,
+    is_in_site_packages,
+    is_project_file,
+    is_project_module,
+    nested_code,
+)
 from .source import name_of
 
 # Class attributes that say where a class was defined, or that are derived from the others.
@@ -179,7 +186,7 @@ class Identity(Fingerprint):
         scope = vars(module)
         path = scope.get("__file__")
         # A namespace package has no file, and a module made at run time has no spec either.
-        is_own_namespace = not path and any("-packages" not in folder for folder in scope.get("__path__", []))
+        is_own_namespace = not path and not all(map(is_in_site_packages, scope.get("__path__", [])))
         is_made = not path and sys.modules.get(module.__name__) is not module
         if self._follows_globals and (is_project_file(path) or is_own_namespace or is_made):
             self.code.add(path)

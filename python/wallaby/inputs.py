@@ -9,6 +9,8 @@ import stat
 import tempfile
 from collections.abc import Iterable, Iterator
 
+from .project_code import is_in_site_packages
+
 # Larger files are stamped by size and modification time.
 _HASHED_BYTES_MAX = 16 << 20
 _HASHED_BYTES_TOTAL = 256 << 20
@@ -77,7 +79,9 @@ def _may_be_data(path: str) -> bool:
     path = os.path.join(os.path.abspath(path), "")
     contains_everything = any(f"{it}/".startswith(path) for it in (os.getcwd(), tempfile.gettempdir()))
     return (
-        not contains_everything and "-packages" not in path and not path.startswith(("/dev/", "/proc/", "/sys/"))
+        not contains_everything
+        and not is_in_site_packages(path)
+        and not path.startswith(("/dev/", "/proc/", "/sys/"))
     )
 
 

@@ -20,8 +20,12 @@ _NOT_PROJECT = (os.path.dirname(os.path.abspath(__file__)) + os.sep, sysconfig.g
 
 def is_project_file(path: Any) -> bool:
     """Whether a file is the user's, rather than Python's or an installed package's."""
-    is_foreign = not isinstance(path, str) or "-packages" in path or path.startswith(_NOT_PROJECT)
+    is_foreign = not isinstance(path, str) or is_in_site_packages(path) or path.startswith(_NOT_PROJECT)
     return not is_foreign and os.path.isfile(path) and not _is_installed(path)
+
+
+def is_in_site_packages(path: str) -> bool:
+    return not {"site-packages", "dist-packages"}.isdisjoint(path.split(os.sep))
 
 
 @functools.cache
@@ -32,8 +36,14 @@ def _is_installed(path: str) -> bool:
 
 @functools.cache
 def _recorded_files(folder: str) -> set[str]:
-    records = pathlib.Path(folder).glob("*.dist-info/RECORD")
+    records = [it for it in pathlib.Path(folder).glob("*.dist-info/RECORD") if not _is_from_folder(it.parent)]
     return {line.partition(",")[0] for record in records for line in record.read_text("utf-8").splitlines()}
+
+
+def _is_from_folder(metadata: pathlib.Path) -> bool:
+    """A package that was installed from a local folder (PEP 610) is the user's own."""
+    origin = metadata / "direct_url.json"
+    return origin.is_file() and b'"dir_info"' in origin.read_bytes()
 
 
 def is_project_module(name: Optional[str]) -> bool:

@@ -17,6 +17,8 @@ import types
 from collections.abc import Iterator, Mapping
 from typing import Any, Callable, Optional
 
+from .project_code import is_in_site_packages
+
 _ITEMS_MAX = 100
 _DEPTH_MAX = 4
 _VALUES_MAX = 2000
@@ -187,7 +189,7 @@ def _names(code: types.CodeType) -> Iterator[str]:
 
 
 def _is_library(path: Optional[str]) -> bool:
-    return path is None or "-packages" in path or path.startswith(_LIBRARIES)
+    return path is None or is_in_site_packages(path) or path.startswith(_LIBRARIES)
 
 
 def _is_own_class(kind: type) -> bool:

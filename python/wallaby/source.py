@@ -12,6 +12,8 @@ import types
 from collections.abc import Iterator
 from typing import Any, Callable
 
+from .project_code import is_project_file
+
 # Longer ones are files.
 _TEXT_MAX = 200
 
@@ -56,7 +58,7 @@ def load(place: str) -> Any:
 def format_2_identity(thing: Callable) -> str:
     """How 304e11b named studies. Frozen: it misses some changes, and serves only to find those studies."""
     whole = hashlib.sha256()
-    modules = sorted(local_modules().items())
+    modules = sorted(it for it in local_modules().items() if "-packages" not in it[0])
     # Also what was set there since.
     values = (
         f"{name} = {_written(value)}"
@@ -78,7 +80,9 @@ def local_modules() -> dict[str, tuple[types.ModuleType, str]]:
     found = {}
     for name, module in list(sys.modules.items()):
         path = getattr(module, "__file__", None)
-        if name == "__main__" or not isinstance(path, str) or not path.endswith(".py") or "-packages" in path:
+        if name == "__main__" or not isinstance(path, str) or not path.endswith(".py"):
+            continue
+        if "-packages" in path and not is_project_file(path):
             continue
         if not os.path.abspath(path).startswith(foreign) and os.path.exists(path):
             with open(path, encoding="utf-8", errors="replace") as file:

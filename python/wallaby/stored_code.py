@@ -11,6 +11,7 @@ from typing import Any, Callable, Optional
 from . import process, runtime
 from .caller_state import CallerState
 from .identity import Identity
+from .project_code import is_in_site_packages
 from .script import Limit, script_of
 from .source import NotMovable, name_of
 
@@ -140,7 +141,7 @@ def _path_statements() -> str:
     """The project's folders come first, as in the caller."""
     folders = list(dict.fromkeys(map(os.path.abspath, sys.path)))
     python = os.path.dirname(sysconfig.get_path("stdlib"))
-    installed = [it for it in folders if "-packages" in it or it.startswith(python)]
+    installed = [it for it in folders if is_in_site_packages(it) or it.startswith(python)]
     project = [it for it in folders if it not in installed]
     return (
         f"sys.path[:0] = study_runtime.project_folders({project}, {os.getcwd()!r})\n"

@@ -176,6 +176,7 @@ fn default_reason(path: &Path, elsewhere: &BTreeSet<PathBuf>) -> Option<&'static
         _ if name.starts_with('.') => Some("hidden"),
         _ if elsewhere.contains(path) => Some("sent separately"),
         _ if path.is_dir() && path.is_symlink() => Some("link to a folder"),
+        _ if path.is_dir() && name.ends_with("-packages") => Some("installed packages"),
         _ if path.is_dir() => non_project_reason(path).or(is_log_folder.then_some("logs")),
         "log" | "err" => Some("logs"),
         "out" if name != "a.out" => Some("logs"),

@@ -1,7 +1,7 @@
 //! What a folder on the import path holds, read once: most lookups then need no system call.
 
-use super::rules::extension;
-use std::collections::HashSet;
+use super::rules::{extension, is_site_packages};
+use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
@@ -12,8 +12,8 @@ const ENTRIES_MAX: usize = 10_000;
 pub(super) struct ImportRoot {
     /// The [`key`] of each entry. `None` if the folder could not be listed whole.
     keys: Option<HashSet<String>>,
-    /// The files that an installer has put here, as `pip install --target` does.
-    installed: HashSet<PathBuf>,
+    /// The files that an installer has put here, as `pip install --target` does, and their sizes.
+    installed: HashMap<PathBuf, u64>,
 }
 
 impl ImportRoot {
@@ -21,12 +21,9 @@ impl ImportRoot {
         let entries: Option<Vec<PathBuf>> = fs::read_dir(folder).ok().and_then(|entries| {
             entries.take(ENTRIES_MAX).map(|entry| Some(entry.ok()?.path())).collect()
         });
-        let mut installed = HashSet::new();
-        for metadata in entries.iter().flatten().filter(|path| extension(path) == "dist-info") {
-            let record = fs::read_to_string(metadata.join("RECORD")).unwrap_or_default();
-            let names = record.lines().filter_map(|line| line.split(',').next());
-            installed.extend(names.map(|name| folder.join(name)));
-        }
+        let packages = entries.iter().flatten().filter(|path| extension(path) == "dist-info");
+        let recorded = packages.flat_map(|metadata| recorded_files(metadata));
+        let installed = recorded.map(|(name, size)| (folder.join(name), size)).collect();
         let keys = entries.filter(|entries| entries.len() < ENTRIES_MAX).map(|entries| {
             let names = entries.iter().filter_map(|path| path.file_name());
             names.map(|name| stem(&name.to_string_lossy())).collect()
@@ -39,9 +36,24 @@ impl ImportRoot {
         self.keys.as_ref().zip(key).is_none_or(|(keys, key)| keys.contains(key))
     }
 
+    /// A file whose size has changed since its installation is the user's.
     pub(super) fn is_installed(&self, file: &Path) -> bool {
-        self.installed.contains(file)
+        let recorded = self.installed.get(file);
+        recorded.is_some_and(|size| file.metadata().is_ok_and(|found| found.len() == *size))
     }
+}
+
+/// The names and sizes in a package's `RECORD`. Empty if it was installed from a local folder
+/// (PEP 610), since that is the user's own code.
+fn recorded_files(metadata: &Path) -> Vec<(String, u64)> {
+    let read = |name| fs::read_to_string(metadata.join(name)).unwrap_or_default();
+    if read("direct_url.json").contains("\"dir_info\"") {
+        return Vec::new();
+    }
+    let file = |line: &str| {
+        Some((line.split_once(',')?.0.to_owned(), line.rsplit_once(',')?.1.parse().ok()?))
+    };
+    read("RECORD").lines().filter_map(file).collect()
 }
 
 /// What a relative path or a module name has in common with the entry that it starts at. `None` if
@@ -59,7 +71,5 @@ fn stem(name: &str) -> String {
 
 /// Whether a path, or the link that it is, leads into a Python environment's packages.
 pub(super) fn is_in_site_packages(path: &Path) -> bool {
-    path.canonicalize().is_ok_and(|real| {
-        real.iter().any(|part| part == "site-packages" || part == "dist-packages")
-    })
+    path.canonicalize().is_ok_and(|real| real.ancestors().any(is_site_packages))
 }

@@ -70,11 +70,15 @@ pub(super) fn is_config(path: &Path) -> bool {
     CONFIG.contains(&extension(path))
 }
 
+pub(super) fn is_site_packages(folder: &Path) -> bool {
+    folder.ends_with("site-packages") || folder.ends_with("dist-packages")
+}
+
 /// The reason why a folder is never part of a project, if there is one.
 pub(super) fn non_project_reason(folder: &Path) -> Option<&'static str> {
     let has = |names: &[&str]| names.iter().any(|name| folder.join(name).exists());
     let name = folder.file_name()?.to_string_lossy();
-    if name.ends_with("-packages")
+    if is_site_packages(folder)
         || name == "node_modules"
         || has(&["pyvenv.cfg", "conda-meta", "lib-dynload"])
     {
