@@ -10,8 +10,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// The timeout of every wait; generous even for a loaded machine.
-const DEADLINE: Duration = Duration::from_secs(60);
+/// Detects a hung command. Some compute for over 10 s, on cores that other tests share.
+const DEADLINE: Duration = Duration::from_secs(180);
 
 /// The environment variable that injects faults.
 const FAULTS: &str = "WALLABY_FAULTS";
