@@ -141,6 +141,27 @@ fn a_file_is_found_however_its_path_is_written_and_however_full_its_folder_is() 
 }
 
 #[test]
+fn files_are_tracked_in_any_number_of_folders_despite_cycles_of_links() {
+    let folder = project(&[]);
+    let mut script = String::from("import sys\nsys.path += ['a', 'b']\n");
+    let mut expected = Vec::new();
+    for index in 0..300 {
+        let (module, settings) = (format!("m{index}/__init__.py"), format!("m{index}/own.yaml"));
+        workspace::write(&folder.path().join(&module), b"NAME = 'own.yaml'").unwrap();
+        workspace::write(&folder.path().join(&settings), b"k: 1").unwrap();
+        script += &format!("import m{index}\n");
+        expected.extend([module, settings]);
+    }
+    for name in ["a", "b"] {
+        std::os::unix::fs::symlink(".", folder.path().join("m0").join(name)).unwrap();
+    }
+    fs::write(folder.path().join("train.py"), script).unwrap();
+    let found = tracked(folder.path(), "python train.py", &Rules::default());
+    expected.retain(|name| !found.contains(name));
+    assert_eq!(expected, [""; 0]);
+}
+
+#[test]
 fn an_archive_follows_the_rules_and_keeps_execute_bits() {
     let names = [
         ".env",

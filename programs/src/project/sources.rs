@@ -118,6 +118,8 @@ const RECIPES: [(&str, &str); 3] =
 #[derive(Default)]
 struct DependencySearch {
     roots: BTreeMap<PathBuf, Rc<ImportRoot>>,
+    /// The canonical paths of `roots`.
+    real_roots: BTreeSet<PathBuf>,
     /// Those found since the last round of lookups.
     mentions: BTreeSet<Mention>,
     files: BTreeSet<PathBuf>,
@@ -221,9 +223,13 @@ impl DependencySearch {
 
     fn add_root(&mut self, folder: &Path) {
         let folder = normalised(folder);
-        // The bound ends cycles of links.
-        let is_new = self.roots.len() < 256 && !self.roots.contains_key(&folder);
-        if is_new && folder.is_dir() && non_project_reason(&folder).is_none() {
+        let is_new = !self.roots.contains_key(&folder);
+        if !is_new || !folder.is_dir() || non_project_reason(&folder).is_some() {
+            return;
+        }
+        // A cycle of links gives one folder endless names, so only its further names are bounded.
+        let is_first_name = folder.canonicalize().is_ok_and(|real| self.real_roots.insert(real));
+        if is_first_name || self.roots.len() < 256 {
             let root = Rc::new(ImportRoot::read(&folder));
             self.roots.insert(folder, root);
         }
