@@ -176,6 +176,11 @@ fn a_deposed_leader_may_release_a_checkpoint_that_its_trial_has_left_behind() {
 }
 
 #[test]
+fn a_delayed_release_may_remove_a_checkpoint_that_steering_has_since_made_the_best() {
+    assert!(run_regression_seed(25_357_727_720_132).released > 0);
+}
+
+#[test]
 fn wiped_voters_that_are_partitioned_can_bootstrap_a_second_cluster() {
     for seed in [204_935_231_862_130, 204_935_231_890_374] {
         assert_eq!(bootstrap::simulate(seed, None), Ok(2));

@@ -100,7 +100,11 @@ impl World {
         if was_full && needed.is_none() && is_retained(&self.catalog, &blob) {
             self.evicted.insert(blob);
         }
-        if let Some(study) = needed
+        // Steering may have made it the best while the command was on its way. It is then trained again.
+        let relies =
+            |study: &Study| study.stored_best() == Some(blob) || may_resume_from(study, &blob);
+        let relying = self.catalog.studies().find(|(_, listed)| relies(&listed.study));
+        if let Some(study) = relying.map(|(id, _)| id)
             && !elsewhere
         {
             self.report_violation(|| {
@@ -142,13 +146,16 @@ impl World {
     }
 }
 
-/// Whether this is the study's best checkpoint, or one that a trial may resume from within the
-/// current budget.
+/// Whether this is the study's best checkpoint, or one that a trial may resume from.
 fn needs(study: &Study, state: &Digest) -> bool {
+    study.best().is_some_and(|(_, best)| best.state == *state) || may_resume_from(study, state)
+}
+
+/// Whether a trial may resume from this checkpoint within the current budget.
+fn may_resume_from(study: &Study, state: &Digest) -> bool {
     let pinned = study.trials.iter().flat_map(|trial| &trial.pinned);
     let mut kept = study.active().flat_map(|trial| trial.needed()).chain(pinned);
-    let best = study.best().map(|(_, best)| best.state);
-    best == Some(*state) || kept.any(|checkpoint| checkpoint.state == *state)
+    kept.any(|checkpoint| checkpoint.state == *state)
 }
 
 /// Whether a study in the journal needs this checkpoint, or would with a larger budget.

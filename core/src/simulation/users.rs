@@ -174,6 +174,7 @@ impl World {
                 kind => Steering::Clone { changes: Config::new(), with_weights: kind == 6, epochs },
             };
             *self.users.steerings.entry(study).or_default() += 1;
+            self.trace(|| format!("a user steers {trial} of {study}: {steering:?}"));
             self.send_user_request(study, Event::SteeringWanted(trial, steering));
         }
     }
