@@ -4,6 +4,7 @@
 pub mod archive;
 mod comments;
 mod import_root;
+mod named_files;
 mod rules;
 pub mod sources;
 

@@ -162,6 +162,58 @@ fn files_are_tracked_in_any_number_of_folders_despite_cycles_of_links() {
 }
 
 #[test]
+fn a_named_file_is_tracked_or_else_reported() {
+    let inputs = [
+        ("wide.yaml", "open('wide.yaml')"),
+        ("a.yaml", "load('a.yaml')['width']"),
+        ("a.yaml", "save_run_config(config='a.yaml')"),
+        ("writer.py", "import_module('writer')"),
+    ];
+    let outputs_and_uncertain = [
+        ("a.yaml", "open('a.yaml', mode='wb')"),
+        ("a.yaml", "add_argument('--dump-config', default='a.yaml')"),
+        ("a.yaml", "add_argument('-o', type=FileType('w'), default='a.yaml')"),
+        ("a.yaml", "print('wrote a.yaml')"),
+        ("a.yaml", "yaml.dump(yaml.safe_load(open('a.yaml')))"),
+        ("a.yaml", "open(f'{HERE}/a.yaml')"),
+        ("a.yaml", "open(dirname(__file__) + '/a.yaml')"),
+        ("a.yaml", "open('%s/a.yaml' % HERE)"),
+        ("my é.yaml", "open('my é.yaml')"),
+    ];
+    let check = |name: &str, line: &str, expected: [&[&str]; 2]| {
+        let (folder, texts) = (project(&[("z.py", line), (name, "")]), ["python z.py"]);
+        let sources = Sources::find(folder.path(), &texts, &Rules::default());
+        assert_eq!(Vec::from_iter(sources.paths()), expected[0], "{line}");
+        let reported =
+            sources.untracked_modified_after(0, folder.path(), &texts, &Rules::default());
+        assert_eq!(reported, expected[1], "{line}");
+    };
+    for (name, line) in inputs {
+        check(name, line, [&[name, "z.py"], &[]]);
+    }
+    for (name, line) in outputs_and_uncertain {
+        check(name, line, [&["z.py"], &[name]]);
+    }
+}
+
+#[test]
+fn named_files_of_any_type_are_reported_once_modified() {
+    let script = "import lib.m\nOLD = HERE / 'tries'\nopen(OLD / 'first' / 'a.yaml')\nopen('b.yaml')\n\
+                  open('/proc/self/status'), open('skipped.txt')";
+    let named = ["lib/defaults.json", "rows.csv", "tries/first/a.yaml"];
+    let others = ["b.yaml", "skipped.txt", "unnamed.json"];
+    let mut files = vec![("train.py", script), ("lib/m.py", "open(HERE / 'defaults.json')")];
+    files.extend(named.iter().chain(&others).map(|name| (*name, "")));
+    let folder = project(&files);
+    std::os::unix::fs::symlink(".", folder.path().join("tries/tries")).unwrap();
+    let rules = Rules { exclude: vec!["skipped.txt".into()], ..Rules::default() };
+    let texts = ["python train.py --data=$HERE/rows.csv"];
+    let sources = Sources::find(folder.path(), &texts, &rules);
+    assert_eq!(sources.untracked_modified_after(0, folder.path(), &texts, &rules), named);
+    assert_eq!(sources.untracked_modified_after(u64::MAX, folder.path(), &texts, &rules), [""; 0]);
+}
+
+#[test]
 fn an_archive_follows_the_rules_and_keeps_execute_bits() {
     let names = [
         ".env",

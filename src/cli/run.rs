@@ -73,6 +73,9 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
     let runnable = match ensured {
         Some(Ensured::Exists(_, Some(mut runnable))) => {
             runnable.slots = file.run.slots;
+            // `wallaby.run` compares the files of a function or class itself.
+            runnable.has_checked_files =
+                args.ensure && file.models.0.iter().all(|model| model.get("command").is_none());
             runnable
         }
         Some(Ensured::Exists(study, None)) => {

@@ -9,6 +9,7 @@ pub(crate) use entry_point::missing_entry_point;
 use crate::error::Error;
 use crate::format::text::{bytes_text, truncated_list};
 use crate::run::folder::FolderError;
+use crate::run::open::OpenRun;
 use crate::run::recorded::StudyMetadata;
 use crate::study_file::StudyFile;
 use serde::{Deserialize, Serialize};
@@ -118,14 +119,38 @@ pub(crate) fn sources_of(file: &StudyFile) -> Sources {
     let (Some(folder), Some(program)) = (folder_of(&file.models), &file.program) else {
         return Sources::default();
     };
+    Sources::find(folder, &texts_of(file), &program.rules)
+}
+
+/// The command or entry point, and the hyperparameter values that may name files.
+fn texts_of(file: &StudyFile) -> Vec<&str> {
     let searched = file.search.space.domains.values().flat_map(|domain| match domain {
         Domain::Choice(values) | Domain::Ordered(values) => values.as_slice(),
         _ => &[],
     });
     let fixed =
         file.models.0.iter().flatten().filter(|(name, _)| *name != FOLDER).map(|(_, value)| value);
-    let texts: Vec<&str> = fixed.chain(searched).filter_map(Value::as_text).collect();
-    Sources::find(folder, &texts, &program.rules)
+    fixed.chain(searched).filter_map(Value::as_text).collect()
+}
+
+/// Names the untracked files that the code of a stored run names, and that were modified since
+/// it last ran. That leaves out its own outputs.
+pub(crate) fn modified_files_warning(run: &OpenRun) -> Option<String> {
+    let (folder, program) = (folder_of(&run.file.models)?, run.file.program.as_ref()?);
+    // A snapshot does not read the project folder.
+    let sources =
+        Some(&run.facts.sources).filter(|_| run.study.creation.manifest.code.is_none())?;
+    let since = run.last_ran_at?.0;
+    let names =
+        sources.untracked_modified_after(since, folder, &texts_of(&run.file), &program.rules);
+    (!names.is_empty()).then(|| {
+        format!(
+            "modified since {} last ran, and not tracked: {}; its trials are kept, so start a new study if they read \
+             that as input; code.include tracks more files",
+            run.folder.path().display(),
+            truncated_list(&names),
+        )
+    })
 }
 
 /// The files in `folder` that changed since the stored study started.

@@ -18,8 +18,8 @@ use wallaby_actors::MakeExecutor;
 use wallaby_actors::history::entries_of;
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::StudyId;
-use wallaby_core::ids::Seq;
-use wallaby_core::record::{Creation, JournalEntry};
+use wallaby_core::ids::{Seq, Timestamp};
+use wallaby_core::record::{Creation, JournalEntry, Record};
 use wallaby_core::study::Study;
 use wallaby_journal::{Journal, Recovery};
 use wallaby_train::Registry;
@@ -38,6 +38,8 @@ pub(crate) struct OpenRun {
     pub(crate) study: Study,
     /// The number of its records in the journal.
     pub(crate) record_count: usize,
+    /// When its code last finished a unit or a trial. `None` if it never has.
+    pub(crate) last_ran_at: Option<Timestamp>,
     pub(crate) facts: StudyMetadata,
     pub(crate) file: StudyFile,
     pub(crate) host: ExecutionHost,
@@ -109,8 +111,12 @@ impl OpenRun {
         if entries.is_empty() {
             study.creation.spec.search.fit_lag(host.slots);
         }
+        let is_result = |entry: &&JournalEntry| {
+            matches!(entry.record, Record::UnitCommitted(_) | Record::TrialEnded { .. })
+        };
         let run = Self {
             host,
+            last_ran_at: entries.iter().rfind(is_result).map(|entry| entry.at),
             record_count: entries.len(),
             registry: registry.clone(),
             folder,

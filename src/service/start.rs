@@ -113,6 +113,9 @@ impl Service {
             choose_folder(&mut prepared, placement.run, runs, placement.new, &*self.warnings)?;
         let table = (!folder.journal().exists()).then_some(table);
         let slots = prepared.file.run.slots;
-        Ok((Runnable { folder, lock, prepared: Some(Box::new(prepared)), slots }, table))
+        Ok((
+            Runnable { prepared: Some(Box::new(prepared)), slots, ..Runnable::new(folder, lock) },
+            table,
+        ))
     }
 }

@@ -10,7 +10,7 @@ use crate::report::progress::{
 use crate::run::best_checkpoint::best_checkpoints;
 use crate::run::best_model::BestModel;
 use crate::run::code::python_host::{Purpose, PythonHost};
-use crate::run::code::resources;
+use crate::run::code::{modified_files_warning, resources};
 use crate::run::folder::{Lock, RunFolder, TENSORBOARD};
 use crate::run::launch::PreparedStudy;
 use crate::run::open::OpenRun;
@@ -50,11 +50,13 @@ pub(crate) struct Runnable {
     pub(super) prepared: Option<Box<PreparedStudy>>,
     /// Default: from the study file.
     pub(crate) slots: Option<u32>,
+    /// Whether the caller has already reported changes of the files that the code names.
+    pub(crate) has_checked_files: bool,
 }
 
 impl Runnable {
     pub(super) fn new(folder: RunFolder, lock: Lock) -> Self {
-        Self { folder, lock, prepared: None, slots: None }
+        Self { folder, lock, prepared: None, slots: None, has_checked_files: false }
     }
 }
 
@@ -87,7 +89,7 @@ impl Frontend for Silent {
 
 /// Runs the study, leaves its results in the folder, and passes its final state to `conclude`.
 pub(crate) fn train<T>(
-    Runnable { folder, lock, prepared, slots }: Runnable,
+    Runnable { folder, lock, prepared, slots, has_checked_files }: Runnable,
     registry: &Registry,
     view: Arc<dyn Frontend>,
     conclude: impl FnOnce(&OpenRun, &Study) -> Result<T, Error>,
@@ -102,6 +104,9 @@ pub(crate) fn train<T>(
         if let Some(stated) = stated {
             // These may differ from those that it started with.
             (run.file.run.tensorboard, run.file.run.webhook) = (stated.tensorboard, stated.webhook);
+        }
+        if !has_checked_files && let Some(warning) = modified_files_warning(&run) {
+            report(&warning);
         }
         conclude(&run, &drive(&run, view).await?)
     });

@@ -4,6 +4,7 @@
 use super::Rules;
 use super::comments::{code_digest, identity};
 use super::import_root::{self, ImportRoot, is_in_site_packages};
+use super::named_files;
 use super::rules::{extension, is_config, is_source, non_project_reason};
 use crate::{is_inside, workspace};
 use serde::{Deserialize, Serialize};
@@ -38,35 +39,38 @@ impl Sources {
     /// Starts from `texts`: the command or entry point, and hyperparameter values.
     pub fn find(folder: &Path, texts: &[&str], rules: &Rules) -> Self {
         let folder = normalised(folder);
-        let mut search = DependencySearch {
-            tracks_site_packages: is_in_site_packages(&folder),
-            ..DependencySearch::default()
-        };
-        let python_path = env::var_os("PYTHONPATH").unwrap_or_default();
-        search.roots.insert(folder.clone(), Rc::new(ImportRoot::read(&folder)));
-        for fragment in env::split_paths(&python_path).chain(["src".into()]) {
-            search.add_root(&folder.join(fragment));
-        }
-        for text in texts.iter() {
-            search.scan_shell(text);
-        }
-        if !rules.include.is_empty() {
-            let all = super::archive::Selection::of(&folder, rules, &[])
-                .map(|selection| selection.files)
-                .unwrap_or_default();
-            for name in all.keys().filter(|fragment| rules.includes(fragment)) {
-                search.add_file(&folder.join(name));
-            }
-        }
-        search.run_to_fixpoint();
+        let search = DependencySearch::run(&folder, texts, rules);
         let entry = |path: &PathBuf| {
             let name = path.strip_prefix(&folder).unwrap_or(path).to_str()?.to_owned();
             // `wallaby.run` writes these files again on each call. Only its identity statement counts.
-            let is_generated = path.parent().is_some_and(|parent| extension(parent) == "study")
+            let is_generated = is_beside_study_file(path)
                 && !fs::read_to_string(path).is_ok_and(|text| identity(path, &text).is_some());
             (!is_generated && !rules.excludes(&name)).then(|| Some((name, hash(path)?)))?
         };
         Self(search.files.iter().filter_map(entry).collect())
+    }
+
+    /// The files that the program names, that are not among these, and that were modified after a time.
+    /// The other arguments are those of [`Self::find`].
+    pub fn untracked_modified_after(
+        &self,
+        unix_millis: u64,
+        folder: &Path,
+        texts: &[&str],
+        rules: &Rules,
+    ) -> Vec<String> {
+        let folder = normalised(folder);
+        let search = DependencySearch::run(&folder, texts, rules);
+        let mut files =
+            named_files::find(search.roots.keys(), search.names.iter().map(String::as_str));
+        files.extend(search.files.iter().filter(|path| !is_beside_study_file(path)).cloned());
+        files
+            .iter()
+            .filter(|path| named_files::is_modified_after(path, unix_millis))
+            .filter_map(|path| path.strip_prefix(&folder).unwrap_or(path).to_str())
+            .filter(|name| !self.0.contains_key(*name) && !rules.excludes(name))
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Whether there are none, as in studies from before format 3.
@@ -98,7 +102,7 @@ impl Sources {
     }
 }
 
-fn normalised(path: &Path) -> PathBuf {
+pub(super) fn normalised(path: &Path) -> PathBuf {
     let mut plain = PathBuf::new();
     for part in path.components() {
         match part {
@@ -107,6 +111,11 @@ fn normalised(path: &Path) -> PathBuf {
         }
     }
     plain
+}
+
+/// Whether a file is in a folder that `wallaby.run` has generated.
+fn is_beside_study_file(path: &Path) -> bool {
+    path.parent().is_some_and(|parent| extension(parent) == "study")
 }
 
 /// Task runners, and the files that they read.
@@ -122,6 +131,8 @@ struct DependencySearch {
     real_roots: BTreeSet<PathBuf>,
     /// Those found since the last round of lookups.
     mentions: BTreeSet<Mention>,
+    /// Every string that may be a path, including those of outputs.
+    names: BTreeSet<String>,
     files: BTreeSet<PathBuf>,
     /// Set if the project itself is there.
     tracks_site_packages: bool,
@@ -156,11 +167,58 @@ fn tokens(text: &str) -> impl Iterator<Item = &str> {
     parts.filter(|fragment| (1..256).contains(&fragment.len()) && fragment.parse::<f64>().is_err())
 }
 
+/// The whole string, if it may be one file's name with spaces or punctuation.
+fn file_name(string: &str) -> Option<&str> {
+    let suffix = extension(Path::new(string));
+    let has_suffix = !suffix.is_empty() && suffix.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    (has_suffix && string.len() < 256).then_some(string)
+}
+
+/// The paths that a string may name. What follows a path's first slash counts too, since the part
+/// before may be computed, as in `$HERE/a.json`, `%s/a.json` and `{HERE}/a.json`.
+fn names_in(string: &str) -> impl Iterator<Item = &str> {
+    let is_computed = string.starts_with('/') || string.contains(['$', '%', '{']);
+    let names = tokens(string).chain(file_name(string));
+    names.flat_map(move |name| {
+        let rest = name.split_once('/').filter(|_| is_computed).map(|(_, rest)| rest);
+        rest.into_iter().chain([name])
+    })
+}
+
+/// Whether a line of Python may name an output. Tracking one would pause the study.
+fn may_write(line: &str) -> bool {
+    ["write", "writing", "wrote", "dump", "save("].iter().any(|sign| line.contains(sign))
+        || strings(line).any(|mode| mode.trim_end_matches(['b', 't', '+']) == "w")
+}
+
 fn strings(line: &str) -> impl Iterator<Item = &str> {
     ['"', '\''].into_iter().flat_map(|quote| line.split(quote).skip(1).step_by(2))
 }
 
 impl DependencySearch {
+    fn run(folder: &Path, texts: &[&str], rules: &Rules) -> Self {
+        let mut search =
+            Self { tracks_site_packages: is_in_site_packages(folder), ..Self::default() };
+        let python_path = env::var_os("PYTHONPATH").unwrap_or_default();
+        search.roots.insert(folder.to_owned(), Rc::new(ImportRoot::read(folder)));
+        for fragment in env::split_paths(&python_path).chain(["src".into()]) {
+            search.add_root(&folder.join(fragment));
+        }
+        for text in texts.iter() {
+            search.scan_shell(text);
+        }
+        if !rules.include.is_empty() {
+            let all = super::archive::Selection::of(folder, rules, &[])
+                .map(|selection| selection.files)
+                .unwrap_or_default();
+            for name in all.keys().filter(|fragment| rules.includes(fragment)) {
+                search.add_file(&folder.join(name));
+            }
+        }
+        search.run_to_fixpoint();
+        search
+    }
+
     fn run_to_fixpoint(&mut self) {
         let mut seen = BTreeSet::new();
         let mut relative = Vec::new();
@@ -289,6 +347,9 @@ impl DependencySearch {
 
     /// Commands, shell scripts, configuration, and languages other than Python.
     fn scan_shell(&mut self, text: &str) {
+        self.names.extend(
+            text.lines().flat_map(strings).chain([text]).flat_map(file_name).map(str::to_owned),
+        );
         self.mentions.extend(
             strings(text)
                 .chain(text.split(':').next())
@@ -323,6 +384,7 @@ impl DependencySearch {
             };
             let is_written =
                 is_output(word) || is_output(previous) && !previous.contains(['=', '.', '&']);
+            self.names.extend(names_in(word).map(str::to_owned));
             for token in tokens(word).filter(|_| !is_written) {
                 // `$HERE/train.py`
                 let relative = token
@@ -369,13 +431,15 @@ impl DependencySearch {
             for statement in line.split([';', ':']) {
                 self.scan_import(statement.trim(), folder);
             }
-            let has = |signs: &[&str]| signs.iter().any(|sign| line.contains(sign));
-            if line.starts_with('#')
-                || has(&["\"w", "'w", "write", "dump", "save("]) && !has(&["sys.path"])
-            {
+            if line.starts_with('#') {
                 continue;
             }
+            self.names.extend(strings(&line).flat_map(names_in).map(str::to_owned));
+            let has = |signs: &[&str]| signs.iter().any(|sign| line.contains(sign));
             let is_dynamic = has(&["import_module", "__import__"]);
+            if may_write(&line) && !is_dynamic && !has(&["sys.path"]) {
+                continue;
+            }
             if is_dynamic && strings(&line).next().is_none() && !has(&["import "]) {
                 let siblings =
                     fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());

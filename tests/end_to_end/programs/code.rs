@@ -28,6 +28,20 @@ fn an_edited_module_pauses_the_study_unless_it_runs_from_a_snapshot() {
 }
 
 #[test]
+fn a_continued_study_names_a_modified_file_that_is_not_tracked() {
+    let script = "print('loss:', open('model.json').read())";
+    let sandbox = project(COMMAND, &["search.space.x = [1, 2, 3, 4]", "budget.trials = 1"], script);
+    let extend = || sandbox.wallaby(&["extend", "run", "--trials", "+1"]).finish().expect(0);
+    sandbox.write("model.json", "1");
+    run(&sandbox, "run", &[]).expect(0);
+    assert!(!extend().err.contains("modified since"));
+    sandbox.write("model.json", "2");
+    extend().expect_stderr("modified since run last ran, and not tracked: model.json;");
+    // What was written up to the last trial may be the study's own output.
+    assert!(!extend().err.contains("modified since"));
+}
+
+#[test]
 fn a_class_predicts_with_the_code_that_it_was_trained_with() {
     if raw_data::python().is_none() {
         return;
