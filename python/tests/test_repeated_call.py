@@ -4,6 +4,7 @@ import itertools
 import json
 import re
 import shutil
+import sys
 
 from scripts import Scripts
 
@@ -116,6 +117,46 @@ class RepeatedCall(Scripts):
         self.assertIn(f"not compared with {first.path}: global rows (generator)", second.stderr)
         self.assertIn(f"changed since {first.path} started: file data.txt", second.stderr)
         self.assertNotEqual(self.run_script(script(name="other", **options)).path, first.path)
+
+    def test_a_changed_file_is_named_once_however_its_path_is_built(self) -> None:
+        reads = {
+            "lib/a.yaml": "pathlib.Path(__file__).parent / 'a.yaml'",
+            "lib/b.json": "f'{os.path.dirname(__file__)}/b.json'",
+            "lib/c.txt": "'%s/c.txt' % os.path.dirname(__file__)",
+            "d.json": "pathlib.Path(__file__).parents[1] / 'd.json'",
+        }
+        self.write("lib/eager.py", f"import os, pathlib\ndef paths(): return {', '.join(reads.values())}")
+        self.write("lib/lazy.py", "import pathlib\nPATH = pathlib.Path(__file__).with_name('e.json')")
+        files = [*reads, "lib/e.json", "computed.txt", "rows/39.csv"]
+        for name in files + [f"rows/{index}.csv" for index in range(39)]:
+            self.write(name, "1")
+        head = "from lib.eager import paths\nROWS = [f'rows/{index}.csv' for index in range(40)]"
+        call = script(head=head, use="import lib.lazy; paths(), ROWS", settings={"code.include": ["comp*.txt"]})
+        first = self.run_script(call)
+        self.assertNotIn(" since ", self.run_script(call).stderr)
+        for name in files:
+            self.write(name, "2")
+        second = self.run_script(call)
+        self.assertEqual(second.path, first.path)
+        (names,) = re.findall(r" since .* started.*?: (.*?);", second.stderr)
+        expected = [f"file {name}" for name in files[:-1]] + ["files listed after rows/31.csv"]
+        self.assertCountEqual(names.split(", "), expected)
+
+    def test_strings_beyond_the_limit_are_named_as_not_compared(self) -> None:
+        call = script(head="ROWS = [{'text': str(index)} for index in range(20_001)]", use="ROWS")
+        self.run_script(call)
+        self.assertIn("files named after the first 20,000 strings", self.run_script(call).stderr)
+
+    def test_a_command_is_told_of_a_modified_file_that_is_not_tracked(self) -> None:
+        self.write("train.py", "print('loss:', open('model.json').read())")
+        self.write("model.json", "1")
+        call = f"show(wallaby.run('{sys.executable} train.py {{x}}', space={{'x': [1, 2]}}, metric='loss'))"
+        first = self.run_script(call)
+        self.assertNotIn(" since ", self.run_script(call).stderr)
+        self.write("model.json", "2")
+        second = self.run_script(call)
+        self.assertEqual((second.path, second.best), (first.path, 1))
+        self.assertIn(f"modified since {first.path} last ran, and not tracked: model.json;", second.stderr)
 
     def test_a_study_of_release_0_4_is_continued_and_later_changes_are_noticed(self) -> None:
         def call(size: int, old: str = "", **arguments: object) -> str:

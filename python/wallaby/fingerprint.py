@@ -14,6 +14,7 @@ import sys
 import types
 import warnings
 import weakref
+from collections.abc import Iterable
 from typing import Any, Optional
 
 from . import array_content
@@ -40,9 +41,6 @@ _EXTERNAL = frozenset(
 _RANDOM_GENERATORS = frozenset(
     "random.Random numpy.RandomState numpy.Generator numpy.BitGenerator torch.Generator".split()
 )
-
-# Of a long list of strings, only the first are checked for being paths.
-_PATHS_PER_LIST = 32
 
 
 def class_names(value: Any) -> set[str]:
@@ -84,14 +82,14 @@ class Fingerprint(abc.ABC):
         """State that an unchanged script may not reproduce, such as unseeded weights."""
 
     @abc.abstractmethod
-    def on_text(self, text: str) -> None:
-        """A string, which may name a file."""
+    def on_texts(self, texts: Iterable[str]) -> None:
+        """A string or those of a list, which may name files."""
 
     def digest(self, value: Any) -> bytes:
         kind = type(value)
         if kind in _SCALARS:
             if kind is str:
-                self.on_text(value)
+                self.on_texts([value])
             return _hash(ascii(value).encode())
         if kind in (bytes, bytearray, memoryview):
             self.size_bytes += len(value)
@@ -152,9 +150,7 @@ class Fingerprint(abc.ABC):
     def _items(self, items: Any) -> list[Any]:
         if not _SCALARS.issuperset(map(type, items)):
             return list(items)
-        for item in items[:_PATHS_PER_LIST]:
-            if type(item) is str:
-                self.on_text(item)
+        self.on_texts(item for item in items if type(item) is str)
         return [ascii(items).encode()]
 
     def _unordered(self, items: Any) -> list[Any]:

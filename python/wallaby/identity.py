@@ -13,6 +13,7 @@ import json
 import re
 import sys
 import types
+from collections.abc import Iterable
 from typing import Any, Optional
 
 from .fingerprint import Fingerprint
@@ -74,12 +75,24 @@ class Identity(Fingerprint):
             _extend(self.parts, self._label, self.digest(value))
         for path, digest in sorted(self.code.digests.items()):
             _extend(self.parts, f"file {import_path(path)}", digest.encode())
+        if follows_globals:
+            for text in self.code.lazy_texts:
+                self.inputs.add_text(text)
+            script = getattr(sys.modules["__main__"], "__file__", None)
+            self.inputs.add_relative_to([*self.code.digests, *filter(None, [script])])
         # Any library may read them. Those of a notebook only name its kernel.
         if "ipykernel" not in sys.modules:
             _extend(self.watched, "command-line arguments", ascii(sys.argv[1:]).encode())
         self.watched.update(self.inputs.stamps)
         self.uncompared.update(self.inputs.uncompared, self.dynamic_lookups)
         self._digests.clear()
+
+    def watch_files(self, paths: Iterable[str]) -> None:
+        """Adds files that the code may read without naming them."""
+        for path in paths:
+            self.inputs.add_text(path)
+        self.watched.update(self.inputs.stamps)
+        self.uncompared.update(self.inputs.uncompared)
 
     def hexdigest(self) -> str:
         return hashlib.sha256(json.dumps(self.parts, sort_keys=True).encode()).hexdigest()
@@ -96,9 +109,9 @@ class Identity(Fingerprint):
     def on_volatile(self, aspect: str, digest: bytes) -> None:
         _extend(self.watched, f"{aspect} of {self._label}", digest)
 
-    def on_text(self, text: str) -> None:
+    def on_texts(self, texts: Iterable[str]) -> None:
         if self._follows_globals:
-            self.inputs.add_text(text)
+            self.inputs.add_texts(texts)
 
     def code_parts(self, value: Any) -> Optional[list[Any]]:
         if isinstance(value, types.CodeType):

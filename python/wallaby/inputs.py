@@ -4,6 +4,7 @@ import glob
 import hashlib
 import itertools
 import os
+import pathlib
 import re
 import stat
 import tempfile
@@ -17,6 +18,7 @@ _HASHED_BYTES_TOTAL = 256 << 20
 _FILES_PER_FOLDER_MAX = 5000
 _PATHS_MAX = 200
 _LOOKUPS_MAX = 20_000
+_SAMPLE_PER_LIST = 32
 
 
 class Inputs:
@@ -27,6 +29,7 @@ class Inputs:
         self.uncompared: set[str] = set()
         self.variables: set[str] = set()
         self._checked: set[str] = set()
+        self._paths: set[str] = set()
         self._hashed_bytes = 0
 
     def add_variable(self, name: str) -> None:
@@ -34,14 +37,62 @@ class Inputs:
             self.variables.add(name)
             self.stamps[f"environment variable {name}"] = _hash(ascii(os.environ.get(name)).encode())
 
+    def add_texts(self, texts: Iterable[str]) -> None:
+        """Looks up the first strings of a list, and if any is a path, stamps the rest under one label."""
+        remaining = iter(texts)
+        sample = list(itertools.islice(remaining, _SAMPLE_PER_LIST))
+        for text in sample:
+            self.add_text(text)
+        if not self._paths.isdisjoint(sample) and (rest := list(remaining)):
+            self._add_group(f"files listed after {sample[-1]}", rest)
+
+    def _add_group(self, label: str, names: Iterable[str]) -> None:
+        """Stamps files and folders together. Other strings are ignored."""
+        paths = (path for path in map(os.path.expanduser, names) if os.path.exists(path) and _may_be_data(path))
+        try:
+            self._add(label, (file for it in paths for file in (_files_in(it) if os.path.isdir(it) else [it])))
+        except OSError:
+            self.uncompared.add(label)
+
+    def add_relative_to(self, modules: Iterable[str]) -> None:
+        """Looks up the strings so far beside these files too, as `Path(__file__).parent / "a.json"` does."""
+        names: dict[str, list[str]] = {}
+        for text in sorted(self._checked):
+            # `f"{HERE}/a.json"`, `"%s/a.json" % HERE`
+            name = os.path.normpath(re.sub(r"^(%s|\{\w*\})?/", "", text))
+            names.setdefault(name.partition("/")[0], []).append(name)
+        here = pathlib.Path.cwd()
+        folders = {here}
+        for module in (pathlib.Path(os.path.abspath(path)) for path in modules):
+            folders.update([module.parent], (it for it in module.parents if it.is_relative_to(here)))
+        stamped = set(map(os.path.relpath, self._paths))
+        for folder in sorted(folders):
+            try:
+                entries = names.keys() & {os.pardir, *os.listdir(folder)}
+            except OSError:
+                continue
+            for name in (name for entry in sorted(entries) for name in names[entry]):
+                path = os.path.relpath(folder / name)
+                # A string such as "models" or ".." may also be the name of a package.
+                is_package = os.path.isfile(os.path.join(path, "__init__.py")) or name.endswith(os.pardir)
+                if not is_package and path not in stamped:
+                    self._add_path(path)
+
     def add_text(self, text: str) -> None:
         """Stamps the file, folder or glob pattern that `text` names, if there is one."""
-        is_new = 0 < len(text) < 1024 and text not in self._checked
-        if not is_new or len(self._checked) > _LOOKUPS_MAX or not text.isprintable():
+        if not 0 < len(text) < 1024 or text in self._checked or not text.isprintable():
+            return
+        if len(self._checked) >= _LOOKUPS_MAX:
+            self.uncompared.add(f"files named after the first {_LOOKUPS_MAX:,} strings")
             return
         self._checked.add(text)
         if url := re.match(r"([a-z][\w+]*://)(?:[^/\s]*@)?([^\s/?#]+)", text):
             self.uncompared.add(f"data at {url[1]}{url[2]}")
+            return
+        self._add_path(text)
+
+    def _add_path(self, text: str) -> None:
+        if text in self._paths:
             return
         path = os.path.expanduser(text)
         try:
@@ -51,6 +102,9 @@ class Inputs:
                 self._add(f"folder {text}", _files_in(path))
             elif re.fullmatch(r"[\w./-]*\*[\w./*-]*\.\w+", path):
                 self._add(f"files {text}", glob.iglob(path))
+            else:
+                return
+            self._paths.add(text)
         except OSError:
             self.uncompared.add(f"file {text}")
 

@@ -1,5 +1,6 @@
 """Turns the arguments of `run` into a study file, the files that it needs, and what identifies the study."""
 
+import contextlib
 import copy
 import hashlib
 import importlib
@@ -9,6 +10,7 @@ import numbers
 import os
 import pathlib
 import re
+from collections.abc import Iterator
 from typing import Any, Callable, Optional, Union
 
 from . import source
@@ -119,6 +121,9 @@ class Plan:
         cpus = self.document.get("resources", {}).get("cpus", 1)
         code = self.code = StoredCode(model, self.choices.table, is_sent, fork_obstacle(is_sent, cpus))
         self.sources = code.identity.code.digests
+        # The binary explains an invalid pattern.
+        with contextlib.suppress(ValueError, TypeError, AttributeError):
+            code.identity.watch_files(map(str, self._included_files()))
         self._parts.update(code.identity.parts, **{"the model": code.kind})
         # A cluster study has another script than a local one, and so another folder.
         self._code_marks = [code.identity.hexdigest(), is_sent]
@@ -138,11 +143,15 @@ class Plan:
             self.files[f"{place}.py"] = text.encode()
         for path in code.identity.code.lazy_files:
             self.files[import_path(path)] = pathlib.Path(path).read_bytes()
+        for file in self._included_files():
+            self.files[str(file)] = file.read_bytes()
+
+    def _included_files(self) -> Iterator[pathlib.Path]:
         for pattern in _listed(self.document.get("code", {}).get("include", [])):
-            found = pathlib.Path().glob(pattern if "/" in pattern.rstrip("/") else f"**/{pattern}")
+            found = pathlib.Path().glob(pattern.lstrip("/") if "/" in pattern.rstrip("/") else f"**/{pattern}")
             for file in (each for path in found for each in (path, *path.rglob("*"))):
                 if file.is_file() and not any(it.suffix == ".study" for it in file.parents):
-                    self.files[str(file)] = file.read_bytes()
+                    yield file
 
     def set_data(self, data: Any, target: Union[str, int, list[str], None]) -> None:
         if data is not None:

@@ -78,6 +78,8 @@ class ProjectCode:
         self.digests: dict[str, str] = {}
         # The files that a trial reads from disk even in a fork.
         self.lazy_files: set[str] = set()
+        # The strings in those.
+        self.lazy_texts: list[str] = []
 
     def add(self, path: Any) -> None:
         """A new process imports what is on disk, which may be newer than what is in memory."""
@@ -119,6 +121,7 @@ class ProjectCode:
         except (SyntaxError, ValueError):
             return
         for code in nested_code(module):
+            self.lazy_texts += (it for it in code.co_consts if isinstance(it, str))
             self.add_code(code, package)
 
 
