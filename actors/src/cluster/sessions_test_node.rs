@@ -113,6 +113,16 @@ impl Node {
             Process::new("kill").args([signal, &self.process.id().to_string()]).status().unwrap();
         assert!(status.success());
     }
+
+    /// Returns once the process has stopped. Its threads run on until one has received the signal.
+    pub(super) fn freeze(&self) {
+        self.signal("-STOP");
+        let (id, deadline) = (self.process.id().to_string(), Instant::now() + TEST_TIMEOUT);
+        let state = || Process::new("ps").args(["-o", "stat=", "-p", &id]).output().unwrap().stdout;
+        while !state().contains(&b'T') {
+            assert!(Instant::now() < deadline, "{} does not stop", self.name);
+        }
+    }
 }
 
 impl Drop for Node {

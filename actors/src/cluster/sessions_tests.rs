@@ -125,7 +125,7 @@ fn disconnected_node_is_not_redialled_until_it_is_connected_again() {
 #[test]
 fn a_frozen_node_costs_a_window_is_dropped_and_comes_back() {
     let (_, mut anna, mut bert) = pair();
-    bert.signal("-STOP");
+    bert.freeze();
     anna.command("send bert#1 65536 1000");
     let window = WINDOW_BYTES / (65536 + 64);
     assert_eq!(anna.expect_line("sent"), format!("sent {window} Backlogged"));
