@@ -134,11 +134,13 @@ fn a_frozen_node_costs_a_window_is_dropped_and_comes_back() {
     anna.connect(&bert);
     bert.signal("-CONT");
     anna.expect_line("up bert#1");
-    bert.expect_line("down anna#1");
-    bert.expect_line("up anna#1");
+    // The thawed node reports no change if the new session is ready before it has read the old one.
     anna.command("send bert#1 77 1");
     assert_eq!(anna.expect_line("sent"), "sent 1 all");
     bert.expect_line("message anna#1 77 0");
+    bert.command("send anna#1 78 1");
+    assert_eq!(bert.expect_line("sent"), "sent 1 all");
+    anna.expect_line("message bert#1 78 0");
 }
 
 #[test]
