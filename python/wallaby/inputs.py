@@ -70,6 +70,7 @@ class Inputs:
             try:
                 entries = names.keys() & {os.pardir, *os.listdir(folder)}
             except OSError:
+                self.uncompared.add(f"files in {folder}")
                 continue
             for name in (name for entry in sorted(entries) for name in names[entry]):
                 path = os.path.relpath(folder / name)

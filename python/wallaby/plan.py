@@ -1,6 +1,5 @@
 """Turns the arguments of `run` into a study file, the files that it needs, and what identifies the study."""
 
-import contextlib
 import copy
 import hashlib
 import importlib
@@ -121,9 +120,11 @@ class Plan:
         cpus = self.document.get("resources", {}).get("cpus", 1)
         code = self.code = StoredCode(model, self.choices.table, is_sent, fork_obstacle(is_sent, cpus))
         self.sources = code.identity.code.digests
-        # The binary explains an invalid pattern.
-        with contextlib.suppress(ValueError, TypeError, AttributeError):
+        try:
             code.identity.watch_files(map(str, self._included_files()))
+        except (ValueError, TypeError, AttributeError):
+            # The binary explains an invalid pattern, and may accept one that `pathlib` does not.
+            code.identity.uncompared.add("the files of code.include")
         self._parts.update(code.identity.parts, **{"the model": code.kind})
         # A cluster study has another script than a local one, and so another folder.
         self._code_marks = [code.identity.hexdigest(), is_sent]
