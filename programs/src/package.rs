@@ -32,6 +32,7 @@ const FILES: &[(&str, &str)] = embedded![
     "legacy_identity.py",
     "lightning.py",
     "lightning_model.py",
+    "loaded_modules.py",
     "loop.py",
     "manifest.py",
     "models.py",

@@ -54,6 +54,8 @@ class Identity(Fingerprint):
         uncompared: What has no hash.
         object_labels: The parts that contain objects other than plain data, arrays and code.
         function_names: The names of the project's functions that were reached.
+        function_code: Their bytecode, by file.
+        class_files: The files of the project's classes that were reached.
         dynamic_lookups: The uses of `globals()`, `eval` and the module `__main__`, which are among `uncompared`.
     """
 
@@ -64,6 +66,8 @@ class Identity(Fingerprint):
         self.uncompared: set[str] = set()
         self.object_labels: set[str] = set()
         self.function_names: set[str] = set()
+        self.function_code: dict[str, list[types.CodeType]] = collections.defaultdict(list)
+        self.class_files: set[str] = set()
         self.dynamic_lookups: set[str] = set()
         self.code, self.inputs = ProjectCode(), Inputs()
         self._follows_globals = follows_globals
@@ -157,6 +161,7 @@ class Identity(Fingerprint):
             # A library may have built it from the user's arguments.
             return [name] if _is_library_member(function) else [name, defaults, cells, vars(function)]
         self.function_names.add(function.__code__.co_name)
+        self.function_code[function.__code__.co_filename].append(function.__code__)
         for variable, value in cells.items():
             self._enqueue(function, variable, f"variable {variable}", value)
         if self._follows_globals:
@@ -213,6 +218,7 @@ class Identity(Fingerprint):
         is_generated = "<locals>" in kind.__qualname__ or dataclasses.is_dataclass(kind)
         if not self.is_project_class(kind) and (not is_generated or _is_library_member(kind)):
             return [name]
+        self.class_files.add(getattr(sys.modules.get(kind.__module__), "__file__", ""))
         members = [(key.encode(), it) for key, it in sorted(vars(kind).items()) if not _INCIDENTAL.fullmatch(key)]
         return [name, type(kind), kind.__bases__, members]
 

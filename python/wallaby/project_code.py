@@ -76,7 +76,7 @@ class ProjectCode:
 
     def __init__(self) -> None:
         self.digests: dict[str, str] = {}
-        # The files that a trial reads from disk even in a fork.
+        # The files that a trial reads from disk even in a fork, unless they are imported already.
         self.lazy_files: set[str] = set()
         # The strings in those.
         self.lazy_texts: list[str] = []
@@ -99,7 +99,7 @@ class ProjectCode:
             folders = [os.path.join(folder, *prefix.split(".")) for folder in sys.path]
             names += [module.name for module in pkgutil.iter_modules(folders, prefix)]
         for spec in (spec for name in names for spec in _specs(name)):
-            self._follow(spec.origin, spec.parent)
+            self.follow(spec.origin, spec.parent)
 
     def add_named(self, code: types.CodeType, values: list[Any]) -> None:
         """Adds scripts that a function may start, and configuration that it may read."""
@@ -109,9 +109,10 @@ class ProjectCode:
         texts = [str(it)[:4096] for it in values if isinstance(it, (str, pathlib.PurePath))]
         for word in re.findall(r"[\w./-]+", " ".join(texts)):
             if re.search(rf"\.({kinds})$", word) and os.path.abspath(word) != os.path.abspath(code.co_filename):
-                self._follow(os.path.abspath(word), None)
+                self.follow(os.path.abspath(word), None)
 
-    def _follow(self, path: Optional[str], package: Optional[str]) -> None:
+    def follow(self, path: Optional[str], package: Optional[str]) -> None:
+        """Adds a file and everything that it imports."""
         if path is None or path in self.lazy_files or not is_project_file(path):
             return
         self.add(path)

@@ -11,6 +11,7 @@ from typing import Any, Callable, Optional
 from . import process, runtime
 from .caller_state import CallerState
 from .identity import Identity
+from .loaded_modules import LoadedModules
 from .project_code import is_in_site_packages
 from .script import Limit, script_of
 from .source import NotMovable, name_of
@@ -44,7 +45,7 @@ class StoredCode:
         self, model: Callable[..., Any], choices: runtime.ChoiceTable, is_sent: bool, why_not_fork: Optional[str]
     ):
         self.model, self._choices, self._is_sent = model, choices, is_sent
-        self.identity = identify(model, choices)
+        self.identity, self._modules = _identify(model, choices)
         self.state = CallerState(self.identity)
         self._why_not_fork = why_not_fork
         self.forked: Optional[Callable[..., Any]] = None
@@ -58,6 +59,23 @@ class StoredCode:
         self.not_stored: Optional[str] = None
 
     def warnings(self) -> list[str]:
+        return self._edit_warning() + self._lost_state_warning()
+
+    def _edit_warning(self) -> list[str]:
+        is_forked_class = self.forked is not None and self.kind == "class"
+        if files := listed(self._modules.outdated):
+            effect = "trials run the old code" if self.forked else "trials run the new code, unlike this process"
+            if is_forked_class:
+                effect += ", and commands such as `wallaby predict` and `resume` the new"
+            return [f"edited since this process imported it: {files}; {effect}; restart Python to use the edit"]
+        if is_forked_class and (files := listed(self._modules.edited)):
+            return [
+                f"{files} changed while this process was running; if it still has old values, restart Python, "
+                "because commands such as `wallaby predict` and `resume` import the new ones"
+            ]
+        return []
+
+    def _lost_state_warning(self) -> list[str]:
         if not self.state.lost or self.forked and self.kind == "function":
             return []
         subject = f"trials run in new processes ({self._why_not_fork})"
@@ -92,6 +110,8 @@ class StoredCode:
     def _script_files(self, entry: str) -> dict[str, bytes]:
         # `predict` and `verify` need a class after this process has ended.
         is_optional = self.forked is not None and self.kind == "function"
+        if is_optional and self._modules.edited:
+            raise NotMovable(f"{listed(self._modules.edited)} changed while this process was running")
         if is_optional and self.state.lost:
             raise NotMovable(f"a new process would not repeat {listed(self.state.lost)}")
         if is_optional and self.state.credentials:
@@ -114,7 +134,18 @@ class StoredCode:
 
 def identify(model: Callable[..., Any], choices: runtime.ChoiceTable) -> Identity:
     """Choices count as values that the model uses."""
-    return Identity(model, {f"space.{'.'.join(path)}": pairs for path, pairs in choices.items()})
+    return _identify(model, choices)[0]
+
+
+def _identify(model: Callable[..., Any], choices: runtime.ChoiceTable) -> tuple[Identity, LoadedModules]:
+    identity = Identity(model, {f"space.{'.'.join(path)}": pairs for path, pairs in choices.items()})
+    modules = LoadedModules(identity)
+    if modules.lazy_digest:
+        identity.parts["the code of modules that were edited after their import"] = modules.lazy_digest
+    else:
+        # They count by their files, so that loading one does not start a new study.
+        identity.uncompared.update(f"the variables of module {module.__name__}" for module in modules.lazy)
+    return identity, modules
 
 
 def identity_in(script: pathlib.Path) -> Optional[str]:
