@@ -59,6 +59,7 @@ fn run_scenario(seed: u64, scenario: &Scenario) -> SimulationStats {
     run(seed, scenario.clone(), None).unwrap_or_else(|failed| panic!("{failed}"))
 }
 
+/// For seeds from before scenarios had programs. Those of `wallaby simulate` need [`run_seed`].
 fn run_regression_seed(seed: u64) -> SimulationStats {
     run_scenario(seed, &Scenario::draw_without_programs(seed))
 }
@@ -177,7 +178,12 @@ fn a_deposed_leader_may_release_a_checkpoint_that_its_trial_has_left_behind() {
 
 #[test]
 fn a_delayed_release_may_remove_a_checkpoint_that_steering_has_since_made_the_best() {
-    assert!(run_regression_seed(25_357_727_720_132).released > 0);
+    assert!(run_seed(25_357_727_720_132).released > 0);
+}
+
+#[test]
+fn an_exclusion_may_make_a_checkpoint_the_best_that_was_evicted_after_a_full_disk() {
+    assert!(run_seed(157_986_354_617_505).released > 0);
 }
 
 #[test]

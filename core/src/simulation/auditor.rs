@@ -4,6 +4,7 @@
 use super::world::World;
 use crate::cluster::{Catalog, Coordinator, LeaderCommand, LeaderMessage, Message, StudyId};
 use crate::ids::{Digest, SlotId, Term, TrialId};
+use crate::record::Record;
 use crate::study::Study;
 use crate::trial::Trial;
 use crate::unit::UnitStep;
@@ -52,6 +53,10 @@ impl World {
                 (!named).then(|| format!("{to} is to fetch {blob} from {sources:?}"))
             }
             LeaderMessage::Release(blob, _) => {
+                let was_full = self.machines.iter().any(|machine| machine.full_until.0 > 0);
+                if was_full && may_evict(coordinator, blob) {
+                    self.evicted.insert(*blob);
+                }
                 // A corrupt copy may be removed while other nodes hold the blob.
                 let last = coordinator.holders(blob).is_empty();
                 let mut studies = coordinator.studies().filter(|_| last);
@@ -94,16 +99,13 @@ impl World {
 
     /// Checks that a release command did not remove the last copy of a needed blob.
     pub(super) fn audit_removal(&mut self, machine_index: usize, blob: Digest) {
-        let needed = study_needing(&self.catalog, &blob);
         let elsewhere = self.machines.iter().any(|machine| machine.disk.contains(&blob));
-        let was_full = self.machines.iter().any(|machine| machine.full_until.0 > 0);
-        if was_full && needed.is_none() && is_retained(&self.catalog, &blob) {
-            self.evicted.insert(blob);
-        }
-        // Steering may have made it the best while the command was on its way. It is then trained again.
-        let relies =
-            |study: &Study| study.stored_best() == Some(blob) || may_resume_from(study, &blob);
-        let relying = self.catalog.studies().find(|(_, listed)| relies(&listed.study));
+        // Steering may have made it needed while the command was on its way. It is then trained again.
+        let relies = |id, study: &Study| {
+            (study.stored_best() == Some(blob) || may_resume_from(study, &blob))
+                && !(self.evicted.contains(&blob) && self.was_steered(id))
+        };
+        let relying = self.catalog.studies().find(|(id, listed)| relies(*id, &listed.study));
         if let Some(study) = relying.map(|(id, _)| id)
             && !elsewhere
         {
@@ -111,6 +113,11 @@ impl World {
                 format!("machine {machine_index} removes {blob}, the last one; {study} needs it")
             });
         }
+    }
+
+    pub(super) fn was_steered(&self, id: StudyId) -> bool {
+        let mut journal = self.journals.get(&id).into_iter().flatten();
+        journal.any(|entry| matches!(entry.record, Record::TrialSteered { .. }))
     }
 
     /// A live trial that has `blob` as a checkpoint and has no replicated checkpoint, either in the
@@ -151,6 +158,15 @@ fn needs(study: &Study, state: &Digest) -> bool {
     study.best().is_some_and(|(_, best)| best.state == *state) || may_resume_from(study, state)
 }
 
+/// Whether a leader may delete this checkpoint to free space: only a larger budget would need it.
+fn may_evict(coordinator: &Coordinator, state: &Digest) -> bool {
+    let studies = || coordinator.studies().map(|(_, study)| study);
+    let trials = || studies().flat_map(|study| &study.trials);
+    trials().flat_map(Trial::lasting).any(|checkpoint| checkpoint.state == *state)
+        && trials().filter_map(|trial| trial.kept_best).all(|best| best.state != *state)
+        && !studies().any(|study| needs(study, state))
+}
+
 /// Whether a trial may resume from this checkpoint within the current budget.
 fn may_resume_from(study: &Study, state: &Digest) -> bool {
     let pinned = study.trials.iter().flat_map(|trial| &trial.pinned);
@@ -162,11 +178,6 @@ fn may_resume_from(study: &Study, state: &Digest) -> bool {
 pub(super) fn is_retained(catalog: &Catalog, state: &Digest) -> bool {
     let trials = catalog.studies().flat_map(|(_, listed)| &listed.study.trials);
     let mut lasting = trials.flat_map(Trial::lasting);
-    study_needing(catalog, state).is_some() || lasting.any(|checkpoint| checkpoint.state == *state)
-}
-
-/// A study in the journal that needs this checkpoint.
-pub(super) fn study_needing(catalog: &Catalog, state: &Digest) -> Option<StudyId> {
-    let mut studies = catalog.studies();
-    studies.find(|(_, listed)| needs(&listed.study, state)).map(|(id, _)| id)
+    catalog.studies().any(|(_, listed)| needs(&listed.study, state))
+        || lasting.any(|checkpoint| checkpoint.state == *state)
 }

@@ -77,6 +77,11 @@ fn check_disks(world: &World) -> Result<(), String> {
     for (id, listed) in world.catalog.studies() {
         let Some(best) = listed.study.stored_best() else { continue };
         let copies = live.iter().filter(|machine| machine.disk.contains(&best)).count();
+        // Steering can make a deleted checkpoint the best, which is then trained again. The auditor
+        // has checked that no study relied on it when its last copy was removed.
+        if world.was_steered(id) && !world.machines.iter().any(|m| m.disk.contains(&best)) {
+            continue;
+        }
         // Corruption of a blob that is never read goes undetected.
         if copies < live.len().min(2) && !world.corrupted.contains(&best) {
             return Err(format!("the best state of {id} lies on {copies} nodes"));
