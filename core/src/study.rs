@@ -304,9 +304,9 @@ impl Study {
     /// which trials may resume.
     pub fn blobs(&self) -> BTreeSet<Digest> {
         let data = self.creation.manifest.data().chain(self.snapshots()).map(|blob| blob.digest);
-        let lasting = self.trials.iter().flat_map(Trial::lasting);
-        let states = self.active().flat_map(|trial| &trial.checkpoints).chain(lasting);
-        let states = states.map(|checkpoint| checkpoint.state);
+        let retained = self.trials.iter().flat_map(Trial::retained_states);
+        let live = self.active().flat_map(|trial| &trial.checkpoints);
+        let states = live.map(|checkpoint| checkpoint.state).chain(retained);
         data.chain(states).chain(self.best().map(|(_, best)| best.state)).collect()
     }
 

@@ -148,6 +148,9 @@ pub struct Trial {
     pub(crate) resumable: bool,
     /// Its `best` while it is excluded.
     excluded_best: Option<Best>,
+    /// The study's best checkpoint when this trial, its owner, was excluded. It is kept for an undo,
+    /// since another device or release cannot retrain it.
+    pub(crate) kept_for_undo: Option<Digest>,
     /// A user has stopped it, and may resume it.
     is_stopped_by_user: bool,
     /// The result of `best` where `results` lacks it: after a rollback, or a return value.
@@ -195,6 +198,7 @@ impl Trial {
             kept_best: None,
             resumable: false,
             excluded_best: None,
+            kept_for_undo: None,
             is_stopped_by_user: false,
             best_override: None,
             losses: Vec::new(),
@@ -369,6 +373,11 @@ impl Trial {
     pub fn lasting(&self) -> impl Iterator<Item = &Checkpoint> {
         let newest = self.newest().filter(|_| self.keeps_newest());
         self.pinned.iter().chain(&self.kept_best).chain(newest)
+    }
+
+    /// The digests of [`Trial::lasting`], and the one that undoing its exclusion needs.
+    pub(crate) fn retained_states(&self) -> impl Iterator<Item = Digest> {
+        self.lasting().map(|checkpoint| checkpoint.state).chain(self.kept_for_undo)
     }
 
     /// Whether it has ended, and its newest checkpoint is still stored.

@@ -103,11 +103,9 @@ pub(crate) fn final_checkpoint(study: &Study) -> Option<Digest> {
 /// The blobs besides the best checkpoint that cannot be rebuilt: top trials' files, and the code.
 pub(crate) fn irreplaceable(study: &Study) -> impl Iterator<Item = Digest> {
     let code = study.snapshots().map(|blob| blob.digest);
-    // An excluded trial may be included again.
-    let excluded = study.trials.iter().filter(|trial| trial.is_excluded).flat_map(Trial::lasting);
     study
         .top_states()
-        .chain(excluded.map(|checkpoint| checkpoint.state))
+        .chain(study.excluded_states())
         .chain(final_checkpoint(study))
         .chain(code)
         .collect::<BTreeSet<_>>()

@@ -36,7 +36,8 @@ impl Retention {
             if !candidates.is_empty() {
                 retention.fallbacks.insert(trial.id, candidates);
             }
-            retention.keep(trial.id, live.chain(trial.lasting()).map(|c| c.state).collect());
+            retention
+                .keep(trial.id, live.map(|c| c.state).chain(trial.retained_states()).collect());
         }
         retention.best = study.best().map(|(_, best)| best.state);
         retention
@@ -81,6 +82,7 @@ impl Retention {
                 .filter(move |checkpoint| has_space || pinned().any(|pinned| pinned == *checkpoint))
         });
         kept.extend(lasting.map(|checkpoint| checkpoint.state));
+        kept.extend(current.and_then(|trial| trial.kept_for_undo));
         let mut released = self.keep(trial, kept);
         let best = study.best().map(|(_, best)| best.state);
         let best_before = std::mem::replace(&mut self.best, best);

@@ -88,6 +88,23 @@ fn an_excluded_trial_ranks_last_until_it_is_included() {
 }
 
 #[test]
+fn the_best_checkpoint_survives_an_exclusion_and_its_undo() {
+    let (mut leader, mut attempts) = Leader::with_nodes(creation(2, 3, 2), [offer(1, 0..2)]);
+    // The first epoch is the best, so its checkpoint is not the trial's last.
+    while let Some(attempt) = attempts.pop() {
+        let loss = f64::from(attempt.unit.trial.0 + attempt.unit.epoch.0);
+        attempts.extend(leader.complete(attempt, loss));
+    }
+    let best = state(0, 1, 2);
+    for steering in [Steering::Exclude, Steering::Exclude, Steering::Include] {
+        leader.settle(steer(0, steering));
+        assert!(leader.engine.keeps(&best));
+        assert!(leader.engine.study().blobs().contains(&best));
+    }
+    assert_eq!(leader.engine.study().stored_best(), Some(best));
+}
+
+#[test]
 fn a_request_that_does_not_fit_changes_nothing() {
     let mut leader = finished(creation(2, 2, 2));
     let with_weights =

@@ -153,9 +153,12 @@ impl World {
     }
 }
 
-/// Whether this is the study's best checkpoint, or one that a trial may resume from.
+/// Whether this is the study's best checkpoint, was so before an exclusion, or is one that a trial
+/// may resume from.
 fn needs(study: &Study, state: &Digest) -> bool {
-    study.best().is_some_and(|(_, best)| best.state == *state) || may_resume_from(study, state)
+    study.best().is_some_and(|(_, best)| best.state == *state)
+        || study.trials.iter().any(|trial| trial.kept_for_undo == Some(*state))
+        || may_resume_from(study, state)
 }
 
 /// Whether a leader may delete this checkpoint to free space: only a larger budget would need it.

@@ -99,6 +99,11 @@ impl Study {
         self.best().map(|(_, best)| best.state).filter(|state| self.released_best != Some(*state))
     }
 
+    /// The checkpoints of excluded trials, which may be included again.
+    pub fn excluded_states(&self) -> impl Iterator<Item = Digest> {
+        self.trials.iter().filter(|trial| trial.is_excluded).flat_map(Trial::retained_states)
+    }
+
     /// The checkpoint that a clone of this trial with its weights starts from.
     pub fn checkpoint_to_clone(&self, id: TrialId) -> Option<Checkpoint> {
         self.trial(id)?.checkpoint_to_clone(self.visits_per_epoch())
@@ -130,15 +135,24 @@ impl Study {
         let best_before = self.best();
         match steering {
             Steering::Stop => self.trials[id.0 as usize].mark_stopped_by_user(),
-            Steering::Exclude => self.set_excluded(id, true),
+            Steering::Exclude => {
+                if best_before.is_some_and(|(best, _)| best == id) {
+                    self.trials[id.0 as usize].kept_for_undo = self.stored_best();
+                }
+                self.set_excluded(id, true);
+            }
             Steering::Include => self.set_excluded(id, false),
             Steering::Extend { epochs } => self.extend_trial(id, *epochs),
             Steering::Clone { .. } => {}
         }
         if let Some((id, best)) = self.best().filter(|_| self.best() != best_before) {
             let trial = &self.trials[id.0 as usize];
-            let mut kept = trial.lasting().chain(trial.needed().filter(|_| trial.end.is_none()));
-            self.released_best = kept.all(|kept| kept.state != best.state).then_some(best.state);
+            let live = trial.needed().filter(|_| trial.end.is_none()).map(|live| live.state);
+            let mut kept = trial.retained_states().chain(live);
+            self.released_best = kept.all(|state| state != best.state).then_some(best.state);
+        }
+        if matches!(steering, Steering::Include) {
+            self.trials[id.0 as usize].kept_for_undo = None;
         }
         if steering.trains() && matches!(self.phase, Phase::Ended(_)) {
             self.phase = Phase::Running;

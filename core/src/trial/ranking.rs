@@ -98,7 +98,7 @@ impl Trial {
     /// None of its values count any more.
     pub(crate) fn discard_results(&mut self) {
         (self.best, self.peak, self.best_override, self.kept_best) = (None, None, None, None);
-        self.excluded_best = None;
+        (self.excluded_best, self.kept_for_undo) = (None, None);
         self.results.clear();
     }
 }

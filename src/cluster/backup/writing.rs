@@ -91,7 +91,11 @@ fn blobs_to_back_up(replay: &CatalogReplay, checkpoints: bool) -> BTreeSet<Diges
         // Only the newest checkpoint is needed; older ones may already be deleted.
         let unfinished = study.trials.iter().filter(|trial| checkpoints && trial.end.is_none());
         let newest = unfinished.filter_map(|trial| Some(trial.newest()?.state));
-        data.chain(best).chain(study.top_states()).chain(newest).collect()
+        data.chain(best)
+            .chain(study.top_states())
+            .chain(study.excluded_states())
+            .chain(newest)
+            .collect()
     };
     replay.catalog.studies().flat_map(|(_, listed)| study_blobs(&listed.study)).collect()
 }

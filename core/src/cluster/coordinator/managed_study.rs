@@ -241,10 +241,10 @@ impl ManagedStudy {
     /// The blobs kept after it has ended, including the checkpoints that trials would resume from
     /// if the budget were raised.
     fn retained_blobs(&self) -> impl Iterator<Item = Digest> {
-        let trials = self.study().trials.iter().flat_map(Trial::lasting);
+        let trials = self.study().trials.iter().flat_map(Trial::retained_states);
         // A copy of a released checkpoint may have survived until it became the best.
         let best = self.study().best().map(|(_, best)| best.state);
-        self.replicated_blobs().chain(best).chain(trials.map(|checkpoint| checkpoint.state))
+        self.replicated_blobs().chain(best).chain(trials)
     }
 
     /// The blobs that always have two copies, whatever `replicas` is: the best checkpoints, the test
