@@ -6,6 +6,7 @@ use super::changes::Accepted;
 use super::handle::StudyHandle;
 use crate::api::requests::{CloneOptions, ExtendRequest, StudyRef};
 use crate::api::roles::Operation;
+use crate::cluster::ClusterError;
 use crate::error::Error;
 use crate::run::recorded::RecordedStudy;
 use wallaby_core::engine::Event;
@@ -54,12 +55,18 @@ impl Service {
         let at = recorded.entries.last().map(|entry| entry.at).unwrap_or_default();
         if study.apply(&JournalEntry { at, record }).is_ok()
             && let Some((id, best)) = study.best().filter(|_| study.best() != recorded.study.best())
-            && handle.blob(best.state)?.is_none()
         {
-            self.warn(&format!(
-                "{id} is now the best, but its checkpoint was not kept: its model must be trained again, which \
-                 needs deterministic code; otherwise undo this change"
-            ));
+            let problem = match handle.blob(best.state) {
+                Ok(Some(_)) => return Ok(()),
+                Ok(None) => "was not kept: its model must be trained again, which needs \
+                             deterministic code; otherwise undo this change"
+                    .to_owned(),
+                Err(Error::Cluster(ClusterError::BlobAway { words, .. })) => {
+                    format!("is on no live node: {words}")
+                }
+                Err(error) => return Err(error),
+            };
+            self.warn(&format!("{id} is now the best, but its checkpoint {problem}"));
         }
         Ok(())
     }

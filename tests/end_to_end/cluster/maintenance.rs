@@ -7,7 +7,7 @@ use super::waiting::{DEADLINE, ensure, poll_until};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use wallaby_actors::cluster::api_types::StudyPhase;
+use wallaby_actors::cluster::api_types::{NodeState, StudyPhase};
 
 const SCRIPT: &str = "echo greetings from $NODE; echo model $1 > $WALLABY_FOLDER/model";
 
@@ -59,6 +59,32 @@ fn drained_nodes_hand_over_the_checkpoints_code_and_logs_of_an_ended_study() {
     cluster.run_ok(&["extend", "script", "--trials", "+1"]);
     cluster.run_ok(&["wait", "script"]);
     assert_eq!(cluster.study("script").unwrap().trials_done, 5);
+}
+
+#[test]
+fn dead_nodes_do_not_block_an_exclusion_and_may_have_a_checkpoint_until_they_are_removed() {
+    let mut cluster = ended_on_two_trainers();
+    let hashes = cluster.run_ok(&["hashes", "script"]);
+    for node in ["node2", "node3"] {
+        cluster.kill(node);
+        cluster.await_state("node1", node, &[NodeState::Left]);
+    }
+    let digests = hashes.split_whitespace().filter(|word| word.len() == 64);
+    for path in digests.map(|digest| blob_path(&cluster, "node1", digest)) {
+        if path.exists() {
+            fs::remove_file(path).unwrap();
+        }
+    }
+    let exclude_best = || {
+        let best = cluster.study("script").unwrap().best.unwrap().trial.to_string();
+        let arguments = ["label", "script", "--trial", &best, "--excluded", "true"];
+        cluster.wallaby(&arguments).finish().expect(0)
+    };
+    for node in ["node2", "node3"] {
+        exclude_best().expect_stderr(&format!("`wallaby members remove {node}`"));
+        cluster.run_ok(&["members", "remove", node]);
+    }
+    exclude_best().expect_stderr("its checkpoint was not kept");
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Forwards requests that another node must handle, and relays the responses.
 
-use super::super::api_types::{BLOB_FROM_HEADER, LEADERLESS_HEADER};
+use super::super::api_types::{BLOB_FROM_HEADER, LEADERLESS_HEADER, MembersInfo};
 use super::caller::Caller;
 use super::context::ApiContext;
+use super::operations;
 use super::rejection::ApiRejection;
-use crate::directory::{DirectoryEntry, NodeLiveness};
+use crate::directory::NodeLiveness;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -22,6 +23,9 @@ const FORWARDED_HEADER: &str = "wallaby-passed-on";
 
 /// How long a node may take to start responding to a blob request.
 const BLOB_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Without the leader's list of members by then, every absent node counts as one.
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.contains_key(FORWARDED_HEADER)
@@ -157,12 +161,13 @@ pub(super) async fn anywhere(
     }
     // Unreachable nodes that may have the blob.
     let mut silent = Vec::new();
-    for DirectoryEntry { member, liveness: presence, .. } in context.directory().all() {
+    for entry in context.directory().all() {
+        let member = &entry.member;
         if member.name == context.name() || is_excluded(&member.name) {
             continue;
         }
-        if presence == NodeLiveness::Left {
-            silent.push(member.name);
+        if entry.liveness == NodeLiveness::Left {
+            silent.push(entry);
             continue;
         }
         let peers = context.peers();
@@ -177,12 +182,23 @@ pub(super) async fn anywhere(
         );
         match response.await {
             Err(LinkError::Rejected { status: StatusCode::NOT_FOUND, .. }) => {}
-            Err(_) => silent.push(member.name),
+            Err(_) => silent.push(entry),
             found => return with_source(&member.name, relay(found).into_response()),
         }
     }
-    if !silent.is_empty() {
-        let error = format!("{} may have it, and is unreachable", silent.join(", "));
+    // Gossip still lists removed members.
+    if silent.iter().any(|entry| entry.liveness == NodeLiveness::Left)
+        && let Some(MembersInfo { members, .. }) = members_from_leader(&context).await
+    {
+        silent.retain(|entry| members.iter().any(|member| member.name == entry.member.name));
+    }
+    let silent: Vec<String> = silent.into_iter().map(|entry| entry.member.name).collect();
+    if let Some(first) = silent.first() {
+        let error = format!(
+            "{} may have it, and is unreachable; if {first} is gone for good, run `wallaby members \
+             remove {first}`",
+            silent.join(", ")
+        );
         return ApiRejection::no_leader(error).into_response();
     }
     if !context.is_leader() && context.directory().leader().is_none() {
@@ -190,6 +206,16 @@ pub(super) async fn anywhere(
         return ApiRejection::no_leader(error).into_response();
     }
     ApiRejection::new(StatusCode::NOT_FOUND, "no live node has this blob").into_response()
+}
+
+async fn members_from_leader(context: &ApiContext) -> Option<MembersInfo> {
+    let leader =
+        context.leader_listing().filter(|leader| leader.liveness == NodeLiveness::Alive)?;
+    let path = operations::list_members().path;
+    let address = &leader.member.address;
+    let response =
+        context.peers().request(address, Method::GET, &path, Bytes::new(), MEMBERS_TIMEOUT);
+    serde_json::from_slice(&response.await.ok()?.body).ok()
 }
 
 /// Adds the header that names the blob's source node.
