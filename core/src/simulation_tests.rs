@@ -187,6 +187,11 @@ fn an_exclusion_may_make_a_checkpoint_the_best_that_was_evicted_after_a_full_dis
 }
 
 #[test]
+fn a_trial_survives_four_crashes_that_another_study_causes_on_its_node() {
+    assert!(run_seed(153_008_023_364_258).crashes >= 4);
+}
+
+#[test]
 fn wiped_voters_that_are_partitioned_can_bootstrap_a_second_cluster() {
     for seed in [204_935_231_862_130, 204_935_231_890_374] {
         assert_eq!(bootstrap::simulate(seed, None), Ok(2));

@@ -27,16 +27,25 @@ struct NodeFailure {
     suspect: bool,
 }
 
-/// Recent node failures, oldest first.
+/// Recent node failures.
 #[derive(Debug, Default)]
-pub(super) struct NodeFailures(VecDeque<NodeFailure>);
+pub(super) struct NodeFailures {
+    /// Oldest first.
+    recent: VecDeque<NodeFailure>,
+    /// The latest failure in which another study lost a unit too.
+    shared_with_other_study: Option<(Timestamp, NodeId)>,
+}
 
 impl NodeFailures {
     /// Rebuilds the failures before this term from the study's records.
     pub(super) fn of(study: &Study) -> Self {
         let mut failures = Self::default();
         for Loss { at, node, trial, suspect } in study.losses().copied() {
-            match failures.0.back_mut().filter(|failure| (failure.at, failure.node) == (at, node)) {
+            match failures
+                .recent
+                .back_mut()
+                .filter(|failure| (failure.at, failure.node) == (at, node))
+            {
                 Some(failure) => {
                     failure.trials.push(trial);
                     failure.suspect |= suspect;
@@ -48,22 +57,23 @@ impl NodeFailures {
     }
 
     fn add(&mut self, failure: NodeFailure) {
-        if self.0.len() >= FAILURES_MAX {
-            self.0.pop_front();
+        if self.recent.len() >= FAILURES_MAX {
+            self.recent.pop_front();
         }
-        self.0.push_back(failure);
+        self.recent.push_back(failure);
     }
 
     /// How many nodes have failed since `since` that ran neither `trial` nor any suspect trial.
     fn count_unrelated(&self, trial: TrialId, since: Timestamp) -> u32 {
-        let recent = self.0.iter().filter(|failure| failure.at >= since);
+        let recent = self.recent.iter().filter(|failure| failure.at >= since);
         recent.filter(|failure| !failure.suspect && !failure.trials.contains(&trial)).count() as u32
     }
 
-    /// Whether other trials were lost in the same failure as this one.
+    /// Whether other trials, of any study, were lost in the same failure as this one.
     fn was_shared(&self, trial: TrialId, node: NodeId, now: Timestamp) -> bool {
-        let last = self.0.back().filter(|failure| (failure.at, failure.node) == (now, node));
+        let last = self.recent.back().filter(|failure| (failure.at, failure.node) == (now, node));
         last.is_some_and(|failure| failure.trials.len() > 1 && failure.trials.contains(&trial))
+            || self.shared_with_other_study == Some((now, node))
     }
 }
 
@@ -75,6 +85,12 @@ impl Engine {
         let trials = ran.iter().map(|assignment| assignment.attempt.unit.trial).collect();
         let suspect = ran.iter().any(|assignment| assignment.suspect);
         self.node_failures.add(NodeFailure { at: self.now, node, trials, suspect });
+    }
+
+    /// Notes that a node that is about to be reported lost also ran a unit of another study.
+    pub(crate) fn note_shared_failure(&mut self, node: NodeId, now: Timestamp) {
+        self.now = self.now.max(now);
+        self.node_failures.shared_with_other_study = Some((self.now, node));
     }
 
     /// How other nodes fared while this attempt was lost.

@@ -31,6 +31,7 @@ impl Coordinator {
             return;
         }
         if known_incarnation.is_some_and(|known| known < incarnation) {
+            self.announce_shared_failure(node);
             self.copies.forget_node(node);
             self.downloads.forget_node(node);
         }
@@ -163,6 +164,7 @@ impl Coordinator {
             self.downloads.forget_node(node);
             self.garbage.forget_node(node);
             self.absent.set(node, Timestamp(self.now.0 + REPLACE_MILLIS));
+            self.announce_shared_failure(node);
             self.broadcast(&Event::NodeLeft { node, boot: incarnation });
             self.copies.request_review(self.now);
             self.request_placement_review();
