@@ -8,8 +8,9 @@ use super::harness::{Cluster, ClusterLayout};
 use super::network::{Firewall, Network};
 use super::reference::TestStudy;
 use super::waiting::{DEADLINE, ensure, poll_until};
-use std::time::{Duration, Instant};
+use std::time::{Duration, UNIX_EPOCH};
 use wallaby_actors::cluster::api_types::{NodeState, Role};
+use wallaby_core::record::Record;
 
 /// Three voters and the trainer `node4`, in the middle of a study that does not end.
 fn busy_cluster() -> Option<(Cluster, Network, &'static str)> {
@@ -76,24 +77,27 @@ fn leader_with_a_closed_tcp_port_yields_and_gets_no_work_until_it_opens() {
 const FAULT_DURATION: Duration = Duration::from_secs(25);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 
-/// Observes the study through `observer`. Returns the longest time in which no unit was seen to be
-/// committed, and the number of units.
-fn longest_pause(cluster: &Cluster, observer: &str, study: &str) -> (Duration, u64) {
-    let units = || cluster.api.study(cluster.node(observer).address, study).map(|s| s.units_done);
-    let started = Instant::now();
-    let mut seen = Vec::new();
-    let mut progressed_at = started;
-    let mut longest = Duration::ZERO;
-    while started.elapsed() < FAULT_DURATION {
-        std::thread::sleep(Duration::from_millis(100));
-        let now = units().ok();
-        longest = longest.max(progressed_at.elapsed());
-        if now > seen.last().copied() {
-            progressed_at = if seen.is_empty() { started } else { Instant::now() };
-            seen.extend(now);
+/// Waits out a fault. Returns the longest time without a commit, and the number of commits. Those of
+/// a leader that was replaced do not count, so the pause includes the whole takeover.
+///
+/// The times come from the journal. Polling would add its own delay, since a request that is
+/// forwarded to a blocked leader hangs for seconds after another has taken over.
+fn longest_pause(cluster: &Cluster, observer: &str, study: &str) -> (Duration, usize) {
+    let start = UNIX_EPOCH.elapsed().unwrap();
+    let end = start + FAULT_DURATION;
+    std::thread::sleep(FAULT_DURATION);
+    let mut commits = Vec::new();
+    for entry in cluster.api.records(cluster.node(observer).address, study).unwrap() {
+        let at = Duration::from_millis(entry.at.0);
+        match entry.record {
+            Record::TermBegan { .. } if at < end => commits.clear(),
+            Record::UnitCommitted(_) if (start..end).contains(&at) => commits.push(at),
+            _ => {}
         }
     }
-    (longest, seen.last().zip(seen.first()).map_or(0, |(last, first)| last - first))
+    let times = [&[start], &commits[..], &[end]].concat();
+    let longest = times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap();
+    (longest, commits.len())
 }
 
 /// Applies firewalls to a node with this role, and prints a row of the table. Returns the longest
