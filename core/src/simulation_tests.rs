@@ -192,6 +192,11 @@ fn a_trial_survives_four_crashes_that_another_study_causes_on_its_node() {
 }
 
 #[test]
+fn a_trial_survives_five_accidents_that_include_a_crash_of_all_nodes() {
+    assert!(run_seed(68_164_074_907_006).elections >= 2);
+}
+
+#[test]
 fn wiped_voters_that_are_partitioned_can_bootstrap_a_second_cluster() {
     for seed in [204_935_231_862_130, 204_935_231_890_374] {
         assert_eq!(bootstrap::simulate(seed, None), Ok(2));

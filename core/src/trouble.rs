@@ -37,6 +37,8 @@ pub struct FailureCounts {
     pub losses: u32,
     /// How other nodes fared, summed over these losses.
     others: Others,
+    /// The losses that no other node is known to have survived.
+    outages: u32,
 }
 
 impl FailureCounts {
@@ -47,6 +49,7 @@ impl FailureCounts {
             Failure::Panicked(_) | Failure::Program(_) | Failure::Hung(_) => self.panics += 1,
             Failure::TrainerLost => {
                 self.losses += 1;
+                self.outages += u32::from(others.stayed == 0);
                 self.others.stayed = self.others.stayed.saturating_add(others.stayed);
                 self.others.lost = self.others.lost.saturating_add(others.lost);
             }
@@ -60,8 +63,12 @@ impl FailureCounts {
         let lost = f64::from(self.others.lost);
         // Laplace's rule of succession: the probability that a node is lost in such a period.
         let loss_probability = (lost + 1.0) / (lost + stayed + 2.0);
-        let losses = i32::try_from(self.losses).unwrap_or(i32::MAX);
-        loss_probability.powi(losses) * SIGNIFICANCE_ODDS <= 1.0
+        // That nodes survived the other losses does not make an outage of all of them less likely.
+        let outage_probability = loss_probability.max(0.5);
+        let exponent = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
+        let chance = loss_probability.powi(exponent(self.losses.saturating_sub(self.outages)))
+            * outage_probability.powi(exponent(self.outages));
+        chance * SIGNIFICANCE_ODDS <= 1.0
     }
 }
 
@@ -89,6 +96,17 @@ mod tests {
     fn if_other_nodes_fail_too_it_takes_many_losses_to_fail_a_trial() {
         assert_eq!([ends_after(3, 1), ends_after(2, 2), ends_after(1, 2)], [9, 16, 27].map(Some));
         assert_eq!(ends_after(0, 1), None, "nothing is different where the trial does not run");
+    }
+
+    #[test]
+    fn survivors_of_one_loss_are_no_evidence_about_later_outages() {
+        let mut counts = FailureCounts::default();
+        counts.add(&Failure::TrainerLost, Others { stayed: 9, lost: 0 });
+        let outages = (1..=16).find(|_| {
+            counts.add(&Failure::TrainerLost, Others::default());
+            counts.losses_are_significant()
+        });
+        assert_eq!(outages, Some(13));
     }
 
     #[test]

@@ -267,6 +267,22 @@ fn few_crashes_fail_a_trial_if_other_nodes_are_stable() {
 }
 
 #[test]
+fn crashes_of_the_whole_cluster_count_like_those_of_a_single_node() {
+    let (mut leader, mut attempt) = on_four_nodes();
+    let crashes = (1..=2 * LOSSES).find(|_| {
+        let (mut successor, _) = leader.successor();
+        for (node, member) in leader.engine.view().nodes() {
+            successor.send(joined(node.0, member.boot + 1, member.offer.clone()));
+        }
+        let restarted = successor.settle(Event::UnitFailed(attempt, Failure::TrainerLost));
+        attempt = restarted.first().copied().unwrap_or(attempt);
+        leader = successor;
+        leader.engine.study().trials[0].end.is_some()
+    });
+    assert_eq!(crashes, Some(LOSSES));
+}
+
+#[test]
 fn crashes_do_not_fail_a_trial_if_other_nodes_crash_as_often() {
     let (mut leader, mut attempt) = on_four_nodes();
     for _ in 0..20 {
