@@ -91,9 +91,9 @@ fn only_trials_that_crash_their_nodes_fail_and_after_few_crashes() {
             machine.slots = slots;
         }
         let crashes = (0..10).map(|seed| run_scenario(seed, &scenario).crashes);
-        // Two of the fourteen trials do it.
+        // Two of the fourteen trials do it. Their first crashes count as accidents for each other.
         let most = crashes.max().unwrap_or_default();
-        assert!((4..=2 * 16).contains(&most), "{most} crashes with {slots} slots");
+        assert!((2 * 8..=2 * 20).contains(&most), "{most} crashes with {slots} slots");
     }
 }
 
@@ -194,6 +194,11 @@ fn a_trial_survives_four_crashes_that_another_study_causes_on_its_node() {
 #[test]
 fn a_trial_survives_five_accidents_that_include_a_crash_of_all_nodes() {
     assert!(run_seed(68_164_074_907_006).elections >= 2);
+}
+
+#[test]
+fn a_trial_survives_four_accidents_while_all_other_nodes_stay_up() {
+    assert!(run_seed(1_264_651_944_607).faults >= 4);
 }
 
 #[test]

@@ -9,9 +9,13 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::deprecated::trouble::*;
 
-/// A trial fails when its consecutive losses would happen by chance only once in this many cases:
+/// A trial fails when its consecutive losses would happen by chance only once in 2¹⁶ cases: after
 /// 16 losses if nothing else is known.
-const SIGNIFICANCE_ODDS: f64 = 65_536.0;
+const SIGNIFICANT_MILLIBITS: u32 = 16_000;
+
+/// Nodes do not fail independently: one may be flaky, or the first to go in an outage of all. So no
+/// number of survivors makes an accidental loss less likely than this.
+const LOSS_PROBABILITY_MIN: f64 = 0.25;
 
 /// How the other nodes fared around the time at which a unit was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
@@ -22,6 +26,16 @@ pub struct Others {
     /// Nodes that were lost for reasons unrelated to this trial.
     #[n(1)]
     pub lost: u32,
+}
+
+impl Others {
+    /// The surprisal of losing a unit by accident in these circumstances.
+    fn surprisal_millibits(self) -> u32 {
+        let (stayed, lost) = (f64::from(self.stayed), f64::from(self.lost));
+        // Laplace's rule of succession: the probability that a node is lost in such a period.
+        let probability = (lost + 1.0) / (lost + stayed + 2.0);
+        (-1_000.0 * libm::log2(probability.max(LOSS_PROBABILITY_MIN))).round() as u32
+    }
 }
 
 /// The failures of a unit that is still to be done.
@@ -35,10 +49,8 @@ pub struct FailureCounts {
     pub unusable: u32,
     /// How often it was lost with its node or trainer.
     pub losses: u32,
-    /// How other nodes fared, summed over these losses.
-    others: Others,
-    /// The losses that no other node is known to have survived.
-    outages: u32,
+    /// The summed surprisal of these losses, if they were accidents.
+    surprisal_millibits: u32,
 }
 
 impl FailureCounts {
@@ -49,9 +61,8 @@ impl FailureCounts {
             Failure::Panicked(_) | Failure::Program(_) | Failure::Hung(_) => self.panics += 1,
             Failure::TrainerLost => {
                 self.losses += 1;
-                self.outages += u32::from(others.stayed == 0);
-                self.others.stayed = self.others.stayed.saturating_add(others.stayed);
-                self.others.lost = self.others.lost.saturating_add(others.lost);
+                self.surprisal_millibits =
+                    self.surprisal_millibits.saturating_add(others.surprisal_millibits());
             }
             _ => self.unusable += 1,
         }
@@ -59,16 +70,7 @@ impl FailureCounts {
 
     /// Whether this many consecutive losses are too unlikely to be chance.
     pub(crate) fn losses_are_significant(&self) -> bool {
-        let stayed = f64::from(self.others.stayed);
-        let lost = f64::from(self.others.lost);
-        // Laplace's rule of succession: the probability that a node is lost in such a period.
-        let loss_probability = (lost + 1.0) / (lost + stayed + 2.0);
-        // That nodes survived the other losses does not make an outage of all of them less likely.
-        let outage_probability = loss_probability.max(0.5);
-        let exponent = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
-        let chance = loss_probability.powi(exponent(self.losses.saturating_sub(self.outages)))
-            * outage_probability.powi(exponent(self.outages));
-        chance * SIGNIFICANCE_ODDS <= 1.0
+        self.surprisal_millibits >= SIGNIFICANT_MILLIBITS
     }
 }
 
@@ -87,15 +89,15 @@ mod tests {
     }
 
     #[test]
-    fn the_more_nodes_survive_the_fewer_losses_fail_a_trial() {
-        let ends = [0, 1, 2, 3, 9].map(|stayed| ends_after(stayed, 0));
-        assert_eq!(ends, [16, 6, 5, 5, 4].map(Some));
+    fn survivors_reduce_the_losses_that_fail_a_trial_to_no_fewer_than_eight() {
+        let ends = [0, 1, 2, 3, 1_000].map(|stayed| ends_after(stayed, 0));
+        assert_eq!(ends, [16, 11, 8, 8, 8].map(Some));
     }
 
     #[test]
     fn if_other_nodes_fail_too_it_takes_many_losses_to_fail_a_trial() {
-        assert_eq!([ends_after(3, 1), ends_after(2, 2), ends_after(1, 2)], [9, 16, 27].map(Some));
-        assert_eq!(ends_after(0, 1), None, "nothing is different where the trial does not run");
+        let ends = [(3, 1), (2, 2), (1, 2), (0, 3)].map(|(stayed, lost)| ends_after(stayed, lost));
+        assert_eq!(ends, [11, 16, 22, 50].map(Some));
     }
 
     #[test]
@@ -106,7 +108,7 @@ mod tests {
             counts.add(&Failure::TrainerLost, Others::default());
             counts.losses_are_significant()
         });
-        assert_eq!(outages, Some(13));
+        assert_eq!(outages, Some(14));
     }
 
     #[test]

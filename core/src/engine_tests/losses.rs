@@ -261,7 +261,7 @@ fn few_crashes_fail_a_trial_if_other_nodes_are_stable() {
         attempt = next;
         crashes += 1;
     }
-    assert_eq!(crashes, 5);
+    assert_eq!(crashes, 8);
     let end = leader.engine.study().trials[0].end.clone();
     assert_eq!(end, Some(TrialEnd::Failed(Failure::TrainerLost)));
 }

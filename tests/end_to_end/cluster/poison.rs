@@ -34,5 +34,5 @@ fn a_unit_that_aborts_every_process_fails_its_trial_and_not_the_cluster() {
     let tolerances = Tolerances { failing: [2].into(), ..Tolerances::default() };
     let checked = cluster.finish_and_check_with(&[&test_study], &tolerances);
     // Not every death is recorded: the leader may die first, or the trial may have ended.
-    assert!(checked.failures >= 5, "a trial fails after five losses: {deaths} deaths, {checked:?}");
+    assert!(checked.failures >= 8, "it takes eight losses: {deaths} deaths, {checked:?}");
 }
