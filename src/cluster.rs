@@ -11,8 +11,8 @@ pub(crate) mod remote_blobs;
 
 pub use crate::error::ClusterError;
 pub(crate) use choice::ClusterArgs;
-pub(crate) use client::Client;
 pub(crate) use client::studies::BlobUpload;
+pub(crate) use client::{Client, StaleReads};
 pub(crate) use records::RemoteStudy;
 pub(crate) use remote_blobs::RemoteSource;
 

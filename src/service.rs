@@ -45,7 +45,7 @@ pub(crate) use watcher::StudyWatcher;
 
 use crate::api::requests::StudyRef;
 use crate::api::roles::{Caller, Operation};
-use crate::cluster::Client;
+use crate::cluster::{Client, StaleReads};
 use crate::error::{ClusterError, Error};
 use crate::run::folder::RunFolder;
 use crate::system::stderr::report;
@@ -54,7 +54,7 @@ use cluster_study::ClusterStudy;
 use handle::StudyHandle;
 use local::LocalStudy;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use wallaby_train::Registry;
 
 /// The operations, on behalf of one caller. Clones share their cache and connections.
@@ -72,6 +72,8 @@ pub(crate) struct Service {
     /// Edited code or ranges become a revision of the study.
     accepts_changes: bool,
     warnings: Arc<dyn Fn(&str) + Send + Sync>,
+    /// A stale read is reported to `warnings` once.
+    stale_warning: Arc<Once>,
 }
 
 impl Service {
@@ -87,6 +89,7 @@ impl Service {
             idempotency_key: None,
             accepts_changes: false,
             warnings: Arc::new(report),
+            stale_warning: Arc::new(Once::new()),
         }
     }
 
@@ -113,7 +116,7 @@ impl Service {
     }
 
     pub(crate) fn with_warnings(self, sink: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        Self { warnings: Arc::new(sink), ..self }
+        Self { warnings: Arc::new(sink), stale_warning: Arc::new(Once::new()), ..self }
     }
 
     pub(crate) fn caller(&self) -> &Caller {
@@ -158,7 +161,7 @@ impl Service {
         Ok(match study {
             StudyRef::Local(path) => Box::new(LocalStudy(RunFolder::at(path))),
             StudyRef::Cluster(name) => Box::new(ClusterStudy {
-                client: self.client(operation)?.clone(),
+                client: self.records_client(operation)?,
                 name: name.clone(),
             }),
         })
@@ -168,6 +171,19 @@ impl Service {
     pub(crate) fn client(&self, operation: Operation) -> Result<&Arc<Client>, Error> {
         self.caller.authorize(operation)?;
         Ok(self.cluster.as_ref().ok_or(ClusterError::NotConfigured)?)
+    }
+
+    /// As [`Service::client`], for an operation that reads a study's records. A change is never
+    /// computed from stale ones; anything else warns of them.
+    fn records_client(&self, operation: Operation) -> Result<Arc<Client>, Error> {
+        let stale_reads = if operation.writes() {
+            StaleReads::Reject
+        } else {
+            let (warn, once) = (Arc::clone(&self.warnings), Arc::clone(&self.stale_warning));
+            let warning = "the cluster has no leader, so its newest records may be missing here";
+            StaleReads::Report(Arc::new(move || once.call_once(|| warn(warning))))
+        };
+        Ok(Arc::new(self.client(operation)?.with_stale_reads(stale_reads)))
     }
 
     /// As [`Service::open`], but first fails if no cluster is configured.

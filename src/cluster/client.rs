@@ -77,6 +77,17 @@ impl ApiRequest<'_> {
     }
 }
 
+/// What to do with a read that only nodes without a leader respond to. They may lack acknowledged
+/// changes, above all after a restart.
+#[derive(Clone)]
+pub(crate) enum StaleReads {
+    Accept,
+    /// Accept it, and call this.
+    Report(Arc<dyn Fn() + Send + Sync>),
+    /// Wait for a leader, up to the leader timeout.
+    Reject,
+}
+
 /// A client of one cluster. Clones share their connections and known addresses.
 #[derive(Clone)]
 pub(crate) struct Client {
@@ -86,6 +97,7 @@ pub(crate) struct Client {
     /// Known node addresses, most recently responsive first.
     addresses: Arc<Mutex<Vec<String>>>,
     leader_timeout: Duration,
+    stale_reads: StaleReads,
 }
 
 impl Client {
@@ -97,12 +109,23 @@ impl Client {
         let access = Access::of(&config, &user())?;
         let addresses = Arc::new(Mutex::new(config.seeds.clone()));
         let memory = Arc::new(ClusterPin::of(&config.secret_file));
-        Ok(Self { access, config, cluster_pin: memory, addresses, leader_timeout: LEADER_TIMEOUT })
+        Ok(Self {
+            access,
+            config,
+            cluster_pin: memory,
+            addresses,
+            leader_timeout: LEADER_TIMEOUT,
+            stale_reads: StaleReads::Accept,
+        })
     }
 
     pub(crate) fn with_leader_timeout(mut self, timeout: Duration) -> Self {
         self.leader_timeout = timeout;
         self
+    }
+
+    pub(crate) fn with_stale_reads(&self, stale_reads: StaleReads) -> Self {
+        Self { stale_reads, ..self.clone() }
     }
 
     /// A client whose actions appear under this user's name in the event log.
@@ -198,9 +221,15 @@ impl Client {
         loop {
             let round = Instant::now();
             let last_message = match self.try_cluster(&call).await {
-                Ok(Round::Responded(address, response) | Round::Stale(address, response)) => {
-                    return Ok((address, response));
-                }
+                Ok(Round::Responded(address, response)) => return Ok((address, response)),
+                Ok(Round::Stale(address, response)) => match &self.stale_reads {
+                    StaleReads::Accept => return Ok((address, response)),
+                    StaleReads::Report(report) => {
+                        report();
+                        return Ok((address, response));
+                    }
+                    StaleReads::Reject => format!("{address} may lack the newest records"),
+                },
                 Ok(Round::Leaderless(message)) => message,
                 Ok(Round::Unconfirmed(message)) => unconfirmed.insert(message).clone(),
                 Err(error) if unconfirmed.is_some() && error.is_outage() => error.to_string(),

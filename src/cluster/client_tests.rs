@@ -303,6 +303,16 @@ async fn node_with_a_leader_is_preferred_for_reads_and_writes_even_if_it_is_no_s
 }
 
 #[tokio::test]
+async fn stale_read_can_be_rejected() {
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
+    let (_port, address) = node_with_mark(&secret, Some(Leaderless::default()), &dead_address());
+    let client = client(folder.path(), &secret, &[address]).with_leader_timeout(Duration::ZERO);
+    let error = client.with_stale_reads(StaleReads::Reject).studies().await.unwrap_err();
+    assert!(matches!(error, ClusterError::NoLeader { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn without_any_leader_the_longest_history_is_read() {
     let folder = tempfile::tempdir().unwrap();
     let secret = Secret::generate();

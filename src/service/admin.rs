@@ -63,7 +63,7 @@ pub(crate) fn new_token() -> Result<String, Error> {
 impl Service {
     /// The status of one cluster study, or of all.
     pub(crate) fn status(&self, study: Option<&str>) -> Result<Vec<StudyInfo>, Error> {
-        let client = self.client(Operation::ShowLoad)?;
+        let client = self.records_client(Operation::ShowLoad)?;
         Ok(match study {
             Some(name) => vec![block_on(client.study(name))?],
             None => block_on(client.studies())?,
@@ -175,8 +175,8 @@ impl Service {
     }
 
     pub(crate) fn back_up(&self, file: &Path, request: &BackupRequest) -> Result<Ack, Error> {
-        let written =
-            block_on(back_up(self.client(Operation::BackUp)?, file, request.checkpoints))?;
+        let client = self.records_client(Operation::BackUp)?;
+        let written = block_on(back_up(&client, file, request.checkpoints))?;
         if written.missing > 0 {
             self.warn(&format!(
                 "{} blobs were on no node: checkpoints that newer ones have replaced, or data of \

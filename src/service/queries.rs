@@ -54,7 +54,8 @@ impl Service {
         self.caller.authorize(Operation::ListStudies)?;
         let runs = self.runs().map(|runs| self.overviews(runs, request.all)).transpose()?;
         let mut all: Vec<_> = runs.iter().flatten().map(Overview::to_response).collect();
-        match self.cluster.as_ref().map(|client| block_on(client.studies())).transpose() {
+        let client = self.has_cluster().then(|| self.records_client(Operation::ListStudies));
+        match client.transpose()?.map(|client| block_on(client.studies())).transpose() {
             Ok(studies) => {
                 let studies = studies.into_iter().flatten();
                 all.extend(

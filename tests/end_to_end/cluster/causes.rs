@@ -8,7 +8,7 @@ use crate::run_record::flip_byte;
 use std::time::Instant;
 use wallaby::wallaby_core::ids::Digest;
 use wallaby::wallaby_core::record::Record;
-use wallaby_actors::cluster::api_types::StudyPhase;
+use wallaby_actors::cluster::api_types::{NodeState, StudyPhase};
 
 /// The digest of a partition's blob.
 #[track_caller]
@@ -94,6 +94,31 @@ fn without_quorum_commands_report_unknown_outcome_and_status_names_missing_voter
     cluster.await_ready();
     cluster.run_ok(&["resume", test_study.name]);
     cluster.finish_and_check(&test_study);
+}
+
+#[test]
+fn without_quorum_reads_warn_and_no_change_is_decided_from_them() {
+    let mut cluster = ClusterLayout::voters(3, "").start();
+    let test_study = TestStudy { name: "ended", trials: 2, epochs: 1, ..TestStudy::default() };
+    cluster.submit(&test_study, &[]);
+    cluster.await_phase(test_study.name, StudyPhase::Ended, DEADLINE);
+    let (leader, followers) = (cluster.leader(), cluster.followers());
+    for name in followers.iter() {
+        cluster.kill(name);
+        cluster.await_state(&leader, name, &[NodeState::Left]);
+    }
+
+    for command in [["trials", "ended"], ["status", "ended"], ["backup", "stale.backup"]] {
+        let output = cluster.wallaby(&command).finish().expect(0);
+        assert_eq!(output.err.matches("newest records may be missing").count(), 1, "{command:?}");
+    }
+    cluster.wallaby(&["retry", "ended"]).finish().expect(13).expect_stderr("no leader");
+
+    for name in followers.iter() {
+        cluster.start(name);
+    }
+    cluster.await_ready();
+    cluster.wallaby(&["retry", "ended"]).finish().expect(0).expect_stderr("no failed trial");
 }
 
 #[test]

@@ -106,6 +106,11 @@ impl Operation {
         self.declaration().endpoints
     }
 
+    /// Whether one of its routes in the nodes' API is a write.
+    pub fn writes(self) -> bool {
+        self.endpoints().iter().any(|endpoint| !endpoint.method.is_safe())
+    }
+
     /// The operation that a request to the nodes' API belongs to. `path` has no query string.
     pub fn of_request(method: &Method, path: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|operation| {
