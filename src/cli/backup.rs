@@ -16,6 +16,7 @@ use wallaby_actors::cluster::node::forced_recovery::{
     ForcedRecovery, ForcedRecoveryError, RecoveryTarget,
 };
 use wallaby_actors::cluster::operations;
+use wallaby_data::diagnostic::counted;
 use wallaby_links::secret::Secret;
 use wallaby_train::Registry;
 
@@ -92,8 +93,9 @@ pub(super) fn restore(args: &RestoreArgs) -> CommandResult {
     let data = node.0.data.display();
     let at = timestamp::iso(restored.at);
     show(&format!(
-        "{data} has {} studies and {} blobs, as they were at {at}\n",
-        restored.studies, restored.blobs
+        "{data} has {} and {}, as they were at {at}\n",
+        counted(restored.studies as u64, "study", "studies"),
+        counted(restored.blobs, "blob", "blobs")
     ));
     report(&format!("what the cluster did after {at} is not in the backup"));
     if !restored.checkpoints {
@@ -148,9 +150,9 @@ pub(super) fn recover(args: &RecoverArgs) -> CommandResult {
         folded.map(|()| replayed)
     })?;
     let name = &node.0.name;
-    let studies = replayed.catalog.studies().count();
+    let studies = counted(replayed.catalog.studies().count() as u64, "study", "studies");
     let newest = timestamp::iso(replayed.newest);
-    show(&format!("{name} has {studies} studies, and its newest record is of {newest}\n"));
+    show(&format!("{name} has {studies}, and its newest record is of {newest}\n"));
     if args.lose_newest_records {
         forget_cluster(&node.0.cluster.secret_file);
         show(&format!("{name} is the only voter now; start it, and the other nodes join it\n"));

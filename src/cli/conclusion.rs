@@ -163,7 +163,7 @@ pub(super) fn no_result_reason(study: &Study) -> String {
         _ => None,
     });
     let failed = study.trials.iter().find_map(|trial| match &trial.end {
-        Some(TrialEnd::Failed(failure)) => Some(format!(": {} {failure}", trial.id)),
+        Some(TrialEnd::Failed(failure)) => Some(format!("; {}: {failure}", trial.id)),
         _ => None,
     });
     let late = ": the wall-clock budget was spent before an epoch was validated";

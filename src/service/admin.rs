@@ -18,6 +18,7 @@ use wallaby_actors::cluster::api_types::{
 use wallaby_actors::cluster::operations;
 use wallaby_core::cluster::user::User;
 use wallaby_core::ids::{Digest, Timestamp};
+use wallaby_data::diagnostic::counted;
 
 /// How long a membership change is awaited. It is recorded before that.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -187,8 +188,9 @@ impl Service {
         let file = file.display();
         let size = bytes_text(written.bytes);
         Ok(Ack::new(format!(
-            "{file}: {} studies and {} blobs, {size}",
-            written.studies, written.blobs
+            "{file}: {} and {}, {size}",
+            counted(written.studies as u64, "study", "studies"),
+            counted(written.blobs, "blob", "blobs")
         )))
     }
 }

@@ -73,7 +73,7 @@ fn study_whose_trials_all_diverge_reports_why_it_has_no_result() {
     let sandbox = Sandbox::new();
     let all = [&ONE_DIVERGES[..], &["--set", "search.space.learning_rate=[1e30]"]].concat();
     let run = sandbox.study("run", &all).finish().expect(9);
-    let run = run.expect_stderr("no trial of run has a result: trial 0 diverged");
+    let run = run.expect_stderr("no trial of run has a result; trial 0: diverged");
     assert!(!run.out.contains("best/"), "it promises no model: {run:#?}");
     assert_eq!(sandbox.list("run/best"), [""; 0]);
     sandbox.wallaby(&["best", "run"]).finish().expect(9);

@@ -44,7 +44,7 @@ fn backup_of_busy_cluster_restores_to_the_same_result() {
         let config = configuration("node1");
         let restore = ["restore", file, "--config", &config];
         let restored = cluster.sandbox.wallaby(&restore).finish().expect(0);
-        assert!(restored.out.contains("1 studies"), "{restored:?}");
+        assert!(restored.out.contains("1 study and"), "{restored:?}");
         let restored = restored.expect_stderr("is not in the backup");
         assert_eq!(
             restored.err.contains("had not ended restart"),
