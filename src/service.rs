@@ -173,7 +173,7 @@ impl Service {
         Ok(self.cluster.as_ref().ok_or(ClusterError::NotConfigured)?)
     }
 
-    /// As [`Service::client`], for an operation that reads a study's records. A change is never
+    /// As [`Service::client`], for an operation that reads journal records. A change is never
     /// computed from stale ones; anything else warns of them.
     fn records_client(&self, operation: Operation) -> Result<Arc<Client>, Error> {
         let stale_reads = if operation.writes() {

@@ -289,6 +289,9 @@ def output_of(arguments: list[str], code: Optional[Callable] = None) -> str:
     lines: list[str] = []
     notes: list[str] = []
     follow(arguments, lines.append, notes.append, code)
-    for note in notes if arguments[0] == "predict" else ():
-        print(note, file=sys.stderr)
+    for note in notes:
+        # `status` is polled while a cluster starts.
+        is_stale = "its newest records may be missing" in note and arguments[0] != "status"
+        if is_stale or arguments[0] == "predict":
+            print(note, file=sys.stderr)
     return "\n".join(lines)

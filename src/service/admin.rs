@@ -95,7 +95,7 @@ impl Service {
         mut from: u64,
         mut wait: Duration,
     ) -> Result<Vec<EventInfo>, Error> {
-        let client = self.client(Operation::ListEvents)?;
+        let client = self.records_client(Operation::ListEvents)?;
         let mut all = Vec::new();
         loop {
             let events = block_on(client.events(from, std::mem::take(&mut wait)))?;
@@ -145,7 +145,8 @@ impl Service {
     }
 
     pub(crate) fn users(&self) -> Result<Vec<responses::User>, Error> {
-        let users = block_on(self.client(Operation::ListUsers)?.call(operations::list_users()))?;
+        let client = self.records_client(Operation::ListUsers)?;
+        let users = block_on(client.call(operations::list_users()))?;
         let describe = |(name, user): (String, User)| responses::User {
             name,
             role: user.rights,

@@ -216,9 +216,7 @@ impl Service {
                 return Err(Error::Usage("trial: expected a note too, or `excluded`".to_owned()));
             }
             (Some(trial), Some(note)) => {
-                let count = self.view(Operation::LabelStudy, study, |snapshot| {
-                    Ok(snapshot.recorded.study.trials.len())
-                })?;
+                let count = handle.read()?.study.trials.len();
                 if trial as usize >= count {
                     let why = format!("{study} has {count} trials, numbered from 0");
                     return Err(Error::Usage(format!("--trial {trial}: {why}")));

@@ -6,7 +6,7 @@ use super::handle::{ChangeOutcome, StudyHandle, VersionFuture};
 use super::local::LOG_POLL;
 use super::training::Runnable;
 use super::{Service, StudyWatcher, Submission};
-use crate::cluster::{Client, ClusterError, RemoteStudy, block_on};
+use crate::cluster::{Client, ClusterError, RemoteStudy, StaleReads, block_on};
 use crate::error::Error;
 use crate::run::code::python_host::PythonHost;
 use crate::run::launch::{InspectedStudy, PreparedStudy};
@@ -238,7 +238,9 @@ impl StudyHandle for ClusterStudy {
 
     fn label(&self, change: LabelChange) -> Result<Label, Error> {
         block_on(self.client.call(operations::change_label(&self.name, &change)))?;
-        Ok(block_on(self.client.study(&self.name))?.label)
+        // The change is durable, even if the leader is lost now.
+        let client = self.client.with_stale_reads(StaleReads::Accept);
+        Ok(block_on(client.study(&self.name))?.label)
     }
 
     fn set_priority(&self, priority: u32) -> Result<(), Error> {

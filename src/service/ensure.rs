@@ -71,7 +71,10 @@ impl Service {
                 return self.proceed(file, &*handle, name, &recorded);
             }
             if self.accepts_changes
-                && self.open(Operation::BeginStudy, &numbered(first, number + 1))?.read().is_err()
+                && self
+                    .open(Operation::BeginStudy, &numbered(first, number + 1))?
+                    .read()
+                    .is_err_and(|error| has_not_started(&error))
             {
                 return Err(Error::Unfit(format!(
                     "{name} cannot continue with these changes, and is left as it was: the data has changed"

@@ -17,6 +17,7 @@ use crate::system::atomic_file::write_out;
 use crate::system::scratch::ScratchDir;
 use crate::trackers::{Mlflow, TensorBoard, mlflow_server, replay_into};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use wallaby_core::study::Phase;
 
@@ -59,7 +60,7 @@ impl Service {
 
     /// Reads a cluster study in order to follow it.
     pub(crate) async fn watch(&self, name: &str) -> Result<StudyWatcher, Error> {
-        StudyWatcher::start(self.records_client(Operation::FollowStudy)?, name).await
+        StudyWatcher::start(Arc::clone(self.client(Operation::FollowStudy)?), name).await
     }
 
     /// `out` defaults to a subfolder of the run. With `follow`, a tracker is fed until the study ends.

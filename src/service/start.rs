@@ -3,7 +3,7 @@
 use super::Service;
 use super::training::Runnable;
 use crate::api::roles::Operation;
-use crate::cluster::block_on;
+use crate::cluster::{StaleReads, block_on};
 use crate::error::Error;
 use crate::report::data_table::data_table;
 use crate::run::advice::study_warnings;
@@ -47,7 +47,8 @@ impl Service {
         let inspection = match data_of {
             None => inspect_with_shards(file, on_rows, find_shards)?,
             Some(other) => {
-                let client = self.client(Operation::ShowStudy)?;
+                let client =
+                    self.client(Operation::ShowStudy)?.with_stale_reads(StaleReads::Reject);
                 let records = block_on(client.records(other, 0, Duration::ZERO))?;
                 let Some(Record::StudyCreated(creation)) =
                     records.first().map(|entry| &entry.record)

@@ -18,7 +18,7 @@ use crate::study_file::StudyFile;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState};
 use wallaby_core::ids::Digest;
-use wallaby_core::record::Record;
+use wallaby_core::record::{JournalEntry, Record};
 use wallaby_core::resources::{Capacity, Request};
 use wallaby_core::spec::PolicyKind;
 use wallaby_core::study::{Phase, Study};
@@ -63,13 +63,8 @@ impl Service {
         }
         let device = check_nodes(&file, &nodes, &*self.warnings)?;
         let name = options.name.clone().unwrap_or_else(|| file.name.clone());
-        // Usually there is no such study. Any other error recurs below.
-        let mut stored = Vec::new();
-        while let Ok(page) = block_on(client.records(&name, stored.len() as u64, Duration::ZERO))
-            && !page.is_empty()
-        {
-            stored.extend(page);
-        }
+        let stored =
+            block_on(stored_records(&*self.records_client(Operation::BeginStudy)?, &name))?;
         let is_population = matches!(file.search.policy, PolicyKind::Population { .. });
         let is_new_kind =
             file.workload().uses_workers() || is_population && file.workload().is_user_code();
@@ -354,5 +349,18 @@ async fn nodes_after_startup(client: &Client) -> Result<Vec<NodeInfo>, ClusterEr
             result => return result,
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The records of the study with this name. Usually there is none.
+async fn stored_records(client: &Client, name: &str) -> Result<Vec<JournalEntry>, ClusterError> {
+    let mut stored = Vec::new();
+    loop {
+        match client.records(name, stored.len() as u64, Duration::ZERO).await {
+            Ok(page) if !page.is_empty() => stored.extend(page),
+            Err(error) if error.is_outage() => return Err(error),
+            // Any other error recurs in the submission.
+            _ => return Ok(stored),
+        }
     }
 }

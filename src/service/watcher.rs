@@ -1,7 +1,7 @@
 //! Follows a cluster study: fetches its records over HTTP, and reports progress as for a local run.
 
 use super::slot_activity;
-use crate::cluster::{Client, ClusterError, RemoteStudy};
+use crate::cluster::{Client, ClusterError, RemoteStudy, StaleReads};
 use crate::error::Error;
 use crate::report::progress::{ProgressReporter, SlotActivity};
 use std::sync::Arc;
@@ -23,11 +23,18 @@ impl StudyWatcher {
     /// Reads the study's records so far.
     ///
     /// # Errors
-    /// No node responds, or there is no such study.
+    /// No node responds, there is no such study, or no leader confirms that it has stopped.
     pub(crate) async fn start(client: Arc<Client>, name: &str) -> Result<Self, Error> {
         // Learn all nodes' addresses, in case the seeds go down.
         client.nodes().await?;
-        let remote = RemoteStudy::read(Arc::clone(&client), name).await?;
+        let mut remote = RemoteStudy::read(Arc::clone(&client), name).await?;
+        // A node without a leader may not know that the study has been resumed.
+        if remote.study.phase != Phase::Running {
+            let current = client.with_stale_reads(StaleReads::Reject).study(name).await?;
+            if (current.id, current.records) != (remote.info.id, remote.info.records) {
+                remote = RemoteStudy::read(Arc::clone(&client), name).await?;
+            }
+        }
         Ok(Self { client, name: name.to_owned(), remote })
     }
 

@@ -25,7 +25,7 @@ use wallaby_actors::pieces::ChannelBody;
 pub(super) const JSON: &str = "application/json";
 pub(super) const BINARY: &str = "application/octet-stream";
 
-/// The response header with warnings about what an archive omits.
+/// The response header with the warnings of a read, such as what an archive omits.
 const WARNINGS_HEADER: &str = "remarks";
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -44,6 +44,11 @@ impl ReplyContext {
     fn warnings_text(&self) -> String {
         self.warnings.lock().unwrap_or_else(PoisonError::into_inner).join("\n")
     }
+}
+
+pub(super) fn with_warnings_header(response: Response, warnings: &[String]) -> Response {
+    let text = warnings.join(" ").replace(|c| !matches!(c, ' '..='~'), " ");
+    ((!text.is_empty()).then_some([(WARNINGS_HEADER, text)]), response).into_response()
 }
 
 pub(super) trait Reply: 'static {
@@ -115,7 +120,6 @@ impl Reply for TemporaryDownload {
     fn into_response(self, reply_context: ReplyContext) -> Result<Response, Error> {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         let headers = attachment(&format!("{name}.tar"));
-        let warnings = reply_context.warnings_text().replace(|c| !matches!(c, ' '..='~'), " ");
         let (sender, chunks) = channel(4);
         let connection = BodyWriter { sender: sender.clone(), runtime: Handle::current() };
         std::thread::spawn(move || {
@@ -126,8 +130,7 @@ impl Reply for TemporaryDownload {
                 let _ = sender.blocking_send(Err(error));
             }
         });
-        let warnings = (!warnings.is_empty()).then_some([(WARNINGS_HEADER, warnings)]);
-        Ok((headers, warnings, Body::new(ChannelBody(chunks))).into_response())
+        Ok((headers, Body::new(ChannelBody(chunks))).into_response())
     }
 }
 

@@ -3,7 +3,7 @@
 use super::AppState;
 use super::openapi::OpenApiDocument;
 use super::problem::Problem;
-use super::reply::{Reply, ReplyContext};
+use super::reply::{Reply, ReplyContext, with_warnings_header};
 use crate::api::requests::StudyRef;
 use crate::api::roles::Operation;
 use crate::error::Error;
@@ -145,9 +145,14 @@ async fn handle(
     let service = service.with_idempotency_key(key).with_warnings(move |warning| {
         sink.lock().unwrap_or_else(PoisonError::into_inner).push(warning.to_owned());
     });
-    let reply_context = ReplyContext { warnings, permit: state.limits.acquire(operation).await? };
+    let permit = state.limits.acquire(operation).await?;
+    let reply_context = ReplyContext { warnings: Arc::clone(&warnings), permit };
+    let is_read = head.method.is_safe();
     let call = move || handler(&service, RawRequest { path, uri: head.uri, body }, reply_context);
-    tokio::task::spawn_blocking(call).await.map_err(|error| Error::Unexpected(error.to_string()))?
+    let outcome = tokio::task::spawn_blocking(call).await;
+    let response = outcome.map_err(|error| Error::Unexpected(error.to_string()))??;
+    let warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
+    Ok(if is_read { with_warnings_header(response, &warnings) } else { response })
 }
 
 fn invalid(detail: impl ToString) -> Problem {

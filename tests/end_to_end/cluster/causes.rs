@@ -112,7 +112,14 @@ fn without_quorum_reads_warn_and_no_change_is_decided_from_them() {
         let output = cluster.wallaby(&command).finish().expect(0);
         assert_eq!(output.err.matches("newest records may be missing").count(), 1, "{command:?}");
     }
-    cluster.wallaby(&["retry", "ended"]).finish().expect(13).expect_stderr("no leader");
+    let waiting = [
+        cluster.wallaby(&["retry", "ended"]).start(),
+        cluster.wallaby(&["wait", "ended"]).start(),
+        cluster.submission(&test_study, &[]).start(),
+    ];
+    for command in waiting {
+        command.finish().expect(13).expect_stderr("no leader");
+    }
 
     for name in followers.iter() {
         cluster.start(name);
