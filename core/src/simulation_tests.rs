@@ -202,6 +202,11 @@ fn a_trial_survives_four_accidents_while_all_other_nodes_stay_up() {
 }
 
 #[test]
+fn a_unit_that_starts_after_its_study_was_deleted_leaves_no_process() {
+    assert!(run_seed(89_224_967_525_978).deleted > 0);
+}
+
+#[test]
 fn wiped_voters_that_are_partitioned_can_bootstrap_a_second_cluster() {
     for seed in [204_935_231_862_130, 204_935_231_890_374] {
         assert_eq!(bootstrap::simulate(seed, None), Ok(2));

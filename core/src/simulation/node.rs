@@ -125,7 +125,11 @@ impl World {
         let number = self.jobs;
         let attempt = start.attempt;
         let jitter = 0.97 + 0.06 * self.rng.uniform();
-        let Some(plan) = self.plan_of(study) else { return };
+        let Some(plan) = self.plan_of(study) else {
+            // The study has been deleted. A real trainer ends every unit that it is given.
+            let stopped = Event::UnitFailed(attempt, Failure::Stopped);
+            return self.send_to_node(machine_index, NodeEvent::Ended(study, stopped, None));
+        };
         let hangs = plan.hangs;
         let size = plan.size(attempt.unit.trial);
         let mut millis =
