@@ -268,3 +268,8 @@ fn steered_studies_keep_their_best_checkpoint_and_may_give_up_on_broken_nodes() 
         assert!(run_scenario(seed, &Scenario::draw(seed)).faults > 0, "seed {seed}");
     }
 }
+
+#[test]
+fn a_study_that_changes_its_numerics_class_leaves_no_unneeded_checkpoint() {
+    assert!(run_seed(82_207_578_285_832).released > 0);
+}

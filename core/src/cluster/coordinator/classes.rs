@@ -73,9 +73,14 @@ impl Coordinator {
     }
 
     fn change_class(&mut self, id: StudyId, class: Digest) {
+        let kept = self.studies.get_live(id).map(ManagedStudy::needed_checkpoints);
         let Some(study) = self.studies.take_live(id) else { return };
         let wanted = study.desired_state;
         self.activate_in_class(class, id, study);
+        // The new engine knows only the journal, and never releases what else the old one kept.
+        for checkpoint in kept.into_iter().flatten() {
+            self.abandon(checkpoint);
+        }
         self.restore_desired_state(id, wanted);
         self.request_placement_review();
         self.copies.request_review(self.now);
