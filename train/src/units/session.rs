@@ -13,7 +13,7 @@ use crate::optimization::recipe::Recipe;
 use crate::units::batch_source::BatchSource;
 use crate::units::{inference, shuffle};
 use crate::{Architecture, Mode, Network, Unit, UnitError};
-use burn::tensor::Device;
+use burn::tensor::{Device, Tensor};
 use wallaby_data::PartitionRows;
 
 /// A network and its optimizer, in memory between two checkpoints.
@@ -89,6 +89,9 @@ impl<N: Network> TrainingSession<N> {
         let [from, to] = unit.part;
         let perceptron = self.network.as_perceptron().filter(|_| unit.device.rows().is_none());
         let mut layers = perceptron.map(CpuMlp::from_network).transpose()?;
+        if layers.is_some() {
+            free_autodiff_leaves(&device);
+        }
         for (done, rows) in batches.enumerate() {
             let lr_factor =
                 schedule.lr_factor(from + (to - from) * (done + 1) as f64 / expected as f64);
@@ -190,6 +193,12 @@ impl<N: Network> TrainingSession<N> {
     fn diverged(&self, quantity: &'static str) -> UnitError {
         UnitError::Diverged { quantity, steps: self.optimizer.steps }
     }
+}
+
+/// Burn registers each trainable tensor in a process-wide graph, and frees the entries of dropped
+/// tensors only after a backward pass. Training that bypasses autodiff has to run one.
+fn free_autodiff_leaves(device: &Device) {
+    drop(Tensor::<1>::zeros([1], device).require_grad().backward());
 }
 
 /// The exponent bits of an `f32`, which are all ones for infinity and NaN.
