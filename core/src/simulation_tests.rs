@@ -273,3 +273,8 @@ fn steered_studies_keep_their_best_checkpoint_and_may_give_up_on_broken_nodes() 
 fn a_study_that_changes_its_numerics_class_leaves_no_unneeded_checkpoint() {
     assert!(run_seed(82_207_578_285_832).released > 0);
 }
+
+#[test]
+fn no_fault_corrupts_the_only_replica_of_a_partition_while_it_moves() {
+    assert!(run_seed(160_946_117_108_500).moved > 0);
+}

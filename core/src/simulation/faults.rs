@@ -368,6 +368,11 @@ impl World {
         let data: Vec<Digest> = data.filter(elsewhere).copied().collect();
         if !data.is_empty() && self.can_spare(machine_index) {
             let blob = self.rng.pick(&data);
+            // With one replica, a partition has a second copy only until its move is complete.
+            let mut partitions = self.creations.iter().flat_map(|study| &study.manifest.partitions);
+            if self.scenario.replicas == 1 && partitions.any(|partition| partition.digest == blob) {
+                return;
+            }
             self.machines[machine_index].disk.lose(&blob);
             self.degraded.insert(blob);
         }
