@@ -15,7 +15,8 @@ fn gpu_node_runs_no_unit_of_a_study_started_on_cpu() {
     cluster.start("node1");
     cluster.await_ready();
     cluster.start_with("node2", &["--device", "wgpu"]);
-    cluster.await_ready();
+    // The node compiles its canary's kernels before it joins, which is slow on a software adapter.
+    cluster.await_ready_within(5 * DEADLINE);
     let [cpu_node, gpu_node] =
         ["node1", "node2"].map(|name| cluster.state_seen_by("node1", name).unwrap());
     assert_ne!(cpu_node.numerics, gpu_node.numerics);

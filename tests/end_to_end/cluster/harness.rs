@@ -312,8 +312,14 @@ impl Cluster {
     /// Waits until every running node sees a leader, and sees all the others as alive.
     #[track_caller]
     pub(crate) fn await_ready(&mut self) {
+        self.await_ready_within(DEADLINE);
+    }
+
+    /// [`Cluster::await_ready`] with a custom timeout.
+    #[track_caller]
+    pub(crate) fn await_ready_within(&mut self, timeout: Duration) {
         let running_nodes = self.running_nodes();
-        poll_until("the nodes see each other alive, and a leader", DEADLINE, || {
+        poll_until("the nodes see each other alive, and a leader", timeout, || {
             for name in &running_nodes {
                 if let Some(status) = self.node_mut(name).try_wait() {
                     panic!("{name} did not start: {}", describe_exit(status));
