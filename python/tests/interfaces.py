@@ -4,16 +4,19 @@ To record a release: `python interfaces.py > ../../tests/released/interfaces-VER
 """
 
 import ast
+import enum
 import inspect
 import json
 import pathlib
 import re
 import subprocess
+import sys
 import tempfile
 import urllib.request
 
 import wallaby
 import wallaby.dynamic
+import wallaby.optuna
 from wallaby.process import program
 
 STUDY = """
@@ -27,6 +30,9 @@ export runs/data-1 --format json; bench schedule --units 50"""
 REMOTE = """submit study.toml; watch data; status; status data; list; nodes; members; user list; events; show data;
 fetch data fetched"""
 INTEGRATIONS = ["ray.cluster", "spark.cluster", "lightning.WallabyCallback", "transformers.WallabyCallback"]
+INTEGRATIONS += ["ray.transform", "spark.transform"]
+# How a class is copied, pickled or printed may change.
+INTERNAL = re.compile(r"__(deepcopy|getattr|reduce|repr|str)__")
 FILES = ["run.json", "best/config.json", "best/test.json", "export/trials.json", "export/epochs.json"]
 
 
@@ -160,7 +166,14 @@ def operations(folder):
 
 def signatures(name, value):
     yield f"python {name}"
-    if inspect.isclass(value):
+    if inspect.ismodule(value):
+        for key in getattr(value, "__all__", ()):
+            yield from signatures(f"{name}.{key}", getattr(value, key))
+    elif isinstance(value, enum.EnumMeta):
+        # What it inherits depends on the version of Python.
+        yield from (f"python {name}.{it.name} = {it.value}" for it in value)
+        yield from (f"python {name}.{key}" for key in vars(value) if key[0].islower())
+    elif inspect.isclass(value):
         for key, member in inspect.getmembers(value):
             if not key.startswith("_") and not hasattr(Exception, key):
                 yield from signatures(f"{name}.{key}", member)
@@ -193,6 +206,11 @@ def integrations():
                     yield from (f"python wallaby.{name}({it.arg})" for it in function.args.kwonlyargs)
 
 
+def slurm_flags():
+    text = subprocess.check_output([sys.executable, "-m", "wallaby.slurm", "--help"], text=True)
+    return (f"flag wallaby.slurm {flag}" for flag in re.findall(r"^  (--[\w-]+)", text, re.M))
+
+
 def interfaces():
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
@@ -203,8 +221,11 @@ def interfaces():
         facts = {*commands(), *keys(folder), *outputs(folder), *operations(folder)}
     facts.update(*(signatures(f"wallaby.{name}", getattr(wallaby, name)) for name in wallaby.__all__))
     facts.update(signatures("wallaby.dynamic.Trial", wallaby.dynamic.Trial), integrations())
+    facts.update(it for it in signatures("wallaby.optuna", wallaby.optuna) if not INTERNAL.search(it))
+    facts.update(slurm_flags())
     return {fact.strip() for fact in facts}
 
 
 if __name__ == "__main__":
-    print(*sorted(interfaces()), sep="\n")
+    # Where trial numbers are keys, the first ten show the shape.
+    print(*(it for it in sorted(interfaces()) if not re.match(r"json .*\.\d{2,}\b", it)), sep="\n")

@@ -16,7 +16,7 @@ class Released(unittest.TestCase):
 
     def test_nothing_is_removed_from_a_released_interface(self):
         current, snapshots = interfaces(), sorted(TESTS.glob("released/interfaces-*.txt"))
-        self.assertGreaterEqual(len(snapshots), 3)
+        self.assertGreaterEqual(len(snapshots), 4)
         for snapshot in snapshots:
             with self.subTest(snapshot.name):
                 self.assertEqual(sorted(set(snapshot.read_text().splitlines()) - current), [])
@@ -37,12 +37,26 @@ class Released(unittest.TestCase):
     def test_the_same_call_resumes_and_extends_a_study_of_release_0_3(self):
         self.repeat_the_call_of("release-0.3")
 
-    def repeat_the_call_of(self, fixture):
+    @unittest.skipUnless(sys.platform == "linux", "the fixture refers to /proc")
+    def test_the_same_calls_resume_and_extend_the_studies_of_release_0_4(self):
+        self.repeat_the_call_of("release-0.4")
+        # A function's study names its project's folder, so in another one it is found but not extended.
+        self.repeat_the_call_of("release-0.4", "call_function.py", "called_function", budgets=["2"])
+
+    def test_optuna_studies_of_release_0_4_open_whole_and_continue_in_every_storage(self):
+        with tempfile.TemporaryDirectory() as folder:
+            subprocess.run(["tar", "-xzf", TESTS / "fixtures/release-0.4.tar.gz"], cwd=folder, check=True)
+            before = pathlib.Path(folder, "expected/call_optuna.txt").read_text().splitlines()
+            printed = subprocess.check_output([sys.executable, "call_optuna.py", "1"], cwd=folder, text=True)
+            self.assertEqual([line for line in printed.splitlines() if line in before], before)
+            self.assertEqual(len(printed.splitlines()), len(before) + 3)
+
+    def repeat_the_call_of(self, fixture, script="call.py", runs="called", budgets=("2", "3")):
         with tempfile.TemporaryDirectory() as folder:
             subprocess.run(["tar", "-xzf", TESTS / f"fixtures/{fixture}.tar.gz"], cwd=folder, check=True)
-            (stored,) = (it.parent for it in pathlib.Path(folder).glob("called/*/run.json"))
+            (stored,) = (it.parent for it in pathlib.Path(folder).glob(f"{runs}/*/run.json"))
             before = call("hashes", stored)
-            for trials in ("2", "3"):
-                printed = subprocess.check_output([sys.executable, "call.py", trials], cwd=folder, text=True)
-                self.assertEqual(printed.split()[-2:], [f"called/{stored.name}", trials])
+            for trials in budgets:
+                printed = subprocess.check_output([sys.executable, script, trials], cwd=folder, text=True)
+                self.assertEqual(printed.split()[-2:], [f"{runs}/{stored.name}", trials])
                 self.assertTrue(call("hashes", stored).startswith(before))

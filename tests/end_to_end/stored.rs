@@ -16,7 +16,7 @@ const FORMATS: std::ops::RangeInclusive<u16> = 1..=3;
 /// Every fixture with all kinds of runs and a cluster, and the format of its records.
 fn fixtures() -> impl Iterator<Item = (String, u16)> {
     let of_formats = FORMATS.map(|format| (format!("format-{format}"), format));
-    of_formats.chain([("release-0.3".to_owned(), 3)])
+    of_formats.chain(["release-0.3", "release-0.4"].map(|name| (name.to_owned(), 3)))
 }
 
 fn unpack(format: impl std::fmt::Display) -> Sandbox {

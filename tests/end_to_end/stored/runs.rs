@@ -52,7 +52,31 @@ fn transform_version_3_and_least_squares_are_read_resumed_and_extended() {
 
 #[test]
 fn every_run_of_release_0_3_is_read_resumed_and_extended() {
-    let sandbox = || unpack_fixture("release-0.3");
+    every_run_continues("release-0.3");
+}
+
+#[test]
+fn every_run_of_release_0_4_is_read_resumed_and_extended() {
+    every_run_continues("release-0.4");
+}
+
+#[test]
+fn a_killed_command_of_release_0_4_resumes_from_its_checkpoint_folder() {
+    let sandbox = unpack_fixture("release-0.4");
+    for run in ["resuming-1", "resuming-2"] {
+        sandbox.copy(&format!("runs/{run}"), run);
+        assert_matches_fixture(&sandbox, run, run);
+    }
+    succeed(&sandbox, "run resuming.json");
+    assert_continued(&sandbox, "resuming-2", "runs/resuming-2", 2);
+    assert_eq!(sandbox.read("trained.log"), "2 3\n2 4\n");
+    assert_eq!(sandbox.read("runs/resuming-2/best/files/weights"), "2 1\n2 2\n2 3\n2 4\n");
+    succeed(&sandbox, "weights runs/resuming-1 0 --files kept");
+    assert_eq!(sandbox.read("kept/state/epoch"), "4\n");
+}
+
+fn every_run_continues(fixture: &str) {
+    let sandbox = || unpack_fixture(fixture);
     for study in ["network", "trees", "function"] {
         continues(&sandbox(), 3, study, 6);
     }
