@@ -22,6 +22,7 @@ mod evidence;
 mod fault_free;
 #[cfg(target_os = "linux")]
 mod firewalls;
+mod first_steps;
 mod freezes;
 pub(crate) mod harness;
 mod heterogeneous;

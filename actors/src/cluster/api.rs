@@ -67,7 +67,12 @@ pub(crate) fn router(context: ApiContext) -> Router {
         };
         // Outermost, because forwarding reads the body too.
         let limit = from_fn_with_state(route.body_bytes_max as u64, reject_oversized);
-        router = router.route(route.path, handler.route_layer(limit));
+        let mut handler = handler.route_layer(limit);
+        let pattern = operations::routing_pattern(route.path);
+        if pattern != route.path {
+            handler = handler.route_layer(from_fn_with_state(route.path, require_path));
+        }
+        router = router.route(pattern, handler);
     }
     router
         .route_layer(from_fn_with_state(context.clone(), proxy::mark_leaderless))
@@ -76,6 +81,14 @@ pub(crate) fn router(context: ApiContext) -> Router {
         .merge(blobs)
         .layer(map_response_with_state(context, add_cluster_headers))
         .layer(from_fn(metrics::count_response))
+}
+
+/// Confines a handler that is mounted under a wider pattern to its own path.
+async fn require_path(State(path): State<&'static str>, request: Request, next: Next) -> Response {
+    if request.uri().path() != path {
+        return StatusCode::METHOD_NOT_ALLOWED.into_response();
+    }
+    next.run(request).await
 }
 
 /// Responds with 413 to a request that announces more than `bytes_max`, without asking for its body.

@@ -12,6 +12,7 @@ mod declaration;
 mod request;
 
 pub use super::changes::event_request;
+pub(super) use declaration::routing_pattern;
 pub use declaration::{Endpoint, Pool, Rest};
 pub use request::{Body, Encoded, Request, RequestBody, ResponseBody};
 

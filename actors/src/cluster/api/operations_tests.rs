@@ -80,16 +80,34 @@ fn a_request_outside_the_list_has_no_operation() {
     }
 }
 
+fn paths_overlap(first: &str, second: &str) -> bool {
+    let left: Vec<&str> = first.split('/').collect();
+    let right: Vec<&str> = second.split('/').collect();
+    let agree = |(a, b): (&&str, &&str)| a == b || a.starts_with('{') || b.starts_with('{');
+    left.len() == right.len() && left.iter().zip(&right).all(agree)
+}
+
+/// Otherwise the narrower route would hide a study, node or user whose name is a part of it.
+#[test]
+fn no_path_matches_two_routes() {
+    let rest = Operation::ALL.iter().filter_map(|operation| Some(operation.rest()?.path));
+    let mut patterns: BTreeSet<&str> = rest.collect();
+    for Endpoint { path, .. } in all_endpoints() {
+        let pattern = routing_pattern(path);
+        assert!(pattern == *path || !path.contains('{'), "{path} cannot be told from {pattern}");
+        patterns.insert(pattern);
+    }
+    for pattern in &patterns {
+        let overlapping = patterns.iter().filter(|other| paths_overlap(pattern, other));
+        assert_eq!(overlapping.count(), 1, "{pattern}");
+    }
+}
+
 /// Otherwise a request could be authorised as one operation and handled as another.
 #[test]
 fn no_request_matches_two_endpoints() {
     let overlap = |first: &Endpoint, second: &Endpoint| {
-        let left: Vec<&str> = first.path.split('/').collect();
-        let right: Vec<&str> = second.path.split('/').collect();
-        let agree = |(a, b): (&&str, &&str)| a == b || a.starts_with('{') || b.starts_with('{');
-        first.method == second.method
-            && left.len() == right.len()
-            && left.iter().zip(&right).all(agree)
+        first.method == second.method && paths_overlap(first.path, second.path)
     };
     for endpoint in all_endpoints() {
         let overlapping = all_endpoints().filter(|other| overlap(endpoint, other));

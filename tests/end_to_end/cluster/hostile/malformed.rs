@@ -120,6 +120,7 @@ pub(super) fn bad_requests(wire: &RawClient, node: SocketAddr, member: &str) {
     assert_eq!(none.status, 200, "{}", none.text);
     assert_rejected(wire, node, "GET /v1/creations/4294967295", b"", &[404]);
     assert_rejected(wire, node, "GET /v1/creations/4294967296", b"", &[400]);
+    assert_eq!(wire.request(node, "POST /v1/studies/digits", b"{}").status, 405);
     assert_rejected(wire, node, "POST /v1/studies/digits/explode", b"", &[404]);
     assert_rejected(wire, node, "DELETE /v1/studies/digits%2F..", b"", &[404]);
     assert_rejected(wire, node, "DELETE /v1/nodes/node1", b"", &[404]);

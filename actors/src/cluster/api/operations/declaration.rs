@@ -80,6 +80,17 @@ impl Endpoint {
     }
 }
 
+/// The pattern under which the router mounts `path`.
+///
+/// The router chooses a path before it looks at the method, so `POST /v1/studies/plan` would hide
+/// `GET /v1/studies/{name}` from a study named `plan`. A fixed path that also fits another
+/// endpoint's parameters therefore shares that endpoint's pattern.
+pub(crate) fn routing_pattern(path: &'static str) -> &'static str {
+    let mut endpoints = DECLARATIONS.iter().flat_map(|declaration| declaration.endpoints);
+    let wider = endpoints.find(|other| other.path != path && other.matches(&other.method, path));
+    wider.map_or(path, |endpoint| endpoint.path)
+}
+
 impl Operation {
     fn declaration(self) -> &'static Declaration {
         &DECLARATIONS[self as usize]
