@@ -61,7 +61,7 @@ def main() -> None:
                 (root / shard).write_text(f"{at} {shard}")
             flags = f"--name n{at} --listen {address} --slots 1 --user {os.geteuid()} --memory 1GB".split()
             paths = ["--data", f"{name}/n{at}", "--data-roots", str(root), "--python", sys.executable]
-            command = [options.wallaby, "node", *flags, *paths]
+            command = [options.wallaby, "node", "--voters=1", *flags, *paths]
             nodes.append(subprocess.Popen(command, env=client, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
             stack.enter_context(nodes[-1])
             stack.callback(nodes[-1].kill)

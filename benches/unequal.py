@@ -64,7 +64,7 @@ def cluster(wallaby: str, folder: pathlib.Path, slowdowns: list[str]) -> Iterato
             flags = f"--name n{number} --listen {address} --slots 2 --env SLOWDOWN --user {os.geteuid()}"
             paths = ["--data", f"{folder}/n{number}", "--python", sys.executable]
             node = subprocess.Popen(
-                [wallaby, "node", *flags.split(), *paths],
+                [wallaby, "node", "--voters=1", *flags.split(), *paths],
                 env={**client, "SLOWDOWN": slowdown},
                 stdout=subprocess.PIPE,
                 stderr=subprocess.DEVNULL,

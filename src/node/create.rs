@@ -13,13 +13,15 @@ use wallaby_util::private;
 /// The secret's file name in a cluster's folder.
 pub(crate) const SECRET: &str = "cluster.secret";
 
-const SAMPLE: &str = r#"# A single-node cluster. Every key is also a flag of `wallaby node` and a variable,
+const SAMPLE: &str = r#"# As it is, this runs one node. For several machines, set seeds, name and listen.
+# Every key is also a flag of `wallaby node` and a variable,
 # for example WALLABY_NODE_SLOTS: flags override variables, which override this file.
 
 [cluster]                             # the same on all nodes, and all that a client needs
 secret_file = "cluster.secret"        # relative to this file
 seeds = ["127.0.0.1:7701"]            # addresses of some nodes; any live one is enough
-voters = 1                            # how many nodes vote, 1, 3, 5 or 7: more than half must run
+voters = "auto"                       # how many nodes vote, 1, 3, 5 or 7: more than half must run;
+                                      # "auto" is 3, or 1 if the only seed is a loopback address
 replicas = 2                          # how many nodes hold each partition of the data
 
 [node]                                # each node has its own
@@ -118,6 +120,22 @@ mod tests {
         assert!(Secret::read(&client.secret_file).is_ok());
         let node = NodeConfig::read(Some(&config), &ConfigOverrides::none()).unwrap();
         assert_eq!((node.name.as_str(), node.cluster), ("node1", client));
+    }
+
+    #[test]
+    fn sample_has_one_voter_alone_and_three_with_other_machines() {
+        for (seeds, voters) in [
+            ("'127.0.0.1:7701'", 1),
+            ("'localhost:7701'", 1),
+            ("'[::1]:7701'", 1),
+            ("'10.0.0.1:7701'", 3),
+            ("'node1:7701'", 3),
+            ("'127.0.0.1:7701', '127.0.0.1:7702'", 3),
+        ] {
+            let text = SAMPLE.replace("[\"127.0.0.1:7701\"]", &format!("[{seeds}]"));
+            let node = NodeConfig::parse(&text, FILE, &ConfigOverrides::none(), None).unwrap();
+            assert_eq!(node.voters, voters, "{seeds}");
+        }
     }
 
     #[test]

@@ -68,6 +68,12 @@ pub(super) fn is_unspecified(address: &str) -> bool {
     address.parse().is_ok_and(|address: SocketAddr| address.ip().is_unspecified())
 }
 
+/// Whether only this machine can reach the address.
+pub(super) fn is_loopback(address: &str) -> bool {
+    address.starts_with("localhost:")
+        || address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
+}
+
 fn is_address(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else { return false };
     // Only a bracketed IPv6 address may contain colons.

@@ -115,7 +115,8 @@ impl NodeConfig {
         let section = Section::of(&root, "cluster", &mut report);
         section.reject_unknown_keys(&mut report);
         let cluster = cluster(&section, folder, &mut report);
-        let voters = section.get("voters").and_then(|field| voters(&field, &mut report));
+        let voters =
+            section.get("voters").and_then(|field| voters(&field, &cluster.seeds, &mut report));
         let replace_after = section.get("replace_after");
         let replace_after = replace_after.and_then(|field| duration(&field, &mut report));
         let replicas = section.get("replicas");
@@ -246,12 +247,17 @@ fn is_numbered(data: &Field<'_>) -> bool {
     matches!(&data.node.content, NodeValue::Text(text) if text.contains(names::NUMBER))
 }
 
-/// How many nodes vote: a number, or the length of a list of names.
-fn voters(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<u32> {
+/// How many nodes vote: a number, `auto`, or the length of a list of names. `auto` depends only on
+/// the seeds, which all nodes share, so that they agree on it.
+fn voters(field: &Field<'_>, seeds: &[String], report: &mut DiagnosticSink) -> Option<u32> {
     let is_name =
         |node: &TreeNode| matches!(&node.content, NodeValue::Text(name) if names::is_valid(name));
     let count = match &field.node.content {
         NodeValue::Int(number) => u32::try_from(*number).ok(),
+        NodeValue::Text(text) if text == "auto" => match seeds {
+            [seed] if address::is_loopback(seed) => Some(1),
+            _ => Some(DEFAULT_VOTERS),
+        },
         NodeValue::List(items) if items.iter().all(is_name) => {
             tracing::warn!(
                 voters = items.len(),

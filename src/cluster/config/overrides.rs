@@ -99,6 +99,7 @@ fn node(key: &str, origin: Origin, text: &str) -> TreeNode {
             NodeValue::Bool(text.trim() == "true")
         }
         ("cpus" | "replicas" | "slots" | "user" | "voters", Ok(number)) => NodeValue::Int(number),
+        ("voters", _) if text.trim() == "auto" => return part(text),
         ("data_roots" | "env" | "seeds" | "voters", _) => {
             NodeValue::List(text.split(',').map(part).collect())
         }

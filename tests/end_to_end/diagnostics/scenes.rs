@@ -138,7 +138,7 @@ pub(super) const ERROR_CASES: &[ErrorCase] = &[
         setup: Setup::Other(|sandbox, command| {
             call(sandbox, "cluster init new").expect(0);
             let config = sandbox.read("new/cluster.toml");
-            let config = config.replace("voters = 1", "voters = 2");
+            let config = config.replace("voters = \"auto\"", "voters = 2     ");
             sandbox.write("new/cluster.toml", config.replace("replicas =", "replica ="));
             Some(call(sandbox, command))
         }),
