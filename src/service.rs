@@ -20,6 +20,7 @@ pub(crate) mod job;
 mod local;
 mod models;
 mod queries;
+mod quorum;
 mod revise;
 mod shards;
 mod slot_activity;

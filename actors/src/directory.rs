@@ -28,6 +28,8 @@ pub(crate) mod keys {
     pub(crate) const BACKS: &str = "backs";
     /// How many entries the node's journal has.
     pub(crate) const STORED: &str = "stored";
+    /// Present if it is the archive node.
+    pub(crate) const ARCHIVE: &str = "archive";
     /// With how many voters it would bootstrap a cluster.
     pub(crate) const VOTERS: &str = "voters";
     pub(crate) const PID: &str = "pid";

@@ -29,7 +29,7 @@ pub(super) struct MembersArgs {
     action: Option<Action>,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Print a JSON object: cluster, voters, members (id, name, role, state, since, behind, silent_seconds, demoted)
+    /// Print a JSON object: cluster, voters, members (id, name, role, state, since, behind, silent_seconds, demoted, archive)
     #[arg(long)]
     json: bool,
 }

@@ -58,6 +58,9 @@ pub(super) fn status(args: &StatusArgs, registry: &Registry) -> CommandResult {
         // Ignore errors: the nodes are needed only for advice.
         let nodes = service.nodes().unwrap_or_default();
         show(&problem_lines(&nodes));
+        if let Some(warning) = service.quorum_warning() {
+            show(&format!("{warning}\n"));
+        }
         for study in studies.iter().filter(|study| study.lag_limit.is_some()) {
             idle_slots(study, &nodes)
                 .inspect(|advice| show(&format!("{}: {advice}\n", study.name)));

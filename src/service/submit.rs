@@ -202,6 +202,9 @@ impl Service {
         {
             self.warn(&advice);
         }
+        if let Some(warning) = self.quorum_warning() {
+            self.warn(&warning);
+        }
         let study = sent.study;
         let UploadProgress { blobs, bytes, .. } = sent.upload;
         Ok(Submitted {

@@ -5,7 +5,7 @@ use super::binding::JsonBody;
 use super::context::ApiContext;
 use super::nodes::{require_quorum_without, state_of};
 use super::rejection::ApiRejection;
-use crate::directory::{DirectoryEntry, NodeLiveness};
+use crate::directory::{DirectoryEntry, NodeLiveness, keys};
 use crate::scheduler::LeaderRequest;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -72,6 +72,7 @@ fn info(
         behind,
         silent_seconds: silent.map(|listing| listing.time_in_state().as_secs()),
         demoted: members.is_demoted(node),
+        archive: listing.as_ref().is_some_and(|listing| listing.value(keys::ARCHIVE).is_some()),
     }
 }
 

@@ -79,6 +79,9 @@ pub struct MemberInfo {
     pub silent_seconds: Option<u64>,
     /// Whether it votes only if there are too few other nodes.
     pub demoted: bool,
+    /// Whether it is the archive node. Left out before 0.5.
+    #[serde(default)]
+    pub archive: bool,
 }
 
 /// `PUT /v1/members/voters`.

@@ -162,6 +162,9 @@ fn gossip_args(
         (keys::MEMORY.to_owned(), args.memory.memory.to_string()),
     ]);
     values.extend(own_protocols());
+    if args.is_archive {
+        values.insert(keys::ARCHIVE.to_owned(), true.to_string());
+    }
     if let Some(web) = &args.web {
         values.insert(keys::WEB.to_owned(), web.clone());
     }
