@@ -22,6 +22,7 @@ mod hashes;
 mod help;
 mod label;
 mod list;
+mod local_paths;
 mod login;
 mod logs;
 mod man;
@@ -207,9 +208,12 @@ pub fn main(registry: Registry) -> ExitCode {
         init_logging("off");
         return exit_code(ask_tell::serve(&registry).map(|()| Code::Done));
     }
-    let matches = help::grouped(Cli::command()).get_matches();
+    let matches = help::grouped(local_paths::rejecting_urls(Cli::command())).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     init_logging(cli.command.default_log_filter());
+    if let Err(error) = local_paths::check_variables() {
+        return exit_code(Err(error));
+    }
     let outcome = match cli.command {
         Command::Run(args) => run::run(&args, &registry),
         Command::Check(args) => check::check(&args, &registry),

@@ -132,6 +132,12 @@ impl Source {
             return self.detect_reader(vec![file], hints);
         }
         let path = self.folder.join(&self.path);
+        if wallaby_util::local_path::is_url(self.path.as_ref()) && !path.exists() {
+            let problem =
+                "expected a local path, or a URL that starts with https://, http:// or s3://";
+            let source = std::io::Error::other(problem);
+            return Err(DataError::Read { path: wallaby_http::redacted(&self.path), source });
+        }
         let may_be_image_folder = match self.format {
             Some(format) => format == Format::Images,
             None => path.is_dir() && !locate::has_tables(&path)?,

@@ -20,6 +20,7 @@ from collections.abc import Iterator
 from typing import Any, Callable, Optional, TypeVar, Union
 
 from . import frames, keeper
+from ._paths import local_path
 from .keeper import Settings
 from .process import StudyFailed, output_of, program
 from .study import Study
@@ -51,7 +52,7 @@ class Cluster(abc.ABC):
     def __init__(self, path: Union[str, os.PathLike[str]], host: str, nodes: int, timeout: float):
         if nodes < 1:
             raise ValueError(f"nodes is {nodes}, expected at least 1")
-        self.path, self.nodes = pathlib.Path(path).absolute(), nodes
+        self.path, self.nodes = local_path("folder", path).absolute(), nodes
         self._host, self._timeout = host, timeout
         self._store: Optional[pathlib.Path] = None
         self._settings: Settings = {}

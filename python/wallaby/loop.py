@@ -3,7 +3,6 @@
 import contextlib
 import json
 import os
-import pathlib
 import select
 import signal
 import socket
@@ -16,6 +15,7 @@ from collections.abc import Iterator
 from typing import Any, Optional, Union
 
 from . import programs
+from ._paths import local_path
 from .plan import Plan
 from .process import Program, StudyFailed, words_of
 from .scratch import ScratchFolder
@@ -75,7 +75,7 @@ class Loop:
         earlier = _LOOPS.get(place + name)
         if earlier is not None:
             earlier.close()
-        start = Start(plan, pathlib.Path(folder))
+        start = Start(plan, local_path("folder", folder))
         start.prepare(accept_changes)
         self.study = Study(start.path)
         self.study._attach(start)

@@ -10,6 +10,7 @@ from typing import Any, Callable, Optional, Union
 import ray
 
 from . import frames
+from ._paths import local_path
 from .keeper import Settings
 from .launch import Cluster
 from .scoring import OutputColumns, Scorer
@@ -57,7 +58,7 @@ def cluster(
         **options,
     }
     made.tasks = {}
-    made._store = pathlib.Path(store or made.path / "data").absolute()
+    made._store = local_path("store", store or made.path / "data").absolute()
     if any("runtime_resources" in it.parts for it in (made.path, made._store)):
         warnings.warn(
             f"{made.path} is in Ray's copy of --working-dir, which Ray may delete and which other hosts do not "

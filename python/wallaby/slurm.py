@@ -13,6 +13,7 @@ import sys
 from typing import Any, Optional
 
 from . import keeper
+from ._paths import local_path
 from .keeper import Settings
 from .launch import Cluster
 from .process import StudyFailed, output_of, program
@@ -75,7 +76,7 @@ def _interrupt(number: int, _: Any) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m wallaby.slurm", description=__doc__)
     parser.add_argument("study", help="the study file")
-    parser.add_argument("--run", type=pathlib.Path, required=True, help="the run folder, on a shared file system")
+    parser.add_argument("--run", required=True, help="the run folder, on a shared file system")
     parser.add_argument(
         "--set", action="append", default=[], metavar="KEY=VALUE", help="override a key of the file"
     )
@@ -83,12 +84,16 @@ def main() -> int:
     parser.add_argument("--scratch", help="node-local folder for data and checkpoints; default: $TMPDIR")
     parser.add_argument("--timeout", type=float, default=120, help="seconds to wait for the nodes; default: 120")
     given = parser.parse_args()
+    try:
+        run = local_path("--run", given.run).absolute()
+        local_path("--scratch", given.scratch or "")
+    except ValueError as error:
+        parser.error(str(error))
     if "SLURM_JOB_NODELIST" not in os.environ:
         parser.error("expected a Slurm allocation: run this in a batch script, or under salloc")
     if int(os.environ.get("SLURM_STEP_NUM_TASKS", 1)) > 1:
         parser.error("it starts its own job steps: run it once, without srun")
     signal.signal(signal.SIGTERM, _interrupt)
-    run = given.run.absolute()
     cluster = _Slurm(run.with_name(f"{run.name}.cluster"), given.scratch, given.timeout)
     is_ours = (run / "run.json").exists() and cluster.path.exists()
     if run.exists() and not is_ours and (not run.is_dir() or any(run.iterdir())):

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Any, Callable, Optional, Union
 
 from . import frames
+from ._paths import local_path
 from .keeper import Settings
 from .launch import Cluster
 from .scoring import OutputColumns, Scorer
@@ -47,7 +48,7 @@ class _Spark(Cluster):
         self.cpus = int(context.getConf().get("spark.task.cpus", "1"))
         nodes = _task_slots(context, self.cpus) if nodes is None else nodes
         super().__init__(folder, context.getConf().get("spark.driver.host"), nodes, timeout)
-        self._store = pathlib.Path(store or self.path / "data").absolute()
+        self._store = local_path("store", store or self.path / "data").absolute()
 
     def _is_in_the_way(self) -> bool:
         tracker = self.context.statusTracker()

@@ -16,6 +16,7 @@ import sys
 from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
 from . import dynamic, foreign_names, recorded_class, scoring, source
+from ._paths import local_path
 from .choices import Choices, study_file_syntax
 from .foreign_names import explaining_arguments
 from .manifest import Manifest
@@ -100,6 +101,7 @@ def run(
     Raises:
         StudyFailed: The study is invalid or cannot run, or no trial has a result.
     """
+    folder = local_path("folder", folder)
     keys = {
         "objective.metric": metric,
         "objective.direction": _direction(direction),
@@ -228,7 +230,7 @@ class Study:
     """A local run, `Study("runs/digits-1")`, or a study on a cluster, `Study("digits", cluster="my-cluster")`."""
 
     def __init__(self, path: Union[str, os.PathLike], cluster: Optional[str] = None):
-        self.path = pathlib.Path(path)
+        self.path = local_path("path", path)
         self.cluster = cluster
         self._code: Optional[Callable] = None
         self._forked: Optional[Callable] = None

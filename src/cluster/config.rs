@@ -145,7 +145,7 @@ fn path(
 ) -> PathBuf {
     let field = section.require(key, expected, report);
     let read = |field: Field<'_>| {
-        let text = field.text(expected, report)?;
+        let text = field.local_path(expected, report)?;
         let is_from_file = matches!(field.node.origin, Origin::Line(..) | Origin::File);
         Some(if is_from_file { folder.join(text) } else { PathBuf::from(text) })
     };

@@ -262,7 +262,7 @@ fn folds(section: &Section<'_>, is_class: bool, report: &mut DiagnosticSink) -> 
 }
 
 fn source(section: &Section<'_>, folder: &str, report: &mut DiagnosticSink) -> Source {
-    let base = section.get("folder").and_then(|field| field.text("a folder", report));
+    let base = section.get("folder").and_then(|field| field.local_path("a folder", report));
     let folder = base.unwrap_or(folder);
     let path = section.require("path", "a data file, a folder or a URL", report);
     let path = path.and_then(|field| field.text("a data file, a folder or a URL", report));

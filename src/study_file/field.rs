@@ -75,6 +75,20 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// A path on this machine.
+    pub(crate) fn local_path(
+        &self,
+        expected: &str,
+        report: &mut DiagnosticSink,
+    ) -> Option<&'a str> {
+        let text = self.text(expected, report)?;
+        if let Err(problem) = wallaby_util::local_path::check(text.as_ref()) {
+            self.reject(problem, report);
+            return None;
+        }
+        Some(text)
+    }
+
     pub(crate) fn boolean(&self, report: &mut DiagnosticSink) -> Option<bool> {
         match self.node.content {
             NodeValue::Bool(flag) => Some(flag),

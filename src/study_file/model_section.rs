@@ -143,6 +143,11 @@ fn check_program<'a>(
         field.reject(problem, report);
     }
     let configured = model.fixed.get(FOLDER).and_then(Value::as_text).unwrap_or(".");
+    if let Some(field) = section.get(FOLDER)
+        && let Err(problem) = wallaby_util::local_path::check(configured.as_ref())
+    {
+        field.reject(problem, report);
+    }
     let path = Path::new(folder).join(configured);
     let path = std::path::absolute(&path).unwrap_or(path);
     model.fixed.insert(FOLDER.to_owned(), Value::Text(path.display().to_string()));

@@ -203,7 +203,8 @@ pub(super) fn known(
 ) -> Vec<String> {
     let Some(field) = section.get("known") else { return Vec::new() };
     let path = |item: Field<'_>| {
-        let path = Path::new(folder).join(item.text("a run folder or a table of trials", report)?);
+        let path =
+            Path::new(folder).join(item.local_path("a run folder or a table of trials", report)?);
         let absolute = std::path::absolute(&path).unwrap_or(path);
         absolute.into_os_string().into_string().ok()
     };

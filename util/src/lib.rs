@@ -4,6 +4,7 @@
 pub mod atomic_file;
 pub mod backoff;
 pub mod jitter;
+pub mod local_path;
 pub mod private;
 pub mod scratch;
 #[doc(hidden)]

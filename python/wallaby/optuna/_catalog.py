@@ -10,6 +10,7 @@ import urllib.parse
 import warnings
 from typing import Any, Callable, Optional
 
+from .._paths import local_path
 from ._client import FUNCTION, Client
 from ._interop import error, installed, require
 from ._storage_file import StorageFile
@@ -41,6 +42,7 @@ class Catalog:
         if sqlite and sqlite[1] not in (None, "", ":memory:"):
             path = sqlite[1]
         if path:
+            path = local_path("the storage's file", path)
             self._file = StorageFile(pathlib.Path(os.path.realpath(path)), is_sqlite=bool(sqlite))
         elif sqlite or type(storage).__name__ == "InMemoryStorage":
             self._memory = {} if isinstance(storage, str) else vars(storage).setdefault("_wallaby_studies", {})

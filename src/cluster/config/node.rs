@@ -180,7 +180,7 @@ impl NodeConfig {
             memory: memory.and_then(|field| memory_bytes(&field, &mut report)),
             python: python.and_then(|field| {
                 let expected = "expected an interpreter, such as /usr/bin/python3";
-                field.text(expected, &mut report).map(PathBuf::from)
+                field.local_path(expected, &mut report).map(PathBuf::from)
             }),
             user: user.and_then(|field| field.integer(0..=USER_MAX, &mut report)),
             env: section
