@@ -39,6 +39,9 @@ python: ""
 # The size of /dev/shm for user code, such as a DataLoader's workers. Its use counts against the memory limit.
 shmSize: 2Gi
 
+# The DNS domain of the Kubernetes cluster. If it is empty, a new pod waits until DNS knows its name.
+clusterDomain: cluster.local
+
 # More flags of `wallaby node`, and more variables.
 extraArgs: []
 env: []

@@ -159,7 +159,7 @@ pub struct Gossip {
 
 impl Gossip {
     /// Starts listening and contacting the seeds. Seeds that do not respond or resolve are retried
-    /// indefinitely.
+    /// indefinitely, and the advertised name for two minutes.
     ///
     /// # Errors
     /// A [`GossipError`] for problems that retrying would not fix.
@@ -276,7 +276,8 @@ async fn resolve_advertised(
         Some(host) => format!("{host}:{}", local.port()),
         None => advertise.to_owned(),
     };
-    let addresses = seeds::resolve(&advertise).await.map_err(invalid)?;
+    let addresses =
+        seeds::await_own_name(&advertise, || seeds::resolve(&advertise)).await.map_err(invalid)?;
     let same_family = addresses.iter().find(|address| address.is_ipv4() == local.is_ipv4());
     match same_family.or(addresses.first()) {
         Some(address) if !address.ip().is_unspecified() => Ok((advertise, *address)),

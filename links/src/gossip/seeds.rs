@@ -17,6 +17,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const REFRESH: Duration = Duration::from_secs(10);
 /// The initial backoff after a failed lookup. It doubles with each further failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
+/// How long a node waits for its own name. Kubernetes' DNS caches a miss for up to 30 s.
+const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(120);
 
 type ResolvedSeeds = Arc<Mutex<BTreeMap<String, BTreeSet<SocketAddr>>>>;
 
@@ -78,6 +80,29 @@ pub(crate) async fn resolve(host: &str) -> Result<BTreeSet<SocketAddr>, String> 
     }
 }
 
+/// Repeats `look_up` until the node's own name resolves: DNS learns of a new pod after its start.
+pub(crate) async fn await_own_name<T, F: Future<Output = Result<T, String>>>(
+    name: &str,
+    look_up: impl Fn() -> F,
+) -> Result<T, String> {
+    let deadline = tokio::time::Instant::now() + OWN_NAME_TIMEOUT;
+    let seconds = OWN_NAME_TIMEOUT.as_secs();
+    let mut backoff = Backoff::exponential(RETRY_MIN, REFRESH);
+    loop {
+        let error = match look_up().await {
+            Ok(addresses) => return Ok(addresses),
+            Err(error) => error,
+        };
+        if tokio::time::Instant::now() >= deadline {
+            return Err(format!("it has not resolved in {seconds} s: {error}"));
+        }
+        if backoff.retries() == 0 {
+            warn!(name, error, "the advertised name does not resolve; retrying for {seconds} s");
+        }
+        tokio::time::sleep(backoff.next_delay()).await;
+    }
+}
+
 async fn keep_looking_up(seed: String, resolved: ResolvedSeeds, changed: Arc<Notify>) {
     let mut backoff = Backoff::exponential(RETRY_MIN, REFRESH);
     let mut has_warned = false;
@@ -112,6 +137,18 @@ fn store(resolved: &ResolvedSeeds, seed: &str, addresses: BTreeSet<SocketAddr>) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_waits_for_its_own_name_but_not_forever() {
+        let timed_out = Err("it has not resolved in 120 s: unknown".to_owned());
+        for (delay, expected) in [(0, Ok(())), (100, Ok(())), (1000, timed_out)] {
+            let known_at = tokio::time::Instant::now() + Duration::from_secs(delay);
+            let look_up = || async move {
+                (tokio::time::Instant::now() >= known_at).then_some(()).ok_or("unknown".to_owned())
+            };
+            assert_eq!(await_own_name("pod:7701", look_up).await, expected);
+        }
+    }
 
     #[test]
     fn a_seed_is_host_and_port() {
