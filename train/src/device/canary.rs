@@ -28,7 +28,7 @@ const HIDDEN: usize = 13;
 const REVISION: u8 = 1;
 
 /// The same for changes that leave the CPU's bits as they are.
-const GPU_REVISION: u8 = 1;
+const GPU_REVISION: u8 = 2;
 
 /// A network made of the operations in which CPUs are known to differ.
 #[derive(Debug, Module)]

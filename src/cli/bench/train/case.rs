@@ -74,6 +74,16 @@ impl Case {
         (self.generate)(batches * self.batch_size)
     }
 
+    /// The same with sizes that a GPU's allocator pads: recurrent and attention layers of 24 units,
+    /// and data whose last mini-batch has 20 rows.
+    pub(super) fn with_odd_sizes(mut self, batches: usize) -> (Self, Rows) {
+        if let Some(units) = self.config.get_mut("units") {
+            *units = 24.into();
+        }
+        let rows = (self.generate)((batches - 1) * self.batch_size + 20);
+        (self, rows)
+    }
+
     /// One pass over `rows`.
     pub(super) fn train(
         &self,

@@ -84,8 +84,7 @@ pub(super) fn run(cases: &[Case], gpus: &Devices, time: Duration) -> bool {
 }
 
 fn compare(case: &Case, gpus: &Devices, time: Duration) -> Result<Comparison, UnitError> {
-    let augmented = case.augmented();
-    let rows = augmented.rows(BATCHES);
+    let (augmented, rows) = case.augmented().with_odd_sizes(BATCHES);
     let train = |device: &Device| augmented.train(device, &rows, 0, None);
     let cpu = Devices::cpu();
     let on_cpu = train(cpu.first())?;

@@ -3,6 +3,7 @@
 use crate::kernels::attention::self_attention;
 use crate::kernels::comparison::{assert_near, assert_same_results, results, scaled, values};
 use crate::kernels::dense::dense;
+use crate::kernels::gpu::buffer::Buffer;
 use crate::kernels::images::{Pooling, batch_norm, convolve, pool};
 use crate::kernels::layer_norm::layer_norm;
 use crate::kernels::recurrence::RecurrentCell;
@@ -186,4 +187,12 @@ fn more_workgroups_than_one_dimension_of_a_grid_holds() {
     let input = Tensor::<1>::ones([length], &testing::gpu().inference());
     let output = Activation::Relu.forward(input * 2.0).reshape([1, length, 1]);
     assert_near(&values(mean_pool(output)), &[2.0]);
+}
+
+/// CUDA allocates 32 values for a vector of 20.
+#[test]
+fn a_buffer_excludes_the_padding_of_its_allocation() {
+    let allocation = Buffer::of(Tensor::<1>::zeros([32], &testing::gpu().training()));
+    let buffer = Buffer::new(allocation.shaped([20].into()));
+    assert_eq!(buffer.handle().size_in_used(), 20 * 4);
 }
