@@ -95,6 +95,10 @@ impl Checkpoints {
 
     /// Updates retention after the record `seq` has changed `trial`.
     pub(super) fn update(&mut self, study: &Study, trial: TrialId, seq: Seq, view: &ClusterView) {
+        // Other trials are marked when they are queued, which also decides where they hop.
+        if study.trial(trial).is_some_and(|trial| trial.end.is_some()) {
+            self.mark_changed(trial);
+        }
         let released = self.update_retention(study, trial, view);
         self.releases.extend(released.into_iter().map(|state| (seq, state)));
     }

@@ -129,6 +129,10 @@ impl TestCluster {
     fn submit(&mut self, name: &str, trials: u32, partitions: u32, priority: u32) -> StudyId {
         let mut creation = creation(trials, 2, partitions);
         creation.spec.name = name.to_owned();
+        self.create(creation, priority)
+    }
+
+    fn create(&mut self, creation: crate::record::Creation, priority: u32) -> StudyId {
         let blobs: Vec<Digest> = creation.manifest.partitions.iter().map(|b| b.digest).collect();
         let placement = self.coordinator.plan(&vec![100; blobs.len()]);
         for (blob, holders) in blobs.iter().zip(&placement) {
@@ -195,6 +199,11 @@ impl TestCluster {
 
     /// Lets one node finish one unit. If all are idle, advances time and returns false.
     fn step(&mut self) -> bool {
+        self.step_with(|_, _| {})
+    }
+
+    /// Like [`Self::step`], and lets `edit` change the unit's output.
+    fn step_with(&mut self, edit: impl Fn(&Start, &mut crate::unit::UnitOutput)) -> bool {
         self.now += 10;
         let busy: Vec<NodeId> = {
             let busy = self.nodes.iter().filter(|(_, node)| !node.assigned.is_empty());
@@ -209,7 +218,8 @@ impl TestCluster {
         let node = self.nodes.get_mut(&id).unwrap();
         let (study, start) = node.assigned.remove(0);
         *self.units.entry((study, id)).or_default() += 1;
-        let output = unit_output(start.attempt.unit, start.attempt.input);
+        let mut output = unit_output(start.attempt.unit, start.attempt.input);
+        edit(&start, &mut output);
         node.blobs.insert(output.state);
         self.send_arrival(id, output.state);
         let event = Event::UnitFinished(start.attempt, output);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::cluster::event_log::EventKind;
+use crate::program::{Exit, ProgramOutput};
 use crate::record::Pause;
 
 fn wait(cluster: &mut TestCluster, seconds: u64) {
@@ -206,4 +207,27 @@ fn a_voter_may_leave_only_if_the_others_are_a_quorum() {
     assert_eq!(check_quorum_without(NodeId(1), &voters, |_| true), Ok(()));
     assert_eq!(check_quorum_without(NodeId(1), &voters, |node| node.0 != 2), Err(1));
     assert_eq!(check_quorum_without(NodeId(4), &voters, |_| false), Ok(()));
+}
+
+#[test]
+fn what_a_top_trial_saves_after_its_last_report_gets_a_second_copy() {
+    let mut cluster = TestCluster::new(3);
+    // The scans that follow a change of the members would make the copy too.
+    wait(&mut cluster, 200);
+    let mut creation = creation(3, 2, 1);
+    creation.spec.keep = Some(3);
+    let study = cluster.create(creation, DEFAULT_PRIORITY);
+    wait(&mut cluster, 2);
+    // Each trial trains, validates and exits.
+    let deadline = cluster.now + 20_000;
+    while !cluster.ended() && cluster.now < deadline {
+        cluster.step_with(|start, output| {
+            if start.attempt.unit.epoch.0 == 2 {
+                let exit = Some(Exit { early: true, returned: None, pruned: None });
+                output.program = Some(Box::new(ProgramOutput { exit, ..ProgramOutput::default() }));
+            }
+        });
+    }
+    assert!(cluster.ended());
+    assert_eq!(cluster.coordinator.intact_copies(study), Some(2));
 }
