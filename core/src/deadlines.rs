@@ -20,8 +20,11 @@ impl<K> Default for Deadlines<K> {
 impl<K: Copy + Ord> Deadlines<K> {
     /// Sets or replaces the deadline of `key`.
     pub(crate) fn set(&mut self, key: K, at: Timestamp) {
-        self.remove(&key);
-        self.by_key.insert(key, at);
+        match self.by_key.insert(key, at) {
+            Some(before) if before == at => return,
+            Some(before) => drop(self.by_time.remove(&(before, key))),
+            None => {}
+        }
         self.by_time.insert((at, key));
     }
 

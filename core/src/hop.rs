@@ -269,6 +269,9 @@ impl Planner {
     /// Chooses for each newly ready trial the node in whose queue it waits (its home), longest
     /// waiting first.
     fn queue_incoming(&mut self, situation: &Situation<'_>) {
+        if self.incoming.is_empty() {
+            return;
+        }
         let mut incoming: Vec<Candidate> =
             std::mem::take(&mut self.incoming).into_values().collect();
         incoming.sort_by_key(|candidate| candidate.since);

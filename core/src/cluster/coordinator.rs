@@ -522,7 +522,9 @@ impl Coordinator {
                 Command::Rest => {}
             }
         }
-        self.release_when_durable(abandoned.into_iter().collect(), Disposal::AfterGracePeriod);
+        if !abandoned.is_empty() {
+            self.release_when_durable(abandoned.into_iter().collect(), Disposal::AfterGracePeriod);
+        }
     }
 
     fn start_unit(&mut self, study: StudyId, start: Start) {

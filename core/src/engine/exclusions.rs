@@ -80,6 +80,9 @@ impl Engine {
         self.review_quarantines();
         self.review_slow_nodes();
         let all = self.exclusions.quarantined.iter().chain(&self.exclusions.slow);
+        if all.clone().next().is_none() && self.view.excluded().is_empty() {
+            return;
+        }
         let excluded: BTreeSet<NodeId> =
             all.filter(|(_, exclusion)| exclusion.until.is_some()).map(|(node, _)| *node).collect();
         let changed: Vec<_> =

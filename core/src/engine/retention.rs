@@ -136,7 +136,7 @@ impl Retention {
     /// Replaces the checkpoints kept for a trial, and returns the previous ones.
     fn keep(&mut self, trial: TrialId, kept: Vec<Digest>) -> Vec<Digest> {
         let before = self.trials.remove(&trial).unwrap_or_default();
-        for state in &before {
+        for state in before.iter().filter(|state| !kept.contains(state)) {
             if let Some(owners) = self.owners.get_mut(state) {
                 owners.remove(&trial);
                 if owners.is_empty() {
@@ -144,7 +144,7 @@ impl Retention {
                 }
             }
         }
-        for state in &kept {
+        for state in kept.iter().filter(|state| !before.contains(state)) {
             self.owners.entry(*state).or_default().insert(trial);
         }
         if !kept.is_empty() {
