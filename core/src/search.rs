@@ -11,8 +11,6 @@ mod guess;
 mod history;
 pub mod importance;
 mod lag;
-#[cfg(test)]
-mod learning_tests;
 mod linear;
 mod nsga2;
 pub mod pareto;
@@ -143,9 +141,6 @@ pub fn sampler(kind: SamplerKind) -> Box<dyn Sampler> {
     }
 }
 
-#[cfg(test)]
-#[path = "search/sound_tests.rs"]
-mod sound_tests;
 #[cfg(test)]
 #[path = "search_tests.rs"]
 mod tests;

@@ -201,5 +201,35 @@ pub(crate) fn unit_output(
 }
 
 #[cfg(test)]
-#[path = "simulation_tests.rs"]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bootstrap_succeeds_whatever_the_nodes_see() {
+        bootstrap_succeeds(0..100);
+    }
+
+    #[test]
+    fn bootstrap_succeeds_on_more_seeds() {
+        bootstrap_succeeds(100..3_000);
+    }
+
+    fn bootstrap_succeeds(seeds: std::ops::Range<u64>) {
+        let established: Vec<u64> = seeds
+            .map(|seed| {
+                let mut trace = Trace::default();
+                bootstrap::simulate(seed, Some(&mut trace)).unwrap_or_else(|failed| {
+                    panic!("{}\n{failed}", trace.lines().collect::<Vec<_>>().join("\n"))
+                })
+            })
+            .collect();
+        assert!(established.iter().all(|clusters| *clusters >= 1));
+    }
+
+    #[test]
+    fn wiped_voters_that_are_partitioned_can_bootstrap_a_second_cluster() {
+        for seed in [204_935_231_862_130, 204_935_231_890_374] {
+            assert_eq!(bootstrap::simulate(seed, None), Ok(2));
+        }
+    }
+}

@@ -28,8 +28,6 @@ pub mod spec;
 #[cfg(test)]
 mod testing;
 pub mod transform;
-#[cfg(test)]
-mod twin_tests;
 mod unlabelled;
 
 pub use baseline::{Baseline, Predicted};

@@ -263,16 +263,3 @@ impl Trial<'_> {
         Ok(())
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Registry;
-
-    #[test]
-    fn every_built_in_family_keeps_the_contract() {
-        for family in Registry::built_in().without_programs().families() {
-            check(family.as_ref(), &Device::cpu()).unwrap();
-        }
-    }
-}

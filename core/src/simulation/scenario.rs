@@ -70,7 +70,8 @@ impl Scenario {
 
     /// Like [`Scenario::draw`], without the features of format 6. Regression seeds depend on the order of
     /// its draws.
-    pub(crate) fn draw_without_auto(seed: u64) -> Self {
+    #[doc(hidden)]
+    pub fn draw_without_auto(seed: u64) -> Self {
         let mut scenario = Self::draw_without_programs(seed);
         let mut random = Random::new(!seed);
         for study in scenario.studies.iter_mut() {

@@ -245,8 +245,17 @@ impl CoordinatorPair {
 
 #[test]
 fn ticking_only_at_deadlines_matches_constant_ticking() {
+    compare_ticking(0..6);
+}
+
+#[test]
+fn ticking_only_at_deadlines_matches_on_more_seeds() {
+    compare_ticking(6..60);
+}
+
+fn compare_ticking(seeds: std::ops::Range<u64>) {
     let mut decisions = 0;
-    for seed in 0..60 {
+    for seed in seeds.clone() {
         let mut pair = CoordinatorPair::new(seed);
         while pair.step() || pair.resume() {
             let phases: Vec<_> = pair.sleeper.studies().map(|(_, study)| &study.phase).collect();
@@ -262,5 +271,5 @@ fn ticking_only_at_deadlines_matches_constant_ticking() {
         }
         decisions += pair.decisions;
     }
-    assert!(decisions > 60 * 500, "{decisions}");
+    assert!(decisions > seeds.map(|_| 500).sum(), "{decisions}");
 }

@@ -1,10 +1,12 @@
 //! Robustness tests of the GP and CMA-ES samplers.
 
-use super::*;
-use crate::constraint::Constraint;
-use crate::random::Random as Rng;
-use crate::space::{Condition, Domain, Scale};
-use crate::value::Value;
+use wallaby_core::constraint::Constraint;
+use wallaby_core::models::Models;
+use wallaby_core::random::Random as Rng;
+use wallaby_core::search::*;
+use wallaby_core::space::{Condition, Domain, Scale, Space};
+use wallaby_core::spec::SamplerKind;
+use wallaby_core::value::{Config, Value};
 
 const KINDS: [SamplerKind; 2] = [SamplerKind::Gp, SamplerKind::CmaEs];
 

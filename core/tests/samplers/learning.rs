@@ -1,11 +1,12 @@
 //! The conformance suite of adaptive samplers.
 
-use super::pareto::hypervolume;
-use super::*;
-use crate::constraint::Constraint;
-use crate::space::{Condition, Domain, Scale};
-use crate::spec::Direction;
-use crate::value::Value;
+use wallaby_core::constraint::Constraint;
+use wallaby_core::models::Models;
+use wallaby_core::search::pareto::hypervolume;
+use wallaby_core::search::*;
+use wallaby_core::space::{Condition, Domain, Scale, Space};
+use wallaby_core::spec::{Direction, SamplerKind};
+use wallaby_core::value::{Config, Value};
 
 const KINDS: [SamplerKind; 2] = [SamplerKind::Tpe, SamplerKind::Nsga2];
 

@@ -1,6 +1,6 @@
 use super::*;
-use crate::ids::Timestamp;
-use crate::resources::Request;
+use wallaby_core::ids::Timestamp;
+use wallaby_core::resources::Request;
 
 /// Three nodes of two slots. A program has one partition, a hopping model three.
 fn three_nodes(trials: u32, epochs: u32, is_program: bool) -> Scenario {

@@ -1,13 +1,15 @@
 //! Seeded property tests: one table in many spellings gives the same partitions and the same rows to
 //! predict, and no row's inputs depend on another row.
 
-use crate::testing::Folder;
-use crate::{DataPlan, DataSpec, Partition};
+#![cfg(test)]
+
 use chrono::{Days, NaiveDate};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use std::sync::Arc;
+use tempfile::TempDir;
+use wallaby_data::{DataPlan, DataSpec, Partition, Source};
 
 const TOWNS: [&str; 4] = ["Zürich", "São Paulo", "Malmö, Skåne", "the \"old\" town"];
 
@@ -129,17 +131,25 @@ impl Style {
     }
 }
 
+/// A file that lasts as long as the folder.
+fn file(name: &str, bytes: &[u8]) -> (TempDir, Source) {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join(name), bytes).unwrap();
+    let source = Source { folder: folder.path().into(), path: name.into(), ..Source::default() };
+    (folder, source)
+}
+
 fn train(bytes: &[u8]) -> (DataPlan, Vec<[u8; 32]>) {
-    let folder = Folder::with(&[("t.csv", bytes)]);
-    let spec = DataSpec { target: Some("y".into()), ..DataSpec::of(folder.source("t.csv")) };
+    let (folder, source) = file("t.csv", bytes);
+    let spec = DataSpec { target: Some("y".into()), ..DataSpec::of(source) };
     let plan = spec.plan(Arc::new(|_| ())).unwrap();
-    let parts = plan.write_partitions(&folder.path("")).unwrap();
+    let parts = plan.write_partitions(folder.path()).unwrap();
     (plan, parts.partitions.iter().chain([&parts.validation]).map(|file| file.digest).collect())
 }
 
 fn predict(plan: &DataPlan, bytes: &[u8]) -> Result<Partition, String> {
-    let folder = Folder::with(&[("new.csv", bytes)]);
-    let read = folder.source("new.csv").read_unlabelled(&plan.transform, &plan.problem, &[]);
+    let (_folder, source) = file("new.csv", bytes);
+    let read = source.read_unlabelled(&plan.transform, &plan.problem, &[]);
     read.map(|unlabelled| unlabelled.rows).map_err(|error| error.to_string())
 }
 

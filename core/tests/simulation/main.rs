@@ -1,9 +1,10 @@
 //! Runs 300 random simulations, and the seeds that once found a bug.
 
-#[path = "simulation_tests/unequal.rs"]
+#![cfg(test)]
+
 mod unequal;
 
-use super::*;
+use wallaby_core::simulation::*;
 
 fn run_seed(seed: u64) -> SimulationStats {
     simulate(seed).unwrap_or_else(|failed| {
@@ -37,8 +38,8 @@ fn fault_free(trials: u32, epochs: u32) -> Scenario {
         trials,
         epochs,
         partitions: 6,
-        order: crate::spec::PartitionOrder::Rotation,
-        policy: crate::spec::PolicyKind::None,
+        order: wallaby_core::spec::PartitionOrder::Rotation,
+        policy: wallaby_core::spec::PolicyKind::None,
         concurrency: None,
         panics: 0.0,
         hangs: 0.0,
@@ -112,19 +113,6 @@ fn simulation_is_deterministic() {
     for seed in [1, 2, 3] {
         assert_eq!(simulate(seed), simulate(seed));
     }
-}
-
-#[test]
-fn bootstrap_succeeds_whatever_the_nodes_see() {
-    let established: Vec<u64> = (0..3_000)
-        .map(|seed| {
-            let mut trace = Trace::default();
-            bootstrap::simulate(seed, Some(&mut trace)).unwrap_or_else(|failed| {
-                panic!("{}\n{failed}", trace.lines().collect::<Vec<_>>().join("\n"))
-            })
-        })
-        .collect();
-    assert!(established.iter().all(|clusters| *clusters >= 1));
 }
 
 #[test]
@@ -207,15 +195,8 @@ fn a_unit_that_starts_after_its_study_was_deleted_leaves_no_process() {
 }
 
 #[test]
-fn wiped_voters_that_are_partitioned_can_bootstrap_a_second_cluster() {
-    for seed in [204_935_231_862_130, 204_935_231_890_374] {
-        assert_eq!(bootstrap::simulate(seed, None), Ok(2));
-    }
-}
-
-#[test]
 fn without_faults_programs_repeat_no_epoch_even_on_unequal_nodes_beside_another_study() {
-    use crate::spec::PolicyKind::{self, Asha, Median};
+    use wallaby_core::spec::PolicyKind::{self, Asha, Median};
     for policy in [
         PolicyKind::None,
         Asha { min_epochs: 1, eta: 2 },

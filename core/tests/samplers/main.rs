@@ -1,0 +1,6 @@
+//! Runs whole searches with the adaptive samplers.
+
+#![cfg(test)]
+
+mod learning;
+mod robustness;
