@@ -52,11 +52,11 @@ class Project(unittest.TestCase):
     def json(self, *arguments):
         return json.loads(self.wallaby(*arguments, "--json"))
 
-    def wait_for(self, condition, seconds=120):
+    def wait_for(self, condition, seconds=120, interval=0.05):
         deadline = time.monotonic() + seconds
         while not (found := condition()):
             self.assertLess(time.monotonic(), deadline, [it.read_text() for it in self.root.glob("*.log")])
-            time.sleep(0.05)
+            time.sleep(interval)
         return found
 
     def start_cluster(self, count, flags, python=sys.executable):
@@ -79,7 +79,8 @@ class Project(unittest.TestCase):
         self.addCleanup(node.kill)
 
     def end_of(self, study):
-        return self.wait_for(lambda: (it := self.json("status", study))["phase"] == "ended" and it, 600)
+        # Each poll is a process, which competes with the nodes for the CPU.
+        return self.wait_for(lambda: (it := self.json("status", study))["phase"] == "ended" and it, 600, 0.5)
 
     def states(self, study):
         """The hash of each trial's last checkpoint."""

@@ -142,12 +142,20 @@ fn a_series_is_forecast_from_its_past() {
 
 /// A Python interpreter that has PyTorch, or `None` after printing a skip notice.
 pub(crate) fn python() -> Option<String> {
+    python_with("torch, safetensors")
+}
+
+/// The tests' Python, if it has these modules. Otherwise prints a skip notice.
+pub(crate) fn python_with(modules: &str) -> Option<String> {
     let python = std::env::var("WALLABY_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let found = Command::new(&python).args(["-c", "import torch, safetensors"]).output();
+    // Importing PyTorch would take seconds.
+    let find =
+        "import importlib.util, sys; assert all(map(importlib.util.find_spec, sys.argv[1:]))";
+    let found = Command::new(&python).args(["-c", find]).args(modules.split(", ")).output();
     let found = found.is_ok_and(|output| output.status.success());
     if !found {
         // Not `eprintln!`, which the test runner hides.
-        let notice = format!("SKIPPED: PyTorch models, as {python} lacks torch or safetensors\n");
+        let notice = format!("SKIPPED: Python models, as {python} lacks one of: {modules}\n");
         let _ = std::io::stderr().write_all(notice.as_bytes());
     }
     found.then_some(python)

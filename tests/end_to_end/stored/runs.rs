@@ -3,7 +3,7 @@
 use super::{
     FORMATS, assert_continued, assert_matches_fixture, json, succeed, unpack, unpack_fixture,
 };
-use crate::raw_data::python;
+use crate::raw_data::python_with;
 use crate::sandbox::Sandbox;
 use std::collections::BTreeSet;
 use wallaby_core::record::FORMAT;
@@ -83,7 +83,7 @@ fn every_run_continues(fixture: &str) {
     for study in ["auto", "dynamic", "lag"] {
         continues(&sandbox(), 3, study, 14);
     }
-    if python().is_some() {
+    if python_with("numpy").is_some() {
         continues(&sandbox(), 3, "class", 6);
     }
 }
@@ -109,7 +109,7 @@ fn functions_and_classes_are_read_resumed_and_extended() {
     for format in FORMATS.skip(1) {
         reads_resumes_and_extends(format, "function");
     }
-    if python().is_some() {
+    if python_with("numpy").is_some() {
         for format in FORMATS.skip(1) {
             reads_resumes_and_extends(format, "class");
         }
