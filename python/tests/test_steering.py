@@ -89,7 +89,7 @@ class Steering(unittest.TestCase):
         with self.assertRaisesRegex(StudyFailed, "its program has exited: clone it"):
             study.extend(0, "+2")
         study.clone(0, {"step": 5.0}, weights=True, epochs="+2")
-        self.assertEqual((study.best.trial, study.best.value, study.best.epoch), (1, 86.0, 4))
+        self.assertEqual((study.best.trial, study.best.value, study.best.epoch), (1, 86.0, 4), by_number(study))
 
     def test_a_class_is_validated_within_a_pass_extended_and_excluded(self):
         data = [[float(row)] for row in range(40)], [row % 2 for row in range(40)]
