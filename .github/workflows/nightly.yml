@@ -1,0 +1,37 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v5
+      - id: list
+        run: echo "parts=$(.ci/full --list | jq -cRn '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  full:
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 250
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The semver and upgrade checks build the last release.
+          fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/as-root
+        with:
+          command: .ci/full ${{ matrix.part }}
