@@ -2,9 +2,12 @@
 
 import json
 import pathlib
+import subprocess
 import venv
 
 from projects import Project
+
+from wallaby.process import program
 
 SOURCE = pathlib.Path(__file__).parents[1] / "wallaby"
 
@@ -19,6 +22,19 @@ for name in json.loads(pathlib.Path("modules.json").read_text()):
         errors[name] = str(error)
 pathlib.Path("errors.json").write_text(json.dumps(errors))
 wallaby.report(loss=1)
+"""
+
+CLONE = """
+import helper, wallaby
+
+def train(config):
+    (wallaby.folder() / "state").write_text("1")
+    wallaby.report(loss=config["x"])
+
+space = {"x": dict(low=1.0, high=3.0, guess=2.0)}
+study = wallaby.run(train, space=space, metric="loss", trials=1, settings={"model.resumes": True})
+study.clone(0, {"x": 1.0}, weights=True, epochs="+1")
+print(study.best.value)
 """
 
 # The modules that extend another library, and what their error says without it.
@@ -57,3 +73,11 @@ class BareInterpreter(Project):
         self.write("study.toml", "model.function = 'train.py:objective'\nsearch.space = 'dynamic'")
         self.wallaby("run", "study.toml", "--set", "budget.trials=2", "--run", "run")
         self.assertEqual(self.json("best", "run")["objective"], 3)
+
+    def test_a_clone_needs_no_pytorch_that_the_project_only_mentions(self):
+        self.write("helper.py", "def export():\n    import torch")
+        self.write("script.py", CLONE)
+        environment = {**self.environment, "WALLABY_PROGRAM": program(), "PYTHONPATH": str(SOURCE.parent)}
+        command = [self.python, "-B", "script.py"]
+        printed = subprocess.check_output(command, cwd=self.project, env=environment, text=True)
+        self.assertEqual(printed.splitlines()[-1], "1.0")

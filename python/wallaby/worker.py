@@ -9,6 +9,7 @@ import contextlib
 import fcntl
 import gc
 import importlib.machinery
+import importlib.util
 import itertools
 import json
 import os
@@ -68,10 +69,15 @@ def run(code):
         _call(code)
 
 
+def _may_import_torch() -> bool:
+    is_installed = importlib.util.find_spec("torch") is not None
+    return is_installed and any("import torch" in text for _, text in source.local_modules().values())
+
+
 def _call(function):
     units.seed(int(os.environ["WALLABY_SEED"]))
     if "WALLABY_DONOR" in os.environ:
-        if "torch" in sys.modules or any("import torch" in text for _, text in source.local_modules().values()):
+        if "torch" in sys.modules or _may_import_torch():
             inherit.patch_torch()
     # Launchers that run the main module again for each rank must arrive at this function.
     sys.modules["__main__"].__spec__ = importlib.machinery.ModuleSpec("wallaby.rank", None)
