@@ -39,8 +39,8 @@ python: ""
 # The size of /dev/shm for user code, such as a DataLoader's workers. Its use counts against the memory limit.
 shmSize: 2Gi
 
-# The DNS domain of the Kubernetes cluster. If it is empty, a new pod waits until DNS knows its name.
-clusterDomain: cluster.local
+# Appended to the pods' advertised names, such as cluster.local. Without it, the pods' DNS search path applies.
+clusterDomain: ""
 
 # More flags of `wallaby node`, and more variables.
 extraArgs: []

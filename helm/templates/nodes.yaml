@@ -85,7 +85,6 @@ spec:
             - --name=$(POD)
             - --data=/data/node
             - --listen=0.0.0.0:7701
-            # The full name is in the pod's /etc/hosts, while DNS may lack it or have an old address.
             - --advertise=$(POD).{{ $service }}{{ with $.Values.clusterDomain }}.{{ . }}{{ end }}:7701
             - --seeds={{ $service }}:7701
             - --voters={{ $.Values.voters }}

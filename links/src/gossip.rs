@@ -276,8 +276,9 @@ async fn resolve_advertised(
         Some(host) => format!("{host}:{}", local.port()),
         None => advertise.to_owned(),
     };
-    let addresses =
-        seeds::await_own_name(&advertise, || seeds::resolve(&advertise)).await.map_err(invalid)?;
+    let addresses = seeds::await_own_name(&advertise, || seeds::resolve_own(&advertise))
+        .await
+        .map_err(invalid)?;
     let same_family = addresses.iter().find(|address| address.is_ipv4() == local.is_ipv4());
     match same_family.or(addresses.first()) {
         Some(address) if !address.ip().is_unspecified() => Ok((advertise, *address)),

@@ -80,6 +80,26 @@ pub(crate) async fn resolve(host: &str) -> Result<BTreeSet<SocketAddr>, String> 
     }
 }
 
+/// Resolves the node's advertised name. A pod's `/etc/hosts` comes first, since DNS may still have
+/// the address of the pod that it replaces.
+pub(crate) async fn resolve_own(name: &str) -> Result<BTreeSet<SocketAddr>, String> {
+    let hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
+    let addresses = pod_addresses(name, &hosts);
+    if addresses.is_empty() { resolve(name).await } else { Ok(addresses) }
+}
+
+/// The addresses of `POD.SERVICE.NAMESPACE.svc:PORT` in a hosts file. The kubelet lists that name
+/// only with the cluster's domain appended, which the chart cannot know.
+fn pod_addresses(name: &str, hosts: &str) -> BTreeSet<SocketAddr> {
+    let address = |line: &str| {
+        let (pod, port) = name.rsplit_once(".svc:")?;
+        let mut words = line.split('#').next()?.split_whitespace();
+        let address = SocketAddr::new(words.next()?.parse().ok()?, port.parse().ok()?);
+        words.any(|word| word.starts_with(&format!("{pod}.svc."))).then_some(address)
+    };
+    hosts.lines().filter_map(address).collect()
+}
+
 /// Repeats `look_up` until the node's own name resolves: DNS learns of a new pod after its start.
 pub(crate) async fn await_own_name<T, F: Future<Output = Result<T, String>>>(
     name: &str,
@@ -147,6 +167,16 @@ mod tests {
                 (tokio::time::Instant::now() >= known_at).then_some(()).ok_or("unknown".to_owned())
             };
             assert_eq!(await_own_name("pod:7701", look_up).await, expected);
+        }
+    }
+
+    #[test]
+    fn a_pod_finds_its_address_in_any_cluster_domain() {
+        let hosts = "127.0.0.1 localhost\n# 10.0.0.1 w-0.w.ml.svc.old\n10.0.0.7\tw-0.w.ml.svc.corp.test\tw-0\n";
+        let expected = BTreeSet::from(["10.0.0.7:7701".parse().unwrap()]);
+        assert_eq!(pod_addresses("w-0.w.ml.svc:7701", hosts), expected);
+        for other in ["w-1.w.ml.svc:7701", "w-0.w:7701", "localhost:7701"] {
+            assert_eq!(pod_addresses(other, hosts), BTreeSet::new(), "{other}");
         }
     }
 

@@ -143,7 +143,7 @@ class Kubernetes(Engine):
         variables = {it["name"]: it.get("value", name) for it in container["env"]}
         service = f"{spec['subdomain']}.default.svc"
         options = ["--name", f"{self.tag}-{name}", "--hostname", name, "--network", self.tag, "--ip", address]
-        options += ["--network-alias", service, "--network-alias", f"{spec['hostname']}.{service}.cluster.local"]
+        options += ["--network-alias", service, "--network-alias", f"{spec['hostname']}.{service}"]
         options += ["--user", f"{security['runAsUser']}:{security['runAsGroup']}", "--read-only", "--cap-drop=ALL"]
         options += [f"--env={key}={value}" for key, value in {**variables, "WALLABY_FAULTS": "delay:100"}.items()]
         for mount in container["volumeMounts"]:
