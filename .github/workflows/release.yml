@@ -4,6 +4,7 @@ name: Release
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -14,6 +15,7 @@ jobs:
 
   build:
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
@@ -21,6 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: .ci/release notes "$GITHUB_REF_NAME"
+        if: github.event_name == 'push'
       - uses: ./.github/actions/as-root
         with:
           command: source .ci/setup && install_compilers && .ci/release build dist
@@ -31,6 +34,7 @@ jobs:
 
   github:
     needs: [check, build]
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     permissions:
       contents: write
