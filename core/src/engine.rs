@@ -9,11 +9,13 @@
 mod active_trials;
 mod admission;
 mod ask_tell;
+mod attempts;
 mod backups;
 mod bounds;
 mod checkpoints;
 mod command;
 mod confirmation;
+mod control;
 mod costs;
 mod decisions;
 mod diagnostics;
@@ -27,6 +29,7 @@ mod loaded;
 mod losses;
 mod node_failures;
 mod nodes;
+mod outbox;
 mod records;
 mod repeats;
 mod residents;
@@ -34,6 +37,8 @@ mod results;
 mod retention;
 mod revisions;
 mod running;
+mod searcher;
+mod stalls;
 mod steering;
 mod suggestions;
 mod timeouts;
@@ -42,108 +47,84 @@ mod wall_clock;
 pub use ask_tell::{AskTell, Outcome};
 pub use bounds::{Bounds, CheckpointToCopy, LARGE_STATE_BYTES};
 pub use command::{Command, Start};
+pub use control::PAUSE_MILLIS_MAX;
 pub use decisions::{DecisionMismatch, check_decisions, first_config};
 pub use event::{Event, UnitAttempt};
 pub use exclusions::QUARANTINE_MILLIS;
 pub use full_nodes::FULL_MILLIS;
-pub(crate) use losses::DownloadStatus;
-pub use losses::STALL_MILLIS_MAX;
 pub use results::{KILLS_MAX, PANICS_MAX, UNUSABLE_MAX};
 pub use running::LEASE_MILLIS_MAX;
+pub(crate) use stalls::DownloadStatus;
+pub use stalls::STALL_MILLIS_MAX;
 
-use crate::deadlines::Deadlines;
 use crate::hop::Planner;
-use crate::ids::{Digest, Fence, NodeId, Seq, SlotId, Term, Timestamp, TrialId};
+use crate::ids::{Digest, NodeId, Seq, SlotId, Term, Timestamp, TrialId};
 use crate::invariants::{Auditor, Violation};
 use crate::membership::ClusterView;
-use crate::policy::{Policy, Population, policy};
-use crate::record::{Commit, JournalEntry, Pause, Record, Steering};
+use crate::policy::Population;
+use crate::record::{JournalEntry, Record, Steering};
 use crate::study::{Phase, Study};
 use crate::trial::Trial;
-use crate::unit::{Unit, UnitStep};
 use active_trials::ActiveTrials;
+use attempts::Attempts;
 use backups::Backups;
 use checkpoints::Checkpoints;
 use confirmation::Confirmations;
+use control::Control;
 use costs::Costs;
 use exclusions::Exclusions;
 use full_nodes::FullNodes;
 use loaded::Loaded;
 use node_failures::NodeFailures;
+use outbox::Outbox;
 use records::Records;
 use residents::Residents;
 use running::RunningUnits;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use suggestions::Suggestions;
+use searcher::Searcher;
+use stalls::Stalls;
+use std::collections::BTreeMap;
 use wall_clock::WallClock;
 
 pub use crate::deprecated::engine::*;
 
-/// How long a pause waits for running units, in milliseconds. Units that take longer are stopped,
-/// and rerun when the study resumes.
-pub const PAUSE_MILLIS_MAX: u64 = 60_000;
-
-/// The engine of one study under one term.
+/// The engine of one study under one term. Each component keeps its own invariants, and the
+/// engine's methods pass events between them.
 pub struct Engine {
-    study: Study,
-    suggestions: Suggestions,
-    policy: Box<dyn Policy>,
-    term: Term,
-    attempts: u64,
     now: Timestamp,
-    view: ClusterView,
+    study: Study,
     records: Records,
+    outbox: Outbox,
+
+    // Whether the study runs.
+    control: Control,
+    wall_clock: WallClock,
+    stalls: Stalls,
+    /// The longest that a failed attempt has run, in milliseconds.
+    longest_failure_millis: u64,
+
+    // Its trials.
+    searcher: Searcher,
+    active_trials: ActiveTrials,
+    checkpoints: Checkpoints,
+
+    // What runs on which slot.
+    bounds: Bounds,
+    planner: Planner,
+    costs: Costs,
+    attempts: Attempts,
     running: RunningUnits,
     residents: Residents,
     loaded: Loaded,
-    /// Why a node could not read the shards of a step, for the message if the study pauses.
-    unreadable: BTreeMap<UnitStep, String>,
-    downloads: DownloadStatus,
-    /// Attempts that were lost with their node, and that no later attempt has superseded.
-    orphans: BTreeMap<TrialId, UnitAttempt>,
-    /// Attempts of earlier leaders whose failure was handled. Nodes repeat their last results, and not
-    /// every failure is recorded.
-    inherited_failures: BTreeSet<Fence>,
     backups: Backups,
     confirmations: Confirmations,
+
+    // The nodes.
+    view: ClusterView,
     exclusions: Exclusions,
-    /// The longest that a failed attempt has run, in milliseconds.
-    longest_failure_millis: u64,
+    node_failures: NodeFailures,
+    full_nodes: FullNodes,
     /// The nodes whose numerics class is not that of this term.
     other_classes: BTreeMap<NodeId, Digest>,
-    /// When running units exceed `budget.trial_timeout`.
-    timeouts: Deadlines<SlotId>,
-    wall_clock: WallClock,
-    active_trials: ActiveTrials,
-    planner: Planner,
-    costs: Costs,
-    node_failures: NodeFailures,
-    /// When the study last made progress.
-    last_progress: Timestamp,
-    checkpoints: Checkpoints,
-    full_nodes: FullNodes,
-    /// The sampler has no more configurations.
-    exhausted: bool,
-    /// Results have arrived since the trials that wait for a policy decision were last checked.
-    has_new_results: bool,
-    /// The next proposal depends on results that have not arrived.
-    awaits_results: bool,
-    /// A requested pause, which takes effect once the running units have finished.
-    pending_pause: Option<Pause>,
-    /// When the pending pause stops waiting for running units.
-    pause_deadline: Option<Timestamp>,
-    /// Why no new process may start: the code has changed in place.
-    unaccepted_edit: Option<String>,
-    /// Cancellation has been requested.
-    cancelled: bool,
-    /// The limits that the coordinator sets, because other studies share the cluster.
-    bounds: Bounds,
-    /// Since when no unit has run although trials are active.
-    stalled_since: Option<Timestamp>,
-    resting: bool,
-    commands: VecDeque<Command>,
-    auditor: Auditor,
-    violation: Option<Violation>,
 }
 
 impl Engine {
@@ -152,27 +133,20 @@ impl Engine {
         let spec = &study.creation.spec;
         let partitions = study.partitions();
         let mut engine = Self {
-            suggestions: Suggestions::of(&study),
-            policy: policy(&spec.search),
+            searcher: Searcher::of(&study),
             planner: Planner::new(spec.order, partitions),
-            auditor: Auditor::new(&study, recorded),
+            outbox: Outbox::new(Auditor::new(&study, recorded)),
             checkpoints: Checkpoints::of(&study),
             node_failures: NodeFailures::of(&study),
             residents: Residents::new(&study, now),
             loaded: Loaded::default(),
-            unreadable: BTreeMap::new(),
-            downloads: DownloadStatus::default(),
-            timeouts: Deadlines::default(),
             wall_clock: WallClock::new(now),
             study,
-            term,
-            attempts: 0,
+            attempts: Attempts::new(term),
             now,
             view: ClusterView::default(),
             records: Records::after(recorded),
             running: RunningUnits::default(),
-            orphans: BTreeMap::new(),
-            inherited_failures: BTreeSet::new(),
             backups: Backups::default(),
             confirmations: Confirmations::default(),
             exclusions: Exclusions::default(),
@@ -180,20 +154,10 @@ impl Engine {
             other_classes: BTreeMap::new(),
             active_trials: ActiveTrials::default(),
             costs: Costs::default(),
-            last_progress: now,
+            stalls: Stalls::new(now),
             full_nodes: FullNodes::default(),
-            exhausted: false,
-            has_new_results: true,
-            awaits_results: false,
-            pending_pause: None,
-            pause_deadline: None,
-            unaccepted_edit: None,
-            cancelled: false,
+            control: Control::default(),
             bounds: Bounds::default(),
-            stalled_since: None,
-            resting: false,
-            commands: VecDeque::new(),
-            violation: None,
         };
         // The first record: nothing starts before this leadership is durable, which also gives
         // trainers time to report their running units.
@@ -210,7 +174,7 @@ impl Engine {
     /// Handles an event. The engine's clock never runs backwards, even if `now` does.
     pub fn handle(&mut self, now: Timestamp, event: Event) {
         self.now = self.now.max(now);
-        self.audit(|auditor| auditor.observe_event(&event));
+        self.outbox.audit(|auditor| auditor.observe_event(&event));
         self.apply_event(event);
         self.advance();
         self.flush();
@@ -218,27 +182,21 @@ impl Engine {
 
     /// The next command, in order.
     pub fn poll(&mut self) -> Option<Command> {
-        let command = self.commands.pop_front()?;
-        self.audit(|auditor| auditor.observe_command(&command));
-        Some(command)
+        self.outbox.pop()
     }
 
     /// The next timer deadline. The driver must deliver [`Event::Ticked`] then or soon after; an
     /// earlier tick has no effect. `None` if no timer is pending.
     pub fn wake_at(&self) -> Option<Timestamp> {
-        let always = [
-            self.running.next_expiry(),
-            self.full_nodes.next(),
-            self.pause_deadline,
-            self.timeouts.next(),
-        ];
-        let open = (self.accepts_units() && self.unaccepted_edit.is_none()).then(|| {
+        let always =
+            [self.running.next_expiry(), self.full_nodes.next(), self.control.next_deadline()];
+        let open = (self.accepts_units() && self.control.unaccepted_edit.is_none()).then(|| {
             let has_nodes = !self.view.is_empty();
             let missing = if has_nodes { self.active_trials.next_missing() } else { None };
             [
                 self.residents.awaited_until.or(self.planner.wake_at()),
                 missing,
-                self.stall_deadline(),
+                self.stalls.next_deadline(),
                 self.wall_clock_deadline(),
                 self.backups.due.next(),
                 self.confirmations.held.next(),
@@ -297,17 +255,18 @@ impl Engine {
             Event::UnitFinished(attempt, output) => self.unit_finished(attempt, output),
             Event::UnitFailed(attempt, failure) => self.unit_failed(attempt, failure),
             Event::Appended(through) => self.appended(through),
-            Event::PauseRequested => {
-                self.pending_pause = Some(Pause::Requested);
-                self.pause_deadline.get_or_insert(Timestamp(self.now.0 + PAUSE_MILLIS_MAX));
-            }
+            Event::PauseRequested => self.control.request_pause(self.now),
             Event::ResumeRequested => self.resume(),
-            Event::CancelRequested => self.cancelled = true,
-            Event::ConfigWanted(config) => self.enqueue(config, None),
+            Event::CancelRequested => self.control.cancel(),
+            Event::ConfigWanted(config) => {
+                self.record(Record::ConfigEnqueued { config, key: None })
+            }
             Event::BudgetWanted(budget) => self.change_budget(budget, None),
             Event::Once(key, _) if self.study.idempotency_keys.contains(&key) => {}
             Event::Once(key, event) => match *event {
-                Event::ConfigWanted(config) => self.enqueue(config, Some(key)),
+                Event::ConfigWanted(config) => {
+                    self.record(Record::ConfigEnqueued { config, key: Some(key) })
+                }
                 Event::BudgetWanted(budget) => self.change_budget(budget, Some(key)),
                 Event::SteeringWanted(trial, steering) => self.steer(trial, steering, Some(key)),
                 event => self.apply_event(event),
@@ -333,16 +292,14 @@ impl Engine {
     /// Releases the checkpoints that are no longer needed according to the durable records.
     fn release_checkpoints(&mut self) {
         while let Some(state) = self.checkpoints.pop_released(|seq| self.records.is_durable(seq)) {
-            self.commands.push_back(Command::ReleaseState(state));
+            self.outbox.push(Command::ReleaseState(state));
         }
     }
 
     fn resume(&mut self) {
-        (self.pending_pause, self.pause_deadline) = (None, None);
-        self.unaccepted_edit = None;
-        self.resting = false;
-        self.stalled_since = None;
-        self.last_progress = self.now;
+        self.control.resume();
+        self.stalls.end();
+        self.stalls.last_progress = self.now;
         for node in self.full_nodes.take() {
             self.reopen(node);
         }
@@ -367,27 +324,14 @@ impl Engine {
     fn record(&mut self, record: Record) {
         self.discount_outage();
         let entry = JournalEntry { at: self.now, record };
-        self.audit(|auditor| auditor.observe_entry(&entry));
+        self.outbox.audit(|auditor| auditor.observe_entry(&entry));
         let pinned = self.pinned_trials();
         let outranked = self.may_be_outranked(&entry.record);
         let reopens_trial = self.reopens_trial(&entry.record);
         self.study.apply(&entry).expect("the engine decides only what fits the study");
         let study = &self.study;
         let view = &self.view;
-        let changes_results = matches!(
-            entry.record,
-            Record::UnitCommitted(Commit { unit: Unit { step: UnitStep::Validate, .. }, .. })
-                | Record::TrialEnded { .. }
-                | Record::TrialRolledBack { .. }
-                | Record::TrialRetried { .. }
-                | Record::TrialRevised { .. }
-                | Record::TrialSteered { .. }
-                | Record::StudyRevised(_)
-                | Record::BudgetChanged { .. }
-        );
-        if changes_results {
-            (self.has_new_results, self.awaits_results) = (true, false);
-        }
+        self.searcher.observe(&entry.record);
         let (trial, rolled_back) = match &entry.record {
             Record::UnitCommitted(commit) => (Some(commit.unit.trial), false),
             Record::TrialEnded { trial, .. }
@@ -402,7 +346,7 @@ impl Engine {
             _ => (None, false),
         };
         if let Some(trial) = trial {
-            self.orphans.remove(&trial);
+            self.attempts.forget_orphan(trial);
         }
         let revives_checkpoints = matches!(
             entry.record,
@@ -415,7 +359,7 @@ impl Engine {
         );
         let seq = self.records.push(entry);
         if revives_checkpoints {
-            self.auditor.activate_trials(study, seq);
+            self.outbox.auditor.activate_trials(study, seq);
         }
         for trial in pinned {
             if study.trial(trial).is_some_and(|trial| trial.pinned.is_empty()) {
@@ -458,20 +402,14 @@ impl Engine {
     }
 
     fn flush(&mut self) {
-        self.commands.extend(self.records.take());
-    }
-
-    /// Checks the seven invariants at every step. Keeps the first violation.
-    fn audit(&mut self, check: impl FnOnce(&mut Auditor) -> Result<(), Violation>) {
-        let outcome = check(&mut self.auditor);
-        if let (None, Err(violation)) = (&self.violation, outcome) {
-            self.violation = Some(violation);
+        if let Some(append) = self.records.take() {
+            self.outbox.push(append);
         }
     }
 
     /// The first broken invariant: a bug in the engine, never the fault of an event.
     pub fn violation(&self) -> Option<&Violation> {
-        self.violation.as_ref()
+        self.outbox.violation()
     }
 }
 

@@ -45,6 +45,7 @@ mod unequal;
 use super::*;
 use crate::ids::{Fence, NodeId};
 use crate::membership::Offer;
+use crate::record::Pause;
 use crate::record::{Commit, Conclusion, Creation, Decision, TrialEnd};
 use crate::testing::{
     attempt, creation, decided, ended, fence, joined, left, offer, output, proposed, rolled_back,
@@ -53,6 +54,7 @@ use crate::testing::{
 use crate::trouble::Others;
 use crate::unit::{Failure, Unit, UnitOutput, UnitStep};
 use leader::Leader;
+use std::collections::VecDeque;
 
 /// An `Append` of records at time `millis`, starting at sequence number `first`.
 fn append(first: u64, millis: u64, records: impl IntoIterator<Item = Record>) -> Command {

@@ -1,15 +1,12 @@
 //! Decides when new trials are proposed and when the study ends.
 
 use super::repeats::{NextRepeat, next_repeat};
-use super::suggestions::{Proposal, Suggestions};
 use super::{Command, Engine};
 use crate::ids::{Digest, TrialId};
-use crate::policy::Successor;
 use crate::record::{Conclusion, Pause, Record, TrialEnd};
 use crate::spec::{Budget, Spec};
 use crate::study::Phase;
 use crate::trial::Trial;
-use crate::value::Config;
 
 /// The most trials proposed in one step; more follow when their records are durable. Proposing
 /// thousands at once would block the leader.
@@ -24,23 +21,19 @@ impl Engine {
         self.review_backups();
         self.queue_ready_trials();
         self.drain_after_edit();
-        if self.accepts_units() && self.unaccepted_edit.is_some() {
-            self.stalled_since = None;
+        if self.accepts_units() && self.control.unaccepted_edit.is_some() {
+            self.stalls.end();
         } else if self.accepts_units() {
-            for _ in 0..PROPOSAL_BATCH_MAX {
-                if !self.should_propose() || !self.propose() {
-                    break;
-                }
-            }
+            self.propose_trials();
             self.dispatch();
             self.watch_for_stalls();
         } else {
-            self.stalled_since = None;
+            self.stalls.end();
             self.evict_all(None);
             self.stop_units();
         }
         let running = self.study.phase == Phase::Running;
-        let cancelled = self.cancelled && !matches!(self.study.phase, Phase::Ended(_));
+        let cancelled = self.control.is_cancelled() && !matches!(self.study.phase, Phase::Ended(_));
         if (running || cancelled) && self.running.is_empty() {
             self.conclude();
         }
@@ -49,19 +42,16 @@ impl Engine {
 
     /// Stops units whose results would no longer count, or that have exceeded the pause deadline.
     fn stop_units(&mut self) {
-        let is_past_deadline = self.pause_deadline.is_some_and(|end| end <= self.now);
-        if is_past_deadline || self.running.is_empty() {
-            self.pause_deadline = None;
-        }
-        if self.cancelled || is_past_deadline || self.should_stop() {
-            self.commands.extend(self.running.stop_all().into_iter().map(Command::StopUnit));
+        if self.control.interrupts_units(!self.running.is_empty(), self.now) || self.should_stop() {
+            for attempt in self.running.stop_all() {
+                self.outbox.push(Command::StopUnit(attempt));
+            }
         }
     }
 
     /// Whether units may start.
     pub(super) fn accepts_units(&self) -> bool {
-        let should_run = !self.cancelled && self.pending_pause.is_none();
-        self.study.phase == Phase::Running && should_run && !self.should_stop()
+        self.study.phase == Phase::Running && self.control.should_run() && !self.should_stop()
     }
 
     /// Whether a stopping criterion is met, even if trials remain.
@@ -91,79 +81,21 @@ impl Engine {
         self.wall_clock_deadline().is_some_and(|end| end <= self.now)
     }
 
-    /// The expected number of trials at the end of the search.
-    pub(super) fn trials_expected(&self) -> u32 {
-        let proposed = self.study.trials.len() as u64;
-        let total = if self.exhausted { proposed } else { self.study.search_end().max(proposed) };
-        u32::try_from(total).unwrap_or(u32::MAX)
-    }
-
-    /// Whether to propose another trial. Twice as many trials as slots keep the slots busy while
-    /// some trials wait for their partition. The last trials all start together, because a
-    /// remainder that starts late would run alone.
-    fn should_propose(&self) -> bool {
-        let spec = &self.study.creation.spec;
-        let remaining = match self.is_search_over() {
-            true => self.study.repeats_left().into(),
-            false => self.study.search_end() - self.study.trials.len() as u64,
-        };
+    fn propose_trials(&mut self) {
         let slots = self.view.slots_len().min(self.bounds.units_max) as u64;
-        if remaining == 0 || self.awaits_results || slots == 0 {
-            return false;
-        }
-        if self.withholds_proposals() {
-            return false;
-        }
-        let active = self.active_trials.runnable_len() as u64;
-        match spec.search.concurrency {
-            Some(concurrency) => active < u64::from(concurrency.max(1)),
-            None => {
-                active < 2 * slots || (remaining <= 2 * slots && !self.suggestions.is_adaptive())
+        for _ in 0..PROPOSAL_BATCH_MAX {
+            let active = self.active_trials.runnable_len() as u64;
+            if !self.searcher.should_propose(&self.study, active, slots)
+                || self.withholds_proposals()
+            {
+                break;
+            }
+            let trial = TrialId(self.study.trials.len() as u32);
+            if let Some(proposal) = self.searcher.propose(&self.study, trial) {
+                self.record(proposal);
+                self.make_ready(trial);
             }
         }
-    }
-
-    /// Proposes one trial. Returns false if there is no more to propose for now.
-    fn propose(&mut self) -> bool {
-        if self.is_search_over() {
-            return self.propose_repeat();
-        }
-        let trial = TrialId(self.study.trials.len() as u32);
-        let (config, from) = match self.suggestions.next(&self.study) {
-            Proposal::Begin(point) => (self.study.creation.spec.models.complete(point), None),
-            Proposal::GoOn(Successor { donor, epoch, config }) => (config, Some((donor, epoch))),
-            Proposal::Wait => {
-                self.awaits_results = true;
-                return false;
-            }
-            Proposal::Nothing => {
-                (self.exhausted, self.has_new_results) = (true, true);
-                return self.study.repeats_left() > 0;
-            }
-        };
-        self.record(Record::TrialProposed { trial, config, from, origin: None });
-        self.make_ready(trial);
-        true
-    }
-
-    fn propose_repeat(&mut self) -> bool {
-        let NextRepeat::Start(origin, config) = next_repeat(&self.study) else {
-            self.awaits_results = true;
-            return false;
-        };
-        let trial = TrialId(self.study.trials.len() as u32);
-        self.record(Record::TrialProposed { trial, config, from: None, origin: Some(origin) });
-        self.make_ready(trial);
-        true
-    }
-
-    fn is_search_over(&self) -> bool {
-        self.exhausted || self.study.trials.len() as u64 >= self.study.search_end()
-    }
-
-    pub(super) fn enqueue(&mut self, config: Config, key: Option<Digest>) {
-        (self.exhausted, self.awaits_results) = (false, false);
-        self.record(Record::ConfigEnqueued { config, key });
     }
 
     /// Changes the budget of the study and its trials.
@@ -191,10 +123,9 @@ impl Engine {
     }
 
     pub(super) fn admit_reopened_trials(&mut self) {
-        (self.exhausted, self.resting) = (false, false);
+        self.control.is_resting = false;
         self.exclusions.probe_now(None);
-        // Reopened trials will produce new results, so the sampler's history is rebuilt.
-        self.suggestions = Suggestions::of(&self.study);
+        self.searcher.reopen(&self.study);
         let active: Vec<TrialId> = self.study.active().map(|trial| trial.id).collect();
         let reopened =
             active.into_iter().filter(|trial| self.active_trials.queue_position(*trial).is_none());
@@ -205,7 +136,7 @@ impl Engine {
 
     /// Called when no unit is running: pauses or ends the study if either is due.
     fn conclude(&mut self) {
-        if self.cancelled {
+        if self.control.is_cancelled() {
             self.end_all(&TrialEnd::Cancelled, Conclusion::Cancelled);
         } else if self.study.is_misread {
             self.end_all(&TrialEnd::Cancelled, Conclusion::Misread);
@@ -217,7 +148,7 @@ impl Engine {
             self.end_all(&TrialEnd::OutOfBudget, Conclusion::TargetReached);
         } else if self.active_trials.is_empty() && self.has_no_trials_left() {
             self.record(Record::StudyEnded { cause: Conclusion::TrialsSpent });
-        } else if let Some(cause) = self.pending_pause.take() {
+        } else if let Some(cause) = self.control.take_pause() {
             self.record(Record::StudyPaused { cause });
         } else if let Some(cause) = self.pause_if_all_full() {
             self.record(Record::StudyPaused { cause });
@@ -235,7 +166,7 @@ impl Engine {
     }
 
     fn has_no_trials_left(&self) -> bool {
-        self.is_search_over() && next_repeat(&self.study) == NextRepeat::Nothing
+        self.searcher.is_over(&self.study) && next_repeat(&self.study) == NextRepeat::Nothing
             || self.study.fails_always()
     }
 
@@ -247,9 +178,9 @@ impl Engine {
 
     fn rest_if_idle(&mut self) {
         let is_idle = self.study.phase != Phase::Running && self.running.is_empty();
-        if is_idle && self.records.are_all_durable() && !self.resting {
-            self.resting = true;
-            self.commands.push_back(Command::Rest);
+        if is_idle && self.records.are_all_durable() && !self.control.is_resting {
+            self.control.is_resting = true;
+            self.outbox.push(Command::Rest);
         }
     }
 }

@@ -242,7 +242,7 @@ impl Engine {
     /// Frees the slot of an attempt whose result will not count, and stops it.
     pub(super) fn cancel(&mut self, attempt: UnitAttempt) {
         self.reclaim_slot(attempt.slot);
-        self.audit(|auditor| auditor.observe_event(&Event::SlotLost(attempt.slot)));
-        self.commands.push_back(Command::StopUnit(attempt));
+        self.outbox.audit(|auditor| auditor.observe_event(&Event::SlotLost(attempt.slot)));
+        self.outbox.push(Command::StopUnit(attempt));
     }
 }

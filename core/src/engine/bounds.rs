@@ -121,12 +121,10 @@ impl Engine {
     /// How many units could run with unlimited slots: the active trials, plus those still to be
     /// proposed.
     pub fn demand(&self) -> usize {
-        if self.study.phase != Phase::Running || self.cancelled || self.pending_pause.is_some() {
+        if self.study.phase != Phase::Running || !self.control.should_run() {
             return self.running.len();
         }
-        let remaining = self.study.trials_max() - self.study.trials.len() as u64;
-        let proposable = if self.exhausted { self.study.repeats_left().into() } else { remaining };
-        self.active_trials.len().saturating_add(proposable as usize)
+        self.active_trials.len().saturating_add(self.searcher.trials_left(&self.study) as usize)
     }
 
     /// The checkpoints that trials may resume from, and the best one, each with the node that will
@@ -233,7 +231,7 @@ impl Engine {
     pub fn is_at_rest(&self) -> bool {
         // A paused study is already at rest when it is cancelled, but its releases are still
         // pending.
-        self.resting && self.records.are_all_durable()
+        self.control.is_resting && self.records.are_all_durable()
     }
 
     fn closes_epoch(&self, checkpoint: &Checkpoint) -> bool {

@@ -8,7 +8,7 @@ use crate::record::Pause;
 impl Engine {
     /// When the study last made progress: a result, or a start, takeover or resume.
     pub fn progressed(&self) -> Timestamp {
-        self.last_progress
+        self.stalls.last_progress
     }
 
     /// The estimated duration of a unit, in milliseconds.

@@ -2,10 +2,10 @@
 //! assignments.
 
 use super::costs::UnitKind;
-use super::losses::STALL_MILLIS_MAX;
+use super::stalls::STALL_MILLIS_MAX;
 use super::{Command, Engine, Start, UnitAttempt};
 use crate::hop::{self, Candidate, Planner, Situation};
-use crate::ids::{Epoch, Fence, NodeId, Timestamp, TrialId};
+use crate::ids::{Epoch, NodeId, Timestamp, TrialId};
 use crate::membership::ClusterView;
 use crate::trial::Trial;
 use crate::unit::{Unit, UnitStep};
@@ -76,7 +76,7 @@ impl Engine {
             place: location,
             copies: copies.cloned().unwrap_or_default(),
             since: if self.loaded.awaits(id) { hop::URGENT } else { since },
-            chosen: self.policy.has_chosen(id, trial.last_epoch()),
+            chosen: self.searcher.policy.has_chosen(id, trial.last_epoch()),
             cost,
             remaining: cost * self.units_left(trial),
         };
@@ -154,11 +154,10 @@ impl Engine {
         let newest = trial.newest();
         let source = newest.and_then(|newest| self.checkpoints.locate(newest, &self.view));
         let unit = Unit { trial: trial.id, epoch: trial.epoch, step: planned.step };
-        self.attempts += 1;
         let attempt = UnitAttempt {
             slot: planned.slot,
             unit,
-            fence: Fence { term: self.term, attempt: self.attempts },
+            fence: self.attempts.begin(planned.trial),
             input: newest.map(|checkpoint| checkpoint.state),
         };
         let config = trial.config.clone();
@@ -166,7 +165,6 @@ impl Engine {
         let revision = Some(trial.revision).filter(|revision| *revision > 1);
         let closes_epoch = trial.visited.len() + 1 == self.study.visits_per_epoch() as usize;
         let epochs = Some(self.study.epochs_of(trial));
-        self.orphans.remove(&planned.trial);
         self.running.insert(attempt, kind, self.is_suspect(planned.trial), self.now);
         self.checkpoints.mark_changed(planned.trial);
         if !self.is_backup(&attempt) {
@@ -174,6 +172,6 @@ impl Engine {
             self.watch_unit(attempt.slot);
         }
         let start = Start { attempt, source, config, closes_epoch, epochs, history, revision };
-        self.commands.push_back(Command::StartUnit(start));
+        self.outbox.push(Command::StartUnit(start));
     }
 }

@@ -1,6 +1,6 @@
 //! Nodes without free space for checkpoints. Space may be freed, so they are retried later.
 
-use super::losses::STALL_MILLIS_MAX;
+use super::stalls::STALL_MILLIS_MAX;
 use crate::deadlines::Deadlines;
 use crate::ids::{NodeId, Timestamp};
 use crate::record::Pause;

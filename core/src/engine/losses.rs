@@ -1,40 +1,23 @@
-//! Handles lost trainers and checkpoints, and detects stalls.
+//! Handles lost trainers and checkpoints, and pauses a stalled study.
 
-use super::{Engine, Event, UnitAttempt};
+use super::{DownloadStatus, Engine, Event, UnitAttempt};
 use crate::encoding::Format;
-use crate::ids::{Digest, Epoch, PartitionId, SlotId, Timestamp, TrialId};
+use crate::ids::{Digest, Epoch, SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
 use crate::record::{Pause, Record, TrialEnd};
 use crate::trial::{Checkpoint, Trial};
-use crate::unit::{Failure, UnitStep};
+use crate::unit::Failure;
 use std::collections::BTreeSet;
-
-/// How long the engine waits for absent nodes while nothing runs; if data is missing, the study
-/// then pauses. Also how long a trial waits for a node that has its checkpoint.
-pub const STALL_MILLIS_MAX: u64 = 5_000;
-
-/// The state of the downloads that replace a study's lost shards.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct DownloadStatus {
-    /// A download may still succeed, so the study waits instead of pausing.
-    pub(crate) is_pending: bool,
-    /// A message for each shard that no node could download.
-    pub(crate) failures: Vec<String>,
-}
 
 impl Engine {
     pub(crate) fn set_download_status(&mut self, status: DownloadStatus, now: Timestamp) {
-        // The last shard has just arrived, and its partition may still have to be placed.
-        if self.downloads.is_pending && !status.is_pending && self.stalled_since.is_some() {
-            self.stalled_since = Some(now);
-        }
-        self.downloads = status;
+        self.stalls.set_downloads(status, now);
     }
 
     /// Reclaims the units of trainers whose leases have expired.
     pub(super) fn expire_leases(&mut self) {
         while let Some(slot) = self.running.pop_expired(self.now) {
-            self.audit(|auditor| auditor.observe_event(&Event::SlotLost(slot)));
+            self.outbox.audit(|auditor| auditor.observe_event(&Event::SlotLost(slot)));
             self.slot_lost(slot);
         }
     }
@@ -61,7 +44,7 @@ impl Engine {
                 annotations: None,
             });
         } else {
-            self.orphans.insert(attempt.unit.trial, attempt);
+            self.attempts.add_orphan(attempt);
             self.fail(&attempt, Failure::TrainerLost);
         }
     }
@@ -156,22 +139,14 @@ impl Engine {
     pub(super) fn watch_for_stalls(&mut self) {
         let waits = self.running.is_empty() && !self.active_trials.is_empty();
         if !waits || self.view.is_empty() || !self.records.are_all_durable() {
-            self.stalled_since = None;
-            return;
-        }
-        let since = *self.stalled_since.get_or_insert(self.now);
-        if self.now.millis_since(since) >= STALL_MILLIS_MAX {
-            self.stalled_since = Some(self.now);
-            let lost_data = if self.downloads.is_pending { None } else { self.lost_data() };
+            self.stalls.end();
+        } else if self.stalls.has_timed_out(self.now) {
+            let lost_data = self.stalls.lost_data(&self.study, &self.view);
+            let lost_data = lost_data.filter(|_| !self.stalls.awaits_download());
             if let Some(cause) = lost_data.or_else(|| self.pause_if_any_full()) {
                 self.record(Record::StudyPaused { cause });
             }
         }
-    }
-
-    /// When the current stall times out.
-    pub(super) fn stall_deadline(&self) -> Option<Timestamp> {
-        self.stalled_since.map(|since| Timestamp(since.0 + STALL_MILLIS_MAX))
     }
 
     /// Retries the nodes that have been full for a while.
@@ -185,24 +160,5 @@ impl Engine {
         let mut nodes = self.view.nodes();
         let full = nodes.any(|(_, node)| node.standing == NodeStatus::Full);
         if full { self.full_nodes.last_error.clone() } else { None }
-    }
-
-    /// The cause for a pause if some data has no live holder.
-    pub(super) fn lost_data(&self) -> Option<Pause> {
-        let steps = (0..self.study.partitions()).map(|p| UnitStep::Train(PartitionId(p)));
-        let lost: Vec<UnitStep> = steps
-            .chain([UnitStep::Validate])
-            .filter(|step| self.view.holders_len(*step) == 0)
-            .collect();
-        let manifest = &self.study.creation.manifest;
-        let names: Vec<String> =
-            lost.iter().map(|step| manifest.describe(*step, |_| true)).collect();
-        let reasons = lost.iter().filter_map(|step| self.unreadable.get(step)).take(3);
-        let reasons = reasons.chain(self.downloads.failures.iter().take(3));
-        let reasons: String = reasons.map(|reason| format!("; {reason}")).collect();
-        let advice = "; start its node, or restore the file and submit the study again";
-        let reasons = reasons + if manifest.is_in_place() { advice } else { "" };
-        let no_holder = || format!("no live node holds {}{reasons}", names.join(", "));
-        (!lost.is_empty()).then(no_holder).map(Pause::DataLost)
     }
 }

@@ -107,7 +107,7 @@ impl Engine {
             .nodes()
             .filter(|(id, other)| *id != node && other.standing != NodeStatus::Suspected);
         // This leader did not see the loss, and the nodes that are up now may have restarted since.
-        let is_inherited = self.inherited_failures.contains(&attempt.fence);
+        let is_inherited = self.attempts.is_inherited_failure(attempt);
         let stayed = if is_inherited { 0 } else { survivors.count() as u32 };
         // Another unit that was lost on the same node is an equally likely cause.
         let colocated = u32::from(self.node_failures.was_shared(trial, node, self.now));

@@ -1,6 +1,6 @@
 //! Handles node events: joins, departures and stored checkpoints.
 
-use super::losses::STALL_MILLIS_MAX;
+use super::stalls::STALL_MILLIS_MAX;
 use super::{Engine, Event};
 use crate::ids::{Digest, NodeId, SlotId, Timestamp, TrialId};
 use crate::membership::Offer;
@@ -45,7 +45,8 @@ impl Engine {
             self.queue_trial(trial);
         }
         let waits_for_data = matches!(self.study.phase, Phase::Paused(Pause::DataLost(_)));
-        if waits_for_data && self.pending_pause.is_none() && self.lost_data().is_none() {
+        let has_data = || self.stalls.lost_data(&self.study, &self.view).is_none();
+        if waits_for_data && !self.control.is_pausing() && has_data() {
             self.apply_event(Event::ResumeRequested);
         }
     }

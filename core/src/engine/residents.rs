@@ -120,9 +120,9 @@ impl Engine {
         let trial = self.study.trial(id).filter(|trial| trial.end.is_none());
         let is_current = trial.is_some_and(|trial| trial.last_state == Some(output.state));
         let is_placed = self.running.slot_of(id).is_some() || self.residents.contains(id);
-        let is_unknown = last.fence.term < self.term || self.orphans.get(&id) == Some(&last);
+        let is_unknown = self.attempts.is_inherited(&last) || self.attempts.is_orphan(&last);
         if is_current && !is_placed && is_unknown && self.is_idle(last.slot) {
-            self.orphans.remove(&id);
+            self.attempts.forget_orphan(id);
             self.reserve(last);
             self.reschedule(id);
         }
@@ -133,7 +133,7 @@ impl Engine {
         let Some(last) = self.residents.remove(trial) else { return };
         self.with_planner(|planner, situation| planner.release(last.slot, situation));
         self.running.mark_changed(last.slot);
-        self.commands.push_back(Command::StopUnit(last));
+        self.outbox.push(Command::StopUnit(last));
     }
 
     /// Evicts from one node, or from all.
@@ -142,7 +142,7 @@ impl Engine {
         let affected = all.filter(|(slot, _)| node.is_none_or(|node| slot.node == node));
         for trial in affected.map(|(_, trial)| *trial).collect::<Vec<_>>() {
             if node.is_some() {
-                self.orphans.insert(trial, self.residents.trials[&trial]);
+                self.attempts.add_orphan(self.residents.trials[&trial]);
             }
             self.evict(trial);
             self.reschedule(trial);

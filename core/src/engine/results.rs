@@ -6,7 +6,6 @@ use super::running::Assignment;
 use super::{Command, Engine, UnitAttempt};
 use crate::ids::{SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
-use crate::policy::{self, Boundary};
 use crate::program::{Annotations, Exit};
 use crate::record::{Commit, Decision, Pause, Record, TrialEnd};
 use crate::trouble::Others;
@@ -27,7 +26,6 @@ impl Engine {
     /// Frees a slot and returns its assignment, if it has one.
     pub(super) fn reclaim_slot(&mut self, slot: SlotId) -> Option<Assignment> {
         let assignment = self.running.remove(slot)?;
-        self.timeouts.remove(&slot);
         self.backups.forget(slot);
         self.with_planner(|planner, situation| planner.release(slot, situation));
         Some(assignment)
@@ -52,8 +50,9 @@ impl Engine {
         let is_newest = |failed| {
             failed < attempt.fence || (failed, trial.lost) == (attempt.fence, Some(failed))
         };
-        let is_inherited = attempt.fence.term < self.term && trial.failed.is_none_or(is_newest);
-        (is_inherited || self.orphans.get(&id) == Some(attempt))
+        let is_inherited =
+            self.attempts.is_inherited(attempt) && trial.failed.is_none_or(is_newest);
+        (is_inherited || self.attempts.is_orphan(attempt))
             && self.view.holds(attempt.slot.node, attempt.unit.step)
             && self.study.rejection_reason(trial, &attempt.unit).is_none()
             && trial.newest().map(|checkpoint| checkpoint.state) == attempt.input
@@ -69,10 +68,10 @@ impl Engine {
         } else if !self.may_adopt(&attempt) {
             // A late report must not end the process that waits for the trial's next unit.
             if self.residents.on(slot) != Some(trial) {
-                self.commands.push_back(Command::StopUnit(attempt));
+                self.outbox.push(Command::StopUnit(attempt));
             }
         } else if self.is_idle(slot) {
-            self.orphans.remove(&trial);
+            self.attempts.forget_orphan(trial);
             self.active_trials.mark_found(trial);
             // Its duration says nothing about the node.
             let kind = if attempt.unit.step == UnitStep::Validate {
@@ -87,7 +86,7 @@ impl Engine {
             self.checkpoints.mark_changed(trial);
             self.watch_timeout(&attempt);
             self.watch_unit(slot);
-            self.audit(|auditor| auditor.adopt(&attempt));
+            self.outbox.audit(|auditor| auditor.adopt(&attempt));
         }
     }
 
@@ -126,7 +125,7 @@ impl Engine {
         let unit = attempt.unit;
         self.costs.observe(unit.trial, attempt.slot, kind, output.millis);
         self.watch_unwatched_units();
-        self.last_progress = self.now;
+        self.stalls.last_progress = self.now;
         let fence = attempt.fence;
         let slot = attempt.slot;
         self.checkpoints.add_copy(slot.node, output.state);
@@ -144,7 +143,7 @@ impl Engine {
         } else {
             self.keep_loaded(unit.trial, slot);
         }
-        self.unreadable.remove(&unit.step);
+        self.stalls.unreadable.remove(&unit.step);
         self.reschedule(unit.trial);
         self.retry(&self.study.health.wrongly_failed());
     }
@@ -174,11 +173,9 @@ impl Engine {
         let trial = self.study.trial(attempt.unit.trial);
         let is_tracked = self.running_on(attempt.slot) == Some(&attempt);
         if !is_tracked && trial.is_some_and(|trial| trial.lost == Some(attempt.fence)) {
-            self.orphans.remove(&attempt.unit.trial);
+            self.attempts.forget_orphan(attempt.unit.trial);
         } else if let Some(started) = self.accept(&attempt) {
-            let is_repeat =
-                attempt.fence.term < self.term && !self.inherited_failures.insert(attempt.fence);
-            if is_repeat && !is_tracked {
+            if !self.attempts.note_failure(&attempt) && !is_tracked {
                 return;
             }
             self.longest_failure_millis =
@@ -218,16 +215,16 @@ impl Engine {
             }
             Failure::Stopped => return self.reschedule(trial),
             Failure::CodeChanged(files) => {
-                self.unaccepted_edit = Some(files.clone());
+                self.control.unaccepted_edit = Some(files.clone());
                 return self.reschedule(trial);
             }
             Failure::DataUnusable(reason) => {
                 if self.study.creation.manifest.shards.is_some() {
-                    self.unreadable.insert(attempt.unit.step, reason.clone());
+                    self.stalls.unreadable.insert(attempt.unit.step, reason.clone());
                 }
-                self.audit_loss_of_data(attempt);
                 let node = attempt.slot.node;
                 let step = attempt.unit.step;
+                self.outbox.auditor.lose_data(node, step);
                 self.change_node(node, |view| view.drop_data(node, step));
                 return self.reschedule(trial);
             }
@@ -294,11 +291,7 @@ impl Engine {
         let decision = if epoch <= trial.decided {
             Some(Decision::Continue)
         } else {
-            let trials = self.trials_expected();
-            policy::decide(
-                &*self.policy,
-                &Boundary { study: &self.study, trial: id, epoch, trials },
-            )
+            self.searcher.decide(&self.study, id, epoch)
         };
         let Some(decision) = decision else { return };
         self.record(Record::EpochDecided { trial: id, epoch, decision });
@@ -320,9 +313,10 @@ impl Engine {
     /// Applies the policy to the trials that wait for other trials' results. Repeats, because a
     /// trial that ends may unblock others.
     pub(super) fn decide_waiting(&mut self) {
-        while std::mem::take(&mut self.has_new_results) {
+        while self.searcher.take_new_results() {
             let waiting = self.active_trials.undecided();
-            for trial in self.policy.decidable(&self.study, self.trials_expected(), waiting) {
+            let trials = self.searcher.trials_expected(&self.study);
+            for trial in self.searcher.policy.decidable(&self.study, trials, waiting) {
                 self.decide(trial);
                 if self.study.trial(trial).is_some_and(|trial| !trial.undecided) {
                     self.reschedule(trial);
@@ -345,15 +339,5 @@ impl Engine {
             self.dequeue_trial(trial);
             self.costs.forget(trial);
         }
-    }
-
-    /// The auditor tracks data placement separately.
-    fn audit_loss_of_data(&mut self, attempt: &UnitAttempt) {
-        let node = attempt.slot.node;
-        let step = attempt.unit.step;
-        self.audit(|auditor| {
-            auditor.lose_data(node, step);
-            Ok(())
-        });
     }
 }

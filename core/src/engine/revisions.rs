@@ -2,14 +2,14 @@
 //! Neither interrupts a process that is running.
 
 use super::Engine;
-use crate::ids::{Fence, TrialId};
-use crate::record::{Creation, Pause, Record};
+use crate::ids::TrialId;
+use crate::record::{Creation, Record};
 
 impl Engine {
     /// Records the next revision. One that does not fit, such as a repeated request, is ignored.
     pub(super) fn revise(&mut self, revised: Box<Creation>) {
         if self.study.check_revision(&revised).is_ok() {
-            self.unaccepted_edit = None;
+            self.control.unaccepted_edit = None;
             self.record(Record::StudyRevised(revised));
             self.admit_reopened_trials();
         }
@@ -22,8 +22,7 @@ impl Engine {
         }
         for trial in self.active_trials.trials().collect::<Vec<_>>() {
             if self.needs_current_code(trial) {
-                let fence = Fence { term: self.term, attempt: self.attempts };
-                self.record(Record::TrialRevised { trial, fence });
+                self.record(Record::TrialRevised { trial, fence: self.attempts.newest() });
                 self.reschedule(trial);
                 self.admit_reopened_trials();
             }
@@ -41,13 +40,13 @@ impl Engine {
     /// After an edit no process may start, but those that exist run on. The study pauses once each
     /// has ended or waits for a trial that has none.
     pub(super) fn drain_after_edit(&mut self) {
-        if self.unaccepted_edit.is_none() || !self.accepts_units() {
+        if self.control.unaccepted_edit.is_none() || !self.accepts_units() {
             return;
         }
         self.continue_residents();
         let undecided = self.active_trials.undecided();
         if self.running.is_empty() && self.residents.all().all(|trial| undecided.contains(&trial)) {
-            self.pending_pause = self.unaccepted_edit.take().map(Pause::CodeChanged);
+            self.control.pause_for_edit();
         }
     }
 }

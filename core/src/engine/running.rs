@@ -31,6 +31,8 @@ pub(super) struct RunningUnits {
     trials: BTreeMap<TrialId, SlotId>,
     backups: BTreeMap<TrialId, SlotId>,
     leases: Deadlines<SlotId>,
+    /// When units exceed `budget.trial_timeout`.
+    pub(super) timeouts: Deadlines<SlotId>,
     suspects: usize,
     /// Slots that have started or finished a unit since the coordinator last polled.
     changed: BTreeSet<SlotId>,
@@ -64,6 +66,7 @@ impl RunningUnits {
         let is_backup = self.backups.get(&trial) == Some(&slot);
         if is_backup { &mut self.backups } else { &mut self.trials }.remove(&trial);
         self.leases.remove(&slot);
+        self.timeouts.remove(&slot);
         self.suspects -= usize::from(assignment.suspect);
         self.changed.insert(slot);
         Some(assignment)
@@ -112,9 +115,9 @@ impl RunningUnits {
         self.leases.pop_due(now)
     }
 
-    /// When the next lease expires.
+    /// When the next lease or timeout expires.
     pub(super) fn next_expiry(&self) -> Option<Timestamp> {
-        self.leases.next()
+        self.leases.next().into_iter().chain(self.timeouts.next()).min()
     }
 
     pub(super) fn get(&self, slot: SlotId) -> Option<&Assignment> {

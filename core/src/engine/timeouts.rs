@@ -21,18 +21,18 @@ impl Engine {
         {
             let started = self.running.get(attempt.slot).map_or(self.now, |unit| unit.started);
             let due = Timestamp(started.0.saturating_add(remaining));
-            self.timeouts.set(attempt.slot, due.max(self.now));
+            self.running.timeouts.set(attempt.slot, due.max(self.now));
         }
     }
 
     pub(super) fn stop_overdue_units(&mut self) {
-        while let Some(slot) = self.timeouts.pop_due(self.now) {
+        while let Some(slot) = self.running.timeouts.pop_due(self.now) {
             let Some(running) = self.running.get(slot).copied() else { continue };
             // The limit may have been raised since.
             if self.timeout(running.attempt.unit.trial, running.started).is_some() {
-                self.commands.push_back(Command::StopUnit(running.attempt));
+                self.outbox.push(Command::StopUnit(running.attempt));
             }
-            self.timeouts.set(slot, Timestamp(self.now.0 + REPEAT_MILLIS));
+            self.running.timeouts.set(slot, Timestamp(self.now.0 + REPEAT_MILLIS));
         }
     }
 

@@ -30,7 +30,7 @@ impl WallClock {
 impl Engine {
     /// Notes for how long a node has been running a unit. Call it before the unit is adopted.
     pub(crate) fn note_elapsed(&mut self, attempt: UnitAttempt, millis: u64, now: Timestamp) {
-        if attempt.fence.term < self.term {
+        if self.attempts.is_inherited(&attempt) {
             let started = Timestamp(now.0.saturating_sub(millis));
             self.wall_clock.inherited.insert(attempt.slot, (attempt, started));
         }

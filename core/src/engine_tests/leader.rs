@@ -49,7 +49,7 @@ impl Leader {
 
     /// The leader of the next term, from the whole journal.
     pub(super) fn successor(&self) -> (Self, Vec<Command>) {
-        Self::take_over(self.journal.clone(), self.engine.term.0 + 1, self.now)
+        Self::take_over(self.journal.clone(), self.engine.study.term.0 + 1, self.now)
     }
 
     /// Advances the clock without delivering a tick.
