@@ -6,7 +6,7 @@
 
 use super::Coordinator;
 use super::managed_study::ManagedStudy;
-use crate::cluster::record::{ClusterRecord, StudyId};
+use crate::cluster::record::StudyId;
 use crate::ids::{Digest, Timestamp};
 use crate::spec::Spec;
 use std::collections::BTreeMap;
@@ -14,9 +14,25 @@ use std::collections::BTreeMap;
 /// How long a study waits for a node of its class that may only be restarting.
 pub(in crate::cluster) const CLASS_WAIT_MILLIS: u64 = 30_000;
 
+pub(super) struct Classes {
+    of_leader: Digest,
+    /// Until when studies wait for a node of their class.
+    waits: BTreeMap<StudyId, Timestamp>,
+}
+
+impl Classes {
+    pub(super) fn new(of_leader: Digest) -> Self {
+        Self { of_leader, waits: BTreeMap::new() }
+    }
+
+    pub(super) fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
+        self.waits.values().copied().filter(|until| *until > now).min()
+    }
+}
+
 impl Coordinator {
     pub(super) fn review_classes(&mut self) {
-        let waits = std::mem::take(&mut self.class_waits);
+        let waits = std::mem::take(&mut self.classes.waits);
         let stranded = self.studies.live().filter(|(_, study)| self.is_stranded(study));
         for id in stranded.map(|(id, _)| id).collect::<Vec<_>>() {
             let until =
@@ -28,15 +44,15 @@ impl Coordinator {
                 .and_then(|study| self.largest_class(&study.study().creation.spec))
             {
                 Some(class) if is_due && self.can_change_class(id) => self.change_class(id, class),
-                Some(_) => _ = self.class_waits.insert(id, until),
+                Some(_) => _ = self.classes.waits.insert(id, until),
                 None => {}
             }
         }
     }
 
-    /// When a study stops waiting for its class.
-    pub(super) fn next_class_review(&self) -> Option<Timestamp> {
-        self.class_waits.values().copied().filter(|until| *until > self.now).min()
+    /// The class in which a new study would start.
+    pub(super) fn first_class(&self, spec: &Spec) -> Digest {
+        self.largest_class(spec).unwrap_or(self.classes.of_leader)
     }
 
     fn is_stranded(&self, study: &ManagedStudy) -> bool {
@@ -56,19 +72,18 @@ impl Coordinator {
         for (_, host) in self.hosts.iter().filter(|(_, host)| host.can_run(spec)) {
             *slots.entry(host.numerics).or_default() += host.slots;
         }
-        let largest =
-            slots.into_iter().max_by_key(|(class, slots)| (*slots, *class == self.numerics));
+        let largest = slots
+            .into_iter()
+            .max_by_key(|(class, slots)| (*slots, *class == self.classes.of_leader));
         largest.map(|(class, _)| class)
     }
 
     /// Its engine has nothing in flight, and it does not depend on an absent node for its data.
     fn can_change_class(&self, id: StudyId) -> bool {
         let Some(study) = self.studies.get(id) else { return false };
-        let belongs_to_study = |record: &ClusterRecord| matches!(record, ClusterRecord::Study { study, .. } if *study == id);
         let has_data = || study.data().all(|blob| self.hosts.holders(blob).next().is_some());
         study.engine().is_some_and(|engine| engine.running_len() == 0)
-            && !self.unflushed_records.iter().any(belongs_to_study)
-            && self.pending.iter().all(|(_, studies, _)| !studies.contains_key(&id))
+            && self.batches.is_study_durable(id)
             && (self.all_members_are_active() || has_data())
     }
 
@@ -82,7 +97,7 @@ impl Coordinator {
             self.abandon(checkpoint);
         }
         self.restore_desired_state(id, wanted);
-        self.request_placement_review();
+        self.repairs.request_review(self.now);
         self.copies.request_review(self.now);
     }
 }

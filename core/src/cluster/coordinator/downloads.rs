@@ -159,7 +159,7 @@ impl Coordinator {
         failures.count += 1;
         failures.last_error = error;
         self.downloads.next_attempt.set((blob, node), Timestamp(self.now.0 + backoff_millis));
-        self.request_placement_review();
+        self.repairs.request_review(self.now);
     }
 
     /// Whether this is a lost shard, and a node is left that has not failed to download it.
@@ -211,7 +211,7 @@ impl Coordinator {
             Some(node) => node,
             None => {
                 // The holder may be restarting, or may not have reported to this leader yet.
-                if shard.placed.iter().any(|node| self.absent.contains(node)) {
+                if shard.placed.iter().any(|node| self.repairs.awaits(*node)) {
                     return;
                 }
                 let Some(node) = self.choose_downloader(study, shard) else { return };

@@ -1,11 +1,71 @@
 //! When a draining node may leave, and which of its copies still count until then.
 
-use super::Coordinator;
-use super::host::Host;
+use super::host::{Host, Hosts};
 use super::managed_study::ManagedStudy;
+use super::{Coordinator, Ticket};
 use crate::encoding::Format;
-use crate::ids::{Digest, NodeId};
+use crate::ids::{Digest, NodeId, Timestamp};
 use crate::record::Manifest;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The interval between two reviews during a drain, in which trials may end on the draining node.
+const HANDOVER_REVIEW_MILLIS: u64 = 1_000;
+
+/// The progress of the current drains. What was verified is forgotten when the last one ends.
+#[derive(Default)]
+pub(super) struct Drains {
+    /// Nodes that were draining when they were last seen in this term.
+    drained: BTreeSet<NodeId>,
+    /// For each node with nothing left to hand over, the newest batch when that was first seen.
+    handed_over_as_of: BTreeMap<NodeId, Ticket>,
+    /// When the copies that a drain needs are next reviewed.
+    review_at: Option<Timestamp>,
+    /// The copies that have arrived or were verified during the current drains.
+    verified: BTreeSet<(NodeId, Digest)>,
+}
+
+impl Drains {
+    pub(super) fn node_joined(&mut self, node: NodeId) {
+        self.drained.remove(&node);
+    }
+
+    pub(super) fn node_left(&mut self, node: NodeId, was_draining: bool) {
+        self.drained.extend(was_draining.then_some(node));
+        self.handed_over_as_of.remove(&node);
+    }
+
+    pub(super) fn copy_verified(&mut self, node: NodeId, blob: Digest) {
+        if self.review_at.is_some() {
+            self.verified.insert((node, blob));
+        }
+    }
+
+    pub(super) fn is_verified(&self, node: NodeId, blob: Digest) -> bool {
+        self.verified.contains(&(node, blob))
+    }
+
+    pub(super) fn schedule_review(&mut self, now: Timestamp) {
+        self.review_at.get_or_insert(Timestamp(now.0 + HANDOVER_REVIEW_MILLIS));
+    }
+
+    /// Returns true once in every interval, for as long as a node drains.
+    pub(super) fn is_review_due(&mut self, hosts: &Hosts, now: Timestamp) -> bool {
+        if self.review_at.take_if(|at| *at <= now).is_none() {
+            return false;
+        }
+        let is_draining = hosts.iter().any(|(_, host)| host.draining);
+        if is_draining {
+            self.schedule_review(now)
+        } else {
+            self.verified.clear()
+        }
+        is_draining
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Timestamp> {
+        self.review_at
+    }
+}
 
 /// The quorum guard of a drain. `stays` says whether a voter is online and not draining.
 ///
@@ -26,7 +86,7 @@ impl Coordinator {
     /// Later decisions are not waited for, since a busy cluster always has some in flight.
     pub fn may_leave(&mut self, node: NodeId) -> bool {
         if !self.is_drained(node) {
-            self.handed_over_as_of.remove(&node);
+            self.drains.handed_over_as_of.remove(&node);
             return false;
         }
         // The quorum may be gone already.
@@ -34,8 +94,8 @@ impl Coordinator {
             return true;
         }
         let newest = self.newest_ticket();
-        let as_of = *self.handed_over_as_of.entry(node).or_insert(newest);
-        self.pending.front().is_none_or(|(oldest, ..)| *oldest > as_of)
+        let as_of = *self.drains.handed_over_as_of.entry(node).or_insert(newest);
+        self.batches.is_durable(as_of)
     }
 
     /// Whether a node is idle, and every needed blob on it also has a copy on a node that is not
@@ -51,7 +111,7 @@ impl Coordinator {
         if self.garbage.awaits_report(node) && data().any(has_no_holder) {
             return false;
         }
-        let mut uploads = self.reserved.keys();
+        let mut uploads = self.garbage.reserved.keys();
         self.is_idle(node)
             && !uploads.any(|blob| host.holds(blob) && self.is_only_on(node, blob))
             && self
@@ -147,7 +207,9 @@ impl Coordinator {
     /// node counts only while it is reserved: otherwise that node may have been told to leave.
     pub fn data_missing(&self, manifest: &Manifest) -> usize {
         let stays = |blob: &Digest| {
-            self.hosts.holders(blob).any(|(_, host)| !host.draining || self.reserved.contains(blob))
+            self.hosts
+                .holders(blob)
+                .any(|(_, host)| !host.draining || self.garbage.reserved.contains(blob))
         };
         manifest.blobs().filter(|blob| !stays(&blob.digest)).count()
     }
@@ -155,7 +217,8 @@ impl Coordinator {
     /// Every member is leaving, so the cluster will resume from its disks. A member that is only
     /// unreachable may come back and need what the others have.
     fn is_shutting_down(&self) -> bool {
-        let leaves = |node: &NodeId| self.hosts.contains(*node) || self.drained.contains(node);
+        let leaves =
+            |node: &NodeId| self.hosts.contains(*node) || self.drains.drained.contains(node);
         self.hosts.iter().all(|(_, host)| host.draining) && self.names.keys().all(leaves)
     }
 }

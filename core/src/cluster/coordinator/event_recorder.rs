@@ -219,7 +219,7 @@ impl Coordinator {
     /// Logs a user's action, if it had an effect.
     pub(super) fn log_action(&mut self, action: UserAction) {
         if let Some((what, by)) = action
-            && !self.unflushed_records.is_empty()
+            && self.batches.has_unflushed()
         {
             self.log_event(what, Some(by));
         }
@@ -263,8 +263,9 @@ impl Coordinator {
             }
             _ => {}
         }
-        let entry = self.event_recorder.record(self.now, event, by);
-        self.unflushed_records.extend(entry.map(ClusterRecord::Noted));
+        if let Some(entry) = self.event_recorder.record(self.now, event, by) {
+            self.batches.push(ClusterRecord::Noted(entry));
+        }
     }
 
     /// Records that a study's webhook was notified, and logs a failed delivery.
@@ -279,7 +280,7 @@ impl Coordinator {
         else {
             return;
         };
-        self.unflushed_records.push(ClusterRecord::Told { study, records });
+        self.batches.push(ClusterRecord::Told { study, records });
         if let Some(why) = why {
             self.log_event(EventKind::StudyNotTold { study: name, why }, None);
         }
@@ -298,7 +299,7 @@ impl Coordinator {
             }
         }
         while let Some(entry) = self.event_recorder.next_summary(self.now) {
-            self.unflushed_records.push(ClusterRecord::Noted(entry));
+            self.batches.push(ClusterRecord::Noted(entry));
         }
     }
 }

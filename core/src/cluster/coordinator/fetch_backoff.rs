@@ -101,7 +101,7 @@ impl Coordinator {
             // The node has dropped the bad shards, and its report brings back the others.
             self.commands.push_back(ClusterCommand::Ask { node });
             // If a bad shard was the last copy, it may have to be downloaded again.
-            self.request_placement_review();
+            self.repairs.request_review(self.now);
         }
         self.queue_data_copies(study);
         // Others may work on the same data.

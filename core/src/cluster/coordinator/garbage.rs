@@ -6,10 +6,11 @@
 //! left behind, or that are now placed elsewhere.
 
 use super::Coordinator;
+use super::batches::Disposal;
 use super::events::{ClusterCommand, Ticket};
 use crate::deadlines::Deadlines;
 use crate::ids::{Digest, NodeId, Stamp, Timestamp};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 /// How long a blob must be unused before it is removed. A result in flight, or a checkpoint that is
 /// recomputed after a rollback, becomes needed within this time.
@@ -19,27 +20,16 @@ const GRACE_MILLIS: u64 = 60_000;
 /// claims to hold the released blob are ignored, unless the stamp is newer.
 const TOMBSTONE_MILLIS: u64 = 60_000;
 
-/// When a blob that is no longer needed is removed.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Disposal {
-    AtOnce,
-    /// It may be about to be recomputed.
-    AfterGracePeriod,
-}
-
-/// Blobs that the journal still needs until the batch `ticket` is durable.
-#[derive(Debug)]
-pub(super) struct PendingRelease {
-    ticket: Ticket,
-    pub(super) blobs: BTreeSet<Digest>,
-    disposal: Disposal,
-}
+/// How long data that is being uploaded for a new study is protected from garbage collection.
+const RESERVED_MILLIS: u64 = 3_600_000;
 
 /// Candidates for removal, and tombstones of removed blobs.
 #[derive(Debug, Default)]
 pub(super) struct GarbageCollector {
     /// When each candidate's grace period ends.
     candidates: Deadlines<(Digest, NodeId)>,
+    /// Data that is being uploaded, and until when it is kept.
+    pub(super) reserved: Deadlines<Digest>,
     collected: u64,
     /// For each released blob: the released stamp, and when the tombstone expires.
     tombstones: BTreeMap<(NodeId, Digest), (Stamp, Timestamp)>,
@@ -149,27 +139,52 @@ impl GarbageCollector {
         self.collected
     }
 
-    /// When the next grace period ends or report is due.
+    /// When the next grace period or reservation ends, or report is due.
     pub(super) fn next_deadline(&self) -> Option<Timestamp> {
-        [self.candidates.next(), self.report_deadlines.next()].into_iter().flatten().min()
+        let deadlines =
+            [self.candidates.next(), self.reserved.next(), self.report_deadlines.next()];
+        deadlines.into_iter().flatten().min()
     }
 }
 
 impl Coordinator {
-    /// Keeps blobs until the records that are about to be flushed are durable. Studies can share a
-    /// blob, so another one could otherwise release it before then.
-    pub(super) fn release_when_durable(&mut self, blobs: BTreeSet<Digest>, disposal: Disposal) {
-        if !blobs.is_empty() {
-            let ticket = Ticket(self.last_ticket + 1);
-            self.pending_releases.push_back(PendingRelease { ticket, blobs, disposal });
+    /// Protects uploads from garbage collection. Data of an existing study needs no reservation.
+    pub(super) fn reserve(&mut self, blobs: Vec<Digest>) {
+        let until = Timestamp(self.now.0 + RESERVED_MILLIS);
+        for blob in blobs.into_iter().filter(|blob| !self.studies.have_data(blob)) {
+            self.garbage.reserved.set(blob, until);
         }
+    }
+
+    /// Abandons reserved data that no study claimed in time.
+    pub(super) fn expire_reservations(&mut self) {
+        while let Some(blob) = self.garbage.reserved.pop_due(self.now) {
+            self.abandon(blob);
+        }
+    }
+
+    /// Removes a blob from all nodes, unless it is still needed.
+    pub(super) fn release(&mut self, state: Digest) {
+        if self.is_needed(&state) {
+            return;
+        }
+        self.fetch_backoff.forget(&state);
+        self.copies.forget_failures(&state);
+        let holders: Vec<NodeId> = self.hosts.holders(&state).map(|(id, _)| id).collect();
+        for node in holders {
+            self.remove_from(node, state);
+        }
+    }
+
+    pub(super) fn is_needed(&self, blob: &Digest) -> bool {
+        self.garbage.reserved.contains(blob) || self.studies.need(blob) || self.batches.need(blob)
     }
 
     /// Disposes of the blobs that were kept for batches up to `ticket`.
     pub(super) fn release_durable(&mut self, ticket: Ticket) {
-        while let Some(due) = self.pending_releases.pop_front_if(|next| next.ticket <= ticket) {
-            for blob in due.blobs {
-                match due.disposal {
+        while let Some((blobs, disposal)) = self.batches.pop_released(ticket) {
+            for blob in blobs {
+                match disposal {
                     Disposal::AtOnce => self.release(blob),
                     Disposal::AfterGracePeriod => self.abandon(blob),
                 }
@@ -184,7 +199,7 @@ impl Coordinator {
             self.commands.push_back(ClusterCommand::Ask { node });
         }
         // Without a quorum, the decision that made a blob obsolete may never become durable.
-        let lag = self.pending.front().map_or(0, |(.., at)| self.now.millis_since(*at));
+        let lag = self.batches.lag_millis(self.now);
         while let Some((blob, node)) = self.garbage.candidates.pop_due(self.now) {
             if lag > GRACE_MILLIS / 2 {
                 self.garbage.mark(node, blob, self.now);

@@ -14,7 +14,7 @@ impl Coordinator {
     /// A copy counts until it is found corrupt. `None` while a new leader waits for reports.
     pub fn intact_copies(&self, id: StudyId) -> Option<usize> {
         let is_missing = |node: &NodeId| !self.hosts.contains(*node);
-        if self.reports_awaited_until.is_some() && self.names.keys().any(is_missing) {
+        if self.repairs.awaits_reports() && self.names.keys().any(is_missing) {
             return None;
         }
         let study = self.studies.get(id)?;

@@ -11,8 +11,7 @@ impl Coordinator {
     /// The holders of a new study's partitions.
     pub fn plan_study(&self, creation: &Creation) -> Placement {
         let Creation { spec, manifest, .. } = creation;
-        let capacities =
-            self.storage_capacities(spec, self.largest_class(spec).unwrap_or(self.numerics));
+        let capacities = self.storage_capacities(spec, self.first_class(spec));
         if !manifest.is_in_place() {
             return placement::place(&sizes_of(manifest), &capacities, self.replicas_of(manifest));
         }

@@ -8,28 +8,14 @@ use super::managed_study::ManagedStudy;
 use super::{ClusterCommand, Coordinator};
 use crate::cluster::event_log::EventKind;
 use crate::cluster::record::StudyId;
-use crate::ids::{Digest, NodeId, Timestamp};
+use crate::ids::{Digest, NodeId};
 use std::cmp::Reverse;
 
-/// The interval between two reviews during a drain, in which trials may end on the draining node.
-const HANDOVER_REVIEW_MILLIS: u64 = 1_000;
-
 impl Coordinator {
-    pub(super) fn schedule_handover_review(&mut self) {
-        self.handover_review_at.get_or_insert(Timestamp(self.now.0 + HANDOVER_REVIEW_MILLIS));
-    }
-
     pub(super) fn review_inventory_if_due(&mut self) {
-        let now = self.now;
-        if self.reports_awaited_until.take_if(|until| *until <= now).is_some() {
-            self.copies.request_review(now);
-        }
-        let is_due = self.handover_review_at.take_if(|at| *at <= now).is_some();
-        if is_due && self.hosts.iter().any(|(_, host)| host.draining) {
-            self.copies.request_review(now);
-            self.schedule_handover_review();
-        } else if is_due {
-            self.verified.clear();
+        let has_waited = self.repairs.stops_awaiting_reports(self.now);
+        if self.drains.is_review_due(&self.hosts, self.now) || has_waited {
+            self.copies.request_review(self.now);
         }
     }
 
@@ -49,7 +35,7 @@ impl Coordinator {
             } else if is_live && !study.has_data(blob) {
                 self.is_only_on(node, blob)
             } else {
-                !self.staying_holders(blob).any(|other| self.verified.contains(&(other, *blob)))
+                !self.staying_holders(blob).any(|other| self.drains.is_verified(other, *blob))
             }
         })
     }
@@ -66,8 +52,7 @@ impl Coordinator {
     /// Queues the copies that no running study would ask for.
     pub(super) fn queue_inventory_copies(&mut self) {
         let mut copies: Vec<(NodeId, Digest, StudyId)> = Vec::new();
-        // A node that has just left, or has yet to report, may bring its copies back.
-        let is_settled = self.reports_awaited_until.is_none() && self.absent.next().is_none();
+        let is_settled = self.repairs.is_settled();
         for (id, study) in self.studies.all() {
             let is_live = study.engine().is_some();
             let mut blobs = Vec::new();
@@ -153,6 +138,6 @@ impl Coordinator {
         }
         self.copies.forget_failures(&blob);
         self.copies.request_review(self.now);
-        self.request_placement_review();
+        self.repairs.request_review(self.now);
     }
 }

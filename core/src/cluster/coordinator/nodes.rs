@@ -1,62 +1,24 @@
 //! Handles node events: reports, suspicion, draining, departure and blob arrivals.
 
 use super::host::Host;
-use super::{ClusterRecord, Coordinator, REPLACE_MILLIS};
+use super::{ClusterRecord, Coordinator};
 use crate::cluster::event_log::EventKind;
 use crate::cluster::members::MembershipCommand;
 use crate::cluster::message::NodeReport;
 use crate::cluster::record::StudyId;
 use crate::engine::Event;
-use crate::ids::{Digest, NodeId, Stamp, Timestamp};
+use crate::ids::{Digest, NodeId, Stamp};
 use crate::membership::Offer;
 
 impl Coordinator {
     pub(super) fn node_reported(&mut self, report: NodeReport) {
-        let NodeReport {
-            node,
-            boot: incarnation,
-            name,
-            slots,
-            numerics,
-            room,
-            mut held,
-            draining,
-            told,
-            capacity,
-            device,
-            elapsed,
-        } = report;
+        let NodeReport { node, boot: incarnation, room, draining, .. } = report;
         let known_incarnation = self.hosts.get(node).map(|host| host.incarnation);
         if known_incarnation.is_some_and(|known| known > incarnation) {
             return;
         }
-        if known_incarnation.is_some_and(|known| known < incarnation) {
-            self.announce_shared_failure(node);
-            self.copies.forget_node(node);
-            self.downloads.forget_node(node);
-        }
-        // Studies of its former class will not see the new incarnation, so tell them that the old
-        // one ended.
-        if let Some(former) = self.hosts.get(node).filter(|host| host.numerics != numerics) {
-            self.node_left(node, former.incarnation);
-        }
-        self.garbage.observe_incarnation(node, incarnation);
-        self.end_earlier_incarnations(node, incarnation, &name);
-        // A draining node may have been removed in the meantime, so do not record its name again.
-        let is_draining = draining || self.hosts.get(node).is_some_and(|host| host.draining);
-        if !is_draining && self.names.get(&node) != Some(&name) {
-            self.names.retain(|_, known| *known != name);
-            self.names.insert(node, name.clone());
-            let name = name.clone();
-            let at = self.now;
-            self.unflushed_records.push(ClusterRecord::NodeNamed { node, name, at });
-        }
-        self.log_event(EventKind::NodeJoined { node, boot: incarnation, name }, None);
-        self.absent.remove(&node);
-        self.drained.remove(&node);
-        let mut host = Host::new(incarnation, slots, numerics, room, draining);
-        (host.capacity, host.device) = (capacity, device);
-        let is_unchanged = self.hosts.upsert(node, host);
+        let is_unchanged = self.admit_host(&report);
+        let NodeReport { mut held, told, elapsed, .. } = report;
         self.hosts.retain_new_blobs(node, &mut held);
         held.retain(|(blob, stamp)| {
             !self.garbage.is_released(node, blob, *stamp, self.now)
@@ -93,14 +55,47 @@ impl Coordinator {
                 self.garbage.mark_if_new(node, blob, self.now);
             }
         }
-        self.request_placement_review();
+        self.repairs.request_review(self.now);
         if draining {
-            self.schedule_handover_review();
+            self.drains.schedule_review(self.now);
         }
         self.watch_free_space(node, room);
         if !is_unchanged || brings_data || brings_copies {
             self.copies.request_review(self.now);
         }
+    }
+
+    /// Replaces what is known of a reporting node, except its blobs. Returns whether that is unchanged.
+    fn admit_host(&mut self, report: &NodeReport) -> bool {
+        let NodeReport { node, boot: incarnation, slots, numerics, room, draining, .. } = *report;
+        let name = report.name.clone();
+        if self.hosts.get(node).is_some_and(|host| host.incarnation < incarnation) {
+            self.announce_shared_failure(node);
+            self.copies.forget_node(node);
+            self.downloads.forget_node(node);
+        }
+        // Studies of its former class will not see the new incarnation, so tell them that the old
+        // one ended.
+        if let Some(former) = self.hosts.get(node).filter(|host| host.numerics != numerics) {
+            self.node_left(node, former.incarnation);
+        }
+        self.garbage.observe_incarnation(node, incarnation);
+        self.end_earlier_incarnations(node, incarnation, &name);
+        // A draining node may have been removed in the meantime, so do not record its name again.
+        let is_draining = draining || self.hosts.get(node).is_some_and(|host| host.draining);
+        if !is_draining && self.names.get(&node) != Some(&name) {
+            self.names.retain(|_, known| *known != name);
+            self.names.insert(node, name.clone());
+            let name = name.clone();
+            let at = self.now;
+            self.batches.push(ClusterRecord::NodeNamed { node, name, at });
+        }
+        self.log_event(EventKind::NodeJoined { node, boot: incarnation, name }, None);
+        self.repairs.node_joined(node);
+        self.drains.node_joined(node);
+        let mut host = Host::new(incarnation, slots, numerics, room, draining);
+        (host.capacity, host.device) = (report.capacity, report.device.clone());
+        self.hosts.upsert(node, host)
     }
 
     /// Tells a study about a node and the checkpoints that it has newly reported.
@@ -142,32 +137,31 @@ impl Coordinator {
         if let MembershipCommand::Removed(node) = order {
             self.names.remove(&node);
         }
-        self.unflushed_records.push(ClusterRecord::MembersOrdered(order));
+        self.batches.push(ClusterRecord::MembersOrdered(order));
     }
 
     pub(super) fn node_draining(&mut self, node: NodeId) {
         if let Some(host) = self.hosts.get_mut(node) {
             host.draining = true;
             self.broadcast(&Event::NodeDraining(node));
-            self.schedule_handover_review();
+            self.drains.schedule_review(self.now);
             self.copies.request_review(self.now);
-            self.request_placement_review();
+            self.repairs.request_review(self.now);
         }
     }
 
     pub(super) fn node_left(&mut self, node: NodeId, incarnation: u64) {
         if let Some(host) = self.hosts.get(node).filter(|host| host.incarnation == incarnation) {
-            self.drained.extend(host.draining.then_some(node));
-            self.handed_over_as_of.remove(&node);
+            self.drains.node_left(node, host.draining);
             self.hosts.remove(node);
             self.copies.forget_node(node);
             self.downloads.forget_node(node);
             self.garbage.forget_node(node);
-            self.absent.set(node, Timestamp(self.now.0 + REPLACE_MILLIS));
+            self.repairs.wait_for(node, self.now);
             self.announce_shared_failure(node);
             self.broadcast(&Event::NodeLeft { node, boot: incarnation });
             self.copies.request_review(self.now);
-            self.request_placement_review();
+            self.repairs.request_review(self.now);
         }
     }
 
@@ -177,8 +171,8 @@ impl Coordinator {
             return false;
         }
         let was_in_flight = self.copies.arrived(node, blob);
-        if was_in_flight && self.handover_review_at.is_some() {
-            self.verified.insert((node, blob));
+        if was_in_flight {
+            self.drains.copy_verified(node, blob);
         }
         if !self.hosts.add_blob(node, blob, stamp) {
             return was_in_flight;
@@ -196,7 +190,7 @@ impl Coordinator {
                 }
                 needed = true;
                 self.refresh_offer(id, node);
-                self.request_placement_review();
+                self.repairs.request_review(self.now);
                 if !was_in_flight {
                     // The submitter uploaded it, perhaps because no copy was intact.
                     self.copies.forget_failures(&blob);
@@ -207,7 +201,7 @@ impl Coordinator {
         if !needed && self.studies.retain(&blob) {
             // An ended study may need a further copy, or this one may be surplus by now.
             self.copies.request_review(self.now);
-            self.request_placement_review();
+            self.repairs.request_review(self.now);
         }
         if !needed && !self.is_needed(&blob) {
             // Usually the output of a unit whose result arrives next.

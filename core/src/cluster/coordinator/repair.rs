@@ -2,45 +2,92 @@
 
 use super::host::Host;
 use super::managed_study::ManagedStudy;
-use super::{ClusterRecord, Coordinator, REVIEW_MILLIS};
+use super::{ClusterRecord, Coordinator, REPLACE_MILLIS, REVIEW_MILLIS};
 use crate::cluster::event_log::EventKind;
 use crate::cluster::placement::{self, NodeCapacity, Placement};
 use crate::cluster::record::StudyId;
+use crate::deadlines::Deadlines;
 use crate::ids::{Digest, NodeId, Timestamp};
 use crate::record::{Blob, Manifest};
 use crate::spec::Spec;
 use std::collections::{BTreeMap, BTreeSet};
 
-impl Coordinator {
-    /// Schedules a review of data placement. Changes in quick succession share one review.
-    pub(super) fn request_placement_review(&mut self) {
-        self.placement_review_at.get_or_insert(Timestamp(self.now.0 + REVIEW_MILLIS));
+/// When data is next repaired, and which nodes may still bring their copies back.
+pub(super) struct Repairs {
+    /// Offline data holders, including those not yet seen in this term, and when each is replaced.
+    absent: Deadlines<NodeId>,
+    review_at: Option<Timestamp>,
+    /// Until when nodes may still report copies of ended studies to this new leader.
+    reports_awaited_until: Option<Timestamp>,
+}
+
+impl Repairs {
+    pub(super) fn new(has_studies: bool, now: Timestamp) -> Self {
+        let reports_awaited_until = has_studies.then_some(Timestamp(now.0 + REPLACE_MILLIS));
+        Self { absent: Deadlines::default(), review_at: None, reports_awaited_until }
     }
 
+    /// Schedules a review of data placement. Changes in quick succession share one review.
+    pub(super) fn request_review(&mut self, now: Timestamp) {
+        self.review_at.get_or_insert(Timestamp(now.0 + REVIEW_MILLIS));
+    }
+
+    /// Starts the wait for an offline node, unless it has started already.
+    pub(super) fn wait_for(&mut self, node: NodeId, now: Timestamp) {
+        if !self.awaits(node) {
+            self.absent.set(node, Timestamp(now.0 + REPLACE_MILLIS));
+        }
+    }
+
+    pub(super) fn node_joined(&mut self, node: NodeId) {
+        self.absent.remove(&node);
+    }
+
+    pub(super) fn awaits(&self, node: NodeId) -> bool {
+        self.absent.contains(&node)
+    }
+
+    pub(super) fn awaits_reports(&self) -> bool {
+        self.reports_awaited_until.is_some()
+    }
+
+    pub(super) fn stops_awaiting_reports(&mut self, now: Timestamp) -> bool {
+        self.reports_awaited_until.take_if(|until| *until <= now).is_some()
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        !self.awaits_reports() && self.absent.next().is_none()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Timestamp> {
+        [self.absent.next(), self.review_at, self.reports_awaited_until].into_iter().flatten().min()
+    }
+}
+
+impl Coordinator {
     /// Repairs and rebalances the placements, if a review is due.
     pub(super) fn repair(&mut self) {
-        while self.absent.pop_due(self.now).is_some() {
-            self.placement_review_at = Some(self.now);
+        while self.repairs.absent.pop_due(self.now).is_some() {
+            self.repairs.review_at = Some(self.now);
             self.copies.request_review(self.now);
         }
         if self.downloads.expire(self.now) {
-            self.placement_review_at = Some(self.now);
+            self.repairs.review_at = Some(self.now);
         }
-        if self.placement_review_at.is_none_or(|at| at > self.now) {
+        if self.repairs.review_at.take_if(|at| *at <= self.now).is_none() {
             return;
         }
-        self.placement_review_at = None;
         // Nodes that have been offline only briefly still count as holders.
         let placed = self.studies.live().flat_map(|(_, study)| study.placement.iter().flatten());
         let absent: BTreeSet<NodeId> =
-            placed.copied().filter(|node| self.absent.contains(node)).collect();
+            placed.copied().filter(|node| self.repairs.awaits(*node)).collect();
         let absent: Vec<NodeCapacity> =
             absent.into_iter().map(|node| NodeCapacity { node, slots: 1, bytes: 0 }).collect();
         let mut moved = Vec::new();
         for id in self.studies.live_ids() {
             let finishing = self.finishing_nodes(id);
             if !finishing.is_empty() {
-                self.request_placement_review();
+                self.repairs.request_review(self.now);
             }
             let absent: Vec<NodeCapacity> = finishing
                 .into_iter()
@@ -52,7 +99,7 @@ impl Coordinator {
             if let Some(placement) =
                 self.revised_placement(study, &self.capacities_for(study), &absent)
             {
-                self.unflushed_records
+                self.batches
                     .push(ClusterRecord::Placed { study: id, placement: placement.clone() });
                 self.studies.get_mut(id).expect("the study is live").set_placement(placement);
                 moved.push(id);
@@ -65,7 +112,7 @@ impl Coordinator {
                 self.log_event(EventKind::DataMoved { study }, None);
             }
             self.queue_data_copies(id);
-            self.request_placement_review();
+            self.repairs.request_review(self.now);
             for node in self.hosts.nodes().collect::<Vec<_>>().iter() {
                 self.refresh_offer(id, *node);
             }

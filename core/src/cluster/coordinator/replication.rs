@@ -274,7 +274,7 @@ impl Coordinator {
             self.queue_inventory_copies();
         }
         let studies = &self.studies;
-        let reserved = &self.reserved;
+        let reserved = &self.garbage.reserved;
         let is_needed = |blob: &Digest| reserved.contains(blob) || studies.need(blob);
         for copy in self.copies.dispatch(&self.hosts, is_needed, self.now) {
             if let ClusterCommand::Copy { node, .. } = &copy {

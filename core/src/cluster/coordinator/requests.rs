@@ -2,7 +2,7 @@
 //! studies.
 
 use super::Coordinator;
-use super::garbage::Disposal;
+use super::batches::Disposal;
 use super::managed_study::ManagedStudy;
 use crate::cluster::label::LabelChange;
 use crate::cluster::placement::Placement;
@@ -22,24 +22,23 @@ impl Coordinator {
         let id = self.studies.next_id();
         let entry =
             JournalEntry { at: self.now, record: Record::StudyCreated(Box::new(creation.clone())) };
-        self.unflushed_records.push(ClusterRecord::Study { study: id, entry });
-        self.unflushed_records
-            .push(ClusterRecord::Placed { study: id, placement: placement.clone() });
+        self.batches.push(ClusterRecord::Study { study: id, entry });
+        self.batches.push(ClusterRecord::Placed { study: id, placement: placement.clone() });
         if priority != DEFAULT_PRIORITY {
-            self.unflushed_records.push(ClusterRecord::Prioritised { study: id, priority });
+            self.batches.push(ClusterRecord::Prioritised { study: id, priority });
         }
         let mut study = ManagedStudy::new(Study::new(creation), 0, priority, placement);
         if let Some(by) = by {
             study.label.by = by;
             let label = study.label.clone();
-            self.unflushed_records.push(ClusterRecord::Labelled { study: id, label });
+            self.batches.push(ClusterRecord::Labelled { study: id, label });
         }
         for blob in study.data() {
-            self.reserved.remove(blob);
+            self.garbage.reserved.remove(blob);
         }
         self.activate(id, study);
         self.queue_data_copies(id);
-        self.request_placement_review();
+        self.repairs.request_review(self.now);
     }
 
     /// The submitter has uploaded the revision's code snapshot, which is now replicated like data.
@@ -47,7 +46,7 @@ impl Coordinator {
         let Some(study) = self.studies.get_mut(id) else { return };
         if let Some(snapshot) = revised.manifest.code {
             study.add_snapshot(snapshot);
-            self.reserved.remove(&snapshot.digest);
+            self.garbage.reserved.remove(&snapshot.digest);
         }
         self.reopen(id);
         self.send_to_engine(id, Event::RevisionWanted(revised));
@@ -58,7 +57,7 @@ impl Coordinator {
         let managed = self.studies.get_mut(study).filter(|study| study.priority != priority);
         if let Some(managed) = managed {
             managed.priority = priority;
-            self.unflushed_records.push(ClusterRecord::Prioritised { study, priority });
+            self.batches.push(ClusterRecord::Prioritised { study, priority });
         }
     }
 
@@ -66,14 +65,14 @@ impl Coordinator {
         if let Some(managed) = self.studies.get_mut(study) {
             managed.label.change(change);
             let label = managed.label.clone();
-            self.unflushed_records.push(ClusterRecord::Labelled { study, label });
+            self.batches.push(ClusterRecord::Labelled { study, label });
         }
     }
 
     pub(super) fn remove_study(&mut self, study: StudyId) {
         if let Some(removed) = self.studies.remove(study) {
-            self.unflushed_records.push(ClusterRecord::Removed { study });
-            self.release_when_durable(removed.blobs(), Disposal::AtOnce);
+            self.batches.push(ClusterRecord::Removed { study });
+            self.batches.release_when_durable(removed.blobs(), Disposal::AtOnce);
         }
     }
 
@@ -89,7 +88,7 @@ impl Coordinator {
         }
         if study.desired_state != wanted {
             study.desired_state = wanted;
-            self.unflushed_records.push(ClusterRecord::Wanted { study: id, wanted });
+            self.batches.push(ClusterRecord::Wanted { study: id, wanted });
         }
         self.send_to_engine(id, event);
     }

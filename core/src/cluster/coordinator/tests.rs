@@ -14,11 +14,14 @@ mod wake;
 use super::*;
 use crate::cluster::message::NodeReport;
 use crate::cluster::record::DEFAULT_PRIORITY;
+use crate::engine::Start;
 use crate::ids::Stamp;
 use crate::simulation::unit_output;
 use crate::study::Phase;
 use crate::testing::creation;
+use crate::unit::Failure;
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// A node's disk and its assigned units.
 #[derive(Default)]
