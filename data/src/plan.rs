@@ -23,6 +23,7 @@ use crate::problem::{Problem, Task};
 use crate::rows::StorageType;
 use crate::spec::{DataSpec, Holdout, TaskKind};
 use crate::transform::fit::{Fitted, fit};
+use crate::transform::rules::Rule;
 use crate::transform::{Column, ColumnEncoding, Transform};
 use crate::unlabelled::text_of;
 use std::path::Path;
@@ -68,7 +69,7 @@ impl DataSpec {
         self.check_holdout_fractions()?;
         let mut scan = scan_data(self, on_progress)?;
         let InferredSchema { kinds, task: InferredTask { task, reason: why }, mut warnings } =
-            match self.legacy_fit() {
+            match self.stored_fit() {
                 Some(stored) => stored_schema(stored, &scan)?,
                 None => infer_schema(self, &scan)?,
             };
@@ -86,7 +87,7 @@ impl DataSpec {
             }
         };
         let split = Split::new(self, &scan.row_metadata, classes.as_deref())?;
-        let fitted = match self.legacy_fit() {
+        let fitted = match self.stored_fit() {
             Some((problem, transform)) => Fitted {
                 transform: transform.clone(),
                 target_scaling: problem.target_scaling,
@@ -116,7 +117,7 @@ impl DataSpec {
             let stats = &scan.columns[at];
             let has_dates = stats.dates > 0 || scan.parsers[at].spelling.time_unit.is_some();
             warnings.extend(steps.warnings(&stats.head.name, has_dates, None));
-            transform.step = steps.median().filter(|_| !transform.is_legacy());
+            transform.step = steps.median().filter(|_| transform.rules().has(Rule::Refit));
         }
         warnings.extend(blank_images(&transform));
         if let Some(observed) = &observations {

@@ -28,6 +28,7 @@ use crate::source::download::is_url;
 use crate::source::files::{Files, ReaderConfig};
 use crate::source::format::Format;
 use crate::source::unzip::unzip;
+use crate::transform::rules::{Rule, Rules};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -86,6 +87,20 @@ impl Source {
     /// The data at `path`, relative to the current folder.
     pub fn at(path: &str) -> Self {
         Self { path: path.to_owned(), ..Self::default() }
+    }
+
+    /// The same source, to be read by these rules. Only the first version's affect the readers.
+    pub(crate) fn with_rules(&self, rules: Rules) -> Self {
+        Self { legacy: !rules.has(Rule::Refit), ..self.clone() }
+    }
+
+    /// As [`Self::with_rules`], and with the files of a folder that were taken then.
+    pub(crate) fn for_training(&self, rules: Rules) -> Self {
+        Self { legacy_files: !rules.has(Rule::Refit), ..self.with_rules(rules) }
+    }
+
+    pub(crate) fn rules(&self) -> Rules {
+        if self.legacy { Rules::FIRST } else { Rules::CURRENT }
     }
 
     pub(crate) fn reads_lists(&self) -> bool {

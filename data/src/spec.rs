@@ -6,7 +6,8 @@ use crate::problem::Problem;
 use crate::source::Source;
 use crate::source::files::Files;
 use crate::source::format::Format;
-use crate::transform::{Transform, VERSION};
+use crate::transform::Transform;
+use crate::transform::rules::{Rule, Rules};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -118,14 +119,14 @@ impl DataSpec {
         }
     }
 
-    /// The transform version whose rules read and split the data.
-    pub(crate) fn version(&self) -> u32 {
-        self.stored.as_ref().map_or(VERSION, |stored| stored.1.version)
+    /// The rules that read and split the data.
+    pub(crate) fn rules(&self) -> Rules {
+        self.stored.as_ref().map_or(Rules::CURRENT, |stored| stored.1.rules())
     }
 
-    /// What a stored study with transform version 1 fitted.
-    pub(crate) fn legacy_fit(&self) -> Option<&(Problem, Transform)> {
-        self.stored.as_deref().filter(|stored| stored.1.is_legacy())
+    /// What a stored study fitted, if that cannot be repeated.
+    pub(crate) fn stored_fit(&self) -> Option<&(Problem, Transform)> {
+        self.stored.as_deref().filter(|stored| !stored.1.rules().has(Rule::Refit))
     }
 
     /// Whether rows are steps of series rather than examples.

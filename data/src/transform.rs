@@ -4,6 +4,7 @@
 
 pub(crate) mod encoder;
 pub(crate) mod fit;
+pub(crate) mod rules;
 pub mod scaling;
 pub mod target_scaling;
 pub(crate) mod vocabulary;
@@ -13,6 +14,7 @@ use crate::problem::{Category, Image, Inputs};
 use crate::readers::images::codec::{ImageSpec, Tone};
 use crate::readers::list_length::parse_feature_name;
 use crate::rows::{ImageSize, StorageType};
+use crate::transform::rules::Rule;
 use crate::transform::scaling::Scale;
 use serde::{Deserialize, Serialize};
 
@@ -169,7 +171,7 @@ impl Column {
 impl Transform {
     /// Whether cells and images are read by the rules of version 1.
     pub fn is_legacy(&self) -> bool {
-        self.version < 2
+        !self.rules().has(Rule::Refit)
     }
 
     /// Whether some of its columns come from a list or vector.
@@ -178,7 +180,7 @@ impl Transform {
     }
 
     pub(crate) fn image(&self) -> Option<ImageSpec> {
-        let tone = (!self.is_legacy()).then(|| self.tone.unwrap_or_default());
+        let tone = self.rules().has(Rule::ImageTone).then(|| self.tone.unwrap_or_default());
         self.columns.iter().find_map(|column| match column.becomes {
             ColumnEncoding::Image { size, .. } => Some(ImageSpec { size, tone }),
             _ => None,

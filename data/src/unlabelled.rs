@@ -104,9 +104,9 @@ impl Source {
             let kind = "from a newer release";
             return Err(DataError::Foreign { path, kind, expected: "that release or a later one" });
         }
-        let base = Parser::new(
+        let base = Parser::with_rules(
             &with_formats(&transform.notation, &overrides.dates),
-            transform.is_legacy(),
+            transform.rules(),
         );
         let layout = ColumnMapping::find(self, transform, &base)?;
         let files = &layout.files;

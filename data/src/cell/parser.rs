@@ -10,6 +10,7 @@ use super::timestamp::{TimeUnit, parse_with_format};
 use super::{CellValue, DOTTED_MONTH, EXACT_INTEGER_LIMIT, Notation, Spelling};
 use crate::rows::{Cells, ColumnHeader, StorageType};
 use crate::transform::format_timestamp;
+use crate::transform::rules::{Rule, Rules};
 use foldhash::HashMap;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -31,8 +32,7 @@ struct SharedSettings {
     formats: Vec<String>,
     orders: Vec<FieldOrder>,
     plain: bool,
-    /// Transform version 1: whole seconds, and markers and categories compared byte by byte.
-    legacy: bool,
+    rules: Rules,
 }
 
 /// How a cell was written.
@@ -57,15 +57,19 @@ pub(crate) enum Detail<'a> {
 }
 
 impl Parser {
-    pub(crate) fn new(notation: &Notation, legacy: bool) -> Self {
-        let inferred = notation.dates.iter().filter(|_| legacy);
+    pub(crate) fn new(notation: &Notation) -> Self {
+        Self::with_rules(notation, Rules::CURRENT)
+    }
+
+    pub(crate) fn with_rules(notation: &Notation, rules: Rules) -> Self {
+        let inferred = notation.dates.iter().filter(|_| !rules.has(Rule::ColumnSpelling));
         let formats: Vec<String> = notation.stated_dates.iter().chain(inferred).cloned().collect();
         let value = |marker: &String| {
             let infinite =
                 marker.parse().ok().filter(|value: &f64| value.is_infinite()).map(f64::abs);
             infinite
                 .or(number::parse(marker, notation.decimal).map(|number| number.value))
-                .filter(|_| !legacy)
+                .filter(|_| rules.has(Rule::MatchByValue))
         };
         let sentinels = notation.missing.iter().filter_map(value);
         let shared = SharedSettings {
@@ -86,7 +90,7 @@ impl Parser {
             orders: formats.iter().filter_map(|format| FieldOrder::from_format(format)).collect(),
             formats,
             plain: notation.plain,
-            legacy,
+            rules,
         };
         Self { shared: Arc::new(shared), form: StorageType::Text, spelling: Spelling::default() }
     }
@@ -104,8 +108,8 @@ impl Parser {
         self.spelling.decimal.unwrap_or(self.shared.decimal)
     }
 
-    pub(crate) fn is_legacy(&self) -> bool {
-        self.shared.legacy
+    pub(crate) fn follows(&self, rule: Rule) -> bool {
+        self.shared.rules.has(rule)
     }
 
     /// Parses trimmed text.
@@ -120,8 +124,8 @@ impl Parser {
 
     /// Whether text that parses as a number cannot also be a date or a missing-value marker.
     fn numbers_are_final(&self) -> bool {
-        let SharedSettings { legacy, formats, sentinels, .. } = &*self.shared;
-        !legacy
+        let SharedSettings { rules, formats, sentinels, .. } = &*self.shared;
+        rules.has(Rule::MatchByValue)
             && !self.spelling.dotted_months
             && sentinels.is_empty()
             && (formats.is_empty() || self.spelling.numeric)
@@ -153,14 +157,13 @@ impl Parser {
         if text.is_empty() || is_sentinel || shared.missing.iter().any(|marker| marker == text) {
             return (CellValue::Missing, Detail::None);
         }
-        let date = |time: f64| CellValue::Date(if shared.legacy { time.floor() } else { time });
+        let is_exact = self.follows(Rule::ExactTimes);
+        let is_numeric = self.spelling.numeric && self.follows(Rule::ColumnSpelling);
+        let date = |time: f64| CellValue::Date(if is_exact { time } else { time.floor() });
         let column_format = self.spelling.dotted_months.then_some(DOTTED_MONTH);
-        let formats = shared
-            .formats
-            .iter()
-            .filter(|_| number.is_none() || shared.legacy || !self.spelling.numeric);
+        let formats = shared.formats.iter().filter(|_| number.is_none() || !is_numeric);
         for format in formats.map(String::as_str).chain(column_format) {
-            if let Some(time) = parse_with_format(text, format, shared.legacy) {
+            if let Some(time) = parse_with_format(text, format, shared.rules) {
                 return (date(time), Detail::Format(format));
             }
         }
@@ -173,7 +176,7 @@ impl Parser {
             return (time.map_or(CellValue::Text, date), Detail::Date(parsed));
         }
         if let Some(seconds) = clock::duration(text)
-            && !shared.legacy
+            && self.follows(Rule::Durations)
         {
             return (
                 CellValue::Number(seconds),
@@ -189,7 +192,7 @@ impl Parser {
         if let Some(parsed) = self.parse_quantity(text) {
             return parsed;
         }
-        match (!text.is_ascii() && !shared.legacy).then(|| normalised(text)) {
+        match (!text.is_ascii() && self.follows(Rule::MatchByValue)).then(|| normalised(text)) {
             Some(visible) if visible.len() < text.len() => match self.parse(&visible) {
                 (cell, Detail::Number { mark, .. }) => (cell, Detail::Number { mark, unit: "" }),
                 (cell, Detail::Date(date)) => (cell, Detail::Date(date)),
@@ -261,18 +264,19 @@ impl Parser {
         let value = self
             .value(cell)
             .filter(|_| matches!(cell.0, CellValue::Date(_) | CellValue::Number(_)))?;
-        if self.shared.legacy {
-            TimeUnit::infer_legacy(value).to_unix_seconds(value)
-        } else {
-            Some(value)
-        }
+        self.unit_of_value(value).map_or(Some(value), |unit| unit.to_unix_seconds(value))
+    }
+
+    /// The time unit of one number, for a transform that has recorded none for its column.
+    pub(crate) fn unit_of_value(&self, value: f64) -> Option<TimeUnit> {
+        (!self.follows(Rule::ColumnSpelling)).then(|| TimeUnit::infer_per_value(value))
     }
 
     /// The category of a cell; `None` if it is missing.
     pub(crate) fn category<'a>(&self, (cell, text): (CellValue, &'a str)) -> Option<Cow<'a, str>> {
         let is_verbatim = || {
-            if self.shared.legacy {
-                !self.shared.plain && !is_legacy_number(text)
+            if !self.follows(Rule::ColumnSpelling) {
+                !self.shared.plain && !is_number_in_version_1(text)
             } else {
                 self.spelling.verbatim
             }
@@ -282,7 +286,7 @@ impl Parser {
             // A float32 0.1 is the category 0.1.
             CellValue::Number(number)
                 if text.is_empty()
-                    && !self.shared.legacy
+                    && self.follows(Rule::MatchByValue)
                     && number.fract() != 0.0
                     && f64::from(number as f32) == number =>
             {
@@ -293,7 +297,7 @@ impl Parser {
             }
             CellValue::Date(time) if text.is_empty() => format_timestamp(self.form, time).into(),
             CellValue::Flag(flag) => if flag { "true" } else { "false" }.into(),
-            _ if self.shared.legacy => text.into(),
+            _ if !self.follows(Rule::MatchByValue) => text.into(),
             _ => normalised(text),
         })
     }
@@ -349,7 +353,7 @@ pub(crate) fn canonical(number: f64, text: &str) -> Cow<'_, str> {
 }
 
 /// Whether transform version 1 parsed this text as a number.
-fn is_legacy_number(text: &str) -> bool {
+fn is_number_in_version_1(text: &str) -> bool {
     let digits = text.trim_start_matches([' ', '\u{a0}', '$', '€', '£', '¥', '%', '-', '+']);
     let digits = digits.trim_end_matches([' ', '\u{a0}', '$', '€', '£', '¥', '%']);
     let is_padded =
@@ -369,7 +373,7 @@ mod tests {
             missing: ["-99.9", "inf", "0"].map(str::to_owned).into(),
             ..Notation::default()
         };
-        let parser = Parser::new(&notation, false);
+        let parser = Parser::new(&notation);
         for text in ["-99.90", "-99,9", "-Infinity", "0.0", "", "\u{200b}"] {
             assert_eq!(parser.parse(text).0, CellValue::Missing, "{text}");
         }
@@ -380,12 +384,16 @@ mod tests {
             parser.for_column(StorageType::Flag, Spelling::default()).parse_typed(0.0).0,
             CellValue::Flag(false)
         );
-        assert_eq!(Parser::new(&notation, true).parse("0.0").0, CellValue::Number(0.0));
+        assert_eq!(
+            Parser::with_rules(&notation, Rules::FIRST).parse("0.0").0,
+            CellValue::Number(0.0)
+        );
     }
 
     #[test]
     fn version_1_keeps_its_categories_and_whole_seconds() {
-        let [old, new] = [true, false].map(|legacy| Parser::new(&Notation::default(), legacy));
+        let [old, new] = [Rules::FIRST, Rules::CURRENT]
+            .map(|rules| Parser::with_rules(&Notation::default(), rules));
         for (text, then, now) in [
             ("(5)", "(5)", "-5"),
             ("$2.0", "2", "2"),

@@ -1,6 +1,7 @@
 //! Unix times: from a `strftime` format, from numbers in some unit, and back to ISO 8601.
 
 use super::clock::parse_offset;
+use crate::transform::rules::{Rule, Rules};
 use chrono::format::{Parsed, StrftimeItems, parse};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveTime};
 use serde::{Deserialize, Serialize};
@@ -43,7 +44,7 @@ impl TimeUnit {
     }
 
     /// Transform version 1 inferred the unit per value, and knew fewer units.
-    pub(crate) fn infer_legacy(number: f64) -> Self {
+    pub(crate) fn infer_per_value(number: f64) -> Self {
         match Self::infer_from_range(number, number) {
             Self::Yyyymmdd => Self::Yyyymmdd,
             _ => Self::unix(number.abs()),
@@ -106,11 +107,11 @@ pub fn is_date_form(form: &str) -> bool {
     let mut written = String::new();
     let time = DateTime::from_timestamp(981_173_106, 0).expect("a time in 2001");
     write!(written, "{}", time.format(form)).is_ok()
-        && parse_with_format(&written, form, false).is_some()
+        && parse_with_format(&written, form, Rules::CURRENT).is_some()
 }
 
-/// A month or a year stands for its first day. `legacy` ignores an hour without minutes.
-pub(crate) fn parse_with_format(text: &str, format: &str, legacy: bool) -> Option<f64> {
+/// A month or a year stands for its first day.
+pub(crate) fn parse_with_format(text: &str, format: &str, rules: Rules) -> Option<f64> {
     let mut parsed = Parsed::new();
     parse(&mut parsed, text, StrftimeItems::new(format)).ok()?;
     if let Some(seconds) = parsed.timestamp() {
@@ -124,7 +125,7 @@ pub(crate) fn parse_with_format(text: &str, format: &str, legacy: bool) -> Optio
         );
         parsed.to_naive_date().ok()
     });
-    if !legacy {
+    if rules.has(Rule::ExactTimes) {
         let _ = parsed.set_minute(0);
     }
     // `%Y` also accepts two digits, as a year in antiquity.
@@ -134,7 +135,10 @@ pub(crate) fn parse_with_format(text: &str, format: &str, legacy: bool) -> Optio
         .and_utc();
     // chrono skips the text that `%Z` matches.
     let zone = || {
-        text.split(' ').skip(1).find_map(parse_offset).filter(|_| !legacy && format.contains("%Z"))
+        text.split(' ')
+            .skip(1)
+            .find_map(parse_offset)
+            .filter(|_| rules.has(Rule::ExactTimes) && format.contains("%Z"))
     };
     let seconds = time.timestamp() - i64::from(parsed.offset().or_else(zone).unwrap_or(0));
     Some(seconds as f64 + f64::from(parsed.nanosecond().unwrap_or(0)) / 1e9)
@@ -167,16 +171,16 @@ mod tests {
             assert!(!is_date_form(format), "{format}");
         }
         assert_eq!(
-            parse_with_format("1970|02 03h +0100", "%Y|%m %Hh %z", false),
+            parse_with_format("1970|02 03h +0100", "%Y|%m %Hh %z", Rules::CURRENT),
             Some(31.0 * DAY + 7200.0)
         );
         for zone in ["BST", "+0100"] {
             assert_eq!(
-                parse_with_format(&format!("1970-01-01 01:00 {zone}"), "%F %R %Z", false),
+                parse_with_format(&format!("1970-01-01 01:00 {zone}"), "%F %R %Z", Rules::CURRENT),
                 Some(0.0)
             );
         }
-        assert_eq!(parse_with_format("30.02.2020", "%d.%m.%Y", false), None);
+        assert_eq!(parse_with_format("30.02.2020", "%d.%m.%Y", Rules::CURRENT), None);
     }
 
     #[test]

@@ -82,11 +82,8 @@ pub(crate) fn infer_for_holdout(
     configured: Option<char>,
     ignored: &HashSet<&str>,
 ) -> Result<Vec<Option<char>>, DataError> {
-    let columns = ColumnStats::scan(
-        files,
-        &Parser::new(notation, false).for_columns(files.headers()),
-        usize::MAX,
-    )?;
+    let columns =
+        ColumnStats::scan(files, &Parser::new(notation).for_columns(files.headers()), usize::MAX)?;
     let used_columns = columns.iter().filter(|stats| !ignored.contains(&*stats.head.name));
     let file = DecimalMarks::from_columns(used_columns).for_file(files, configured);
     let mark = |stats: &ColumnStats| {

@@ -89,7 +89,7 @@ mod tests {
 
     fn labels(cells: &[&str]) -> Labels {
         let mut labels = Labels::default();
-        let parser = Parser::new(&Notation::default(), false);
+        let parser = Parser::new(&Notation::default());
         for cell in cells.iter() {
             labels.push(parser.parse(cell).0, cell, &parser);
         }
@@ -107,11 +107,7 @@ mod tests {
     fn labels_are_discarded_beyond_the_limit() {
         let mut labels = Labels::default();
         for number in 0..LABELS_MAX + 10 {
-            labels.push(
-                CellValue::Number(number as f64),
-                "",
-                &Parser::new(&Notation::default(), false),
-            );
+            labels.push(CellValue::Number(number as f64), "", &Parser::new(&Notation::default()));
         }
         assert_eq!(labels.distinct_count(), None);
         assert!(labels.rows.is_empty());

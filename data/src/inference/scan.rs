@@ -60,11 +60,8 @@ pub(crate) struct RowMetadata {
 
 /// Runs the first pass. Reads the rows a second time if the guessed spelling was wrong.
 pub(crate) fn scan_data(spec: &DataSpec, on_progress: ProgressCallback) -> Result<Scan, DataError> {
-    let stored = spec.legacy_fit();
-    let find = |source: &Source| {
-        Source { legacy: stored.is_some(), legacy_files: stored.is_some(), ..source.clone() }
-            .find(spec.target.as_ref())
-    };
+    let stored = spec.stored_fit();
+    let find = |source: &Source| source.for_training(spec.rules()).find(spec.target.as_ref());
     let mut data = find(&spec.source)?;
     if let Some((_, transform)) = stored {
         data = data.with_images_of(transform.image())?;
@@ -88,7 +85,7 @@ pub(crate) fn scan_data(spec: &DataSpec, on_progress: ProgressCallback) -> Resul
             holdout.push(FileGroup { files, subset: Some(subset), marks });
         }
     }
-    let base = Parser::new(&notation, stored.is_some()).for_columns(data.headers());
+    let base = Parser::with_rules(&notation, spec.rules()).for_columns(data.headers());
     let infer = |columns: &[ColumnStats]| match stored {
         Some(_) => (notation.clone(), base.clone()),
         None => spelling::infer(spec, &data, &roles, columns),

@@ -13,6 +13,7 @@ use crate::inference::scan::ColumnRoles;
 use crate::source::files::Files;
 use crate::source::format::Format;
 use crate::spec::{ColumnKind, DataSpec, TaskKind};
+use crate::transform::rules::Rule;
 use std::ops::Range;
 
 /// Spreadsheet serials of 1950 to 2050, and parts of the names that their columns tend to have.
@@ -46,7 +47,7 @@ pub(crate) fn infer(
         && (marks.is_mixed() || notation.decimal == ',' || files.delimiter() != Some(','));
     notation.delimiter = files.delimiter().filter(|_| is_shown);
     let is_configured = spec.decimal.is_some() && !files.has_typed_numbers();
-    let base = Parser::new(&notation, false);
+    let base = Parser::new(&notation);
 
     let mut orders = Vec::new();
     for order in columns
@@ -70,7 +71,7 @@ pub(crate) fn infer(
         // A target with few values, such as `3 stars`, keeps them as its labels.
         let has_labels = at == roles.target && spec.task.is_none() && !stats.quantities.is_varied();
         let quantity = quantities::reading(stats, reads_gap_marks)
-            .filter(|_| spec.version() >= 3 && !is_declared)
+            .filter(|_| spec.rules().has(Rule::Quantities) && !is_declared)
             .filter(|reading| !has_labels || reading.unit.is_none() && !reading.time_of_day);
         let is_categorical = is_declared
             || quantity.is_none()

@@ -8,6 +8,7 @@ use crate::inference::scan::RowMetadata;
 use crate::partition::folds;
 use crate::partition::shuffle::permutation;
 use crate::spec::{DataSpec, Holdout};
+use crate::transform::rules::Rule;
 use std::collections::HashMap;
 
 /// The default partition count. There are more if they would exceed [`PARTITION_BYTES_MAX`].
@@ -182,7 +183,7 @@ impl SubsetAssignment {
                 is_example[*row as usize] = false;
             }
         }
-        Self { subsets, is_example, keeps_times_whole: spec.version() >= 3 }
+        Self { subsets, is_example, keeps_times_whole: spec.rules().has(Rule::WholeTimes) }
     }
 
     fn is_unassigned(&self, row: usize) -> bool {

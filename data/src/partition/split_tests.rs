@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 fn metadata_with_labels(labels: &[&str]) -> RowMetadata {
     let mut metadata = RowMetadata { rows: labels.len(), ..RowMetadata::default() };
-    let parser = crate::cell::Parser::new(&Notation::default(), false);
+    let parser = crate::cell::Parser::new(&Notation::default());
     for label in labels.iter() {
         metadata.labels.push(parser.parse(label).0, label, &parser);
     }

@@ -165,7 +165,7 @@ impl RawPlan {
         let mut row_metadata =
             RowMetadata { rows: count, row_bytes: bytes / count.max(1), ..RowMetadata::default() };
         let mut labels = TargetValues::new(&schema);
-        let parser = Parser::new(&Notation::default(), false);
+        let parser = Parser::new(&Notation::default());
         let [weight, split, time, group] = [&schema.weight, &split, &time, &group]
             .map(|name| name.as_ref().map(|name| rows.column_index(name)));
         rows.for_each_row(|row, subset, place, cells| {

@@ -14,6 +14,7 @@ use crate::rows::StorageType;
 use crate::source::data_file::DataFile;
 use crate::source::files::{Files, ReaderConfig};
 use crate::source::{Hints, Source, path_columns};
+use crate::transform::rules::Rules;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use parquet::file::reader::FileReader;
 use parquet::record::Field;
@@ -154,7 +155,7 @@ impl Table {
 
     fn rows(&self, visit: &mut RowVisitor<'_>) -> Result<(), DataError> {
         for (at, file) in self.0.all().iter().enumerate() {
-            let path_values = path_columns::parse(&file.path, false);
+            let path_values = path_columns::parse(&file.path, Rules::CURRENT);
             let mut visit = |place: RowLocation<'_>, names: &[String], mut cells: Vec<RawCell>| {
                 let mut names = Cow::from(names);
                 for (name, value) in &path_values {

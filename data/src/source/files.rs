@@ -21,6 +21,7 @@ use crate::source::data_file::DataFile;
 use crate::source::format::Format;
 use crate::source::joined::{self, ConcatReader};
 use crate::source::{Source, path_columns};
+use crate::transform::rules::Rules;
 use std::fmt;
 use std::fs::File;
 use std::path::Path;
@@ -31,7 +32,7 @@ use std::sync::Arc;
 pub struct Files {
     files: Arc<[DataFile]>,
     pub(crate) reader_config: ReaderConfig,
-    legacy: bool,
+    rules: Rules,
     confined_to: Option<Arc<Path>>,
     /// Columns of image paths, which are replaced with the images.
     image_path_columns: Arc<[(String, ImageStats)]>,
@@ -70,7 +71,7 @@ impl Files {
         let mut files = Self {
             files: files.into(),
             reader_config,
-            legacy: source.legacy,
+            rules: source.rules(),
             confined_to: source.confined_to.as_deref().map(Arc::from),
             image_path_columns: [].into(),
             embedded_image_columns: [].into(),
@@ -108,7 +109,7 @@ impl Files {
                 &files.embedded_image_columns,
                 &files.vector_lengths,
                 false,
-                files.legacy,
+                files.rules,
             )?
             .excluded_columns()
             .into(),
@@ -204,7 +205,7 @@ impl Files {
                 &self.embedded_image_columns,
                 &self.vector_lengths,
                 pixels,
-                self.legacy,
+                self.rules,
             )?),
             ReaderConfig::JsonLines(keys) => Box::new(JsonRows::open(file, keys)?),
             ReaderConfig::Numpy => Box::new(numpy::open(file, pixels)?),
@@ -215,7 +216,7 @@ impl Files {
         };
         let rows = match &self.reader_config {
             ReaderConfig::Csv(_) | ReaderConfig::Parquet | ReaderConfig::JsonLines(_) => {
-                path_columns::add_to(&file.path, rows, self.legacy)
+                path_columns::add_to(&file.path, rows, self.rules)
             }
             _ => rows,
         };

@@ -3,6 +3,7 @@
 
 use crate::error::DataError;
 use crate::rows::{Cells, Chunk, ColumnHeader, RowReader, StorageType, Texts};
+use crate::transform::rules::{Rule, Rules};
 use std::path::Path;
 
 /// What stands for a missing value in a path.
@@ -16,11 +17,11 @@ pub(crate) struct PathColumns {
 }
 
 /// The columns that the folders of `path` name, with their values.
-pub(crate) fn parse(path: &Path, legacy: bool) -> Vec<(String, String)> {
+pub(crate) fn parse(path: &Path, rules: Rules) -> Vec<(String, String)> {
     let folders = path.parent().into_iter().flat_map(Path::components);
     let pairs = folders.filter_map(|folder| folder.as_os_str().to_str()?.split_once('='));
     let column = |(name, value): (&str, &str)| {
-        let value = if legacy {
+        let value = if !rules.has(Rule::Escapes) {
             value.into()
         } else {
             percent_encoding::percent_decode_str(value).decode_utf8_lossy()
@@ -31,10 +32,10 @@ pub(crate) fn parse(path: &Path, legacy: bool) -> Vec<(String, String)> {
 }
 
 /// Adds to `rows` the columns that only the folders of `path` define.
-pub(crate) fn add_to(path: &Path, rows: Box<dyn RowReader>, legacy: bool) -> Box<dyn RowReader> {
+pub(crate) fn add_to(path: &Path, rows: Box<dyn RowReader>, rules: Rules) -> Box<dyn RowReader> {
     let mut heads = rows.headers().to_vec();
     let mut values = Vec::new();
-    for (name, value) in parse(path, legacy) {
+    for (name, value) in parse(path, rules) {
         if heads.iter().all(|head| head.name != name) {
             heads.push(ColumnHeader { name, storage_type: StorageType::Text });
             values.push(value);

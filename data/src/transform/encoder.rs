@@ -57,11 +57,7 @@ impl BoundColumn<'_> {
     /// Reads a number as a date: in the training unit if that lands near the training range, else
     /// in the unit that its size suggests.
     fn numeric_date(&self, number: f64, scale: &Scale) -> Option<f64> {
-        let trained = self
-            .parser
-            .spelling
-            .time_unit
-            .or(self.parser.is_legacy().then(|| TimeUnit::infer_legacy(number)));
+        let trained = self.parser.spelling.time_unit.or(self.parser.unit_of_value(number));
         let as_trained = trained.and_then(|unit| unit.to_unix_seconds(number));
         let by_magnitude = match TimeUnit::infer_from_range(number, number) {
             TimeUnit::Seconds if number.abs() < 1e8 => None,

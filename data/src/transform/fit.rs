@@ -10,6 +10,7 @@ use crate::inference::scan::Scan;
 use crate::partition::split::{NO_EXAMPLE, Split, TEST, VALIDATION};
 use crate::rows::{Cells, Chunk, ImageSize};
 use crate::spec::{DataSpec, ScalingKind};
+use crate::transform::rules::Rule;
 use crate::transform::scaling::{Moments, ScaleFit};
 use crate::transform::target_scaling::TargetScaling;
 use crate::transform::{Column, ColumnEncoding, Cycle, Transform};
@@ -101,10 +102,10 @@ pub(crate) fn fit(
         }
     }
     observations.rare = rare;
-    let is_current = spec.version() >= 3;
+    let has_ranges = spec.rules().has(Rule::Ranges);
     let mut finish = |column: ColumnFitter| Column {
         range: match &column.accumulator {
-            Accumulator::Number(fit) if is_current => fit.range(),
+            Accumulator::Number(fit) if has_ranges => fit.range(),
             _ => None,
         },
         name: column.name.clone(),
@@ -115,7 +116,7 @@ pub(crate) fn fit(
     let finished = columns.into_iter().filter(is_input).map(&mut finish).collect();
     let name = |at: usize| scan.columns[at].head.name.clone();
     let transform = Transform {
-        version: spec.version(),
+        version: spec.rules().version(),
         notation: scan.notation.clone(),
         columns: finished,
         steps: spec.window.max(1),
@@ -129,7 +130,7 @@ pub(crate) fn fit(
         time: scan.roles.time.filter(|_| spec.is_series()).map(name),
         step: None,
         target_spelling: Some(scan.parsers[scan.roles.target].spelling)
-            .filter(|_| is_current)
+            .filter(|_| has_ranges)
             .unwrap_or_default(),
         group: scan.roles.group.filter(|_| spec.is_series()).map(name),
     };
@@ -195,7 +196,8 @@ impl ColumnFitter {
         let largest = low.abs().max(high.abs());
         let scaling = spec.scalings.get(&name).copied().unwrap_or(spec.scaling);
         let fit = |kind| ScaleFit::new(kind, largest, spec.seed);
-        let of_date = spec.scalings.get(&name).copied().filter(|_| spec.version() >= 3);
+        let of_date =
+            spec.scalings.get(&name).copied().filter(|_| spec.rules().has(Rule::DateScaling));
         let is_target_history = at == scan.roles.target && spec.horizon > 0;
         let accumulator = match kind {
             InferredKind::Unused(_) if is_target_history && scan.columns[at].numbers > 0 => {

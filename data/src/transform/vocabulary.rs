@@ -2,6 +2,7 @@
 
 use crate::cell::number::zero_padded;
 use crate::cell::{CellValue, EXACT_INTEGER_LIMIT, Parser, as_iso, canonical};
+use crate::transform::rules::Rule;
 use foldhash::HashMap;
 
 #[derive(Default)]
@@ -14,7 +15,8 @@ pub(crate) struct Vocabulary<'a> {
 impl<'a> Vocabulary<'a> {
     pub(crate) fn new(categories: &'a [String], parser: &Parser) -> Self {
         let mut by_value = HashMap::default();
-        for (text, id) in categories.iter().zip(1..).filter(|_| !parser.is_legacy()) {
+        for (text, id) in categories.iter().zip(1..).filter(|_| parser.follows(Rule::MatchByValue))
+        {
             let value = match parser.parse(text).0 {
                 CellValue::Date(time) => Some(as_iso(time)),
                 CellValue::Number(number) => Some(canonical(number, text).into()),

@@ -14,6 +14,7 @@ use crate::inference::decimal_marks::DecimalMarks;
 use crate::rows::{Cells, Chunk};
 use crate::source::files::Files;
 use crate::transform::encoder::BoundColumn;
+use crate::transform::rules::Rule;
 use crate::transform::{Column, ColumnEncoding, Transform};
 
 pub(super) struct DecimalResolver<'a> {
@@ -51,10 +52,10 @@ impl<'a> DecimalResolver<'a> {
     }
 
     /// Version 1 could take points for grouping in any file, and did not record the delimiter.
-    fn may_be_legacy_grouping(&self, column: &Column) -> bool {
+    fn may_be_unrecorded_grouping(&self, column: &Column) -> bool {
         let reached_thousands =
             matches!(&column.becomes, ColumnEncoding::Number { scale, .. } if scale.reaches(1e3));
-        self.transform.is_legacy()
+        !self.transform.rules().has(Rule::ColumnSpelling)
             && self.trained(column) == ','
             && reached_thousands
             && self.files.delimiter().is_some()
@@ -62,7 +63,7 @@ impl<'a> DecimalResolver<'a> {
 
     /// The mark that other columns cannot change.
     fn fixed(&self, column: &Column) -> Option<char> {
-        let is_trained = self.keeps_mixed_marks || self.may_be_legacy_grouping(column);
+        let is_trained = self.keeps_mixed_marks || self.may_be_unrecorded_grouping(column);
         is_trained
             .then(|| self.trained(column))
             .or(self.files.has_typed_numbers().then_some('.'))
@@ -135,7 +136,7 @@ impl<'a> DecimalResolver<'a> {
                 own.add(mark);
                 let alone = self.resolve(column, own, row_marks);
                 let mark = parser.decimal();
-                if alone != mark && !self.may_be_legacy_grouping(column) {
+                if alone != mark && !self.may_be_unrecorded_grouping(column) {
                     let problem = format!(
                         "column {}: a number is ambiguous; its row and the study suggest the decimal mark {alone:?}, but other cells have {mark:?}",
                         column.name

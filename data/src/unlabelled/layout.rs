@@ -198,9 +198,8 @@ fn find_files(
     let find = |header| {
         let files = Source {
             header,
-            legacy: transform.is_legacy(),
             skips_lists: !transform.has_list_features(),
-            ..source.clone()
+            ..source.with_rules(transform.rules())
         }
         .find_with(&hints)?;
         // A row without a time or an image cannot be predicted.

@@ -6,6 +6,7 @@ use crate::inference::column_stats::{ColumnStats, EXAMPLES, Example};
 use crate::rows::Chunk;
 use crate::transform::ColumnEncoding;
 use crate::transform::encoder::BoundColumn;
+use crate::transform::rules::Rule;
 use std::collections::HashSet;
 
 /// Whether a value lies outside the training range by more than its length.
@@ -146,7 +147,7 @@ impl<'a> SchemaCheck<'a> {
             self.gaps.iter().filter(|row| ignored.binary_search(row).is_err()).count() as u64;
         let has_percent = stats.units.iter().any(|unit| unit == "%");
         let percent = match (column.spelling.percent, has_percent) {
-            _ if !is_number || self.bound.parser.is_legacy() => None,
+            _ if !is_number || !self.bound.parser.follows(Rule::ColumnSpelling) => None,
             (false, true) => Some("it has percent signs, unlike in training; 12% is read as 12"),
             (true, false) if stats.numbers > 0 && stats.max <= 1.0 => {
                 Some("training had percent signs, and read 12% as 12, not as 0.12")

@@ -16,6 +16,7 @@ use crate::rows::{
     Cells, Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader, StorageType, Texts,
 };
 use crate::source::data_file::DataFile;
+use crate::transform::rules::Rule;
 use std::collections::BTreeMap;
 use std::iter::repeat;
 
@@ -119,13 +120,16 @@ impl CsvRows {
                 && header.len() > 1
                 && !has_values(header)
         };
-        (!self.dialect.syntax.legacy && self.header.as_ref().is_some_and(repeats))
-            .then_some(["repeated header", "repeated headers"])
+        (self.dialect.syntax.rules.has(Rule::FooterRows)
+            && self.header.as_ref().is_some_and(repeats))
+        .then_some(["repeated header", "repeated headers"])
     }
 
     fn may_be_footer(&mut self, record: &CsvRecord) -> bool {
         if self.is_complete(record)
-            && (self.dialect.keeps_all_rows || self.dialect.syntax.legacy || self.heads.len() == 1)
+            && (self.dialect.keeps_all_rows
+                || !self.dialect.syntax.rules.has(Rule::FooterRows)
+                || self.heads.len() == 1)
         {
             return false;
         }
@@ -137,7 +141,7 @@ impl CsvRows {
         let is_complete = self.is_complete(record);
         let is_sparse = !is_complete || record.iter().skip(1).all(is_blank);
         is_sparse && first.contains([' ', ':']) && !has_values(record)
-            || !self.dialect.syntax.legacy
+            || self.dialect.syntax.rules.has(Rule::FooterRows)
                 && starts_note(first)
                 && (!is_complete || 2 * filled_cells(record) <= self.heads.len())
     }
@@ -220,7 +224,7 @@ fn label_of(record: &CsvRecord) -> Option<&'static str> {
 #[inline]
 fn unescaped(cell: &str, dialect: Dialect) -> &str {
     match cell.as_bytes() {
-        _ if dialect.syntax.legacy => cell,
+        _ if !dialect.syntax.rules.has(Rule::Escapes) => cell,
         [b'\'', ..] => formula::unescape(cell),
         [b'=', b'"', inner @ .., b'"'] if inner.iter().all(u8::is_ascii_digit) => {
             &cell[2..cell.len() - 1]

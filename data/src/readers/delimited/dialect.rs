@@ -6,6 +6,7 @@ use crate::readers::delimited::record::CsvRecord;
 use crate::readers::delimited::records::RecordReader;
 use crate::source::Source;
 use crate::source::data_file::DataFile;
+use crate::transform::rules::Rules;
 use std::collections::HashSet;
 
 pub(crate) const SAMPLE_RECORDS: usize = 100;
@@ -22,15 +23,19 @@ pub(crate) struct Syntax {
     pub(crate) quoting: bool,
     /// Whether a run of blanks is one delimiter.
     pub(crate) aligned: bool,
-    /// See [`Source::legacy`].
-    pub(crate) legacy: bool,
+    pub(crate) rules: Rules,
     /// Whether blanks at the start of an unquoted cell are part of it.
     pub(crate) verbatim: bool,
 }
 
 impl Syntax {
-    pub(crate) const CSV: Self =
-        Self { delimiter: b',', quoting: true, aligned: false, legacy: false, verbatim: false };
+    pub(crate) const CSV: Self = Self {
+        delimiter: b',',
+        quoting: true,
+        aligned: false,
+        rules: Rules::CURRENT,
+        verbatim: false,
+    };
 }
 
 /// The syntax and header structure of a text table.
@@ -63,7 +68,7 @@ impl Dialect {
         let syntax = |delimiter: &u8| Syntax {
             delimiter: *delimiter,
             quoting: source.quoting != Some(false),
-            legacy: source.legacy,
+            rules: source.rules(),
             verbatim: source.raw,
             ..Syntax::CSV
         };

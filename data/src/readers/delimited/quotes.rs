@@ -2,6 +2,7 @@
 //! backslash escapes (Spark, R), blanks before a quote, columns aligned by runs of spaces.
 
 use crate::readers::delimited::dialect::Syntax;
+use crate::transform::rules::Rule;
 
 const QUOTE: u8 = b'"';
 
@@ -43,7 +44,8 @@ impl QuoteTracker {
         if !has_quotes && !self.syntax.aligned {
             return;
         }
-        let may_escape = !self.syntax.legacy && memchr::memchr(b'\\', line).is_some();
+        let may_escape =
+            self.syntax.rules.has(Rule::Escapes) && memchr::memchr(b'\\', line).is_some();
         let escapes =
             may_escape && self.rewrite(line, number, true) < self.rewrite(line, number, false);
         let score = self.rewrite(line, number, escapes);
@@ -53,7 +55,7 @@ impl QuoteTracker {
     }
 
     fn rewrite(&mut self, line: &[u8], number: u64, escapes: bool) -> LineScore {
-        let Syntax { delimiter, quoting, aligned, legacy, verbatim } = self.syntax;
+        let Syntax { delimiter, quoting, aligned, rules, verbatim } = self.syntax;
         let out = &mut self.rewritten;
         out.clear();
         let mut state =
@@ -84,7 +86,9 @@ impl QuoteTracker {
                 {
                     QuoteState::Plain
                 }
-                (QuoteState::CellStart, b' ') if aligned || delimiter != b' ' && !legacy => {
+                (QuoteState::CellStart, b' ')
+                    if aligned || delimiter != b' ' && rules.has(Rule::Escapes) =>
+                {
                     continue;
                 }
                 (QuoteState::CellStart, QUOTE) if quoting => {

@@ -36,7 +36,7 @@ impl ImageFolder {
     pub(crate) fn in_folder(
         folder: &Path,
         size: Option<[u32; 2]>,
-        legacy_files: bool,
+        has_version_1_files: bool,
     ) -> Result<Option<Self>, DataError> {
         let is_training = |path: &PathBuf| path.is_dir() && has_name(path, &["train", "training"]);
         let is_other =
@@ -55,7 +55,9 @@ impl ImageFolder {
         let mut paths = Vec::new();
         let mut skipped = Examples::default();
         collect(root, DEPTH_MAX, &mut paths, &mut skipped)?;
-        paths.retain(|path| !legacy_files || is_read_by_version_1(&relative_name(root, path)));
+        paths.retain(|path| {
+            !has_version_1_files || is_read_by_version_1(&relative_name(root, path))
+        });
         match paths.is_empty() {
             true => Ok(None),
             false => Self::from_paths(root, paths, size)

@@ -16,6 +16,7 @@ use crate::rows::{Chunk, ColumnHeader, LocationUnit, RowLocations, RowReader, St
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
 use crate::source::input;
+use crate::transform::rules::{Rule, Rules};
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader, SerializedFileReader};
@@ -68,7 +69,7 @@ impl ParquetRows {
         images: &[(String, ImageStats)],
         vectors: &VectorLengths,
         pixels: bool,
-        legacy: bool,
+        rules: Rules,
     ) -> Result<Self, DataError> {
         let path = file.name.clone();
         let file = open_file(file)?;
@@ -105,7 +106,7 @@ impl ParquetRows {
                 }
                 Err(reason) => excluded.push(format!("{name} ({reason})")),
                 Ok(kind) => {
-                    let kind = if legacy {
+                    let kind = if !rules.has(Rule::Durations) {
                         kind
                     } else {
                         kind.in_seconds(column, durations.get(&name).copied())
