@@ -21,7 +21,7 @@ use crate::rows::{Cells, Chunk, RowLocations, StorageType};
 use crate::source::Source;
 use crate::source::files::{Files, at_most_ten};
 use crate::transform::encoder::{EncodedRows, Encoder};
-use crate::transform::{ColumnEncoding, Transform, VERSION, format_timestamp};
+use crate::transform::{Column, ColumnEncoding, Transform, VERSION, format_timestamp};
 use decimals::DecimalResolver;
 use layout::ColumnMapping;
 use schema_check::SchemaCheck;
@@ -117,20 +117,8 @@ impl Source {
             .map(|column| Ok((column.resolve(files.name(), &names)?, Vec::new())))
             .collect::<Result<Vec<_>, DataError>>()?;
 
-        let columns = || {
-            transform
-                .columns
-                .iter()
-                .filter_map(|column| Some((column, *layout.positions.get(&column.place)?)))
-        };
-        let mut parsers = base.for_columns(heads);
-        for (column, at) in columns() {
-            parsers[at].spelling = column.spelling;
-            parsers[at].spelling.numeric |= matches!(column.becomes, ColumnEncoding::Number { .. });
-            // A gap mark that training never had cannot be a value either.
-            parsers[at].spelling.gap_marks |=
-                column.range.is_some() && !transform.notation.missing.is_empty();
-        }
+        let columns = || layout.columns(transform);
+        let mut parsers = layout.parsers(transform, &base);
         let stats = ColumnStats::scan(files, &parsers, usize::MAX)?;
         layout.reject_unnamed_index(transform, &stats[0])?;
         let numeric =
@@ -188,21 +176,7 @@ impl Source {
         let is_series = transform.steps > 1 || transform.horizon > 0;
         let windows = is_series.then(|| Windows::new(&row_metadata, transform, &group_names));
         let future = windows.as_ref().map_or(&[][..], |windows| &windows.future);
-        if let Some(problem) = row_metadata.suspects.swallowed(NO_QUOTING)
-            && self.quoting.is_none()
-        {
-            return Err(DataError::Key {
-                key: "quoting",
-                problem: format!("{problem}, and otherwise --quoting true"),
-            });
-        }
-        let skipped =
-            files.left_out().iter().chain(&*files.sibling_holdouts).cloned().chain(files.skipped());
-        let mut warnings: Vec<String> =
-            skipped.map(|what| format!("excluded: {what}")).chain(files.warnings()).collect();
-        warnings.extend(
-            layout.warnings.iter().cloned().chain(row_metadata.suspects.warnings(NO_QUOTING)),
-        );
+        let mut warnings = self.file_warnings(&layout, &row_metadata)?;
         warnings.extend(
             empty_rows.non_empty().map(|rows| format!("empty rows get a prediction too: {rows}")),
         );
@@ -241,6 +215,54 @@ impl Source {
         };
         let kept = kept.into_iter().map(|(at, cells)| (heads[at].name.clone(), per_example(cells)));
         Ok(Unlabelled { kept: kept.collect(), rows, warnings, known, locations: places, ends })
+    }
+
+    /// What was skipped, or may be misread. Fails if a stray quote has swallowed rows.
+    fn file_warnings(
+        &self,
+        layout: &ColumnMapping,
+        row_metadata: &RowMetadata,
+    ) -> Result<Vec<String>, DataError> {
+        let files = &layout.files;
+        if let Some(problem) = row_metadata.suspects.swallowed(NO_QUOTING)
+            && self.quoting.is_none()
+        {
+            return Err(DataError::Key {
+                key: "quoting",
+                problem: format!("{problem}, and otherwise --quoting true"),
+            });
+        }
+        let skipped =
+            files.left_out().iter().chain(&*files.sibling_holdouts).cloned().chain(files.skipped());
+        let mut warnings: Vec<String> =
+            skipped.map(|what| format!("excluded: {what}")).chain(files.warnings()).collect();
+        warnings.extend(
+            layout.warnings.iter().cloned().chain(row_metadata.suspects.warnings(NO_QUOTING)),
+        );
+        Ok(warnings)
+    }
+}
+
+impl ColumnMapping {
+    /// The model's columns that the file has, each with its position there.
+    fn columns<'a>(&self, transform: &'a Transform) -> impl Iterator<Item = (&'a Column, usize)> {
+        transform
+            .columns
+            .iter()
+            .filter_map(|column| Some((column, *self.positions.get(&column.place)?)))
+    }
+
+    /// A parser for each column of the file, with its spelling in training.
+    fn parsers(&self, transform: &Transform, base: &Parser) -> Vec<Parser> {
+        let mut parsers = base.for_columns(self.files.headers());
+        for (column, at) in self.columns(transform) {
+            parsers[at].spelling = column.spelling;
+            parsers[at].spelling.numeric |= matches!(column.becomes, ColumnEncoding::Number { .. });
+            // A gap mark that training never had cannot be a value either.
+            parsers[at].spelling.gap_marks |=
+                column.range.is_some() && !transform.notation.missing.is_empty();
+        }
+        parsers
     }
 }
 

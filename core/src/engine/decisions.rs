@@ -3,7 +3,7 @@
 
 use super::repeats::{NextRepeat, next_repeat};
 use super::suggestions::{Proposal, Suggestions};
-use crate::ids::TrialId;
+use crate::ids::{Epoch, TrialId};
 use crate::policy::{Boundary, Successor, decide, policy};
 use crate::record::{JournalEntry, Origin, Record};
 use crate::study::Study;
@@ -62,33 +62,18 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
             Record::TrialProposed {
                 trial,
                 config,
-                origin: Some(origin @ Origin::Repeat { .. }),
-                ..
+                from,
+                origin: origin @ (None | Some(Origin::Repeat { .. })),
             } => {
                 decisions += 1;
-                let expected = next_repeat(&study);
-                if expected != NextRepeat::Start(*origin, config.clone()) {
-                    let found = config.clone();
-                    let expected = format!("{expected:?}");
-                    return Err(DecisionMismatch::Proposal { trial: *trial, found, expected });
-                }
-            }
-            Record::TrialProposed { trial, config, from, origin: None } => {
-                decisions += 1;
-                let expected = suggestions.next(&study);
-                let is_same = match &expected {
-                    Proposal::Begin(point) => {
-                        let completed = study.creation.spec.models.complete(point.clone());
-                        from.is_none() && completed == *config
+                let expected = match origin {
+                    Some(origin) => {
+                        other_repeat(&study, NextRepeat::Start(*origin, config.clone()))
                     }
-                    Proposal::GoOn(Successor { donor, epoch, config: whole }) => {
-                        *from == Some((*donor, *epoch)) && whole == config
-                    }
-                    Proposal::Wait | Proposal::Nothing => false,
+                    None => other_proposal(&study, suggestions.next(&study), config, *from),
                 };
-                if !is_same {
+                if let Some(expected) = expected {
                     let found = config.clone();
-                    let expected = format!("{expected:?}");
                     return Err(DecisionMismatch::Proposal { trial: *trial, found, expected });
                 }
             }
@@ -136,6 +121,31 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
         }
     }
     Ok(decisions)
+}
+
+/// Describes the expected repeat, unless it is the recorded one.
+fn other_repeat(study: &Study, recorded: NextRepeat) -> Option<String> {
+    let expected = next_repeat(study);
+    (expected != recorded).then(|| format!("{expected:?}"))
+}
+
+/// Describes the expected proposal, unless it is the recorded one.
+fn other_proposal(
+    study: &Study,
+    expected: Proposal,
+    config: &Config,
+    from: Option<(TrialId, Epoch)>,
+) -> Option<String> {
+    let is_same = match &expected {
+        Proposal::Begin(point) => {
+            from.is_none() && study.creation.spec.models.complete(point.clone()) == *config
+        }
+        Proposal::GoOn(Successor { donor, epoch, config: whole }) => {
+            from == Some((*donor, *epoch)) && whole == config
+        }
+        Proposal::Wait | Proposal::Nothing => false,
+    };
+    (!is_same).then(|| format!("{expected:?}"))
 }
 
 /// Counts the sampler's proposals before the next record that can give an exhausted sampler more to propose.

@@ -46,46 +46,23 @@ struct RawTables {
     on_progress: ProgressCallback,
 }
 
+/// The columns that a study names.
+struct ColumnSelection {
+    /// Inputs, targets and the weight.
+    kept: Vec<String>,
+    targets: Vec<String>,
+    weight: Option<String>,
+    split: Option<String>,
+    time: Option<String>,
+    group: Option<String>,
+}
+
 impl RawTables {
-    fn for_each_row(
-        &self,
-        mut visit: impl FnMut(
-            usize,
-            Option<Subset>,
-            RowLocation<'_>,
-            &[RawCell],
-        ) -> Result<(), DataError>,
-    ) -> Result<usize, DataError> {
-        let mut row = 0;
-        for (subset, table) in &self.tables {
-            table.read(&self.names, |place, cells| {
-                visit(row, *subset, place, cells)?;
-                row += 1;
-                if row % 4096 == 0 {
-                    (self.on_progress)(row);
-                }
-                Ok(())
-            })?;
-        }
-        Ok(row)
-    }
-
-    fn column_index(&self, name: &str) -> usize {
-        self.names.iter().position(|other| other == name).expect("all named columns are read")
-    }
-}
-
-fn key_error(key: &'static str, problem: String) -> DataError {
-    DataError::Key { key, problem }
-}
-
-impl RawPlan {
-    pub(super) fn new(
+    fn open(
         raw: &RawSpec,
         spec: &DataSpec,
         on_progress: ProgressCallback,
-    ) -> Result<Self, DataError> {
-        spec.check_holdout_fractions()?;
+    ) -> Result<(Self, ColumnSelection), DataError> {
         let hints = raw.targets.iter().filter_map(|target| match target {
             ColumnRef::Name(name) => Some(name.as_str()),
             ColumnRef::Number(_) => None,
@@ -144,37 +121,26 @@ impl RawPlan {
                 ));
             }
         }
+        Ok((rows, ColumnSelection { kept, targets, weight, split, time, group }))
+    }
 
-        let mut candidates = vec![TypeCandidates::default(); kept.len()];
-        let mut bytes = 0;
-        let count = rows.for_each_row(|_, _, _, cells| {
-            for (candidates, cell) in candidates.iter_mut().zip(cells) {
-                candidates.add(cell);
-            }
-            bytes += cells.iter().map(|cell| cell.text().len() + 1).sum::<usize>();
-            Ok(())
-        })?;
-        let column = |(name, candidates): (&String, &TypeCandidates)| Column {
-            kind: if spec.kinds.contains_key(name) { ColumnType::Text } else { candidates.kind() },
-            is_input: !is_output(name),
-            name: name.clone(),
-        };
-        let columns = kept.iter().zip(&candidates).map(column).collect();
-        let schema = Schema { columns, targets, weight };
-
-        let mut row_metadata =
-            RowMetadata { rows: count, row_bytes: bytes / count.max(1), ..RowMetadata::default() };
-        let mut labels = TargetValues::new(&schema);
+    /// Collects what the split needs. `roles` are the columns of the weight, split, time and group.
+    fn scan(
+        &self,
+        roles: [&Option<String>; 4],
+        row_metadata: &mut RowMetadata,
+        labels: &mut TargetValues,
+    ) -> Result<usize, DataError> {
         let parser = Parser::new(&Notation::default());
-        let [weight, split, time, group] = [&schema.weight, &split, &time, &group]
-            .map(|name| name.as_ref().map(|name| rows.column_index(name)));
-        rows.for_each_row(|row, subset, place, cells| {
+        let [weight, split, time, group] =
+            roles.map(|name| name.as_ref().map(|name| self.column_index(name)));
+        self.for_each_row(|row, subset, place, cells| {
             let invalid_cell = |key, at: usize, expected: &str| {
                 key_error(
                     key,
                     format!(
                         "{place}: {} = {:?}, expected {expected}",
-                        rows.names[at],
+                        self.names[at],
                         cells[at].text()
                     ),
                 )
@@ -218,7 +184,85 @@ impl RawPlan {
                 ));
             }
             Ok(())
+        })
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings: Vec<String> = Vec::new();
+        for files in self.tables.iter().map(|(_, table)| table.files()) {
+            let skipped = files.skipped().into_iter().chain(files.left_out().iter().cloned());
+            warnings.extend(files.warnings().chain(skipped.map(|what| format!("skipped {what}"))));
+            warnings.extend(files.sibling_holdouts.iter().filter(|_| self.tables.len() == 1).map(
+                |path| format!("{path} is not used; data.validation or data.test can name it"),
+            ));
+        }
+        warnings
+    }
+
+    fn for_each_row(
+        &self,
+        mut visit: impl FnMut(
+            usize,
+            Option<Subset>,
+            RowLocation<'_>,
+            &[RawCell],
+        ) -> Result<(), DataError>,
+    ) -> Result<usize, DataError> {
+        let mut row = 0;
+        for (subset, table) in &self.tables {
+            table.read(&self.names, |place, cells| {
+                visit(row, *subset, place, cells)?;
+                row += 1;
+                if row % 4096 == 0 {
+                    (self.on_progress)(row);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(row)
+    }
+
+    fn column_index(&self, name: &str) -> usize {
+        self.names.iter().position(|other| other == name).expect("all named columns are read")
+    }
+}
+
+fn key_error(key: &'static str, problem: String) -> DataError {
+    DataError::Key { key, problem }
+}
+
+impl RawPlan {
+    pub(super) fn new(
+        raw: &RawSpec,
+        spec: &DataSpec,
+        on_progress: ProgressCallback,
+    ) -> Result<Self, DataError> {
+        spec.check_holdout_fractions()?;
+        let (rows, selection) = RawTables::open(raw, spec, on_progress)?;
+        let ColumnSelection { kept, targets, weight, split, time, group } = selection;
+        let is_output = |name: &String| targets.contains(name) || weight.as_ref() == Some(name);
+
+        let mut candidates = vec![TypeCandidates::default(); kept.len()];
+        let mut bytes = 0;
+        let count = rows.for_each_row(|_, _, _, cells| {
+            for (candidates, cell) in candidates.iter_mut().zip(cells) {
+                candidates.add(cell);
+            }
+            bytes += cells.iter().map(|cell| cell.text().len() + 1).sum::<usize>();
+            Ok(())
         })?;
+        let column = |(name, candidates): (&String, &TypeCandidates)| Column {
+            kind: if spec.kinds.contains_key(name) { ColumnType::Text } else { candidates.kind() },
+            is_input: !is_output(name),
+            name: name.clone(),
+        };
+        let columns = kept.iter().zip(&candidates).map(column).collect();
+        let schema = Schema { columns, targets, weight };
+
+        let mut row_metadata =
+            RowMetadata { rows: count, row_bytes: bytes / count.max(1), ..RowMetadata::default() };
+        let mut labels = TargetValues::new(&schema);
+        rows.scan([&schema.weight, &split, &time, &group], &mut row_metadata, &mut labels)?;
         let (mut task, mut classes) = labels.task(spec.task)?;
         if let Some(positive) = &spec.positive {
             let (Task::Classification { labels }, Some(classes)) = (&mut task, &mut classes) else {
@@ -229,14 +273,7 @@ impl RawPlan {
             };
             crate::plan::move_positive_class_last(positive, labels, classes)?;
         }
-        let mut warnings: Vec<String> = Vec::new();
-        for files in rows.tables.iter().map(|(_, table)| table.files()) {
-            let skipped = files.skipped().into_iter().chain(files.left_out().iter().cloned());
-            warnings.extend(files.warnings().chain(skipped.map(|what| format!("skipped {what}"))));
-            warnings.extend(files.sibling_holdouts.iter().filter(|_| rows.tables.len() == 1).map(
-                |path| format!("{path} is not used; data.validation or data.test can name it"),
-            ));
-        }
+        let mut warnings = rows.warnings();
         if task == Task::Own {
             row_metadata.rows_without_target.clear();
             let incomplete_targets = kept
