@@ -58,11 +58,12 @@ use sink::DiagnosticSink;
 use std::collections::BTreeSet;
 use std::path::Path;
 use tree::{NodeValue, Origin, Table};
+use wallaby_core::compat::Rules;
 use wallaby_core::models::Models;
 use wallaby_core::program::{Dynamic, KEEP};
 use wallaby_core::seed::Seed;
 use wallaby_core::spec::Scheduling;
-use wallaby_core::spec::{Budget, PolicyKind, Ranking, SamplerKind, Search, Spec};
+use wallaby_core::spec::{Budget, Ranking, Search, Spec};
 use wallaby_core::workload::Workload;
 use wallaby_data::{DataError, Problem};
 use wallaby_train::Declared;
@@ -195,11 +196,6 @@ impl StudyFile {
         Workload::of(&self.models, self.program.as_ref().map(|program| &program.spec))
     }
 
-    /// Whether its function defines the search space.
-    pub(crate) fn is_dynamic(&self) -> bool {
-        self.program.as_ref().is_some_and(|program| program.spec.dynamic.is_some())
-    }
-
     fn scheduling(&self) -> Scheduling {
         Scheduling {
             // Set on submission: a local run has one device.
@@ -239,7 +235,10 @@ impl StudyFile {
             scheduling: Some(self.scheduling())
                 .filter(|scheduling| *scheduling != Scheduling::default()),
         });
-        spec.map_err(|errors| errors.with_source(self.source.as_deref().unwrap_or_default()))
+        let mut spec =
+            spec.map_err(|errors| errors.with_source(self.source.as_deref().unwrap_or_default()))?;
+        Rules::for_new(&spec).store(&mut spec);
+        Ok(spec)
     }
 }
 
@@ -295,15 +294,8 @@ fn check(
     let budget = budget_section::check(root, sampler, program.is_some(), report);
     let known = search_section::known(&search, folder, report);
     let is_dynamic = dynamic::is_dynamic(root);
-    let mut search = search_section::check(&search, (sampler, is_dynamic), &model, &budget, report);
+    let search = search_section::check(&search, (sampler, is_dynamic), &model, &budget, report);
     let objective = objective_section::check(root, data.spec.task, own_metrics, report);
-    search.prunes_by_front =
-        (objective.metrics.len() > 1 && search.policy != PolicyKind::None).then_some(true);
-    let is_median = matches!(search.policy, PolicyKind::Median { .. });
-    search.prunes_by_best =
-        (is_dynamic && is_median && objective.metrics.len() == 1).then_some(true);
-    let may_use_gp = search.sampler == SamplerKind::Gp || (is_dynamic && sampler.is_none());
-    search.uses_hypervolume = (objective.metrics.len() == 2 && may_use_gp).then_some(true);
     let mut program = program_sections::check(root, model.program(), report);
     if let Some(program) = program.as_mut()
         && is_dynamic

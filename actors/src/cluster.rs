@@ -16,16 +16,3 @@ pub mod upgrade;
 
 pub use api::operations;
 pub use identity::IdentityError;
-
-use wallaby_core::encoding::Format;
-
-/// The format of records and messages in a protocol version.
-pub fn format_of(version: u32) -> Format {
-    match version {
-        ..=1 => Format::V2,
-        2 | 3 => Format::V3,
-        4 => Format::V4,
-        5 => Format::V5,
-        _ => Format::V6,
-    }
-}

@@ -1,7 +1,6 @@
 //! The cluster's nodes according to gossip: ids, names and addresses. It is a hint, never
 //! authoritative. Nodes of another cluster with the same secret are filtered out.
 
-use crate::cluster::format_of;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
@@ -292,13 +291,15 @@ impl Directory {
 
     /// The format of new journal records: any node may come to replicate them.
     pub(crate) fn record_format(&self) -> Format {
-        format_of(self.common_protocol())
+        Format::of_protocol(self.common_protocol())
     }
 
     /// The format of messages to a node.
     pub(crate) fn message_format(&self, to: &Incarnation) -> Format {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
-        format_of(agreed_with(entries.get(&*to.name).filter(|entry| entry.member.boot == to.boot)))
+        Format::of_protocol(agreed_with(
+            entries.get(&*to.name).filter(|entry| entry.member.boot == to.boot),
+        ))
     }
 
     /// The node with this name.

@@ -1,10 +1,26 @@
 //! Released items that something else has superseded. Nothing in Wallaby uses them.
 
 use crate::cluster::{Coordinator, Leader};
+use crate::compat::Feature;
 use crate::encoding::Format;
-use crate::spec::Spec;
+use crate::spec::{PolicyKind, Spec};
+
+impl PolicyKind {
+    /// The format that it needs, if format 3 cannot express it.
+    #[deprecated(since = "0.5.0", note = "`encoding::encode` chooses the format")]
+    pub fn required_format(self) -> Option<Format> {
+        matches!(self, Self::Auto { .. } | Self::Hyperband { trials: Some(_), .. })
+            .then_some(Format::V6)
+    }
+}
 
 impl Spec {
+    /// The first of its settings that needs format 6, as a study file names it.
+    #[deprecated(since = "0.5.0", note = "`encoding::encode` chooses the format")]
+    pub fn format_6_setting(&self) -> Option<&'static str> {
+        Feature::of_spec(self).into_iter().find(|it| it.format() == Format::V6).map(Feature::name)
+    }
+
     /// See [`Workload::keeps_slots`](crate::workload::Workload::keeps_slots).
     #[deprecated(since = "0.4.0", note = "use `workload().keeps_slots()`")]
     pub fn keeps_slots(&self) -> bool {

@@ -5,17 +5,16 @@
 //! migration. Any other change needs a new format: see `docs/compatibility.md`. Do not use
 //! `#[cbor(flat)]`: its unit variants cannot gain fields.
 //!
-//! Format 4 adds the revisions of a study, and rollbacks to an old end of an epoch. Format 5 adds
-//! rollbacks to an old mid-epoch checkpoint. Format 6 adds the settings of
-//! [`crate::spec::Spec::format_6_setting`], and the steering of single trials. Only the values that need them carry these numbers, so other
-//! studies stay readable for nodes and clients of format 3.
+//! [`Feature`] lists what each later format adds. Only the values that use such a feature carry its
+//! number, so other studies stay readable for nodes and clients of format 3.
 
 mod format2;
 mod layouts;
 
 use crate::cluster::{ClusterRecord, LeaderMessage, Message, StudyId};
+use crate::compat::Feature;
 use crate::engine::{Event, UnitAttempt};
-use crate::record::{Creation, DecodeError, JournalEntry, Record};
+use crate::record::{Creation, DecodeError, JournalEntry};
 use crate::unit::Metrics;
 use crate::value::Config;
 use format2::Layout;
@@ -50,12 +49,6 @@ impl Format {
             5 => Self::V5,
             _ => Self::V6,
         }
-    }
-
-    /// The format of a rollback beyond a trial's recent checkpoints, after which `visited`
-    /// partitions of the epoch stay visited.
-    pub(crate) fn of_rollback_to_old_replica(visited: u32) -> Self {
-        if visited == 0 { Self::V4 } else { Self::V5 }
     }
 }
 
@@ -121,57 +114,35 @@ pub trait Versioned: Encode<()> + for<'a> Decode<'a, ()> {
 }
 
 macro_rules! versioned {
-    ($($type:ty: $prefix:ident, $layout:ident, $required_format:expr;)*) => {$(
+    ($($type:ty: $prefix:ident, $layout:ident, $features:expr;)*) => {$(
         impl Versioned for $type {
             const PREFIX: Prefix = Prefix::$prefix;
             const FORMAT_2: &'static Layout = &layouts::$layout;
 
             fn required_format(&self) -> Option<Format> {
-                let required_format: fn(&Self) -> Option<Format> = $required_format;
-                required_format(self)
+                let features: fn(&Self) -> Vec<Feature> = $features;
+                features(self).into_iter().map(Feature::format).max().filter(|it| *it > Format::V3)
             }
         }
     )*};
 }
 
 versioned! {
-    JournalEntry: Record, ENTRY, |entry| match &entry.record {
-        Record::StudyCreated(creation) => creation.required_format(),
-        Record::TrialRolledBack { visited, to_old_replica: Some(_), .. } => {
-            Some(Format::of_rollback_to_old_replica(*visited))
-        }
-        Record::StudyRevised(creation) => creation.required_format().max(Some(Format::V4)),
-        Record::TrialRevised { .. } => Some(Format::V4),
-        Record::BudgetChanged { budget, .. } => budget.required_format(),
-        Record::TrialProposed { origin: Some(_), .. }
-        | Record::TrialSteered { .. }
-        | Record::SearchChanged(_)
-        | Record::TrialAnnotated { .. }
-        | Record::CallerNoted(_) => Some(Format::V6),
-        _ => None,
-    };
+    JournalEntry: Record, ENTRY, |entry| Feature::of_record(&entry.record);
     ClusterRecord: Record, CLUSTER_RECORD, |record| match record {
-        ClusterRecord::Study { entry, .. } => entry.required_format(),
-        _ => None,
+        ClusterRecord::Study { entry, .. } => Feature::of_record(&entry.record),
+        _ => Vec::new(),
     };
     Message: Message, MESSAGE, |message| match message {
-        Message::Order(_, LeaderMessage::Start { start, .. }) => {
-            start.revision.is_some().then_some(Format::V4)
+        Message::Order(_, LeaderMessage::Start { start, .. }) if start.revision.is_some() => {
+            vec![Feature::Revisions]
         }
-        _ => None,
+        _ => Vec::new(),
     };
-    Creation: Magic, CREATION, |creation| {
-        let of_revision = creation.revision.is_some().then_some(Format::V4);
-        of_revision.max(creation.spec.required_format())
-    };
-    Config: Magic, CONFIG, |_| None;
-    Event: Magic, EVENT, |event| match event.bare() {
-        Event::RevisionWanted(creation) => creation.required_format().max(Some(Format::V4)),
-        Event::BudgetWanted(budget) => budget.required_format(),
-        Event::SteeringWanted(..) => Some(Format::V6),
-        _ => None,
-    };
-    (StudyId, UnitAttempt): Magic, UNIT_NOTE, |_| None;
+    Creation: Magic, CREATION, Feature::of_creation;
+    Config: Magic, CONFIG, |_| Vec::new();
+    Event: Magic, EVENT, Feature::of_event;
+    (StudyId, UnitAttempt): Magic, UNIT_NOTE, |_| Vec::new();
 }
 
 /// Encodes `value` for a reader of `format`. Optional fields that the format lacks are dropped. A
@@ -194,11 +165,7 @@ pub fn encode<T: Versioned>(value: &T, format: Format) -> Vec<u8> {
 pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError> {
     match T::PREFIX.split(bytes).ok_or_else(|| malformed("too short"))? {
         (found @ (0 | 1), _) => Err(malformed(format!("format {found}"))),
-        (2, body) => Ok((Format::V2, body)),
-        (3, body) => Ok((Format::V3, body)),
-        (4, body) => Ok((Format::V4, body)),
-        (5, body) => Ok((Format::V5, body)),
-        (6, body) => Ok((Format::V6, body)),
+        (found, body) if found <= Format::NEWEST as u16 => Ok((Format::at_most(found), body)),
         (found, _) => Err(DecodeError::Newer { found }),
     }
 }
@@ -210,7 +177,7 @@ pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError>
 pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match split::<T>(bytes)? {
         (Format::V2, body) => from_cbor(&format2::to_cbor(T::FORMAT_2, body).map_err(malformed)?),
-        (Format::V3 | Format::V4 | Format::V5 | Format::V6, body) => from_cbor(body),
+        (_, body) => from_cbor(body),
     }
 }
 

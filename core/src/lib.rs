@@ -5,6 +5,8 @@
 //! See `ARCHITECTURE.md` for the map.
 
 pub mod cluster;
+#[doc(hidden)]
+pub mod compat;
 pub mod constraint;
 mod deadlines;
 mod deprecated;

@@ -11,7 +11,6 @@ pub use check::{
 pub use search::{Explore, Inputs, Known, LAG, PolicyKind, SamplerKind, Search};
 
 use crate::constraint::Constraint;
-use crate::encoding::Format;
 use crate::models::Models;
 use crate::policy::Population;
 use crate::program::{Dynamic, ProgramSpec};
@@ -122,40 +121,6 @@ impl Spec {
             average: None,
             partitions_per_epoch: None,
         }
-    }
-
-    /// The first of its settings that needs format 6, as a study file names it.
-    pub fn format_6_setting(&self) -> Option<&'static str> {
-        let settings = [
-            ("this search.policy", self.search.policy.required_format().is_some()),
-            ("a guess in search.space", self.search.guess.is_some()),
-            ("expected hypervolume improvement", self.search.uses_hypervolume.is_some()),
-            ("the median policy of a dynamic space", self.search.prunes_by_best.is_some()),
-            (
-                "search.known in a dynamic space",
-                self.dynamic().is_some() && !self.search.known.is_empty(),
-            ),
-            ("budget.repeats", self.budget.repeats.is_some()),
-            ("data.partitions_per_epoch", self.partitions_per_epoch.is_some()),
-            ("model.solver", self.may_change("linear", "solver", &"gradient".into())),
-            ("model.screen_levels", self.may_change("trees", "screen_levels", &0.into())),
-        ];
-        settings.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
-    }
-
-    /// Whether a trial of this built-in family may have another value of a hyperparameter, which
-    /// older nodes would ignore.
-    fn may_change(&self, family: &str, name: &str, default: &crate::value::Value) -> bool {
-        let mut configs = self.models.0.iter().chain(&self.search.first);
-        self.program.is_none()
-            && self.models.families().any(|it| it == family)
-            && (self.search.space.domains.contains_key(name)
-                || configs.any(|config| config.get(name).is_some_and(|value| value != default)))
-    }
-
-    /// The format that it needs, if format 3 cannot express it.
-    pub(crate) fn required_format(&self) -> Option<Format> {
-        self.format_6_setting().map(|_| Format::V6)
     }
 
     /// The largest number of trials that the study can have.
@@ -319,11 +284,6 @@ impl Budget {
     /// The most trials that the sampler proposes; `None` for the whole grid.
     pub fn search_trials(&self) -> Option<u32> {
         self.trials.map(|trials| trials.saturating_sub(self.repeats.unwrap_or(0)))
-    }
-
-    /// The format that it needs, if format 3 cannot express it.
-    pub(crate) fn required_format(&self) -> Option<Format> {
-        self.repeats.map(|_| Format::V6)
     }
 }
 

@@ -19,6 +19,7 @@ pub use health::Health;
 pub use noise::{Lead, NoiseSource};
 pub use repeats::{Estimate, Group};
 
+use crate::compat::Rules;
 use crate::hop;
 use crate::ids::{Digest, Epoch, NodeId, PartitionId, Term, Timestamp, TrialId};
 use crate::policy::Auto;
@@ -101,6 +102,8 @@ pub struct Study {
     pub warnings: BTreeMap<String, BTreeSet<TrialId>>,
     /// Set in an ask-and-tell study, once its caller has asked for a trial.
     pub caller: Option<CallerSearch>,
+    /// Derived once, from its first records. No revision changes them.
+    pub(crate) rules: Rules,
     /// The ended trials whose best checkpoints are kept, best first.
     pub(crate) top: Vec<TrialId>,
     /// See [`Conclusion::Misread`].
@@ -139,6 +142,7 @@ impl Study {
             starts: shards
                 .map_or(Vec::new(), |shards| hop::spread_starts(shards.partitions.len() as u32)),
             enqueued: creation.spec.search.first.iter().cloned().collect(),
+            rules: Rules::of(&creation.spec),
             idempotency_keys: BTreeSet::new(),
             wanted: 0,
             repeats: 0,
@@ -214,6 +218,11 @@ impl Study {
     /// The code snapshots of all revisions.
     pub fn snapshots(&self) -> impl Iterator<Item = &Blob> {
         self.definitions().filter_map(|creation| creation.manifest.code.as_ref())
+    }
+
+    #[doc(hidden)]
+    pub fn rules(&self) -> Rules {
+        self.rules
     }
 
     /// Whether it was migrated from format 1.

@@ -10,6 +10,7 @@ use crate::printed::{Options, Reader, frozen_rule, single_source};
 use crate::{Error, Job};
 use returned::ReportedValues;
 use std::collections::BTreeSet;
+use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::unit::Metrics;
 
 #[derive(Debug)]
@@ -51,11 +52,10 @@ impl Reports {
             searched_words: searched_words(job),
             trace: hosting.trace,
         };
-        let is_single_source =
-            hosting.spec.as_ref().is_some_and(|spec| spec.single_source == Some(true));
+        let rules = Rules::of_program(hosting.spec.as_ref());
         let mut printed: Option<Box<dyn Reader>> = None;
         let mut caseless = None;
-        if reads_output && is_single_source {
+        if reads_output && rules.has(Rule::SingleSource) {
             let reader = single_source::MetricReader::new(options.clone());
             printed = Some(Box::new(reader.map_err(Error::Misread)?));
         } else if reads_output {
@@ -70,7 +70,7 @@ impl Reports {
             options,
             expects_channel: false,
             has_printed_epochs: false,
-            returns_as_epoch: hosting.spec.is_none(),
+            returns_as_epoch: !rules.has(Rule::ReturnedResult),
             epochs_left: epochs,
             number: None,
             source_line: None,

@@ -25,8 +25,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use wallaby_actors::cluster::api_types::{NodeInfo, Role};
-use wallaby_actors::cluster::format_of;
 use wallaby_actors::cluster::operations::{self, Body, Request, ResponseBody};
+use wallaby_core::encoding::Format;
 use wallaby_links::peers::{LinkError, PeerResponse};
 use wallaby_links::protocol::Protocols;
 use wallaby_util::backoff::Backoff;
@@ -190,7 +190,7 @@ impl Client {
             Body::Versioned(encode) => {
                 // Boxed, because asking for the protocol calls this function again.
                 let protocol = Box::pin(self.protocol()).await?;
-                encode(format_of(protocol.min(Protocols::own().newest))).into()
+                encode(Format::of_protocol(protocol.min(Protocols::own().newest))).into()
             }
         };
         let timeout = if request.method == Method::GET { READ_TIMEOUT } else { WRITE_TIMEOUT };

@@ -11,7 +11,6 @@ use crate::run::same_study::{is_changed_default, match_data};
 use crate::study_file::StudyFile;
 use serde_json::Value as Json;
 use std::path::Path;
-use wallaby_core::program::ProgramSpec;
 use wallaby_core::record::{Conclusion, Creation, Manifest, Revision};
 use wallaby_core::study::{Phase, Study};
 use wallaby_programs::project::archive;
@@ -169,10 +168,7 @@ impl Differences {
             .map_err(Error::Mistakes)?;
         spec.name.clone_from(&stored.spec.name);
         spec.search.policy = stored.spec.search.policy;
-        spec.search.uses_hypervolume = stored.spec.search.uses_hypervolume;
-        // A study keeps its rule for printed metrics, so that its values stay comparable.
-        let single_source = stored.spec.program.as_ref().and_then(|program| program.single_source);
-        spec.program = spec.program.map(|program| ProgramSpec { single_source, ..program });
+        study.rules().store(&mut spec);
 
         let StudyMetadata { sources, owner, origin, .. } = metadata_of(new)?;
         let facts = StudyMetadata { sources, owner, origin, ..stored_facts };

@@ -22,6 +22,7 @@ use wallaby_actors::cluster::api_types::{PriorityBody, StudyPhase, WantedPhase};
 use wallaby_actors::cluster::operations;
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::label::{Label, LabelChange};
+use wallaby_core::compat::Feature;
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
 use wallaby_core::spec::Budget;
@@ -31,9 +32,14 @@ use wallaby_train::exported;
 /// How long a deletion waits for the programs of a cancelled study to exit.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Rejects `feature`, naming the outdated nodes, unless every node speaks `protocol`.
-pub(super) fn require_protocol(client: &Client, feature: &str, protocol: u32) -> Result<(), Error> {
-    match block_on(client.missing_upgrade(feature, protocol))? {
+/// Fails, naming the outdated nodes, unless every node has these features. An outdated leader might
+/// ignore one silently.
+pub(super) fn require(
+    client: &Client,
+    features: impl IntoIterator<Item = Feature>,
+) -> Result<(), Error> {
+    let Some(feature) = Feature::newest(features) else { return Ok(()) };
+    match block_on(client.missing_upgrade(feature))? {
         Some(why) => Err(Error::Usage(why)),
         None => Ok(()),
     }
@@ -175,17 +181,7 @@ impl StudyHandle for ClusterStudy {
 
     fn send(&self, event: Event) -> Result<ChangeOutcome, Error> {
         let Self { client, name } = self;
-        // A node of an older release would accept the budget but ignore its lag.
-        if matches!(event.bare(), Event::BudgetWanted(budget) if budget.lag.is_some()) {
-            require_protocol(client, "--lag", 3)?;
-        }
-        match event.bare() {
-            Event::BudgetWanted(budget) if budget.repeats.is_some() => {
-                require_protocol(client, "budget.repeats", 6)?;
-            }
-            Event::SteeringWanted(..) => require_protocol(client, "steering a trial", 6)?,
-            _ => {}
-        }
+        require(client, Feature::of_event(&event))?;
         let request = operations::event_request(name, &event)
             .ok_or_else(|| Error::Unexpected(format!("no endpoint takes {event:?}")))?;
         if let Err(error) = block_on(client.call(request)) {
@@ -205,7 +201,7 @@ impl StudyHandle for ClusterStudy {
     }
 
     fn revise(&self, prepared: &PreparedStudy, lowered: Option<Budget>) -> Result<(), Error> {
-        require_protocol(&self.client, "--accept-changes", 4)?;
+        require(&self.client, [Feature::Revisions])?;
         let creation = &prepared.creation;
         if creation.spec.workload().is_user_code() && creation.manifest.code.is_none() {
             return Err(Error::Unfit(format!(

@@ -1,7 +1,8 @@
 //! Submits a study file to a cluster, after checking that its nodes can run it.
 
-use super::cluster_study::{require_protocol, with_snapshot};
+use super::cluster_study::{require, with_snapshot};
 use super::eligibility::{check_nodes, idle_slots, live_slots};
+use super::submission::SubmissionOutcome;
 use super::{Service, Submission, UploadProgress};
 use crate::api::responses::Submitted;
 use crate::api::roles::Operation;
@@ -9,7 +10,7 @@ use crate::cluster::{Client, ClusterError, block_on};
 use crate::error::Error;
 use crate::run::advice::study_warnings;
 use crate::run::code::resources;
-use crate::run::launch::PreparedStudy;
+use crate::run::launch::{InspectedStudy, PreparedStudy};
 use crate::run::memory_check::first_oversized_trial;
 use crate::run::revision::Differences;
 use crate::run::same_study::{adopt, match_data};
@@ -17,10 +18,11 @@ use crate::run::shards;
 use crate::study_file::StudyFile;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState};
+use wallaby_core::compat::{Feature, Rules};
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{JournalEntry, Record};
 use wallaby_core::resources::{Capacity, Request};
-use wallaby_core::spec::PolicyKind;
+use wallaby_core::spec::Spec;
 use wallaby_core::study::{Phase, Study};
 use wallaby_data::ProgressCallback;
 use wallaby_programs::project::archive;
@@ -65,48 +67,14 @@ impl Service {
         let name = options.name.clone().unwrap_or_else(|| file.name.clone());
         let stored =
             block_on(stored_records(&*self.records_client(Operation::BeginStudy)?, &name))?;
-        let is_population = matches!(file.search.policy, PolicyKind::Population { .. });
-        let is_new_kind =
-            file.workload().uses_workers() || is_population && file.workload().is_user_code();
-        if is_new_kind && stored.is_empty() {
-            require_protocol(client, "a class, a worker or a population of functions", 3)?;
-        }
-        let needs_format_6 = [
-            ("search.policy = \"auto\"", matches!(file.search.policy, PolicyKind::Auto { .. })),
-            ("a guess in search.space", file.search.guess.is_some()),
-            ("budget.repeats", file.budget.repeats.is_some()),
-            ("data.partitions_per_epoch", file.data.partitions_per_epoch.is_some()),
-        ];
-        if let Some((setting, _)) = needs_format_6.into_iter().find(|(_, is_set)| *is_set)
-            && stored.is_empty()
-        {
-            require_protocol(client, setting, 6)?;
+        if stored.is_empty() {
+            // Outdated nodes cannot look for shards.
+            require(client, Feature::of_workload(file.workload(), file.search.policy))?;
         }
         let find_shards = |file: &StudyFile| self.find_shards(file, !stored.is_empty());
         let inspection = self.analyse(file, options.data_of.as_deref(), on_rows, &find_shards)?;
-        let spec = &inspection.spec;
-        let has_folds = inspection.problem.folds.is_some();
-        let is_nested = spec.models.0.iter().any(|model| model.contains_key(NESTED));
-        let is_renamed = spec.search.space.domains.keys().any(|name| own_name(name) != name);
-        let is_new = has_folds || spec.average.is_some() || spec.search.prunes_by_front.is_some();
-        if (is_new || is_nested || is_renamed || inspection.file.is_dynamic()) && stored.is_empty()
-        {
-            let feature = "a study with folds, an ensemble, pruning by several objectives, or a \
-                           nested or dynamic space";
-            require_protocol(client, feature, 3)?;
-        }
-        // The request would be encoded in format 2, which drops these before the leader sees them.
-        // Programs and `objective.epoch` imply `keep`.
-        let needs_format_3 = spec.keep.is_some() || spec.budget.trial_timeout_seconds.is_some();
-        if needs_format_3 && stored.is_empty() {
-            let feature = "a study with a program, objective.epoch, objective.keep or \
-                           budget.trial_timeout";
-            require_protocol(client, feature, 2)?;
-        }
-        if spec.program.as_ref().is_some_and(|program| program.private_directory.is_some())
-            && stored.is_empty()
-        {
-            require_protocol(client, "code.working_directory", 4)?;
+        if stored.is_empty() {
+            require(client, required_features(&inspection))?;
         }
         let mut inspection = with_snapshot(inspection, client)?;
         let current = Study::replay(&stored).ok();
@@ -130,73 +98,15 @@ impl Service {
             prepared.creation.spec.scheduling.get_or_insert_default().device =
                 Some(device.to_string());
         }
-        let search = &mut prepared.creation.spec.search;
-        let slots = live_slots(&nodes);
-        search.fit_lag(slots);
-        if search.adaptation.is_some()
-            && stored.is_empty()
-            && let Some(why) = block_on(client.missing_upgrade("the default lag rule", 3))?
-        {
-            self.warn(&format!("{why}; this study gets a fixed lag and the earlier sampler"));
-            search.adaptation = None;
+        prepared.creation.spec.search.fit_lag(live_slots(&nodes));
+        if stored.is_empty() {
+            self.drop_unsupported_rules(client, &mut prepared.creation.spec)?;
         }
-        if let PolicyKind::Hyperband { trials: trials @ Some(_), .. } = &mut search.policy
-            && stored.is_empty()
-            && let Some(why) = block_on(client.missing_upgrade("scaling hyperband's brackets", 6))?
-        {
-            self.warn(&format!("{why}; this study fills its brackets one after another"));
-            *trials = None;
-        }
-        if search.uses_hypervolume.is_some()
-            && stored.is_empty()
-            && let Some(why) =
-                block_on(client.missing_upgrade("expected hypervolume improvement", 6))?
-        {
-            self.warn(&format!("{why}; this study weights its objectives at random"));
-            search.uses_hypervolume = None;
-        }
-        if let Some(program) = &mut prepared.creation.spec.program
-            && program.single_source.is_some()
-            && stored.is_empty()
-            && let Some(why) = block_on(
-                client.missing_upgrade("the check that a printed metric has one source", 4),
-            )?
-        {
-            self.warn(&format!("{why}; in this study, the last of several similar lines counts"));
-            program.single_source = None;
-        }
-        let original = match (&current, stored.first().map(|entry| &entry.record)) {
-            (Some(study), _) if study.revision() > 1 => Some(&study.creation),
-            (_, Some(Record::StudyCreated(creation))) => Some(&**creation),
-            _ => None,
-        };
-        if let Some(original) =
-            original.filter(|original| options.restores && match_data(&mut prepared, original))
-        {
-            prepared.creation = original.clone();
-        } else if let Some(study) = &current
-            && !adopt(&mut prepared, &stored, Some(study))
-        {
-            self.explain_rejection(&name, study, &mut prepared)?;
-        }
+        self.recognise(&name, &mut prepared, &stored, current.as_ref(), options.restores)?;
         let sent = block_on(
             Submission::new(&prepared, options.name, options.priority).send(client, progress),
         )?;
-        if sent.missing_replicas != Some(0) {
-            let copies =
-                sent.missing_replicas.map_or("some".to_owned(), |copies| copies.to_string());
-            self.warn(&format!(
-                "{copies} replicas of its data are still missing: until they exist, the loss of one node \
-                 can pause it; `wallaby nodes` shows their free disk space"
-            ));
-        }
-        if sent.missing_nodes > 0 {
-            self.warn(&format!(
-                "its data is on fewer nodes than `replicas`: until {} more join, the loss of a disk can \
-                 lose it",
-                sent.missing_nodes
-            ));
-        }
+        self.warn_of_missing_replicas(&sent);
         if let Some(advice) =
             block_on(client.study(&name)).ok().and_then(|info| idle_slots(&info, &nodes))
         {
@@ -217,9 +127,64 @@ impl Service {
             finished: current.is_some_and(|study| matches!(study.phase, Phase::Ended(_))),
         })
     }
-}
 
-impl Service {
+    /// Lets a new study do without the optional rules that some node lacks, and says so.
+    fn drop_unsupported_rules(&self, client: &Client, spec: &mut Spec) -> Result<(), Error> {
+        for rule in Rules::of(spec).iter() {
+            if let Some((feature, fallback)) = rule.feature().zip(rule.fallback())
+                && let Some(why) = block_on(client.missing_upgrade(feature))?
+            {
+                self.warn(&format!("{why}; {fallback}"));
+                Rules::of(spec).with(rule, false).store(spec);
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the definition in `prepared` by the stored one, if they are the same study.
+    fn recognise(
+        &self,
+        name: &str,
+        prepared: &mut PreparedStudy,
+        stored: &[JournalEntry],
+        current: Option<&Study>,
+        restores: bool,
+    ) -> Result<(), Error> {
+        let original = match (current, stored.first().map(|entry| &entry.record)) {
+            (Some(study), _) if study.revision() > 1 => Some(&study.creation),
+            (_, Some(Record::StudyCreated(creation))) => Some(&**creation),
+            _ => None,
+        };
+        if let Some(original) =
+            original.filter(|original| restores && match_data(prepared, original))
+        {
+            prepared.creation = original.clone();
+        } else if let Some(study) = current
+            && !adopt(prepared, stored, Some(study))
+        {
+            self.explain_rejection(name, study, prepared)?;
+        }
+        Ok(())
+    }
+
+    fn warn_of_missing_replicas(&self, sent: &SubmissionOutcome) {
+        if sent.missing_replicas != Some(0) {
+            let copies =
+                sent.missing_replicas.map_or("some".to_owned(), |copies| copies.to_string());
+            self.warn(&format!(
+                "{copies} replicas of its data are still missing: until they exist, the loss of one node \
+                 can pause it; `wallaby nodes` shows their free disk space"
+            ));
+        }
+        if sent.missing_nodes > 0 {
+            self.warn(&format!(
+                "its data is on fewer nodes than `replicas`: until {} more join, the loss of a disk can \
+                 lose it",
+                sent.missing_nodes
+            ));
+        }
+    }
+
     /// Says how a study differs from the one that has its name. The cluster then rejects it, unless
     /// it is an earlier revision, which has the same fingerprint.
     fn explain_rejection(
@@ -285,6 +250,19 @@ impl Service {
         }
         Ok(())
     }
+}
+
+/// The features that a new study cannot do without.
+fn required_features(inspection: &InspectedStudy) -> Vec<Feature> {
+    let spec = &inspection.spec;
+    let optional = || Rules::of(spec).iter().filter(|rule| rule.fallback().is_some());
+    let is_nested = spec.models.0.iter().any(|model| model.contains_key(NESTED));
+    let is_renamed = spec.search.space.domains.keys().any(|name| own_name(name) != name);
+    let mut features = Feature::of_spec(spec);
+    features.retain(|feature| optional().all(|rule| rule.feature() != Some(*feature)));
+    features.extend(inspection.problem.folds.is_some().then_some(Feature::Folds));
+    features.extend((is_nested || is_renamed).then_some(Feature::NestedSpace));
+    features
 }
 
 /// The worker with the least memory, which any trial may be scheduled on.

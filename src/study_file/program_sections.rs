@@ -76,9 +76,8 @@ pub(super) fn check(
         patterns: patterns.unwrap_or_default(),
         grace_seconds,
         keeps_slots,
-        dynamic: None,
-        single_source: (kind == Some("command")).then_some(true),
         private_directory: private_directory.filter(|is_private| *is_private),
+        ..ProgramSpec::default()
     };
     Some(ProgramSections { kind: kind?, spec, rules: Rules { include, exclude }, snapshot })
 }

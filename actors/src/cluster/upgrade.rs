@@ -1,13 +1,15 @@
 //! The error for a feature that some nodes of a cluster are too old for.
 
 use std::collections::BTreeMap;
+use wallaby_core::compat::Feature;
 
 /// How many nodes the message names.
 const NAMES_MAX: usize = 10;
 
-/// Says that `feature` needs `protocol`, and names the nodes that lack
+/// Says which protocol `feature` needs, and names the nodes that lack
 /// it. `outdated` has the newest protocol of each node that is behind this build.
-pub fn upgrade_required(feature: &str, protocol: u32, outdated: &BTreeMap<String, u32>) -> String {
+pub fn upgrade_required(feature: Feature, outdated: &BTreeMap<String, u32>) -> String {
+    let protocol = feature.protocol();
     let mut names = Vec::new();
     for (name, newest) in outdated {
         if *newest < protocol {
@@ -26,7 +28,7 @@ pub fn upgrade_required(feature: &str, protocol: u32, outdated: &BTreeMap<String
     } else {
         format!("a release with protocol {protocol}")
     };
-    format!("{feature} needs {release} on every node: upgrade {nodes}")
+    format!("{} needs {release} on every node: upgrade {nodes}", feature.name())
 }
 
 #[cfg(test)]
@@ -36,13 +38,15 @@ mod tests {
     #[test]
     fn only_nodes_below_the_required_protocol_are_named() {
         let outdated = BTreeMap::from([("a".to_owned(), 1), ("b".to_owned(), 2)]);
-        assert!(upgrade_required("retry", 2, &outdated).ends_with("every node: upgrade a"));
-        assert!(upgrade_required("--lag", 3, &outdated).ends_with("every node: upgrade a, b"));
+        assert!(upgrade_required(Feature::Retry, &outdated).ends_with("every node: upgrade a"));
+        assert!(
+            upgrade_required(Feature::LagChange, &outdated).ends_with("every node: upgrade a, b")
+        );
     }
 
     #[test]
     fn a_long_list_is_cut() {
         let outdated = (10..25).map(|number| (format!("n{number}"), 1)).collect();
-        assert!(upgrade_required("retry", 2, &outdated).ends_with("n18, n19 and 5 more"));
+        assert!(upgrade_required(Feature::Retry, &outdated).ends_with("n18, n19 and 5 more"));
     }
 }

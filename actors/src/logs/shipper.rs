@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::block_in_place;
 use wallaby_core::cluster::StudyId;
+use wallaby_core::compat::Feature;
 use wallaby_core::ids::NodeId;
 use wallaby_links::peers::Peers;
 
@@ -26,9 +27,6 @@ const HANDOVER_RETRY: Duration = Duration::from_millis(250);
 const HANDOVERS_BEFORE_WARNING: u32 = 12;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The first protocol whose nodes store copies of logs.
-const PROTOCOL_MIN: u32 = 4;
 
 pub(crate) struct LogShipper {
     origin: LogOrigin,
@@ -86,7 +84,8 @@ impl LogShipper {
             entry.liveness == NodeLiveness::Alive
                 && entry.id().is_some_and(|id| id != self.origin.node)
                 && entry.value(keys::STANDING) != Some("draining")
-                && protocols_of(&entry.member).is_some_and(|range| range.newest >= PROTOCOL_MIN)
+                && protocols_of(&entry.member)
+                    .is_some_and(|range| range.newest >= Feature::LogCopies.protocol())
         });
         candidates.sort_by_key(|entry| {
             (entry.id() != self.target, entry.value(keys::ROLE) != Some("leader"))

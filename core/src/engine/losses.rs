@@ -1,7 +1,7 @@
 //! Handles lost trainers and checkpoints, and pauses a stalled study.
 
 use super::{DownloadStatus, Engine, Event, UnitAttempt};
-use crate::encoding::Format;
+use crate::compat::Feature;
 use crate::ids::{Digest, Epoch, SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
 use crate::record::{Pause, Record, TrialEnd};
@@ -67,7 +67,7 @@ impl Engine {
         };
         let fallbacks = self.checkpoints.old_fallbacks(trial).filter(|c| {
             let (_, visited) = self.resume_point(trial, **c);
-            Format::of_rollback_to_old_replica(visited) <= self.checkpoints.record_format
+            Feature::of_old_rollback(visited).format() <= self.checkpoints.record_format
         });
         let all = trial.checkpoints.iter().chain(fallbacks);
         let others = all.filter(|c| Some(c.state) != except);

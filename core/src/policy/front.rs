@@ -1,6 +1,7 @@
 //! Pruning with several objectives: trials are ranked by Pareto front, then by crowding distance.
 
 use super::Boundary;
+use crate::compat::Rule;
 use crate::ids::TrialId;
 use crate::search::pareto::{crowding, dominates, fronts};
 use crate::spec::Objective;
@@ -22,8 +23,7 @@ pub(super) fn front_order(costs: &[Vec<f64>]) -> Vec<usize> {
 impl Boundary<'_> {
     /// Whether trials are compared in all objectives.
     pub(super) fn prunes_by_front(&self) -> bool {
-        let spec = &self.study.creation.spec;
-        spec.search.prunes_by_front == Some(true) && !spec.others.is_empty()
+        self.study.rules.has(Rule::FrontPruning) && !self.study.creation.spec.others.is_empty()
     }
 
     /// How many of `trials` rank before this one at the epoch, and how many have reached it.

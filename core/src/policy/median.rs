@@ -2,6 +2,7 @@
 //! mean of the trial itself instead of its best value. A define-by-run study uses Optuna's variant.
 
 use super::{Boundary, Policy};
+use crate::compat::Rule;
 use crate::ids::TrialId;
 use crate::record::Decision;
 use crate::spec::Inputs;
@@ -41,7 +42,7 @@ impl Policy for Median {
             let stops = is_behind && at.is_dominated((0..end).map(TrialId));
             return Some(if stops { Decision::Stop } else { Decision::Continue });
         }
-        if at.study.creation.spec.search.prunes_by_best == Some(true) {
+        if at.study.rules.has(Rule::MedianOfBest) {
             let end = if is_named { at.trial.0 } else { at.study.trials.len() as u32 };
             return Some(self.decide_by_best(at, (0..end).map(TrialId)));
         }

@@ -1,6 +1,7 @@
 //! A sampler's view of earlier trials: their points and outcomes.
 
 use super::INITIAL_DESIGN_SIZE;
+use crate::compat::{Rule, Rules};
 use crate::space::{Point, Space};
 use crate::spec::Search;
 use crate::value::Config;
@@ -12,12 +13,10 @@ pub struct History {
     outcomes: Vec<TrialOutcome>,
     /// The size of the initial design, if it is not the default.
     design: Option<usize>,
-    /// It belongs to a study without a [`super::Adaptation`], whose proposals must not change.
-    pub(super) is_legacy: bool,
+    /// `None` outside a study, where all rules hold.
+    rules: Option<Rules>,
     /// See [`Search::guess`].
     pub(super) guess: Option<Config>,
-    /// The GP scalarises two objectives, as it does more. See [`Search::uses_hypervolume`].
-    pub(super) scalarises: bool,
 }
 
 /// The outcome of a trial, as a sampler sees it.
@@ -59,11 +58,14 @@ impl History {
     pub(crate) fn of(search: &Search) -> Self {
         Self {
             design: Some(search.design()),
-            is_legacy: search.adaptation.is_none(),
+            rules: Some(Rules::of_search(search)),
             guess: search.guess.clone(),
-            scalarises: search.uses_hypervolume.is_none(),
             ..Self::new()
         }
+    }
+
+    pub(super) fn follows(&self, rule: Rule) -> bool {
+        self.rules.is_none_or(|rules| rules.has(rule))
     }
 
     /// Whether the next trial belongs to the initial design.

@@ -1,7 +1,6 @@
 //! The search of a study: its space, its sampler and its early-stopping policy.
 
 use super::Spec;
-use crate::encoding::Format;
 use crate::policy::Halving;
 use crate::search::{Adaptation, MAX_DIMENSIONS, Measurement};
 use crate::space::Space;
@@ -289,12 +288,6 @@ impl PolicyKind {
     /// Whether a trial waits at a rung for the others of its cohort, without a slot.
     pub fn pauses_trials(self) -> bool {
         matches!(self, Self::Halving { .. } | Self::Hyperband { .. } | Self::Auto { .. })
-    }
-
-    /// The format that it needs, if format 3 cannot express it.
-    pub fn required_format(self) -> Option<Format> {
-        matches!(self, Self::Auto { .. } | Self::Hyperband { trials: Some(_), .. })
-            .then_some(Format::V6)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::standings::Standings;
 use super::{LOSSES_MAX, Loss, Phase, Study};
+use crate::compat::Rule;
 use crate::ids::{Digest, Epoch, NodeId, Term, Timestamp, TrialId};
 use crate::policy::Population;
 use crate::record::{CallerSearch, Commit, Conclusion, Decision, JournalEntry, Origin, Record};
@@ -237,6 +238,7 @@ impl Study {
         spec.search.sampler = caller.sampler.unwrap_or(SamplerKind::Tpe);
         let design = caller.startup_trials.max(1);
         spec.search.adaptation = Some(Adaptation { design, rule: LagRule::Fixed });
+        self.rules = self.rules.with(Rule::AdaptiveSampler, true);
         if let Some(dynamic) = spec.program.as_mut().and_then(|program| program.dynamic.as_mut()) {
             dynamic.chooses_sampler = caller.sampler.is_none();
         }
@@ -289,13 +291,14 @@ impl Study {
         if self.numerics.last() != Some(&numerics) {
             self.numerics.push(numerics);
             self.numerics_since.push(self.commits);
+            // Only its first class marks a migrated study, which kept the earlier checkpoint of a tie.
+            self.rules = self.rules.with(Rule::LossBreaksTies, !self.began_in_format_1());
         }
         Ok(())
     }
 
     fn commit(&mut self, commit: &Commit) -> Result<(), Contradiction> {
-        // Format 1 gave ties to the earlier epoch and trial, and kept only that checkpoint.
-        let loss_breaks_ties = !self.began_in_format_1();
+        let loss_breaks_ties = self.rules.has(Rule::LossBreaksTies);
         let id = commit.unit.trial;
         let trial = self.trial(id).ok_or(Contradiction::UnknownTrial(id))?;
         if let Some(why) = self.rejection_reason(trial, &commit.unit) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use wallaby_actors::cluster::api_types::{EventInfo, NodeInfo, ShardsRequest, ShardsResponse};
 use wallaby_actors::cluster::operations;
 use wallaby_actors::cluster::upgrade::upgrade_required;
+use wallaby_core::compat::Feature;
 
 /// What releases 0.1 to 0.3 report as their version.
 const UNNUMBERED_VERSION: &str = "0.1.0";
@@ -25,14 +26,13 @@ impl Client {
         Ok(self.call(operations::hello()).await?.protocol)
     }
 
-    /// Why `feature` cannot be used yet, if some node lacks `protocol`.
+    /// Why `feature` cannot be used yet, if some node lacks its protocol.
     pub(crate) async fn missing_upgrade(
         &self,
-        feature: &str,
-        protocol: u32,
+        feature: Feature,
     ) -> Result<Option<String>, ClusterError> {
         let hello = self.call(operations::hello()).await?;
-        if hello.protocol >= protocol {
+        if hello.protocol >= feature.protocol() {
             return Ok(None);
         }
         let mut outdated = hello.outdated;
@@ -45,7 +45,7 @@ impl Client {
                 }
             }
         }
-        Ok(Some(upgrade_required(feature, protocol, &outdated)))
+        Ok(Some(upgrade_required(feature, &outdated)))
     }
 
     /// The shards that a node can read, once it has registered those that are asked for.

@@ -12,8 +12,8 @@ use std::time::Duration;
 use wallaby_actors::cluster::api_types::{
     BLOB_FROM_HEADER, Created, Holder, LogPart, PlanRequest, PlanResponse, RunningInfo, StudyInfo,
 };
-use wallaby_actors::cluster::format_of;
 use wallaby_actors::cluster::operations;
+use wallaby_core::encoding::Format;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Creation, JournalEntry};
 use wallaby_links::peers::LinkError;
@@ -149,7 +149,7 @@ impl Client {
         from: u64,
         wait: Duration,
     ) -> Result<Vec<JournalEntry>, ClusterError> {
-        let format = format_of(Protocols::own().newest) as u16;
+        let format = Format::of_protocol(Protocols::own().newest) as u16;
         let request = operations::read_records(name)
             .query("from", from)
             .query("wait", wait.as_millis())

@@ -14,7 +14,8 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use serde::Deserialize;
 use wallaby_core::cluster::{PRIORITIES, StudyId};
-use wallaby_core::encoding::{Format, decode};
+use wallaby_core::compat::Feature;
+use wallaby_core::encoding::decode;
 use wallaby_core::engine::Event;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::record::DecodeError;
@@ -112,15 +113,7 @@ pub(super) async fn extend(
     caller: Caller,
     JsonBody(budget): JsonBody<Budget>,
 ) -> Result<StatusCode, ApiRejection> {
-    if budget.trial_timeout_seconds.is_some() {
-        require_format_3(&context, "budget.trial_timeout")?;
-    }
-    if budget.lag.is_some() {
-        require_format_3(&context, "a change of search.lag")?;
-    }
-    if budget.repeats.is_some() {
-        require_format_6(&context, "budget.repeats")?;
-    }
+    require(&context, Feature::of_budget(&budget))?;
     let study = study_named(&context, &name)?;
     let spec = history(&context)?
         .read(|catalog| Some(catalog.study(study)?.study.creation.spec.clone()))
@@ -166,7 +159,7 @@ pub(super) async fn retry(
     caller: Caller,
     JsonBody(trials): JsonBody<Vec<TrialId>>,
 ) -> Result<StatusCode, ApiRejection> {
-    require_format_3(&context, "retry")?;
+    require(&context, [Feature::Retry])?;
     let study = study_named(&context, &name)?;
     send_event(&context, study, Event::RetryWanted(trials), caller, cancelled(&name)).await
 }
@@ -178,7 +171,7 @@ pub(super) async fn steer(
     caller: Caller,
     body: Bytes,
 ) -> Result<StatusCode, ApiRejection> {
-    require_format_6(&context, "steering a trial")?;
+    require(&context, [Feature::Steering])?;
     let Ok(Event::SteeringWanted(trial, steering)) = decode(&body) else {
         let error = "expected a request to steer a trial".to_owned();
         return Err(ApiRejection::new(StatusCode::BAD_REQUEST, error));
@@ -198,20 +191,16 @@ pub(super) async fn steer(
     send_event(&context, id, event, caller, format!("study {name:?} has ended")).await
 }
 
-pub(super) fn require_format_6(context: &ApiContext, feature: &str) -> Result<(), ApiRejection> {
-    if context.directory().common_protocol() >= 6 {
-        return Ok(());
-    }
-    let error = upgrade_required(feature, 6, &context.directory().outdated());
-    Err(ApiRejection::new(StatusCode::CONFLICT, error))
-}
-
-/// During a rolling upgrade the journal is written in format 2, which would drop these features.
-pub(super) fn require_format_3(context: &ApiContext, feature: &str) -> Result<(), ApiRejection> {
-    if context.directory().record_format() >= Format::V3 {
-        return Ok(());
-    }
-    let error = upgrade_required(feature, 2, &context.directory().outdated());
+/// Rejects features that the journal cannot store yet: during a rolling upgrade it is written in the
+/// format of the oldest node.
+pub(super) fn require(
+    context: &ApiContext,
+    features: impl IntoIterator<Item = Feature>,
+) -> Result<(), ApiRejection> {
+    let format = context.directory().record_format();
+    let missing = features.into_iter().filter(|feature| feature.format() > format);
+    let Some(feature) = Feature::newest(missing) else { return Ok(()) };
+    let error = upgrade_required(feature, &context.directory().outdated());
     Err(ApiRejection::new(StatusCode::CONFLICT, error))
 }
 

@@ -38,8 +38,10 @@ impl Reading {
     /// Re-encodes an entry of the history in the client's format.
     fn convert(&self, entry: &[u8]) -> Vec<u8> {
         match Format::at_most(self.format) {
-            Format::V3 | Format::V4 | Format::V5 | Format::V6 => entry.to_vec(),
-            older => encode(&JournalEntry::decode(entry).expect("the history encoded it"), older),
+            Format::V2 => {
+                encode(&JournalEntry::decode(entry).expect("the history encoded it"), Format::V2)
+            }
+            _ => entry.to_vec(),
         }
     }
 }

@@ -4,12 +4,11 @@
 use super::super::api_types::{Created, Holder, PlanRequest, PlanResponse};
 use super::binding::JsonBody;
 use super::caller::Caller;
-use super::changes::{checked_priority, require_format_3, require_format_6};
+use super::changes::{checked_priority, require};
 use super::context::ApiContext;
 use super::operations;
 use super::rejection::ApiRejection;
 use super::studies::{history, read_digest};
-use crate::cluster::upgrade::upgrade_required;
 use crate::scheduler::{HeldBlob, LeaderRequest, Submitted};
 use axum::extract::{Query, State};
 use axum::http::{Method, StatusCode};
@@ -20,6 +19,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use wallaby_blobs::exchange::STAMP;
 use wallaby_core::cluster::DEFAULT_PRIORITY;
+use wallaby_core::compat::Feature;
 use wallaby_core::encoding::decode;
 use wallaby_core::ids::{Digest, NodeId, Stamp};
 use wallaby_core::record::Creation;
@@ -81,21 +81,7 @@ pub(super) async fn submit(
     let name = creation.spec.name.clone();
     // Validate before recording: a study that crashes a leader would crash every later leader too.
     creation.check().map_err(|error| bad(format!("not a study that can be run: {error}")))?;
-    let spec = &creation.spec;
-    if spec.keep.is_some() || spec.budget.trial_timeout_seconds.is_some() {
-        require_format_3(
-            &context,
-            "a study with a program, objective.epoch, objective.keep or budget.trial_timeout",
-        )?;
-    }
-    let protocol = context.directory().common_protocol();
-    if creation.revision.is_some() && protocol < 4 {
-        let error = upgrade_required("--accept-changes", 4, &context.directory().outdated());
-        return Err(ApiRejection::new(StatusCode::CONFLICT, error));
-    }
-    if let Some(setting) = spec.format_6_setting() {
-        require_format_6(&context, setting)?;
-    }
+    require(&context, Feature::of_creation(&creation))?;
     let priority = checked_priority(submission.priority.unwrap_or(DEFAULT_PRIORITY))?;
     let held = find_data(&context, &creation).await?;
     let creation = Box::new(creation);

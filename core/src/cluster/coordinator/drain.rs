@@ -3,7 +3,7 @@
 use super::host::{Host, Hosts};
 use super::managed_study::ManagedStudy;
 use super::{Coordinator, Ticket};
-use crate::encoding::Format;
+use crate::compat::Feature;
 use crate::ids::{Digest, NodeId, Timestamp};
 use crate::record::Manifest;
 use std::collections::{BTreeMap, BTreeSet};
@@ -192,14 +192,14 @@ impl Coordinator {
         };
         let running = self.studies.live().filter_map(|(_, study)| warning(study));
         let shards = self.studies.all().filter_map(|(_, study)| leaves_shards(study));
-        let outdated = (self.record_format < Format::V4 && self.studies.all().next().is_some())
-            .then(|| {
-                format!(
-                    "some nodes run an older release, which neither verifies copies nor takes over \
+        let is_outdated = self.record_format < Feature::VerifiedHandover.format();
+        let outdated = (is_outdated && self.studies.all().next().is_some()).then(|| {
+            format!(
+                "some nodes run an older release, which neither verifies copies nor takes over \
                  logs, so logs may leave with {}; finish the upgrade first to keep them",
-                    self.node_name(node)
-                )
-            });
+                self.node_name(node)
+            )
+        });
         running.chain(shards).chain(outdated).collect()
     }
 

@@ -2,6 +2,7 @@
 //! infeasibility.
 
 use super::outputs::{infeasibilities, normalise, scalarise};
+use crate::compat::Rule;
 use crate::search::{Ask, History, Measurement, TrialOutcome};
 use crate::space::Point;
 
@@ -76,7 +77,11 @@ impl TrainingData {
             }
             point
         };
-        let mut data = Self { has_epochs, is_legacy: ask.history.is_legacy, ..Self::default() };
+        let mut data = Self {
+            has_epochs,
+            is_legacy: !ask.history.follows(Rule::AdaptiveSampler),
+            ..Self::default()
+        };
         for trial in select_trials(&ended).into_iter().map(|at| &ended[at]) {
             let point = with_fidelity(trial.point, trial.epochs);
             if let Some(cost) = trial.cost {
@@ -118,7 +123,8 @@ fn ended<'a>(ask: &Ask<'a>) -> Vec<Ended<'a>> {
     let measured: Vec<&Measurement> =
         ask.history.measured().map(|(_, measured)| measured).collect();
     let costs: Vec<&[f64]> = measured.iter().map(|measured| measured.values.as_slice()).collect();
-    let has_pairs = !ask.history.scalarises && costs.iter().all(|costs| costs.len() == 2);
+    let has_pairs =
+        ask.history.follows(Rule::Hypervolume) && costs.iter().all(|costs| costs.len() == 2);
     let column = |objective: usize| {
         let costs = costs.iter().filter(|_| has_pairs).map(|costs| costs[objective]);
         normalise(&costs.collect::<Vec<f64>>())

@@ -1,0 +1,142 @@
+//! The behaviours that a study keeps for life, because its results depend on them.
+
+use super::Feature;
+use crate::program::ProgramSpec;
+use crate::spec::{PolicyKind, SamplerKind, Search, Spec};
+use crate::workload::ProgramKind;
+
+/// A behaviour that some release has introduced for new studies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rule {
+    /// Ties in the objective go to the lower validation loss, instead of the earlier result.
+    LossBreaksTies,
+    /// The sampler has a lag rule, and the GP its smooth prior and a model of failures.
+    AdaptiveSampler,
+    /// Policies compare all objectives, instead of the first.
+    FrontPruning,
+    /// The median policy compares a trial's best value, instead of running means.
+    MedianOfBest,
+    /// The GP maximises the hypervolume of two objectives, instead of scalarising them.
+    Hypervolume,
+    /// Hyperband's brackets shrink to the budget, instead of being filled one after another.
+    ScaledBrackets,
+    /// A function's return value is its result, instead of one more epoch.
+    ReturnedResult,
+    /// A printed metric must come from one series of lines, instead of the last similar line.
+    SingleSource,
+}
+
+use Rule::*;
+
+impl Rule {
+    const ALL: [Self; 8] = [
+        LossBreaksTies,
+        AdaptiveSampler,
+        FrontPruning,
+        MedianOfBest,
+        Hypervolume,
+        ScaledBrackets,
+        ReturnedResult,
+        SingleSource,
+    ];
+
+    /// What the nodes need for it.
+    pub fn feature(self) -> Option<Feature> {
+        match self {
+            LossBreaksTies | ReturnedResult => None,
+            AdaptiveSampler => Some(Feature::AdaptiveSampler),
+            FrontPruning => Some(Feature::FrontPruning),
+            MedianOfBest => Some(Feature::MedianOfBest),
+            Hypervolume => Some(Feature::Hypervolume),
+            ScaledBrackets => Some(Feature::ScaledBrackets),
+            SingleSource => Some(Feature::SingleSource),
+        }
+    }
+
+    /// What a new study does instead on outdated nodes; `None` if it is rejected there.
+    pub fn fallback(self) -> Option<&'static str> {
+        match self {
+            AdaptiveSampler => Some("this study gets a fixed lag and the earlier sampler"),
+            Hypervolume => Some("this study weights its objectives at random"),
+            ScaledBrackets => Some("this study fills its brackets one after another"),
+            SingleSource => Some("in this study, the last of several similar lines counts"),
+            LossBreaksTies | FrontPruning | MedianOfBest | ReturnedResult => None,
+        }
+    }
+}
+
+/// The rules of one study.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rules(u32);
+
+impl Rules {
+    /// The rules of a new study. It gets only those that affect it, so that older nodes can run it.
+    pub fn for_new(spec: &Spec) -> Self {
+        let Search { sampler, policy, .. } = spec.search;
+        let objectives = spec.objectives().count();
+        let is_median = matches!(policy, PolicyKind::Median { .. });
+        let may_use_gp =
+            sampler == SamplerKind::Gp || spec.dynamic().is_some_and(|it| it.chooses_sampler);
+        let is_command =
+            spec.models.0.iter().any(|it| it.contains_key(ProgramKind::Command.setting()));
+        Self::of(spec)
+            .with(FrontPruning, objectives > 1 && policy != PolicyKind::None)
+            .with(MedianOfBest, objectives == 1 && is_median && spec.dynamic().is_some())
+            .with(Hypervolume, objectives == 2 && may_use_gp)
+            .with(SingleSource, is_command && spec.program.is_some())
+    }
+
+    /// The rules that a specification stores. See [`crate::study::Study::rules`] for a loaded study.
+    pub fn of(spec: &Spec) -> Self {
+        Self(Self::of_search(&spec.search).0 | Self::of_program(spec.program.as_ref()).0)
+    }
+
+    /// The part that a sampler can know.
+    pub(crate) fn of_search(search: &Search) -> Self {
+        Self(0)
+            .with(LossBreaksTies, true)
+            .with(AdaptiveSampler, search.adaptation.is_some())
+            .with(FrontPruning, search.prunes_by_front == Some(true))
+            .with(MedianOfBest, search.prunes_by_best == Some(true))
+            .with(Hypervolume, search.uses_hypervolume.is_some())
+            .with(
+                ScaledBrackets,
+                matches!(search.policy, PolicyKind::Hyperband { trials: Some(_), .. }),
+            )
+    }
+
+    /// The part that an executor can know.
+    pub fn of_program(program: Option<&ProgramSpec>) -> Self {
+        Self(0)
+            .with(ReturnedResult, program.is_some())
+            .with(SingleSource, program.is_some_and(|it| it.single_source == Some(true)))
+    }
+
+    /// Writes the rules into a specification. One with parameters of its own can only be removed.
+    pub fn store(self, spec: &mut Spec) {
+        let flag = |rule| self.has(rule).then_some(true);
+        let search = &mut spec.search;
+        search.adaptation = flag(AdaptiveSampler).and(search.adaptation);
+        search.prunes_by_front = flag(FrontPruning);
+        search.prunes_by_best = flag(MedianOfBest);
+        search.uses_hypervolume = flag(Hypervolume);
+        if let PolicyKind::Hyperband { trials, .. } = &mut search.policy {
+            *trials = flag(ScaledBrackets).and(*trials);
+        }
+        if let Some(program) = &mut spec.program {
+            program.single_source = flag(SingleSource);
+        }
+    }
+
+    pub fn has(self, rule: Rule) -> bool {
+        self.0 & (1 << rule as u32) != 0
+    }
+
+    pub fn with(self, rule: Rule, is_on: bool) -> Self {
+        Self(self.0 & !(1 << rule as u32) | (u32::from(is_on) << rule as u32))
+    }
+
+    pub fn iter(self) -> impl Iterator<Item = Rule> {
+        Rule::ALL.into_iter().filter(move |rule| self.has(*rule))
+    }
+}
