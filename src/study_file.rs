@@ -64,7 +64,7 @@ use wallaby_core::program::{Dynamic, KEEP};
 use wallaby_core::seed::Seed;
 use wallaby_core::spec::Scheduling;
 use wallaby_core::spec::{Budget, Ranking, Search, Spec};
-use wallaby_core::workload::Workload;
+use wallaby_core::workload::{ProgramKind, Workload};
 use wallaby_data::{DataError, Problem};
 use wallaby_train::Declared;
 use wallaby_train::DeviceKind;
@@ -214,7 +214,7 @@ impl StudyFile {
         let mut objectives = self.objective.resolve(problem, &mut report);
         let objective = objectives.remove(0);
         let program = self.program.as_ref();
-        let returns = program.is_some_and(|program| program.kind == "function");
+        let returns = program.is_some_and(|program| program.kind == Some(ProgramKind::Function));
         let ranking = self.objective.epoch.unwrap_or(returns.then_some(Ranking::Returned));
         let spec = report.finish(Spec {
             name: self.name.clone(),

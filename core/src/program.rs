@@ -12,6 +12,14 @@ use std::collections::BTreeMap;
 /// The setting for a program's working directory.
 pub const FOLDER: &str = "folder";
 
+/// The setting that says whether a restarted program continues from its files.
+#[doc(hidden)]
+pub const RESUMES: &str = "resumes";
+
+/// The setting for the number of epochs in a full trial.
+#[doc(hidden)]
+pub const SCHEDULE_EPOCHS: &str = "schedule_epochs";
+
 /// Default time between SIGTERM and SIGKILL, in seconds.
 pub const GRACE_SECONDS: u32 = 10;
 

@@ -1,6 +1,10 @@
 //! What a study runs: a model family that is compiled in, or user code of some kind.
 //! Derived from the stored specification, and never stored itself.
 
+mod program_kind;
+
+pub use program_kind::ProgramKind;
+
 use crate::models::{FAMILY, Models, family_of};
 use crate::program::{FOLDER, ProgramSpec};
 use crate::space::Domain;
@@ -22,53 +26,6 @@ pub enum Workload {
         /// See [`ProgramSpec::keeps_slots`].
         keeps_slots: bool,
     },
-}
-
-/// The ways to hand user code to Wallaby.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ProgramKind {
-    /// A shell command that prints its metrics.
-    Command,
-    /// A Python function.
-    Function,
-    /// A Python class that trains one partition at a time.
-    Class,
-    /// Any program that speaks the worker protocol.
-    Worker,
-}
-
-impl ProgramKind {
-    const ALL: [Self; 4] = [Self::Command, Self::Function, Self::Class, Self::Worker];
-
-    /// The kind whose `model.family` is `name`.
-    pub fn of_family(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.family() == name)
-    }
-
-    /// Its `model.family`.
-    pub fn family(self) -> &'static str {
-        match self {
-            Self::Class => "python",
-            kind => kind.setting(),
-        }
-    }
-
-    /// The key in `[model]` that names the code.
-    pub fn setting(self) -> &'static str {
-        match self {
-            Self::Command => "command",
-            Self::Function => "function",
-            Self::Class => "class",
-            Self::Worker => "worker",
-        }
-    }
-
-    /// Whether a trial is one process that loads its own data. The other kinds train on the study's
-    /// partitions.
-    pub fn is_process_per_trial(self) -> bool {
-        matches!(self, Self::Command | Self::Function)
-    }
 }
 
 impl Workload {

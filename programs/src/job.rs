@@ -9,38 +9,37 @@ use std::sync::Arc;
 use std::time::Duration;
 use wallaby_core::ids::Digest;
 use wallaby_core::models::FAMILY;
-use wallaby_core::program::{FOLDER, GRACE_SECONDS, History, ProgramSpec};
+use wallaby_core::program::{
+    FOLDER, GRACE_SECONDS, History, ProgramSpec, RESUMES, SCHEDULE_EPOCHS,
+};
 use wallaby_core::resources::Request;
 use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
-
-/// The setting that says whether a restarted program continues from its files.
-pub const RESUMES: &str = "resumes";
+use wallaby_core::workload::ProgramKind;
 
 /// The setting that lists the groups of a nested space, whose members are named `group.member`.
 pub const NESTED: &str = "`nested`";
 
-/// The setting for the number of epochs in a full trial.
-pub(crate) const SCHEDULE_EPOCHS: &str = "schedule_epochs";
-
 /// Settings of the program itself. A hyperparameter of such a name is stored in backticks.
-const RESERVED: [&str; 8] =
-    ["command", "function", "class", "worker", FAMILY, FOLDER, RESUMES, SCHEDULE_EPOCHS];
+fn is_reserved(name: &str) -> bool {
+    ProgramKind::of_setting(name).is_some()
+        || [FAMILY, FOLDER, RESUMES, SCHEDULE_EPOCHS].contains(&name)
+}
 
 /// Whether a setting describes the program, rather than being one of its hyperparameters.
 pub fn is_about_program(config: &Config, name: &str) -> bool {
-    config.contains_key(FOLDER) && (RESERVED.contains(&name) || name == NESTED)
+    config.contains_key(FOLDER) && (is_reserved(name) || name == NESTED)
 }
 
 /// The name under which a hyperparameter is stored.
 pub fn stored_name(name: &str) -> String {
-    if RESERVED.contains(&name) { format!("`{name}`") } else { name.to_owned() }
+    if is_reserved(name) { format!("`{name}`") } else { name.to_owned() }
 }
 
 /// The name that user code knows a stored hyperparameter by.
 pub fn own_name(name: &str) -> &str {
     let inner = name.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
-    inner.filter(|inner| RESERVED.contains(inner)).unwrap_or(name)
+    inner.filter(|inner| is_reserved(inner)).unwrap_or(name)
 }
 
 /// How a study's programs run on this node, and the context of the current unit.
@@ -209,6 +208,10 @@ impl Job<'_> {
 
     pub(crate) fn text(&self, setting: &str) -> &str {
         self.config.get(setting).and_then(Value::as_text).unwrap_or_default()
+    }
+
+    pub(crate) fn code(&self, kind: ProgramKind) -> &str {
+        self.text(kind.setting())
     }
 
     /// The program's working directory.

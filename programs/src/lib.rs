@@ -11,7 +11,6 @@ pub mod checkpoint;
 mod environment;
 pub mod executor;
 mod fork_server;
-pub mod gpus;
 mod job;
 mod machine;
 mod package;
@@ -27,11 +26,11 @@ pub mod trial;
 pub mod worker;
 mod workspace;
 
-pub use job::{Checkpoints, Hosting, Job, NESTED, RESUMES};
+pub use job::{Checkpoints, Hosting, Job, NESTED};
 pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of_json};
 pub use machine::Machine;
 pub use trial::annotations::{ATTRIBUTE_BYTES_MAX, SuggestRequest};
-pub use wallaby_core::program::FOLDER;
+pub use wallaby_core::program::{FOLDER, RESUMES};
 pub use workspace::{is_inside, workspace_parent};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

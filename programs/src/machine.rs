@@ -3,7 +3,6 @@
 //! user has exited.
 
 use crate::fork_server::ForkServer;
-use crate::gpus::Gpus;
 use crate::shared_files::SharedFiles;
 use crate::trial::TrialProcess;
 use crate::worker::Worker;
@@ -15,6 +14,7 @@ use std::sync::{Arc, LazyLock, Mutex, Weak};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use wallaby_core::resources::{Capacity, Request, WHOLE_GPU};
+use wallaby_util::gpus::Gpus;
 
 const POLL: Duration = Duration::from_millis(20);
 

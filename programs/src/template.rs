@@ -11,6 +11,7 @@ use crate::job::seed_number;
 use context::{Quote, QuotingContext};
 use std::ops::Range;
 use wallaby_core::value::{Config, Value};
+use wallaby_core::workload::ProgramKind;
 
 /// Placeholders that every command may use, unless a hyperparameter has the same name.
 pub const BUILTINS: [&str; 3] = ["trial", "slot", "seed"];
@@ -83,7 +84,7 @@ pub(crate) fn fill_for(job: &Job<'_>) -> Result<FilledCommand, String> {
     // The name of an inactive hyperparameter does not stand for a built-in or a setting.
     config.retain(|name, _| !inactive.contains(&name.as_str()));
     let is_known = |name: &str| config.contains_key(name) || inactive.contains(&name);
-    Ok(fill(&inactive::without(job.text("command"), &inactive, &is_known)?, &config))
+    Ok(fill(&inactive::without(job.code(ProgramKind::Command), &inactive, &is_known)?, &config))
 }
 
 fn with_builtins(job: &Job<'_>) -> Config {

@@ -21,6 +21,7 @@ use std::os::unix::net::UnixListener;
 use std::time::{Duration, Instant};
 use wallaby_core::program::{Exit, ProgramOutput};
 use wallaby_core::unit::Metrics;
+use wallaby_core::workload::ProgramKind;
 
 /// After an unexpected exit, how long it may take for the job's SIGTERM to reach Wallaby too.
 pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
@@ -34,10 +35,10 @@ pub(crate) struct Previous<'a> {
     pub(crate) load: Box<dyn Fn() -> Result<Vec<u8>, Error> + 'a>,
 }
 
-/// Trains the epoch after `state`, of `epochs` in total. `kind` is `command` or `function`.
+/// Trains the epoch after `state`, of `epochs` in total.
 pub fn run_epoch(
     job: &Job<'_>,
-    kind: &str,
+    kind: ProgramKind,
     state: Option<&[u8]>,
     epochs: u32,
 ) -> Result<(Vec<u8>, ProgramOutput), Error> {
@@ -54,7 +55,7 @@ pub fn run_epoch(
 /// [`run_epoch`] for a checkpoint that is not in memory.
 pub(crate) fn run_epoch_after(
     job: &Job<'_>,
-    kind: &str,
+    kind: ProgramKind,
     previous: Option<Previous<'_>>,
     epochs: u32,
 ) -> Result<(Vec<u8>, ProgramOutput), Error> {

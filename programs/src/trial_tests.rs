@@ -8,7 +8,7 @@ use wallaby_core::seed::Seed;
 use wallaby_core::value::Config;
 
 struct Trial {
-    kind: &'static str,
+    kind: ProgramKind,
     config: Config,
     hosting: Hosting,
     folder: tempfile::TempDir,
@@ -29,10 +29,10 @@ impl Trial {
         let spec = Some(ProgramSpec::default());
         let hosting =
             Hosting { metrics: vec!["loss".to_owned()], machine, spec, ..Hosting::default() };
-        Self { kind: "command", config, hosting, folder, epochs, state: None }
+        Self { kind: ProgramKind::Command, config, hosting, folder, epochs, state: None }
     }
 
-    fn python(kind: &'static str, script: &str, epochs: u32) -> Self {
+    fn python(kind: ProgramKind, script: &str, epochs: u32) -> Self {
         let trial = Self { kind, ..Self::command("python3 train.py", epochs) };
         fs::write(trial.folder.path().join("train.py"), script).unwrap();
         trial
@@ -71,7 +71,7 @@ fn a_report_waits_for_its_files_whatever_is_printed() {
     let script = "import sys, wallaby\ndef f(config):\n    for n in range(1, 31):\n        print('loss: 99')\n        \
                   sys.stderr.write('\\r50%|')\n        (wallaby.folder() / 'a').write_text(str(n))\n        \
                   wallaby.report(loss=n)\n    (wallaby.folder() / 'a').write_text('end')\nif __name__ == '__main__': f(0)";
-    for kind in ["command", "function"] {
+    for kind in [ProgramKind::Command, ProgramKind::Function] {
         let mut trial = Trial::python(kind, script, 30);
         for epoch in 1..=30 {
             let (checkpoint, output) = trial.epoch().unwrap();
@@ -85,7 +85,7 @@ fn a_report_waits_for_its_files_whatever_is_printed() {
 #[test]
 fn an_early_return_is_no_epoch() {
     let mut trial = Trial::python(
-        "function",
+        ProgramKind::Function,
         "import wallaby\ndef f(c):\n    wallaby.report(loss=1)\n    return 5",
         3,
     );
@@ -103,7 +103,7 @@ fn a_restart_resumes_or_counts_the_repeated_epochs() {
     let script = "import os, wallaby\nfor n in range(int(os.environ['WALLABY_EPOCH']), 9):\n    \
                   print(n, end='', file=open(wallaby.folder() / 'a', 'a'))\n    wallaby.report(loss=n)";
     for (resumes, repeated) in [(true, 0), (false, 2)] {
-        let mut trial = Trial::python("command", script, 3);
+        let mut trial = Trial::python(ProgramKind::Command, script, 3);
         trial.config.insert("resumes".to_owned(), resumes.into());
         assert_eq!([trial.loss(), trial.loss()], [0.0, 1.0]);
         trial.hosting.machine().vacate(0);
@@ -205,7 +205,7 @@ fn nothing_resumes_from_files_that_were_captured_too_late() {
 
 #[cfg(target_os = "linux")]
 fn with_stall(script: &str) -> Result<f64, Error> {
-    let mut trial = Trial::python("command", script, 1);
+    let mut trial = Trial::python(ProgramKind::Command, script, 1);
     trial.hosting.stall = Some(Duration::from_secs(2));
     trial.epoch().map(|(checkpoint, _)| checkpoint.metrics["loss"])
 }

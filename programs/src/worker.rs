@@ -25,6 +25,7 @@ use std::time::{Duration, Instant};
 use wallaby_core::ids::Digest;
 use wallaby_core::seed::Seed;
 use wallaby_core::unit::Metrics;
+use wallaby_core::workload::ProgramKind;
 
 const PROTOCOL: u32 = 1;
 
@@ -34,7 +35,7 @@ const EXIT_WAIT: Duration = Duration::from_secs(10);
 /// One unit for a worker.
 struct WorkRequest<'a> {
     /// The setting that names the code: `class` or `worker`.
-    kind: &'a str,
+    kind: ProgramKind,
     /// `train` or `scores`.
     action: &'a str,
     /// The rows have no targets, so only scores are of use.
@@ -71,7 +72,7 @@ fn run(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
     let hosting = job.hosting;
     let machine = job.hosting.machine();
     hosting.check_code()?;
-    let key = (hosting.study(), job.text(work.kind).to_owned(), job.text(FOLDER).to_owned());
+    let key = (hosting.study(), job.code(work.kind).to_owned(), job.text(FOLDER).to_owned());
     let idle = {
         let mut workers = locked(&machine.workers);
         let fitting = workers.iter().enumerate().filter(|(_, (_, other, _))| *other == key);
@@ -128,7 +129,7 @@ enum Response {
 }
 
 impl Worker {
-    fn start(job: &Job<'_>, kind: &str) -> Result<Self, Error> {
+    fn start(job: &Job<'_>, kind: ProgramKind) -> Result<Self, Error> {
         let lease = job.hosting.machine().lease(job)?;
         let began = Instant::now();
         let workspace = Workspace::for_worker(job.hosting)?;
@@ -136,10 +137,10 @@ impl Worker {
         let mut variables = environment::of_trial(job, &workspace, &lease);
         variables.insert("WALLABY_SOCKET".into(), path.into());
         // The order of sums, and with it the result, depends on the number of threads.
-        let code = job.text(kind);
+        let code = job.code(kind);
         let threads = Some(1);
         let mut process = match kind {
-            "class" => start_python(code, job, workspace, threads, variables)?,
+            ProgramKind::Class => start_python(code, job, workspace, threads, variables)?,
             _ => Process::spawn(
                 &["sh", "-c", code].map(Into::into),
                 job,

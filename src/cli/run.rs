@@ -13,6 +13,7 @@ use crate::service::{Ensured, RunPlacement, Service};
 use crate::web::Server;
 use clap::Args;
 use std::path::{Path, PathBuf};
+use wallaby_core::workload::ProgramKind;
 use wallaby_train::Registry;
 
 /// Run a study, or resume its unfinished run
@@ -74,8 +75,8 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
         Some(Ensured::Exists(_, Some(mut runnable))) => {
             runnable.slots = file.run.slots;
             // `wallaby.run` compares the files of a function or class itself.
-            runnable.has_checked_files =
-                args.ensure && file.models.0.iter().all(|model| model.get("command").is_none());
+            runnable.has_checked_files = args.ensure
+                && file.models.0.iter().all(|model| ProgramKind::Command.code(model).is_none());
             runnable
         }
         Some(Ensured::Exists(study, None)) => {

@@ -26,9 +26,9 @@ use wallaby_links::gossip::GossipError;
 use wallaby_links::port::PortError;
 use wallaby_links::secret::Secret;
 use wallaby_programs::Machine;
-use wallaby_programs::gpus::Gpus;
 use wallaby_train::executor::Memory;
 use wallaby_train::{DeviceKind, Devices, Registry, canary};
+use wallaby_util::gpus::Gpus;
 
 /// How long a node may take to hand over its work at shutdown. Docker kills after ten seconds.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);

@@ -7,6 +7,7 @@ use crate::study_file::usual_direction;
 use wallaby_core::space::Domain;
 use wallaby_core::spec::Direction;
 use wallaby_core::value::Value;
+use wallaby_core::workload::ProgramKind;
 use wallaby_programs::template;
 
 pub(crate) use pruning::pruning_hint;
@@ -106,7 +107,7 @@ fn unit_interval_of_integers(inspection: &InspectedStudy) -> Vec<String> {
 /// Unknown placeholders in a command, and parameters that it never receives.
 fn unused_parameters(inspection: &InspectedStudy) -> Option<String> {
     let model = inspection.spec.models.0.first()?;
-    let command = model.get("command").and_then(Value::as_text)?;
+    let command = ProgramKind::Command.code(model)?;
     let names = inspection.spec.search.space.domains.keys();
     let is_known = |name: &str| {
         model.contains_key(name)
@@ -149,7 +150,7 @@ fn reversed_direction(inspection: &InspectedStudy) -> Option<String> {
 
 /// A flag that is meant to be left out, and would become an empty argument.
 fn empty_flag(inspection: &InspectedStudy) -> Option<String> {
-    let command = inspection.spec.models.0.first()?.get("command")?.as_text()?;
+    let command = ProgramKind::Command.code(inspection.spec.models.0.first()?)?;
     inspection.spec.search.space.domains.iter().find_map(|(name, domain)| {
         let Domain::Choice(values) = domain else { return None };
         let flag = values.iter().filter_map(Value::as_text).find(|value| value.starts_with('-'))?;
@@ -166,7 +167,7 @@ fn empty_flag(inspection: &InspectedStudy) -> Option<String> {
 /// A placeholder whose value the script would misinterpret.
 fn misread_placeholder(inspection: &InspectedStudy) -> Option<String> {
     let spec = &inspection.spec;
-    let command = spec.models.0.first()?.get("command")?.as_text()?;
+    let command = ProgramKind::Command.code(spec.models.0.first()?)?;
     let folder = crate::run::code::folder_of(&spec.models)?;
     spec.search.space.domains.iter().find_map(|(name, domain)| {
         if command.contains(&format!("{{{name}:.")) {

@@ -25,6 +25,7 @@ use wallaby_core::record::Creation;
 use wallaby_core::space::Domain;
 use wallaby_core::spec::Spec;
 use wallaby_core::value::Value;
+use wallaby_core::workload::ProgramKind;
 use wallaby_data::diagnostic::counted;
 use wallaby_programs::project::Project;
 use wallaby_programs::project::archive::{self, Selection};
@@ -107,7 +108,7 @@ pub(crate) fn require_project_folder(
 
 /// Fails if a command has a conditional hyperparameter where it cannot be left out.
 pub(crate) fn check_conditional_placeholders(spec: &Spec) -> Result<(), Error> {
-    let command = spec.models.0.first().and_then(|model| model.get("command")?.as_text());
+    let command = spec.models.0.first().and_then(|model| ProgramKind::Command.code(model));
     let Some(command) = command else { return Ok(()) };
     let names: Vec<&str> = spec.search.space.conditions.keys().map(|name| own_name(name)).collect();
     template::check_conditional(command, &names)

@@ -15,6 +15,7 @@ use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::models::family_of;
 use wallaby_core::study::{NoiseSource, Study};
 use wallaby_core::trial::{EpochResult, Trial};
+use wallaby_core::workload::ProgramKind;
 use wallaby_programs::checkpoint::Checkpoint;
 use wallaby_programs::project::archive;
 use wallaby_programs::{FOLDER, hyperparameters};
@@ -224,7 +225,7 @@ fn model_description(
     let mut best = json!(BestTrial { weights: name, ..best_trial(folder, study, Some(weights))? });
     best["problem"] = json!(facts.problem);
     best["transform"] = json!(facts.transform);
-    if let (Some(class), Some(folder)) = (config.get("class"), config.get(FOLDER)) {
+    if let (Some(class), Some(folder)) = (ProgramKind::Class.code(config), config.get(FOLDER)) {
         // A snapshot is unpacked next to this file.
         let definition = study.best_definition();
         let folder = if facts.code.is_empty() && definition.manifest.code.is_none() {
@@ -233,7 +234,7 @@ fn model_description(
             json!("code")
         };
         let data = described_with(&facts.problem, facts.dataset(&study.creation.manifest).as_ref());
-        best["python"] = json!({"class": json::value(class), "folder": folder, "data": data,
+        best["python"] = json!({"class": class, "folder": folder, "data": data,
             "originals": crate::run::code::originals(definition),
             "is_newest_revision": definition.revision_number() == study.revision()});
     }
@@ -245,8 +246,8 @@ pub(crate) fn trial_description(study: &Study, id: TrialId) -> Option<Json> {
     let trial = study.trial(id)?;
     let result = trial.best_result()?;
     let definition = study.definition(result.revision).unwrap_or(&study.creation);
-    let python = trial.config.get("class").map(|class| {
-        json!({"class": json::value(class), "originals": crate::run::code::originals(definition),
+    let python = ProgramKind::Class.code(&trial.config).map(|class| {
+        json!({"class": class, "originals": crate::run::code::originals(definition),
             "is_newest_revision": definition.revision_number() == study.revision()})
     });
     let config = hyperparameters(&trial.config);

@@ -5,6 +5,7 @@ use super::section::Section;
 use super::sink::DiagnosticSink;
 use super::tree::{NodeValue, Table};
 use wallaby_core::spec::{EPOCHS, PolicyKind, SamplerKind, Search};
+use wallaby_core::workload::ProgramKind;
 
 pub(super) const DYNAMIC: &str = "dynamic";
 
@@ -40,13 +41,13 @@ pub(super) fn set_defaults(root: &mut Table) {
 pub(super) fn check(
     section: &Section<'_>,
     search: &Search,
-    (program, epochs): (Option<&str>, u32),
+    (program, epochs): (Option<ProgramKind>, u32),
     report: &mut DiagnosticSink,
 ) {
     let mut reject = |key, problem: &str| {
         section.get(key).inspect(|field| field.reject(problem, report)).is_some()
     };
-    if program != Some("function") {
+    if program != Some(ProgramKind::Function) {
         reject(
             "space",
             "expected a table of hyperparameters; only model.function can define its own",

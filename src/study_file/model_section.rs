@@ -12,6 +12,7 @@ use wallaby_core::models::{FAMILY, Models};
 use wallaby_core::parameter::{Accepts, Parameter, complete};
 use wallaby_core::space::{Condition, Domain, Space};
 use wallaby_core::value::{Config, Value};
+use wallaby_core::workload::ProgramKind;
 use wallaby_train::Declared;
 use wallaby_train::program::FOLDER;
 
@@ -43,6 +44,10 @@ impl ModelSection<'_> {
     /// The key that names the user's program, if the model is one.
     pub(super) fn program(&self) -> Option<&'static str> {
         self.families.iter().find_map(|family| family.program)
+    }
+
+    pub(super) fn program_kind(&self) -> Option<ProgramKind> {
+        self.program().and_then(ProgramKind::of_setting)
     }
 
     /// Like [`ModelSection::program`], but only for a program that loads its own data.

@@ -23,8 +23,8 @@ const DIRECTORIES: &EnumNames<bool> = &[("shared", false), ("private", true)];
 /// How a study's program runs.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ProgramSections {
-    /// `command`, `function`, `class` or `worker`.
-    pub(crate) kind: &'static str,
+    /// `None` for a user's Rust family that starts a program of another kind.
+    pub(crate) kind: Option<ProgramKind>,
     pub(crate) spec: ProgramSpec,
     pub(crate) rules: Rules,
     pub(crate) snapshot: bool,
@@ -33,15 +33,15 @@ pub(crate) struct ProgramSections {
 /// `None` for built-in models, which take none of these keys.
 pub(super) fn check(
     root: &Table,
-    kind: Option<&'static str>,
+    setting: Option<&str>,
     report: &mut DiagnosticSink,
 ) -> Option<ProgramSections> {
     for name in ["resources", "code"] {
         Section::of(root, name, report).reject_unknown_keys(report);
     }
-    let keeps_slots =
-        kind.and_then(ProgramKind::of_family).is_some_and(ProgramKind::is_process_per_trial);
-    let for_user_code = (kind.is_some(), "model.command, function, class or worker");
+    let kind = setting.and_then(ProgramKind::of_setting);
+    let keeps_slots = kind.is_some_and(ProgramKind::is_process_per_trial);
+    let for_user_code = (setting.is_some(), "model.command, function, class or worker");
     let mut keys = KeyReader { root, report };
     let resources = Request {
         milligpus: keys.read("resources.gpus", for_user_code, milligpus),
@@ -61,7 +61,7 @@ pub(super) fn check(
         .unwrap_or(false);
     let patterns = keys.read(
         "objective.pattern",
-        (kind == Some("command"), "model.command"),
+        (kind == Some(ProgramKind::Command), "model.command"),
         |field, report| {
             texts(field, "a regular expression", |text| Pattern::new(text).map(drop), report)
         },
@@ -79,7 +79,7 @@ pub(super) fn check(
         private_directory: private_directory.filter(|is_private| *is_private),
         ..ProgramSpec::default()
     };
-    Some(ProgramSections { kind: kind?, spec, rules: Rules { include, exclude }, snapshot })
+    setting.map(|_| ProgramSections { kind, spec, rules: Rules { include, exclude }, snapshot })
 }
 
 struct KeyReader<'a> {

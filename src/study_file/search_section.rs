@@ -17,6 +17,7 @@ use wallaby_core::parameter::default_space;
 use wallaby_core::space::{Domain, Space};
 use wallaby_core::spec::{Budget, CONCURRENCY, EPOCHS, PolicyKind, SamplerKind, Search};
 use wallaby_core::value::Config;
+use wallaby_core::workload::ProgramKind;
 use wallaby_programs::{RESUMES, own_name, stored_name};
 
 /// The sampler names. `auto` chooses one.
@@ -124,7 +125,7 @@ pub(super) fn check(
         ..Search::new(space)
     };
     if is_dynamic {
-        dynamic::check(section, &search, (model.program(), budget.epochs), report);
+        dynamic::check(section, &search, (model.program_kind(), budget.epochs), report);
     }
     lag::check(section, &mut search, budget.search_trials().unwrap_or(0), report);
     search
@@ -155,12 +156,12 @@ fn immutable(
     space: &Space,
     report: &mut DiagnosticSink,
 ) -> BTreeSet<String> {
-    match model.program() {
-        Some("command" | "worker") => policy.reject(
+    match model.program_kind() {
+        Some(ProgramKind::Command | ProgramKind::Worker) => policy.reject(
             "expected another policy: a population needs a built-in model, model.class or model.function",
             report,
         ),
-        Some("function") if model.fixed.get(RESUMES) != Some(&true.into()) => policy.reject(
+        Some(ProgramKind::Function) if model.fixed.get(RESUMES) != Some(&true.into()) => policy.reject(
             "a population continues from checkpoints, expected a function that loads them from \
              wallaby.folder(), with model.resumes = true",
             report,

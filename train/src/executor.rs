@@ -5,9 +5,10 @@ mod family_executor;
 mod format1;
 mod memory;
 mod predictor;
-mod study_data;
+pub(crate) mod study_data;
 
+pub use crate::program::hosted::WorkerPredictor;
 pub use family_executor::FamilyExecutor;
 pub use memory::{Memory, Reservation, ReserveError, Rows};
-pub use predictor::{PredictError, Predictor, WorkerPredictor};
+pub use predictor::{PredictError, Predictor};
 pub use study_data::{Input, StudyData};

@@ -1,49 +1,42 @@
-//! The parameters that a study file may give users' programs: `command` and `function` here, `python`
-//! and `worker` below.
+//! The only part of this crate that knows `wallaby_programs`.
 //!
-//! Studies run on the executors of `wallaby_programs`. The training methods here are thin wrappers
-//! around the same code, for callers of [`Family`] such as [`crate::conformance`].
+//! User code is declared by [`ProgramKind`], and runs on that crate's executors. [`Program`] and
+//! [`Workers`] are released names that show it as a [`Family`], for the registry and for users' own
+//! families that wrap one. `hosted` hands a study's data to those executors.
 
+pub(crate) mod hosted;
 mod workers;
 
 use crate::family::{Family, Metrics, Trained, Unit};
 use crate::settings::Settings;
 use crate::{SCHEDULE_EPOCHS, UnitError};
-use wallaby_core::parameter::{Accepts, Parameter};
+use wallaby_core::parameter::Parameter;
 use wallaby_core::program::ProgramOutput;
+use wallaby_core::workload::ProgramKind;
 use wallaby_data::{PartitionRows, Problem, Task};
+pub(crate) use wallaby_programs::Error;
 use wallaby_programs::checkpoint::Checkpoint;
+pub(crate) use wallaby_programs::executor::{CheckpointStream, UnitData};
 pub use wallaby_programs::template::quoted;
-use wallaby_programs::{Error, Job, RESUMES, trial};
 pub use wallaby_programs::{FOLDER, Hosting, is_about_program, is_inside};
-pub(crate) use workers::worker_rows;
+use wallaby_programs::{Job, trial};
 pub use workers::{Workers, described, described_with};
-
-const COMMAND: &str =
-    "The command to run; {learning_rate} is replaced by that hyperparameter's value.";
-const FUNCTION: &str = "The file and name of a Python function, such as `train.py:objective`. It takes the \
-     configuration and returns the metric.";
-const WORKING_DIRECTORY: &str = "Working directory; default: the folder of the study file.";
-const EPOCHS: &str = "Number of epochs in a full trial.";
-const FROM_FILES: &str = "Whether a restarted program resumes from its checkpoint in `$WALLABY_FOLDER` instead of \
-     starting from scratch.";
-const OTHERS: &str = "Any other hyperparameter, passed to your code.";
 
 /// A family whose trials are processes.
 #[derive(Debug)]
 pub struct Program {
-    name: &'static str,
+    pub(crate) kind: ProgramKind,
 }
 
 impl Program {
     /// The family `command`.
     pub fn command() -> Self {
-        Self { name: "command" }
+        Self { kind: ProgramKind::Command }
     }
 
     /// The family `function`.
     pub fn function() -> Self {
-        Self { name: "function" }
+        Self { kind: ProgramKind::Function }
     }
 }
 
@@ -59,30 +52,19 @@ fn with_job<T>(
 
 impl Family for Program {
     fn name(&self) -> &'static str {
-        self.name
+        self.kind.family()
     }
 
     fn about(&self) -> &'static str {
-        match self.name {
-            "command" => "any command that prints its metrics; loads its own data",
-            _ => "a Python function; loads its own data",
-        }
+        self.kind.about()
     }
 
     fn parameters(&self) -> Vec<Parameter> {
-        let help = if self.name == "command" { COMMAND } else { FUNCTION };
-        let epochs = Accepts::Int { low: 1, high: 1_000_000 };
-        vec![
-            Parameter::new(self.name, Accepts::Text, "", help),
-            Parameter::new(FOLDER, Accepts::Text, ".", WORKING_DIRECTORY),
-            Parameter::new(RESUMES, Accepts::Bool, false, FROM_FILES),
-            Parameter::new(SCHEDULE_EPOCHS, epochs, 10, EPOCHS).of_whole_trial(),
-            Parameter::others(OTHERS),
-        ]
+        self.kind.parameters()
     }
 
     fn program(&self) -> Option<&'static str> {
-        Some(self.name)
+        Some(self.kind.setting())
     }
 
     fn is_built_in_program(&self) -> bool {
@@ -98,7 +80,7 @@ impl Family for Program {
             return Ok(());
         }
         let reason = "reads data of its own, expected a study without [data]".to_owned();
-        Err(UnitError::UnfitInputs { family: self.name, reason })
+        Err(UnitError::UnfitInputs { family: self.name(), reason })
     }
 
     fn train(&self, unit: &Unit<'_>, rows: &dyn PartitionRows) -> Result<Trained, UnitError> {
@@ -113,7 +95,7 @@ impl Family for Program {
         let epochs =
             unit.hosting.epochs.unwrap_or(Settings(unit.config).number(SCHEDULE_EPOCHS)? as u32);
         let (state, output) =
-            with_job(unit, |job| trial::run_epoch(job, self.name, unit.state, epochs))?;
+            with_job(unit, |job| trial::run_epoch(job, self.kind, unit.state, epochs))?;
         Ok((Trained { state, metrics: Metrics::new() }, Some(output)))
     }
 

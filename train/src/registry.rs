@@ -140,13 +140,13 @@ impl Registry {
 
 /// The families that run users' programs.
 pub(crate) fn programs() -> impl Iterator<Item = Arc<dyn Family>> {
-    let programs: [Arc<dyn Family>; 4] = [
-        Arc::new(Program::command()),
-        Arc::new(Program::function()),
-        Arc::new(Workers::python()),
-        Arc::new(Workers::worker()),
-    ];
-    programs.into_iter()
+    ProgramKind::ALL.into_iter().map(|kind| -> Arc<dyn Family> {
+        if kind.is_process_per_trial() {
+            Arc::new(Program { kind })
+        } else {
+            Arc::new(Workers::of(kind))
+        }
+    })
 }
 
 impl fmt::Debug for Registry {

@@ -3,6 +3,7 @@
 
 pub mod atomic_file;
 pub mod backoff;
+pub mod gpus;
 pub mod jitter;
 pub mod local_path;
 pub mod private;

@@ -5,14 +5,13 @@
 
 use super::with_job;
 use crate::checkpoint::{Checkpoint, HeaderReader};
-use crate::job::SCHEDULE_EPOCHS;
 use crate::trial::{self, Previous};
 use crate::{Error, Hosting, locked};
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Mutex;
 use wallaby_core::ids::Digest;
-use wallaby_core::program::ProgramOutput;
+use wallaby_core::program::{ProgramOutput, SCHEDULE_EPOCHS};
 use wallaby_core::unit::{Failure, Metrics, UnitOutput, UnitStep};
 use wallaby_core::value::Value;
 use wallaby_core::workload::ProgramKind;
@@ -58,7 +57,7 @@ impl TrialExecutor {
         };
         let (checkpoint, program) =
             with_job(&start.config, self.seed, hosting, context.progress, |job| {
-                trial::run_epoch_after(job, self.kind.setting(), previous, epochs)
+                trial::run_epoch_after(job, self.kind, previous, epochs)
             })?;
         let (state, bytes) = context.store_checkpoint(&checkpoint).map_err(Error::Storage)?;
         self.remember(state, Checkpoint::header(&checkpoint)?);

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::Machine;
-use crate::gpus::Gpus;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
@@ -14,6 +13,7 @@ use wallaby_core::ids::{Epoch, Fence, NodeId, PartitionId, SlotId, Term, TrialId
 use wallaby_core::unit::Unit;
 use wallaby_core::value::Config;
 use wallaby_executor::StoreError;
+use wallaby_util::gpus::Gpus;
 
 const TRAIN: UnitStep = UnitStep::Train(PartitionId(0));
 

@@ -11,6 +11,7 @@ use crate::{Error, Job};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use wallaby_core::unit::Metrics;
+use wallaby_core::workload::ProgramKind;
 
 /// A save belongs to the print before it if it starts within a quarter of an epoch, and within this.
 const SAVE_DELAY_MAX: Duration = Duration::from_secs(2);
@@ -36,7 +37,7 @@ fn may_save(job: &Job<'_>) -> bool {
     let mentions = |text: &str| {
         text.contains("WALLABY_FOLDER") || text.contains("wallaby") && text.contains("folder")
     };
-    let (command, Ok(folder)) = (job.text("command"), job.folder()) else { return true };
+    let (command, Ok(folder)) = (job.code(ProgramKind::Command), job.folder()) else { return true };
     job.resumes()
         || mentions(command)
         || Sources::find(&folder, &[command], &Rules::default()).paths().any(|path| {

@@ -15,6 +15,7 @@ use crate::workspace::Workspace;
 use crate::{Error, Job, interrupted, template};
 use std::path::PathBuf;
 use std::time::Instant;
+use wallaby_core::workload::ProgramKind;
 
 /// Runs the command `$0`, and exits with 143 if the group got SIGTERM, even if the command handled it.
 /// A pipeline (`$1`) needs `pipefail`, or `| tee` would hide a crash; SIGPIPE in it is no failure.
@@ -31,7 +32,7 @@ exit $code"#;
 impl TrialProcess {
     pub(super) fn start(
         job: &Job<'_>,
-        kind: &str,
+        kind: ProgramKind,
         previous: Option<&Previous<'_>>,
         epochs: u32,
     ) -> Result<Self, Error> {
@@ -53,7 +54,7 @@ impl TrialProcess {
         variables
             .extend(job.donor().map(|donor| ("WALLABY_DONOR".into(), donor.to_string().into())));
         variables.extend(environment::rendezvous_port());
-        let mut reports = Reports::new(job, kind == "command", epochs)?;
+        let mut reports = Reports::new(job, kind == ProgramKind::Command, epochs)?;
 
         let directory = working_directory(job, kind)?;
         if hosting.has_private_directory() {
@@ -64,10 +65,10 @@ impl TrialProcess {
             }
         }
         let writes = TrialWrites::begin(job, &directory, &workspace, &mut variables)?;
-        let mut process = if kind == "command" {
+        let mut process = if kind == ProgramKind::Command {
             start_command(job, workspace, variables)?
         } else {
-            start_python(job.text(kind), job, workspace, None, variables)?
+            start_python(job.code(kind), job, workspace, None, variables)?
         };
         writes.as_ref().inspect(|writes| writes.set_process(process.id()));
         process.grace = hosting.grace();
@@ -90,8 +91,8 @@ impl TrialProcess {
 }
 
 /// A fork of the calling script has that script's directory, in which Wallaby was started.
-fn working_directory(job: &Job<'_>, kind: &str) -> Result<PathBuf, Error> {
-    if kind != "command" && fork_server::caller(job.hosting).is_some() {
+fn working_directory(job: &Job<'_>, kind: ProgramKind) -> Result<PathBuf, Error> {
+    if kind != ProgramKind::Command && fork_server::caller(job.hosting).is_some() {
         return std::env::current_dir().map_err(interrupted);
     }
     let folder = job.folder()?;

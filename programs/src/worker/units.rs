@@ -135,8 +135,8 @@ impl Workers {
         unit: &WorkerUnit<'_>,
     ) -> Result<WorkResult, Error> {
         let hosting = job.hosting;
-        let kind = self.kind.setting();
-        let code = (job.text(kind).to_owned(), job.text(FOLDER).to_owned());
+        let kind = self.kind;
+        let code = (job.code(kind).to_owned(), job.text(FOLDER).to_owned());
         let stays = locked(&self.checked).get(&code).copied();
         let input = hosting.checkpoints.as_ref().and_then(|store| store.input());
         let is_new = unit.state.is_none() && input.is_none();

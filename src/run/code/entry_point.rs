@@ -3,19 +3,21 @@
 use std::path::Path;
 use wallaby_core::models::Models;
 use wallaby_core::value::Value;
+use wallaby_core::workload::ProgramKind;
 use wallaby_programs::FOLDER;
 
 /// An error message for the first missing file, function or class.
 pub(crate) fn missing_entry_point(models: &Models) -> Option<String> {
     models.0.iter().find_map(|model| {
-        let text = |name: &str| model.get(name).and_then(Value::as_text);
-        let folder = text(FOLDER)?;
-        let python_keys = [("function", "def"), ("class", "class")].into_iter();
-        let python_errors = python_keys
-            .filter_map(|(key, keyword)| missing_in_python(key, keyword, text(key)?, folder));
-        let commands = ["command", "worker"].into_iter();
-        let scripts = commands.filter_map(|key| missing_script(key, text(key)?, folder));
-        python_errors.chain(scripts).next()
+        let folder = model.get(FOLDER).and_then(Value::as_text)?;
+        ProgramKind::ALL.into_iter().find_map(|kind| {
+            let code = kind.code(model)?;
+            match kind {
+                ProgramKind::Function => missing_in_python(kind.setting(), "def", code, folder),
+                ProgramKind::Class => missing_in_python(kind.setting(), "class", code, folder),
+                _ => missing_script(kind.setting(), code, folder),
+            }
+        })
     })
 }
 

@@ -14,7 +14,7 @@ use std::{env, fs, io};
 use wallaby_blobs::BlobStore;
 use wallaby_core::models::Models;
 use wallaby_core::record::Creation;
-use wallaby_core::value::Value;
+use wallaby_core::workload::ProgramKind;
 use wallaby_programs::FOLDER;
 use wallaby_programs::project::archive;
 
@@ -61,7 +61,7 @@ pub(crate) enum Purpose {
 impl PythonHost {
     /// For code that runs in place. `None` if any process can load it.
     fn for_models(models: &Models) -> Option<Self> {
-        if models.0.first()?.get("function").and_then(Value::as_text) == Some(IN_CALLER) {
+        if ProgramKind::Function.code(models.0.first()?) == Some(IN_CALLER) {
             return Some(Self { kind: HostKind::Optuna, missing_script: None });
         }
         let entry = GeneratedEntry::of(models)?;
@@ -210,7 +210,7 @@ struct GeneratedEntry {
 impl GeneratedEntry {
     fn of(models: &Models) -> Option<Self> {
         let model = models.0.first()?;
-        let entry_point = model.get("function").or(model.get("class"))?.as_text()?;
+        let entry_point = ProgramKind::python_code(model)?;
         let (script, name) = entry_point.rsplit_once(':')?;
         if !Path::new(script).ends_with(SCRIPT) {
             return None;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use wallaby_actors::memory::granted;
 use wallaby_core::resources::{Capacity, Request, WHOLE_GPU};
 use wallaby_programs::Machine;
-use wallaby_programs::gpus::Gpus;
+use wallaby_util::gpus::Gpus;
 
 /// This machine, for a study that runs a program.
 pub(crate) fn local_machine(file: &StudyFile) -> Option<Arc<Machine>> {

@@ -112,5 +112,5 @@ impl Execution {
 /// The function or class of a revision, if all its trials have the same.
 fn entry_point(creation: &Creation) -> Option<String> {
     let [model] = creation.spec.models.0.as_slice() else { return None };
-    model.get("function").or(model.get("class"))?.as_text().map(str::to_owned)
+    ProgramKind::python_code(model).map(str::to_owned)
 }

@@ -19,9 +19,9 @@ use wallaby_core::constraint::Constraint;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::Spec;
 use wallaby_programs::Machine;
-use wallaby_programs::gpus::Gpus;
 use wallaby_train::executor::{Memory, StudyData};
 use wallaby_train::{Devices, Hosting, Registry};
+use wallaby_util::gpus::Gpus;
 
 /// The environment variable that injects faults, for end-to-end tests.
 const FAULTS: &str = "WALLABY_FAULTS";

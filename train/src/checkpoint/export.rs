@@ -5,8 +5,7 @@ use crate::checkpoint::weights_only;
 use crate::families::linear::least_squares;
 use crate::families::trees::for_xgboost;
 use crate::folded::FoldModels;
-use std::collections::BTreeMap;
-use wallaby_programs::checkpoint::Checkpoint;
+pub use crate::program::hosted::kept_files;
 
 /// An exported model file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,11 +13,6 @@ pub struct Exported {
     /// The file extension, which identifies the format.
     pub ending: &'static str,
     pub bytes: Vec<u8>,
-}
-
-/// The files that a user's program saved in a checkpoint, by path; empty for other models.
-pub fn kept_files(state: &[u8]) -> BTreeMap<String, Vec<u8>> {
-    Checkpoint::decode(state).map(Checkpoint::into_epoch_files).unwrap_or_default()
 }
 
 /// Exports the model in a checkpoint: networks as safetensors, trees as XGBoost JSON, and anything

@@ -5,7 +5,7 @@ use super::{Candidate, Device, DeviceError, DeviceKind, gpu};
 use burn::tensor::{DeviceType, Tensor};
 use cubecl::ir::{PciVendor, PhysicalDevice};
 use std::panic::catch_unwind;
-use wallaby_programs::gpus::VisibleGpus;
+use wallaby_util::gpus::VisibleGpus;
 
 /// If this variable is set, a software renderer counts as a GPU. For tests.
 const SOFTWARE: &str = "WALLABY_SOFTWARE_CARDS";

@@ -2,7 +2,7 @@
 
 use super::{DeviceError, DeviceKind, Devices};
 use wallaby_data::diagnostic::counted;
-use wallaby_programs::gpus::Gpus;
+use wallaby_util::gpus::Gpus;
 
 impl Devices {
     /// A warning if these devices are the CPU although the machine has `gpus`. `requested` is what

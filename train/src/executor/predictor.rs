@@ -1,13 +1,10 @@
 //! Predictions and test metrics of a trained model, outside any unit.
 
-use super::study_data::{Input, StudyData};
+use super::study_data::Input;
 use crate::UnitError;
-use crate::optimization::loss;
-use std::sync::Arc;
 use thiserror::Error;
 use wallaby_core::unit::{Failure, Metrics};
-use wallaby_executor::{Progress, TrainedModel};
-use wallaby_programs::executor::WorkerExecutor;
+use wallaby_executor::TrainedModel;
 
 /// Applies the trained models of one study to data.
 pub trait Predictor {
@@ -44,35 +41,5 @@ pub enum PredictError {
 impl From<Failure> for PredictError {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
-    }
-}
-
-/// Turns the scores that a user's Python class or worker program returns into predictions.
-pub struct WorkerPredictor {
-    /// Computes the scores.
-    pub executor: WorkerExecutor,
-    /// The study's data.
-    pub data: Arc<StudyData>,
-}
-
-impl Predictor for WorkerPredictor {
-    fn predict(&self, model: TrainedModel<'_>, input: Input<'_>) -> Result<Vec<f32>, PredictError> {
-        let data = self.data.open_input(input, &Progress::default())?;
-        let mut scores = self.executor.scores(model, &self.data.store, &data)?;
-        if scores.is_empty() {
-            let family = self.executor.kind().family();
-            return Err(PredictError::Unsupported(UnitError::NoPrediction { family }));
-        }
-        loss::to_predictions(&mut scores, &self.data.problem.task);
-        Ok(scores)
-    }
-
-    fn predict_validation(&self, model: TrainedModel<'_>) -> Result<Vec<f32>, PredictError> {
-        self.predict(model, Input::Stored(self.data.manifest.validation))
-    }
-
-    fn evaluate(&self, model: TrainedModel<'_>, input: Input<'_>) -> Result<Metrics, Failure> {
-        let data = self.data.open_input(input, &Progress::default())?;
-        self.executor.evaluate(model, &self.data.store, &data)
     }
 }

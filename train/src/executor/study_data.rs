@@ -2,7 +2,6 @@
 
 use super::format1;
 use super::memory::{Memory, Rows};
-use crate::program::worker_rows;
 use std::fs::{self, File};
 use std::io::BufReader;
 use std::ops::Deref;
@@ -12,13 +11,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Blob, Manifest, Shard};
-use wallaby_core::unit::{Failure, Metrics, UnitStep};
+use wallaby_core::unit::{Failure, UnitStep};
 use wallaby_data::{
     OpenError, Partition, PartitionRows, Problem, Target, open_partition, raw, shards,
 };
 use wallaby_executor::{Progress, RestoreBlob, Store, StoreError};
-use wallaby_programs::executor::{Dataset, UnitData};
-use wallaby_programs::{Hosting, worker};
 
 const HEARTBEAT: Duration = Duration::from_millis(200);
 
@@ -49,7 +46,7 @@ pub enum Input<'a> {
 
 impl Input<'_> {
     /// The number of rows that a model in this process works on.
-    pub(super) fn rows(self) -> u64 {
+    pub(crate) fn rows(self) -> u64 {
         match self {
             Input::Stored(blob) => blob.rows,
             Input::Shards(_) => 0,
@@ -59,12 +56,12 @@ impl Input<'_> {
 }
 
 /// An [`Input`] that was verified and is ready to be read.
-pub(super) struct OpenInput<'a> {
-    data: &'a StudyData,
-    content: Content<'a>,
+pub(crate) struct OpenInput<'a> {
+    pub(crate) data: &'a StudyData,
+    pub(crate) content: Content<'a>,
 }
 
-enum Content<'a> {
+pub(crate) enum Content<'a> {
     Stored { digest: Digest, rows: Rows },
     Shards { shards: &'a [Shard], files: Vec<(String, PathBuf)>, targets: Partition },
     Given { rows: &'a Partition, raw: Option<&'a Path> },
@@ -72,7 +69,7 @@ enum Content<'a> {
 
 impl OpenInput<'_> {
     /// Of shards, only the targets.
-    pub(super) fn rows(&self) -> &dyn PartitionRows {
+    pub(crate) fn rows(&self) -> &dyn PartitionRows {
         match &self.content {
             Content::Stored { rows, .. } => rows.deref(),
             Content::Shards { targets, .. } => targets,
@@ -81,7 +78,7 @@ impl OpenInput<'_> {
     }
 
     /// The digest, if it is a stored partition.
-    pub(super) fn partition(&self) -> Option<Digest> {
+    pub(crate) fn partition(&self) -> Option<Digest> {
         match self.content {
             Content::Stored { digest, .. } => Some(digest),
             _ => None,
@@ -89,45 +86,9 @@ impl OpenInput<'_> {
     }
 }
 
-impl UnitData for OpenInput<'_> {
-    fn locate(&self, hosting: &mut Hosting) {
-        match &self.content {
-            Content::Stored { digest, .. } => hosting.rows = Some(self.data.store.path(*digest)),
-            Content::Shards { files, .. } => hosting.shards = Some(files.clone()),
-            Content::Given { raw, .. } => {
-                hosting.shards = raw.map(|path| vec![("rows.jsonl".to_owned(), path.to_owned())]);
-            }
-        }
-    }
-
-    fn worker_rows(&self, hosting: &Hosting) -> Result<worker::Rows<'_>, Failure> {
-        worker_rows(&self.data.problem, self.rows(), hosting)
-            .map_err(|error| Failure::DataUnusable(error.to_string()))
-    }
-
-    fn check_unchanged(&self) -> Result<(), Failure> {
-        if let Content::Shards { shards, .. } = self.content {
-            for shard in shards {
-                self.data.check(shard).map_err(Failure::DataUnusable)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn restore_metrics(&self, metrics: &mut Metrics) {
-        self.data.problem.restore_metrics(metrics);
-    }
-}
-
-impl Dataset for StudyData {
-    fn open(&self, step: UnitStep, progress: &Progress) -> Result<Box<dyn UnitData + '_>, Failure> {
-        Ok(Box::new(self.open_input(self.input_of(step)?, progress)?))
-    }
-}
-
 impl StudyData {
     /// The input data of a step.
-    pub(super) fn input_of(&self, step: UnitStep) -> Result<Input<'_>, Failure> {
+    pub(crate) fn input_of(&self, step: UnitStep) -> Result<Input<'_>, Failure> {
         let first = self.manifest.blobs_of(step).next().copied();
         let first = first.ok_or_else(|| Failure::DataUnusable(format!("there is no {step}")))?;
         Ok(match &self.manifest.shards {
@@ -145,7 +106,7 @@ impl StudyData {
         })
     }
 
-    pub(super) fn open_input<'a>(
+    pub(crate) fn open_input<'a>(
         &'a self,
         input: Input<'a>,
         progress: &Progress,
@@ -196,7 +157,7 @@ impl StudyData {
     }
 
     /// Checks a shard against its digest. An error describes the problem.
-    fn check(&self, shard: &Shard) -> Result<(), String> {
+    pub(crate) fn check(&self, shard: &Shard) -> Result<(), String> {
         let Shard { name, blob } = shard;
         let target = fs::read_link(self.store.path(blob.digest)).ok();
         let place = target.as_ref().map_or(String::new(), |it| format!(" ({})", it.display()));

@@ -1,22 +1,18 @@
 //! The family `python`, the user's own class, such as a network in PyTorch, and the family `worker`, a program
 //! in any language. Both are trained partition by partition like any other model.
 
-use super::{FOLDER, WORKING_DIRECTORY, with_job};
+use super::{FOLDER, with_job};
 use crate::family::{Family, Metrics, Trained, Unit};
 use crate::optimization::loss;
 use crate::settings::Settings;
 use crate::units::metrics;
 use crate::{Hosting, UnitError};
 use serde_json::{Value as Json, json};
-use wallaby_core::parameter::{Accepts, Parameter};
+use wallaby_core::parameter::Parameter;
 use wallaby_core::workload::ProgramKind;
 use wallaby_data::{Partition, PartitionRows, Problem, RowsLost, Task};
 use wallaby_programs::worker::{self, WorkerUnit};
 use wallaby_programs::{Error, Job};
-
-const CLASS: &str = "The file and name of a Python class, such as `train.py:Digits`.";
-const COMMAND: &str = "The command that starts a worker process, see docs/worker.md.";
-const OTHERS: &str = "Any other hyperparameter, passed to your code.";
 
 /// A family whose models are trained by the user's processes.
 #[derive(Debug)]
@@ -36,7 +32,7 @@ impl Workers {
         Self::of(ProgramKind::Worker)
     }
 
-    fn of(kind: ProgramKind) -> Self {
+    pub(crate) fn of(kind: ProgramKind) -> Self {
         Self { name: kind.family(), workers: worker::Workers::new(kind) }
     }
 
@@ -70,19 +66,11 @@ impl Family for Workers {
     }
 
     fn about(&self) -> &'static str {
-        match self.name {
-            "python" => "your own Python class, such as a PyTorch model",
-            _ => "your own model in any language, through the worker protocol",
-        }
+        self.workers.kind().about()
     }
 
     fn parameters(&self) -> Vec<Parameter> {
-        let help = if self.name == "python" { CLASS } else { COMMAND };
-        vec![
-            Parameter::new(self.key(), Accepts::Text, "", help),
-            Parameter::new(FOLDER, Accepts::Text, ".", WORKING_DIRECTORY),
-            Parameter::others(OTHERS),
-        ]
+        self.workers.kind().parameters()
     }
 
     fn program(&self) -> Option<&'static str> {

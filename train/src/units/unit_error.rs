@@ -73,7 +73,7 @@ pub enum UnitError {
     },
     /// Any other failure of a user's program.
     #[error(transparent)]
-    Hosted(wallaby_programs::Error),
+    Hosted(crate::program::Error),
     /// The user's program did not report a metric that the study needs.
     #[error("the program exited without reporting {metric}; it reported: {printed}")]
     NoReport {
@@ -104,23 +104,5 @@ impl UnitError {
             )
         };
         Self::Device { reason: bytes.map_or(reason, out_of_memory) }
-    }
-}
-
-impl From<wallaby_programs::Error> for UnitError {
-    fn from(error: wallaby_programs::Error) -> Self {
-        use wallaby_programs::Error;
-        match error {
-            Error::Interrupted(reason) => Self::Program { reason },
-            Error::Failed(reason) => Self::ProgramError { reason },
-            Error::BadCheckpoint(reason) => CheckpointError::Unreadable(reason).into(),
-            Error::Stopped => Self::Stopped,
-            Error::BadResult { family, reason } => Self::BadNetwork { family, reason },
-            Error::MissingMetric { metric, reported } => {
-                Self::NoReport { metric, printed: reported }
-            }
-            Error::NonFiniteValidation => Self::Diverged { quantity: "validation loss", steps: 0 },
-            error => Self::Hosted(error),
-        }
     }
 }

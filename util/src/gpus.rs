@@ -64,7 +64,7 @@ impl Gpus {
     }
 
     /// The variables that hide all but the GPUs at these positions.
-    pub(crate) fn variables(&self, positions: &[usize]) -> Vec<(&'static str, String)> {
+    pub fn variables(&self, positions: &[usize]) -> Vec<(&'static str, String)> {
         let ids = positions.iter().map(|at| self.ids[*at].as_str()).collect::<Vec<_>>().join(",");
         match self.source {
             _ if self.ids.is_empty() => Vec::new(),
