@@ -10,19 +10,19 @@ RUN apt-get update && apt-get install -y --no-install-recommends g++ && rm -rf /
 
 # The dependencies first, in a layer that only a change of the manifests makes anew.
 COPY Cargo.toml Cargo.lock ./
-COPY util/Cargo.toml util/
+COPY crates/util/Cargo.toml crates/util/
 COPY core/Cargo.toml core/
 COPY data/Cargo.toml data/
-COPY http/Cargo.toml http/
-COPY executor/Cargo.toml executor/
-COPY programs/Cargo.toml programs/
+COPY crates/http/Cargo.toml crates/http/
+COPY crates/executor/Cargo.toml crates/executor/
+COPY crates/programs/Cargo.toml crates/programs/
 COPY train/Cargo.toml train/
-COPY links/Cargo.toml links/
-COPY journal/Cargo.toml journal/
-COPY blobs/Cargo.toml blobs/
+COPY crates/links/Cargo.toml crates/links/
+COPY crates/journal/Cargo.toml crates/journal/
+COPY crates/blobs/Cargo.toml crates/blobs/
 COPY actors/Cargo.toml actors/
 COPY fuzz/Cargo.toml fuzz/
-RUN for crate in . util core http data executor programs train links journal blobs actors; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
+RUN for crate in . core data train actors crates/*; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && echo 'fn main() {}' >src/main.rs \
     && cargo build --release --locked --features "$FEATURES" --bin wallaby
 

@@ -1,4 +1,4 @@
-"""Tells URLs from local paths, by the rule of `util/src/local_path.rs`."""
+"""Tells URLs from local paths, by the rule of `crates/util/src/local_path.rs`."""
 
 import os
 import pathlib

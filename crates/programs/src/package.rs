@@ -9,7 +9,7 @@ use std::{fs, io};
 
 macro_rules! embedded {
     ($($name:literal),*) => {
-        &[$(($name, include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../python/wallaby/", $name)))),*]
+        &[$(($name, include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../python/wallaby/", $name)))),*]
     };
 }
 

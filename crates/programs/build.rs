@@ -4,7 +4,7 @@ use std::path::Path;
 use std::{env, fs, io};
 
 /// Relative to this crate, which is the working directory of a build script.
-const PACKAGE: &str = "../python/wallaby";
+const PACKAGE: &str = "../../python/wallaby";
 
 fn main() -> io::Result<()> {
     let mut names = Vec::new();
