@@ -3,7 +3,7 @@
 //! user has exited.
 
 use crate::fork_server::ForkServer;
-use crate::shared_files::SharedFiles;
+use crate::shared_files::WatchedDirectories;
 use crate::trial::TrialProcess;
 use crate::worker::Worker;
 use crate::{Error, Hosting, Job, locked};
@@ -31,7 +31,7 @@ const RESIDENT_IDLE: Duration = Duration::from_secs(30);
 pub(crate) type CodeKey = (u64, String, String);
 
 /// The study and its working directory.
-type DirectoryKey = (u64, PathBuf);
+pub(crate) type DirectoryKey = (u64, PathBuf);
 
 /// A node's resources for users' programs, and its idle processes.
 #[derive(Debug)]
@@ -43,8 +43,7 @@ pub struct Machine {
     pub(crate) residents: Mutex<BTreeMap<u32, (Instant, TrialProcess)>>,
     pub(crate) workers: Mutex<Vec<(Instant, CodeKey, Worker)>>,
     pub(crate) fork_servers: Mutex<BTreeMap<CodeKey, Arc<ForkServer>>>,
-    /// With the time at which a trial last used them.
-    pub(crate) shared_files: Mutex<BTreeMap<DirectoryKey, (Instant, Arc<SharedFiles>)>>,
+    pub(crate) watched: WatchedDirectories,
     /// Whether an overlay can be mounted there.
     pub(crate) overlays: Mutex<BTreeMap<DirectoryKey, bool>>,
 }
@@ -98,7 +97,7 @@ impl Machine {
             residents: Mutex::default(),
             workers: Mutex::default(),
             fork_servers: Mutex::default(),
-            shared_files: Mutex::default(),
+            watched: WatchedDirectories::default(),
             overlays: Mutex::default(),
         });
         let weak = Arc::downgrade(&machine);
@@ -217,12 +216,7 @@ fn reap_idle(machine: &Weak<Machine>) {
             .retain(|(since, _, worker)| since.elapsed() < idle_limit(worker.startup));
         locked(&machine.fork_servers)
             .retain(|_, server| server.mark_used(Arc::strong_count(server) > 1));
-        locked(&machine.shared_files).retain(|_, (used, files)| {
-            if Arc::strong_count(files) > 1 {
-                *used = Instant::now();
-            }
-            used.elapsed() < WORKER_IDLE_MIN
-        });
+        machine.watched.forget_idle(WORKER_IDLE_MIN);
     }
 }
 

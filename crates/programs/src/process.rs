@@ -2,7 +2,6 @@
 //! Wallaby itself is killed. It is polled by the thread that runs its unit.
 
 mod cause;
-mod memory;
 mod output;
 pub(crate) mod procfs;
 mod spin;
@@ -158,7 +157,7 @@ impl Process {
 
     /// Whether it has done nothing but spin in a wait for `budget.stall`.
     pub(crate) fn is_spinning(&self) -> bool {
-        self.spin.is_spinning
+        self.spin.is_spinning()
     }
 
     /// Waits up to `timeout` for output, the exit or `socket`. Returns whether it has printed or

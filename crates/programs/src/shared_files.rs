@@ -9,6 +9,7 @@ mod watcher;
 mod writers;
 
 use crate::environment::Variables;
+use crate::machine::DirectoryKey;
 use crate::workspace::Workspace;
 use crate::{Error, Job, locked};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,7 @@ use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A study keeps only a few warnings.
 const NAMED_MAX: usize = 4;
@@ -26,9 +27,24 @@ const NAMED_MAX: usize = 4;
 const FILES_PER_TRIAL_MAX: usize = 10_000;
 const JOURNAL_READ_BYTES_MAX: u64 = 4 << 20;
 
+/// A node's watched directories, each with the time at which a trial last used it.
+#[derive(Debug, Default)]
+pub(crate) struct WatchedDirectories(Mutex<BTreeMap<DirectoryKey, (Instant, Arc<SharedFiles>)>>);
+
+impl WatchedDirectories {
+    pub(crate) fn forget_idle(&self, limit: Duration) {
+        locked(&self.0).retain(|_, (used, files)| {
+            if Arc::strong_count(files) > 1 {
+                *used = Instant::now();
+            }
+            used.elapsed() < limit
+        });
+    }
+}
+
 /// The writes of one study's trials on this node.
 #[derive(Debug)]
-pub(crate) struct SharedFiles {
+struct SharedFiles {
     /// The working directory.
     root: PathBuf,
     /// Each trial has its own view of it.
@@ -164,7 +180,7 @@ impl TrialWrites {
             (Instant::now(), files)
         };
         let files = {
-            let mut all = locked(&hosting.machine().shared_files);
+            let mut all = locked(&hosting.machine().watched.0);
             Arc::clone(&all.entry((hosting.study(), directory.to_owned())).or_insert_with(start).1)
         };
         let mut ledger = locked(&files.ledger);

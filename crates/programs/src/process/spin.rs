@@ -4,9 +4,11 @@
 //! interpreter whose memory only repeats itself. Everything else counts as progress, and so does
 //! whatever cannot be read from `/proc`.
 
-use super::memory::{self, MemoryHistory};
+mod memory;
+
 use super::procfs;
 use super::tree::Stat;
+use memory::MemoryHistory;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::FileTypeExt;
@@ -57,7 +59,7 @@ pub(super) struct SpinDetector {
     last_call: Instant,
     watch: Option<Watch>,
     memory: BTreeMap<u32, MemoryHistory>,
-    pub(super) is_spinning: bool,
+    is_spinning: bool,
 }
 
 impl SpinDetector {
@@ -65,6 +67,10 @@ impl SpinDetector {
         let now = Instant::now();
         let memory = BTreeMap::new();
         Self { limit, last_progress: now, last_call: now, watch: None, memory, is_spinning: false }
+    }
+
+    pub(super) fn is_spinning(&self) -> bool {
+        self.is_spinning
     }
 
     /// The process has printed or sent a message.

@@ -1,8 +1,8 @@
 //! Finds out whether the state of a busy process changes. An interpreter keeps all its state in
 //! memory, so one whose memory holds only values that it held before is not getting anywhere.
 
-use super::procfs;
-use super::tree::pid;
+use crate::process::procfs;
+use crate::process::tree::pid;
 use rustix::process::{Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
