@@ -15,6 +15,7 @@ COPY core/Cargo.toml core/
 COPY data/Cargo.toml data/
 COPY crates/http/Cargo.toml crates/http/
 COPY crates/executor/Cargo.toml crates/executor/
+COPY crates/printed/Cargo.toml crates/printed/
 COPY crates/programs/Cargo.toml crates/programs/
 COPY train/Cargo.toml train/
 COPY crates/links/Cargo.toml crates/links/

@@ -36,6 +36,13 @@ fn write() {
         let partition = Partition::from_numbers(2, vec![0.0, 1.0, 2.0, 3.0], target);
         seeds.push(("partition", partition.to_bytes(None)));
     }
+    for log in [
+        "0Epoch 1/3 train loss: 0.9\nEpoch 1/3 valid loss: 1,5e-1 ± 0.1\nbest loss=nan\n",
+        "1{'val_loss': 0.5, 'acc': tensor(0.9), 'epoch': 1.0}\n 50%|██ | 5/10 [00:01<00:01, acc=91%]\n",
+        "0| epoch | loss |\n|---|---|\n| 1 | \x1b[1m0.5\x1b[0m |\nTest:\n  step 10 loss 0.4 (0.45)\n",
+    ] {
+        seeds.push(("printed", log.into()));
+    }
     let digits = include_bytes!("../../examples/digits.toml");
     seeds.push(("study_file", digits.to_vec()));
     let text = |words: &str| words.as_bytes().to_vec();

@@ -11,7 +11,7 @@ use serde_json::{Map, Value as Json, json};
 use wallaby_core::program::ProgramSpec;
 use wallaby_core::resources::{Request, WHOLE_GPU};
 use wallaby_core::workload::ProgramKind;
-use wallaby_programs::printed::Pattern;
+use wallaby_printed::Pattern;
 use wallaby_programs::project::Rules;
 
 const COUNT_MAX: u32 = 4096;

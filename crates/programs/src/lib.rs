@@ -14,7 +14,6 @@ mod fork_server;
 mod job;
 mod machine;
 mod package;
-pub mod printed;
 mod private_directory;
 mod process;
 pub mod project;

@@ -1,17 +1,14 @@
 //! Decides which source of metrics counts: `wallaby.report` if it is used, else printed lines.
 
-mod epochs;
 mod returned;
 
-pub(crate) use epochs::Epochs;
-
 use crate::channel::{Numbers, ProgramMessage};
-use crate::printed::{Options, Reader, frozen_rule, single_source};
 use crate::{Error, Job};
 use returned::ReportedValues;
 use std::collections::BTreeSet;
 use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::unit::Metrics;
+use wallaby_printed::{Epochs, Options, Reader, frozen, single_source};
 
 #[derive(Debug)]
 pub(crate) struct Reports {
@@ -20,7 +17,7 @@ pub(crate) struct Reports {
     /// `None` for functions, and from the first report on.
     printed: Option<Box<dyn Reader>>,
     /// Under the frozen rule: the same, ignoring case. It counts only if the exact name never appears.
-    caseless: Option<frozen_rule::MetricReader>,
+    caseless: Option<Box<dyn Reader>>,
     /// Prints count only if the program exits without having used `wallaby.report`.
     expects_channel: bool,
     has_printed_epochs: bool,
@@ -53,14 +50,13 @@ impl Reports {
             trace: hosting.trace,
         };
         let rules = Rules::of_program(hosting.spec.as_ref());
-        let mut printed: Option<Box<dyn Reader>> = None;
+        let mut printed = None;
         let mut caseless = None;
         if reads_output && rules.has(Rule::SingleSource) {
-            let reader = single_source::MetricReader::new(options.clone());
-            printed = Some(Box::new(reader.map_err(Error::Misread)?));
+            printed = Some(single_source(options.clone()).map_err(Error::Misread)?);
         } else if reads_output {
-            let reader = |options| frozen_rule::MetricReader::new(options).map_err(Error::Misread);
-            printed = Some(Box::new(reader(options.clone())?));
+            let reader = |options| frozen(options).map_err(Error::Misread);
+            printed = Some(reader(options.clone())?);
             caseless = Some(reader(Options { ignore_case: true, ..options.clone() })?);
         }
         Ok(Self {
@@ -163,7 +159,7 @@ impl Reports {
             .take()
             .filter(|reader| reader.has_found_all() || reader.findings().error.is_some())
         {
-            self.printed = Some(Box::new(caseless));
+            self.printed = Some(caseless);
             is_late = true;
         }
         if is_late

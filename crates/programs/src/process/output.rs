@@ -2,11 +2,11 @@
 //! Each has its own pipe, so that a progress bar on one cannot end up inside a line of the other.
 
 use super::cause::Tail;
-use crate::printed::without_escapes;
 use rustix::io::ioctl_fionbio;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
 use std::path::Path;
+use wallaby_printed::without_escapes;
 
 /// A trial's log is cut here.
 const LOG_BYTES_MAX: u64 = 16 << 20;

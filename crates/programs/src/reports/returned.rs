@@ -1,9 +1,9 @@
 //! Compares a function's return value, which ranks the trial, with what the function has reported.
 //! The warnings hold no numbers, so that a study shows each once for all its trials.
 
-use crate::printed::Options;
 use std::collections::BTreeMap;
 use wallaby_core::unit::Metrics;
+use wallaby_printed::Options;
 
 /// Bounds the memory for the names of other metrics.
 const NAMES_MAX: usize = 1000;

@@ -1,34 +1,34 @@
 //! Groups values into epochs. An epoch is complete when it has every metric that the study needs.
 
-use crate::printed::Options;
+use crate::Metrics;
+use crate::Options;
 use std::collections::{BTreeSet, VecDeque};
-use wallaby_core::unit::Metrics;
 
 /// Bounds the journal's records.
 const METRICS_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Epochs {
+pub struct Epochs {
     required: Vec<String>,
     /// Only the last value of each metric counts.
     is_single: bool,
     /// The metrics of the first epoch, which are known to come before the objective.
     leading: BTreeSet<String>,
-    pub(crate) current: Metrics,
-    pub(crate) ready: VecDeque<Metrics>,
+    pub current: Metrics,
+    pub ready: VecDeque<Metrics>,
     /// The program's own epoch number for `current`, and for each of `ready`.
-    pub(crate) number: Option<f64>,
-    pub(crate) numbers: VecDeque<Option<u32>>,
+    pub number: Option<f64>,
+    pub numbers: VecDeque<Option<u32>>,
     /// The printed line that gave the objective of `current`, and of each of `ready`.
-    pub(crate) line: Option<String>,
-    pub(crate) lines: VecDeque<Option<String>>,
-    pub(crate) count: u32,
+    pub line: Option<String>,
+    pub lines: VecDeque<Option<String>>,
+    pub count: u32,
     /// The first metric that came between two epochs, and may belong to either.
-    pub(crate) dropped: Option<String>,
+    pub dropped: Option<String>,
 }
 
 impl Epochs {
-    pub(crate) fn new(options: &Options) -> Self {
+    pub fn new(options: &Options) -> Self {
         Self {
             required: options.metrics.clone(),
             is_single: options.single_epoch,
@@ -37,7 +37,7 @@ impl Epochs {
     }
 
     /// Adds the values of one line or report.
-    pub(crate) fn add(&mut self, values: Metrics) {
+    pub fn add(&mut self, values: Metrics) {
         let is_placed =
             self.count == 0 || self.required.iter().any(|name| values.contains_key(name));
         for (name, value) in values {

@@ -6,8 +6,8 @@ use super::mentions::Mention;
 use super::series::{Reading, Series};
 use super::tokens::{Class, Token, has_label_word, is_one_of, tokenize, unit_after};
 use super::wording::{RELATING_WORDS, expression};
-use crate::printed::line::{Pair, split_of, words};
-use crate::printed::{SourceKind, number, quoted};
+use crate::line::{Pair, split_of, words};
+use crate::{SourceKind, number, quoted};
 use std::ops::Range;
 
 /// Of more series, the first and the last half of this many are kept.

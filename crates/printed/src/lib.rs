@@ -1,40 +1,54 @@
 //! Reads metrics from what a command prints. `docs/metrics.md` states the rules.
 //!
-//! `single_source` is the rule of new studies, and `frozen_rule` that of older ones. This file
-//! holds what they share.
+//! [`single_source`](fn@single_source) is the rule of new studies, and [`frozen`] that of older ones. Both
+//! are functions of the lines alone, with no file, clock or process. Neither gets further cases:
+//! `objective.pattern` is the answer to a format that they do not read.
 
-pub(crate) mod frozen_rule;
+mod epochs;
+mod frozen_rule;
 mod headings;
 mod line;
 mod number;
 mod pattern;
-pub(crate) mod single_source;
+mod single_source;
 
-pub(crate) use line::without_escapes;
+pub use epochs::Epochs;
+pub use line::without_escapes;
 pub use pattern::Pattern;
 
-use crate::reports::Epochs;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+type Metrics = BTreeMap<String, f64>;
 
 /// Lines are quoted up to this many characters.
 const QUOTED_MAX: usize = 240;
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Options {
-    pub(crate) metrics: Vec<String>,
-    pub(crate) patterns: Vec<String>,
-    pub(crate) epochs: u32,
-    pub(crate) single_epoch: bool,
-    pub(crate) resumes: bool,
+pub struct Options {
+    pub metrics: Vec<String>,
+    pub patterns: Vec<String>,
+    pub epochs: u32,
+    pub single_epoch: bool,
+    pub resumes: bool,
     /// Only the frozen rule ever tells names apart by their case.
-    pub(crate) ignore_case: bool,
+    pub ignore_case: bool,
     /// Text that differs between trials, which a suggested pattern must not rely on.
-    pub(crate) searched_words: Vec<String>,
-    pub(crate) trace: Option<fn(&str)>,
+    pub searched_words: Vec<String>,
+    pub trace: Option<fn(&str)>,
+}
+
+/// A reader for which a metric must come from one series of lines. Fails for an invalid pattern.
+pub fn single_source(options: Options) -> Result<Box<dyn Reader>, String> {
+    Ok(Box::new(single_source::MetricReader::new(options)?))
+}
+
+/// A reader for which the last of several similar lines counts. Fails for an invalid pattern.
+pub fn frozen(options: Options) -> Result<Box<dyn Reader>, String> {
+    Ok(Box::new(frozen_rule::MetricReader::new(options)?))
 }
 
 /// A rule that turns printed lines into epochs.
-pub(crate) trait Reader: std::fmt::Debug + Send {
+pub trait Reader: std::fmt::Debug + Send {
     fn add_line(&mut self, text: &str);
 
     /// The program has exited successfully.
@@ -64,14 +78,14 @@ enum SourceKind {
 
 /// What a [`Reader`] has found so far.
 #[derive(Debug)]
-pub(crate) struct Findings {
-    pub(crate) epochs: Epochs,
-    pub(crate) warnings: BTreeSet<String>,
+pub struct Findings {
+    pub epochs: Epochs,
+    pub warnings: BTreeSet<String>,
     /// The first ambiguity; nothing is read after it.
-    pub(crate) error: Option<String>,
+    pub error: Option<String>,
     /// It reads progress bars or per-batch lines, so an epoch is only recognised once the next one
     /// starts.
-    pub(crate) lags: bool,
+    pub lags: bool,
     objective: Option<String>,
     trace: Option<fn(&str)>,
     notes: Vec<String>,
@@ -116,7 +130,7 @@ impl Findings {
         }
     }
 
-    pub(crate) fn flush_trace(&mut self) {
+    pub fn flush_trace(&mut self) {
         if let Some(trace) = self.trace {
             for line in self.notes.drain(..) {
                 trace(&line);

@@ -4,10 +4,10 @@ use super::table::{Cell, Table};
 use super::tokens::{
     Class, Token, counter_class, has_label_word, is_label_word, mark_batch, tokenize,
 };
-use crate::printed::Options;
-use crate::printed::headings::Headings;
-use crate::printed::line::ParsedLine;
-use crate::printed::number::float;
+use crate::Options;
+use crate::headings::Headings;
+use crate::line::ParsedLine;
+use crate::number::float;
 use std::cmp::Ordering;
 
 const HEADING_WORDS_MAX: usize = 12;

@@ -1,7 +1,7 @@
 //! Outputs with one source are read. For the others, every setting that the message offers is tried.
 
 use super::*;
-use crate::printed::without_escapes;
+use crate::without_escapes;
 use proptest::prelude::*;
 
 pub(super) fn options(metric: &str, pattern: Option<&str>, epochs: u32) -> Options {

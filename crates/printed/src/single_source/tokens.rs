@@ -1,6 +1,6 @@
 //! Splits a line into words and numbers, and says what its integers count or label. Stateless.
 
-use crate::printed::number::{digits, float};
+use crate::number::{digits, float};
 use std::ops::Range;
 
 const EPOCH_WORDS: [&str; 2] = ["epoch", "ep"];

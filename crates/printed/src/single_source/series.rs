@@ -5,8 +5,8 @@ use super::context::{Heading, Line, Progress, REMARKS};
 use super::mentions::Mention;
 use super::tokens::{Class, has_label_word};
 use super::wording::Doubt;
-use crate::printed::line::{split_of, words};
-use crate::printed::{SourceKind, number, quoted};
+use crate::line::{split_of, words};
+use crate::{SourceKind, number, quoted};
 use std::cmp::Ordering;
 use std::ops::Range;
 

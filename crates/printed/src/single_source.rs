@@ -21,6 +21,7 @@ mod wording;
 
 use super::line::{split_after_bar, split_of};
 use super::{Findings, Options, Reader, SourceKind, missing_hint, number, quoted, unreadable};
+use crate::Metrics;
 use advice::Advice;
 use context::{Context, Line};
 use history::History;
@@ -30,7 +31,6 @@ use series::{Reading, Series};
 use source::{Harmless, Source};
 use tokens::is_one_of;
 use unread::Unread;
-use wallaby_core::unit::Metrics;
 use wording::{Doubt, Wording};
 
 const NOT_METRICS: [&str; 3] = ["epoch", "trial", "rank"];

@@ -3,8 +3,8 @@
 
 use super::series::{Reading, Series, Value};
 use super::tokens::is_one_of;
-use crate::printed::line::{split_of, words};
-use crate::printed::{Options, SourceKind};
+use crate::line::{split_of, words};
+use crate::{Options, SourceKind};
 
 /// Bounds the memory; more than this many are never one source.
 const SERIES_MAX: usize = 64;

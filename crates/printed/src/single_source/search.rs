@@ -6,7 +6,7 @@ use super::replay;
 use super::selector::{END, NEXT_LINE, START, Selector, Takes};
 use super::series::{Series, Value};
 use super::template::{Keep, LinePattern, Template};
-use crate::printed::Options;
+use crate::Options;
 use regex_lite::Regex;
 
 /// How many lines above a series are tried as its heading.

@@ -353,7 +353,7 @@ pub(super) fn cells(text: &str) -> Vec<&str> {
 }
 
 /// Without terminal colours, cursor movements and backspaces.
-pub(crate) fn without_escapes(line: &str) -> String {
+pub fn without_escapes(line: &str) -> String {
     let mut parts = line.split("\x1b[");
     let first = parts.next().unwrap_or_default();
     let rest = parts.map(|part| {

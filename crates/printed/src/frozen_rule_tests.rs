@@ -1,7 +1,7 @@
 //! Logs as libraries and people print them, each with its expected values.
 
 use super::*;
-use crate::printed::without_escapes;
+use crate::without_escapes;
 use proptest::prelude::*;
 
 fn reader(metric: &str, patterns: &[&str], log: &str) -> MetricReader {

@@ -3,8 +3,8 @@
 
 use super::context::{Line, REMARKS};
 use super::tokens::{Class, Token, counter_class, is_one_of, unit_after};
-use crate::printed::line::{NEUTRAL, Pair, split_of, words};
-use crate::printed::number;
+use crate::line::{NEUTRAL, Pair, split_of, words};
+use crate::number;
 use std::ops::Range;
 
 /// Words that say whose value it is, or when and on what it was measured, without making it another

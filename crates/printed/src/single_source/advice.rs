@@ -7,7 +7,7 @@ use super::selector::{group_name, place_of};
 use super::series::{Series, Value};
 use super::template::Template;
 use super::wording::Doubt;
-use crate::printed::Options;
+use crate::Options;
 
 /// Of more candidates, the first and the last half of this many are shown.
 const SHOWN_MAX: usize = 12;

@@ -8,8 +8,8 @@ use super::line::{Pair, ParsedLine, cells, split_after_bar, split_of, words};
 use super::{
     Findings, Options, Pattern, Reader, SourceKind, missing_hint, number, quoted, unreadable,
 };
+use crate::Metrics;
 use series::{PrintedValue, Series, Verdict, ambiguous};
-use wallaby_core::unit::Metrics;
 
 /// A metric that the study needs.
 #[derive(Debug)]

@@ -4,8 +4,8 @@
 use super::context::Line;
 use super::tokens::{Class, Token, counter_class, is_one_of};
 use super::wording::{Doubt, Wording, expression};
-use crate::printed::line::{Pair, split_of, words};
-use crate::printed::{SourceKind, number};
+use crate::line::{Pair, split_of, words};
+use crate::{SourceKind, number};
 use std::ops::Range;
 
 /// Words in front of a name whose value should repeat an earlier one.

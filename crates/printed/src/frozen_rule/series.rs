@@ -1,7 +1,7 @@
 //! The printed values of one metric: which of them are epochs, and when that is ambiguous.
 
-use crate::printed::line::{split_of, words};
-use crate::printed::{Options, SourceKind};
+use crate::line::{split_of, words};
+use crate::{Options, SourceKind};
 
 #[derive(Debug, Clone)]
 pub(super) struct PrintedValue {

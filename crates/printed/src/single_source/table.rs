@@ -1,6 +1,6 @@
 //! Tables with a header: which title each number of a row stands under.
 
-use crate::printed::number;
+use crate::number;
 use std::ops::Range;
 
 const SEPARATORS: [&str; 6] = ["│", "┃", "|", "\t", ",", "  "];

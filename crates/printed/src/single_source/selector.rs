@@ -1,7 +1,7 @@
 //! Applies `objective.pattern`, which may span lines: `\n` divides it into steps, each of which
 //! matches a later line than the one before. After the last step it starts over.
 
-use crate::printed::Pattern;
+use crate::Pattern;
 use regex_lite::Regex;
 use std::ops::Range;
 
