@@ -14,7 +14,7 @@ import pyarrow.parquet
 import torch
 
 import wallaby
-from wallaby import frames
+from wallaby._cluster import frames
 
 RATE, SEEDS, ROWS, PARTITIONS, EPOCHS = 3e-3, range(3), 10_000, 10, 3
 

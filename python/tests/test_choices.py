@@ -8,7 +8,7 @@ import unittest
 from scripts import Scripts
 
 import wallaby
-from wallaby.choices import Choices
+from wallaby._study.choices import Choices
 
 FUNCTION = """
 import math

@@ -61,7 +61,8 @@ class ForkSafety(UserProject):
                 "connection",
             ),
             (
-                "import re; from wallaby import fork_safety; fork_safety._SAFE_DEVICES = re.compile('/dev/null'); "
+                "import re; from wallaby._host import fork_safety; "
+                "fork_safety._SAFE_DEVICES = re.compile('/dev/null'); "
                 "device = open('/dev/zero')",
                 "device /dev/zero",
             ),

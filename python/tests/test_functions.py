@@ -6,7 +6,7 @@ import unittest
 
 from scripts_of_users import UserProject
 
-from wallaby.shared_state import Snapshot
+from wallaby._trial.shared_state import Snapshot
 
 FUNCTION = {"function": "train.py:objective"}
 

@@ -51,7 +51,7 @@ NOT_COMPARED = [
 ]
 
 DESCRIBE = """import json
-from wallaby.identity import Identity
+from wallaby._identity.identity import Identity
 found = []
 for definition in {definitions}:
     scope = dict(__name__='__main__')
@@ -86,7 +86,7 @@ class Identity(unittest.TestCase):
 
     def test_each_kind_of_change_is_noticed_and_comments_and_other_imports_are_not(self):
         for script, old, new, net in CHANGES:
-            script += "\nfrom wallaby.identity import identity\nprint(identity(f))"
+            script += "\nfrom wallaby._identity.identity import identity\nprint(identity(f))"
             before, same, after = (
                 self.output(head + script.replace("@", value), net=net.replace("@", value), plots="")
                 for head, value in [("", old), ("# moved\nimport plots\n", old), ("", new)]
@@ -123,7 +123,7 @@ class Identity(unittest.TestCase):
         package.write_text("K = 1\n")
         (self.folder / "library.py").symlink_to(package)
         script = (
-            "import wallaby\nfrom wallaby.plan import Plan\n{}\n"
+            "import wallaby\nfrom wallaby._study.plan import Plan\n{}\n"
             "s = wallaby.run('python3 train.py {{x}}', space={{'x': [1, 2]}}, metric='val_mse', name='{}')\n"
             "print(s.path)"
         )
@@ -159,7 +159,7 @@ class Identity(unittest.TestCase):
         package.parent.mkdir()
         package.write_text("")
         script = (
-            "import wallaby\nfrom wallaby.plan import Plan\n{}\n"
+            "import wallaby\nfrom wallaby._study.plan import Plan\n{}\n"
             "print(wallaby.run('python3 train.py {{x}}', space={{'x': [1, 2]}}, metric='loss').path)"
         )
         tracks_more = "Plan._sources_of_command = lambda it: ['net.py', 'site-packages/library.py', 'train.py']"

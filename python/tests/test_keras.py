@@ -87,7 +87,8 @@ if __name__ == "__main__":
 # Trains twice in one process, and through a checkpoint, as after a hop.
 RESTORED = """
 import keras, numpy, wallaby
-from wallaby import keras_model, units
+from wallaby import keras_model
+from wallaby._trial import units
 
 class Net(wallaby.KerasModel):
     def build(self, config, data):
@@ -128,7 +129,8 @@ except ValueError as error:
 LOSSES = """
 import keras, numpy as np, wallaby
 from keras import layers, losses
-from wallaby import keras_batches, keras_losses, output_checks, units
+from wallaby._models import keras_batches, keras_losses
+from wallaby._trial import output_checks, units
 
 x = np.linspace(-3, 3, 40, dtype="f")[:, None]
 

@@ -13,7 +13,7 @@ from projects import Project
 
 import wallaby
 from wallaby import keeper
-from wallaby.launch import Cluster
+from wallaby._cluster.bootstrap import Cluster
 
 MODEL = """
 import pathlib

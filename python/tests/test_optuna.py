@@ -16,7 +16,7 @@ import pytest
 
 import wallaby
 import wallaby.optuna as ours
-from wallaby.prior_results import table_of
+from wallaby._study.prior_results import table_of
 
 State = ours.trial.TrialState
 

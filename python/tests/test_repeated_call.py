@@ -16,8 +16,8 @@ def script(k: int = 1, head: str = "", use: str = "0", high: float = 1.0, **argu
 
 # Stores the study as release 0.4 did: under its title, with a placeholder and without a manifest.
 AS_RELEASE_0_4 = """
-from wallaby.plan import Plan
-from wallaby.stored_code import PLACEHOLDER_HEADER, StoredCode
+from wallaby._study.plan import Plan
+from wallaby._code.stored_code import PLACEHOLDER_HEADER, StoredCode
 for owner, name, value in [
     (Plan, "title", lambda plan, attempt=0: plan.legacy_titles(plan.document["budget"])[1]),
     (Plan, "places_in", lambda plan, folder: {"function": "study_code.py:f"}),

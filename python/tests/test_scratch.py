@@ -5,11 +5,11 @@ import socket
 import subprocess
 import sys
 
-from wallaby.scratch import ScratchFolder
+from wallaby._host.scratch import ScratchFolder
 
 HOLD = """
 import sys
-from wallaby.scratch import ScratchFolder
+from wallaby._host.scratch import ScratchFolder
 with ScratchFolder(sys.argv[1]) as folder:
     print(folder, flush=True)
     input()

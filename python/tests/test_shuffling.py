@@ -5,7 +5,8 @@ import pyarrow
 import pyarrow.parquet
 from projects import Project
 
-from wallaby import frames, skew
+from wallaby._cluster import frames
+from wallaby._models import skew
 
 MODEL = """
 import numpy, torch, wallaby

@@ -165,7 +165,7 @@ class Sources(unittest.TestCase):
         script.write_text(
             "import math, array\n"
             "from collections import OrderedDict as Ordered\n"
-            "from wallaby import source\nfrom wallaby.script import script_of\n"
+            "from wallaby import source\nfrom wallaby._code.script import script_of\n"
             "WIDTH = 3\nnumbers = array.array('d', [1.0])\nunused = open(__file__, 'a')\n"
             "def helper(x):\n    return math.sqrt(x) + WIDTH\n"
             "class Base:\n    def half(self):\n        return helper(4) / 2\n"
@@ -186,7 +186,7 @@ class Sources(unittest.TestCase):
         script = pathlib.Path(tempfile.mkdtemp(), "script.py")
 
         def said(text):
-            script.write_text(f"from wallaby.identity import identity\n{text}\nprint(identity(f))\n")
+            script.write_text(f"from wallaby._identity.identity import identity\n{text}\nprint(identity(f))\n")
             return subprocess.run([sys.executable, script], capture_output=True, text=True, check=True).stdout
 
         first = said("NAMES = {'a', 'b', 'c', 'd'}\ndef g(x): return x\ndef f(c): return g(1) in NAMES")

@@ -7,8 +7,8 @@ uses `report`, `folder`, `context`, `TorchModel`, `KerasModel` and `LightningMod
 import importlib
 from typing import Any
 
+from ._study.foreign_names import PACKAGE, no_attribute
 from .dynamic import TrialPruned
-from .foreign_names import PACKAGE, no_attribute
 from .keras_model import KerasModel
 from .lightning_model import LightningModel
 from .loop import Loop, Trial

@@ -17,8 +17,8 @@ import sys
 import time
 from typing import Any, Optional
 
+from ._host.scratch import ScratchFolder
 from .process import StudyFailed, program
-from .scratch import ScratchFolder
 
 #: Settings are the keys of `[cluster]` and `[node]`, with `secret`, `host` and `gpus`.
 Settings = dict[str, Any]

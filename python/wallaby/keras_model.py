@@ -8,7 +8,7 @@ import random
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Optional
 
-from . import checkpoint, determinism, keras_batches, keras_losses, skew
+from ._models import checkpoint, determinism, keras_batches, keras_losses, skew
 from .models import Rows
 from .partitions import Shards
 

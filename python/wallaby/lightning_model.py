@@ -4,7 +4,7 @@ import collections
 import math
 from typing import Any, Optional
 
-from . import checkpoint, determinism
+from ._models import checkpoint, determinism
 from .models import TorchModel, batch_size
 
 # A module that overrides any other hook of Lightning's is refused, since it would train differently here.

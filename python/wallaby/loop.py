@@ -15,11 +15,11 @@ from collections.abc import Iterator
 from typing import Any, Optional, Union
 
 from . import programs
-from ._paths import local_path
-from .plan import Plan
+from ._host.paths import local_path
+from ._host.scratch import ScratchFolder
+from ._study.plan import Plan
+from ._study.start_or_resume import Start
 from .process import Program, StudyFailed, words_of
-from .scratch import ScratchFolder
-from .start import Start
 from .study import Study
 
 # How often it is looked whether the study still goes on.

@@ -9,7 +9,7 @@ import types
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Callable, Optional
 
-from . import checkpoint, skew
+from ._models import checkpoint, skew
 from .partitions import Shards, Table, batch_indices
 
 # The checkpoint's entry for frozen parameters and optimizer groups; no attribute has such a name.

@@ -13,9 +13,11 @@ import sys
 import sysconfig
 from typing import Any, Callable, NoReturn, Optional
 
-from . import fork_safety, new_process, source, worker
-from .open_writers import OpenWriters
-from .scratch import ScratchFolder
+from . import source, worker
+from ._host import fork_safety
+from ._host.open_writers import OpenWriters
+from ._host.scratch import ScratchFolder
+from ._spawn.export import Export
 
 # What ends the program when this process is gone: then the pipe ends that it reads.
 # After SIGTERM to the whole job, it first leaves the trials their default grace period.
@@ -180,7 +182,7 @@ class _Copies:
         self.code, self.watch, self.program = code, watch, None
         # A path of a socket must be short.
         self.place = ScratchFolder("/tmp")
-        self.export = new_process.Export(code, self.place.name)
+        self.export = Export(code, self.place.name)
         self.obstacle = why_not_fork()
         if self.obstacle:
             try:

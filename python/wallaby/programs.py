@@ -9,7 +9,7 @@ import tempfile
 import types
 from typing import Any, NamedTuple, Optional
 
-from .startup import ranks
+from ._hooks import ranks
 
 
 class Context(NamedTuple):

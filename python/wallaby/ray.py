@@ -9,11 +9,12 @@ from typing import Any, Callable, Optional, Union
 
 import ray
 
-from . import frames
-from ._paths import local_path
+from ._cluster import frames
+from ._cluster.bootstrap import Cluster
+from ._cluster.scorer import Scorer
+from ._host.paths import local_path
+from ._study.scoring import OutputColumns
 from .keeper import Settings
-from .launch import Cluster
-from .scoring import OutputColumns, Scorer
 from .study import Best
 
 

@@ -13,9 +13,9 @@ import sys
 from typing import Any, Optional
 
 from . import keeper
-from ._paths import local_path
+from ._cluster.bootstrap import Cluster
+from ._host.paths import local_path
 from .keeper import Settings
-from .launch import Cluster
 from .process import StudyFailed, output_of, program
 
 # Since Slurm 23.11, `srun` inherits one task's share from these, and then ignores `--whole`.

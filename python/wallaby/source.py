@@ -12,7 +12,7 @@ import types
 from collections.abc import Iterator
 from typing import Any, Callable
 
-from .project_code import is_project_file
+from ._host.project_code import is_project_file
 
 # Longer ones are files.
 _TEXT_MAX = 200

@@ -15,23 +15,25 @@ import shlex
 import sys
 from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
-from . import dynamic, foreign_names, recorded_class, scoring, source
-from ._paths import local_path
-from .choices import Choices, study_file_syntax
-from .foreign_names import explaining_arguments
-from .manifest import Manifest
+from . import dynamic, source
+from ._code import recorded_class
+from ._code.script_support import with_choices
+from ._code.stored_code import identify
+from ._host.paths import local_path
+from ._host.scratch import ScratchFolder
+from ._study import foreign_names, scoring
+from ._study.choices import Choices, study_file_syntax
+from ._study.foreign_names import explaining_arguments
+from ._study.manifest import Manifest
+from ._study.plan import Model, Plan, Space, file_of
+from ._study.start_or_resume import Start
 from .models import Rows, TorchModel
 from .partitions import Table
-from .plan import Model, Plan, Space, file_of
 from .process import StudyFailed, can_copy, follow, output_of
 from .progress import Progress
-from .runtime import with_choices
-from .scratch import ScratchFolder
-from .start import Start
-from .stored_code import identify
 
 if TYPE_CHECKING:
-    from .launch import Cluster
+    from ._cluster.bootstrap import Cluster
 
 
 @explaining_arguments

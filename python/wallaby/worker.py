@@ -26,20 +26,12 @@ if not __package__:
     # This file was started, not imported.
     sys.path[0] = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
-from wallaby import (  # noqa: E402
-    determinism,
-    dynamic,
-    fork_safety,
-    inherit,
-    models,
-    programs,
-    shared_state,
-    source,
-    startup,
-    units,
-)
-from wallaby.open_writers import OpenWriters  # noqa: E402
-from wallaby.units import StateLost  # noqa: E402, F401
+from wallaby import _hooks, dynamic, models, programs, source  # noqa: E402
+from wallaby._host import fork_safety  # noqa: E402
+from wallaby._host.open_writers import OpenWriters  # noqa: E402
+from wallaby._models import determinism, inherit  # noqa: E402
+from wallaby._trial import shared_state, units  # noqa: E402
+from wallaby._trial.units import StateLost  # noqa: E402, F401
 
 _PROTOCOL = 1
 
@@ -80,7 +72,7 @@ def _call(function):
         if "torch" in sys.modules or _may_import_torch():
             inherit.patch_torch()
     # Launchers that run the main module again for each rank must arrive at this function.
-    sys.modules["__main__"].__spec__ = importlib.machinery.ModuleSpec("wallaby.rank", None)
+    sys.modules["__main__"].__spec__ = importlib.machinery.ModuleSpec("wallaby._spawn.rank", None)
     snapshot = shared_state.Snapshot(function)
     is_dynamic = "WALLABY_OBJECTIVES" in os.environ
     result = dynamic.call(function) if is_dynamic else function(json.loads(os.environ["WALLABY_CONFIG"]))
@@ -192,7 +184,7 @@ def set_variables(environment: MutableMapping[str, str], order: dict[str, Any]) 
         environment.pop(name, None)
     environment.update(order["variables"])
     root = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-    paths = [startup.PATH, "" if root.endswith("-packages") else root]
+    paths = [_hooks.PATH, "" if root.endswith("-packages") else root]
     paths += environment.get("PYTHONPATH", "").split(os.pathsep)
     environment["PYTHONPATH"] = os.pathsep.join(dict.fromkeys(filter(None, paths)))
 
@@ -209,10 +201,10 @@ def _own_read_offsets():
 def enter_trial():
     """Enters the trial's private working directory, if it has one, and installs its hooks."""
     if scratch := os.environ.pop("WALLABY_OVERLAY", None):
-        importlib.import_module("wallaby.overlay").mount(scratch)
+        importlib.import_module("wallaby._trial.overlay").mount(scratch)
     if directory := os.environ.pop("WALLABY_CHDIR", None):
         os.chdir(directory)
-    startup.install()
+    _hooks.install()
 
 
 def use_one_thread():

@@ -88,7 +88,7 @@ class Wallaby(System):
             # `wait` also returns when the study pauses for a killed node's shard.
             self.bed.store.spawn(self.options.wallaby, "wait", "mnist", pinned=False).wait()
             time.sleep(0.1)
-        from wallaby import checkpoint
+        from wallaby._models import checkpoint
 
         self.ask(
             "weights",

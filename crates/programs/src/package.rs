@@ -38,7 +38,7 @@ pub(crate) fn module_path(folder: &Path) -> PathBuf {
 
 /// The directory whose `sitecustomize` installs a trial's hooks in every Python process.
 pub(crate) fn startup_path(folder: &Path) -> PathBuf {
-    module_path(folder).join("wallaby/startup/path")
+    module_path(folder).join("wallaby/_hooks/path")
 }
 
 /// Writes the package into a process's folder.

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Mounts the overlay, then runs a command. Forks import it instead.
-const OVERLAY_SCRIPT: &str = include_str!("../../../python/wallaby/overlay.py");
+const OVERLAY_SCRIPT: &str = include_str!("../../../python/wallaby/_trial/overlay.py");
 
 #[derive(Debug)]
 pub(crate) enum PrivateDirectory {

@@ -10,7 +10,7 @@ import urllib.parse
 import warnings
 from typing import Any, Callable, Optional
 
-from .._paths import local_path
+from .._host.paths import local_path
 from ._client import FUNCTION, Client
 from ._interop import error, installed, require
 from ._storage_file import StorageFile

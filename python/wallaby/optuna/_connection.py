@@ -12,7 +12,7 @@ import time
 import weakref
 from typing import IO, Any, Optional
 
-from .. import fork_safety
+from .._host import fork_safety
 from ..process import program, words_of
 
 _ADDRESS = "run.socket"

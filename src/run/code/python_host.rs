@@ -2,7 +2,7 @@
 //! every other process from running them. Without it, each trial would fail and spend the budget.
 //!
 //! The journal does not record this, because it can change from one call of `wallaby.run` to the
-//! next. It follows from the script that `python/wallaby/stored_code.py` generates on each call.
+//! next. It follows from the script that `python/wallaby/_code/stored_code.py` generates on each call.
 
 use crate::error::Error;
 use crate::run::folder::{FolderError, RunFolder, resume_command};

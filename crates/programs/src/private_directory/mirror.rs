@@ -1,5 +1,5 @@
 //! A private working directory without a mount: the project's folders, copies of its smallest
-//! files, and symbolic links to the rest. `wallaby/startup/writes.py` replaces a link before Python
+//! files, and symbolic links to the rest. `wallaby/_hooks/writes.py` replaces a link before Python
 //! writes through it.
 
 use crate::project::PREFIX;

@@ -10,7 +10,7 @@ import stat
 import tempfile
 from collections.abc import Iterable, Iterator
 
-from .project_code import is_in_site_packages
+from .._host.project_code import is_in_site_packages
 
 # Larger files are stamped by size and modification time.
 _HASHED_BYTES_MAX = 16 << 20

@@ -5,7 +5,9 @@ import pathlib
 import sys
 from typing import Any, Callable, Optional
 
-from . import runtime, worker
+from .. import worker
+from .._code import script_support
+from .._code.stored_code import SCRIPT, StoredCode
 
 
 class Export:
@@ -20,10 +22,7 @@ class Export:
     def place(self, reason: str = "a trial has several processes") -> str:
         """The script and the name in it. Raises `source.NotMovable` if the code cannot leave this process."""
         if self._place is None:
-            # That module imports this one.
-            from .stored_code import SCRIPT, StoredCode
-
-            stored = StoredCode(*runtime.without_choices(self._code), False, reason)
+            stored = StoredCode(*script_support.without_choices(self._code), False, reason)
             for name, content in stored.files(stored.entry).items():
                 (self._folder / name).write_bytes(content)
             self._place, self.warnings = f"{self._folder / SCRIPT}:{stored.entry}", stored.warnings()

@@ -17,7 +17,7 @@ import types
 from collections.abc import Iterator, Mapping
 from typing import Any, Callable, Optional
 
-from .project_code import is_in_site_packages
+from .._host.project_code import is_in_site_packages
 
 _ITEMS_MAX = 100
 _DEPTH_MAX = 4
@@ -29,7 +29,7 @@ _SCALARS = (bool, int, float, str, bytes, type(None))
 _CACHED = type(functools.lru_cache(len))
 _LIBRARIES = (
     os.path.dirname(os.__file__) + os.sep,
-    os.path.dirname(os.path.abspath(__file__)) + os.sep,
+    os.path.dirname(os.path.dirname(os.path.abspath(__file__))) + os.sep,
     "<frozen",
 )
 

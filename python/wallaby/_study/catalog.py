@@ -8,8 +8,8 @@ import pathlib
 import re
 from typing import TYPE_CHECKING, Any, Optional
 
+from .._host.project_code import is_project_file, source_digest
 from .manifest import EPOCH_MODE, Manifest, differences, document_parts, is_revisable
-from .project_code import is_project_file, source_digest
 
 if TYPE_CHECKING:
     from .plan import Plan

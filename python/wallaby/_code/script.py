@@ -23,11 +23,11 @@ import warnings
 from collections.abc import Iterator
 from typing import Any, Callable, NamedTuple, Optional
 
+from .._host.project_code import is_project_file, nested_code
+from .._identity import Identity, closure_of, looked_up_names
+from ..source import NotMovable, name_of
 from .definitions import class_node, function_node, source_of
-from .identity import Identity, closure_of, looked_up_names
-from .project_code import is_project_file, nested_code
-from .runtime import ChoiceTable
-from .source import NotMovable, name_of
+from .script_support import ChoiceTable
 
 _LITERAL_LENGTH_MAX = 200
 _CHECK_SECONDS_MAX = 20

@@ -25,6 +25,8 @@ import types
 from collections.abc import Mapping
 from typing import Any, Optional
 
+from .._moved import released_name
+
 _BY_REPR = (
     type(None), numbers.Number, str, bytes, bytearray, range, slice, enum.Enum, pathlib.PurePath, re.Pattern,
     datetime.date, datetime.timedelta, decimal.Decimal,
@@ -39,7 +41,7 @@ _BY_ATTRIBUTES = ("torch.utils.data", "torchvision.transforms", "scipy.sparse", 
 
 def is_project_file(path: Any) -> bool:
     """Whether a module's file is the user's, rather than Python's or an installed package's."""
-    own = os.path.dirname(os.path.abspath(__file__))
+    own = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
     foreign = tuple(folder + os.sep for folder in (own, sysconfig.get_path("stdlib")))
     return (
         isinstance(path, str) and "-packages" not in path and not path.startswith(foreign) and os.path.isfile(path)
@@ -95,7 +97,7 @@ class Walk:
             return self._module(value)
         if isinstance(value, type):
             own = [value.__bases__, *_members(value)] if _is_project_module(value.__module__) else []
-            return [value.__module__, value.__qualname__, *own]
+            return [released_name(value.__module__), value.__qualname__, *own]
         if isinstance(value, functools.partial):
             return [value.func, value.args, value.keywords]
         if isinstance(value, (types.MethodType, staticmethod, classmethod)):
@@ -109,7 +111,7 @@ class Walk:
     def _function(self, function: types.FunctionType) -> list[Any]:
         scope, wrapped = function.__globals__, getattr(function, "__wrapped__", None)
         if not _is_project_module(scope.get("__name__")):
-            return [function.__module__, function.__qualname__, wrapped]
+            return [released_name(function.__module__), function.__qualname__, wrapped]
         used = []
         for code in _nested(function.__code__):
             self._imports(code, scope.get("__package__"))

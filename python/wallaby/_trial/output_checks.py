@@ -2,9 +2,9 @@
 
 from typing import Any, Optional
 
-from . import keras_batches, keras_losses
-from .keras_model import KerasModel
-from .models import TorchModel
+from .._models import keras_batches, keras_losses
+from ..keras_model import KerasModel
+from ..models import TorchModel
 
 _RAW = "set data.raw to train on the table as it is"
 

@@ -15,8 +15,8 @@ import types
 from collections.abc import Iterator
 from typing import Any, Callable, Optional
 
-from .identity import Identity
-from .project_code import is_project_file
+from .._host.project_code import is_project_file
+from .._identity import Identity
 
 # Calls whose effect is captured, is replaced in each trial, or cannot change a result.
 _HARMLESS_CALLS = re.compile(

@@ -15,7 +15,10 @@ import sysconfig
 import types
 from typing import Any, Optional
 
-_NOT_PROJECT = (os.path.dirname(os.path.abspath(__file__)) + os.sep, sysconfig.get_path("stdlib") + os.sep)
+_NOT_PROJECT = (
+    os.path.dirname(os.path.dirname(os.path.abspath(__file__))) + os.sep,
+    sysconfig.get_path("stdlib") + os.sep,
+)
 
 
 def is_project_file(path: Any) -> bool:

@@ -12,14 +12,15 @@ import re
 from collections.abc import Iterator
 from typing import Any, Callable, Optional, Union
 
-from . import source
+from .. import process, source
+from .._code.stored_code import SCRIPT, StoredCode
+from .._host.project_code import import_path, source_digest
+from .._host.scratch import ScratchFolder
+from .._identity import legacy_digest
+from ..process import output_of
 from .choices import Choices, plain
 from .manifest import EPOCH_MODE, document_parts
 from .prior_results import table_of
-from .process import output_of
-from .project_code import import_path, source_digest
-from .scratch import ScratchFolder
-from .stored_code import SCRIPT, StoredCode, fork_obstacle
 
 Space = dict[str, Any]
 Model = Union[Callable[..., Any], str, list[str]]
@@ -118,7 +119,7 @@ class Plan:
 
     def _set_callable(self, model: Callable[..., Any], is_sent: bool) -> None:
         cpus = self.document.get("resources", {}).get("cpus", 1)
-        code = self.code = StoredCode(model, self.choices.table, is_sent, fork_obstacle(is_sent, cpus))
+        code = self.code = StoredCode(model, self.choices.table, is_sent, _fork_obstacle(is_sent, cpus))
         self.sources = code.identity.code.digests
         try:
             code.identity.watch_files(map(str, self._included_files()))
@@ -222,10 +223,8 @@ class Plan:
     def legacy_titles(self, budget: dict[str, Any]) -> tuple[str, str]:
         """The names that formats 2 and 3 gave this study, if it had that budget."""
         if self._legacy_marks is None and self.code:
-            from .legacy_identity import Walk
-
             model = self.code.model
-            self._legacy_marks = [source.format_2_identity(model)], [Walk(model).hash.hexdigest()]
+            self._legacy_marks = [source.format_2_identity(model)], [legacy_digest(model)]
         format_2, format_3 = self._legacy_marks or ([], [])
         return self._title(format_2, budget), self._title(format_3, budget)
 
@@ -310,3 +309,11 @@ def file_of(data: Any, argument: str = "data") -> tuple[str, bytes]:
     except ImportError:
         return "data.csv", data.to_csv(index=False).encode()
     return "data.parquet", data.to_parquet(index=False)
+
+
+def _fork_obstacle(is_sent: bool, cpus: Any) -> Optional[str]:
+    if is_sent:
+        return "they run on a cluster"
+    if cpus != 1:
+        return "a fork has one thread, and resources.cpus is not 1"
+    return process.why_not_fork()

@@ -10,9 +10,11 @@ import sys
 import time
 from typing import Any, Callable, Optional
 
-from . import determinism, inherit, keras_model, models, output_checks, programs, skew
-from .lightning_model import LightningModel
-from .partitions import Shards, Table
+from .. import keras_model, models, programs
+from .._models import determinism, inherit, skew
+from ..lightning_model import LightningModel
+from ..partitions import Shards, Table
+from . import output_checks
 
 Order = dict[str, Any]
 Metrics = dict[str, Any]

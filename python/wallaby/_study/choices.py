@@ -10,8 +10,9 @@ import sys
 import types
 from typing import Any
 
-from .identity import Identity
-from .runtime import LABEL_DIGITS, ChoiceTable, choice_key, decode_choice, decode_config
+from .._code.script_support import LABEL_DIGITS, ChoiceTable, choice_key, decode_choice, decode_config
+from .._identity import Identity
+from .._moved import released_name
 
 _DOMAIN_KEYS = {"low", "high", "values"}
 
@@ -134,7 +135,7 @@ class _Content(Identity):
 
     def code_parts(self, value: Any) -> Any:
         if isinstance(value, (type, types.FunctionType)) and _is_named(value):
-            return [f"{value.__module__}.{value.__qualname__}".encode()]
+            return [f"{released_name(value.__module__)}.{value.__qualname__}".encode()]
         return super().code_parts(value)
 
 

@@ -14,8 +14,8 @@ import types
 from collections.abc import Sequence
 from typing import Any, Optional
 
+from .._host.project_code import ProjectCode, import_path, is_in_site_packages, is_project_file, nested_code
 from .identity import Identity
-from .project_code import ProjectCode, import_path, is_in_site_packages, is_project_file, nested_code
 
 # The content of each project file at each of its imports; None where that is unknown.
 _imported_sources: dict[str, list[Optional[bytes]]] = {}

@@ -19,11 +19,12 @@ import time
 from collections.abc import Iterator
 from typing import Any, Callable, Optional, TypeVar, Union
 
-from . import frames, keeper
-from ._paths import local_path
-from .keeper import Settings
-from .process import StudyFailed, output_of, program
-from .study import Study
+from .. import keeper
+from .._host.paths import local_path
+from ..keeper import Settings
+from ..process import StudyFailed, output_of, program
+from ..study import Study
+from . import frames
 
 _Self = TypeVar("_Self", bound="Cluster")
 

@@ -8,13 +8,12 @@ import sys
 import sysconfig
 from typing import Any, Callable, Optional
 
-from . import process, runtime
+from .._host.project_code import is_in_site_packages
+from .._identity import Identity, LoadedModules
+from ..source import NotMovable, name_of
+from . import script_support
 from .caller_state import CallerState
-from .identity import Identity
-from .loaded_modules import LoadedModules
-from .project_code import is_in_site_packages
 from .script import Limit, script_of
-from .source import NotMovable, name_of
 
 # The script with the code of a study. A name that hides no other module.
 SCRIPT = "study_code.py"
@@ -42,7 +41,11 @@ class StoredCode:
     """
 
     def __init__(
-        self, model: Callable[..., Any], choices: runtime.ChoiceTable, is_sent: bool, why_not_fork: Optional[str]
+        self,
+        model: Callable[..., Any],
+        choices: script_support.ChoiceTable,
+        is_sent: bool,
+        why_not_fork: Optional[str],
     ):
         self.model, self._choices, self._is_sent = model, choices, is_sent
         self.identity, self._modules = _identify(model, choices)
@@ -50,7 +53,7 @@ class StoredCode:
         self._why_not_fork = why_not_fork
         self.forked: Optional[Callable[..., Any]] = None
         if self._why_not_fork is None:
-            self.forked = runtime.with_choices(model, choices) if choices else model
+            self.forked = script_support.with_choices(model, choices) if choices else model
         self.kind = "class" if isinstance(model, type) else "function"
         self.entry = name_of(model)
         # The script needs that name for something else, such as the function of a `functools.partial`.
@@ -87,7 +90,7 @@ class StoredCode:
         ]
 
     def process_file(self) -> dict[str, bytes]:
-        return {runtime.PROCESS_FILE: json.dumps(self.state.to_json(self._is_sent), indent=2).encode()}
+        return {script_support.PROCESS_FILE: json.dumps(self.state.to_json(self._is_sent), indent=2).encode()}
 
     def files(self, entry: str) -> dict[str, bytes]:
         """The script, which defines `entry`, and what it reads."""
@@ -127,17 +130,17 @@ class StoredCode:
             f"_study_values = study_runtime.Values(globals())\n\n{script.body}_study_values.close()\n"
             f"{entry} = {'study_runtime.with_choices(_ENTRY, _CHOICES)' if self._choices else '_ENTRY'}\n"
         )
-        helper = pathlib.Path(runtime.__file__).read_bytes()
-        files = {"study_runtime.py": helper, runtime.VALUES_FILE: script.values, **self.process_file()}
+        helper = pathlib.Path(script_support.__file__).read_bytes()
+        files = {"study_runtime.py": helper, script_support.VALUES_FILE: script.values, **self.process_file()}
         return {**files, SCRIPT: text.encode()}
 
 
-def identify(model: Callable[..., Any], choices: runtime.ChoiceTable) -> Identity:
+def identify(model: Callable[..., Any], choices: script_support.ChoiceTable) -> Identity:
     """Choices count as values that the model uses."""
     return _identify(model, choices)[0]
 
 
-def _identify(model: Callable[..., Any], choices: runtime.ChoiceTable) -> tuple[Identity, LoadedModules]:
+def _identify(model: Callable[..., Any], choices: script_support.ChoiceTable) -> tuple[Identity, LoadedModules]:
     identity = Identity(model, {f"space.{'.'.join(path)}": pairs for path, pairs in choices.items()})
     modules = LoadedModules(identity)
     if modules.lazy_digest:
@@ -158,14 +161,6 @@ def identity_in(script: pathlib.Path) -> Optional[str]:
 def listed(names: list[str], count_max: int = 8) -> str:
     rest = f" and {len(names) - count_max} more" if len(names) > count_max else ""
     return ", ".join(names[:count_max]) + rest
-
-
-def fork_obstacle(is_sent: bool, cpus: Any) -> Optional[str]:
-    if is_sent:
-        return "they run on a cluster"
-    if cpus != 1:
-        return "a fork has one thread, and resources.cpus is not 1"
-    return process.why_not_fork()
 
 
 def _path_statements() -> str:

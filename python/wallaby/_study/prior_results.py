@@ -8,7 +8,7 @@ import os
 import re
 from typing import Any, Optional, Union
 
-from .dynamic import labels_of
+from ..dynamic import labels_of
 
 
 def table_of(source: Any) -> Optional[bytes]:

@@ -6,12 +6,12 @@ import json
 import pathlib
 from typing import Optional
 
+from .._code.script_support import PROCESS_FILE
+from .._code.stored_code import PLACEHOLDER_HEADER, SCRIPT, identity_in, listed
+from ..process import StudyFailed, output_of
 from .catalog import Catalog, Entry
 from .manifest import PLACE_KEYS, Manifest, is_revisable, write_atomically
 from .plan import Plan
-from .process import StudyFailed, output_of
-from .runtime import PROCESS_FILE
-from .stored_code import PLACEHOLDER_HEADER, SCRIPT, identity_in, listed
 
 
 class Start:

@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Iterable
 from typing import Any, Callable, Optional
 
-from .scoring import writable
+from .._study.scoring import writable
 
 #: A file's name, and the SHA-256 of its content.
 Shard = tuple[str, str]

@@ -16,9 +16,7 @@ import types
 from collections.abc import Iterable
 from typing import Any, Optional
 
-from .fingerprint import Fingerprint
-from .inputs import Inputs
-from .project_code import (
+from .._host.project_code import (
     ProjectCode,
     import_path,
     is_in_site_packages,
@@ -26,7 +24,10 @@ from .project_code import (
     is_project_module,
     nested_code,
 )
-from .source import name_of
+from .._moved import released_name
+from ..source import name_of
+from .fingerprint import Fingerprint
+from .inputs import Inputs
 
 # Class attributes that say where a class was defined, or that are derived from the others.
 _INCIDENTAL = re.compile(
@@ -135,7 +136,7 @@ class Identity(Fingerprint):
         if not callable(value) or self.is_project_class(type(value)):
             return None
         if _is_library_member(value):
-            return [f"{value.__module__}.{value.__name__}".encode()]
+            return [f"{released_name(value.__module__)}.{value.__name__}".encode()]
         # The rest of a cached or compiled function is its cache.
         wrapped = getattr(value, "__dict__", {}).get("__wrapped__")
         return [type(value), wrapped] if wrapped and not isinstance(value, functools.partial) else None
@@ -157,7 +158,7 @@ class Identity(Fingerprint):
         scope, cells = function.__globals__, closure_of(function)
         defaults = [function.__defaults__, function.__kwdefaults__]
         if not is_project_module(scope.get("__name__")):
-            name = f"{function.__module__}.{function.__qualname__}".encode()
+            name = f"{released_name(function.__module__)}.{function.__qualname__}".encode()
             # A library may have built it from the user's arguments.
             return [name] if _is_library_member(function) else [name, defaults, cells, vars(function)]
         self.function_names.add(function.__code__.co_name)
@@ -211,10 +212,10 @@ class Identity(Fingerprint):
             for name in sorted(scope):
                 if not name.startswith("__"):
                     self._add_global(scope, name)
-        return [module.__name__.encode()]
+        return [released_name(module.__name__).encode()]
 
     def _class(self, kind: type) -> list[Any]:
-        name = f"{kind.__module__}.{kind.__name__}".encode()
+        name = f"{released_name(kind.__module__)}.{kind.__name__}".encode()
         is_generated = "<locals>" in kind.__qualname__ or dataclasses.is_dataclass(kind)
         if not self.is_project_class(kind) and (not is_generated or _is_library_member(kind)):
             return [name]

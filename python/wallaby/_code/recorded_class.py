@@ -9,7 +9,7 @@ import types
 from collections.abc import Iterator, Sequence
 from typing import Any, Optional
 
-from . import source
+from .. import source
 from .stored_code import PLACEHOLDER_HEADER, SCRIPT, identity_in
 
 

@@ -1,0 +1,1 @@
+"""What Slurm, Ray and Spark share: starting the nodes, and distributed tables."""

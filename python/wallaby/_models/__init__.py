@@ -1,0 +1,1 @@
+"""What the model classes share: checkpoints, batches, losses and checks."""

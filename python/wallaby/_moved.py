@@ -1,0 +1,43 @@
+"""The earlier names of the modules that define classes. Pickles, stored scripts and hashes contain them."""
+
+import importlib
+import sys
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Any, Optional
+
+_SAME_NAME = """
+    _cluster.frames _code.caller_state _code.recorded_class _code.script _code.stored_code _host.fork_safety
+    _host.open_writers _host.project_code _host.scratch _identity.fingerprint _identity.identity
+    _identity.inputs _identity.legacy_identity _identity.loaded_modules _models.skew _study.catalog
+    _study.choices _study.manifest _study.plan _trial.shared_state _trial.units
+""".split()
+_MOVED = {
+    **{f"wallaby.{name.partition('.')[2]}": f"wallaby.{name}" for name in _SAME_NAME},
+    "wallaby.runtime": "wallaby._code.script_support",
+    "wallaby.new_process": "wallaby._spawn.export",
+    "wallaby.start": "wallaby._study.start_or_resume",
+    "wallaby.launch": "wallaby._cluster.bootstrap",
+}
+_RELEASED = {new: old for old, new in _MOVED.items()}
+
+
+def released_name(module: str) -> str:
+    """The name of a module in a hash."""
+    return _RELEASED.get(module, module)
+
+
+class _Importer:
+    """Imports a module by its earlier name."""
+
+    def find_spec(self: Any, name: str, path: Any = None, target: Any = None) -> Optional[ModuleSpec]:
+        return ModuleSpec(name, self) if name in _MOVED else None
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        sys.modules[module.__name__] = importlib.import_module(_MOVED[module.__name__])
+
+
+sys.meta_path.append(_Importer())

@@ -1,0 +1,71 @@
+"""Helps to score a table with a study's best model: column names, several targets and Parquet."""
+
+import importlib
+import json
+import warnings
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Union
+
+if TYPE_CHECKING:
+    from ..study import Best
+
+#: New names for the first columns of a prediction, or by their usual name.
+OutputColumns = Union[Sequence[str], Mapping[str, str], None]
+
+
+def renamed(usual: list[str], wanted: OutputColumns) -> list[str]:
+    if isinstance(wanted, Mapping):
+        is_valid, names = wanted.keys() <= set(usual), [wanted.get(name, name) for name in usual]
+    else:
+        first = [wanted] if isinstance(wanted, str) else list(wanted or [])
+        is_valid, names = len(first) <= len(usual), [*first, *usual[len(first) :]]
+    if not is_valid or wanted and len(set(names)) < len(names):
+        raise ValueError(f"output_columns is {wanted!r}, expected distinct new names for some of {usual}")
+    return names
+
+
+def several_targets(best: "Best") -> list[str]:
+    """The targets of a raw table that has more than one; else an empty list."""
+    file = best.study.path / "study.json" if not best.study.cluster else best.folder.parent / "study.json"
+    targets = json.loads(file.read_text(encoding="utf-8")).get("data", {}).get("target")
+    return list(map(str, targets)) if isinstance(targets, list) and len(targets) > 1 else []
+
+
+def predict_targets(model: Any, rows: Any, targets: list[str]) -> dict[str, Any]:
+    """The column `prediction_NAME` of each target, from `scores`: a matrix in their order, or a dict."""
+    import numpy as np
+
+    scores = model.scores(rows)
+    columns = [scores.get(it) for it in targets] if isinstance(scores, Mapping) else list(np.asarray(scores).T)
+    if len(columns) != len(targets) or any(it is None or np.size(it) != len(rows) for it in columns):
+        raise TypeError(
+            f"scores must give one number for each row and each of {', '.join(targets)}; for other outputs, "
+            "call best.model().scores(best.rows(data))"
+        )
+    return {f"prediction_{name}": np.asarray(it, float).reshape(-1) for name, it in zip(targets, columns)}
+
+
+def writable(table: Any) -> Any:
+    """A missing Spark vector has a null in a field that is declared non-nullable, which Parquet refuses."""
+    import pyarrow
+
+    def filled(column: Any) -> Any:
+        if not (pyarrow.types.is_struct(column.type) and column.null_count):
+            return column
+        whole, fields = pyarrow.concat_arrays(getattr(column, "chunks", [column])), list(column.type)
+        is_required = [not it.nullable and pyarrow.types.is_integer(it.type) for it in fields]
+        parts = [it.fill_null(0) if fills else it for it, fills in zip(whole.flatten(), is_required)]
+        return pyarrow.StructArray.from_arrays(parts, fields=fields, mask=whole.is_null())
+
+    return type(table).from_arrays([filled(it) for it in table.columns], schema=table.schema)
+
+
+def warn_of_own_index(data: Any) -> None:
+    """Predictions are numbered from 0, and pandas aligns an assigned column by its index."""
+    index = data.index if type(data).__module__.startswith("pandas") else None
+    if index is not None and not index.equals(importlib.import_module("pandas").RangeIndex(len(index))):
+        warnings.warn(
+            "the predictions are in the order of the rows, but have a new index from 0: use "
+            ".set_axis(data.index) before you assign or join them, or pass data.reset_index(drop=True)",
+            stacklevel=3,
+        )

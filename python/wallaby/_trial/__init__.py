@@ -1,0 +1,1 @@
+"""What `worker` runs inside a trial's process."""
