@@ -5,10 +5,10 @@ uses `report`, `folder`, `context`, `TorchModel`, `KerasModel` and `LightningMod
 """
 
 import importlib
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._study.foreign_names import PACKAGE, no_attribute
-from .dynamic import TrialPruned
+from .dynamic import ObjectiveTrial, TrialPruned
 from .keras_model import KerasModel
 from .lightning_model import LightningModel
 from .loop import Loop, Trial
@@ -23,6 +23,7 @@ __all__ = [
     "KerasModel",
     "LightningModel",
     "Loop",
+    "ObjectiveTrial",
     "Rows",
     "Shards",
     "Study",
@@ -38,11 +39,18 @@ __all__ = [
 ]
 
 
-def __getattr__(name: str) -> Any:
-    """`wallaby.optuna`, `wallaby.ray` and `wallaby.spark` are imported on first use."""
-    if name in ("optuna", "ray", "spark"):
-        return importlib.import_module(f"{__name__}.{name}")
-    raise no_attribute(f"module {__name__!r}", PACKAGE, name)
+# A type checker that saw `__getattr__` would accept any name.
+if TYPE_CHECKING:
+    from . import optuna as optuna
+    from . import ray as ray
+    from . import spark as spark
+else:
+
+    def __getattr__(name: str) -> Any:
+        """`wallaby.optuna`, `wallaby.ray` and `wallaby.spark` are imported on first use."""
+        if name in ("optuna", "ray", "spark"):
+            return importlib.import_module(f"{__name__}.{name}")
+        raise no_attribute(f"module {__name__!r}", PACKAGE, name)
 
 
 announce_if_importer_reports()

@@ -11,7 +11,7 @@ import sys
 import threading
 import warnings
 from collections.abc import Sequence
-from typing import Any, Callable, Optional, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
 
 from . import programs
 
@@ -22,7 +22,40 @@ class TrialPruned(Exception):
     """Ends a trial as pruned. `optuna.TrialPruned` does the same."""
 
 
-class Trial:
+class ObjectiveTrial:
+    """What a define-by-run objective can rely on, in `wallaby.run` and in `wallaby.optuna` alike."""
+
+    number: int
+
+    if TYPE_CHECKING:
+
+        @property
+        def params(self) -> dict[str, Any]: ...
+        @property
+        def user_attrs(self) -> dict[str, Any]: ...
+        def suggest_float(
+            self, name: str, low: float, high: float, *, step: Optional[float] = None, log: bool = False
+        ) -> float: ...
+        def suggest_int(self, name: str, low: int, high: int, step: int = 1, log: bool = False) -> int: ...
+        def suggest_categorical(self, name: str, choices: Sequence[_Choice]) -> _Choice: ...
+        def report(self, value: float, step: int) -> None: ...
+        def should_prune(self) -> bool: ...
+        def set_user_attr(self, key: str, value: Any) -> None: ...
+
+    def suggest_uniform(self, name: str, low: float, high: float) -> float:
+        """Optuna's earlier spelling of `suggest_float`."""
+        return self.suggest_float(name, low, high)
+
+    def suggest_loguniform(self, name: str, low: float, high: float) -> float:
+        """Optuna's earlier spelling of `suggest_float(log=True)`."""
+        return self.suggest_float(name, low, high, log=True)
+
+    def suggest_discrete_uniform(self, name: str, low: float, high: float, q: float) -> float:
+        """Optuna's earlier spelling of `suggest_float(step=q)`."""
+        return self.suggest_float(name, low, high, step=q)
+
+
+class Trial(ObjectiveTrial):
     """What a define-by-run objective is called with. Its methods are those of `optuna.Trial`.
 
     Attributes:
@@ -74,18 +107,6 @@ class Trial:
             self._params[name] = options[self._ask(name, choices=labels)["choice"]]
         found: _Choice = self._params[name]
         return found
-
-    def suggest_uniform(self, name: str, low: float, high: float) -> float:
-        """Optuna's earlier spelling of `suggest_float`."""
-        return self.suggest_float(name, low, high)
-
-    def suggest_loguniform(self, name: str, low: float, high: float) -> float:
-        """Optuna's earlier spelling of `suggest_float(log=True)`."""
-        return self.suggest_float(name, low, high, log=True)
-
-    def suggest_discrete_uniform(self, name: str, low: float, high: float, q: float) -> float:
-        """Optuna's earlier spelling of `suggest_float(step=q)`."""
-        return self.suggest_float(name, low, high, step=q)
 
     def _suggest_number(
         self, name: str, kind: str, low: float, high: float, step: Optional[float], log: bool
@@ -150,8 +171,10 @@ class Trial:
         else:
             programs.store({key: value})
 
-    def __getattr__(self, name: str) -> Any:
-        raise AttributeError(f"Wallaby's trial has no {name!r}: see define-by-run in docs/python.md")
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            raise AttributeError(f"Wallaby's trial has no {name!r}: see define-by-run in docs/python.md")
 
 
 class _Study:

@@ -8,6 +8,7 @@ import warnings
 from collections.abc import Sequence
 from typing import Any, Optional, TypeVar
 
+from ..dynamic import ObjectiveTrial
 from ._interop import LookAlike
 from .distributions import (
     BaseDistribution,
@@ -44,7 +45,7 @@ class StudyDirection(_Enum):
     MAXIMIZE = 2
 
 
-class BaseTrial(LookAlike):
+class BaseTrial(LookAlike, ObjectiveTrial):
     """What an objective is called with."""
 
     def suggest_float(
@@ -61,15 +62,6 @@ class BaseTrial(LookAlike):
         """One of `choices`."""
         choice: _Choice = self._suggest(name, CategoricalDistribution(choices))
         return choice
-
-    def suggest_uniform(self, name: str, low: float, high: float) -> float:
-        return self.suggest_float(name, low, high)
-
-    def suggest_loguniform(self, name: str, low: float, high: float) -> float:
-        return self.suggest_float(name, low, high, log=True)
-
-    def suggest_discrete_uniform(self, name: str, low: float, high: float, q: float) -> float:
-        return self.suggest_float(name, low, high, step=q)
 
     def report(self, value: float, step: int) -> None:
         """Does nothing outside a study."""
@@ -104,6 +96,8 @@ class FrozenTrial(BaseTrial):
     """A trial's state. An objective that is called with it gets its hyperparameters again."""
 
     _optuna_class = "trial.FrozenTrial"
+    params: dict[str, Any]
+    user_attrs: dict[str, Any]
 
     def __init__(
         self,
