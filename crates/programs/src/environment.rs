@@ -16,13 +16,14 @@ pub(crate) type Variables = BTreeMap<OsString, OsString>;
 pub(crate) const MARK: &str = "WALLABY_PROCESS";
 
 /// What submitted code always inherits from the node.
-const ALWAYS_PASSED: [&str; 16] = [
+const ALWAYS_PASSED: [&str; 17] = [
     "PATH",
     "LANG",
     "LC_*",
     "TZ",
     "LD_LIBRARY_PATH",
     "PYTHONPATH",
+    "WALLABY_NO_HOOKS",
     "KERAS_BACKEND",
     "CUDA_VISIBLE_DEVICES",
     "HIP_VISIBLE_DEVICES",

@@ -8,6 +8,7 @@ import os
 import sys
 
 from . import ranks, writes
+from .imports import warn
 
 #: The folder to put on `PYTHONPATH`.
 PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "path")
@@ -17,7 +18,13 @@ _INSTALLED = "_wallaby_hooks"
 
 def install() -> None:
     """Installs the hooks that the trial's environment variables ask for, once per process."""
-    if "WALLABY_REPORT" in os.environ and not hasattr(sys, _INSTALLED):
-        setattr(sys, _INSTALLED, True)
+    if "WALLABY_REPORT" not in os.environ or hasattr(sys, _INSTALLED):
+        return
+    setattr(sys, _INSTALLED, True)
+    if not os.environ.get("WALLABY_NO_HOOKS"):
         ranks.install()
         writes.install()
+    elif "WALLABY_MIRROR" in os.environ:
+        warn(
+            "with WALLABY_NO_HOOKS, writes to the links in a private working directory change the project's files"
+        )

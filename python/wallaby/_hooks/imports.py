@@ -1,8 +1,9 @@
-"""Calls a function once a module has been imported, without importing it."""
+"""Wraps a library's function once its module has been imported, without importing it."""
 
 from __future__ import annotations
 
 import importlib.util
+import os
 import sys
 
 TYPE_CHECKING = False
@@ -11,7 +12,40 @@ if TYPE_CHECKING:
     from typing import Any, Callable
 
 
-def after_import(name: str, call: Callable[[Any], None]) -> None:
+def patch(function: str, wrap: Callable[[Any], Any], importer: str, loss: str) -> None:
+    """Replaces `function` by `wrap(function)`. The module `importer` is known to import the function's module.
+
+    If this version of the library has no such function, the trial gets a warning that ends with `loss`.
+    """
+    module, _, name = function.rpartition(".")
+
+    def replace(found: Any) -> None:
+        if hasattr(found, name):
+            setattr(found, name, wrap(getattr(found, name)))
+
+    def check(_: Any) -> None:
+        if not hasattr(sys.modules.get(module), name):
+            warn(f"the installed version has no {function}, so {loss}")
+
+    _after_import(module, replace)
+    _after_import(importer, check)
+
+
+def warn(warning: str) -> None:
+    """Adds a warning to the trial, or prints it if this process has outlived the trial."""
+    import json
+    import socket
+
+    try:
+        with socket.socket(socket.AF_UNIX) as channel:
+            channel.connect(os.environ["WALLABY_REPORT"])
+            channel.sendall(json.dumps({"note": {"warning": warning}}).encode() + b"\n")
+            channel.recv(16)
+    except (KeyError, OSError):
+        print(f"wallaby: {warning}", file=sys.stderr)
+
+
+def _after_import(name: str, call: Callable[[Any], None]) -> None:
     """Calls `call` with the module `name`: now if it is loaded, or else right after its import."""
     if name in sys.modules:
         call(sys.modules[name])

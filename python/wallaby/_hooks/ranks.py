@@ -6,7 +6,7 @@ import os
 import stat
 import sys
 
-from .imports import after_import
+from .imports import patch, warn
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 # A file for the output of the other ranks. It goes to the trial's log, and is not searched for metrics.
 _OUTPUT = "WALLABY_RANK_OUTPUT"
+_SHARED_PORT = "concurrent trials may share a rendezvous port; pass $MASTER_PORT to the launcher"
 
 
 def rank() -> int:
@@ -28,7 +29,9 @@ def rank() -> int:
 
 
 def install() -> None:
-    after_import("torch.distributed.launcher.api", _use_trial_port)
+    patch(
+        "torch.distributed.launcher.api.launch_agent", _on_trial_port, "torch.distributed.launcher", _SHARED_PORT
+    )
     if _OUTPUT in os.environ and not _divert_output():
         _divert_once_ranked()
 
@@ -70,16 +73,17 @@ def _divert_once_ranked() -> None:
         check_streams()
 
 
-def _use_trial_port(launcher: Any) -> None:
+def _on_trial_port(launch: Any) -> Any:
     """`torchrun`, `accelerate launch` and `notebook_launcher` all default to one fixed port."""
-    launch, port = getattr(launcher, "launch_agent", None), os.environ.get("MASTER_PORT")
-    if launch is None or port is None:
-        return
+    port = os.environ.get("MASTER_PORT")
 
     def launch_on_trial_port(config: Any, *arguments: Any, **options: Any) -> Any:
-        is_fixed = config.rdzv_backend in ("static", "c10d") and not config.rdzv_endpoint.endswith(":0")
-        if config.max_nodes == 1 and is_fixed:
-            config.rdzv_endpoint = f"127.0.0.1:{port}"
+        try:
+            is_fixed = config.rdzv_backend in ("static", "c10d") and not config.rdzv_endpoint.endswith(":0")
+            if config.max_nodes == 1 and is_fixed:
+                config.rdzv_endpoint = f"127.0.0.1:{port}"
+        except AttributeError as error:
+            warn(f"PyTorch's launcher has changed ({error}), so {_SHARED_PORT}")
         return launch(config, *arguments, **options)
 
-    launcher.launch_agent = launch_on_trial_port
+    return launch if port is None else launch_on_trial_port

@@ -6,7 +6,7 @@ from __future__ import annotations
 import os
 import sys
 
-from .imports import after_import
+from .imports import patch
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,7 +31,8 @@ def install() -> None:
                 hook.handle(event, arguments)
 
         sys.addaudithook(audit)
-        after_import("torch.serialization", hook.watch_torch_save)
+        loss = "torch.save may overwrite another trial's file or the project's unnoticed; save in $WALLABY_FOLDER"
+        patch("torch.serialization._open_zipfile_writer", hook.watch_torch_save, "torch", loss)
 
 
 class _Hook:
@@ -56,17 +57,14 @@ class _Hook:
         else:
             self._unshare(arguments[0], "copy")
 
-    def watch_torch_save(self, serialization: Any) -> None:
+    def watch_torch_save(self, open_writer: Any) -> Any:
         """`torch.save` opens its file in C++, which raises no audit event."""
-        open_writer = getattr(serialization, "_open_zipfile_writer", None)
-        if open_writer is None:
-            return
 
         def open_watched_writer(target: Any, *arguments: Any, **options: Any) -> Any:
             self._overwrite(target)
             return open_writer(target, *arguments, **options)
 
-        serialization._open_zipfile_writer = open_watched_writer
+        return open_watched_writer
 
     def _overwrite(self, path: Any) -> None:
         self._unshare(path, "remove")
