@@ -52,11 +52,8 @@ fn crates_have_the_documented_dependencies() {
     let read = |path: &str| std::fs::read_to_string(root.join(path)).unwrap();
     let architecture = read("ARCHITECTURE.md");
     let workspace: toml::Table = read("Cargo.toml").parse().unwrap();
-    for member in workspace["workspace"]["members"].as_array().unwrap() {
-        let name = member.as_str().unwrap();
-        if name == "fuzz" {
-            continue;
-        }
+    let all = workspace["workspace"]["dependencies"].as_table().unwrap().values();
+    for name in all.filter_map(|dependency| dependency.get("path")?.as_str()) {
         let manifest: toml::Table = read(&format!("{name}/Cargo.toml")).parse().unwrap();
         let dependencies = manifest["dependencies"].as_table().unwrap().keys();
         let mut actual: Vec<_> =
@@ -67,5 +64,19 @@ fn crates_have_the_documented_dependencies() {
         let last_cell = row.expect(name).rsplit('|').nth(1).unwrap();
         let documented: Vec<_> = last_cell.split('`').skip(1).step_by(2).collect();
         assert_eq!(actual, documented, "{name}");
+    }
+}
+
+#[test]
+fn train_knows_programs_only_in_its_adapter() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("train/src");
+    let mut paths = vec![source.clone()];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else if !path.with_extension("").starts_with(source.join("program")) {
+            let text = String::from_utf8_lossy(&std::fs::read(&path).unwrap()).into_owned();
+            assert!(!text.contains("wallaby_programs::"), "{}", path.display());
+        }
     }
 }
