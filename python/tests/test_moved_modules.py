@@ -4,6 +4,7 @@ import importlib
 import pickle
 
 import wallaby
+from wallaby._identity import closure_of
 from wallaby._moved import _MOVED
 
 # `hashes()` with the package of 0.4.
@@ -34,3 +35,9 @@ def test_an_earlier_name_imports_the_same_module():
 
 def test_a_pickle_of_a_moved_class_loads():
     assert pickle.loads(b"cwallaby.units\nStateLost\n.") is wallaby.worker.StateLost
+
+
+def test_a_returned_study_holds_its_folder_as_it_was_given(tmp_path):
+    """A later objective that reads the study hashes this too."""
+    study = wallaby.run("echo loss: {x}", space={"x": [1]}, metric="loss", folder=str(tmp_path))
+    assert closure_of(study._prepare)["folder"] == str(tmp_path)

@@ -103,7 +103,7 @@ def run(
     Raises:
         StudyFailed: The study is invalid or cannot run, or no trial has a result.
     """
-    folder = local_path("folder", folder)
+    local_path("folder", folder)
     keys = {
         "objective.metric": metric,
         "objective.direction": _direction(direction),
