@@ -2,11 +2,15 @@
 
 import os
 import pathlib
+import signal
 
 import pytest
 
 LINES = (pathlib.Path(__file__).parents[2] / "tests/tiers.txt").read_text().splitlines()
 PATTERNS = [line.split() for line in LINES if line and not line.startswith("#")]
+
+# A background job ignores SIGINT, and so would the scripts that tests interrupt.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # tests/run sets it. Without it, all tests run.
 TIER = os.environ.get("WALLABY_TEST_TIER")
