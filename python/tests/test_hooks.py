@@ -28,6 +28,7 @@ class Hooks(Project):
         return " ".join((done.stdout + done.stderr).split())
 
     def test_functions_that_exist_are_wrapped_without_a_warning(self):
+        self.environment["WALLABY_NO_HOOKS"] = "0"
         self.assertNotIn("installed version", self.output())
         self.assertEqual((self.project / "wrapped").read_text(), "True")
 

@@ -21,7 +21,7 @@ def install() -> None:
     if "WALLABY_REPORT" not in os.environ or hasattr(sys, _INSTALLED):
         return
     setattr(sys, _INSTALLED, True)
-    if not os.environ.get("WALLABY_NO_HOOKS"):
+    if os.environ.get("WALLABY_NO_HOOKS", "") in ("", "0"):
         ranks.install()
         writes.install()
     elif "WALLABY_MIRROR" in os.environ:

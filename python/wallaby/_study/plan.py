@@ -30,7 +30,7 @@ _RESERVED = ("command", "function", "class", "worker", "family", "folder")
 
 
 class Plan:
-    """A study file, and the files that it needs. `start.Start` writes them."""
+    """A study file, and the files that it needs. `Start` writes them."""
 
     def __init__(
         self, name: str, space: Space, keys: dict[str, Any], is_code: bool = True, is_python: bool = True
