@@ -182,16 +182,20 @@ impl Chunks {
         written.map(drop).map_err(|error| BlobError::from_io(&path, error))
     }
 
-    pub(super) fn make_durable(&self, chunks: &[Chunk]) -> Result<(), BlobError> {
-        for Chunk { digest, .. } in chunks {
-            if self.usage().get(digest).is_some_and(|usage| usage.is_durable) {
-                continue;
-            }
-            let path = self.path(digest);
-            let synced = File::open(&path).and_then(|file| file.sync_all());
-            synced.map_err(|error| BlobError::from_io(&path, error))?;
-            self.usage().entry(*digest).and_modify(|usage| usage.is_durable = true);
+    /// Syncs a chunk's file, but not its folder.
+    pub(super) fn sync(&self, digest: &Digest) -> Result<(), BlobError> {
+        if self.usage().get(digest).is_some_and(|usage| usage.is_durable) {
+            return Ok(());
         }
+        let path = self.path(digest);
+        let synced = File::open(&path).and_then(|file| file.sync_all());
+        synced.map_err(|error| BlobError::from_io(&path, error))?;
+        self.usage().entry(*digest).and_modify(|usage| usage.is_durable = true);
+        Ok(())
+    }
+
+    pub(super) fn make_durable(&self, chunks: &[Chunk]) -> Result<(), BlobError> {
+        chunks.iter().try_for_each(|chunk| self.sync(&chunk.digest))?;
         self.folder.ancestors().take(2).try_for_each(sync_folder)
     }
 }
@@ -209,14 +213,16 @@ impl Pins {
         Self { store: Arc::clone(store), chunks }
     }
 
-    pub(super) fn push(&mut self, chunk: Chunk) {
-        self.store.retain(&[chunk]);
-        self.chunks.push(chunk);
+    pub(super) fn merged(store: &Arc<Chunks>, all: Vec<Self>) -> Self {
+        let chunks = all.into_iter().flat_map(|mut pins| std::mem::take(&mut pins.chunks));
+        Self { store: Arc::clone(store), chunks: chunks.collect() }
     }
 }
 
 impl Drop for Pins {
     fn drop(&mut self) {
-        self.store.release(&self.chunks);
+        if !self.chunks.is_empty() {
+            self.store.release(&self.chunks);
+        }
     }
 }

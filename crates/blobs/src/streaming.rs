@@ -6,15 +6,19 @@ use super::chunks::Pins;
 use super::recipe::{CHUNK_BYTES_MAX, Chunk, Recipe};
 use super::{BlobError, BlobReader, BlobStore};
 use fastcdc::v2020::StreamCDC;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
+use std::thread::ScopedJoinHandle;
 use wallaby_core::ids::Digest;
 
 /// Smaller checkpoints are one file.
 const CHUNKED_BYTES_MIN: u64 = 16 << 20;
 const CHUNK_BYTES_MIN: usize = 1 << 20;
 const CHUNK_BYTES_MEAN: usize = 2 << 20;
+
+/// Chunks that are hashed, written and synced while the next one is cut.
+const WRITES_MAX: usize = 4;
 
 const READ_BYTES: usize = 256 << 10;
 
@@ -39,22 +43,48 @@ impl BlobStore {
             source.read_to_end(&mut buffer).map_err(unreadable)?;
             return self.put(buffer, durable);
         }
-        let mut pins = Pins::new(&self.chunks, Vec::new());
+        let cuts = StreamCDC::new(source, CHUNK_BYTES_MIN, CHUNK_BYTES_MEAN, CHUNK_BYTES_MAX);
         let mut hasher = blake3::Hasher::new();
-        for cut in StreamCDC::new(source, CHUNK_BYTES_MIN, CHUNK_BYTES_MEAN, CHUNK_BYTES_MAX) {
-            let data = cut.map_err(|error| unreadable(error.into()))?.data;
-            let digest = Digest::of(&data);
-            hasher.update(&data);
-            pins.push(Chunk { digest, bytes: data.len() as u64 });
-            match self.chunks.write(&digest, &data) {
-                Err(BlobError::Full { .. }) if self.reclaim_space()? => {
-                    self.chunks.write(&digest, &data)?;
+        let stored = std::thread::scope(|scope| {
+            let finish = |write: ScopedJoinHandle<'_, _>| {
+                write.join().expect("storing a chunk does not panic")
+            };
+            let mut writes = VecDeque::new();
+            let mut stored: Vec<Pins> = Vec::new();
+            for cut in cuts {
+                let data = cut.map_err(|error| unreadable(error.into()))?.data;
+                hasher.update(&data);
+                if writes.len() == WRITES_MAX {
+                    stored.extend(writes.pop_front().map(finish).transpose()?);
                 }
-                written => written?,
+                writes.push_back(scope.spawn(move || self.store_chunk(&data, durable)));
             }
-        }
+            stored
+                .into_iter()
+                .map(Ok)
+                .chain(writes.into_iter().map(finish))
+                .collect::<Result<Vec<_>, BlobError>>()
+        })?;
         let digest = Digest(*hasher.finalize().as_bytes());
+        let pins = Pins::merged(&self.chunks, stored);
         self.store_recipe(digest, &Recipe(pins.chunks.clone()), durable).map(|()| digest)
+    }
+
+    fn store_chunk(&self, data: &[u8], durable: bool) -> Result<Pins, BlobError> {
+        let digest = Digest::of(data);
+        let pin = Pins::new(&self.chunks, vec![Chunk { digest, bytes: data.len() as u64 }]);
+        match self.chunks.write(&digest, data) {
+            Err(BlobError::Full { .. }) => {
+                // Another write may have reclaimed the space already.
+                self.reclaim_space()?;
+                self.chunks.write(&digest, data)?;
+            }
+            written => written?,
+        }
+        if durable {
+            self.chunks.sync(&digest)?;
+        }
+        Ok(pin)
     }
 
     /// Like [`BlobStore::put_checkpoint`], for a checkpoint in memory.
