@@ -301,9 +301,13 @@ fn show(text: &str) {
 
 /// Like [`show`], for raw bytes.
 fn show_bytes(bytes: &[u8]) {
+    show_stream(bytes);
+}
+
+fn show_stream(mut content: impl std::io::Read) {
     use std::io::Write;
     let mut out = std::io::stdout();
-    match out.write_all(bytes).and_then(|()| out.flush()) {
+    match std::io::copy(&mut content, &mut out).and_then(|_| out.flush()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             let _ = STDOUT_ERROR.set(error);
         }

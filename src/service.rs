@@ -30,6 +30,7 @@ mod submission;
 mod submit;
 pub(crate) mod training;
 mod watcher;
+mod weights;
 
 pub(crate) use admin::{MemberChange, new_token, voters};
 pub(crate) use changes::Accepted;
@@ -37,12 +38,12 @@ pub(crate) use eligibility::idle_slots;
 pub(crate) use ensure::Ensured;
 pub(crate) use export::{Exported, TemporaryDownload};
 pub(crate) use fetch::FetchOptions;
-pub(crate) use models::TrialFile;
 pub(crate) use queries::TrialsTable;
 pub(crate) use start::RunPlacement;
 pub(crate) use submission::{Submission, UploadProgress};
 pub(crate) use submit::SubmitOptions;
 pub(crate) use watcher::StudyWatcher;
+pub(crate) use weights::TrialFile;
 
 use crate::api::requests::StudyRef;
 use crate::api::roles::{Caller, Operation};

@@ -1,11 +1,13 @@
 //! `wallaby weights RUN TRIAL`.
 
-use super::{CommandResult, RunPath, report, show, show_bytes};
-use crate::error::{Code, Error};
-use crate::system::atomic_file::write_out;
+use super::{CommandResult, RunPath, report, show, show_stream};
+use crate::error::Code;
+use crate::run::results;
+use crate::system::atomic_file::stream_out;
 use clap::Args;
+use std::io::Read;
 use std::path::{Path, PathBuf};
-use wallaby_programs::checkpoint::Files;
+use wallaby_programs::checkpoint::Archive;
 use wallaby_train::Registry;
 
 /// Export a trial's weights at its best epoch
@@ -49,8 +51,8 @@ pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> CommandResult 
     };
     match (&args.files, &args.out) {
         (Some(folder), _) => return write_files(folder, weights.files(args.last)?, args.last),
-        (_, Some(path)) => write_out(path, &weights.export()?)?,
-        _ => show_bytes(&weights.export()?),
+        (_, Some(path)) => stream_out(path, weights.export()?.content)?,
+        _ => show_stream(weights.export()?.content),
     }
     if args.json {
         show(&format!("{}\n", service.describe_weights(&study, args.trial)?));
@@ -58,17 +60,10 @@ pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> CommandResult 
     Ok(Code::Done)
 }
 
-fn write_files(folder: &Path, files: Files, is_last: bool) -> CommandResult {
-    if files.is_empty() {
+fn write_files(folder: &Path, archive: Archive<impl Read>, is_last: bool) -> CommandResult {
+    if archive.files.is_empty() {
         let hint = if is_last { "" } else { "; --last gives the files that it ended with" };
         report(&format!("its $WALLABY_FOLDER was empty then{hint}"));
     }
-    for (name, bytes) in files {
-        let path = folder.join(name);
-        path.parent()
-            .map_or(Ok(()), std::fs::create_dir_all)
-            .map_err(|error| Error::file(&path, error))?;
-        write_out(&path, &bytes)?;
-    }
-    Ok(Code::Done)
+    results::write_files(archive, folder).map(|()| Code::Done)
 }

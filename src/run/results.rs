@@ -7,19 +7,22 @@ use crate::run::baseline;
 use crate::run::best_model::{Validation, members, saved_standard_error, saved_test_scores};
 use crate::run::folder::RunFolder;
 use crate::run::recorded::{StudyMetadata, metadata_of};
+use crate::system::atomic_file::write_to;
+use crate::system::stderr::report;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::models::family_of;
 use wallaby_core::study::{NoiseSource, Study};
 use wallaby_core::trial::{EpochResult, Trial};
 use wallaby_core::workload::ProgramKind;
-use wallaby_programs::checkpoint::Checkpoint;
+use wallaby_programs::checkpoint::{Archive, Moment};
 use wallaby_programs::project::archive;
 use wallaby_programs::{FOLDER, hyperparameters};
-use wallaby_train::{described_with, exported, kept_files};
+use wallaby_train::{described_with, exported};
 
 /// The possible names of the best model's file, one per format.
 pub(crate) const MODEL_FILES: [&str; 4] =
@@ -35,9 +38,11 @@ pub(crate) const FINAL: &str = "best/final";
 /// The unpacked code snapshot.
 pub(crate) const CODE: &str = "best/code";
 
-/// Whether a study's checkpoints are files of a class or worker, which are exported as they are.
+/// Whether a study's checkpoints are files of user code, which are exported as they are.
 pub(crate) fn is_opaque(study: &Study) -> bool {
-    study.creation.spec.workload().uses_workers()
+    let workload = study.creation.spec.workload();
+    workload.uses_workers()
+        || workload.program_kind().is_some_and(ProgramKind::is_process_per_trial)
 }
 
 /// Writes `best/` from the best epoch's checkpoint, which has been verified.
@@ -48,36 +53,38 @@ pub(crate) fn write_best(
     checkpoint: Digest,
     blobs: &BlobStore,
 ) -> Result<(), Error> {
-    let (name, weights, files) = if is_opaque(study) {
+    let (name, weights) = if is_opaque(study) {
         let name = "best/model.state".to_owned();
         let (mut content, _) = blobs.reader(&checkpoint, 0)?;
         folder.write_from(&name, &mut content)?;
-        (name, checkpoint, Default::default())
+        (name, checkpoint)
     } else {
         let state = blobs.get(&checkpoint)?;
         let model = exported(&state)
             .map_err(|error| Error::Unexpected(format!("the state of the best model: {error}")))?;
         let name = format!("best/model.{}", model.ending);
         folder.write(&name, &model.bytes)?;
-        (name, Digest::of(&model.bytes), kept_files(&state))
+        (name, Digest::of(&model.bytes))
     };
     for other in MODEL_FILES.iter().filter(|other| **other != name) {
         // An earlier best model may have been of another family.
         let _ = std::fs::remove_file(folder.join(other));
     }
-    let last = final_checkpoint(study).map(|state| blobs.get(&state));
-    let last = last.and_then(|state| {
-        state
-            .map_err(|error| {
-                crate::system::stderr::report(&format!("{FINAL} is not written: {error}"))
-            })
-            .ok()
+    let last = final_checkpoint(study).filter(|state| {
+        let verify = || blobs.copy_to(state, &mut io::sink(), blobs.folder());
+        *state == checkpoint
+            || verify().map_err(|error| report(&format!("{FINAL} is not written: {error}"))).is_ok()
     });
-    let last = last.and_then(|state| Checkpoint::decode(&state).ok()).unwrap_or_default();
-    for (subfolder, files) in [(FILES, files), (FINAL, last.files)] {
-        let _ = std::fs::remove_dir_all(folder.join(subfolder));
-        for (path, bytes) in &files {
-            folder.write(&format!("{subfolder}/{path}"), bytes)?;
+    for (name, state, moment) in
+        [(FILES, Some(checkpoint), Moment::Report), (FINAL, last, Moment::End)]
+    {
+        let target = folder.join(name);
+        let _ = std::fs::remove_dir_all(&target);
+        // Other models have no files.
+        if let Some(state) = state
+            && let Ok(archive) = Archive::open(blobs.reader(&state, 0)?.0, moment)
+        {
+            write_files(archive, &target)?;
         }
     }
     let code = folder.join(CODE);
@@ -91,6 +98,17 @@ pub(crate) fn write_best(
         folder.write(CONFIG, json::text(description).as_bytes())?;
     }
     Ok(())
+}
+
+/// Copies the regular files that a program has saved to a folder.
+pub(crate) fn write_files(archive: Archive<impl Read>, folder: &Path) -> Result<(), Error> {
+    let mut path = folder.to_owned();
+    let written = archive.unpack(|name, content| {
+        path = folder.join(name);
+        std::fs::create_dir_all(path.parent().unwrap_or(folder))?;
+        write_to(&path, content)
+    });
+    written.map_err(|source| Error::file(&path, source))
 }
 
 /// The last checkpoint of the best trial, if that is a command or function.

@@ -6,6 +6,7 @@ use super::handle::{ChangeOutcome, StudyHandle, VersionFuture};
 use super::local::LOG_POLL;
 use super::training::Runnable;
 use super::{Service, StudyWatcher, Submission};
+use crate::cluster::remote_blobs::fetch_blobs;
 use crate::cluster::{Client, ClusterError, RemoteStudy, StaleReads, block_on};
 use crate::error::Error;
 use crate::run::code::python_host::PythonHost;
@@ -14,7 +15,9 @@ use crate::run::recorded::RecordedStudy;
 use crate::run::results::{final_checkpoint, is_opaque, write_best};
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
+use crate::system::scratch::ScratchDir;
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -120,11 +123,11 @@ impl StudyHandle for ClusterStudy {
         block_on(fetch(&self.client, &self.name, folder, options, registry, warn))
     }
 
-    fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error> {
-        match block_on(self.client.blob(digest)) {
-            Err(ClusterError::NoBlob { .. } | ClusterError::BlobDamaged { .. }) => Ok(None),
-            bytes => Ok(Some(bytes?)),
-        }
+    fn copy_blob(&self, digest: Digest, target: &mut dyn Write) -> Result<bool, Error> {
+        let scratch = ScratchDir::new(&std::env::temp_dir())?;
+        let store = Arc::new(BlobStore::open(scratch.path())?);
+        block_on(fetch_blobs(&self.client, [digest].into_iter(), &store, None))?;
+        super::handle::copy_from(&store, digest, target)
     }
 
     fn best_weights(&self, recorded: &RecordedStudy) -> Result<Option<Digest>, Error> {

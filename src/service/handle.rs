@@ -11,8 +11,10 @@ use crate::run::launch::{InspectedStudy, PreparedStudy};
 use crate::run::recorded::RecordedStudy;
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
+use std::io::Write;
 use std::path::Path;
 use std::pin::Pin;
+use wallaby_blobs::{BlobError, BlobStore};
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
@@ -60,8 +62,18 @@ pub(super) trait StudyHandle: Send + Sync {
         warn: &dyn Fn(&str),
     ) -> Result<Fetched, Error>;
 
-    /// A stored blob; `None` if it is gone or corrupt.
-    fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error>;
+    /// Streams a stored blob to a temporary file or the like. Returns false if it is gone or corrupt.
+    fn copy_blob(&self, digest: Digest, target: &mut dyn Write) -> Result<bool, Error>;
+
+    fn has_blob(&self, digest: Digest) -> Result<bool, Error> {
+        self.copy_blob(digest, &mut std::io::sink())
+    }
+
+    /// A small blob; `None` if it is gone or corrupt.
+    fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error> {
+        let mut bytes = Vec::new();
+        Ok(self.copy_blob(digest, &mut bytes)?.then_some(bytes))
+    }
 
     /// The hash of the best trial's exported weights, if they are available.
     fn best_weights(&self, recorded: &RecordedStudy) -> Result<Option<Digest>, Error>;
@@ -103,4 +115,16 @@ pub(super) trait StudyHandle: Send + Sync {
 
     /// Fails while the study is running.
     fn delete(&self) -> Result<(), Error>;
+}
+
+/// [`StudyHandle::copy_blob`] from a store on this machine.
+pub(super) fn copy_from(
+    store: &BlobStore,
+    digest: Digest,
+    target: &mut dyn Write,
+) -> Result<bool, Error> {
+    match store.copy_to(&digest, target, &std::env::temp_dir()) {
+        Err(BlobError::Missing { .. } | BlobError::Corrupt { .. }) => Ok(false),
+        copied => Ok(copied.map(|_| true)?),
+    }
 }

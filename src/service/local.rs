@@ -21,6 +21,7 @@ use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use std::fs::File;
 use std::io::Read;
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -188,8 +189,8 @@ impl StudyHandle for LocalStudy {
         Err(self.not_in_cluster())
     }
 
-    fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error> {
-        Ok(BlobStore::open_read_only(&self.0.blobs()).get(&digest).ok())
+    fn copy_blob(&self, digest: Digest, target: &mut dyn Write) -> Result<bool, Error> {
+        super::handle::copy_from(&BlobStore::open_read_only(&self.0.blobs()), digest, target)
     }
 
     fn best_weights(&self, recorded: &RecordedStudy) -> Result<Option<Digest>, Error> {

@@ -2,6 +2,7 @@
 //! verification.
 
 use super::Service;
+use super::weights::Weights;
 use crate::api::requests::StudyRef;
 use crate::api::responses::{Device, Model, Parameter};
 use crate::api::roles::Operation;
@@ -11,61 +12,19 @@ use crate::format::text::{class_name, domain_text, numerics_text};
 use crate::run::best_checkpoint::recorded_checkpoint;
 use crate::run::launch::local_execution;
 use crate::run::predict::{PredictionInput, Predictions, predict, preprocess_rows};
-use crate::run::results::trial_description;
+use crate::run::results::{is_opaque, trial_description};
 use crate::run::verify::{Verdict, Verifier};
 use serde_json::Value as Json;
 use std::sync::Arc;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::TrialId;
+use wallaby_core::trial::Trial;
 use wallaby_data::ColumnRef;
-use wallaby_programs::checkpoint::{Checkpoint, Files};
+use wallaby_train::Family;
 use wallaby_train::device::{DeviceError, DeviceKind, Devices, candidates};
-use wallaby_train::{Family, exported};
 
 /// How often a running trial may replace a checkpoint before it is read.
 const ATTEMPTS_MAX: usize = 10;
-
-/// A trial's checkpoint.
-pub(crate) struct Weights {
-    pub(crate) trial: u32,
-    pub(crate) checkpoint: Vec<u8>,
-}
-
-impl Weights {
-    /// The model file: safetensors, or JSON for trees.
-    pub(crate) fn export(&self) -> Result<Vec<u8>, Error> {
-        let failed =
-            |error| Error::Unexpected(format!("the state of trial {}: {error}", self.trial));
-        Ok(exported(&self.checkpoint).map_err(failed)?.bytes)
-    }
-
-    /// The files that a command or function had saved at its best epoch, or at its end.
-    pub(crate) fn files(&self, is_last: bool) -> Result<Files, Error> {
-        let checkpoint = Checkpoint::decode(&self.checkpoint).map_err(|_| {
-            Error::Usage("--files is for commands and functions; use --out".to_owned())
-        })?;
-        Ok(if is_last { checkpoint.files } else { checkpoint.into_epoch_files() })
-    }
-
-    /// The model file, or else the saved file at `path`.
-    pub(crate) fn download(&self, path: Option<&str>, is_last: bool) -> Result<TrialFile, Error> {
-        let trial = self.trial;
-        let Some(path) = path else {
-            let bytes = self.export()?;
-            let extension = if bytes.starts_with(b"{") { "json" } else { "safetensors" };
-            return Ok(TrialFile { name: format!("trial-{trial}.{extension}"), bytes });
-        };
-        let missing = || Error::NotFound(format!("trial {trial} has no file {path:?}"));
-        let bytes = self.files(is_last)?.remove(path).ok_or_else(missing)?;
-        Ok(TrialFile { name: path.rsplit('/').next().unwrap_or(path).to_owned(), bytes })
-    }
-}
-
-/// A file of a trial, to download.
-pub(crate) struct TrialFile {
-    pub(crate) name: String,
-    pub(crate) bytes: Vec<u8>,
-}
 
 impl Service {
     /// One model family, or all.
@@ -112,15 +71,16 @@ impl Service {
         let handle = self.open(Operation::DownloadWeights, study)?;
         let mut tried = Vec::new();
         while tried.len() < ATTEMPTS_MAX {
-            let digest = self.view(Operation::DownloadWeights, study, |snapshot| {
-                let trial = snapshot.recorded.study.trial(TrialId(trial));
-                Ok(trial.and_then(
-                    |trial| if last { trial.last_state } else { Some(trial.best?.state) },
-                ))
+            let (digest, is_opaque) = self.view(Operation::DownloadWeights, study, |snapshot| {
+                let study = &snapshot.recorded.study;
+                let state =
+                    |trial: &Trial| if last { trial.last_state } else { Some(trial.best?.state) };
+                Ok((study.trial(TrialId(trial)).and_then(state), is_opaque(study)))
             })?;
             let Some(digest) = digest.filter(|digest| !tried.contains(digest)) else { break };
-            if let Some(state) = handle.blob(digest)? {
-                return Ok(Weights { trial, checkpoint: state });
+            let mut weights = Weights::empty(trial, is_opaque)?;
+            if handle.copy_blob(digest, &mut weights.checkpoint)? {
+                return Ok(weights);
             }
             tried.push(digest);
         }
@@ -139,7 +99,9 @@ impl Service {
         let execution =
             local_execution(&recorded.study.creation, &file, &facts, blobs, &self.registry)?;
         let state = recorded_checkpoint(&recorded, &execution, TrialId(trial), &*self.warnings)?;
-        Ok(Weights { trial, checkpoint: execution.blobs.get(&state)? })
+        let mut weights = Weights::empty(trial, is_opaque(&recorded.study))?;
+        execution.blobs.copy_to(&state, &mut weights.checkpoint, &std::env::temp_dir())?;
+        Ok(weights)
     }
 
     /// The epoch, configuration and code that [`Service::weights`] belong to.

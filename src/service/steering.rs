@@ -56,9 +56,9 @@ impl Service {
         if study.apply(&JournalEntry { at, record }).is_ok()
             && let Some((id, best)) = study.best().filter(|_| study.best() != recorded.study.best())
         {
-            let problem = match handle.blob(best.state) {
-                Ok(Some(_)) => return Ok(()),
-                Ok(None) => "was not kept: its model must be trained again, which needs \
+            let problem = match handle.has_blob(best.state) {
+                Ok(true) => return Ok(()),
+                Ok(false) => "was not kept: its model must be trained again, which needs \
                              deterministic code; otherwise undo this change"
                     .to_owned(),
                 Err(Error::Cluster(ClusterError::BlobAway { words, .. })) => {
@@ -95,7 +95,7 @@ impl Service {
             recorded.study.check_steering(id, &steering).map_err(Error::Usage)?;
             let newest = trial.newest().filter(|_| trial.end.is_some());
             if let Some(newest) = newest
-                && (!trial.keeps_newest() || handle.blob(newest.state)?.is_none())
+                && (!trial.keeps_newest() || !handle.has_blob(newest.state)?)
             {
                 self.warn(&format!(
                     "the checkpoint of {id} was not kept: it restarts from epoch 1"
@@ -126,7 +126,7 @@ impl Service {
             let checkpoint = recorded.study.checkpoint_to_clone(id).filter(|_| with_weights);
             // That of a running trial may be replaced at any moment.
             if let Some(checkpoint) = checkpoint.filter(|_| original.end.is_some())
-                && handle.blob(checkpoint.state)?.is_none()
+                && !handle.has_blob(checkpoint.state)?
             {
                 return Err(Error::Usage(format!("the checkpoint of {id} is no longer stored")));
             }

@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use wallaby_util::atomic_file::{self, Access};
 
@@ -12,15 +12,23 @@ use wallaby_util::atomic_file::{self, Access};
 /// # Errors
 /// An I/O error, with a message that refers to `--out`.
 pub(crate) fn write_out(path: &Path, bytes: &[u8]) -> Result<(), Error> {
-    let write = |path: &Path| atomic_file::write(path, bytes, Access::Umask);
-    let written = match fs::metadata(path) {
+    stream_out(path, bytes)
+}
+
+/// [`write_out`] for content of any size.
+pub(crate) fn stream_out(path: &Path, content: impl Read) -> Result<(), Error> {
+    write_to(path, content).map_err(|source| Error::out(path, "a file to write", source))
+}
+
+pub(crate) fn write_to(path: &Path, mut content: impl Read) -> io::Result<()> {
+    let mut write = |path: &Path| atomic_file::write(path, &mut content, Access::Umask);
+    match fs::metadata(path) {
         Ok(metadata) if metadata.is_dir() => Err(ErrorKind::IsADirectory.into()),
         Ok(metadata) if metadata.is_file() => fs::canonicalize(path).and_then(|path| write(&path)),
-        Ok(_) => File::options().write(true).open(path).and_then(|mut file| file.write_all(bytes)),
+        Ok(_) => io::copy(&mut content, &mut File::options().write(true).open(path)?).map(drop),
         Err(error) if error.kind() == ErrorKind::NotFound => write(path),
         Err(error) => Err(error),
-    };
-    written.map_err(|source| Error::out(path, "a file to write", source))
+    }
 }
 
 #[cfg(test)]

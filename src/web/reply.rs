@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::service::{TemporaryDownload, TrialFile};
 use axum::Json;
 use axum::body::Body;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use schemars::{JsonSchema, SchemaGenerator};
@@ -104,8 +104,10 @@ impl Reply for TrialFile {
         binary()
     }
 
-    fn into_response(self, _: ReplyContext) -> Result<Response, Error> {
-        Ok((attachment(&self.name), self.bytes).into_response())
+    fn into_response(self, reply_context: ReplyContext) -> Result<Response, Error> {
+        let Self { name, bytes, mut content } = self;
+        let body = streamed(reply_context, move |out| io::copy(&mut content, out).map(drop));
+        Ok((attachment(&name), [(CONTENT_LENGTH, bytes)], body).into_response())
     }
 }
 
@@ -120,18 +122,32 @@ impl Reply for TemporaryDownload {
     fn into_response(self, reply_context: ReplyContext) -> Result<Response, Error> {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         let headers = attachment(&format!("{name}.tar"));
-        let (sender, chunks) = channel(4);
-        let connection = BodyWriter { sender: sender.clone(), runtime: Handle::current() };
-        std::thread::spawn(move || {
-            let sent = send(&self.path, connection);
-            drop((self, reply_context.permit));
-            if let Err(error) = sent {
-                // Aborts the response, so that the client does not take it for complete.
-                let _ = sender.blocking_send(Err(error));
-            }
+        let body = streamed(reply_context, move |out| {
+            let sent = send(&self.path, out);
+            drop(self);
+            sent
         });
-        Ok((headers, Body::new(ChannelBody(chunks))).into_response())
+        Ok((headers, body).into_response())
     }
+}
+
+/// A body that `write` fills on a thread of its own.
+fn streamed(
+    reply_context: ReplyContext,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+) -> Body {
+    let (sender, chunks) = channel(4);
+    let connection = BodyWriter { sender: sender.clone(), runtime: Handle::current() };
+    std::thread::spawn(move || {
+        let mut out = BufWriter::with_capacity(CHUNK_BYTES, connection);
+        let sent = write(&mut out).and_then(|()| out.flush());
+        drop((out, reply_context.permit));
+        if let Err(error) = sent {
+            // Aborts the response, so that the client does not take it for complete.
+            let _ = sender.blocking_send(Err(error));
+        }
+    });
+    Body::new(ChannelBody(chunks))
 }
 
 fn attachment(name: &str) -> [(HeaderName, String); 2] {
@@ -143,17 +159,15 @@ fn attachment(name: &str) -> [(HeaderName, String); 2] {
 }
 
 /// Streams a file as it is, or a folder as a tar archive.
-fn send(path: &Path, connection: BodyWriter) -> io::Result<()> {
-    let mut out = BufWriter::with_capacity(CHUNK_BYTES, connection);
+fn send(path: &Path, out: &mut dyn Write) -> io::Result<()> {
     if path.is_dir() {
         // Dropping it would write an end marker, even after an error.
-        let mut archive = ManuallyDrop::new(tar::Builder::new(&mut out));
+        let mut archive = ManuallyDrop::new(tar::Builder::new(out));
         archive.append_dir_all(path.file_name().unwrap_or_default(), path)?;
-        archive.finish()?;
+        archive.finish()
     } else {
-        io::copy(&mut File::open(path)?, &mut out)?;
+        io::copy(&mut File::open(path)?, out).map(drop)
     }
-    out.flush()
 }
 
 struct BodyWriter {

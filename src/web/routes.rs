@@ -51,9 +51,10 @@ fn queries(api: &mut Api) {
         weights.download(request.file.as_deref(), request.last)
     });
     api.handle(ListFiles, |service, (study, trial): Trial, request: FilesRequest| {
-        let files = service.stored_weights(&study, trial, request.last)?.files(request.last)?;
-        let listed = |(path, content): (String, Vec<u8>)| SavedFile { path, bytes: content.len() };
-        Ok(Json(files.into_iter().map(listed).collect::<Vec<_>>()))
+        let weights = service.stored_weights(&study, trial, request.last)?;
+        let files = weights.files(request.last)?.files.into_iter();
+        let listed = files.map(|file| SavedFile { path: file.path, bytes: file.bytes as usize });
+        Ok(Json(listed.collect::<Vec<_>>()))
     });
     api.handle(ExportTables, |service, study: Study, request| {
         service.temporary_download(&study.name(), |out| {

@@ -1,7 +1,7 @@
 //! The blob store as executors see it.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_blobs::{BlobError, BlobStore};
@@ -25,6 +25,11 @@ impl Store for Adapter {
         self.0.get(&digest).map_err(store_error)
     }
 
+    fn reader(&self, digest: Digest) -> Result<Box<dyn Read>, StoreError> {
+        self.copy_to(digest, &mut io::sink(), self.0.folder())?;
+        Ok(Box::new(self.0.reader(&digest, 0).map_err(store_error)?.0))
+    }
+
     fn copy_to(
         &self,
         digest: Digest,
@@ -38,8 +43,13 @@ impl Store for Adapter {
         self.0.put_checkpoint_bytes(state, durable).map_err(store_error)
     }
 
-    fn put_file(&self, file: File, bytes: u64, durable: bool) -> Result<Digest, StoreError> {
-        self.0.put_checkpoint(file, bytes, durable).map_err(store_error)
+    fn put_stream(
+        &self,
+        source: &mut dyn Read,
+        bytes: u64,
+        durable: bool,
+    ) -> Result<Digest, StoreError> {
+        self.0.put_checkpoint(source, bytes, durable).map_err(store_error)
     }
 
     fn open(&self, digest: Digest) -> Result<File, StoreError> {

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::fs::File;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 use wallaby_core::ids::Digest;
@@ -18,6 +18,9 @@ pub trait Store: Debug + Send + Sync {
 
     /// The verified bytes of a blob.
     fn get(&self, digest: Digest) -> Result<Vec<u8>, StoreError>;
+
+    /// Verifies a blob, then opens it as a stream.
+    fn reader(&self, digest: Digest) -> Result<Box<dyn Read>, StoreError>;
 
     /// Streams a blob to `target`, which errors call `path`. The bytes are verified only at the end:
     /// after an error, nothing that was written may be used.
@@ -39,8 +42,13 @@ pub trait Store: Debug + Send + Sync {
     /// Stores a checkpoint. A `durable` one survives a loss of power.
     fn put(&self, state: &[u8], durable: bool) -> Result<Digest, StoreError>;
 
-    /// Stores the first `bytes` bytes of a file as a checkpoint, in bounded memory.
-    fn put_file(&self, file: File, bytes: u64, durable: bool) -> Result<Digest, StoreError>;
+    /// Stores the first `bytes` bytes of `source` as a checkpoint, in bounded memory.
+    fn put_stream(
+        &self,
+        source: &mut dyn Read,
+        bytes: u64,
+        durable: bool,
+    ) -> Result<Digest, StoreError>;
 
     /// Opens a partition for random access, without verifying it.
     fn open(&self, digest: Digest) -> Result<File, StoreError>;

@@ -1,11 +1,17 @@
 //! The checkpoint of a command or function: its files and its last report, as safetensors. Equal
-//! files give equal bytes.
+//! files give equal bytes. It is written and read as a stream, so its size is not bound by memory.
 
-use crate::{Error, interrupted, is_inside};
-use safetensors::tensor::{Dtype, SafeTensors, TensorView};
+mod archive;
+mod content;
+
+pub use archive::{Archive, Moment, SavedFile};
+pub(crate) use content::{Content, Spool, Stream};
+
+use crate::{Error, interrupted};
+use safetensors::tensor::{Dtype, Metadata, TensorInfo};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
-use std::io::{self, Write};
+use std::io::Read;
 use wallaby_core::unit::Metrics;
 
 /// The one metadata key.
@@ -18,10 +24,10 @@ const OVERWRITTEN: &str = "/";
 const HEADER_BYTES_MAX: u64 = 100_000_000;
 
 /// File contents by relative path.
-pub type Files = BTreeMap<String, Vec<u8>>;
+pub(crate) type Files = BTreeMap<String, Content>;
 
 /// The files and last report of a command or function.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// Epochs reported so far.
     pub reports: u32,
@@ -37,7 +43,7 @@ pub struct Checkpoint {
     pub(crate) is_inexact: bool,
     /// The files at that report, or at the exit.
     #[serde(skip)]
-    pub files: Files,
+    pub(crate) files: Files,
     /// The versions at the last report of files that changed between it and the exit.
     #[serde(skip)]
     pub(crate) overwritten: Files,
@@ -48,121 +54,57 @@ fn unreadable(error: impl ToString) -> Error {
 }
 
 impl Checkpoint {
-    /// The bytes to store.
-    pub fn encode(&self) -> Result<Vec<u8>, Error> {
-        let mut views = BTreeMap::new();
-        for (prefix, files) in [("", &self.files), (OVERWRITTEN, &self.overwritten)] {
-            for (path, bytes) in files {
-                let view = TensorView::new(Dtype::U8, vec![bytes.len()], bytes);
-                views.insert(format!("{prefix}{path}"), view.map_err(interrupted)?);
-            }
+    /// The bytes to store, and their number.
+    pub(crate) fn stream(&self) -> Result<(Stream, u64), Error> {
+        let mut files = self.files.clone();
+        for (path, content) in &self.overwritten {
+            files.insert(format!("{OVERWRITTEN}{path}"), content.clone());
         }
-        let header = serde_json::to_string(self).map_err(interrupted)?;
-        safetensors::serialize(views, Some(HashMap::from([(KEY.to_owned(), header)])))
-            .map_err(interrupted)
+        let mut tensors = Vec::new();
+        let mut end = 0;
+        for (name, content) in &files {
+            let bytes = content.len() as usize;
+            let info = TensorInfo {
+                dtype: Dtype::U8,
+                shape: vec![bytes],
+                data_offsets: (end, end + bytes),
+            };
+            tensors.push((name.clone(), info));
+            end += bytes;
+        }
+        let own =
+            HashMap::from([(KEY.to_owned(), serde_json::to_string(self).map_err(interrupted)?)]);
+        let metadata = Metadata::new(Some(own), tensors).map_err(interrupted)?;
+        let mut json = serde_json::to_vec(&metadata).map_err(interrupted)?;
+        json.resize(json.len().next_multiple_of(8), b' ');
+        if json.len() as u64 > HEADER_BYTES_MAX {
+            let count = files.len();
+            return Err(Error::Failed(format!(
+                "$WALLABY_FOLDER has {count} files, too many to store"
+            )));
+        }
+        let header = [&(json.len() as u64).to_le_bytes()[..], &json].concat();
+        let bytes = (header.len() + end) as u64;
+        Ok((Stream::new(header, files, !self.is_inexact), bytes))
+    }
+
+    /// The bytes to store, in memory.
+    pub fn encode(&self) -> Result<Vec<u8>, Error> {
+        let mut bytes = Vec::new();
+        self.stream()?.0.read_to_end(&mut bytes).map_err(interrupted)?;
+        Ok(bytes)
+    }
+
+    pub(crate) fn without_files(&self) -> Self {
+        Self { files: Files::new(), overwritten: Files::new(), ..self.clone() }
     }
 
     /// Reads all but the files.
-    pub fn header(state: &[u8]) -> Result<Self, Error> {
-        let (_, metadata) = SafeTensors::read_metadata(state).map_err(unreadable)?;
-        Self::of_metadata(metadata.metadata().as_ref())
-    }
-
-    fn of_metadata(metadata: Option<&HashMap<String, String>>) -> Result<Self, Error> {
-        let header = metadata.and_then(|all| all.get(KEY));
-        serde_json::from_str(
-            header.ok_or_else(|| unreadable("it is not a checkpoint of user code"))?,
-        )
-        .map_err(unreadable)
-    }
-
-    /// Reads everything, and rejects paths that leave the folder.
-    pub fn decode(state: &[u8]) -> Result<Self, Error> {
-        let mut checkpoint = Self::header(state)?;
-        for (name, view) in SafeTensors::deserialize(state).map_err(unreadable)?.iter() {
-            let (files, path) = match name.strip_prefix(OVERWRITTEN) {
-                Some(path) => (&mut checkpoint.overwritten, path),
-                None => (&mut checkpoint.files, name),
-            };
-            if !is_inside(path) {
-                return Err(unreadable(format!("{path:?} is outside its folder")));
-            }
-            files.insert(path.to_owned(), view.data().to_vec());
-        }
-        Ok(checkpoint)
-    }
-
-    /// The files as they were at the last report, plus those created after it.
-    pub fn into_epoch_files(mut self) -> Files {
-        self.files.extend(self.overwritten);
-        self.files
-    }
-}
-
-/// Keeps the header of a checkpoint that is streamed into it, and discards the files. A safetensors
-/// file starts with the header's length as eight little-endian bytes, followed by the header as JSON.
-#[derive(Debug, Default)]
-pub(crate) struct HeaderReader {
-    prefix: Vec<u8>,
-}
-
-impl HeaderReader {
-    /// The length of the prefix to keep, as far as the bytes so far tell.
-    fn prefix_len(&self) -> usize {
-        let length = self.prefix.first_chunk().map_or(0, |length| u64::from_le_bytes(*length));
-        8 + length.min(HEADER_BYTES_MAX) as usize
-    }
-
-    /// What [`Checkpoint::header`] gives for the same bytes.
-    pub(crate) fn finish(self) -> Result<Checkpoint, Error> {
-        #[derive(Deserialize)]
-        struct Header {
-            #[serde(rename = "__metadata__")]
-            metadata: Option<HashMap<String, String>>,
-        }
-        let json = self.prefix.get(8..).unwrap_or_default();
-        let header: Header = serde_json::from_slice(json).map_err(unreadable)?;
-        Checkpoint::of_metadata(header.metadata.as_ref())
-    }
-}
-
-impl Write for HeaderReader {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let missing = self.prefix_len() - self.prefix.len();
-        if missing == 0 {
-            return Ok(bytes.len());
-        }
-        let kept = missing.min(bytes.len());
-        self.prefix.extend_from_slice(&bytes[..kept]);
-        Ok(kept)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+    pub fn header(state: impl Read) -> Result<Self, Error> {
+        Ok(Archive::open(state, Moment::End)?.header)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_streamed_checkpoint_leaves_only_its_header_in_memory() {
-        let checkpoint = Checkpoint {
-            reports: 3,
-            metrics: [("loss".to_owned(), 0.1 + 0.2)].into(),
-            files: [("weights".to_owned(), vec![7; 100_000])].into(),
-            ..Checkpoint::default()
-        };
-        let state = checkpoint.encode().unwrap();
-        for piece_bytes in [1, 7, 8, 9, 4096, state.len()] {
-            let mut reader = HeaderReader::default();
-            for piece in state.chunks(piece_bytes) {
-                reader.write_all(piece).unwrap();
-            }
-            assert_eq!(reader.prefix.len(), state.len() - 100_000);
-            assert_eq!(reader.finish(), Checkpoint::header(&state));
-        }
-        assert!(matches!(HeaderReader::default().finish(), Err(Error::BadCheckpoint(_))));
-    }
-}
+#[path = "checkpoint_tests.rs"]
+mod tests;

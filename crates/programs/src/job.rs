@@ -87,6 +87,8 @@ pub struct Hosting {
     pub trace: Option<fn(&str)>,
     /// Where a worker's checkpoints are staged; default: the temporary folder.
     pub scratch: Option<PathBuf>,
+    /// How many checkpoints the study may have on disk at once.
+    pub checkpoints_max: u64,
     /// The description of the data that a worker gets besides its shape; `None` for studies that
     /// predate it.
     pub dataset: Option<Json>,
@@ -145,6 +147,7 @@ impl Hosting {
         epochs: None,
         trace: None,
         scratch: None,
+        checkpoints_max: 0,
         dataset: None,
         epoch: 0,
         history: None,

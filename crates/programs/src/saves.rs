@@ -36,7 +36,7 @@ impl Saves {
     }
 }
 
-fn is_log(path: &Path) -> bool {
+pub(crate) fn is_log(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let signs = ["log", "logs", "csv", "jsonl", "tfevents", "wandb", "stdout", "stderr", "lock"];
     name.split(['.', '_', '-']).any(|part| signs.contains(&part))

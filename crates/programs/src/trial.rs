@@ -5,6 +5,9 @@ pub(crate) mod annotations;
 mod capture;
 mod restart;
 mod start;
+mod storage;
+
+pub(crate) use storage::Storage;
 
 use crate::channel::{self, Note, ProgramMessage, Sender};
 use crate::checkpoint::Checkpoint;
@@ -19,6 +22,7 @@ use rustix::process::Signal;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener;
 use std::time::{Duration, Instant};
+use storage::InMemory;
 use wallaby_core::program::{Exit, ProgramOutput};
 use wallaby_core::unit::Metrics;
 use wallaby_core::workload::ProgramKind;
@@ -29,12 +33,6 @@ pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
 /// Long trials can afford to wait longer.
 const SIGNAL_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// The checkpoint that an epoch starts from. Its files are loaded only if they are needed.
-pub(crate) struct Previous<'a> {
-    pub(crate) header: Checkpoint,
-    pub(crate) load: Box<dyn Fn() -> Result<Vec<u8>, Error> + 'a>,
-}
-
 /// Trains the epoch after `state`, of `epochs` in total.
 pub fn run_epoch(
     job: &Job<'_>,
@@ -42,36 +40,29 @@ pub fn run_epoch(
     state: Option<&[u8]>,
     epochs: u32,
 ) -> Result<(Vec<u8>, ProgramOutput), Error> {
-    let previous = match state {
-        Some(state) => {
-            let load = Box::new(|| Ok(state.to_vec()));
-            Some(Previous { header: Checkpoint::header(state)?, load })
-        }
-        None => None,
-    };
-    run_epoch_after(job, kind, previous, epochs)
+    let previous = state.map(Checkpoint::header).transpose()?;
+    let mut storage = InMemory { previous: state.unwrap_or_default(), next: Vec::new() };
+    let output = run_epoch_after(job, kind, previous.unwrap_or_default(), epochs, &mut storage)?;
+    Ok((storage.next, output))
 }
 
-/// [`run_epoch`] for a checkpoint that is not in memory.
+/// [`run_epoch`] for checkpoints of any size. `before` is the header of the one that it starts from.
 pub(crate) fn run_epoch_after(
     job: &Job<'_>,
     kind: ProgramKind,
-    previous: Option<Previous<'_>>,
+    mut before: Checkpoint,
     epochs: u32,
-) -> Result<(Vec<u8>, ProgramOutput), Error> {
+    storage: &mut dyn Storage,
+) -> Result<ProgramOutput, Error> {
     let hosting = job.hosting;
     let machine = job.hosting.machine();
-    let previous = previous.as_ref();
-    let mut before = previous.map(|previous| previous.header.clone()).unwrap_or_default();
     // It is the donor's program that has ended.
     before.has_ended &= job.donor().is_none();
     let mut output =
         ProgramOutput { holds_slot: true, resumable: job.resumes(), ..ProgramOutput::default() };
-    if let Some(previous) = previous
-        && before.has_ended
-    {
+    if before.has_ended {
         output.exit = Some(Exit { early: true, ..Exit::default() });
-        return Ok(((previous.load)()?, output));
+        return storage.keep_previous().map(|()| output);
     }
     let resident = locked(&machine.residents).remove(&hosting.slot).map(|(_, it)| it);
     let resident = resident.filter(|it| it.belongs_to(hosting) && it.epoch == before.reports);
@@ -82,7 +73,7 @@ pub(crate) fn run_epoch_after(
             Some(resident) => resident,
             None => {
                 hosting.check_code()?;
-                TrialProcess::start(job, kind, previous, epochs)?
+                TrialProcess::start(job, kind, &before, storage, epochs)?
             }
         };
         let checkpoint = trial.train(job, before, epochs, &mut output);
@@ -112,10 +103,11 @@ pub(crate) fn run_epoch_after(
         _ => None,
     };
     if output.failure.is_some() {
-        let output = ProgramOutput { holds_slot: false, ..output };
-        return Ok((Checkpoint::default().encode()?, output));
+        storage::store(job, storage, &Checkpoint::default())?;
+        return Ok(ProgramOutput { holds_slot: false, ..output });
     }
-    let (checkpoint, mut trial) = trained?;
+    let (mut checkpoint, mut trial) = trained?;
+    trial.store(job, storage, &mut checkpoint)?;
     if let Some(warning) = hosting.edit_warning() {
         trial.reports.warn(warning);
     }
@@ -123,11 +115,10 @@ pub(crate) fn run_epoch_after(
     for warning in &output.warnings {
         trial.process.output.log(format!("wallaby: {warning}\n").as_bytes());
     }
-    let state = checkpoint.encode()?;
     if !checkpoint.has_ended && checkpoint.reports < epochs {
         locked(&machine.residents).insert(hosting.slot, (Instant::now(), trial));
     }
-    Ok((state, output))
+    Ok(output)
 }
 
 #[derive(Debug)]
@@ -201,6 +192,7 @@ impl TrialProcess {
         };
         output.source_line = self.reports.take_source_line();
         if !checkpoint.has_ended && checkpoint.reports >= epochs {
+            self.process.workspace.detach(job.hosting, &mut checkpoint)?;
             checkpoint.has_ended = self.await_exit(job, epochs)?;
             if !checkpoint.has_ended && job.hosting.is_dynamic() {
                 // Its reports must not compete with the values that other trials return.
@@ -209,7 +201,7 @@ impl TrialProcess {
         }
         if checkpoint.has_ended {
             let returned = self.reports.returned()?;
-            self.add_final_files(&mut checkpoint, returned.as_ref())?;
+            self.add_final_files(job, &mut checkpoint, returned.as_ref())?;
             let pruned = self.reports.is_pruned.then_some(true);
             output.exit = Some(Exit { early: is_early, returned, pruned });
             if checkpoint.reports < epochs && !job.hosting.is_dynamic() {
@@ -353,11 +345,12 @@ impl TrialProcess {
 
     fn add_final_files(
         &self,
+        job: &Job<'_>,
         checkpoint: &mut Checkpoint,
         returned: Option<&Metrics>,
     ) -> Result<(), Error> {
-        let mut at_report =
-            std::mem::replace(&mut checkpoint.files, self.process.workspace.read_saved_files()?);
+        let mut at_report = std::mem::take(&mut checkpoint.files);
+        self.process.workspace.capture(job.hosting, checkpoint)?;
         // A different return value describes the final files, and a print is not synchronised with
         // any files.
         let matches_last_report = returned
@@ -365,7 +358,9 @@ impl TrialProcess {
             .flatten()
             .all(|(name, value)| checkpoint.metrics.get(name) == Some(value));
         if matches_last_report && self.reports.uses_channel() {
-            at_report.retain(|path, bytes| checkpoint.files.get(path) != Some(bytes));
+            at_report.retain(|path, then| {
+                !checkpoint.files.get(path).is_some_and(|now| now.equals(then))
+            });
             checkpoint.overwritten = at_report;
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Machine;
+use crate::checkpoint::{Archive, Moment};
 use std::fs;
 use wallaby_core::program::ProgramSpec;
 use wallaby_core::seed::Seed;
@@ -48,7 +49,12 @@ impl Trial {
             heartbeat,
         };
         let (state, output) = run_epoch(&job, self.kind, self.state.as_deref(), self.epochs)?;
-        Ok((Checkpoint::decode(self.state.insert(state)).unwrap(), output))
+        Ok((Checkpoint::header(&self.state.insert(state)[..]).unwrap(), output))
+    }
+
+    fn file(&self, name: &str, moment: Moment) -> Vec<u8> {
+        let archive = Archive::open(self.state.as_deref().unwrap(), moment).unwrap();
+        archive.load().unwrap().remove(name).unwrap()
     }
 
     fn loss(&mut self) -> f64 {
@@ -76,8 +82,8 @@ fn a_report_waits_for_its_files_whatever_is_printed() {
         for epoch in 1..=30 {
             let (checkpoint, output) = trial.epoch().unwrap();
             assert_eq!((checkpoint.metrics["loss"], output.warnings.len()), (epoch.into(), 0));
-            assert_eq!(checkpoint.files["a"] == b"end", epoch == 30);
-            assert_eq!(checkpoint.into_epoch_files()["a"], epoch.to_string().as_bytes());
+            assert_eq!(trial.file("a", Moment::End) == b"end", epoch == 30);
+            assert_eq!(trial.file("a", Moment::Report), epoch.to_string().as_bytes());
         }
     }
 }
@@ -107,8 +113,11 @@ fn a_restart_resumes_or_counts_the_repeated_epochs() {
         trial.config.insert("resumes".to_owned(), resumes.into());
         assert_eq!([trial.loss(), trial.loss()], [0.0, 1.0]);
         trial.hosting.machine().vacate(0);
-        let (checkpoint, output) = trial.epoch().unwrap();
-        assert_eq!((&*checkpoint.files["a"], output.repeated_epochs), (&b"012"[..], repeated));
+        let (_, output) = trial.epoch().unwrap();
+        assert_eq!(
+            (&*trial.file("a", Moment::End), output.repeated_epochs),
+            (&b"012"[..], repeated)
+        );
         assert!(
             output.warnings[0].contains("stopped while still reporting") && output.exit.is_none()
         );
@@ -159,14 +168,17 @@ fn a_cancelled_program_gets_sigterm_and_time_and_then_nothing_is_left() {
 fn a_save_in_progress_at_the_print_is_kept_whole() {
     let command =
         "exec 3> $WALLABY_FOLDER/a; echo loss: 1; sleep 0.3; echo whole >&3; exec 3>&-; sleep 1000";
-    let (checkpoint, output) = Trial::command(command, 2).epoch().unwrap();
-    assert_eq!((&*checkpoint.files["a"], output.warnings.len()), (&b"whole\n"[..], 0));
+    let mut trial = Trial::command(command, 2);
+    let (_, output) = trial.epoch().unwrap();
+    assert_eq!((&*trial.file("a", Moment::End), output.warnings.len()), (&b"whole\n"[..], 0));
 }
 
 #[test]
 fn a_save_right_after_the_print_belongs_to_that_epoch() {
     let command = "sleep 8; echo loss: 1; sleep 0.05; echo 1 > $WALLABY_FOLDER/a; sleep 1000";
-    assert_eq!(Trial::command(command, 2).epoch().unwrap().0.files["a"], b"1\n");
+    let mut trial = Trial::command(command, 2);
+    trial.epoch().unwrap();
+    assert_eq!(trial.file("a", Moment::End), b"1\n");
 }
 
 #[test]
@@ -240,5 +252,30 @@ fn a_program_that_computes_prints_or_waits_for_a_device_has_not_stalled() {
              signal.alarm(8)\nx = 1\nwhile not done: {step}\nprint('loss: 1')"
         );
         assert_eq!(with_stall(&script), Ok(1.0), "{step}");
+    }
+}
+
+#[test]
+fn large_files_that_are_overwritten_after_the_last_report_keep_both_versions() {
+    let script = "import wallaby
+def save(value):
+    for name in range(40): (wallaby.folder() / str(name)).write_bytes(bytes([value + name]) * (1 << 20))
+save(0); wallaby.report(loss=1); save(1); wallaby.report(loss=2); save(2)";
+    let mut trial = Trial::python(ProgramKind::Command, script, 2);
+    assert_eq!([trial.loss(), trial.loss()], [1.0, 2.0]);
+    for (moment, value) in [(Moment::Report, 1), (Moment::End, 2)] {
+        let files = Archive::open(trial.state.as_deref().unwrap(), moment).unwrap().load().unwrap();
+        assert!((0..40).all(|name: u8| files[&name.to_string()] == vec![value + name; 1 << 20]));
+    }
+}
+
+#[test]
+fn the_first_report_says_if_the_study_may_fill_the_disk() {
+    for (checkpoints_max, warnings) in [(1, 0), (u64::MAX, 1)] {
+        let mut trial = Trial::command("echo weights > $WALLABY_FOLDER/a; echo loss: 1", 1);
+        let scratch = Some(trial.folder.path().to_owned());
+        trial.hosting = Hosting { slots: 1, scratch, checkpoints_max, ..trial.hosting };
+        let said = trial.epoch().unwrap().1.warnings;
+        assert_eq!(said.iter().filter(|it| it.contains("GB free")).count(), warnings);
     }
 }

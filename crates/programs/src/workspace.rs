@@ -14,12 +14,13 @@
 //! A process that runs as another user may write only in `files`, `made` and `home`. Their contents
 //! are untrusted: no link is followed, and only regular files are read.
 
+mod folder;
+
 use crate::private_directory::PrivateDirectory;
 use crate::{Error, Hosting, interrupted};
-use rustix::fs::{CWD, Dir, FileType, Mode, OFlags, fstat, openat};
-use std::collections::BTreeMap;
+use rustix::fs::{CWD, Mode, OFlags, openat};
 use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::os::unix::net::UnixListener;
@@ -28,9 +29,6 @@ use wallaby_util::scratch::{Naming, ScratchFolder};
 
 /// The folders in which the process may write.
 const WRITABLE: [&str; 3] = ["files", "made", "home"];
-
-/// The files of a command or function pass through memory.
-const KEPT_BYTES_MAX: u64 = 2 << 30;
 
 /// The longest usable temporary directory: a socket's path has at most 107 bytes, and ours adds
 /// about 40.
@@ -117,15 +115,6 @@ impl Workspace {
     pub(crate) fn append_file(&self, name: &str) -> Result<(File, PathBuf), Error> {
         let path = self.made().join(name);
         Ok((File::create_new(&path).map_err(interrupted)?, path))
-    }
-
-    /// Restores a program's saved files, before it starts.
-    ///
-    /// # Errors
-    /// There is no disk space.
-    pub(crate) fn restore(&self, files: &BTreeMap<String, Vec<u8>>) -> Result<(), Error> {
-        let restore = |(path, bytes): (&String, &Vec<u8>)| write(&self.files().join(path), bytes);
-        files.iter().try_for_each(restore).map_err(interrupted)
     }
 
     /// A socket for the process, with its path.
@@ -227,17 +216,6 @@ impl Workspace {
             Err(error) => Err(save_failed(error)),
         }
     }
-
-    /// Reads the files that a program has saved, by their path in `files`.
-    ///
-    /// # Errors
-    /// They cannot be read, or are too large.
-    pub(crate) fn read_saved_files(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
-        let mut kept = BTreeMap::new();
-        let folder = open_no_follow(CWD, &self.files()).map_err(save_failed)?;
-        collect(folder, "", &mut kept, &mut 0).map_err(save_failed)?;
-        Ok(kept)
-    }
 }
 
 /// Whether a relative path stays inside its folder.
@@ -281,50 +259,10 @@ pub(crate) fn open_no_follow(folder: impl AsFd, path: &Path) -> io::Result<Owned
     Ok(openat(folder, path, flags, Mode::empty())?)
 }
 
-/// The contents of a regular file; `None` for anything else. `bytes` is the running total read so
-/// far.
-fn read(file: OwnedFd, bytes: &mut u64) -> io::Result<Option<Vec<u8>>> {
-    let file = File::from(file);
-    let metadata = file.metadata()?;
-    if !metadata.is_file() {
-        return Ok(None);
-    }
-    *bytes = bytes.saturating_add(metadata.len());
-    if *bytes > KEPT_BYTES_MAX {
-        return Err(io::Error::other("they exceed 2 GiB; keep only the newest checkpoint there"));
-    }
-    let mut content = Vec::new();
-    file.take(metadata.len()).read_to_end(&mut content)?;
-    Ok(Some(content))
-}
-
-fn collect(
-    folder: OwnedFd,
-    prefix: &str,
-    files: &mut BTreeMap<String, Vec<u8>>,
-    bytes: &mut u64,
-) -> io::Result<()> {
-    for entry in Dir::read_from(&folder)? {
-        let entry = entry?;
-        let Ok(name) = entry.file_name().to_str() else { continue };
-        if name == "." || name == ".." {
-            continue;
-        }
-        let path = format!("{prefix}{name}");
-        // It may be gone by now, or a link.
-        let Ok(opened) = open_no_follow(&folder, Path::new(name)) else { continue };
-        if FileType::from_raw_mode(fstat(&opened)?.st_mode).is_dir() {
-            collect(opened, &format!("{path}/"), files, bytes)?;
-        } else if let Some(content) = read(opened, bytes)? {
-            files.insert(path, content);
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::checkpoint::{Archive, Checkpoint, Moment};
     use std::os::unix::fs::symlink;
 
     #[test]
@@ -335,7 +273,9 @@ mod tests {
         write(&workspace.files().join("a/b"), b"kept").unwrap();
         symlink(&secret, workspace.files().join("link")).unwrap();
         symlink(workspace.path(), workspace.files().join("folder")).unwrap();
-        let kept = workspace.read_saved_files().unwrap();
+        let mut kept = Checkpoint::default();
+        workspace.capture(Hosting::NONE, &mut kept).unwrap();
+        let kept = Archive::open(&*kept.encode().unwrap(), Moment::End).unwrap().load().unwrap();
         assert_eq!(kept, [("a/b".to_owned(), b"kept".to_vec())].into());
         assert!(workspace.open_output().unwrap().is_none());
         symlink(&secret, workspace.output_path()).unwrap();

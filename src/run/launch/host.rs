@@ -94,6 +94,7 @@ impl ExecutionHost {
             machine: self.machine.clone(),
             stall: Some(Duration::from_secs(spec.budget.stall_seconds.into())),
             scratch: Some(blobs.folder().to_owned()),
+            checkpoints_max: checkpoints_max(spec, self.slots),
             dataset: facts.dataset(&creation.manifest),
             epochs: Some(spec.budget.epochs),
             ..Hosting::default()
@@ -160,4 +161,12 @@ pub(crate) fn local_execution(
     let site = ExecutionHost { memory, ..ExecutionHost::with_devices(file, devices) };
     let source = blob_restorer(file, &blobs);
     site.execution(creation, facts, blobs, source, registry)
+}
+
+/// An estimate: each trial's last checkpoint, three more for a running trial, the best one of each top
+/// trial, and the three copies in `best/`.
+fn checkpoints_max(spec: &Spec, slots: u32) -> u64 {
+    let trials = spec.trials_max();
+    let at_most = |count: u32| trials.min(count.into());
+    trials.saturating_add(3 * at_most(slots) + at_most(spec.keep.unwrap_or(1)) + 3)
 }

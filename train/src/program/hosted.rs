@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use wallaby_core::unit::{Failure, Metrics, UnitStep};
 use wallaby_executor::{Progress, TrainedModel};
-use wallaby_programs::checkpoint::Checkpoint;
+use wallaby_programs::checkpoint::{Archive, Moment};
 use wallaby_programs::executor::{Dataset, UnitData, WorkerExecutor};
 use wallaby_programs::{Error, Hosting, worker};
 
@@ -81,7 +81,8 @@ impl Predictor for WorkerPredictor {
 
 /// The files that a user's program saved in a checkpoint, by path; empty for other models.
 pub fn kept_files(state: &[u8]) -> BTreeMap<String, Vec<u8>> {
-    Checkpoint::decode(state).map(Checkpoint::into_epoch_files).unwrap_or_default()
+    let archive = Archive::open(state, Moment::Report).ok();
+    archive.and_then(|archive| archive.load().ok()).unwrap_or_default()
 }
 
 impl From<Error> for UnitError {

@@ -49,8 +49,8 @@ impl Checkpoints for CheckpointStream {
         copied.map_err(|error| Error::Storage(error.for_checkpoint(state)))
     }
 
-    fn keep(&self, file: File, bytes: u64) -> Result<Digest, Error> {
-        let stored = self.store.put_file(file, bytes, self.durable);
+    fn keep(&self, mut file: File, bytes: u64) -> Result<Digest, Error> {
+        let stored = self.store.put_stream(&mut file, bytes, self.durable);
         let digest = stored.map_err(|error| Error::Storage(error.into()))?;
         *locked(&self.kept) = Some((digest, bytes));
         Ok(digest)

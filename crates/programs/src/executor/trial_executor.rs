@@ -4,11 +4,11 @@
 //! checkpoint's header. The validation unit only returns those metrics.
 
 use super::with_job;
-use crate::checkpoint::{Checkpoint, HeaderReader};
-use crate::trial::{self, Previous};
+use crate::checkpoint::Checkpoint;
+use crate::trial::{self, Storage};
 use crate::{Error, Hosting, locked};
 use std::collections::VecDeque;
-use std::path::Path;
+use std::io::Read;
 use std::sync::Mutex;
 use wallaby_core::ids::Digest;
 use wallaby_core::program::{ProgramOutput, SCHEDULE_EPOCHS};
@@ -46,21 +46,15 @@ impl TrialExecutor {
             (None, _) => return Err(Error::Failed(format!("model.{SCHEDULE_EPOCHS} is missing"))),
         };
         let store = &**context.checkpoints;
-        let previous = match start.attempt.input {
-            Some(state) => Some(Previous {
-                header: self.header(store, state)?,
-                load: Box::new(move || {
-                    store.get(state).map_err(|error| Error::Storage(error.for_checkpoint(state)))
-                }),
-            }),
-            None => None,
-        };
-        let (checkpoint, program) =
-            with_job(&start.config, self.seed, hosting, context.progress, |job| {
-                trial::run_epoch_after(job, self.kind, previous, epochs)
-            })?;
-        let (state, bytes) = context.store_checkpoint(&checkpoint).map_err(Error::Storage)?;
-        self.remember(state, Checkpoint::header(&checkpoint)?);
+        let before = start.attempt.input.map(|state| self.header(store, state)).transpose()?;
+        let mut storage = InStore { context, kept: None };
+        let program = with_job(&start.config, self.seed, hosting, context.progress, |job| {
+            trial::run_epoch_after(job, self.kind, before.unwrap_or_default(), epochs, &mut storage)
+        })?;
+        let (state, bytes, header) = storage.kept.expect("an epoch that succeeds is stored");
+        if let Some(header) = header {
+            self.remember(state, header);
+        }
         let program = Some(Box::new(program));
         Ok(UnitOutput { state, bytes, metrics: Metrics::new(), millis: 0, program })
     }
@@ -80,10 +74,7 @@ impl TrialExecutor {
         if let Some((_, header)) = locked(&self.headers).iter().rfind(|entry| entry.0 == state) {
             return Ok(header.clone());
         }
-        let mut reader = HeaderReader::default();
-        let copied = store.copy_to(state, &mut reader, Path::new("a checkpoint's header"));
-        copied.map_err(|error| Error::Storage(error.for_checkpoint(state)))?;
-        let header = reader.finish()?;
+        let header = Checkpoint::header(open(store, state)?)?;
         self.remember(state, header.clone());
         Ok(header)
     }
@@ -94,6 +85,52 @@ impl TrialExecutor {
             headers.pop_front();
         }
         headers.push_back((state, header));
+    }
+}
+
+fn open(store: &dyn Store, state: Digest) -> Result<Box<dyn Read>, Error> {
+    store.reader(state).map_err(|error| Error::Storage(error.for_checkpoint(state)))
+}
+
+struct InStore<'a> {
+    context: &'a UnitContext<'a>,
+    /// The digest and length of the unit's result, and its header if that is new.
+    kept: Option<(Digest, u64, Option<Checkpoint>)>,
+}
+
+impl InStore<'_> {
+    fn put(
+        &mut self,
+        source: &mut dyn Read,
+        bytes: u64,
+        header: Option<Checkpoint>,
+    ) -> Result<(), Error> {
+        let stored =
+            self.context.checkpoints.put_stream(source, bytes, self.context.start.closes_epoch);
+        self.kept = Some((stored.map_err(|error| Error::Storage(error.into()))?, bytes, header));
+        Ok(())
+    }
+}
+
+impl Storage for InStore<'_> {
+    fn open_previous(&self) -> Result<Box<dyn Read + '_>, Error> {
+        let (state, _) = self.context.validated_checkpoint().map_err(Error::Storage)?;
+        open(&**self.context.checkpoints, state)
+    }
+
+    fn keep(
+        &mut self,
+        checkpoint: &Checkpoint,
+        source: &mut dyn Read,
+        bytes: u64,
+    ) -> Result<(), Error> {
+        self.put(source, bytes, Some(checkpoint.without_files()))
+    }
+
+    /// Storing it again protects it from a removal that is already on its way.
+    fn keep_previous(&mut self) -> Result<(), Error> {
+        let (state, bytes) = self.context.validated_checkpoint().map_err(Error::Storage)?;
+        self.put(&mut open(&**self.context.checkpoints, state)?, bytes, None)
     }
 }
 

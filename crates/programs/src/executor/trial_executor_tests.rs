@@ -5,7 +5,7 @@ use crate::Machine;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use wallaby_core::engine::{Start, UnitAttempt};
@@ -70,8 +70,21 @@ impl Store for CountingStore {
         Ok(Digest::of(state))
     }
 
-    fn put_file(&self, _: File, _: u64, _: bool) -> Result<Digest, StoreError> {
-        panic!("only workers store files")
+    fn put_stream(
+        &self,
+        source: &mut dyn Read,
+        _: u64,
+        durable: bool,
+    ) -> Result<Digest, StoreError> {
+        let mut state = Vec::new();
+        source.read_to_end(&mut state).unwrap();
+        self.put(&state, durable)
+    }
+
+    fn reader(&self, digest: Digest) -> Result<Box<dyn Read>, StoreError> {
+        let mut state = Vec::new();
+        self.copy_to(digest, &mut state, Path::new(""))?;
+        Ok(Box::new(std::io::Cursor::new(state)))
     }
 
     fn open(&self, _: Digest) -> Result<File, StoreError> {

@@ -51,7 +51,7 @@ impl TrialProcess {
         let metrics = self.reports.finite(metrics)?;
         let mut checkpoint = Checkpoint { reports: self.epoch, metrics, ..Checkpoint::default() };
         if self.reports.uses_channel() {
-            checkpoint.files = self.process.workspace.read_saved_files()?;
+            self.process.workspace.capture(job.hosting, &mut checkpoint)?;
             return Ok(checkpoint);
         }
         checkpoint.is_inexact = !self.capture_printed(job, &mut checkpoint)?;
@@ -73,7 +73,7 @@ impl TrialProcess {
         checkpoint: &mut Checkpoint,
     ) -> Result<bool, Error> {
         let at_print = self.stop()?;
-        checkpoint.files = self.process.workspace.read_saved_files()?;
+        self.process.workspace.capture(job.hosting, checkpoint)?;
         let before = std::mem::replace(&mut self.history.saves, at_print.clone());
         let duration = std::mem::take(&mut self.history.running);
         if self.reports.has_next() || self.reports.lags() {
@@ -99,14 +99,15 @@ impl TrialProcess {
         }
         let delay = (shortest / 4).min(SAVE_DELAY_MAX);
         let gap = if is_first { delay / 8 } else { delay };
+        self.process.workspace.detach(job.hosting, checkpoint)?;
         self.await_saves(job, at_print.clone(), delay, gap)?;
         let after = self.stop()?;
         let is_exact = !self.reports.has_next() && !self.process.is_writing(&after);
         if after == at_print || has_saved && !is_exact {
             return Ok(true);
         }
-        (checkpoint.files, self.history.saves) =
-            (self.process.workspace.read_saved_files()?, after);
+        self.process.workspace.capture(job.hosting, checkpoint)?;
+        self.history.saves = after;
         Ok(is_exact)
     }
 

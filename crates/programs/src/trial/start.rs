@@ -1,9 +1,10 @@
 //! Starts the process of a trial: its workspace, working directory, environment and command.
 
+use super::TrialProcess;
 use super::annotations::Annotator;
 use super::capture::SaveHistory;
-use super::{Previous, TrialProcess};
-use crate::checkpoint::Checkpoint;
+use super::storage::{Storage, WithHeartbeat};
+use crate::checkpoint::{Archive, Checkpoint, Moment};
 use crate::environment::{self, Variables};
 use crate::fork_server::{self, start_python};
 use crate::private_directory::PrivateDirectory;
@@ -33,24 +34,23 @@ impl TrialProcess {
     pub(super) fn start(
         job: &Job<'_>,
         kind: ProgramKind,
-        previous: Option<&Previous<'_>>,
+        before: &Checkpoint,
+        storage: &dyn Storage,
         epochs: u32,
     ) -> Result<Self, Error> {
         let hosting = job.hosting;
         let lease = hosting.machine().lease(job)?;
         let mut workspace = Workspace::new(hosting)?;
-        let resumed = previous
-            .filter(|_| job.resumes())
-            .map(|previous| Checkpoint::decode(&(previous.load)()?))
-            .transpose()?
-            .filter(|checkpoint| !checkpoint.is_inexact)
-            .unwrap_or_default();
-        workspace.restore(&resumed.files)?;
+        let epoch = if job.resumes() && !before.is_inexact { before.reports } else { 0 };
+        if epoch > 0 {
+            let source = WithHeartbeat(job, storage.open_previous()?);
+            workspace.restore(Archive::open(source, Moment::End)?)?;
+        }
         let history = SaveHistory::new(Saves::of(&workspace.files()));
         let (listener, path) = workspace.socket()?;
         let mut variables = environment::of_trial(job, &workspace, &lease);
         variables.insert("WALLABY_REPORT".into(), path.into());
-        variables.insert("WALLABY_EPOCH".into(), resumed.reports.to_string().into());
+        variables.insert("WALLABY_EPOCH".into(), epoch.to_string().into());
         variables
             .extend(job.donor().map(|donor| ("WALLABY_DONOR".into(), donor.to_string().into())));
         variables.extend(environment::rendezvous_port());
@@ -74,7 +74,7 @@ impl TrialProcess {
         process.grace = hosting.grace();
         Ok(Self {
             owner: (hosting.study(), hosting.trial),
-            epoch: resumed.reports,
+            epoch,
             is_new: true,
             started: Instant::now(),
             history,

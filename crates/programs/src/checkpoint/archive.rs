@@ -1,0 +1,101 @@
+//! Reads a stored checkpoint from front to back. The caller has verified its digest.
+
+use super::{Checkpoint, HEADER_BYTES_MAX, KEY, OVERWRITTEN, unreadable};
+use crate::{Error, is_inside};
+use safetensors::tensor::Metadata;
+use std::collections::BTreeMap;
+use std::io::{self, BufReader, ErrorKind, Read};
+
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// Which version of a program's files is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    /// As they were at the last report, plus those created after it.
+    Report,
+    /// The newest.
+    End,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SavedFile {
+    /// Relative, and inside its folder.
+    pub path: String,
+    /// From the start of the checkpoint.
+    pub offset: u64,
+    pub bytes: u64,
+}
+
+/// A checkpoint whose header has been read.
+pub struct Archive<R> {
+    pub header: Checkpoint,
+    /// By path.
+    pub files: Vec<SavedFile>,
+    source: R,
+    position: u64,
+}
+
+impl<R: Read> Archive<R> {
+    /// A safetensors file starts with the length of its JSON header, as eight little-endian bytes.
+    pub fn open(mut source: R, moment: Moment) -> Result<Self, Error> {
+        let foreign = || unreadable("it is not a checkpoint of user code");
+        let mut length = [0; 8];
+        source.read_exact(&mut length).map_err(unreadable)?;
+        let length = u64::from_le_bytes(length);
+        if length > HEADER_BYTES_MAX {
+            return Err(foreign());
+        }
+        let json = BufReader::new(source.by_ref().take(length));
+        let metadata: Metadata = serde_json::from_reader(json).map_err(unreadable)?;
+        let own = metadata.metadata().as_ref().and_then(|all| all.get(KEY)).ok_or_else(foreign)?;
+        let header = serde_json::from_str(own).map_err(unreadable)?;
+        let position = 8 + length;
+        let mut files = BTreeMap::new();
+        for (name, info) in metadata.tensors() {
+            let earlier = name.strip_prefix(OVERWRITTEN);
+            let path = earlier.unwrap_or(&name).to_owned();
+            if !is_inside(&path) {
+                return Err(unreadable(format!("{path:?} is outside its folder")));
+            }
+            let is_wanted = if earlier.is_some() {
+                moment == Moment::Report
+            } else {
+                !files.contains_key(&path)
+            };
+            if is_wanted {
+                let (start, end) = info.data_offsets;
+                let offset = position.saturating_add(start as u64);
+                files.insert(path.clone(), SavedFile { path, offset, bytes: (end - start) as u64 });
+            }
+        }
+        Ok(Self { header, files: files.into_values().collect(), source, position })
+    }
+
+    /// Passes each file to `write`, which must read it to its end.
+    pub fn unpack(
+        mut self,
+        mut write: impl FnMut(&str, &mut dyn Read) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.files.sort_by_key(|file| (file.offset, file.bytes));
+        let mut source = BufReader::with_capacity(BUFFER_BYTES, self.source);
+        for file in &self.files {
+            io::copy(&mut source.by_ref().take(file.offset - self.position), &mut io::sink())?;
+            let mut content = source.by_ref().take(file.bytes);
+            write(&file.path, &mut content)?;
+            if content.limit() > 0 {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+            self.position = file.offset + file.bytes;
+        }
+        Ok(())
+    }
+
+    /// All files in memory, by path.
+    pub fn load(self) -> io::Result<BTreeMap<String, Vec<u8>>> {
+        let mut all: BTreeMap<String, Vec<u8>> = BTreeMap::new();
+        self.unpack(|path, content| {
+            content.read_to_end(all.entry(path.to_owned()).or_default()).map(drop)
+        })?;
+        Ok(all)
+    }
+}
