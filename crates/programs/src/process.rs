@@ -27,7 +27,10 @@ use std::time::{Duration, Instant};
 use tree::Tree;
 
 pub(crate) const POLL: Duration = Duration::from_millis(100);
-const CPU_POLL: Duration = Duration::from_millis(500);
+
+/// The interval between two looks at its CPU time grows with its age, up to a twentieth of `budget.stall`.
+const CPU_POLL_MIN: Duration = Duration::from_millis(500);
+const CPU_POLL_MAX: Duration = Duration::from_secs(3);
 
 /// How long output may still arrive after the exit, through `tee` for example.
 const DRAIN: Duration = Duration::from_millis(200);
@@ -65,6 +68,8 @@ pub(crate) struct Process {
     last_output: Instant,
     last_wait: Instant,
     cpu: (Instant, u64),
+    started: Instant,
+    stall: Duration,
     spin: SpinDetector,
 }
 
@@ -147,6 +152,8 @@ impl Process {
             last_output: now,
             last_wait: now,
             cpu: (now, 0),
+            started: now,
+            stall: job.hosting.stall.unwrap_or(Duration::MAX),
             spin: SpinDetector::new(job.hosting.stall),
         }
     }
@@ -218,10 +225,12 @@ impl Process {
     }
 
     fn has_used_cpu(&mut self) -> bool {
-        if self.cpu.0.elapsed() < CPU_POLL {
+        let interval =
+            (self.started.elapsed() / 10).min(self.stall / 20).clamp(CPU_POLL_MIN, CPU_POLL_MAX);
+        if self.cpu.0.elapsed() < interval {
             return false;
         }
-        let members = self.tree.members();
+        let members = self.tree.recent_members(interval / 2);
         self.spin.observe(&members);
         let ticks = members.iter().map(|member| member.cpu_ticks + member.child_ticks).sum();
         // Where the system reports no CPU times, it counts as busy.

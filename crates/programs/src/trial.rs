@@ -33,6 +33,9 @@ pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
 /// Long trials can afford to wait longer.
 const SIGNAL_DELAY_MAX: Duration = Duration::from_secs(2);
 
+/// How late a long trial may notice a request to stop. Output and reports are noticed at once.
+const STOP_DELAY_MAX: Duration = Duration::from_millis(500);
+
 /// Trains the epoch after `state`, of `epochs` in total.
 pub fn run_epoch(
     job: &Job<'_>,
@@ -238,7 +241,8 @@ impl TrialProcess {
             }
             job.send_heartbeat(true)
                 .and(job.hosting.machine().check_terminating(Duration::ZERO))?;
-            let mut is_active = self.read_output(POLL)?;
+            let timeout = (self.started.elapsed() / 50).clamp(POLL, STOP_DELAY_MAX);
+            let mut is_active = self.read_output(timeout)?;
             if let Some((message, sender)) = channel::receive(&self.listener)? {
                 is_active = true;
                 self.handle_message(job, message, sender)?;

@@ -78,7 +78,7 @@ impl SpinDetector {
         *self = Self::new(self.limit);
     }
 
-    /// To be called about twice a second. It reads nothing until a quarter of the limit has passed.
+    /// To be called every few seconds or more often. It reads nothing until a quarter of the limit has passed.
     pub(super) fn observe(&mut self, members: &[Stat]) {
         let Some(limit) = self.limit else { return };
         if self.last_call.elapsed() > GAP_MAX {

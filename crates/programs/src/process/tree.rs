@@ -2,10 +2,13 @@
 //! known.
 
 use crate::environment::MARK;
+use crate::locked;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::DirEntryExt;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// Process ids cannot wrap around within this time.
@@ -22,6 +25,50 @@ pub(super) struct Tree {
     created: Instant,
     /// Ids with start times, so that members are still found once they are orphans.
     known: BTreeSet<(u32, u64)>,
+    /// The number of the last [`Listing`] that was searched.
+    listing: u64,
+}
+
+/// The machine's processes, listed once for all trees.
+struct Listing {
+    number: u64,
+    taken: Option<Instant>,
+    /// Ordered by key.
+    processes: Vec<Listed>,
+}
+
+static LISTING: Mutex<Listing> =
+    Mutex::new(Listing { number: 0, taken: None, processes: Vec::new() });
+
+#[derive(Clone, Copy)]
+struct Listed {
+    key: (u32, u64),
+    start_time: u64,
+    /// The number of the first listing that had it.
+    since: u64,
+}
+
+impl Listing {
+    fn refresh(&mut self, lag: Duration) {
+        if self.taken.is_some_and(|taken| taken.elapsed() < lag) {
+            return;
+        }
+        self.number += 1;
+        let process = |key: (u32, u64)| match self.processes.binary_search_by_key(&key, |it| it.key)
+        {
+            Ok(index) => Some(self.processes[index]),
+            Err(_) => Some(Listed { key, start_time: stat(key.0)?.start_time, since: self.number }),
+        };
+        self.processes = listed().filter_map(process).collect();
+        self.processes.sort_by_key(|process| process.key);
+        self.taken = Some(Instant::now());
+    }
+}
+
+/// The id of each process, with an inode number that changes if the id is used again.
+fn listed() -> impl Iterator<Item = (u32, u64)> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| Some((entry.file_name().to_str()?.parse().ok()?, entry.ino())))
 }
 
 pub(super) struct Stat {
@@ -63,7 +110,15 @@ impl Tree {
     pub(super) fn new(root: u32, folder: &Path, pipes: Vec<PathBuf>) -> Self {
         let mark = format!("{MARK}={}", folder.display()).into_bytes();
         let start_time = stat(root).map_or(0, |process| process.start_time);
-        Self { root, mark, pipes, start_time, created: Instant::now(), known: BTreeSet::new() }
+        Self {
+            root,
+            mark,
+            pipes,
+            start_time,
+            created: Instant::now(),
+            known: BTreeSet::new(),
+            listing: 0,
+        }
     }
 
     /// No member has a lower id. It spares a short trial from reading the status of every process.
@@ -75,12 +130,31 @@ impl Tree {
         if has_not_wrapped { self.root } else { 0 }
     }
 
+    /// Searches all processes of the machine.
     pub(super) fn members(&mut self) -> Vec<Stat> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let ids: Vec<u32> =
-            entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+        let ids: Vec<u32> = listed().map(|(id, _)| id).collect();
         let lowest = self.lowest_id();
-        let all = ids.into_iter().filter(|id| *id >= lowest).filter_map(stat);
+        self.members_among(ids.into_iter().filter(|id| *id >= lowest))
+    }
+
+    /// Searches only the known members and the new processes, since no other can have become a
+    /// member. It may miss one that has started within `lag`.
+    pub(super) fn recent_members(&mut self, lag: Duration) -> Vec<Stat> {
+        let mut ids: BTreeSet<u32> =
+            self.known.iter().map(|(id, _)| *id).chain([self.root]).collect();
+        let mut listing = locked(&LISTING);
+        listing.refresh(lag);
+        let is_new = |process: &&Listed| {
+            process.since > self.listing && process.start_time >= self.start_time
+        };
+        ids.extend(listing.processes.iter().filter(is_new).map(|process| process.key.0));
+        self.listing = listing.number;
+        drop(listing);
+        self.members_among(ids.into_iter())
+    }
+
+    fn members_among(&mut self, ids: impl Iterator<Item = u32>) -> Vec<Stat> {
+        let all = ids.filter_map(stat);
         let (mut members, mut others): (Vec<_>, Vec<_>) =
             all.filter(|process| process.start_time >= self.start_time).partition(|process| {
                 process.group == self.root
@@ -146,5 +220,33 @@ impl Tree {
             let _ = kill_process(stray, signal);
         }
         !members.is_empty()
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use std::os::unix::process::CommandExt;
+    use std::process::{Command, Stdio};
+
+    #[test]
+    fn the_shared_listing_finds_late_members_and_forgets_ended_ones() {
+        let start =
+            |group| Command::new("cat").stdin(Stdio::piped()).process_group(group).spawn().unwrap();
+        let mut root = start(0);
+        let mut trees = [(); 2].map(|()| Tree::new(root.id(), Path::new("none"), Vec::new()));
+        let mut expect = |ids: &[u32]| {
+            for tree in &mut trees {
+                let found = tree.recent_members(Duration::ZERO).into_iter().map(|it| it.id);
+                assert_eq!(found.collect::<BTreeSet<_>>(), ids.iter().copied().collect());
+            }
+        };
+        expect(&[root.id()]);
+        let [mut member, mut stranger] = [root.id() as i32, 0].map(start);
+        expect(&[root.id(), member.id()]);
+        root.wait().unwrap();
+        expect(&[member.id()]);
+        member.wait().and(stranger.wait()).unwrap();
+        expect(&[]);
     }
 }

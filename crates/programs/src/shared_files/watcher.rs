@@ -27,7 +27,8 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
 const FILES_MAX: usize = 10_000;
 const EVENTS_MAX: usize = 10_000;
 
-/// The counters are read this often, so that they are recent when a write comes.
+/// The counters are read this often, so that they are recent when a write comes. With more than
+/// four trials the interval grows with their number, which keeps the cost level.
 const TICK: Duration = Duration::from_millis(50);
 
 /// The thread works for at most one part in so many, after a burst.
@@ -98,7 +99,8 @@ impl Watcher {
             rested = rested.max(start) + start.elapsed() * DUTY;
             std::thread::sleep((rested - Instant::now()).saturating_sub(BURST * DUTY).min(BURST));
             if events.is_empty() {
-                let timeout = Timespec::try_from(TICK).ok();
+                let ticks = before.running().saturating_sub(3).max(1);
+                let timeout = Timespec::try_from(TICK * ticks as u32).ok();
                 // A signal only makes it return early.
                 let _ = poll(&mut [PollFd::new(&self.inotify, PollFlags::IN)], timeout.as_ref());
             }

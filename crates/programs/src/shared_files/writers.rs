@@ -41,6 +41,10 @@ impl Counters {
         Self(runs(files).into_iter().map(counter).collect())
     }
 
+    pub(super) fn running(&self) -> usize {
+        self.0.values().filter(|counter| !matches!(counter, Counter::Ended)).count()
+    }
+
     /// The run that has written at least `bytes` since `before`; `None` unless it is the only one.
     pub(super) fn writer(&self, before: &Self, bytes: u64) -> Option<u64> {
         let mut candidates = Vec::new();
