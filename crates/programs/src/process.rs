@@ -2,6 +2,7 @@
 //! Wallaby itself is killed. It is polled by the thread that runs its unit.
 
 mod cause;
+mod log;
 mod output;
 pub(crate) mod procfs;
 mod spin;
@@ -330,6 +331,7 @@ impl Drop for Process {
         {
             self.poll(None, POLL);
         }
+        self.output.end_log();
         if let Some(watchdog) = &mut self.watchdog {
             let _ = watchdog.kill().and_then(|()| watchdog.wait());
         }

@@ -2,14 +2,12 @@
 //! Each has its own pipe, so that a progress bar on one cannot end up inside a line of the other.
 
 use super::cause::Tail;
+use super::log::Log;
 use rustix::io::ioctl_fionbio;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
+use std::fs::File;
+use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read};
 use std::path::Path;
 use wallaby_printed::without_escapes;
-
-/// A trial's log is cut here.
-const LOG_BYTES_MAX: u64 = 16 << 20;
 
 /// Longer lines are logged, but not searched for metrics.
 const LINE_BYTES_MAX: usize = 1 << 20;
@@ -24,7 +22,7 @@ struct Stream {
 #[derive(Debug)]
 pub(crate) struct ProcessOutput {
     streams: [Stream; 2],
-    log: Option<File>,
+    log: Option<Log>,
     /// The file in which ranks other than 0 print, and its unfinished line.
     other_ranks: Option<(File, Vec<u8>)>,
     pub(super) tail: Tail,
@@ -55,26 +53,19 @@ impl ProcessOutput {
     }
 
     pub(crate) fn log_to(&mut self, path: Option<&Path>) {
-        self.log = path.and_then(|path| {
-            path.parent().map(fs::create_dir_all);
-            File::options().create(true).append(true).open(path).ok()
-        });
+        self.log = path.and_then(Log::open);
     }
 
     pub(crate) fn log(&mut self, bytes: &[u8]) {
-        if let Some(log) = &mut self.log
-            && let Ok(length) = log.metadata().map(|log| log.len())
-            && length < LOG_BYTES_MAX
-        {
-            // A full disk costs only the log.
-            let _ = log.write_all(bytes);
-            if length + bytes.len() as u64 >= LOG_BYTES_MAX {
-                let limit = LOG_BYTES_MAX >> 20;
-                let _ = writeln!(
-                    log,
-                    "\nwallaby: a log is limited to {limit} MiB; the rest is dropped"
-                );
-            }
+        if let Some(log) = &mut self.log {
+            log.append(bytes);
+        }
+    }
+
+    /// Writes the output that a full log has held back.
+    pub(super) fn end_log(&mut self) {
+        if let Some(log) = &mut self.log {
+            log.end();
         }
     }
 
@@ -103,6 +94,9 @@ impl ProcessOutput {
     /// Reads the available output, and returns whether there was any. `is_last` also takes
     /// unfinished lines.
     pub(super) fn read(&mut self, is_last: bool) -> bool {
+        if let Some(log) = &mut self.log {
+            log.sample_if_due();
+        }
         let mut has_read = self.read_other_ranks();
         for index in 0..self.streams.len() {
             let stream = &mut self.streams[index];
