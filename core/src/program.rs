@@ -51,6 +51,9 @@ pub struct ProgramSpec {
     /// Each trial gets a working directory of its own.
     #[n(6)]
     pub private_directory: Option<bool>,
+    /// See [`Rule::ExactResume`](crate::compat::Rule::ExactResume).
+    #[n(7)]
+    pub exact_resume: Option<bool>,
 }
 
 /// The settings of a define-by-run study.
@@ -95,6 +98,9 @@ pub struct History {
     /// The configuration of the trial whose checkpoint this one has just taken over, in a population.
     #[n(1)]
     pub donor: Option<Config>,
+    /// The [`ProgramOutput::file_order`] of the checkpoint that the unit starts from.
+    #[n(2)]
+    pub file_order: Option<Vec<u32>>,
 }
 
 /// The part of a unit's output that only commands and functions have.
@@ -124,6 +130,10 @@ pub struct ProgramOutput {
     /// The printed line that this epoch's objective was read from.
     #[n(7)]
     pub source_line: Option<String>,
+    /// The checkpoint's newest entries by modification time, as indices into its sorted paths. Files
+    /// that are written together tie in some runs only, so this is kept out of the checkpoint's hash.
+    #[n(8)]
+    pub file_order: Option<Vec<u32>>,
 }
 
 /// How a program finished.

@@ -285,6 +285,9 @@ impl Study {
         let history = History {
             metrics: previous.map(|result| result.metrics.clone()),
             donor: donor.map(|donor| donor.config.clone()),
+            file_order: trial
+                .newest()
+                .and_then(|newest| donor.unwrap_or(trial).file_orders.get(&newest.state).cloned()),
         };
         Some(history).filter(|history| *history != History::default())
     }

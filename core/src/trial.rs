@@ -146,6 +146,8 @@ pub struct Trial {
     pub(crate) kept_best: Option<Checkpoint>,
     /// Whether it is a program that can continue from a checkpoint.
     pub(crate) resumable: bool,
+    /// By checkpoint; see [`crate::program::ProgramOutput::file_order`].
+    pub(crate) file_orders: BTreeMap<Digest, Vec<u32>>,
     /// Its `best` while it is excluded.
     excluded_best: Option<Best>,
     /// The study's best checkpoint when this trial, its owner, was excluded. It is kept for an undo,
@@ -197,6 +199,7 @@ impl Trial {
             peak: None,
             kept_best: None,
             resumable: false,
+            file_orders: BTreeMap::new(),
             excluded_best: None,
             kept_for_undo: None,
             is_stopped_by_user: false,
@@ -296,6 +299,8 @@ impl Trial {
         if let Some(program) = &commit.output.program {
             (self.exit, self.resumable) = (program.exit.clone(), program.resumable);
             self.source_line.clone_from(&program.source_line);
+            self.file_orders
+                .extend(program.file_order.clone().map(|order| (commit.output.state, order)));
         }
         self.visited.push(partition);
         self.losses.push((metric("loss"), metric("rows")));

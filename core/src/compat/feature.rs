@@ -49,6 +49,7 @@ features! {
     ScreenLevels: 6, V6, "model.screen_levels";
     Steering: 6, V6, "steering a trial";
     AskAndTell: 6, V6, "a study of wallaby.optuna";
+    ExactResume: 7, V3, "resuming by step, with the whole folder";
 }
 
 impl Feature {

@@ -24,12 +24,15 @@ pub enum Rule {
     ReturnedResult,
     /// A printed metric must come from one series of lines, instead of the last similar line.
     SingleSource,
+    /// A restarted program is lined up by its steps. Its folder keeps links, empty folders and
+    /// executable bits, and a callback keeps the random generators there.
+    ExactResume,
 }
 
 use Rule::*;
 
 impl Rule {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         LossBreaksTies,
         AdaptiveSampler,
         FrontPruning,
@@ -38,6 +41,7 @@ impl Rule {
         ScaledBrackets,
         ReturnedResult,
         SingleSource,
+        ExactResume,
     ];
 
     /// What the nodes need for it.
@@ -50,6 +54,7 @@ impl Rule {
             Hypervolume => Some(Feature::Hypervolume),
             ScaledBrackets => Some(Feature::ScaledBrackets),
             SingleSource => Some(Feature::SingleSource),
+            ExactResume => Some(Feature::ExactResume),
         }
     }
 
@@ -60,6 +65,9 @@ impl Rule {
             Hypervolume => Some("this study weights its objectives at random"),
             ScaledBrackets => Some("this study fills its brackets one after another"),
             SingleSource => Some("in this study, the last of several similar lines counts"),
+            ExactResume => Some(
+                "in this study, a restarted program gets only its regular files, and repeated steps may count twice",
+            ),
             LossBreaksTies | FrontPruning | MedianOfBest | ReturnedResult => None,
         }
     }
@@ -84,6 +92,7 @@ impl Rules {
             .with(MedianOfBest, objectives == 1 && is_median && spec.dynamic().is_some())
             .with(Hypervolume, objectives == 2 && may_use_gp)
             .with(SingleSource, is_command && spec.program.is_some())
+            .with(ExactResume, spec.workload().keeps_slots())
     }
 
     /// The rules that a specification stores. See [`crate::study::Study::rules`] for a loaded study.
@@ -110,6 +119,7 @@ impl Rules {
         Self(0)
             .with(ReturnedResult, program.is_some())
             .with(SingleSource, program.is_some_and(|it| it.single_source == Some(true)))
+            .with(ExactResume, program.is_some_and(|it| it.exact_resume == Some(true)))
     }
 
     /// Writes the rules into a specification. One with parameters of its own can only be removed.
@@ -125,6 +135,7 @@ impl Rules {
         }
         if let Some(program) = &mut spec.program {
             program.single_source = flag(SingleSource);
+            program.exact_resume = flag(ExactResume);
         }
     }
 

@@ -1,10 +1,7 @@
 //! The protocol versions that a node or client speaks, and how two peers agree on one.
 //!
-//! Protocol 1 carries format 2, and protocol 2 format 3. Protocol 3 adds shards and the epoch's context
-//! for user code. Protocol 4 carries format 4, and adds the one-source rule for printed metrics and
-//! private working directories. Protocol 5 carries format 5, and adds a checksum to a node's report.
-//! Protocol 6 carries format 6. Peers announce a range and use the newest version that both speak, so
-//! a cluster can be upgraded one node at a time.
+//! `Feature` in `wallaby_core` lists what each version adds. Peers announce a range and use the newest
+//! version that both speak, so a cluster can be upgraded one node at a time.
 
 use http::HeaderMap;
 use std::fmt;
@@ -29,7 +26,7 @@ pub struct Protocols {
 
 impl Protocols {
     /// What this build implements.
-    pub const SUPPORTED: Self = Self { oldest: 1, newest: 6 };
+    pub const SUPPORTED: Self = Self { oldest: 1, newest: 7 };
 
     /// What this process announces.
     pub fn own() -> Self {

@@ -3,9 +3,11 @@
 
 mod archive;
 mod content;
+mod layout;
 
 pub use archive::{Archive, Moment, SavedFile};
 pub(crate) use content::{Content, Spool, Stream};
+pub(crate) use layout::{Layout, Link};
 
 use crate::{Error, interrupted};
 use safetensors::tensor::{Dtype, Metadata, TensorInfo};
@@ -41,6 +43,14 @@ pub struct Checkpoint {
     /// The files may not be those of the last report, so nothing resumes from them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_inexact: bool,
+    /// The names of the step counters that every report so far has raised.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) counters: Vec<String>,
+    #[serde(default, skip_serializing_if = "Layout::is_empty")]
+    pub(crate) layout: Layout,
+    /// See [`wallaby_core::program::ProgramOutput::file_order`].
+    #[serde(skip)]
+    pub(crate) file_order: Vec<u32>,
     /// The files at that report, or at the exit.
     #[serde(skip)]
     pub(crate) files: Files,

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::ids::Digest;
 use wallaby_core::models::FAMILY;
 use wallaby_core::program::{
@@ -162,6 +163,10 @@ impl Hosting {
 
     pub(crate) fn study(&self) -> u64 {
         self.project.as_ref().map_or(0, |project| project.id)
+    }
+
+    pub(crate) fn follows(&self, rule: Rule) -> bool {
+        Rules::of_program(self.spec.as_ref()).has(rule)
     }
 
     pub(crate) fn is_dynamic(&self) -> bool {

@@ -6,7 +6,7 @@ use crate::channel::{Numbers, ProgramMessage};
 use crate::{Error, Job};
 use returned::ReportedValues;
 use std::collections::BTreeSet;
-use wallaby_core::compat::{Rule, Rules};
+use wallaby_core::compat::Rule;
 use wallaby_core::unit::Metrics;
 use wallaby_printed::{Epochs, Options, Reader, frozen, single_source};
 
@@ -49,10 +49,9 @@ impl Reports {
             searched_words: searched_words(job),
             trace: hosting.trace,
         };
-        let rules = Rules::of_program(hosting.spec.as_ref());
         let mut printed = None;
         let mut caseless = None;
-        if reads_output && rules.has(Rule::SingleSource) {
+        if reads_output && hosting.follows(Rule::SingleSource) {
             printed = Some(single_source(options.clone()).map_err(Error::Misread)?);
         } else if reads_output {
             let reader = |options| frozen(options).map_err(Error::Misread);
@@ -66,7 +65,7 @@ impl Reports {
             options,
             expects_channel: false,
             has_printed_epochs: false,
-            returns_as_epoch: !rules.has(Rule::ReturnedResult),
+            returns_as_epoch: !hosting.follows(Rule::ReturnedResult),
             epochs_left: epochs,
             number: None,
             source_line: None,
@@ -124,6 +123,13 @@ impl Reports {
             }
             ProgramMessage::Report(Numbers(metrics)) => {
                 (self.printed, self.caseless) = (None, None);
+                let is_repeated = self.options.metrics.iter().any(|name| {
+                    metrics.contains_key(name) && self.channel.current.contains_key(name)
+                });
+                if is_repeated && self.options.single_epoch && self.options.resumes {
+                    self.warn("with budget.epochs = 1, the default, only the last report stores $WALLABY_FOLDER, so an \
+                         interrupted trial starts over; set budget.epochs to the number of reports".to_owned());
+                }
                 self.channel.add(metrics.clone());
                 if let Some(reported) = &mut self.reported {
                     reported.add(&metrics, &self.options);

@@ -111,6 +111,8 @@ pub(crate) fn run_epoch_after(
     }
     let (mut checkpoint, mut trial) = trained?;
     trial.store(job, storage, &mut checkpoint)?;
+    output.file_order =
+        Some(checkpoint.file_order.clone()).filter(|order| job.resumes() && order.len() > 1);
     if let Some(warning) = hosting.edit_warning() {
         trial.reports.warn(warning);
     }
@@ -181,7 +183,10 @@ impl TrialProcess {
         });
         let is_early = report.is_none() && (before.reports > 0 || self.reports.is_pruned);
         let mut checkpoint = match report {
-            Some(metrics) => Checkpoint { first_number, ..self.capture(job, metrics)? },
+            Some(metrics) => {
+                let counters = restart::counters(job, &before, &metrics);
+                Checkpoint { first_number, counters, ..self.capture(job, metrics)? }
+            }
             None if is_early => Checkpoint { has_ended: true, ..before },
             None => {
                 let metrics = self.reports.only_result().map_err(|error| {

@@ -4,7 +4,7 @@ use super::*;
 use crate::Machine;
 use crate::checkpoint::{Archive, Moment};
 use std::fs;
-use wallaby_core::program::ProgramSpec;
+use wallaby_core::program::{History, ProgramSpec};
 use wallaby_core::seed::Seed;
 use wallaby_core::value::Config;
 
@@ -39,6 +39,14 @@ impl Trial {
         trial
     }
 
+    fn resuming(script: &str, epochs: u32) -> Self {
+        let mut trial = Self::python(ProgramKind::Command, script, epochs);
+        trial.config.insert("resumes".to_owned(), true.into());
+        trial.hosting.spec =
+            Some(ProgramSpec { exact_resume: Some(true), ..ProgramSpec::default() });
+        trial
+    }
+
     /// It is cancelled once the file `stop` exists.
     fn epoch(&mut self) -> Result<(Checkpoint, ProgramOutput), Error> {
         let heartbeat = &|_| !self.folder.path().join("stop").exists();
@@ -49,6 +57,8 @@ impl Trial {
             heartbeat,
         };
         let (state, output) = run_epoch(&job, self.kind, self.state.as_deref(), self.epochs)?;
+        let file_order = output.file_order.clone();
+        self.hosting.history = Some(History { file_order, ..History::default() });
         Ok((Checkpoint::header(&self.state.insert(state)[..]).unwrap(), output))
     }
 
@@ -277,5 +287,81 @@ fn the_first_report_says_if_the_study_may_fill_the_disk() {
         trial.hosting = Hosting { slots: 1, scratch, checkpoints_max, ..trial.hosting };
         let said = trial.epoch().unwrap().1.warnings;
         assert_eq!(said.iter().filter(|it| it.contains("GB free")).count(), warnings);
+    }
+}
+
+#[test]
+fn evaluations_that_a_restart_repeats_count_once() {
+    for progress in
+        ["step=n * 500", "global_step=n, step=n % 2", "epoch=n / 2", "epoch=n // 4, step=n"]
+    {
+        let script = format!(
+            "import wallaby
+saved = wallaby.folder() / 'n'
+for n in range(int(saved.read_text()) + 1 if saved.exists() else 1, 6):
+    if n == 3: saved.write_text('3')
+    wallaby.report(loss=n, {progress})"
+        );
+        let mut trial = Trial::resuming(&script, 5);
+        for (loss, repeated) in [(1.0, 0), (2.0, 1), (3.0, 2), (4.0, 0), (5.0, 1)] {
+            let (checkpoint, output) = trial.epoch().unwrap();
+            assert_eq!(
+                (checkpoint.metrics["loss"], output.repeated_epochs),
+                (loss, repeated),
+                "{progress}"
+            );
+            assert_eq!(output.warnings, [""; 0], "{progress}");
+            trial.hosting.machine().vacate(0);
+        }
+    }
+}
+
+#[test]
+fn a_step_that_is_the_same_in_every_epoch_skips_nothing() {
+    let script = "import wallaby\nfor n in range(wallaby.context().epoch, 3): wallaby.report(loss=n, step=100)";
+    let mut trial = Trial::resuming(script, 3);
+    for loss in [0.0, 1.0, 2.0] {
+        assert_eq!(trial.loss(), loss);
+        trial.hosting.machine().vacate(0);
+    }
+}
+
+#[test]
+fn a_restored_folder_looks_the_same_to_its_program() {
+    let script = "import glob, os, time, wallaby
+seen = open(f'seen-{wallaby.context().epoch}', 'w')
+os.chdir(wallaby.folder())
+if not wallaby.context().epoch:
+    for name in 'step-900', 'warmup', 'step-1000', 'a':
+        os.makedirs(f'{name}/empty')
+        open(f'{name}/weights', 'w').write(name)
+        time.sleep(0.03)
+    os.chmod('a/weights', 0o755)
+    os.symlink('a', '.last'); os.symlink(os.path.abspath('warmup'), '.best'); os.symlink('/none', '.out')
+for key in os.path.getmtime, os.path.getctime:
+    print(sorted(glob.glob('*'), key=key), sorted(glob.glob('*/weights'), key=key), file=seen)
+print(os.readlink('.last'), open('.best/weights').read(), os.readlink('.out'), file=seen)
+print(os.listdir('a/empty'), [os.access(f'{it}/weights', os.X_OK) for it in ('a', 'warmup')], file=seen)
+seen.close()
+wallaby.report(loss=1)";
+    let mut trial = Trial::resuming(script, 4);
+    for epoch in 0..3 {
+        trial.loss();
+        trial.hosting.machine().vacate(0);
+        assert_eq!(trial.read(&format!("seen-{epoch}")), trial.read("seen-0"));
+    }
+    assert!(trial.read("seen-2").starts_with("['step-900', 'warmup', 'step-1000', 'a']"));
+}
+
+#[test]
+fn what_keeps_a_program_from_resuming_is_said() {
+    let pointer = "(wallaby.folder() / 'latest').write_text(str(wallaby.folder() / 'a'))";
+    for (line, epochs, expected) in [
+        (pointer, 2, "latest holds an absolute path"),
+        ("wallaby.report(loss=2)", 1, "starts over"),
+    ] {
+        let script = format!("import wallaby\n{line}\nwallaby.report(loss=1)");
+        let warnings = Trial::resuming(&script, epochs).epoch().unwrap().1.warnings;
+        assert!(warnings.concat().contains(expected), "{warnings:?}");
     }
 }

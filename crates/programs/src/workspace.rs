@@ -15,6 +15,7 @@
 //! are untrusted: no link is followed, and only regular files are read.
 
 mod folder;
+mod times;
 
 use crate::private_directory::PrivateDirectory;
 use crate::{Error, Hosting, interrupted};
@@ -46,6 +47,7 @@ pub(crate) struct Workspace {
     folder: ScratchFolder,
     scratch: Option<ScratchFolder>,
     user: Option<u32>,
+    times: times::Times,
     /// The working directory of the process, unless that is the project itself.
     pub(crate) private: Option<PrivateDirectory>,
 }
@@ -71,7 +73,8 @@ impl Workspace {
     fn with_scratch(hosting: &Hosting, scratch: Option<ScratchFolder>) -> Result<Self, Error> {
         let folder =
             ScratchFolder::new(&workspace_parent(), Naming::Visible).map_err(interrupted)?;
-        let workspace = Self { folder, scratch, user: hosting.user, private: None };
+        let workspace =
+            Self { folder, scratch, user: hosting.user, times: Default::default(), private: None };
         for name in WRITABLE.iter().chain(&["given"]) {
             fs::create_dir(workspace.join(name)).map_err(interrupted)?;
         }
@@ -140,7 +143,9 @@ impl Workspace {
                 share(folder, None, user)?;
             }
             lchown(self.join("socket"), Some(user), Some(user)).or_else(ignore_not_found)?;
-            WRITABLE.iter().try_for_each(|name| share(&self.join(name), Some(user), user))
+            WRITABLE.iter().try_for_each(|name| share(&self.join(name), Some(user), user))?;
+            // Changing owners has reordered the change times.
+            self.times.apply()
         };
         grant().map_err(interrupted)
     }

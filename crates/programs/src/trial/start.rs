@@ -16,6 +16,7 @@ use crate::workspace::Workspace;
 use crate::{Error, Job, interrupted, template};
 use std::path::PathBuf;
 use std::time::Instant;
+use wallaby_core::compat::Rule;
 use wallaby_core::workload::ProgramKind;
 
 /// Runs the command `$0`, and exits with 143 if the group got SIGTERM, even if the command handled it.
@@ -44,7 +45,8 @@ impl TrialProcess {
         let epoch = if job.resumes() && !before.is_inexact { before.reports } else { 0 };
         if epoch > 0 {
             let source = WithHeartbeat(job, storage.open_previous()?);
-            workspace.restore(Archive::open(source, Moment::End)?)?;
+            let order = hosting.history.as_ref().and_then(|it| it.file_order.as_deref());
+            workspace.restore(Archive::open(source, Moment::End)?, order.unwrap_or_default())?;
         }
         let history = SaveHistory::new(Saves::of(&workspace.files()));
         let (listener, path) = workspace.socket()?;
@@ -53,6 +55,9 @@ impl TrialProcess {
         variables.insert("WALLABY_EPOCH".into(), epoch.to_string().into());
         variables
             .extend(job.donor().map(|donor| ("WALLABY_DONOR".into(), donor.to_string().into())));
+        if job.resumes() && hosting.follows(Rule::ExactResume) {
+            variables.insert("WALLABY_EXACT_RESUME".into(), "1".into());
+        }
         variables.extend(environment::rendezvous_port());
         let mut reports = Reports::new(job, kind == ProgramKind::Command, epochs)?;
 

@@ -2,8 +2,12 @@
 
 use super::{SIGNAL_DELAY, TrialProcess};
 use crate::checkpoint::{Checkpoint, Content};
+use crate::saves::is_log;
 use crate::{Error, Hosting, Job, interrupted};
 use std::io::{self, Read};
+use std::path::Path;
+
+const POINTER_BYTES_MAX: usize = 1024;
 
 /// The checkpoint that one unit starts from, and the place for its next.
 pub(crate) trait Storage {
@@ -74,6 +78,14 @@ impl TrialProcess {
         if let Some(warning) = disk_warning(job.hosting, checkpoint) {
             self.reports.warn(warning);
         }
+        if job.resumes()
+            && let Some(name) = pointer_file(checkpoint, &self.process.workspace.files())
+        {
+            self.reports.warn(format!(
+                "{name} holds an absolute path into $WALLABY_FOLDER, which is elsewhere after a \
+                 restart; to resume by it, store a relative path"
+            ));
+        }
         let Some(path) = store(job, storage, checkpoint)? else { return Ok(()) };
         // A handler of SIGTERM may be saving.
         job.hosting.machine().check_terminating(SIGNAL_DELAY)?;
@@ -85,6 +97,21 @@ impl TrialProcess {
         self.process.workspace.detach(job.hosting, checkpoint)?;
         store(job, storage, checkpoint).map(drop)
     }
+}
+
+/// The name of a short file that points to another one, as `latest` or TensorFlow's `checkpoint` may.
+fn pointer_file<'a>(checkpoint: &'a Checkpoint, folder: &Path) -> Option<&'a str> {
+    let prefix = format!("{}/", folder.display());
+    let points = |(path, content): &(&String, &Content)| match content {
+        Content::Memory(bytes) if bytes.len() <= POINTER_BYTES_MAX && !is_log(Path::new(path)) => {
+            str::from_utf8(bytes).is_ok_and(|text| text.contains(&prefix))
+        }
+        _ => false,
+    };
+    // The Transformers callback rewrites this file's path after a restart.
+    let mut files =
+        checkpoint.files.iter().filter(|(path, _)| !path.ends_with("trainer_state.json"));
+    files.find(points)?.0.rsplit('/').next()
 }
 
 /// Says, at the first reports of a study, if checkpoints of this size may fill the disk.

@@ -1,13 +1,16 @@
 //! Captures and restores a program's checkpoint folder. No link in it is ever followed.
 
+use super::times::{self, Times};
 use super::{Workspace, open_no_follow, save_failed};
-use crate::checkpoint::{Archive, Checkpoint, Spool};
-use crate::{Error, Hosting, interrupted};
-use rustix::fs::{CWD, Dir};
+use crate::checkpoint::{Archive, Checkpoint, Files, Layout, Link, Spool};
+use crate::{Error, Hosting, interrupted, is_inside};
+use rustix::fs::{CWD, Dir, readlinkat};
 use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
 use std::path::Path;
+use wallaby_core::compat::Rule;
 use wallaby_core::unit::Failure;
 
 impl Workspace {
@@ -20,8 +23,17 @@ impl Workspace {
     ) -> Result<(), Error> {
         let folder = open_no_follow(CWD, &self.files()).map_err(save_failed)?;
         checkpoint.files.clear();
-        let mut walk = Walk { checkpoint, spool: self.spool(hosting) };
-        walk.add_folder(&folder.into(), "").map_err(capture_failed)
+        let root = self.files();
+        let (files, layout) = Default::default();
+        let mut walk = Walk { root: &root, files, layout, spool: self.spool(hosting) };
+        walk.add_folder(&folder.into(), "").map_err(capture_failed)?;
+        checkpoint.files = walk.files;
+        if hosting.follows(Rule::ExactResume) {
+            checkpoint.layout = walk.layout;
+        }
+        checkpoint.file_order =
+            times::order(&root, &checkpoint.layout.paths(checkpoint.files.keys()));
+        Ok(())
     }
 
     /// Makes captured files independent of what the program writes from now on.
@@ -38,16 +50,39 @@ impl Workspace {
         Spool::new(scratch.unwrap_or(self.path()).to_owned())
     }
 
-    /// Fills the folder, before the program starts.
-    pub(crate) fn restore(&self, archive: Archive<impl Read>) -> Result<(), Error> {
+    /// Fills the folder, before the program starts. `order` is the checkpoint's `file_order`.
+    pub(crate) fn restore(
+        &mut self,
+        archive: Archive<impl Read>,
+        order: &[u32],
+    ) -> Result<(), Error> {
+        let paths = archive.header.layout.paths(archive.files.iter().map(|file| &file.path));
+        if let Some(path) = paths.iter().find(|path| !is_inside(path)) {
+            return Err(Error::BadCheckpoint(format!("{path:?} is outside its folder")));
+        }
         let root = self.files();
-        let write = |path: &str, content: &mut dyn Read| {
-            let path = root.join(path);
-            fs::create_dir_all(path.parent().unwrap_or(&root))?;
-            io::copy(content, &mut File::create_new(path)?).map(drop)
-        };
-        archive.unpack(write).map_err(interrupted)
+        self.times = Times::new(&root, &paths, order);
+        unpack(archive, &root).and_then(|()| self.times.apply()).map_err(interrupted)
     }
+}
+
+/// Links come after all files and folders, so that nothing is written through one.
+fn unpack(mut archive: Archive<impl Read>, root: &Path) -> io::Result<()> {
+    let Layout { links, empty_folders, executables } = std::mem::take(&mut archive.header.layout);
+    let create_parent = |path: &str| fs::create_dir_all(root.join(path).parent().unwrap_or(root));
+    archive.unpack(|path, content| {
+        create_parent(path)?;
+        let mode = if executables.contains(path) { 0o777 } else { 0o666 };
+        let mut file =
+            File::options().write(true).create_new(true).mode(mode).open(root.join(path))?;
+        io::copy(content, &mut file).map(drop)
+    })?;
+    empty_folders.iter().try_for_each(|path| fs::create_dir_all(root.join(path)))?;
+    links.keys().try_for_each(|path| create_parent(path))?;
+    links.iter().try_for_each(|(path, link)| match link {
+        Link::Verbatim(target) => symlink(target, root.join(path)),
+        Link::InFolder(target) => symlink(root.join(target), root.join(path)),
+    })
 }
 
 /// A full disk or a lack of file descriptors is not the program's fault.
@@ -62,11 +97,21 @@ fn capture_failed(error: io::Error) -> Error {
 }
 
 struct Walk<'a> {
-    checkpoint: &'a mut Checkpoint,
+    root: &'a Path,
+    files: Files,
+    layout: Layout,
     spool: Spool,
 }
 
 impl Walk<'_> {
+    fn link(&self, folder: &File, name: &str) -> Option<Link> {
+        let target = readlinkat(folder, name, Vec::new()).ok()?.into_string().ok()?;
+        let within =
+            |root: &Path| Some(Path::new(&target).strip_prefix(root).ok()?.to_str()?.to_owned());
+        let inside = within(self.root).or_else(|| within(&self.root.canonicalize().ok()?));
+        Some(inside.map_or(Link::Verbatim(target), Link::InFolder))
+    }
+
     fn add_folder(&mut self, folder: &File, prefix: &str) -> io::Result<()> {
         for entry in Dir::read_from(folder)? {
             let entry = entry?;
@@ -75,6 +120,10 @@ impl Walk<'_> {
                 continue;
             }
             let path = format!("{prefix}{name}");
+            if let Some(link) = self.link(folder, name) {
+                self.layout.links.insert(path, link);
+                continue;
+            }
             let file = match open_no_follow(folder, Path::new(name)) {
                 Ok(opened) => File::from(opened),
                 Err(error) => match Errno::from_io_error(&error) {
@@ -87,9 +136,16 @@ impl Walk<'_> {
             };
             let metadata = file.metadata()?;
             if metadata.is_dir() {
+                let count = self.files.len();
                 self.add_folder(&file, &format!("{path}/"))?;
+                if self.files.len() == count {
+                    self.layout.empty_folders.insert(path);
+                }
             } else if metadata.is_file() {
-                self.checkpoint.files.insert(path, self.spool.add(file)?);
+                if metadata.mode() & 0o100 != 0 {
+                    self.layout.executables.insert(path.clone());
+                }
+                self.files.insert(path, self.spool.add(file)?);
             }
         }
         Ok(())

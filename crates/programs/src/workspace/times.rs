@@ -1,0 +1,65 @@
+//! Scripts find their newest checkpoint by its modification or change time, so a restored folder
+//! keeps the order of those. The times themselves are new, since the nodes' clocks may differ.
+
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
+use std::cmp::Reverse;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
+
+/// The order goes to the journal with each report. Entries near the top come first, then new ones.
+const ORDERED_MAX: usize = 256;
+
+/// A tick of the kernel's clock for files is at most 10 ms.
+const TICK_MILLIS_MAX: u32 = 12;
+
+/// The indices of `paths`, oldest first. Among equals `step-9` precedes `step-10`.
+pub(super) fn order(root: &Path, paths: &[String]) -> Vec<u32> {
+    let age = |(index, path): (usize, &String)| {
+        let modified = fs::symlink_metadata(root.join(path)).and_then(|it| it.modified()).ok();
+        (modified, path.len(), index)
+    };
+    let mut ages: Vec<_> = paths.iter().enumerate().map(age).collect();
+    ages.sort_by_cached_key(|age| (paths[age.2].matches('/').count(), Reverse(*age)));
+    ages.truncate(ORDERED_MAX);
+    ages.sort();
+    ages.into_iter().map(|(.., index)| index as u32).collect()
+}
+
+/// The entries of a restored folder, oldest first, with times that are one second apart.
+#[derive(Debug, Default)]
+pub(super) struct Times(Vec<(PathBuf, i64)>);
+
+impl Times {
+    /// What `order` lacks counts as older, and is ordered by name.
+    pub(super) fn new(root: &Path, paths: &[String], order: &[u32]) -> Self {
+        let mut all: Vec<(u32, &String)> = (0..).zip(paths).collect();
+        all.sort_by_cached_key(|(index, path)| {
+            (order.iter().position(|it| it == index), path.len())
+        });
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
+        let seconds = now - 1 - all.len() as i64..;
+        Self(all.into_iter().map(|(_, path)| root.join(path)).zip(seconds).collect())
+    }
+
+    pub(super) fn apply(&self) -> io::Result<()> {
+        let mut last_change = None;
+        for (index, (path, seconds)) in self.0.iter().enumerate() {
+            let time = Timespec { tv_sec: *seconds, tv_nsec: 0 };
+            let times = Timestamps { last_access: time, last_modification: time };
+            // The change time cannot be set, only awaited.
+            for _ in 0..TICK_MILLIS_MAX {
+                utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?;
+                let metadata = fs::symlink_metadata(path)?;
+                let change = (metadata.ctime(), metadata.ctime_nsec());
+                if last_change.replace(change) != Some(change) || index + ORDERED_MAX < self.0.len()
+                {
+                    break;
+                }
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        }
+        Ok(())
+    }
+}
