@@ -143,7 +143,7 @@ impl Machine {
     /// Terminates all processes, and waits out their grace period.
     pub fn shut_down(&self) {
         self.terminating.store(true, SeqCst);
-        let deadline = Instant::now() + locked(&self.usage).grace + Duration::from_secs(1);
+        let deadline = Instant::now() + locked(&self.usage).grace + Duration::from_secs(2);
         while !locked(&self.usage).requests.is_empty() && Instant::now() < deadline {
             for resident in std::mem::take(&mut *locked(&self.residents)) {
                 std::thread::spawn(move || drop(resident));

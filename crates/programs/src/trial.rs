@@ -33,8 +33,10 @@ pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
 /// Long trials can afford to wait longer.
 const SIGNAL_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// How late a long trial may notice a request to stop. Output and reports are noticed at once.
-const STOP_DELAY_MAX: Duration = Duration::from_millis(500);
+/// How late a long trial may notice a request to stop, which bounds the wake-ups of a node. Output
+/// and reports are noticed at once.
+const STOP_DELAY_PER_SLOT: Duration = Duration::from_millis(20);
+const STOP_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Trains the epoch after `state`, of `epochs` in total.
 pub fn run_epoch(
@@ -246,8 +248,9 @@ impl TrialProcess {
             }
             job.send_heartbeat(true)
                 .and(job.hosting.machine().check_terminating(Duration::ZERO))?;
-            let timeout = (self.started.elapsed() / 50).clamp(POLL, STOP_DELAY_MAX);
-            let mut is_active = self.read_output(timeout)?;
+            let timeout =
+                (STOP_DELAY_PER_SLOT * job.hosting.slots).min(self.started.elapsed() / 20);
+            let mut is_active = self.read_output(timeout.clamp(POLL, STOP_DELAY_MAX))?;
             if let Some((message, sender)) = channel::receive(&self.listener)? {
                 is_active = true;
                 self.handle_message(job, message, sender)?;
