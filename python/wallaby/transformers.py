@@ -42,6 +42,10 @@ class WallabyCallback(_TrainerCallback):  # type: ignore[misc]
             raise ValueError(
                 'WallabyCallback saves at each evaluation: set save_strategy to "no" or eval_strategy'
             )
+        if "WALLABY_EXACT_RESUME" in os.environ and getattr(args, "save_only_model", False):
+            raise ValueError(
+                "save_only_model=True would resume with a new optimizer and schedule: remove it, or model.resumes"
+            )
         if programs.context().epoch and state.global_step == 0:
             raise RuntimeError(
                 "this trial resumes: call trainer.train(resume_from_checkpoint=callback.checkpoint)"
