@@ -18,7 +18,7 @@ pub struct Epochs {
     pub ready: VecDeque<Metrics>,
     /// The program's own epoch number for `current`, and for each of `ready`.
     pub number: Option<f64>,
-    pub numbers: VecDeque<Option<u32>>,
+    pub numbers: VecDeque<Option<f64>>,
     /// The printed line that gave the objective of `current`, and of each of `ready`.
     pub line: Option<String>,
     pub lines: VecDeque<Option<String>>,
@@ -56,11 +56,7 @@ impl Epochs {
             }
             self.count += 1;
             let number = self.number.take().or(self.current.get("epoch").copied());
-            self.numbers.push_back(
-                number
-                    .filter(|value| value.fract() == 0.0 && *value >= 0.0)
-                    .map(|value| value as u32),
-            );
+            self.numbers.push_back(number);
             self.lines.push_back(self.line.take());
             self.ready.push_back(std::mem::take(&mut self.current));
         }

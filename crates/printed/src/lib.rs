@@ -47,6 +47,11 @@ pub fn frozen(options: Options) -> Result<Box<dyn Reader>, String> {
     Ok(Box::new(frozen_rule::MetricReader::new(options)?))
 }
 
+/// The epoch that a line states, which may be fractional.
+pub fn epoch_in(line: &str) -> Option<f64> {
+    line::ParsedLine::parse(line).epoch
+}
+
 /// A rule that turns printed lines into epochs.
 pub trait Reader: std::fmt::Debug + Send {
     fn add_line(&mut self, text: &str);

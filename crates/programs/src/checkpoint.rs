@@ -43,9 +43,9 @@ pub struct Checkpoint {
     /// The files may not be those of the last report, so nothing resumes from them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_inexact: bool,
-    /// The names of the step counters that every report so far has raised.
+    /// The step counters that every report so far has raised.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) counters: Vec<String>,
+    pub(crate) counters: Vec<Counter>,
     #[serde(default, skip_serializing_if = "Layout::is_empty")]
     pub(crate) layout: Layout,
     /// See [`wallaby_core::program::ProgramOutput::file_order`].
@@ -57,6 +57,14 @@ pub struct Checkpoint {
     /// The versions at the last report of files that changed between it and the exit.
     #[serde(skip)]
     pub(crate) overwritten: Files,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Counter {
+    pub(crate) name: String,
+    /// The step and the objective of the first report.
+    pub(crate) first: (f64, f64),
+    pub(crate) last: f64,
 }
 
 fn unreadable(error: impl ToString) -> Error {

@@ -26,7 +26,7 @@ pub(crate) struct Reports {
     returns_as_epoch: bool,
     epochs_left: u32,
     /// The program's own number for the epoch that was taken last.
-    pub(crate) number: Option<u32>,
+    pub(crate) number: Option<f64>,
     source_line: Option<String>,
     returned: Option<Metrics>,
     /// `None` for define-by-run functions, whose reports need not be the quantity that they return.
@@ -75,6 +75,10 @@ impl Reports {
             warnings: BTreeSet::new(),
             warned: BTreeSet::new(),
         })
+    }
+
+    pub(crate) fn whole_number(&self) -> Option<u32> {
+        self.number.filter(|it| it.fract() == 0.0 && *it >= 0.0).map(|it| it as u32)
     }
 
     pub(crate) fn uses_channel(&self) -> bool {

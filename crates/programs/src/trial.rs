@@ -179,14 +179,14 @@ impl TrialProcess {
     ) -> Result<Checkpoint, Error> {
         let report = self.next_new_report(job, &before, &mut output.repeated_epochs)?;
         let first_number =
-            self.reports.number.and_then(|number| number.checked_sub(before.reports));
+            self.reports.whole_number().and_then(|number| number.checked_sub(before.reports));
         let first_number = first_number.filter(|number| {
             *number <= 1 && (before.reports == 0 || before.first_number == Some(*number))
         });
         let is_early = report.is_none() && (before.reports > 0 || self.reports.is_pruned);
         let mut checkpoint = match report {
             Some(metrics) => {
-                let counters = restart::counters(job, &before, &metrics);
+                let counters = self.counters(job, &before, &metrics);
                 Checkpoint { first_number, counters, ..self.capture(job, metrics)? }
             }
             None if is_early => Checkpoint { has_ended: true, ..before },

@@ -365,3 +365,28 @@ fn what_keeps_a_program_from_resuming_is_said() {
         assert!(warnings.concat().contains(expected), "{warnings:?}");
     }
 }
+
+#[test]
+fn a_counter_that_is_not_restored_with_the_model_skips_nothing() {
+    let script = "import wallaby
+for step, n in enumerate(range(wallaby.context().epoch, 4)):
+    (wallaby.folder() / 'model').write_text(str(n))
+    wallaby.report(loss=n, step=step)";
+    let mut trial = Trial::resuming(script, 4);
+    assert_eq!([trial.loss(), trial.loss()], [0.0, 1.0]);
+    trial.hosting.machine().vacate(0);
+    let (checkpoint, output) = trial.epoch().unwrap();
+    assert!(output.warnings[0].contains("its first step again"));
+    assert_eq!([checkpoint.metrics["loss"], trial.loss()], [2.0, 3.0]);
+}
+
+#[test]
+fn printed_fractional_epochs_line_up_a_restart() {
+    let script = "import os\nfor n in range(2 if os.path.exists('again') else 1, 6): print({'loss': n, 'epoch': n / 4})";
+    let mut trial = Trial::resuming(script, 5);
+    assert_eq!([trial.loss(), trial.loss(), trial.loss()], [1.0, 2.0, 3.0]);
+    trial.hosting.machine().vacate(0);
+    fs::write(trial.folder.path().join("again"), "").unwrap();
+    let (checkpoint, output) = trial.epoch().unwrap();
+    assert_eq!((checkpoint.metrics["loss"], output.repeated_epochs), (4.0, 2));
+}

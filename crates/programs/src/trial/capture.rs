@@ -22,7 +22,7 @@ pub(super) struct SaveHistory {
     /// Running time since the last print.
     pub(super) running: Duration,
     shortest_epoch: Option<Duration>,
-    saves: Saves,
+    pub(super) saves: Saves,
     may_save: Option<bool>,
 }
 

@@ -1,7 +1,7 @@
 //! Aligns a restarted program with the epochs that are already recorded.
 
 use super::TrialProcess;
-use crate::checkpoint::Checkpoint;
+use crate::checkpoint::{Checkpoint, Counter};
 use crate::{Error, Job};
 use wallaby_core::compat::Rule;
 use wallaby_core::unit::Metrics;
@@ -12,14 +12,8 @@ const ADVICE: &str = "to resume, it must save in $WALLABY_FOLDER before each rep
 /// The metrics that may count a program's progress, in order of preference.
 const COUNTERS: [&str; 3] = ["global_step", "step", "epoch"];
 
-/// The counters that this report and all before it have raised.
-pub(super) fn counters(job: &Job<'_>, before: &Checkpoint, report: &Metrics) -> Vec<String> {
-    let has_risen = |name: &String| {
-        let value = report.get(name).filter(|value| value.is_finite());
-        value > before.metrics.get(name) && (before.reports == 0 || before.counters.contains(name))
-    };
-    let names = COUNTERS.into_iter().filter(|_| job.hosting.follows(Rule::ExactResume));
-    names.map(str::to_owned).filter(has_risen).collect()
+fn objective(job: &Job<'_>, report: &Metrics) -> Option<f64> {
+    report.get(job.hosting.metrics.first()?).copied()
 }
 
 fn differs(job: &Job<'_>, report: &Metrics, before: &Checkpoint) -> bool {
@@ -70,38 +64,62 @@ impl TrialProcess {
         Ok(report)
     }
 
-    /// The counter to line up a restarted program by, whose first report is `first`.
+    /// The value of a counter in the report that was taken last.
+    fn step(&self, name: &str, report: &Metrics) -> Option<f64> {
+        match name {
+            "epoch" => self.reports.number.filter(|epoch| epoch.is_finite()),
+            _ => report.get(name).copied().filter(|step| step.fract() == 0.0),
+        }
+    }
+
+    /// The counters that this report and all before it have raised.
+    pub(super) fn counters(
+        &self,
+        job: &Job<'_>,
+        before: &Checkpoint,
+        report: &Metrics,
+    ) -> Vec<Counter> {
+        let raised = |name: &str| {
+            let last = self.step(name, report)?;
+            let first = match before.reports {
+                0 => (last, objective(job, report)?),
+                _ => before.counters.iter().find(|it| it.name == name && it.last < last)?.first,
+            };
+            Some(Counter { name: name.to_owned(), first, last })
+        };
+        let names = COUNTERS.into_iter().filter(|_| job.hosting.follows(Rule::ExactResume));
+        names.filter_map(raised).collect()
+    }
+
+    /// The counter to line up a restarted program by, whose first report is `report`.
     fn counter<'a>(
         &mut self,
         job: &Job<'_>,
         before: &'a Checkpoint,
-        first: &Metrics,
-    ) -> Option<&'a str> {
+        report: &Metrics,
+    ) -> Option<&'a Counter> {
         // A clone may count in other steps than its donor, as with another batch size.
-        let name = before
-            .counters
-            .iter()
-            .find(|name| first.contains_key(*name))
-            .filter(|_| job.donor().is_none())?;
-        let (step, recorded) = (first[name], *before.metrics.get(name)?);
+        let mut counters = before.counters.iter().filter(|_| job.donor().is_none());
+        let (counter, step) = counters.find_map(|it| Some((it, self.step(&it.name, report)?)))?;
+        let is_ahead = step > counter.last;
+        let is_finer = counter.name != "epoch" && (is_ahead || !differs(job, report, before));
         // Whole epoch numbers also show a gap. A single one may be that of several reports, though.
-        let is_first_epoch =
-            before.reports == 1 && name != "epoch" && self.reports.number == before.first_number;
-        if self.reports.number.and(before.first_number).is_some() && !is_first_epoch {
+        if let Some((number, first)) = self.reports.whole_number().zip(before.first_number)
+            && !(before.reports == 1 && number == first && is_finer)
+        {
             return None;
         }
         let is_restored = self.epoch == before.reports;
-        if before.reports == 1 && step == recorded && differs(job, first, before) {
-            // One value does not show that the counter rises at all.
-            if is_restored && !is_first_epoch {
-                self.reports.warn(format!(
-                    "after a restart the program reported the same {name} with other values, which \
-                     count as a new epoch; {ADVICE}"
-                ));
-            }
+        let may_have_loaded =
+            is_restored && (!self.history.saves.is_empty() || before.reports == 1);
+        let (first_step, first_value) = counter.first;
+        // The program may have loaded its model, and only not its counter.
+        if may_have_loaded && step == first_step && objective(job, report) != Some(first_value) {
+            self.reports.warn(format!("after a restart the program reported its first {} again with other values, which count \
+                 as new epochs; if it has resumed, restore that counter too, and otherwise: {ADVICE}", counter.name));
             return None;
         }
-        (is_restored || step <= recorded).then_some(name)
+        (is_restored || !is_ahead).then_some(counter)
     }
 
     /// The first report beyond the recorded step, and whether the one before it has other values than
@@ -110,14 +128,14 @@ impl TrialProcess {
         &mut self,
         job: &Job<'_>,
         before: &Checkpoint,
-        counter: &str,
+        counter: &Counter,
         mut report: Option<Metrics>,
         repeated: &mut u32,
     ) -> Result<(Option<Metrics>, bool), Error> {
         let (mut last, mut is_other_run) = (None, false);
         while let Some(metrics) = &report
-            && let Some(step) = metrics.get(counter).copied()
-            && step <= before.metrics[counter]
+            && let Some(step) = self.step(&counter.name, metrics)
+            && step <= counter.last
             && last.replace(step) < Some(step)
         {
             is_other_run = differs(job, metrics, before);
@@ -131,7 +149,7 @@ impl TrialProcess {
 
     /// Uses the program's own epoch numbers to find where it has really resumed.
     fn align(&mut self, before: &Checkpoint) -> Result<(), Error> {
-        let numbers = self.reports.number.zip(before.first_number);
+        let numbers = self.reports.whole_number().zip(before.first_number);
         let Some(done) = numbers.and_then(|(number, first)| number.checked_sub(first)) else {
             return Ok(());
         };
