@@ -5,12 +5,17 @@ use crate::run::code::python_host::{HostKind, PythonHost};
 use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_core::policy::Population;
 use wallaby_core::record::{Conclusion, TrialEnd};
+use wallaby_core::spec::PolicyKind;
 use wallaby_core::study::{Phase, Study};
+use wallaby_core::trial::{EpochResult, Trial};
 use wallaby_core::unit::{Failure, RejectionKind};
 use wallaby_data::diagnostic::counted;
 use wallaby_programs::template::quoted;
 
 const GROUPS_MAX: usize = 10;
+
+/// Allows for intervals that are rounded to whole batches.
+const EQUAL_PROGRESS_MIN: f64 = 0.9;
 
 /// The number of failed trials, then a line per error. Empty if none has failed.
 pub(crate) fn failure_lines(groups: &[FailureGroup], study: &str) -> Vec<String> {
@@ -63,6 +68,7 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
         ));
     }
     lines.extend(ambiguous_ranking(study));
+    lines.extend(unequal_progress(study));
     lines.extend(exhausted_space(study));
     lines.extend(crate::report::winner::repeat_warnings(study, title));
     lines.extend(crate::report::ranking::mixed_revisions(study));
@@ -92,6 +98,32 @@ fn ambiguous_ranking(study: &Study) -> Option<String> {
          may have been read from the wrong line; set objective.pattern, and start a new run"
             .to_owned()
     })
+}
+
+/// Policies compare programs by their number of reports, which need not mean equal training.
+fn unequal_progress(study: &Study) -> Option<String> {
+    let spec = &study.creation.spec;
+    if !spec.workload().keeps_slots() || spec.search.policy == PolicyKind::None {
+        return None;
+    }
+    let progress = |result: &EpochResult| {
+        let printed = result.source_line.as_deref().and_then(wallaby_printed::epoch_in);
+        let reported = |name: &'static str| Some((name, *result.metrics.get(name)?));
+        printed
+            .map(|epoch| ("epoch", epoch))
+            .or(["epoch", "global_step", "step"].into_iter().find_map(reported))
+    };
+    let best = study.trial(study.best()?.0)?;
+    let describe = |pruned: &Trial| {
+        let last = pruned.results.last()?;
+        let (name, ours) = progress(last)?;
+        let (other, theirs) = progress(best.results.iter().find(|it| it.epoch == last.epoch)?)?;
+        (name == other && ours < theirs * EQUAL_PROGRESS_MIN).then(|| format!(
+"warning: trials were compared at unequal progress: {} was pruned at {name} {ours}, where the \
+                 best trial was at {theirs} after as many reports; report at equal progress in all trials, \
+                 with `epoch`, or set search.policy = \"none\"", pruned.id))
+    };
+    study.trials.iter().filter(|trial| trial.end == Some(TrialEnd::Stopped)).find_map(describe)
 }
 
 /// A study that had fewer configurations to try than the user asked for.

@@ -118,3 +118,22 @@ fn check_warns_of_a_boolean_that_argparse_always_reads_as_true() {
         project(command, &["search.space.x = [true, false]"], "p.add_argument('--bn', type=bool)");
     sandbox.wallaby(&["check", "study.toml"]).finish().expect(0).expect_stderr("{x:--bn}");
 }
+
+#[test]
+fn pruning_at_unequal_progress_is_said() {
+    let keys = ["search.space.x = [1, 2, 3]", "search.policy = 'halving'", "budget.epochs = 3"];
+    for (report, is_unequal) in [
+        ("print({'loss': 1 / (n * x), 'epoch': n * x / 4})", true),
+        ("import wallaby; wallaby.report(loss=1 / (n * x), step=n * x)", true),
+        ("import wallaby; wallaby.report(loss=1 / (n * x), step=n * x, epoch=n)", false),
+    ] {
+        let script = format!("x = int(sys.argv[1])\nfor n in (1, 2, 3): {report}");
+        let finished = run(&project(COMMAND, &keys, &script), "run", &[]).expect(0);
+        assert_eq!(
+            finished.err.contains("unequal progress"),
+            is_unequal,
+            "{report}: {}",
+            finished.err
+        );
+    }
+}
