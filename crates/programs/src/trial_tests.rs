@@ -371,7 +371,7 @@ fn a_counter_that_is_not_restored_with_the_model_skips_nothing() {
     let script = "import wallaby
 for step, n in enumerate(range(wallaby.context().epoch, 4)):
     (wallaby.folder() / 'model').write_text(str(n))
-    wallaby.report(loss=n, step=step)";
+    wallaby.report(loss=n, step=100 * (step + 1) + n)";
     let mut trial = Trial::resuming(script, 4);
     assert_eq!([trial.loss(), trial.loss()], [0.0, 1.0]);
     trial.hosting.machine().vacate(0);

@@ -113,8 +113,11 @@ impl TrialProcess {
         let may_have_loaded =
             is_restored && (!self.history.saves.is_empty() || before.reports == 1);
         let (first_step, first_value) = counter.first;
+        let interval = (counter.last - first_step) / f64::from((before.reports - 1).max(1));
+        let starts_over = step <= first_step + interval / 2.0;
+        let is_replay = step == first_step && objective(job, report) == Some(first_value);
         // The program may have loaded its model, and only not its counter.
-        if may_have_loaded && step == first_step && objective(job, report) != Some(first_value) {
+        if may_have_loaded && starts_over && !is_replay {
             self.reports.warn(format!("after a restart the program reported its first {} again with other values, which count \
                  as new epochs; if it has resumed, restore that counter too, and otherwise: {ADVICE}", counter.name));
             return None;
@@ -136,8 +139,11 @@ impl TrialProcess {
         while let Some(metrics) = &report
             && let Some(step) = self.step(&counter.name, metrics)
             && step <= counter.last
-            && last.replace(step) < Some(step)
         {
+            if last.replace(step) >= Some(step) {
+                self.reports.warn(format!("after a restart {} did not rise, so a report that was skipped as a repeat may have been new", counter.name));
+                break;
+            }
             is_other_run = differs(job, metrics, before);
             *repeated += 1;
             self.history.running = Default::default();
