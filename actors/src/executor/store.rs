@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_blobs::{BlobError, BlobStore};
 use wallaby_core::ids::Digest;
-use wallaby_executor::{Store, StoreError};
+use wallaby_executor::{Part, Source, Store, StoreError};
 
 /// Gives an executor access to `blobs`.
 pub fn executor_store(blobs: &Arc<BlobStore>) -> Arc<dyn Store> {
@@ -50,6 +50,25 @@ impl Store for Adapter {
         durable: bool,
     ) -> Result<Digest, StoreError> {
         self.0.put_checkpoint(source, bytes, durable).map_err(store_error)
+    }
+
+    fn put_parts(
+        &self,
+        source: &mut dyn Source,
+        parts: &[Part],
+        durable: bool,
+    ) -> Result<Digest, StoreError> {
+        self.0.put_parts(source, parts, durable).map_err(store_error)
+    }
+
+    fn has_part(&self, version: Digest) -> bool {
+        self.0.has_part(version)
+    }
+
+    fn renew(&self, digest: Digest, durable: bool) -> Result<(), StoreError> {
+        self.0.renew(&digest);
+        self.size(digest)?;
+        if durable { self.0.make_durable(&digest).map_err(store_error) } else { Ok(()) }
     }
 
     fn open(&self, digest: Digest) -> Result<File, StoreError> {

@@ -65,6 +65,11 @@ impl Chunks {
         }
     }
 
+    pub(super) fn is_retained(&self, chunks: &[Chunk]) -> bool {
+        let usage = self.usage();
+        chunks.iter().all(|chunk| usage.contains_key(&chunk.digest))
+    }
+
     fn cache(&self) -> MutexGuard<'_, Cache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -15,12 +15,14 @@ mod chunks;
 mod error;
 pub mod exchange;
 mod files;
+mod parts;
 mod quarantine;
 mod reader;
 mod recipe;
 mod scrubber;
 mod stamps;
 mod streaming;
+mod tree_hash;
 mod writer;
 
 pub(crate) use buffers::Buffer;
@@ -61,6 +63,7 @@ pub struct BlobStore {
     buffers: Arc<Buffers>,
     listener: OnceLock<LossListener>,
     quarantine: Quarantine,
+    parts: Mutex<parts::KnownParts>,
 }
 
 impl BlobStore {
@@ -89,10 +92,10 @@ impl BlobStore {
     }
 
     fn new(files: Files, chunks: Arc<Chunks>) -> Self {
-        let (incoming, in_flight, stamps, listener) = Default::default();
+        let (incoming, in_flight, stamps, listener, parts) = Default::default();
         let quarantine = Quarantine::at(files.folder());
         let buffers = Arc::new(Buffers::new(BUFFER_BYTES));
-        Self { files, chunks, incoming, in_flight, stamps, buffers, listener, quarantine }
+        Self { files, chunks, incoming, in_flight, stamps, buffers, listener, quarantine, parts }
     }
 
     /// Whether the store in `folder`, which another process may have open, has a blob.

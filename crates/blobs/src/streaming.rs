@@ -4,6 +4,7 @@
 
 use super::chunks::Pins;
 use super::recipe::{CHUNK_BYTES_MAX, Chunk, Recipe};
+use super::tree_hash::TreeHasher;
 use super::{BlobError, BlobReader, BlobStore};
 use fastcdc::v2020::StreamCDC;
 use std::collections::{BTreeSet, VecDeque};
@@ -13,7 +14,7 @@ use std::thread::ScopedJoinHandle;
 use wallaby_core::ids::Digest;
 
 /// Smaller checkpoints are one file.
-const CHUNKED_BYTES_MIN: u64 = 16 << 20;
+pub(super) const CHUNKED_BYTES_MIN: u64 = 16 << 20;
 const CHUNK_BYTES_MIN: usize = 1 << 20;
 const CHUNK_BYTES_MEAN: usize = 2 << 20;
 
@@ -22,7 +23,7 @@ const WRITES_MAX: usize = 4;
 
 const READ_BYTES: usize = 256 << 10;
 
-fn unreadable(source: io::Error) -> BlobError {
+pub(super) fn unreadable(source: io::Error) -> BlobError {
     BlobError::Storage { path: "a new checkpoint".into(), source }
 }
 
@@ -43,8 +44,19 @@ impl BlobStore {
             source.read_to_end(&mut buffer).map_err(unreadable)?;
             return self.put(buffer, durable);
         }
+        let mut hasher = TreeHasher::default();
+        let pins = self.store_chunks(source, &mut hasher, durable)?;
+        let digest = hasher.finish();
+        self.store_recipe(digest, &Recipe(pins.chunks.clone()), durable).map(|()| digest)
+    }
+
+    pub(super) fn store_chunks(
+        &self,
+        source: impl Read,
+        hasher: &mut TreeHasher,
+        durable: bool,
+    ) -> Result<Pins, BlobError> {
         let cuts = StreamCDC::new(source, CHUNK_BYTES_MIN, CHUNK_BYTES_MEAN, CHUNK_BYTES_MAX);
-        let mut hasher = blake3::Hasher::new();
         let stored = std::thread::scope(|scope| {
             let finish = |write: ScopedJoinHandle<'_, _>| {
                 write.join().expect("storing a chunk does not panic")
@@ -65,12 +77,10 @@ impl BlobStore {
                 .chain(writes.into_iter().map(finish))
                 .collect::<Result<Vec<_>, BlobError>>()
         })?;
-        let digest = Digest(*hasher.finalize().as_bytes());
-        let pins = Pins::merged(&self.chunks, stored);
-        self.store_recipe(digest, &Recipe(pins.chunks.clone()), durable).map(|()| digest)
+        Ok(Pins::merged(&self.chunks, stored))
     }
 
-    fn store_chunk(&self, data: &[u8], durable: bool) -> Result<Pins, BlobError> {
+    pub(super) fn store_chunk(&self, data: &[u8], durable: bool) -> Result<Pins, BlobError> {
         let digest = Digest::of(data);
         let pin = Pins::new(&self.chunks, vec![Chunk { digest, bytes: data.len() as u64 }]);
         match self.chunks.write(&digest, data) {
@@ -173,7 +183,7 @@ impl BlobStore {
         self.files.read_recipe(digest)
     }
 
-    fn store_recipe(
+    pub(super) fn store_recipe(
         &self,
         digest: Digest,
         recipe: &Recipe,

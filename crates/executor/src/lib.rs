@@ -7,7 +7,7 @@ mod progress;
 mod store;
 
 pub use progress::Progress;
-pub use store::{RestoreBlob, Store, StoreError};
+pub use store::{Part, RestoreBlob, Source, Store, StoreError};
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 use wallaby_core::ids::Digest;
@@ -10,6 +10,14 @@ use wallaby_core::unit::Failure;
 
 /// Restores a missing or corrupt data blob, from another node or from the data's source.
 pub type RestoreBlob = dyn Fn(Digest) -> Result<(), String> + Send + Sync;
+
+/// The bytes of a new checkpoint.
+pub trait Source: Read + Seek {}
+
+impl<T: Read + Seek> Source for T {}
+
+/// The length of a part of a checkpoint, and its version if it has one. Equal versions have equal bytes.
+pub type Part = (u64, Option<Digest>);
 
 /// Partitions, shards and checkpoints by the digest of their bytes. Every call blocks.
 pub trait Store: Debug + Send + Sync {
@@ -49,6 +57,26 @@ pub trait Store: Debug + Send + Sync {
         bytes: u64,
         durable: bool,
     ) -> Result<Digest, StoreError>;
+
+    /// Like [`Store::put_stream`], but need not read the parts that it [has](Store::has_part).
+    fn put_parts(
+        &self,
+        source: &mut dyn Source,
+        parts: &[Part],
+        durable: bool,
+    ) -> Result<Digest, StoreError> {
+        self.put_stream(source, parts.iter().map(|part| part.0).sum(), durable)
+    }
+
+    /// Whether a stored checkpoint has the part with this version.
+    fn has_part(&self, _version: Digest) -> bool {
+        false
+    }
+
+    /// Stores a checkpoint again, which protects it from a removal that is already on its way.
+    fn renew(&self, digest: Digest, durable: bool) -> Result<(), StoreError> {
+        self.put_stream(&mut self.reader(digest)?, self.size(digest)?, durable).map(drop)
+    }
 
     /// Opens a partition for random access, without verifying it.
     fn open(&self, digest: Digest) -> Result<File, StoreError>;
