@@ -34,11 +34,13 @@ pub enum Format {
     V5 = 5,
     /// Format 5 with more search settings, repeats, and the steering of single trials.
     V6 = 6,
+    /// Format 6 with snapshots of a program between two epochs.
+    V7 = 7,
 }
 
 impl Format {
     /// The newest format.
-    pub const NEWEST: Self = Self::V6;
+    pub const NEWEST: Self = Self::V7;
 
     /// The newest format that a reader of formats up to `number` understands.
     pub fn at_most(number: u16) -> Self {
@@ -47,7 +49,8 @@ impl Format {
             3 => Self::V3,
             4 => Self::V4,
             5 => Self::V5,
-            _ => Self::V6,
+            6 => Self::V6,
+            _ => Self::V7,
         }
     }
 }

@@ -31,6 +31,8 @@ mod retention;
 mod revisions;
 #[path = "engine_tests/same_trials.rs"]
 mod same_trials;
+#[path = "engine_tests/snapshots.rs"]
+mod snapshots;
 #[path = "engine_tests/steering.rs"]
 mod steering;
 #[path = "engine_tests/storage.rs"]

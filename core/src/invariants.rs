@@ -4,7 +4,7 @@
 //! the engine's decisions. Simulations check it after every step; in production the scheduler
 //! asserts it in debug builds.
 //!
-//! 1. Each (trial, epoch, partition) is committed exactly once.
+//! 1. Each (trial, epoch, partition) is committed exactly once, after any snapshots of it.
 //! 2. A trial is in at most one unit at a time, with at most one backup attempt on another node.
 //! 3. A slot runs at most one unit at a time.
 //! 4. A unit runs only where its partition is.
@@ -147,9 +147,9 @@ impl Auditor {
                 let decide = |account: &mut Account| account.decide(*epoch, *decision, seq);
                 self.accounts.change(*trial, 6, decide)?;
             }
-            Record::TrialRolledBack { trial, epoch, visited, .. } => {
+            Record::TrialRolledBack { trial, epoch, visited, snapshot, .. } => {
                 self.accounts.change(*trial, 5, |account| {
-                    account.roll_back(*epoch, *visited, seq);
+                    account.roll_back((*epoch, *visited, snapshot.unwrap_or(0)), seq);
                     Ok(())
                 })?;
             }

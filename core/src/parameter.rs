@@ -102,6 +102,8 @@ pub enum Accepts {
         /// Largest accepted number of elements.
         length: usize,
     },
+    /// `true`, `false` or this string.
+    BoolOr(&'static str),
 }
 
 impl Accepts {
@@ -109,6 +111,7 @@ impl Accepts {
     pub fn expected(&self) -> String {
         match self {
             Accepts::Bool => "true or false".to_owned(),
+            Accepts::BoolOr(word) => format!("true, false or {word:?}"),
             Accepts::Int { low, high } => format!("an integer from {low} to {high}"),
             Accepts::Float { low, high, open } => {
                 let start = if *open { "above" } else { "from" };
@@ -135,6 +138,7 @@ impl Accepts {
     pub fn contains(&self, value: &Value) -> bool {
         match self {
             Accepts::Bool => matches!(value, Value::Bool(_)),
+            Accepts::BoolOr(word) => Accepts::Bool.contains(value) || value.as_text() == Some(word),
             Accepts::Int { low, high } => {
                 value.as_i64().is_some_and(|n| (*low..=*high).contains(&n))
             }

@@ -54,6 +54,61 @@ pub struct ProgramSpec {
     /// See [`Rule::ExactResume`](crate::compat::Rule::ExactResume).
     #[n(7)]
     pub exact_resume: Option<bool>,
+    /// See [`Rule::Snapshots`](crate::compat::Rule::Snapshots).
+    #[n(8)]
+    pub snapshots: Option<bool>,
+    /// Set if epochs are marks on the program's own counter, instead of its reports.
+    #[n(9)]
+    pub progress: Option<ProgressAxis>,
+    /// The glob pattern of the file that has the metrics.
+    #[n(10)]
+    pub metrics_file: Option<String>,
+}
+
+/// A program's own measure of its progress, such as steps or tokens.
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
+pub struct ProgressAxis {
+    /// The metric that holds it.
+    #[n(0)]
+    pub name: String,
+    /// How much of it makes one epoch; finite and positive.
+    #[n(1)]
+    pub every: f64,
+}
+
+impl Eq for ProgressAxis {}
+
+impl ProgressAxis {
+    /// The progress at which an epoch ends, without the rounding error of the product.
+    pub fn mark(&self, epoch: u32) -> f64 {
+        let product = self.every * f64::from(epoch);
+        format!("{product:.13e}").parse().unwrap_or(product)
+    }
+}
+
+/// Where a restarted program continues: the value of `model.resumes`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Resume {
+    /// It starts over.
+    Never,
+    /// From its folder as of its last report or `wallaby.checkpoint()`.
+    Reported,
+    /// From its newest save.
+    Latest,
+}
+
+impl Resume {
+    pub(crate) const LATEST: &str = "latest";
+
+    /// The setting of a command's or function's configuration.
+    pub fn of(config: &Config) -> Self {
+        match config.get(RESUMES) {
+            Some(Value::Bool(true)) => Self::Reported,
+            Some(Value::Text(text)) if text == Self::LATEST => Self::Latest,
+            _ => Self::Never,
+        }
+    }
 }
 
 /// The settings of a define-by-run study.
@@ -101,6 +156,18 @@ pub struct History {
     /// The [`ProgramOutput::file_order`] of the checkpoint that the unit starts from.
     #[n(2)]
     pub file_order: Option<Vec<u32>>,
+    /// The trial must leave its slot: its process gets SIGTERM, and its save is the unit's result.
+    #[n(3)]
+    pub is_leaving: Option<bool>,
+    /// The program had exited with this checkpoint, and a user has extended its trial.
+    #[n(4)]
+    pub is_extended: Option<bool>,
+    /// A newer checkpoint was discarded because the program could not continue from it.
+    #[n(5)]
+    pub is_fallback: Option<bool>,
+    /// This epoch has been started over once, because a report seemed to be missing.
+    #[n(6)]
+    pub is_redone: Option<bool>,
 }
 
 /// The part of a unit's output that only commands and functions have.
@@ -134,6 +201,12 @@ pub struct ProgramOutput {
     /// that are written together tie in some runs only, so this is kept out of the checkpoint's hash.
     #[n(8)]
     pub file_order: Option<Vec<u32>>,
+    /// The checkpoint is a snapshot: the epoch is not over, and its unit runs again. Format 7.
+    #[n(9)]
+    pub is_snapshot: Option<bool>,
+    /// The checkpoint's files were not saved together with its metrics.
+    #[n(10)]
+    pub is_unscored: Option<bool>,
 }
 
 /// How a program finished.

@@ -143,6 +143,10 @@ pub enum Record {
         #[n(3)]
         #[serde(skip)]
         to_old_replica: Option<bool>,
+        /// The number of the snapshot in that epoch, if it resumes from one. Format 7.
+        #[n(4)]
+        #[serde(skip)]
+        snapshot: Option<u32>,
     },
     /// A trial will not run again.
     #[n(9)]

@@ -102,6 +102,11 @@ pub enum Ranking {
 }
 
 impl Spec {
+    /// The counter on which a program's epochs are marks, if the study names one.
+    pub fn progress(&self) -> Option<&crate::program::ProgressAxis> {
+        self.program.as_ref()?.progress.as_ref()
+    }
+
     /// A random search that minimises `loss` without pruning. Callers set further fields as needed.
     pub fn new(name: &str, space: Space, trials: u32, epochs: u32) -> Self {
         Self {

@@ -277,8 +277,10 @@ impl Study {
         if !self.creation.spec.workload().is_scheduled_as_program() || !trial.visited.is_empty() {
             return None;
         }
-        let donor =
-            trial.from.filter(|_| trial.results.is_empty()).and_then(|origin| self.trial(origin.0));
+        let donor = trial
+            .from
+            .filter(|_| trial.results.is_empty() && !trial.is_at_snapshot())
+            .and_then(|origin| self.trial(origin.0));
         let mut results = donor.unwrap_or(trial).results.iter().rev();
         let previous = results.find(|result| result.epoch.0 + 1 == trial.epoch.0);
         let previous = previous.filter(|_| !self.creation.spec.workload().keeps_slots());
@@ -288,6 +290,13 @@ impl Study {
             file_order: trial
                 .newest()
                 .and_then(|newest| donor.unwrap_or(trial).file_orders.get(&newest.state).cloned()),
+            is_leaving: None,
+            is_extended: trial
+                .extended_from
+                .filter(|state| trial.last_state == Some(*state))
+                .map(|_| true),
+            is_fallback: trial.has_fallen_back.then_some(true),
+            is_redone: (trial.redone_epoch == Some(trial.epoch)).then_some(true),
         };
         Some(history).filter(|history| *history != History::default())
     }

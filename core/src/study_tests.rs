@@ -43,6 +43,7 @@ fn replaying_a_journal_gives_the_expected_study() {
     assert_eq!(trial.last_state, Some(state(1, 2, 1)));
     let node = crate::ids::NodeId(1);
     let checkpoint = |epoch, visited| Checkpoint {
+        snapshot: 0,
         state: state(1, epoch, visited),
         bytes: 5,
         epoch: Epoch(epoch),

@@ -115,6 +115,7 @@ pub(crate) fn rolled_back(trial: u32, epoch: u32, visited: u32) -> Record {
         epoch: Epoch(epoch),
         visited,
         to_old_replica: None,
+        snapshot: None,
     }
 }
 

@@ -2,10 +2,13 @@
 //! records; it validates the next step but never chooses it.
 
 mod annotations;
+mod checkpoints;
 mod ranking;
 mod steering;
 
 pub(crate) use annotations::Definition;
+pub use checkpoints::Checkpoint;
+pub(crate) use checkpoints::Position;
 pub use ranking::Best;
 
 use crate::ids::{Digest, Epoch, Fence, NodeId, PartitionId, TrialId};
@@ -14,48 +17,12 @@ use crate::record::{Commit, Decision, Origin, TrialEnd};
 use crate::spec::{Objective, Spec};
 use crate::study::standings::Standing;
 use crate::trouble::{FailureCounts, Others};
-use crate::unit::{Failure, Metrics, Unit, UnitStep};
+use crate::unit::{Discard, Failure, Metrics, Unit, UnitStep};
 use crate::value::Config;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many of its newest checkpoints a trial remembers; the leader decides which of them are kept.
-const RECENT_CHECKPOINTS: usize = 8;
-
-/// A trial's checkpoint, with the progress at which it was taken.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Checkpoint {
-    /// The blob's digest.
-    pub state: Digest,
-    pub bytes: u64,
-    /// The epoch in which it was made.
-    pub epoch: Epoch,
-    /// How many partitions of that epoch it has seen.
-    pub visited: u32,
-    /// The node that produced it.
-    pub node: NodeId,
-}
-
-impl Checkpoint {
-    /// Orders a trial's checkpoints from oldest to newest.
-    pub(crate) fn progress(&self) -> (Epoch, u32) {
-        (self.epoch, self.visited)
-    }
-
-    /// The epoch and number of visited partitions at which a trial resumes from it: mid-epoch, or
-    /// at the start of the next epoch.
-    pub fn resumes_at(&self, partitions: u32) -> (Epoch, u32) {
-        if self.visited >= partitions {
-            (Epoch(self.epoch.0 + 1), 0)
-        } else {
-            (self.epoch, self.visited)
-        }
-    }
-}
-
-/// Whether the checkpoint at `index` is followed by one of a later epoch.
-fn ends_epoch(checkpoints: &[Checkpoint], index: usize) -> bool {
-    checkpoints.get(index + 1).is_some_and(|next| next.epoch > checkpoints[index].epoch)
-}
+/// A program may save and then crash at every start, so snapshots prove progress only so often.
+const RECOVERIES_MAX: u32 = 100;
 
 /// The result of one epoch of a trial.
 #[derive(Debug, Clone, PartialEq)]
@@ -148,6 +115,16 @@ pub struct Trial {
     pub(crate) resumable: bool,
     /// By checkpoint; see [`crate::program::ProgramOutput::file_order`].
     pub(crate) file_orders: BTreeMap<Digest, Vec<u32>>,
+    /// The checkpoints whose files were not saved together with their metrics.
+    unscored: BTreeSet<Digest>,
+    /// The checkpoint with which its program had exited when a user extended it.
+    pub(crate) extended_from: Option<Digest>,
+    /// Its program has rejected a checkpoint, and has stored none since.
+    pub(crate) has_fallen_back: bool,
+    /// The last epoch whose snapshots were all discarded.
+    pub(crate) redone_epoch: Option<Epoch>,
+    /// How often in this epoch a snapshot has reset its failure counts.
+    recoveries: u32,
     /// Its `best` while it is excluded.
     excluded_best: Option<Best>,
     /// The study's best checkpoint when this trial, its owner, was excluded. It is kept for an undo,
@@ -200,6 +177,11 @@ impl Trial {
             kept_best: None,
             resumable: false,
             file_orders: BTreeMap::new(),
+            unscored: BTreeSet::new(),
+            extended_from: None,
+            has_fallen_back: false,
+            redone_epoch: None,
+            recoveries: 0,
             excluded_best: None,
             kept_for_undo: None,
             is_stopped_by_user: false,
@@ -241,6 +223,11 @@ impl Trial {
     pub fn best_result(&self) -> Option<&EpochResult> {
         let best = self.best?;
         self.best_override.iter().chain(&self.results).find(|result| result.epoch == best.epoch)
+    }
+
+    /// Whether the files of its best checkpoint may hold another model than the one that was scored.
+    pub fn has_unscored_best(&self) -> bool {
+        self.best.is_some_and(|best| self.unscored.contains(&best.state))
     }
 
     /// The checkpoint that the next unit starts from; `None` for an untrained model.
@@ -285,8 +272,14 @@ impl Trial {
 
     /// Applies a result that [`Trial::rejection_reason`] accepts.
     pub(crate) fn commit(&mut self, commit: &Commit, spec: &Spec, loss_breaks_ties: bool) {
-        self.troubles.remove(&commit.unit);
-        self.failed_on.take_if(|(unit, _)| *unit == commit.unit);
+        if !commit.output.is_snapshot() {
+            self.recoveries = 0;
+            self.troubles.remove(&commit.unit);
+            self.failed_on.take_if(|(unit, _)| *unit == commit.unit);
+        } else if self.recoveries < RECOVERIES_MAX && self.last_state != Some(commit.output.state) {
+            self.recoveries += u32::from(self.troubles.remove(&commit.unit).is_some());
+        }
+        self.has_fallen_back = false;
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
         match commit.unit.step {
             UnitStep::Train(partition) => self.commit_training(partition, commit),
@@ -301,15 +294,22 @@ impl Trial {
             self.source_line.clone_from(&program.source_line);
             self.file_orders
                 .extend(program.file_order.clone().map(|order| (commit.output.state, order)));
+            self.unscored.extend(program.is_unscored.map(|_| commit.output.state));
         }
-        self.visited.push(partition);
-        self.losses.push((metric("loss"), metric("rows")));
+        let mut snapshot = 0;
+        if commit.output.is_snapshot() {
+            snapshot = self.newest().map_or(0, |newest| newest.snapshot) + 1;
+        } else {
+            self.visited.push(partition);
+            self.losses.push((metric("loss"), metric("rows")));
+        }
         self.last_state = Some(commit.output.state);
         self.checkpoints.push(Checkpoint {
             state: commit.output.state,
             bytes: commit.output.bytes,
             epoch: self.epoch,
             visited: self.visited.len() as u32,
+            snapshot,
             node: commit.slot.node,
         });
         self.trim_checkpoints();
@@ -337,65 +337,6 @@ impl Trial {
         self.rank_epoch(spec, loss_breaks_ties);
     }
 
-    /// Keeps the recent checkpoints, and the one that this epoch started from. Visits are only
-    /// known for this epoch and the previous one, so of older epochs only the final checkpoints are
-    /// useful.
-    fn trim_checkpoints(&mut self) {
-        let all = std::mem::take(&mut self.checkpoints);
-        let boundary = all.iter().rposition(|c| c.epoch < self.epoch);
-        let recent = all.len().saturating_sub(RECENT_CHECKPOINTS);
-        for (index, checkpoint) in all.iter().enumerate() {
-            let ends_epoch = ends_epoch(&all, index);
-            let is_useful = ends_epoch || checkpoint.epoch.0 + 1 >= self.epoch.0;
-            if Some(index) == boundary || (index >= recent && is_useful) {
-                self.checkpoints.push(*checkpoint);
-            } else if ends_epoch {
-                self.earlier_epochs.push(*checkpoint);
-            } else {
-                self.earlier_units.push(*checkpoint);
-            }
-        }
-        let expired = self.earlier_units.partition_point(|c| c.epoch.0 + 1 < self.epoch.0);
-        self.earlier_units.drain(..expired);
-    }
-
-    /// The checkpoints that it can roll back to besides those in `checkpoints`.
-    pub(crate) fn earlier_checkpoints(&self) -> impl Iterator<Item = &Checkpoint> {
-        self.earlier_epochs.iter().chain(&self.earlier_units)
-    }
-
-    /// The checkpoints that are always kept: the newest two, and the one that this epoch started
-    /// from.
-    pub fn needed(&self) -> impl Iterator<Item = &Checkpoint> {
-        let newest = self.checkpoints.len().saturating_sub(2);
-        let boundary = self.checkpoints.iter().rposition(|c| c.epoch < self.epoch);
-        let numbered = self.checkpoints.iter().enumerate();
-        numbered.filter(move |(at, _)| *at >= newest || Some(*at) == boundary).map(|(_, c)| c)
-    }
-
-    /// The checkpoints that outlive the trial: those that successors may start from, and its last
-    /// one in case it gets more epochs or is retried. A top trial also keeps its best one.
-    pub fn lasting(&self) -> impl Iterator<Item = &Checkpoint> {
-        let newest = self.newest().filter(|_| self.keeps_newest());
-        self.pinned.iter().chain(&self.kept_best).chain(newest)
-    }
-
-    /// The digests of [`Trial::lasting`], and the one that undoing its exclusion needs.
-    pub(crate) fn retained_states(&self) -> impl Iterator<Item = Digest> {
-        self.lasting().map(|checkpoint| checkpoint.state).chain(self.kept_for_undo)
-    }
-
-    /// Whether it has ended, and its newest checkpoint is still stored.
-    pub fn keeps_newest(&self) -> bool {
-        match self.end {
-            None => false,
-            Some(TrialEnd::Completed | TrialEnd::OutOfBudget) => true,
-            Some(_) => {
-                self.is_stopped_by_user || self.resumes_on_retry() || self.kept_best.is_some()
-            }
-        }
-    }
-
     /// Whether it has failed and can run again. A PBT successor cannot, because its starting
     /// checkpoint is gone.
     pub fn can_retry(&self) -> bool {
@@ -404,7 +345,8 @@ impl Trial {
 
     pub(crate) fn resumes_on_retry(&self) -> bool {
         let has_failed = matches!(self.end, Some(TrialEnd::Failed(_)));
-        has_failed && self.from.is_none() && self.resumable && !self.results.is_empty()
+        let has_progress = !self.results.is_empty() || self.is_at_snapshot();
+        has_failed && self.from.is_none() && self.resumable && has_progress
     }
 
     /// Runs a failed trial again.
@@ -522,7 +464,15 @@ impl Trial {
 
     /// Records a failed attempt.
     pub(crate) fn fail(&mut self, unit: Unit, fence: Fence, failure: &Failure, others: Others) {
-        self.troubles.entry(unit).or_default().add(failure, others);
+        match failure {
+            Failure::SaveDiscarded(discard, _) => {
+                self.has_fallen_back |= *discard != Discard::Unstored;
+                if *discard == Discard::Epoch {
+                    self.redone_epoch = Some(unit.epoch);
+                }
+            }
+            _ => self.troubles.entry(unit).or_default().add(failure, others),
+        }
         self.failed = self.failed.max(Some(fence));
         self.lost = (*failure == Failure::TrainerLost).then_some(fence);
     }
@@ -546,67 +496,6 @@ impl Trial {
             self.previous_epoch =
                 (std::mem::take(&mut self.visited), std::mem::take(&mut self.losses));
         }
-    }
-
-    /// Discards everything after (`epoch`, `visited`), except the best epoch, whose checkpoint is
-    /// kept separately. Of the checkpoints before that point, only the one that the epoch started
-    /// from remains.
-    pub(crate) fn roll_back(&mut self, epoch: Epoch, visited: u32) {
-        self.lost = None;
-        let kept = |c: &Checkpoint| c.progress() <= (epoch, visited);
-        self.checkpoints.retain(kept);
-        self.earlier_epochs.retain(kept);
-        self.earlier_units.retain(kept);
-        self.checkpoints.extend(self.earlier_units.pop_if(|c| c.progress() == (epoch, visited)));
-        if self.checkpoints.is_empty() {
-            self.checkpoints.extend(self.earlier_epochs.pop());
-        }
-        // It is not known here whether earlier checkpoints are still stored, except this epoch's
-        // input.
-        let last = self.checkpoints.len().saturating_sub(1);
-        let boundary = self.checkpoints.iter().rposition(|c| c.epoch < epoch);
-        let boundary = boundary.filter(|_| epoch == self.epoch);
-        let all = std::mem::take(&mut self.checkpoints);
-        for (index, checkpoint) in all.iter().enumerate() {
-            if index == last || Some(index) == boundary {
-                self.checkpoints.push(*checkpoint);
-            } else if ends_epoch(&all, index) {
-                self.earlier_epochs.push(*checkpoint);
-            } else {
-                self.earlier_units.push(*checkpoint);
-            }
-        }
-        self.last_state = self.newest().map(|checkpoint| checkpoint.state);
-        if epoch < self.epoch {
-            self.earlier_units.retain(|c| c.epoch == epoch);
-            // Further back than one epoch, only its beginning is left to roll back to.
-            (self.visited, self.losses) = std::mem::take(&mut self.previous_epoch);
-        }
-        self.epoch = epoch;
-        self.visited.truncate(visited as usize);
-        self.losses.truncate(visited as usize);
-        self.undecided = false;
-        if let Some(undone) = self.best_result().filter(|result| result.epoch >= epoch) {
-            self.best_override = Some(undone.clone());
-        }
-        self.results.retain(|result| result.epoch < epoch);
-    }
-
-    /// Whether the trial can resume in `epoch` after `visited` partitions: there is a checkpoint
-    /// with exactly that progress (or it is the very start), and the visited partitions are known.
-    pub(crate) fn can_roll_back(&self, epoch: Epoch, visited: u32, partitions: u32) -> bool {
-        let known_visits = match self.epoch.0.checked_sub(epoch.0) {
-            Some(0) => self.visited.len(),
-            Some(1) => self.previous_epoch.0.len(),
-            Some(_) => 0,
-            None => return false,
-        };
-        let matches_target = |c: &Checkpoint| {
-            c.progress() == (epoch, visited) || c.resumes_at(partitions) == (epoch, visited)
-        };
-        let is_start = (epoch, visited) == (Epoch(1), 0) && self.from.is_none();
-        let mut all = self.checkpoints.iter().chain(self.earlier_checkpoints());
-        visited as usize <= known_visits && (is_start || all.any(matches_target))
     }
 
     /// Mean loss of the visits of this epoch so far, weighted by rows.

@@ -84,6 +84,11 @@ impl UnitOutput {
         self.program.as_ref()?.failure.as_ref()
     }
 
+    /// See [`ProgramOutput::is_snapshot`].
+    pub fn is_snapshot(&self) -> bool {
+        self.program.as_ref().is_some_and(|program| program.is_snapshot.is_some())
+    }
+
     /// See [`ProgramOutput::holds_slot`].
     pub fn holds_slot(&self) -> bool {
         self.program.as_ref().is_some_and(|program| program.holds_slot)
@@ -140,6 +145,23 @@ pub enum Failure {
     /// A source file has changed since the study started.
     #[n(12)]
     CodeChanged(#[n(0)] String),
+    /// A program's newest save is not used, and its unit runs again. Format 7.
+    #[n(13)]
+    SaveDiscarded(#[n(0)] Discard, #[n(1)] String),
+}
+
+/// Which of a program's saves are given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+pub enum Discard {
+    /// One that was never stored.
+    #[n(0)]
+    Unstored,
+    /// The checkpoint that the unit started from.
+    #[n(1)]
+    Newest,
+    /// All snapshots of the current epoch.
+    #[n(2)]
+    Epoch,
 }
 
 /// Part of the stored and wire formats, and never to be reworded: a timeout has no variant of its own,
@@ -194,9 +216,10 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Diverged(detail) => write!(f, "diverged: {detail}"),
-            Failure::Refused(detail) | Failure::Misread(detail) | Failure::CodeChanged(detail) => {
-                f.write_str(detail)
-            }
+            Failure::Refused(detail)
+            | Failure::Misread(detail)
+            | Failure::CodeChanged(detail)
+            | Failure::SaveDiscarded(_, detail) => f.write_str(detail),
             Failure::Panicked(message) => write!(f, "the model panicked: {message}"),
             Failure::Program(detail) => write!(f, "its program failed: {detail}"),
             Failure::TrainerLost => f.write_str("its trainer was lost"),

@@ -3,6 +3,7 @@
 use super::{Rule, Rules};
 use crate::encoding::Format;
 use crate::engine::Event;
+use crate::program::Resume;
 use crate::record::{Creation, Record};
 use crate::spec::{Budget, PolicyKind, Spec};
 use crate::value::Value;
@@ -50,6 +51,10 @@ features! {
     Steering: 6, V6, "steering a trial";
     AskAndTell: 6, V6, "a study of wallaby.optuna";
     ExactResume: 7, V3, "resuming by step, with the whole folder";
+    Snapshots: 8, V7, "storing a program's folder between two epochs";
+    LatestSave: 8, V7, "model.resumes = \"latest\"";
+    ProgressAxis: 8, V7, "budget.progress";
+    MetricsFile: 8, V7, "objective.file";
 }
 
 impl Feature {
@@ -78,6 +83,13 @@ impl Feature {
             (Self::Ensemble, spec.average.is_some()),
             (Self::DynamicSpace, spec.dynamic().is_some()),
             (Self::PrivateDirectory, is_private),
+            (
+                Self::LatestSave,
+                spec.workload().keeps_slots()
+                    && spec.models.0.iter().any(|it| Resume::of(it) == Resume::Latest),
+            ),
+            (Self::ProgressAxis, spec.progress().is_some()),
+            (Self::MetricsFile, spec.program.as_ref().is_some_and(|it| it.metrics_file.is_some())),
             (Self::AutoPolicy, matches!(search.policy, PolicyKind::Auto { .. })),
             (Self::Guess, search.guess.is_some()),
             (Self::DynamicWarmStart, spec.dynamic().is_some() && !search.known.is_empty()),

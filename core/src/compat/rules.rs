@@ -27,12 +27,15 @@ pub enum Rule {
     /// A restarted program is lined up by its steps. Its folder keeps links, empty folders and
     /// executable bits, and a callback keeps the random generators there.
     ExactResume,
+    /// A program's folder is also stored between two epochs, and a large one while the program runs
+    /// on. A finished program can train longer, and a NaN before its first value is skipped.
+    Snapshots,
 }
 
 use Rule::*;
 
 impl Rule {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         LossBreaksTies,
         AdaptiveSampler,
         FrontPruning,
@@ -42,6 +45,7 @@ impl Rule {
         ReturnedResult,
         SingleSource,
         ExactResume,
+        Snapshots,
     ];
 
     /// What the nodes need for it.
@@ -55,6 +59,7 @@ impl Rule {
             ScaledBrackets => Some(Feature::ScaledBrackets),
             SingleSource => Some(Feature::SingleSource),
             ExactResume => Some(Feature::ExactResume),
+            Snapshots => Some(Feature::Snapshots),
         }
     }
 
@@ -68,6 +73,7 @@ impl Rule {
             ExactResume => Some(
                 "in this study, a restarted program gets only its regular files, and repeated steps may count twice",
             ),
+            Snapshots => Some("this study stores a folder only at the end of an epoch"),
             LossBreaksTies | FrontPruning | MedianOfBest | ReturnedResult => None,
         }
     }
@@ -93,6 +99,7 @@ impl Rules {
             .with(Hypervolume, objectives == 2 && may_use_gp)
             .with(SingleSource, is_command && spec.program.is_some())
             .with(ExactResume, spec.workload().keeps_slots())
+            .with(Snapshots, spec.workload().keeps_slots())
     }
 
     /// The rules that a specification stores. See [`crate::study::Study::rules`] for a loaded study.
@@ -120,6 +127,7 @@ impl Rules {
             .with(ReturnedResult, program.is_some())
             .with(SingleSource, program.is_some_and(|it| it.single_source == Some(true)))
             .with(ExactResume, program.is_some_and(|it| it.exact_resume == Some(true)))
+            .with(Snapshots, program.is_some_and(|it| it.snapshots == Some(true)))
     }
 
     /// Writes the rules into a specification. One with parameters of its own can only be removed.
@@ -136,6 +144,7 @@ impl Rules {
         if let Some(program) = &mut spec.program {
             program.single_source = flag(SingleSource);
             program.exact_resume = flag(ExactResume);
+            program.snapshots = flag(Snapshots);
         }
     }
 

@@ -29,12 +29,17 @@ impl Engine {
             self.watch_for_stalls();
         } else {
             self.stalls.end();
-            self.evict_all(None);
+            if self.is_winding_down() {
+                self.wind_down_residents();
+            } else {
+                self.evict_all(None);
+            }
             self.stop_units();
         }
         let running = self.study.phase == Phase::Running;
         let cancelled = self.control.is_cancelled() && !matches!(self.study.phase, Phase::Ended(_));
-        if (running || cancelled) && self.running.is_empty() {
+        let awaits_saves = self.is_winding_down() && self.slots_held() > 0;
+        if (running || cancelled) && self.running.is_empty() && !awaits_saves {
             self.conclude();
         }
         self.rest_if_idle();
@@ -47,6 +52,14 @@ impl Engine {
                 self.outbox.push(Command::StopUnit(attempt));
             }
         }
+    }
+
+    /// Whether a pause is pending, and nothing ends the study.
+    fn is_winding_down(&self) -> bool {
+        self.study.phase == Phase::Running
+            && self.control.is_pausing()
+            && !self.control.is_cancelled()
+            && !self.should_stop()
     }
 
     /// Whether units may start.

@@ -56,7 +56,10 @@ impl Engine {
             let is_trivial =
                 spec.workload().keeps_slots() && assignment.kind == UnitKind::Validation;
             let has_backup = self.running.backup_of(assignment.attempt.unit.trial).is_some();
+            // A snapshot ends a unit at any time, so no duration is expected of it.
+            let trial = &self.study.trials[assignment.attempt.unit.trial.0 as usize];
             spec.speculates()
+                && !(trial.is_at_snapshot() || self.saves_on_stop(trial))
                 && self.view.len() > 1
                 && !(self.is_suspect(assignment.attempt.unit.trial) || is_trivial || has_backup)
         };

@@ -178,7 +178,7 @@ impl Engine {
         let to_copy = |checkpoint: &Checkpoint, home| CheckpointToCopy {
             state: checkpoint.state,
             home,
-            durable: self.closes_epoch(checkpoint),
+            durable: self.closes_epoch(checkpoint) || checkpoint.snapshot > 0,
             only_hops: checkpoint.bytes >= LARGE_STATE_BYTES
                 && !self.closes_epoch(checkpoint)
                 && !checkpoint.visited.is_multiple_of(interval),

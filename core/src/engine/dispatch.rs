@@ -161,7 +161,10 @@ impl Engine {
             input: newest.map(|checkpoint| checkpoint.state),
         };
         let config = trial.config.clone();
-        let history = self.study.history(trial);
+        let mut history = self.study.history(trial);
+        if self.must_leave(trial, planned.slot) {
+            history.get_or_insert_default().is_leaving = Some(true);
+        }
         let revision = Some(trial.revision).filter(|revision| *revision > 1);
         let closes_epoch = trial.visited.len() + 1 == self.study.visits_per_epoch() as usize;
         let epochs = Some(self.study.epochs_of(trial));

@@ -5,8 +5,8 @@ use crate::compat::Feature;
 use crate::ids::{Digest, Epoch, SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
 use crate::record::{Pause, Record, TrialEnd};
-use crate::trial::{Checkpoint, Trial};
-use crate::unit::Failure;
+use crate::trial::{Checkpoint, Position, Trial};
+use crate::unit::{Discard, Failure};
 use std::collections::BTreeSet;
 
 impl Engine {
@@ -49,8 +49,12 @@ impl Engine {
         }
     }
 
-    /// The newest checkpoint that `trial` can resume from, other than `except`.
-    fn newest_available(&self, trial: &Trial, except: Option<Digest>) -> Option<Checkpoint> {
+    /// The newest checkpoint that `trial` can resume from, among the wanted ones.
+    fn newest_available(
+        &self,
+        trial: &Trial,
+        is_wanted: impl Fn(&Checkpoint) -> bool,
+    ) -> Option<Checkpoint> {
         let needed: BTreeSet<Digest> = trial.needed().map(|c| c.state).collect();
         let is_available = |c: &&Checkpoint| {
             // A checkpoint that may have been released counts only if a copy is known. Where nodes
@@ -62,23 +66,34 @@ impl Engine {
             exists && is_reachable && self.checkpoints.is_kept(&c.state)
         };
         let fits = |c: &&Checkpoint| {
-            let (epoch, visited) = self.resume_point(trial, **c);
-            trial.can_roll_back(epoch, visited, self.study.visits_per_epoch())
+            trial.can_roll_back(self.resume_point(trial, **c), self.study.visits_per_epoch())
         };
         let fallbacks = self.checkpoints.old_fallbacks(trial).filter(|c| {
-            let (_, visited) = self.resume_point(trial, **c);
+            let (_, visited, _) = self.resume_point(trial, **c);
             Feature::of_old_rollback(visited).format() <= self.checkpoints.record_format
         });
         let all = trial.checkpoints.iter().chain(fallbacks);
-        let others = all.filter(|c| Some(c.state) != except);
+        let others = all.filter(|c| is_wanted(c));
         others.filter(is_available).filter(fits).max_by_key(|c| c.progress()).copied()
     }
 
     /// Rolls back to the previous checkpoint, because the newest is unusable.
     pub(super) fn discard_checkpoint(&mut self, id: TrialId, state: Digest) {
         let Some(trial) = self.study.trial(id) else { return };
-        let target = self.newest_available(trial, Some(state));
+        let target = self.newest_available(trial, |it| it.state != state);
         self.roll_back(id, target);
+    }
+
+    /// Rolls back to before the saves that a program has rejected.
+    pub(super) fn discard_saves(&mut self, id: TrialId, discard: Discard) {
+        let trial = &self.study.trials[id.0 as usize];
+        match (discard, trial.newest()) {
+            (Discard::Newest, Some(newest)) => self.discard_checkpoint(id, newest.state),
+            (Discard::Epoch, Some(newest)) if newest.snapshot > 0 => {
+                self.roll_back(id, self.newest_available(trial, |it| it.epoch < trial.epoch));
+            }
+            _ => {}
+        }
     }
 
     /// If no live node has a trial's newest checkpoint, rolls back to the newest one that is
@@ -89,7 +104,7 @@ impl Engine {
         if self.checkpoints.locate(newest, &self.view).is_none() {
             // With no node left nothing could run anyway, and the next one may bring the checkpoint.
             if !self.view.is_empty() {
-                let target = self.newest_available(trial, None);
+                let target = self.newest_available(trial, |_| true);
                 self.roll_back(id, target);
             }
             self.reschedule(id);
@@ -108,20 +123,28 @@ impl Engine {
             let end = TrialEnd::Failed(Failure::StateUnusable { state, detail });
             return self.record(Record::TrialEnded { trial: id, end });
         }
-        let (epoch, visited) =
-            target.map_or((Epoch(1), 0), |checkpoint| self.resume_point(trial, checkpoint));
+        let (epoch, visited, snapshot) =
+            target.map_or((Epoch(1), 0, 0), |checkpoint| self.resume_point(trial, checkpoint));
         let is_old = target.is_some_and(|checkpoint| !trial.checkpoints.contains(&checkpoint));
         let to_old_replica = is_old.then_some(true);
-        self.record(Record::TrialRolledBack { trial: id, epoch, visited, to_old_replica });
+        let snapshot = (snapshot > 0).then_some(snapshot);
+        self.record(Record::TrialRolledBack {
+            trial: id,
+            epoch,
+            visited,
+            to_old_replica,
+            snapshot,
+        });
     }
 
     /// The epoch and partition count at which `trial` resumes from a checkpoint. One that closes
     /// the trial's current epoch leaves only the validation to do.
-    fn resume_point(&self, trial: &Trial, checkpoint: Checkpoint) -> (Epoch, u32) {
+    fn resume_point(&self, trial: &Trial, checkpoint: Checkpoint) -> Position {
         if checkpoint.epoch == trial.epoch {
-            (checkpoint.epoch, checkpoint.visited)
+            checkpoint.progress()
         } else {
-            checkpoint.resumes_at(self.study.visits_per_epoch())
+            let (epoch, visited) = checkpoint.resumes_at(self.study.visits_per_epoch());
+            (epoch, visited, checkpoint.snapshot)
         }
     }
 

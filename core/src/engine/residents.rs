@@ -7,6 +7,7 @@ use super::{Command, Engine, UnitAttempt};
 use crate::hop::Assignment;
 use crate::ids::{NodeId, SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
+use crate::program::Resume;
 use crate::spec::PolicyKind;
 use crate::study::Study;
 use crate::trial::Trial;
@@ -149,6 +150,31 @@ impl Engine {
         }
     }
 
+    /// Whether what the trial saves on SIGTERM counts. Only a unit can store that.
+    pub(super) fn saves_on_stop(&self, trial: &Trial) -> bool {
+        self.study.creation.spec.workload().keeps_slots()
+            && Resume::of(&trial.config) == Resume::Latest
+    }
+
+    /// Whether the trial's next unit on this slot is only to collect its last save.
+    pub(super) fn must_leave(&self, trial: &Trial, slot: SlotId) -> bool {
+        let drains =
+            || self.view.node(slot.node).is_some_and(|node| node.standing == NodeStatus::Draining);
+        self.saves_on_stop(trial) && (self.control.is_pausing() || drains())
+    }
+
+    /// Before a pause: collects the last saves of the processes that make one, and evicts the others.
+    pub(super) fn wind_down_residents(&mut self) {
+        for id in self.residents.all().collect::<Vec<_>>() {
+            let trial = &self.study.trials[id.0 as usize];
+            if trial.undecided || !self.saves_on_stop(trial) {
+                self.evict(id);
+                self.reschedule(id);
+            }
+        }
+        self.continue_residents();
+    }
+
     /// Starts the next units of resident trials. Other studies' shares do not limit these.
     pub(super) fn continue_residents(&mut self) {
         while let Some(id) = self.residents.ready.pop_first() {
@@ -157,7 +183,7 @@ impl Engine {
             let step = self.study.open_steps(trial)[0];
             let may_stay = self.view.node(slot.node).is_some_and(|node| match node.standing {
                 NodeStatus::Alive | NodeStatus::Suspected => true,
-                NodeStatus::Draining => !trial.resumable,
+                NodeStatus::Draining => !trial.resumable || self.saves_on_stop(trial),
                 NodeStatus::Full => false,
             });
             let may_stay =

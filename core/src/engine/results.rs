@@ -123,7 +123,11 @@ impl Engine {
             );
         }
         let unit = attempt.unit;
-        self.costs.observe(unit.trial, attempt.slot, kind, output.millis);
+        let is_snapshot = output.is_snapshot();
+        // A part of an epoch says nothing about the speed of a trial or node.
+        if !is_snapshot && !self.study.trials[unit.trial.0 as usize].is_at_snapshot() {
+            self.costs.observe(unit.trial, attempt.slot, kind, output.millis);
+        }
         self.watch_unwatched_units();
         self.stalls.last_progress = self.now;
         let fence = attempt.fence;
@@ -136,7 +140,8 @@ impl Engine {
         let early_end = exit.filter(|exit| exit.early).map(Exit::end);
         let numerics = self.other_classes.get(&slot.node).copied();
         self.record(Record::UnitCommitted(Commit { unit, fence, slot, started, output, numerics }));
-        if let Some(end) = early_end {
+        let timeout = self.timeout(unit.trial, self.now).filter(|_| is_snapshot);
+        if let Some(end) = early_end.or(timeout.map(TrialEnd::Failed)) {
             self.record(Record::TrialEnded { trial: unit.trial, end });
         } else if unit.step == UnitStep::Validate {
             self.decide(unit.trial);
@@ -180,8 +185,9 @@ impl Engine {
             }
             self.longest_failure_millis =
                 self.longest_failure_millis.max(self.now.millis_since(started));
-            let timeout =
-                self.timeout(attempt.unit.trial, started).filter(|_| failure == Failure::Stopped);
+            let timeout = self
+                .timeout(attempt.unit.trial, started)
+                .filter(|_| matches!(failure, Failure::Stopped | Failure::SaveDiscarded(..)));
             self.fail(&attempt, timeout.unwrap_or(failure));
         }
     }
@@ -257,6 +263,7 @@ impl Engine {
                 self.record(Record::TrialEnded { trial, end: TrialEnd::Failed(failure) });
             }
             Failure::StateUnusable { state, .. } => self.discard_checkpoint(trial, state),
+            Failure::SaveDiscarded(discard, _) => self.discard_saves(trial, discard),
             _ => {}
         }
         self.reschedule(trial);

@@ -18,7 +18,7 @@ fn far_ahead_of_its_replica() -> Leader {
 
 fn rolled_back_to_first_epoch() -> Record {
     let (trial, epoch) = (TrialId(0), Epoch(2));
-    Record::TrialRolledBack { trial, epoch, visited: 0, to_old_replica: Some(true) }
+    Record::TrialRolledBack { trial, epoch, visited: 0, to_old_replica: Some(true), snapshot: None }
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn far_ahead_within_an_epoch() -> Leader {
 
 fn rolled_back_to_second_unit() -> Record {
     let (trial, epoch) = (TrialId(0), Epoch(1));
-    Record::TrialRolledBack { trial, epoch, visited: 2, to_old_replica: Some(true) }
+    Record::TrialRolledBack { trial, epoch, visited: 2, to_old_replica: Some(true), snapshot: None }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::{Violation, require};
 use crate::ids::{Digest, Epoch, PartitionId, Seq};
 use crate::record::{Commit, Decision};
-use crate::trial::Trial;
+use crate::trial::{Position, Trial};
 use crate::unit::{Unit, UnitStep};
 use std::collections::BTreeMap;
 
@@ -26,8 +26,7 @@ pub(super) struct Account {
     /// The partitions visited in the previous epoch.
     earlier: Vec<PartitionId>,
     validated: bool,
-    /// Checkpoints by (epoch, number of partitions visited in it).
-    states: BTreeMap<(Epoch, u32), Digest>,
+    states: BTreeMap<Position, Digest>,
     newest_record: Seq,
 }
 
@@ -101,9 +100,13 @@ impl Account {
         self.newest_record = seq;
         match commit.unit.step {
             UnitStep::Validate => self.validated = true,
+            UnitStep::Train(_) if commit.output.is_snapshot() => {
+                let number = self.states.last_key_value().map_or(0, |(last, _)| last.2) + 1;
+                self.states.insert((self.epoch, 0, number), commit.output.state);
+            }
             UnitStep::Train(partition) => {
                 self.visited.push(partition);
-                let progress = (self.epoch, self.visited.len() as u32);
+                let progress = (self.epoch, self.visited.len() as u32, 0);
                 self.states.insert(progress, commit.output.state);
             }
         }
@@ -125,21 +128,21 @@ impl Account {
             self.epoch = Epoch(epoch.0 + 1);
             self.earlier = std::mem::take(&mut self.visited);
             let old = Epoch(epoch.0.saturating_sub(HISTORY_EPOCHS));
-            for visited in 1..self.earlier.len() as u32 {
-                self.states.remove(&(old, visited));
-            }
+            let within = (old, 0, 0)..(old, self.earlier.len() as u32, 0);
+            self.states.extract_if(within, |_, _| true).for_each(drop);
         }
         Ok(())
     }
 
-    pub(super) fn roll_back(&mut self, epoch: Epoch, visited: u32, seq: Seq) {
+    pub(super) fn roll_back(&mut self, target: Position, seq: Seq) {
+        let (epoch, visited, _) = target;
         if epoch < self.epoch {
             self.visited = std::mem::take(&mut self.earlier);
         }
         self.epoch = epoch;
         self.visited.truncate(visited as usize);
         self.validated = false;
-        self.states.retain(|progress, _| *progress <= (epoch, visited));
+        self.states.retain(|progress, _| *progress <= target);
         self.newest_record = seq;
     }
 }

@@ -11,6 +11,33 @@ use crate::trial::Trial;
 use crate::unit::{Failure, Metrics, Unit, UnitOutput, UnitStep};
 use std::collections::BTreeMap;
 
+/// Marks a snapshot's digest. The byte after it is its number, and the last 16 identify the input of
+/// its epoch.
+const SNAPSHOT: &[u8] = b"snap";
+
+/// The number of the snapshot `state` in its epoch; 0 for any other checkpoint.
+pub(super) fn snapshot_number(state: Digest) -> u32 {
+    state.0.strip_prefix(SNAPSHOT).map_or(0, |rest| rest[0].into())
+}
+
+/// The snapshot after `input`. Training on from either gives the same end of the epoch.
+pub(super) fn next_snapshot(input: Digest, trial: TrialId) -> Digest {
+    let mut state = input;
+    state.0[..4].copy_from_slice(SNAPSHOT);
+    state.0[4] = snapshot_number(input) as u8 + 1;
+    state.0[5..9].copy_from_slice(&trial.0.to_le_bytes());
+    state
+}
+
+/// What the end of an epoch depends on, for a program with snapshots.
+pub(super) fn origin(plan: &StudyPlan, input: Option<Digest>) -> Option<Digest> {
+    let mut state = input.unwrap_or(plan.untrained());
+    if plan.snapshots > 0 {
+        state.0[..16].fill(0);
+    }
+    Some(state)
+}
+
 /// The checkpoint after training on a partition. Like real training, it is a pure function.
 fn trained(input: Option<Digest>, trial: TrialId, epoch: Epoch, partition: PartitionId) -> Digest {
     let mut bytes = Seed::of_unit(0, trial, epoch, partition).0.to_vec();
@@ -30,12 +57,12 @@ pub(crate) fn output(unit: Unit, input: Option<Digest>, millis: u64, diverges: b
 }
 
 /// Checks that every committed checkpoint follows from the previous one, also across rollbacks. A
-/// trial starts from `untrained`, or from another trial's end-of-epoch checkpoint.
+/// trial starts untrained, or from another trial's end-of-epoch checkpoint.
 pub(super) fn check_checkpoint_chain(
     journal: &[JournalEntry],
-    untrained: Option<Digest>,
+    plan: &StudyPlan,
 ) -> Result<(), String> {
-    let mut states: BTreeMap<(TrialId, Epoch, u32), Digest> = BTreeMap::new();
+    let mut states: BTreeMap<(TrialId, Epoch, u32, u32), Digest> = BTreeMap::new();
     let mut progress: BTreeMap<TrialId, (Epoch, u32)> = BTreeMap::new();
     let mut validated: BTreeMap<(TrialId, Epoch), Digest> = BTreeMap::new();
     for (index, entry) in journal.iter().enumerate() {
@@ -51,16 +78,18 @@ pub(super) fn check_checkpoint_chain(
             Record::TrialProposed { trial, from: Some(from), .. } => {
                 let state = validated.get(from).copied();
                 let state = state.ok_or_else(|| format!("{trial} continues from nothing"))?;
-                states.insert((*trial, from.1, u32::MAX), state);
+                states.insert((*trial, from.1, u32::MAX, 0), state);
             }
-            Record::TrialRolledBack { trial, epoch, visited, .. } => {
+            Record::TrialRolledBack { trial, epoch, visited, snapshot, .. } => {
                 progress.insert(*trial, (*epoch, *visited));
-                states.retain(|(t, e, v), _| t != trial || (*e, *v) <= (*epoch, *visited));
+                states.retain(|(t, e, v, s), _| {
+                    t != trial || (*e, *v, *s) <= (*epoch, *visited, snapshot.unwrap_or(0))
+                });
             }
             Record::UnitCommitted(commit) => {
                 let unit = commit.unit;
-                let before =
-                    states.range((unit.trial, Epoch(0), 0)..=(unit.trial, Epoch(u32::MAX), 0));
+                let before = states
+                    .range((unit.trial, Epoch(0), 0, 0)..=(unit.trial, Epoch(u32::MAX), 0, 0));
                 let before = before.last().map(|(_, state)| *state);
                 let UnitStep::Train(partition) = unit.step else {
                     if before != Some(commit.output.state) {
@@ -69,14 +98,21 @@ pub(super) fn check_checkpoint_chain(
                     validated.insert((unit.trial, unit.epoch), commit.output.state);
                     continue;
                 };
-                let expected = trained(before.or(untrained), unit.trial, unit.epoch, partition);
+                let expected = match commit.output.is_snapshot() {
+                    true => next_snapshot(before.unwrap_or(plan.untrained()), unit.trial),
+                    false => trained(origin(plan, before), unit.trial, unit.epoch, partition),
+                };
                 if commit.output.state != expected {
                     return Err(format!("{unit} did not start from the newest state"));
+                }
+                if commit.output.is_snapshot() {
+                    states.insert((unit.trial, unit.epoch, 0, snapshot_number(expected)), expected);
+                    continue;
                 }
                 let (epoch, visited) = progress.entry(unit.trial).or_insert((unit.epoch, 0));
                 *visited = if *epoch == unit.epoch { *visited + 1 } else { 1 };
                 *epoch = unit.epoch;
-                states.insert((unit.trial, unit.epoch, *visited), commit.output.state);
+                states.insert((unit.trial, unit.epoch, *visited, 0), commit.output.state);
             }
             _ => {}
         }
@@ -130,5 +166,7 @@ fn fault_free_checkpoint(
     let epochs = (1..=through.0).flat_map(|epoch| std::iter::repeat_n(Epoch(epoch), per_epoch));
     let cycle = std::iter::repeat_with(|| rotation_order(id, plan.partitions)).flatten();
     let visits = epochs.zip(cycle).filter(|(epoch, _)| *epoch > trial.start_epoch());
-    visits.fold(first, |state, (epoch, partition)| Some(trained(state, id, epoch, partition)))
+    visits.fold(first, |state, (epoch, partition)| {
+        Some(trained(origin(plan, state), id, epoch, partition))
+    })
 }

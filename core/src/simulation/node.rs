@@ -1,6 +1,6 @@
 //! Drives the real node state machine and executes its commands in the simulation.
 
-use super::checkpoints::output;
+use super::checkpoints::{next_snapshot, origin, output, snapshot_number};
 use super::heterogeneity::BROKEN;
 use super::machine::Job;
 use super::transfers::Waiter;
@@ -204,7 +204,8 @@ impl World {
         }
         self.count_work(machine_index, &job);
         let millis = self.now.millis_since(job.started_at);
-        let event = match self.unit_result(machine_index, study, &attempt, millis) {
+        let is_leaving = job.start.history.as_ref().is_some_and(|it| it.is_leaving.is_some());
+        let event = match self.unit_result(machine_index, study, &attempt, millis, is_leaving) {
             Ok(output) => Event::UnitFinished(attempt, output),
             Err(failure) => Event::UnitFailed(attempt, failure),
         };
@@ -221,6 +222,7 @@ impl World {
         study: StudyId,
         attempt: &UnitAttempt,
         millis: u64,
+        is_leaving: bool,
     ) -> Result<UnitOutput, Failure> {
         if let Some(failure) = self.missing_input(machine_index, study, attempt) {
             if matches!(failure, Failure::DataUnusable(_)) {
@@ -244,18 +246,33 @@ impl World {
             return Err(Failure::Panicked("by chance".to_owned()));
         }
         let diverges = plan.diverges(unit.trial) && unit.epoch.0 > 1;
-        let mut output = output(unit, attempt.input.or(Some(plan.untrained())), millis, diverges);
+        let input = attempt.input.unwrap_or(plan.untrained());
+        let trains = unit.step != UnitStep::Validate;
+        let mut output = output(
+            unit,
+            if trains { origin(&plan, attempt.input) } else { Some(input) },
+            millis,
+            diverges,
+        );
+        let is_snapshot =
+            trains && snapshot_number(input) < plan.snapshots && self.rng.bernoulli(0.9);
+        if is_snapshot {
+            output.state = next_snapshot(input, unit.trial);
+        }
         let waiting = machine.processes.remove(&attempt.slot);
         if plan.program.is_some() {
             let continues = waiting == Some((study, unit.trial));
             let restarts = !continues && unit.step != UnitStep::Validate;
-            let repeated_epochs = if restarts { unit.epoch.0 - 1 } else { 0 };
+            let repeated_epochs =
+                if restarts && plan.snapshots == 0 { unit.epoch.0 - 1 } else { 0 };
             self.stats.repeated_epochs += u64::from(repeated_epochs);
-            let holds_slot = continues || restarts;
+            let holds_slot = (continues || restarts) && !(is_leaving && trains);
             machine.processes.extend(holds_slot.then_some((attempt.slot, (study, unit.trial))));
             output.program = Some(Box::new(ProgramOutput {
                 holds_slot,
                 repeated_epochs,
+                resumable: plan.snapshots > 0,
+                is_snapshot: is_snapshot.then_some(true),
                 ..ProgramOutput::default()
             }));
         }

@@ -35,7 +35,7 @@ pub(super) fn check_study(world: &World, id: StudyId, listed: &CatalogEntry) -> 
     if replayed != *study {
         return Err("the replayed study differs".to_owned());
     }
-    check_checkpoint_chain(journal, Some(plan.untrained()))?;
+    check_checkpoint_chain(journal, plan)?;
     if study.phase == Phase::Ended(Conclusion::Cancelled) {
         let cancelled = world.users.cancelled.contains(&study.creation.spec.name);
         return cancelled.then_some(()).ok_or("it was never cancelled".to_owned());

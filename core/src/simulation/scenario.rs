@@ -56,6 +56,17 @@ pub struct Scenario {
 impl Scenario {
     /// The random scenario of a seed.
     pub fn draw(seed: u64) -> Self {
+        let mut scenario = Self::draw_without_snapshots(seed);
+        let mut random = Random::new(seed ^ 0x5a7e_0000_0000_0005);
+        for study in scenario.studies.iter_mut() {
+            study.draw_snapshots(&mut random);
+        }
+        scenario
+    }
+
+    /// Like [`Scenario::draw`], without the features of format 7, for regression seeds.
+    #[doc(hidden)]
+    pub fn draw_without_snapshots(seed: u64) -> Self {
         let mut scenario = Self::draw_without_auto(seed);
         let mut random = Random::new(seed ^ 0xa070_0000_0000_0003);
         for study in scenario.studies.iter_mut() {

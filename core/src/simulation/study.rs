@@ -2,7 +2,7 @@
 
 use crate::cluster::{DEFAULT_PRIORITY, PRIORITIES};
 use crate::ids::{Digest, TrialId};
-use crate::program::ProgramSpec;
+use crate::program::{ProgramSpec, RESUMES, Resume};
 use crate::random::Random;
 use crate::record::{Blob, Creation, Manifest};
 use crate::resources::Request;
@@ -52,6 +52,8 @@ pub struct StudyPlan {
     pub partitions_per_epoch: Option<u32>,
     /// How many requests users send to steer its trials.
     pub steerings: u32,
+    /// If its program resumes from its latest save: the most snapshots in an epoch.
+    pub snapshots: u32,
 }
 
 impl StudyPlan {
@@ -94,6 +96,7 @@ impl StudyPlan {
             repeats: None,
             partitions_per_epoch: None,
             steerings: 0,
+            snapshots: 0,
         }
     }
 
@@ -131,6 +134,13 @@ impl StudyPlan {
         }
     }
 
+    /// Makes some programs save within their epochs.
+    pub(super) fn draw_snapshots(&mut self, random: &mut Random) {
+        if self.program.is_some() {
+            self.snapshots = random.pick(&[0, 0, 2, 12]);
+        }
+    }
+
     /// Whether this trial's loss becomes NaN.
     pub(super) fn diverges(&self, trial: TrialId) -> bool {
         self.bad_trials && trial.0 % 7 == 3
@@ -158,7 +168,7 @@ impl StudyPlan {
 
     /// How long its units take altogether, in milliseconds.
     pub(super) fn work_millis(&self) -> u64 {
-        let units = u64::from(self.trials * self.epochs * (self.partitions + 1));
+        let units = u64::from(self.trials * self.epochs * (self.partitions + self.snapshots + 1));
         units * (self.unit_millis * (self.spread + 1) / 2 + self.checkpoint_millis)
     }
 
@@ -183,6 +193,9 @@ impl StudyPlan {
         });
         (spec.budget.repeats, spec.partitions_per_epoch) =
             (self.repeats, self.partitions_per_epoch);
+        if self.snapshots > 0 {
+            spec.models.0 = vec![[(RESUMES.to_owned(), Resume::LATEST.into())].into()];
+        }
         spec.keep = self.program.map(|_| 2);
         let fingerprint = Digest::of(name.as_bytes());
         let validation = blob("validation");

@@ -8,7 +8,7 @@ use crate::policy::Population;
 use crate::record::{CallerSearch, Commit, Conclusion, Decision, JournalEntry, Origin, Record};
 use crate::search::{Adaptation, LagRule};
 use crate::spec::{Budget, SamplerKind};
-use crate::trial::{Definition, Trial};
+use crate::trial::{Definition, Position, Trial};
 use crate::unit::{Failure, Unit, UnitStep};
 use crate::value::Config;
 use std::collections::BTreeSet;
@@ -138,11 +138,14 @@ impl Study {
             Record::UnitFailed { unit, fence, slot, failure, others, annotations } => {
                 let trial = self.active_trial_mut(unit.trial, record)?;
                 trial.fail(*unit, *fence, failure, *others);
+                if let Failure::SaveDiscarded(_, why) = failure {
+                    self.warn(why, unit.trial);
+                }
                 self.note_failure_on(slot.node, *unit, failure);
                 self.annotate(*unit, annotations.as_ref());
             }
-            Record::TrialRolledBack { trial, epoch, visited, .. } => {
-                self.roll_back(*trial, *epoch, *visited, record)?;
+            Record::TrialRolledBack { trial, epoch, visited, snapshot, .. } => {
+                self.roll_back(*trial, (*epoch, *visited, snapshot.unwrap_or(0)), record)?;
             }
             Record::TrialEnded { trial, end } => {
                 self.active_trial_mut(*trial, record)?.finish(end.clone());
@@ -324,7 +327,9 @@ impl Study {
             self.standings.resize_with(epochs, Standings::default);
             self.standings[epoch.0 as usize - 1].add(standing, objective.direction);
         }
-        self.health.succeeded(commit.slot.node, commit.unit, spec.workload().keeps_slots());
+        if !commit.output.is_snapshot() {
+            self.health.succeeded(commit.slot.node, commit.unit, spec.workload().keeps_slots());
+        }
         self.other_numerics.extend(commit.numerics);
         self.fails_always &= !self.health.has_result();
         self.commits += 1;
@@ -355,13 +360,13 @@ impl Study {
     fn roll_back(
         &mut self,
         id: TrialId,
-        epoch: Epoch,
-        visited: u32,
+        target: Position,
         record: &Record,
     ) -> Result<(), Contradiction> {
+        let (epoch, visited, _) = target;
         let visits = self.visits_per_epoch();
         let trial = self.active_trial_mut(id, record)?;
-        if !trial.can_roll_back(epoch, visited, visits) {
+        if !trial.can_roll_back(target, visits) {
             return Err(Contradiction::Progress {
                 what: format!("roll-back of {id} to {epoch} after {visited} partitions"),
                 why: "no checkpoint is kept for that point".to_owned(),
@@ -370,7 +375,7 @@ impl Study {
         let undone = trial.results.iter().filter(|result| result.epoch >= epoch).count();
         self.repeated_epochs += undone as u64;
         self.remove_standings(id, epoch);
-        self.trials[id.0 as usize].roll_back(epoch, visited);
+        self.trials[id.0 as usize].roll_back(target);
         Ok(())
     }
 

@@ -201,7 +201,7 @@ impl Study {
         }
     }
 
-    fn warn(&mut self, warning: &str, trial: TrialId) {
+    pub(super) fn warn(&mut self, warning: &str, trial: TrialId) {
         if self.warnings.len() < WARNINGS_MAX || self.warnings.contains_key(warning) {
             self.warnings.entry(warning.to_owned()).or_default().insert(trial);
         }

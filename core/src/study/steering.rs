@@ -1,6 +1,7 @@
 //! Steering: a user stops, extends, clones or excludes one trial.
 
 use super::{Contradiction, Phase, Study};
+use crate::compat::{Rule, Rules};
 use crate::ids::{Digest, Epoch, TrialId};
 use crate::record::{Conclusion, Steering, TrialEnd};
 use crate::spec::{EPOCHS, PolicyKind};
@@ -44,6 +45,11 @@ impl Study {
         problem.map_or(Ok(()), |problem| Err(format!("{id} {problem}")))
     }
 
+    /// Whether a new process may continue from the files of a program that has exited.
+    fn can_restart(&self, trial: &Trial) -> bool {
+        trial.resumable && Rules::of(&self.creation.spec).has(Rule::Snapshots)
+    }
+
     fn extension_problem(&self, trial: &Trial, epochs: u32) -> Option<String> {
         let is_averaged = trial.repeat_of().is_some()
             || self.trials.iter().any(|other| other.repeat_of() == Some(trial.id));
@@ -53,7 +59,9 @@ impl Study {
             }
             _ if trial.is_excluded => "is excluded: include it first",
             Some(TrialEnd::Failed(_)) => "has failed: retry it instead",
-            _ if trial.exit.is_some() => "cannot continue, since its program has exited: clone it",
+            _ if trial.exit.is_some() && (trial.end.is_none() || !self.can_restart(trial)) => {
+                "cannot continue, since its program has exited: clone it"
+            }
             Some(_) if self.must_restart(trial) => "cannot resume with the revised code: clone it",
             Some(_) if !trial.keeps_newest() && trial.from.is_some() => {
                 "has no checkpoint left, and cannot restart without its donor's"
@@ -68,12 +76,13 @@ impl Study {
         let can_load = match spec.workload().program_kind() {
             None | Some(ProgramKind::Class) => true,
             Some(ProgramKind::Function) => trial.resumable,
-            Some(ProgramKind::Command | ProgramKind::Worker) => false,
+            Some(ProgramKind::Command) => self.can_restart(trial),
+            Some(ProgramKind::Worker) => false,
         };
         if !can_load {
             return Some(
                 "cannot pass on its weights: that needs a built-in model, a class, or a function \
-                 with model.resumes = true"
+                 with model.resumes = true; in studies from 0.5 on, also such a command"
                     .to_owned(),
             );
         }

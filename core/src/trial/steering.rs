@@ -47,9 +47,20 @@ impl Trial {
     pub(crate) fn train_until(&mut self, epochs: u32) {
         self.own_epochs = Some(epochs);
         if self.keeps_newest() {
+            self.forget_exit();
             self.reopen();
         } else if self.end.is_some() {
             self.restart();
+        }
+    }
+
+    /// An early exit has stored files without an epoch, which makes them a snapshot.
+    fn forget_exit(&mut self) {
+        let Some(exit) = self.exit.take() else { return };
+        self.extended_from = self.last_state;
+        if let Some(newest) = self.checkpoints.last_mut().filter(|_| exit.early) {
+            (newest.visited, newest.snapshot) = (0, 1);
+            self.visited.clear();
         }
     }
 

@@ -1,7 +1,7 @@
 //! The kinds of user code, and the settings of each.
 
 use crate::parameter::{Accepts, Parameter};
-use crate::program::{FOLDER, RESUMES, SCHEDULE_EPOCHS};
+use crate::program::{FOLDER, RESUMES, Resume, SCHEDULE_EPOCHS};
 use crate::value::Config;
 
 const COMMAND: &str =
@@ -11,7 +11,7 @@ const FUNCTION: &str = "The file and name of a Python function, such as `train.p
 const WORKING_DIRECTORY: &str = "Working directory; default: the folder of the study file.";
 const EPOCHS: &str = "Number of epochs in a full trial.";
 const FROM_FILES: &str = "Whether a restarted program resumes from its checkpoint in `$WALLABY_FOLDER` instead of \
-     starting from scratch.";
+     starting from scratch: `true` as of its last report, `\"latest\"` from its newest save.";
 const OTHERS: &str = "Any other hyperparameter, passed to your code.";
 
 /// The ways to hand user code to Wallaby.
@@ -104,7 +104,7 @@ impl ProgramKind {
         ];
         if self.is_process_per_trial() {
             let epochs = Accepts::Int { low: 1, high: 1_000_000 };
-            all.push(Parameter::new(RESUMES, Accepts::Bool, false, FROM_FILES));
+            all.push(Parameter::new(RESUMES, Accepts::BoolOr(Resume::LATEST), false, FROM_FILES));
             all.push(Parameter::new(SCHEDULE_EPOCHS, epochs, 10, EPOCHS).of_whole_trial());
         }
         all.push(Parameter::others(OTHERS));

@@ -35,6 +35,7 @@ fn fault_free(trials: u32, epochs: u32) -> Scenario {
         repeats: None,
         partitions_per_epoch: None,
         steerings: 0,
+        snapshots: 0,
         trials,
         epochs,
         partitions: 6,
@@ -246,7 +247,10 @@ fn a_leader_without_a_quorum_removes_no_checkpoint_that_the_journal_still_needs(
 #[test]
 fn steered_studies_keep_their_best_checkpoint_and_may_give_up_on_broken_nodes() {
     for seed in [8_700_001_334, 8_700_001_484, 8_700_010_725, 8_700_012_589] {
-        assert!(run_scenario(seed, &Scenario::draw(seed)).faults > 0, "seed {seed}");
+        assert!(
+            run_scenario(seed, &Scenario::draw_without_snapshots(seed)).faults > 0,
+            "seed {seed}"
+        );
     }
 }
 

@@ -160,7 +160,7 @@ impl Entry {
                 }
             }
             Record::TrialRolledBack(trial, epoch, visited) => {
-                New::TrialRolledBack { trial, epoch, visited, to_old_replica: None }
+                New::TrialRolledBack { trial, epoch, visited, to_old_replica: None, snapshot: None }
             }
             Record::TrialEnded(trial, end) => New::TrialEnded { trial, end: end.into() },
             Record::StudyPaused(cause) => New::StudyPaused { cause: cause.into() },
