@@ -1,7 +1,7 @@
 """Fault-tolerant hyperparameter optimisation.
 
 `run` starts or resumes a study from a script or notebook, and `Loop` is the ask-and-tell interface. Trial code
-uses `report`, `folder`, `context`, `TorchModel`, `KerasModel` and `LightningModel`.
+uses `report`, `checkpoint`, `folder`, `context`, `TorchModel`, `KerasModel` and `LightningModel`.
 """
 
 import importlib
@@ -15,7 +15,7 @@ from .loop import Loop, Trial
 from .models import Rows, TorchModel
 from .partitions import Shards, Table
 from .process import StudyFailed
-from .programs import announce_if_importer_reports, context, folder, report
+from .programs import announce_if_importer_reports, checkpoint, context, folder, report
 from .study import Best, Study, run
 
 __all__ = [
@@ -32,6 +32,7 @@ __all__ = [
     "TorchModel",
     "Trial",
     "TrialPruned",
+    "checkpoint",
     "context",
     "folder",
     "report",

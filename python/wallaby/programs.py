@@ -34,8 +34,8 @@ def context() -> Context:
 def report(*values: Any, **metrics: Any) -> None:
     """Records one epoch: `report(accuracy=0.9)` or `report({"val loss": 0.2})`.
 
-    Returns once the metrics and the files in `folder()` are stored; does not return if the trial is pruned. In
-    distributed training only rank 0 reports. Outside a study it prints the metrics as JSON.
+    Returns once the files in `folder()` may change again; a pruned trial is terminated. In distributed training
+    only rank 0 reports. Outside a study it prints the metrics as JSON.
     """
     if len(values) > 1 or not all(isinstance(value, dict) for value in values):
         raise TypeError("report takes named metrics and no step number, such as report(accuracy=0.9)")
@@ -48,6 +48,16 @@ def report(*values: Any, **metrics: Any) -> None:
     os.environ.pop("WALLABY_DONOR", None)
     if _rank() == 0 and not send("report", found):
         print(json.dumps(found), flush=True)
+
+
+def checkpoint() -> None:
+    """Stores `folder()` without a report, so that a trial with `model.resumes` continues from it.
+
+    Call it when a save is complete, in distributed training after a barrier. Outside a study it does nothing.
+    """
+    if "WALLABY_FORKS" in os.environ:
+        raise LookupError("only a trial has a folder")
+    exchange("checkpoint", {})
 
 
 def send(kind: str, metrics: dict[str, float]) -> bool:

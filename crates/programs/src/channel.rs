@@ -21,6 +21,8 @@ pub(crate) enum ProgramMessage {
     /// The program will use `wallaby.report`, so its prints are not epochs.
     Announce {},
     Report(Numbers),
+    /// The folder holds a complete save.
+    Checkpoint {},
     Returned(Numbers),
     /// The function has raised `TrialPruned`.
     Pruned {},

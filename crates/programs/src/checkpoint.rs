@@ -4,10 +4,12 @@
 mod archive;
 mod content;
 mod layout;
+mod stream;
 
 pub use archive::{Archive, Moment, SavedFile};
-pub(crate) use content::{Content, Spool, Stream};
+pub(crate) use content::{Content, IN_PLACE_BYTES_MIN, Spool};
 pub(crate) use layout::{Layout, Link};
+pub(crate) use stream::Stream;
 
 use crate::{Error, interrupted};
 use safetensors::tensor::{Dtype, Metadata, TensorInfo};
@@ -24,6 +26,7 @@ const OVERWRITTEN: &str = "/";
 
 /// safetensors allows no longer header.
 const HEADER_BYTES_MAX: u64 = 100_000_000;
+const HEADER_ALIGNMENT: usize = 64 << 10;
 
 /// File contents by relative path.
 pub(crate) type Files = BTreeMap<String, Content>;
@@ -43,11 +46,26 @@ pub struct Checkpoint {
     /// The files may not be those of the last report, so nothing resumes from them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_inexact: bool,
+    /// The program resumes from its latest save, and has not said that these files are complete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unannounced: bool,
     /// The step counters that every report so far has raised.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) counters: Vec<Counter>,
     #[serde(default, skip_serializing_if = "Layout::is_empty")]
     pub(crate) layout: Layout,
+    /// Set in a snapshot, which is taken between two epochs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) occasion: Option<Occasion>,
+    /// In a snapshot, the last report that has not ended an epoch.
+    #[serde(default, skip_serializing_if = "Metrics::is_empty")]
+    pub(crate) pending: Metrics,
+    /// The number of reports, if not each is an epoch and the program may resume by it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) evaluations: Option<u32>,
+    /// Large files are laid out so that they tend to keep their position, and their hashes with it.
+    #[serde(skip)]
+    pub(crate) has_stable_layout: bool,
     /// See [`wallaby_core::program::ProgramOutput::file_order`].
     #[serde(skip)]
     pub(crate) file_order: Vec<u32>,
@@ -57,6 +75,17 @@ pub struct Checkpoint {
     /// The versions at the last report of files that changed between it and the exit.
     #[serde(skip)]
     pub(crate) overwritten: Files,
+}
+
+/// Why a snapshot was taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Occasion {
+    Report,
+    /// `wallaby.checkpoint()`.
+    Request,
+    /// The folder had changed. The program has not said that its save is complete.
+    Change,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -71,12 +100,33 @@ fn unreadable(error: impl ToString) -> Error {
     Error::BadCheckpoint(error.to_string())
 }
 
+/// Large files first, by the magnitude of their top-level entry: a frozen base model precedes its
+/// adapters, and `step-9/` precedes `step-10/`.
+fn sort_stably(files: &mut [(String, Content)]) {
+    let top = |path: &str| path.split('/').next().unwrap_or_default().to_owned();
+    let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
+    for (path, content) in files.iter() {
+        *sizes.entry(top(path)).or_default() += content.len();
+    }
+    files.sort_by_cached_key(|(path, content)| {
+        let top = top(path);
+        (content.len() < IN_PLACE_BYTES_MIN, sizes[&top].leading_zeros(), top.len())
+    });
+}
+
 impl Checkpoint {
-    /// The bytes to store, and their number.
-    pub(crate) fn stream(&self) -> Result<(Stream, u64), Error> {
+    /// The bytes to store.
+    pub(crate) fn stream(&self) -> Result<Stream, Error> {
         let mut files = self.files.clone();
         for (path, content) in &self.overwritten {
             files.insert(format!("{OVERWRITTEN}{path}"), content.clone());
+        }
+        let mut files: Vec<_> = files.into_iter().collect();
+        let has_large = files.iter().any(|(_, content)| content.len() >= IN_PLACE_BYTES_MIN);
+        let mut alignment = 8;
+        if self.has_stable_layout && has_large {
+            sort_stably(&mut files);
+            alignment = HEADER_ALIGNMENT;
         }
         let mut tensors = Vec::new();
         let mut end = 0;
@@ -94,7 +144,7 @@ impl Checkpoint {
             HashMap::from([(KEY.to_owned(), serde_json::to_string(self).map_err(interrupted)?)]);
         let metadata = Metadata::new(Some(own), tensors).map_err(interrupted)?;
         let mut json = serde_json::to_vec(&metadata).map_err(interrupted)?;
-        json.resize(json.len().next_multiple_of(8), b' ');
+        json.resize(json.len().next_multiple_of(alignment), b' ');
         if json.len() as u64 > HEADER_BYTES_MAX {
             let count = files.len();
             return Err(Error::Failed(format!(
@@ -102,14 +152,13 @@ impl Checkpoint {
             )));
         }
         let header = [&(json.len() as u64).to_le_bytes()[..], &json].concat();
-        let bytes = (header.len() + end) as u64;
-        Ok((Stream::new(header, files, !self.is_inexact), bytes))
+        Ok(Stream::new(header, files))
     }
 
     /// The bytes to store, in memory.
     pub fn encode(&self) -> Result<Vec<u8>, Error> {
         let mut bytes = Vec::new();
-        self.stream()?.0.read_to_end(&mut bytes).map_err(interrupted)?;
+        self.stream()?.read_to_end(&mut bytes).map_err(interrupted)?;
         Ok(bytes)
     }
 

@@ -29,7 +29,7 @@ proptest! {
         let header = r#"{"reports":3,"has_ended":false,"metrics":{}}"#.to_owned();
         let state = safetensors::serialize(views, Some([(KEY.to_owned(), header)].into())).unwrap();
         prop_assert_eq!(&checkpoint.encode().unwrap(), &state);
-        prop_assert_eq!(checkpoint.stream().unwrap().1, state.len() as u64);
+        prop_assert_eq!(checkpoint.stream().unwrap().parts(), [(state.len() as u64, None)]);
         prop_assert_eq!(&load(&state, Moment::End), &last);
         let at_report: BTreeMap<_, _> = last.into_iter().chain(earlier).collect();
         prop_assert_eq!(load(&state, Moment::Report), at_report);
@@ -61,12 +61,14 @@ fn a_large_file_that_changes_is_noticed_unless_it_was_detached() {
         fs::write(&path, vec![1; 9 << 20]).unwrap();
         let file = File::open(&path).unwrap();
         file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
-        let mut files = Files::from([("weights".to_owned(), spool.add(file).unwrap())]);
+        let root = File::open(folder.path()).unwrap().into();
+        let mut files =
+            Files::from([("weights".to_owned(), spool.add(&file, &root, "weights").unwrap())]);
         if is_detached {
-            spool.detach(&mut files).unwrap();
+            assert_eq!(spool.detach(&mut files, |_| false).unwrap(), None);
         }
         fs::write(&path, vec![2; new_bytes]).unwrap();
-        let (mut stream, _) = Checkpoint { files, ..Checkpoint::default() }.stream().unwrap();
+        let mut stream = Checkpoint { files, ..Checkpoint::default() }.stream().unwrap();
         let mut state = Vec::new();
         assert_eq!(stream.read_to_end(&mut state).is_ok(), is_detached);
         assert_eq!(stream.changed.is_none(), is_detached);

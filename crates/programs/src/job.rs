@@ -11,7 +11,7 @@ use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::ids::Digest;
 use wallaby_core::models::FAMILY;
 use wallaby_core::program::{
-    FOLDER, GRACE_SECONDS, History, ProgramSpec, RESUMES, SCHEDULE_EPOCHS,
+    FOLDER, GRACE_SECONDS, History, ProgramSpec, ProgressAxis, RESUMES, Resume, SCHEDULE_EPOCHS,
 };
 use wallaby_core::resources::Request;
 use wallaby_core::seed::Seed;
@@ -88,6 +88,12 @@ pub struct Hosting {
     pub trace: Option<fn(&str)>,
     /// Where a worker's checkpoints are staged; default: the temporary folder.
     pub scratch: Option<PathBuf>,
+    /// The start of the path of each resuming trial's folder; default: a temporary folder.
+    pub folders: Option<PathBuf>,
+    /// A file in the run folder that identifies what its trials have written elsewhere.
+    pub outputs: Option<PathBuf>,
+    /// No policy ends a trial at a report.
+    pub never_prunes: bool,
     /// How many checkpoints the study may have on disk at once.
     pub checkpoints_max: u64,
     /// The description of the data that a worker gets besides its shape; `None` for studies that
@@ -148,6 +154,9 @@ impl Hosting {
         epochs: None,
         trace: None,
         scratch: None,
+        folders: None,
+        outputs: None,
+        never_prunes: false,
         checkpoints_max: 0,
         dataset: None,
         epoch: 0,
@@ -167,6 +176,10 @@ impl Hosting {
 
     pub(crate) fn follows(&self, rule: Rule) -> bool {
         Rules::of_program(self.spec.as_ref()).has(rule)
+    }
+
+    pub(crate) fn progress(&self) -> Option<&ProgressAxis> {
+        self.spec.as_ref()?.progress.as_ref()
     }
 
     pub(crate) fn is_dynamic(&self) -> bool {
@@ -214,6 +227,10 @@ impl Job<'_> {
         if (self.heartbeat)(is_active) { Ok(()) } else { Err(Error::Stopped) }
     }
 
+    pub(crate) fn show_activity(&self) {
+        (self.heartbeat)(true);
+    }
+
     pub(crate) fn text(&self, setting: &str) -> &str {
         self.config.get(setting).and_then(Value::as_text).unwrap_or_default()
     }
@@ -231,7 +248,23 @@ impl Job<'_> {
     }
 
     pub(crate) fn resumes(&self) -> bool {
-        self.config.get(RESUMES) == Some(&Value::Bool(true))
+        Resume::of(self.config) != Resume::Never
+    }
+
+    pub(crate) fn resumes_latest(&self) -> bool {
+        Resume::of(self.config) == Resume::Latest
+    }
+
+    /// Whether the unit's history has this flag.
+    pub(crate) fn has(&self, flag: fn(&History) -> Option<bool>) -> bool {
+        self.hosting.history.as_ref().and_then(flag).is_some()
+    }
+
+    /// Whether the unit is cancelled, or its trial or this node is leaving.
+    pub(crate) fn must_stop(&self) -> bool {
+        !(self.heartbeat)(true)
+            || self.has(|it| it.is_leaving)
+            || self.hosting.machine().check_terminating(Duration::ZERO).is_err()
     }
 
     pub(crate) fn hyperparameters(&self) -> Json {

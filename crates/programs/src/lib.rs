@@ -12,7 +12,9 @@ mod environment;
 pub mod executor;
 mod fork_server;
 mod job;
+mod listing;
 mod machine;
+mod metrics_file;
 mod package;
 mod private_directory;
 mod process;
@@ -28,9 +30,10 @@ mod workspace;
 pub use job::{Checkpoints, Hosting, Job, NESTED};
 pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of_json};
 pub use machine::Machine;
+pub use metrics_file::check_metrics_file;
 pub use trial::annotations::{ATTRIBUTE_BYTES_MAX, SuggestRequest};
 pub use wallaby_core::program::{FOLDER, RESUMES};
-pub use workspace::{is_inside, workspace_parent};
+pub use workspace::{is_inside, sweep_folders, workspace_parent};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use wallaby_core::ids::Digest;
@@ -80,7 +83,7 @@ pub enum Error {
     /// A metric of a worker's scores is NaN or infinite.
     #[error("the validation loss is not finite")]
     NonFiniteValidation,
-    /// A checkpoint could not be read from the node's store, or written to it.
+    /// A checkpoint could not be read from the node's store, or written to it, or is discarded.
     #[error("{0}")]
     Storage(Failure),
 }

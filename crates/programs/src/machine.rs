@@ -54,6 +54,8 @@ struct Usage {
     requests: Vec<Request>,
     /// The longest grace period granted.
     grace: Duration,
+    /// How many processes may save on SIGTERM.
+    savers: u32,
 }
 
 /// Resources that are returned on drop.
@@ -62,6 +64,7 @@ pub(crate) struct Lease {
     usage: Arc<Mutex<Usage>>,
     request: Request,
     share: u32,
+    is_saver: bool,
     pub(crate) gpus: Vec<usize>,
     pub(crate) variables: Vec<(&'static str, String)>,
 }
@@ -69,6 +72,7 @@ pub(crate) struct Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         let mut usage = locked(&self.usage);
+        usage.savers -= u32::from(self.is_saver);
         for gpu in &self.gpus {
             usage.milligpus[*gpu] -= self.share;
         }
@@ -116,15 +120,23 @@ impl Machine {
         self.capacity
     }
 
-    /// To be set by the SIGTERM handler. From then on no exit or report of a trial counts.
+    /// To be set by the SIGTERM handler. From then on no exit of a trial counts.
     pub fn termination_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.terminating)
     }
 
     /// Fails if SIGTERM has come, or comes within `wait`: a job's processes are signalled one by one.
     pub(crate) fn check_terminating(&self, wait: Duration) -> Result<(), Error> {
-        sleep(wait);
+        if !self.terminating.load(SeqCst) {
+            sleep(wait);
+        }
         if self.terminating.load(SeqCst) { Err(Error::Stopped) } else { Ok(()) }
+    }
+
+    /// How long a running program may take to save after SIGTERM; `None` if no such save would count.
+    pub fn grace_for_saves(&self) -> Option<Duration> {
+        let usage = locked(&self.usage);
+        (usage.savers > 0).then_some(usage.grace)
     }
 
     /// Whether the process of this unit's trial waits in its slot.
@@ -157,7 +169,9 @@ impl Machine {
     /// Waits for the resources of one trial.
     pub(crate) fn lease(&self, job: &Job<'_>) -> Result<Lease, Error> {
         loop {
-            if let Some(lease) = self.try_lease(job.hosting) {
+            if let Some(mut lease) = self.try_lease(job.hosting) {
+                lease.is_saver = job.resumes_latest();
+                locked(&self.usage).savers += u32::from(lease.is_saver);
                 return Ok(lease);
             }
             if locked(&self.workers).pop().is_none() {
@@ -198,7 +212,14 @@ impl Machine {
         usage.requests.push(request);
         usage.grace = usage.grace.max(hosting.grace());
         let variables = self.gpus.variables(&gpus);
-        Some(Lease { usage: Arc::clone(&self.usage), request, share, gpus, variables })
+        Some(Lease {
+            usage: Arc::clone(&self.usage),
+            request,
+            share,
+            is_saver: false,
+            gpus,
+            variables,
+        })
     }
 }
 

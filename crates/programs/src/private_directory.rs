@@ -60,6 +60,14 @@ impl PrivateDirectory {
         if let Self::Mirror { path, .. } = self { Some(path) } else { None }
     }
 
+    /// Where the files that the trial writes are, seen from outside.
+    pub(crate) fn written(&self) -> PathBuf {
+        match self {
+            Self::Overlay { scratch } => scratch.join("upper"),
+            Self::Mirror { path, .. } => path.clone(),
+        }
+    }
+
     /// What comes before the command of a new process.
     pub(crate) fn launcher(&self, job: &Job<'_>) -> Vec<OsString> {
         if let Self::Overlay { scratch } = self { launcher(job, scratch) } else { Vec::new() }

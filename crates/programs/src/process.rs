@@ -17,6 +17,7 @@ use output::ProcessOutput;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::Signal;
 use spin::SpinDetector;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -31,7 +32,7 @@ pub(crate) const POLL: Duration = Duration::from_millis(100);
 
 /// The interval between two looks at its CPU time grows with its age, up to a twentieth of `budget.stall`.
 const CPU_POLL_MIN: Duration = Duration::from_millis(500);
-const CPU_POLL_MAX: Duration = Duration::from_secs(3);
+const CPU_POLL_MAX: Duration = Duration::from_secs(10);
 
 /// How long output may still arrive after the exit, through `tee` for example.
 const DRAIN: Duration = Duration::from_millis(200);
@@ -66,6 +67,11 @@ pub(crate) struct Process {
     pub(crate) status: Option<ExitStatus>,
     /// Between SIGTERM and SIGKILL.
     pub(crate) grace: Duration,
+    is_asked_to_stop: bool,
+    /// After SIGTERM it counts as running while a descendant does: a shell exits before its child saves.
+    pub(crate) awaits_descendants: bool,
+    /// How and when the first process has exited.
+    exit: Option<(ExitStatus, Instant)>,
     last_output: Instant,
     last_wait: Instant,
     cpu: (Instant, u64),
@@ -150,6 +156,9 @@ impl Process {
             output,
             status: None,
             grace: Duration::ZERO,
+            is_asked_to_stop: false,
+            awaits_descendants: false,
+            exit: None,
             last_output: now,
             last_wait: now,
             cpu: (now, 0),
@@ -216,6 +225,22 @@ impl Process {
 
     fn try_wait(&mut self) -> Option<ExitStatus> {
         self.last_wait = Instant::now();
+        self.exit = self.exit.or_else(|| Some((self.try_wait_for_root()?, Instant::now())));
+        let (status, at) = self.exit?;
+        let is_stopping =
+            self.is_asked_to_stop || self.has_got_sigterm() && at.elapsed() < self.grace;
+        let lingers = self.awaits_descendants && is_stopping && !self.tree.members().is_empty();
+        (!lingers).then_some(status)
+    }
+
+    pub(crate) fn has_got_sigterm(&self) -> bool {
+        let number = Signal::TERM.as_raw();
+        self.exit.is_some_and(|(status, _)| {
+            status.signal() == Some(number) || status.code() == Some(128 + number)
+        })
+    }
+
+    fn try_wait_for_root(&mut self) -> Option<ExitStatus> {
         let status = match &mut self.origin {
             Origin::Spawned(child) => child.try_wait(),
             Origin::Forked(server) => server.try_wait(self.tree.root),
@@ -227,7 +252,7 @@ impl Process {
 
     fn has_used_cpu(&mut self) -> bool {
         let interval =
-            (self.started.elapsed() / 10).min(self.stall / 20).clamp(CPU_POLL_MIN, CPU_POLL_MAX);
+            (self.started.elapsed() / 5).min(self.stall / 20).clamp(CPU_POLL_MIN, CPU_POLL_MAX);
         if self.cpu.0.elapsed() < interval {
             return false;
         }
@@ -274,6 +299,43 @@ impl Process {
         !saves.is_empty() && self.tree.written_files().any(|path| saves.contains(&path))
     }
 
+    /// The files in its folder that are open for writing, and with `mapped` also those that are mapped.
+    pub(crate) fn open_files(&mut self, mapped: bool) -> BTreeSet<String> {
+        let Ok(root) = self.workspace.files().canonicalize() else { return BTreeSet::new() };
+        let mapped = if mapped { self.tree.mapped_files() } else { Vec::new() };
+        let all = self.tree.written_files().chain(mapped);
+        all.filter_map(|path| Some(path.strip_prefix(&root).ok()?.to_str()?.to_owned())).collect()
+    }
+
+    /// Whether it or one of its descendants still runs.
+    pub(crate) fn is_alive(&mut self) -> bool {
+        self.status.is_none() || self.has_members()
+    }
+
+    /// Like [`Self::is_alive`], but false as soon as it has died. Where processes cannot be listed, its
+    /// exit must have been seen.
+    pub(crate) fn has_members(&mut self) -> bool {
+        cfg!(not(target_os = "linux")) && self.status.is_none() || !self.tree.members().is_empty()
+    }
+
+    /// Sends SIGTERM to all its processes, once.
+    pub(crate) fn ask_to_stop(&mut self) {
+        if !std::mem::replace(&mut self.is_asked_to_stop, true) {
+            self.tree.signal_all(Signal::TERM);
+        }
+        self.tree.signal_known(Signal::CONT);
+    }
+
+    /// Sends SIGKILL, and waits until all its processes are gone.
+    pub(crate) fn kill(&mut self) {
+        let killed = Instant::now();
+        while (self.tree.signal_all(Signal::KILL) || self.status.is_none())
+            && killed.elapsed() < KILL_WAIT
+        {
+            self.poll(None, POLL);
+        }
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
         if self.status.is_none() {
             self.tree.signal_known(signal);
@@ -312,11 +374,8 @@ impl Process {
         if self.status.is_some_and(|status| status.success()) {
             return;
         }
-        self.tree.signal_all(Signal::TERM);
-        self.tree.signal_known(Signal::CONT);
-        while Instant::now() < deadline
-            && (self.status.is_none() || !self.tree.members().is_empty())
-        {
+        self.ask_to_stop();
+        while Instant::now() < deadline && self.is_alive() {
             unblock();
             self.poll(None, POLL);
         }
@@ -325,12 +384,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let killed = Instant::now();
-        while (self.tree.signal_all(Signal::KILL) || self.status.is_none())
-            && killed.elapsed() < KILL_WAIT
-        {
-            self.poll(None, POLL);
-        }
+        self.kill();
         self.output.end_log();
         if let Some(watchdog) = &mut self.watchdog {
             let _ = watchdog.kill().and_then(|()| watchdog.wait());

@@ -1,19 +1,39 @@
-//! Decides which source of metrics counts: `wallaby.report` if it is used, else printed lines.
+//! Decides which source of metrics counts: `objective.file` if it is set, else `wallaby.report` if it
+//! is used, else printed lines.
 
 mod returned;
 
 use crate::channel::{Numbers, ProgramMessage};
+use crate::checkpoint::{Checkpoint, Occasion};
+use crate::metrics_file::MetricsFile;
 use crate::{Error, Job};
 use returned::ReportedValues;
 use std::collections::BTreeSet;
+use std::time::SystemTime;
 use wallaby_core::compat::Rule;
 use wallaby_core::unit::Metrics;
 use wallaby_printed::{Epochs, Options, Reader, frozen, single_source};
 
+/// A trial that reports NaN more often before its first value has diverged.
+const LEADING_NANS_MAX: u32 = 10;
+
 #[derive(Debug)]
 pub(crate) struct Reports {
     options: Options,
+    /// Also takes the rows of `file`.
     channel: Epochs,
+    file: Option<MetricsFile>,
+    /// Set if the last message calls for a snapshot.
+    pub(crate) occasion: Option<Occasion>,
+    has_snapshots: bool,
+    /// In a study of one epoch, the last values of an earlier process.
+    inherited: Metrics,
+    /// How many values of the objective have come, and when the last two did.
+    count: u32,
+    times: [SystemTime; 2],
+    /// How many more reports without a finite objective are skipped, and the last such.
+    nans_left: u32,
+    skipped: Option<Metrics>,
     /// `None` for functions, and from the first report on.
     printed: Option<Box<dyn Reader>>,
     /// Under the frozen rule: the same, ignoring case. It counts only if the exact name never appears.
@@ -27,7 +47,7 @@ pub(crate) struct Reports {
     epochs_left: u32,
     /// The program's own number for the epoch that was taken last.
     pub(crate) number: Option<f64>,
-    source_line: Option<String>,
+    pub(crate) source_line: Option<String>,
     returned: Option<Metrics>,
     /// `None` for define-by-run functions, whose reports need not be the quantity that they return.
     reported: Option<ReportedValues>,
@@ -43,7 +63,7 @@ impl Reports {
             metrics: hosting.metrics.clone(),
             patterns: hosting.spec.iter().flat_map(|spec| spec.patterns.clone()).collect(),
             epochs,
-            single_epoch: epochs <= 1,
+            single_epoch: epochs <= 1 && hosting.progress().is_none(),
             resumes: job.resumes(),
             ignore_case: false,
             searched_words: searched_words(job),
@@ -58,7 +78,16 @@ impl Reports {
             printed = Some(reader(options.clone())?);
             caseless = Some(reader(Options { ignore_case: true, ..options.clone() })?);
         }
+        let has_snapshots = hosting.follows(Rule::Snapshots);
         Ok(Self {
+            file: None,
+            occasion: None,
+            has_snapshots,
+            inherited: Metrics::new(),
+            count: 0,
+            times: [SystemTime::now(); 2],
+            nans_left: if has_snapshots { LEADING_NANS_MAX } else { 0 },
+            skipped: None,
             channel: Epochs::new(&options),
             printed,
             caseless,
@@ -77,15 +106,80 @@ impl Reports {
         })
     }
 
+    /// Called before the process starts, with the checkpoint that it resumes from.
+    pub(crate) fn prepare(&mut self, resumed: Option<&Checkpoint>, file: Option<MetricsFile>) {
+        if file.is_some() {
+            (self.printed, self.caseless, self.file) = (None, None, file);
+            self.nans_left = u32::MAX;
+        }
+        if let Some(before) = resumed.filter(|it| it.reports > 0 || !it.pending.is_empty()) {
+            self.nans_left = 0;
+            self.inherited =
+                if self.options.single_epoch { before.pending.clone() } else { Metrics::new() };
+        }
+    }
+
+    /// Reads the new rows of `objective.file`. `exit` is whether the program has succeeded, once it has exited.
+    pub(crate) fn read_file(&mut self, exit: Option<bool>) -> Result<(), Error> {
+        let Some(file) = &mut self.file else { return Ok(()) };
+        for row in file.read(exit, &mut self.warnings)? {
+            self.options
+                .trace
+                .inspect(|trace| trace(&format!("objective.file: {}", serde_json::json!(row))));
+            self.channel.add(row);
+            if self.options.single_epoch {
+                self.note_value();
+            }
+        }
+        Ok(())
+    }
+
+    fn note_value(&mut self) {
+        (self.count, self.times) = (self.count + 1, [self.times[1], SystemTime::now()]);
+    }
+
+    /// When the last two values came; `None` for a program that evaluates only once.
+    pub(crate) fn last_interval(&self) -> Option<[SystemTime; 2]> {
+        (self.count > u32::from(self.options.single_epoch)).then_some(self.times)
+    }
+
+    /// Whether this process has given a result.
+    pub(crate) fn has_any(&self) -> bool {
+        self.count > 0
+            || self.returned.is_some()
+            || self.is_pruned
+            || self.printed_objective().is_some()
+    }
+
+    /// In a study of one epoch, how often this process has reported the objective.
+    pub(crate) fn single_epoch_count(&self) -> u32 {
+        if self.options.single_epoch && self.uses_channel() { self.count } else { 0 }
+    }
+
+    /// In a study of one epoch, what the result would be if the program exited now.
+    pub(crate) fn last_values(&mut self) -> Metrics {
+        let mut values = self.inherited.clone();
+        values.extend(self.source().current.clone());
+        values.retain(|_, value| value.is_finite());
+        let is_complete = self.options.metrics.iter().all(|name| values.contains_key(name));
+        if is_complete && self.options.single_epoch { values } else { Metrics::new() }
+    }
+
+    fn printed_objective(&self) -> Option<u64> {
+        let current = &self.printed.as_ref()?.findings().epochs.current;
+        current.get(self.options.metrics.first()?).map(|value| value.to_bits())
+    }
+
     pub(crate) fn whole_number(&self) -> Option<u32> {
         self.number.filter(|it| it.fract() == 0.0 && *it >= 0.0).map(|it| it as u32)
     }
 
     pub(crate) fn uses_channel(&self) -> bool {
-        self.printed.is_none()
+        self.printed.is_none() && self.file.is_none()
     }
 
     pub(crate) fn add_line(&mut self, line: &str) -> Result<(), Error> {
+        let before = self.printed_objective();
         if let Some(reader) = &mut self.printed {
             reader.add_line(line);
         }
@@ -94,6 +188,10 @@ impl Reports {
         }
         if self.printed.as_ref().is_some_and(|reader| reader.has_found_all()) {
             self.caseless = None;
+        }
+        if self.options.single_epoch && !self.expects_channel && self.printed_objective() != before
+        {
+            self.note_value();
         }
         self.check_printed()
     }
@@ -114,6 +212,14 @@ impl Reports {
                 self.expects_channel = !self.has_printed_epochs;
                 return Ok(String::new());
             }
+            ProgramMessage::Checkpoint {} => {
+                self.occasion = Some(Occasion::Request);
+                return Ok(String::new());
+            }
+            ProgramMessage::Report(_) if self.file.is_some() => {
+                self.warn("wallaby.report is ignored, since objective.file is set".to_owned());
+                return Ok(String::new());
+            }
             ProgramMessage::Pruned {} => {
                 self.is_pruned = true;
                 return Ok("pruned by the function\n".to_owned());
@@ -126,11 +232,23 @@ impl Reports {
                 ));
             }
             ProgramMessage::Report(Numbers(metrics)) => {
-                (self.printed, self.caseless) = (None, None);
+                if !self.uses_channel() {
+                    (self.printed, self.caseless, self.count) = (None, None, 0);
+                }
+                if self.options.single_epoch
+                    && self.options.metrics.first().is_some_and(|name| metrics.contains_key(name))
+                {
+                    self.note_value();
+                    self.occasion = Some(Occasion::Report);
+                }
                 let is_repeated = self.options.metrics.iter().any(|name| {
                     metrics.contains_key(name) && self.channel.current.contains_key(name)
                 });
-                if is_repeated && self.options.single_epoch && self.options.resumes {
+                if is_repeated
+                    && self.options.single_epoch
+                    && self.options.resumes
+                    && !self.has_snapshots
+                {
                     self.warn("with budget.epochs = 1, the default, only the last report stores $WALLABY_FOLDER, so an \
                          interrupted trial starts over; set budget.epochs to the number of reports".to_owned());
                 }
@@ -194,6 +312,7 @@ impl Reports {
     /// Whether an epoch is only known to be over once the next has started.
     pub(crate) fn lags(&self) -> bool {
         self.printed.as_ref().is_some_and(|reader| reader.findings().lags)
+            || self.file.as_ref().is_some_and(|file| file.lags)
     }
 
     pub(crate) fn has_next(&mut self) -> bool {
@@ -202,9 +321,20 @@ impl Reports {
 
     /// The next complete epoch. A study of one epoch has only [`Reports::only_result`].
     pub(crate) fn next(&mut self) -> Option<Metrics> {
-        let metrics = self.source().ready.pop_front()?;
-        self.number = self.source().numbers.pop_front().flatten();
-        self.source_line = self.source().lines.pop_front().flatten();
+        let metrics = loop {
+            let metrics = self.source().ready.pop_front()?;
+            self.number = self.source().numbers.pop_front().flatten();
+            self.source_line = self.source().lines.pop_front().flatten();
+            if self.nans_left == 0 || self.finite(metrics.clone()).is_ok() {
+                break metrics;
+            }
+            (self.nans_left, self.skipped) = (self.nans_left - 1, Some(metrics));
+        };
+        if self.skipped.take().is_some() {
+            self.warn("reports of NaN or infinity before the first value were skipped, and count as no epoch".to_owned());
+        }
+        self.nans_left = 0;
+        self.note_value();
         self.has_printed_epochs |= !self.uses_channel();
         self.epochs_left = self.epochs_left.saturating_sub(1);
         Some(metrics)
@@ -212,7 +342,8 @@ impl Reports {
 
     /// The last value of each metric, for a program that has exited without an epoch.
     pub(crate) fn only_result(&mut self) -> Result<Metrics, Error> {
-        let mut metrics = std::mem::take(&mut self.source().current);
+        let mut metrics = self.skipped.take().unwrap_or_else(|| self.inherited.clone());
+        metrics.extend(self.source().current.clone());
         self.source_line = self.source().line.take();
         metrics.extend(self.returned.clone().unwrap_or_default());
         let Some(missing) = self.options.metrics.iter().find(|name| !metrics.contains_key(*name))
@@ -222,6 +353,9 @@ impl Reports {
         let found = metrics.into_keys().take(20).collect::<Vec<_>>().join(", ");
         let found = if found.is_empty() { "none" } else { &found };
         let hint = self.printed.as_ref().map(|reader| reader.hint(missing)).unwrap_or_default();
+        if let Some(file) = &self.file {
+            return Err(Error::Misread(file.explain_absence(missing)));
+        }
         Err(Error::Failed(format!(
             "the program exited without reporting {missing:?}; metrics found: {found}{hint}"
         )))

@@ -1,34 +1,30 @@
 //! Detects whether a program is saving into its checkpoint folder. Logs there do not count: they
 //! are written all the time.
 
+use crate::listing::{Entry, Listing};
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 /// The size and modification time of each saved file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Saves(BTreeMap<PathBuf, (u64, Option<SystemTime>)>);
+pub(crate) struct Saves(BTreeMap<PathBuf, Entry>);
 
 impl Saves {
     pub(crate) fn of(folder: &Path) -> Self {
-        let mut saves = Self::default();
-        let mut folders = vec![folder.to_owned()];
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-                let (path, Ok(metadata)) = (entry.path(), entry.metadata()) else { continue };
-                if metadata.is_dir() {
-                    folders.push(path);
-                } else if !is_log(&path) {
-                    saves.0.insert(path, (metadata.len(), metadata.modified().ok()));
-                }
-            }
-        }
-        saves
+        let root = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+        let files = Listing::of(&root).0.into_iter().map(|(path, entry)| (root.join(path), entry));
+        Self(files.filter(|(path, _)| !is_log(path)).collect())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether a file has been opened for another save, and has no content yet.
+    pub(crate) fn has_truncated(&self, before: &Self) -> bool {
+        self.0.iter().any(|(path, now)| {
+            now.bytes == 0 && before.0.get(path).is_some_and(|then| then.bytes > 0)
+        })
     }
 
     pub(crate) fn contains(&self, path: &Path) -> bool {

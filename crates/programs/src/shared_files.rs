@@ -1,8 +1,9 @@
-//! Names the files that concurrent trials both overwrite.
+//! Names the files that concurrent trials both overwrite, and those that a trial inherits.
 //!
-//! Python processes record each such write in a journal, wherever the file is. Other writes in the
+//! Python processes record their reads and writes in a journal, wherever the file is. Other writes in the
 //! working directory are seen by the `watcher`. Appending is not counted.
 
+mod outputs;
 #[cfg(target_os = "linux")]
 mod watcher;
 #[cfg(target_os = "linux")]
@@ -59,6 +60,7 @@ struct Ledger {
     /// Those that run, or ran at the same time as one that does.
     runs: BTreeMap<u64, Run>,
     named: BTreeSet<PathBuf>,
+    outputs: outputs::Outputs,
 }
 
 /// One process of a trial, with its descendants.
@@ -80,6 +82,25 @@ impl Run {
 }
 
 impl SharedFiles {
+    /// `entry` is the file's modification time in nanoseconds, followed by its absolute path.
+    fn record_read(&self, id: u64, entry: &[u8]) -> Option<()> {
+        let (time, path) = entry.split_at(entry.iter().position(|byte| *byte == b'/')?);
+        let path = Path::new(OsStr::from_bytes(path));
+        let Ledger { runs, named, outputs, .. } = &mut *locked(&self.ledger);
+        let run = runs.get_mut(&id).filter(|run| !run.written.contains(path))?;
+        let writer =
+            outputs.other_writer(run.trial, path, str::from_utf8(time).ok()?.parse().ok()?)?;
+        if named.len() < NAMED_MAX || named.contains(path) {
+            named.insert(path.to_owned());
+            run.warnings.push(format!(
+                "the trial read {}, which {writer} wrote; if that is a checkpoint or a result, the values \
+                 are not its own: save it in `wallaby.folder()` or $WALLABY_FOLDER",
+                path.strip_prefix(&self.root).unwrap_or(path).display()
+            ));
+        }
+        Some(())
+    }
+
     fn record(&self, id: u64, path: &Path) {
         let inside = path.strip_prefix(&self.root).ok();
         if inside.is_some() && self.is_overlaid || is_made_for_sharing(inside.unwrap_or(path)) {
@@ -147,23 +168,22 @@ pub(crate) fn is_tool_folder(path: &Path) -> bool {
 pub(crate) struct TrialWrites {
     files: Arc<SharedFiles>,
     id: u64,
+    /// Its checkpoint folder, which is its own.
+    folder: PathBuf,
     journal: File,
     /// The start of a path that is not complete yet.
     pending: Vec<u8>,
 }
 
 impl TrialWrites {
-    /// For a process that is about to start in `directory`. `None` if the node has only one slot.
+    /// For a process that is about to start in `directory`.
     pub(crate) fn begin(
         job: &Job<'_>,
         directory: &Path,
         workspace: &Workspace,
         variables: &mut Variables,
-    ) -> Result<Option<Self>, Error> {
+    ) -> Result<Self, Error> {
         let hosting = job.hosting;
-        if hosting.slots == 1 {
-            return Ok(None);
-        }
         let (journal, path) = workspace.append_file("writes")?;
         variables.insert("WALLABY_WRITES".into(), path.into());
         let start = || {
@@ -171,10 +191,13 @@ impl TrialWrites {
                 root: directory.to_owned(),
                 is_overlaid: workspace.private.as_ref().is_some_and(|it| it.is_overlay()),
                 is_private: workspace.private.is_some(),
-                ledger: Mutex::default(),
+                ledger: Mutex::new(Ledger {
+                    outputs: outputs::Outputs::load(hosting),
+                    ..Ledger::default()
+                }),
             });
             #[cfg(target_os = "linux")]
-            if !files.is_overlaid {
+            if !files.is_overlaid && hosting.slots != 1 {
                 watcher::start(&files);
             }
             (Instant::now(), files)
@@ -196,7 +219,8 @@ impl TrialWrites {
         };
         ledger.runs.insert(id, run);
         drop(ledger);
-        Ok(Some(Self { files, id, journal, pending: Vec::new() }))
+        let folder = workspace.files().canonicalize().map_err(crate::interrupted)?;
+        Ok(Self { files, id, folder, journal, pending: Vec::new() })
     }
 
     pub(crate) fn set_process(&self, process: u32) {
@@ -211,10 +235,24 @@ impl TrialWrites {
         let _ = (&self.journal).take(JOURNAL_READ_BYTES_MAX).read_to_end(&mut self.pending);
         let complete = self.pending.iter().rposition(|byte| *byte == 0).map_or(0, |at| at + 1);
         for path in self.pending[..complete].split(|byte| *byte == 0).filter(|it| !it.is_empty()) {
-            self.files.record(self.id, Path::new(OsStr::from_bytes(path)));
+            match Path::new(OsStr::from_bytes(path)) {
+                written if written.starts_with(&self.folder) => {}
+                written if written.is_absolute() => self.files.record(self.id, written),
+                _ => drop(self.files.record_read(self.id, path)),
+            }
         }
         self.pending.drain(..complete);
         self.pending.truncate(JOURNAL_READ_BYTES_MAX as usize);
+    }
+
+    /// The files that it has written in the working directory: each relative, and absolute.
+    pub(crate) fn written(&self) -> Vec<(String, PathBuf)> {
+        let ledger = locked(&self.files.ledger);
+        let all = ledger.runs.get(&self.id).into_iter().flat_map(|run| &run.written);
+        all.filter_map(|path| {
+            Some((path.strip_prefix(&self.files.root).ok()?.to_str()?.to_owned(), path.clone()))
+        })
+        .collect()
     }
 
     pub(crate) fn take_warnings(&mut self) -> Vec<String> {
@@ -231,9 +269,10 @@ impl TrialWrites {
 impl Drop for TrialWrites {
     fn drop(&mut self) {
         self.read_journal();
-        let runs = &mut locked(&self.files.ledger).runs;
+        let Ledger { runs, outputs, .. } = &mut *locked(&self.files.ledger);
         if let Some(run) = runs.get_mut(&self.id) {
             run.end = Some(Instant::now());
+            outputs.add(run.trial, run.written.iter());
         }
         let oldest = runs.values().filter(|run| run.end.is_none()).map(|run| run.start).min();
         runs.retain(|_, run| {

@@ -10,12 +10,17 @@
 //! ```
 //!
 //! A worker's `given` and `made` are in [`Hosting::scratch`]: the temporary folder may be in memory.
+//! The `files` of a program that resumes are in its [`DurableFolder`].
 //!
 //! A process that runs as another user may write only in `files`, `made` and `home`. Their contents
 //! are untrusted: no link is followed, and only regular files are read.
 
+mod durable;
 mod folder;
 mod times;
+
+pub use durable::sweep_folders;
+pub(crate) use durable::{DurableFolder, Leftover};
 
 use crate::private_directory::PrivateDirectory;
 use crate::{Error, Hosting, interrupted};
@@ -48,6 +53,10 @@ pub(crate) struct Workspace {
     scratch: Option<ScratchFolder>,
     user: Option<u32>,
     times: times::Times,
+    files: PathBuf,
+    pub(crate) durable: Option<DurableFolder>,
+    /// An earlier process has left its files, which have their owner already.
+    is_inherited: bool,
     /// The working directory of the process, unless that is the project itself.
     pub(crate) private: Option<PrivateDirectory>,
 }
@@ -73,12 +82,52 @@ impl Workspace {
     fn with_scratch(hosting: &Hosting, scratch: Option<ScratchFolder>) -> Result<Self, Error> {
         let folder =
             ScratchFolder::new(&workspace_parent(), Naming::Visible).map_err(interrupted)?;
-        let workspace =
-            Self { folder, scratch, user: hosting.user, times: Default::default(), private: None };
+        let workspace = Self {
+            files: folder.path().join("files"),
+            durable: None,
+            is_inherited: false,
+            folder,
+            scratch,
+            user: hosting.user,
+            times: Default::default(),
+            private: None,
+        };
         for name in WRITABLE.iter().chain(&["given"]) {
             fs::create_dir(workspace.join(name)).map_err(interrupted)?;
         }
         Ok(workspace)
+    }
+
+    /// Puts the program's files in `folder`, with or without those that are there.
+    pub(crate) fn attach(
+        &mut self,
+        mut folder: DurableFolder,
+        keeps_files: bool,
+    ) -> io::Result<()> {
+        if !keeps_files {
+            folder.clear()?;
+        }
+        // Commands use `$WALLABY_FOLDER` without quotes, and some libraries skip hidden paths.
+        let text = folder.path.to_string_lossy();
+        let is_plain = !text.contains("/.")
+            && text.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
+        let alias = self.path().join("durable");
+        symlink(&folder.path, &alias)?;
+        self.files = if is_plain { &folder.path } else { &alias }.join("files");
+        (self.durable, self.is_inherited) = (Some(folder), keeps_files);
+        Ok(())
+    }
+
+    /// Whether the trial's next process on this node has the same [`Self::files`].
+    pub(crate) fn has_stable_path(&self) -> bool {
+        !self.files.starts_with(self.path())
+    }
+
+    /// Sets whether a durable folder outlives this workspace.
+    pub(crate) fn keep_files(&mut self, is_kept: bool) {
+        if let Some(folder) = &mut self.durable {
+            folder.is_kept = is_kept;
+        }
     }
 
     /// The root folder.
@@ -98,7 +147,7 @@ impl Workspace {
 
     /// Where the program keeps files.
     pub(crate) fn files(&self) -> PathBuf {
-        self.join("files")
+        self.files.clone()
     }
 
     /// Where it writes everything else.
@@ -144,6 +193,13 @@ impl Workspace {
             }
             lchown(self.join("socket"), Some(user), Some(user)).or_else(ignore_not_found)?;
             WRITABLE.iter().try_for_each(|name| share(&self.join(name), Some(user), user))?;
+            if let Some(folder) = &self.durable {
+                lchown(&folder.path, None, Some(user))?;
+                fs::set_permissions(&folder.path, Permissions::from_mode(0o750))?;
+                if !self.is_inherited {
+                    share(&self.files, Some(user), user)?;
+                }
+            }
             // Changing owners has reordered the change times.
             self.times.apply()
         };

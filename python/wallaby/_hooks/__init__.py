@@ -7,7 +7,7 @@ and as little else as it can.
 import os
 import sys
 
-from . import ranks, writes
+from . import loaders, ranks, writes
 from .imports import warn
 
 #: The folder to put on `PYTHONPATH`.
@@ -24,6 +24,7 @@ def install() -> None:
     if os.environ.get("WALLABY_NO_HOOKS", "") in ("", "0"):
         ranks.install()
         writes.install()
+        loaders.install()
     elif "WALLABY_MIRROR" in os.environ:
         warn(
             "with WALLABY_NO_HOOKS, writes to the links in a private working directory change the project's files"

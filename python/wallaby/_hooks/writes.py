@@ -1,5 +1,5 @@
-"""Sees a write before it happens: records the files that a trial overwrites, and keeps writes inside a private
-working directory that links to the project's large files."""
+"""Sees a write before it happens: records the files that a trial reads or overwrites, and keeps writes inside a
+private working directory that links to the project's large files."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ _CHANGES = {
 }  # fmt: skip
 
 _RECORDS_MAX = 10_000
+# A checkpoint is loaded at the start, before a data set is read file by file.
+_READS_MAX = 2_000
 
 
 def install() -> None:
@@ -41,6 +43,7 @@ class _Hook:
         self._mirror = os.environ.get("WALLABY_MIRROR")
         self._project = os.environ.get("WALLABY_MIRRORED", "")
         self._recorded: set[str] = set()
+        self._reads = 0
 
     def handle(self, event: str, arguments: tuple[Any, ...]) -> None:
         if event == "open":
@@ -49,6 +52,8 @@ class _Hook:
                 self._overwrite(path)
             elif flags & (os.O_WRONLY | os.O_RDWR):
                 self._unshare(path, "copy")
+            elif self._reads < _READS_MAX:
+                self._read(path)
         elif event in _CHANGES:
             for index in _CHANGES[event]:
                 self._unshare(arguments[index], "keep")
@@ -75,9 +80,25 @@ class _Hook:
         if not self._journal or not name or name in self._recorded or len(self._recorded) >= _RECORDS_MAX:
             return
         self._recorded.add(name)
+        self._append("", name)
+
+    def _read(self, path: Any) -> None:
+        name = _absolute(path)
+        if not name or name.endswith((".py", ".pyc")) or "-packages/" in name or name in self._recorded:
+            return
+        self._reads += 1
+        try:
+            self._append(str(os.stat(name).st_mtime_ns), name)
+        except (OSError, ValueError):
+            # The program's own call reports that.
+            return
+
+    def _append(self, prefix: str, name: str) -> None:
+        if not self._journal:
+            return
         try:
             with open(self._journal, "ab", buffering=0) as journal:
-                journal.write(os.fsencode(os.path.realpath(name)) + b"\0")
+                journal.write(os.fsencode(prefix + os.path.realpath(name)) + b"\0")
         except OSError:
             # A full disk, or a process that has outlived its trial: its own write goes ahead.
             self._journal = None

@@ -3,51 +3,125 @@
 
 use super::Files;
 use crate::saves::is_log;
-use std::collections::VecDeque;
-use std::fs::File;
+use crate::workspace::open_no_follow;
+use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind, Read, Seek};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use wallaby_core::ids::Digest;
 
 /// Smaller files are copied at once.
-const IN_PLACE_BYTES_MIN: u64 = 1 << 20;
-
+pub(crate) const IN_PLACE_BYTES_MIN: u64 = 1 << 20;
 /// For one capture. Other files go to its spool file.
 const MEMORY_BYTES_MAX: u64 = 8 << 20;
-const OPEN_FILES_MAX: u32 = 32;
+
+/// What the file system says about a file. A write changes it, except through a memory map or within
+/// one tick of the clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Stamp {
+    inode: (u64, u64),
+    bytes: u64,
+    modified: (i64, i64),
+    changed: (i64, i64),
+}
+
+impl Stamp {
+    fn of(file: &Metadata) -> Self {
+        Self {
+            inode: (file.dev(), file.ino()),
+            bytes: file.len(),
+            modified: (file.mtime(), file.mtime_nsec()),
+            changed: (file.ctime(), file.ctime_nsec()),
+        }
+    }
+}
 
 #[derive(Debug, Clone)]
 pub(crate) enum Content {
     Memory(Arc<[u8]>),
     Spooled { file: Arc<File>, offset: u64, bytes: u64 },
-    InPlace { file: Arc<File>, bytes: u64, modified: SystemTime },
+    Large(Box<LargeFile>),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct LargeFile {
+    root: Arc<File>,
+    path: PathBuf,
+    stamp: Stamp,
+    /// Set if any later write will change the stamp.
+    version: Option<Digest>,
+    /// `None` while it is read in place.
+    copy: Option<Content>,
+}
+
+impl LargeFile {
+    fn open(&self) -> io::Result<File> {
+        let enter = |parent: File, name| open_no_follow(parent, Path::new(name)).map(File::from);
+        let file = self.path.iter().try_fold(self.root.try_clone()?, enter)?;
+        if file.metadata()?.is_file() { Ok(file) } else { Err(ErrorKind::NotFound.into()) }
+    }
+
+    /// A log may grow.
+    fn is_intact(&self, file: &File) -> io::Result<bool> {
+        let now = Stamp::of(&file.metadata()?);
+        Ok(now == self.stamp
+            || is_log(&self.path) && now.inode == self.stamp.inode && now.bytes > self.stamp.bytes)
+    }
+}
+
+/// Whether a read has failed because the file is no longer what was captured.
+pub(super) fn is_change(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
 }
 
 impl Content {
     pub(crate) fn len(&self) -> u64 {
         match self {
             Self::Memory(bytes) => bytes.len() as u64,
-            Self::Spooled { bytes, .. } | Self::InPlace { bytes, .. } => *bytes,
+            Self::Spooled { bytes, .. } => *bytes,
+            Self::Large(large) => large.copy.as_ref().map_or(large.stamp.bytes, Self::len),
         }
     }
 
+    pub(crate) fn version(&self) -> Option<Digest> {
+        if let Self::Large(large) = self { large.version } else { None }
+    }
+
+    /// Declares that a large file's stamp identifies its bytes. A clock of whole seconds does not.
+    pub(crate) fn trust_stamp(&mut self) {
+        if let Self::Large(large) = self
+            && large.stamp.changed.1 != 0
+        {
+            large.version = Some(Digest::of(format!("{:?}", large.stamp).as_bytes()));
+        }
+    }
+
+    /// Whether a large file has not been written between two captures; `None` for other files.
+    pub(crate) fn is_untouched(&self, later: &Self) -> Option<bool> {
+        let (Self::Large(then), Self::Large(now)) = (self, later) else { return None };
+        Some(then.stamp == now.stamp && (then.version.is_some() || self.equals(later)))
+    }
+
     /// Fills `buffer` from the position `at`, as far as the content reaches.
-    fn read_at<'a>(&self, buffer: &'a mut [u8], at: u64) -> io::Result<&'a [u8]> {
+    pub(super) fn read_at<'a>(&self, buffer: &'a mut [u8], at: u64) -> io::Result<&'a [u8]> {
         let length = (self.len() - at).min(buffer.len() as u64) as usize;
         let buffer = &mut buffer[..length];
         match self {
             Self::Memory(bytes) => buffer.copy_from_slice(&bytes[at as usize..][..length]),
             Self::Spooled { file, offset, .. } => file.read_exact_at(buffer, offset + at)?,
-            Self::InPlace { file, .. } => file.read_exact_at(buffer, at)?,
+            Self::Large(large) => {
+                if let Some(copy) = &large.copy {
+                    return copy.read_at(buffer, at);
+                }
+                let file = large.open()?;
+                file.read_exact_at(buffer, at)?;
+                if !large.is_intact(&file)? {
+                    return Err(ErrorKind::NotFound.into());
+                }
+            }
         }
         Ok(buffer)
-    }
-
-    fn has_changed(&self) -> bool {
-        let Self::InPlace { file, modified, .. } = self else { return false };
-        file.metadata().and_then(|now| now.modified()).ok() != Some(*modified)
     }
 
     /// False also if either cannot be read.
@@ -67,32 +141,50 @@ pub(crate) struct Spool {
     folder: PathBuf,
     file: Option<Arc<File>>,
     memory_bytes: u64,
-    open_files: u32,
 }
 
 impl Spool {
     pub(crate) fn new(folder: PathBuf) -> Self {
-        Self { folder, file: None, memory_bytes: 0, open_files: 0 }
+        Self { folder, file: None, memory_bytes: 0 }
     }
 
-    pub(crate) fn add(&mut self, file: File) -> io::Result<Content> {
-        let metadata = file.metadata()?;
-        let bytes = metadata.len();
-        if bytes < IN_PLACE_BYTES_MIN || self.open_files == OPEN_FILES_MAX {
-            return self.copy(&file, bytes);
+    /// `file` is at `path` in the folder `root`.
+    pub(crate) fn add(&mut self, file: &File, root: &Arc<File>, path: &str) -> io::Result<Content> {
+        let stamp = Stamp::of(&file.metadata()?);
+        if stamp.bytes < IN_PLACE_BYTES_MIN {
+            return self.copy(file, stamp.bytes);
         }
-        self.open_files += 1;
-        Ok(Content::InPlace { file: Arc::new(file), bytes, modified: metadata.modified()? })
+        let (root, path) = (Arc::clone(root), path.into());
+        Ok(Content::Large(LargeFile { root, path, stamp, version: None, copy: None }.into()))
     }
 
-    /// Copies the files that are still in place, so that their program may run on.
-    pub(crate) fn detach(&mut self, files: &mut Files) -> io::Result<()> {
-        for content in files.values_mut() {
-            if let Content::InPlace { file, bytes, .. } = content {
-                *content = self.copy(file, *bytes)?;
+    /// Copies the files that are in place and not stored yet, so that their program may run on.
+    /// Returns one that has changed since its capture, if any.
+    pub(crate) fn detach(
+        &mut self,
+        files: &mut Files,
+        is_stored: impl Fn(Digest) -> bool,
+    ) -> io::Result<Option<String>> {
+        let (mut changed, mut gone) = (None, Vec::new());
+        for (path, content) in files.iter_mut() {
+            let Content::Large(large) = content else { continue };
+            if large.copy.is_some() || large.version.is_some_and(&is_stored) {
+                continue;
+            }
+            let file = match large.open() {
+                Err(error) if is_change(&error) => {
+                    gone.push(path.clone());
+                    continue;
+                }
+                opened => opened?,
+            };
+            large.copy = Some(self.copy(&file, large.stamp.bytes)?);
+            if !large.is_intact(&file)? {
+                (large.version, changed) = (None, Some(path.clone()));
             }
         }
-        Ok(())
+        files.retain(|path, _| !gone.contains(path));
+        Ok(changed.or(gone.pop()))
     }
 
     fn copy(&mut self, source: &File, bytes: u64) -> io::Result<Content> {
@@ -107,45 +199,10 @@ impl Spool {
             Some(file) => Arc::clone(file),
             None => Arc::clone(self.file.insert(Arc::new(tempfile::tempfile_in(&self.folder)?))),
         };
-        let offset = (&*file).stream_position()?;
+        // At a block boundary, a copy-on-write file system shares the blocks instead.
+        let offset = (&*file).stream_position()?.next_multiple_of(4096);
+        (&*file).seek(io::SeekFrom::Start(offset))?;
         let bytes = io::copy(&mut source, &mut &*file)?;
         Ok(Content::Spooled { file, offset, bytes })
-    }
-}
-
-/// A header and files, one after another.
-pub(crate) struct Stream {
-    parts: VecDeque<(String, Content)>,
-    position: u64,
-    /// Fails if a file that is no log has been written to since its capture.
-    is_strict: bool,
-    /// The file whose change has made a read fail.
-    pub(crate) changed: Option<String>,
-}
-
-impl Stream {
-    pub(super) fn new(header: Vec<u8>, files: Files, is_strict: bool) -> Self {
-        let files = files.into_iter().filter(|(_, content)| content.len() > 0);
-        let parts = [(String::new(), Content::Memory(header.into()))].into_iter().chain(files);
-        Self { parts: parts.collect(), position: 0, is_strict, changed: None }
-    }
-}
-
-impl Read for Stream {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some((path, content)) = self.parts.front() else { return Ok(0) };
-        let read = content.read_at(buffer, self.position);
-        let is_cut = read.as_ref().is_err_and(|error| error.kind() == ErrorKind::UnexpectedEof);
-        if is_cut || self.is_strict && content.has_changed() && !is_log(Path::new(path)) {
-            self.changed = Some(path.clone());
-            return Err(io::Error::other(format!("{path} has changed")));
-        }
-        let length = read?.len();
-        self.position += length as u64;
-        if self.position == content.len() {
-            self.parts.pop_front();
-            self.position = 0;
-        }
-        Ok(length)
     }
 }

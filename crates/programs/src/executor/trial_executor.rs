@@ -1,7 +1,7 @@
 //! Runs the units of a command or function.
 //!
-//! A training unit takes one epoch from the trial's process, and stores the reported metrics in the
-//! checkpoint's header. The validation unit only returns those metrics.
+//! A training unit takes one epoch or snapshot from the trial's process, and stores the metrics in
+//! the checkpoint's header. The validation unit only returns those metrics.
 
 use super::with_job;
 use crate::checkpoint::Checkpoint;
@@ -15,7 +15,7 @@ use wallaby_core::program::{ProgramOutput, SCHEDULE_EPOCHS};
 use wallaby_core::unit::{Failure, Metrics, UnitOutput, UnitStep};
 use wallaby_core::value::Value;
 use wallaby_core::workload::ProgramKind;
-use wallaby_executor::{Executor, Store, UnitContext};
+use wallaby_executor::{Executor, Part, Source, Store, UnitContext};
 
 /// Enough for the newest checkpoint of every trial that runs on one node.
 const HEADERS_MAX: usize = 1024;
@@ -98,20 +98,6 @@ struct InStore<'a> {
     kept: Option<(Digest, u64, Option<Checkpoint>)>,
 }
 
-impl InStore<'_> {
-    fn put(
-        &mut self,
-        source: &mut dyn Read,
-        bytes: u64,
-        header: Option<Checkpoint>,
-    ) -> Result<(), Error> {
-        let stored =
-            self.context.checkpoints.put_stream(source, bytes, self.context.start.closes_epoch);
-        self.kept = Some((stored.map_err(|error| Error::Storage(error.into()))?, bytes, header));
-        Ok(())
-    }
-}
-
 impl Storage for InStore<'_> {
     fn open_previous(&self) -> Result<Box<dyn Read + '_>, Error> {
         let (state, _) = self.context.validated_checkpoint().map_err(Error::Storage)?;
@@ -121,16 +107,35 @@ impl Storage for InStore<'_> {
     fn keep(
         &mut self,
         checkpoint: &Checkpoint,
-        source: &mut dyn Read,
-        bytes: u64,
+        source: &mut dyn Source,
+        parts: &[Part],
     ) -> Result<(), Error> {
-        self.put(source, bytes, Some(checkpoint.without_files()))
+        let stored = self.context.checkpoints.put_parts(source, parts, self.is_durable());
+        let state = stored.map_err(|error| Error::Storage(error.into()))?;
+        self.kept =
+            Some((state, parts.iter().map(|part| part.0).sum(), Some(checkpoint.without_files())));
+        Ok(())
     }
 
-    /// Storing it again protects it from a removal that is already on its way.
     fn keep_previous(&mut self) -> Result<(), Error> {
         let (state, bytes) = self.context.validated_checkpoint().map_err(Error::Storage)?;
-        self.put(&mut open(&**self.context.checkpoints, state)?, bytes, None)
+        self.kept = Some((state, bytes, None));
+        self.context
+            .checkpoints
+            .renew(state, self.is_durable())
+            .map_err(|error| Error::Storage(error.for_checkpoint(state)))
+    }
+
+    fn is_durable(&self) -> bool {
+        self.context.start.closes_epoch
+    }
+
+    fn newest(&self) -> Option<Digest> {
+        self.kept.as_ref().map(|kept| kept.0).or(self.context.start.attempt.input)
+    }
+
+    fn has_part(&self, version: Digest) -> bool {
+        self.context.checkpoints.has_part(version)
     }
 }
 

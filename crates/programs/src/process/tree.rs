@@ -192,6 +192,21 @@ impl Tree {
         links.flat_map(|link| fs::read_link(link.path()))
     }
 
+    /// The files that members can write through a memory map.
+    pub(super) fn mapped_files(&mut self) -> Vec<PathBuf> {
+        let maps = self
+            .members()
+            .into_iter()
+            .flat_map(|process| fs::read(format!("/proc/{}/maps", process.id)));
+        let mut files = Vec::new();
+        for map in maps {
+            let text = String::from_utf8_lossy(&map);
+            let shared = text.lines().filter(|line| line.contains(" rw-s "));
+            files.extend(shared.filter_map(|line| Some(PathBuf::from(&line[line.find('/')?..]))));
+        }
+        files
+    }
+
     fn signal_group(&self, signal: Signal) {
         // It may be empty by now.
         let _ = pid(self.root).map(|group| kill_process_group(group, signal));

@@ -1,15 +1,18 @@
 //! Captures an epoch's files. `wallaby.report` waits for the capture; a print does not, and scripts
 //! often save right after it.
 
-use super::TrialProcess;
-use crate::checkpoint::Checkpoint;
+use super::{Storage, TrialProcess};
+use crate::checkpoint::{Checkpoint, Content};
+use crate::listing::{CLOCK_TICK, Listing};
 use crate::process::POLL;
 use crate::project::Rules;
 use crate::project::sources::Sources;
 use crate::saves::Saves;
 use crate::{Error, Job};
 use rustix::process::Signal;
+use std::path::Path;
 use std::time::{Duration, Instant};
+use wallaby_core::compat::Rule;
 use wallaby_core::unit::Metrics;
 use wallaby_core::workload::ProgramKind;
 
@@ -45,16 +48,56 @@ fn may_save(job: &Job<'_>) -> bool {
         })
 }
 
+/// On tmpfs, a write through a memory map may leave a file's times as they are.
+fn has_reliable_times(folder: &Path) -> bool {
+    cfg!(target_os = "linux")
+        && rustix::fs::statfs(folder).is_ok_and(|system| system.f_type != 0x0102_1994)
+}
+
 impl TrialProcess {
-    pub(super) fn capture(&mut self, job: &Job<'_>, metrics: Metrics) -> Result<Checkpoint, Error> {
+    /// Replaces the files of `checkpoint` by those in the folder.
+    pub(super) fn capture_files(
+        &mut self,
+        job: &Job<'_>,
+        checkpoint: &mut Checkpoint,
+    ) -> Result<(), Error> {
+        let folder = self.process.workspace.files();
+        self.captured = Listing::of(&folder);
+        if let Some(path) = self.process.workspace.capture(job.hosting, checkpoint)? {
+            self.reports.warn(format!(
+                "{path} in $WALLABY_FOLDER is not kept: it must be readable, and named in UTF-8"
+            ));
+        }
+        let has_large =
+            checkpoint.files.values().any(|content| matches!(content, Content::Large(_)));
+        if has_large && job.hosting.follows(Rule::Snapshots) && has_reliable_times(&folder) {
+            // Any write after this gets another time.
+            std::thread::sleep(CLOCK_TICK);
+            let open = self.process.open_files(true);
+            for (_, content) in
+                checkpoint.files.iter_mut().filter(|(path, _)| !open.contains(*path))
+            {
+                content.trust_stamp();
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn capture(
+        &mut self,
+        job: &Job<'_>,
+        storage: &dyn Storage,
+        metrics: Metrics,
+    ) -> Result<Checkpoint, Error> {
         self.epoch += 1;
         let metrics = self.reports.finite(metrics)?;
         let mut checkpoint = Checkpoint { reports: self.epoch, metrics, ..Checkpoint::default() };
         if self.reports.uses_channel() {
-            self.process.workspace.capture(job.hosting, &mut checkpoint)?;
+            self.capture_files(job, &mut checkpoint)?;
             return Ok(checkpoint);
         }
-        checkpoint.is_inexact = !self.capture_printed(job, &mut checkpoint)?;
+        checkpoint.is_unannounced = job.resumes_latest();
+        checkpoint.is_inexact = !self.capture_printed(job, storage, &mut checkpoint)?;
         if checkpoint.is_inexact {
             self.reports.warn(
                 "the program was past an epoch when its metric was read, so the kept files may \
@@ -70,10 +113,11 @@ impl TrialProcess {
     fn capture_printed(
         &mut self,
         job: &Job<'_>,
+        storage: &dyn Storage,
         checkpoint: &mut Checkpoint,
     ) -> Result<bool, Error> {
         let at_print = self.stop()?;
-        self.process.workspace.capture(job.hosting, checkpoint)?;
+        self.capture_files(job, checkpoint)?;
         let before = std::mem::replace(&mut self.history.saves, at_print.clone());
         let duration = std::mem::take(&mut self.history.running);
         if self.reports.has_next() || self.reports.lags() {
@@ -92,21 +136,28 @@ impl TrialProcess {
                  metric counts for the next epoch; save before printing".to_owned(),
             );
         }
-        let has_saved = at_print != before && !self.process.is_writing(&at_print);
+        let has_saved = at_print != before
+            && !at_print.has_truncated(&before)
+            && !self.process.is_writing(&at_print);
         // The first epoch's duration includes the start-up, and says little about the second.
         if has_saved && (is_first || job.resumes()) {
             return Ok(true);
         }
         let delay = (shortest / 4).min(SAVE_DELAY_MAX);
         let gap = if is_first { delay / 8 } else { delay };
-        self.process.workspace.detach(job.hosting, checkpoint)?;
+        self.process.workspace.detach(job.hosting, checkpoint, |it| storage.has_part(it))?;
         self.await_saves(job, at_print.clone(), delay, gap)?;
         let after = self.stop()?;
+        if let Some(status) =
+            self.process.status.filter(|it| !it.success() && after.has_truncated(&before))
+        {
+            return Err(self.process.failure(status));
+        }
         let is_exact = !self.reports.has_next() && !self.process.is_writing(&after);
         if after == at_print || has_saved && !is_exact {
             return Ok(true);
         }
-        self.process.workspace.capture(job.hosting, checkpoint)?;
+        self.capture_files(job, checkpoint)?;
         self.history.saves = after;
         Ok(is_exact)
     }
@@ -134,8 +185,7 @@ impl TrialProcess {
             && job.hosting.stall.is_none_or(|stall| changed.elapsed() < stall)
             && (changed.elapsed() < delay || self.process.is_writing(&saves))
         {
-            job.send_heartbeat(true)
-                .and(job.hosting.machine().check_terminating(Duration::ZERO))?;
+            self.check_stop(job)?;
             self.read_output((delay / 8).clamp(Duration::from_micros(200), POLL))?;
             let now = Saves::of(&self.process.workspace.files());
             if now != saves {
@@ -144,6 +194,8 @@ impl TrialProcess {
         }
         // It may have died in the middle of a save.
         let death = self.process.status.filter(|status| !status.success() && saves != at_print);
-        death.map_or(Ok(()), |status| Err(self.process.failure(status)))
+        death
+            .filter(|_| self.notice.is_none())
+            .map_or(Ok(()), |status| Err(self.process.failure(status)))
     }
 }

@@ -1,12 +1,14 @@
 //! Aligns a restarted program with the epochs that are already recorded.
 
 use super::TrialProcess;
+use super::events::Event;
+use super::fallback::missed_report;
 use crate::checkpoint::{Checkpoint, Counter};
 use crate::{Error, Job};
 use wallaby_core::compat::Rule;
 use wallaby_core::unit::Metrics;
 
-const ADVICE: &str = "to resume, it must save in $WALLABY_FOLDER before each report and load from \
+pub(super) const ADVICE: &str = "to resume, it must save in $WALLABY_FOLDER before each report and load from \
                       there, with model.resumes = true";
 
 /// The metrics that may count a program's progress, in order of preference.
@@ -20,48 +22,165 @@ fn differs(job: &Job<'_>, report: &Metrics, before: &Checkpoint) -> bool {
     job.hosting.metrics.iter().any(|metric| report.get(metric) != before.metrics.get(metric))
 }
 
+/// How far a process is in repeating what is recorded.
+#[derive(Debug, Default)]
+pub(super) struct Restart {
+    /// It has got the files of its checkpoint.
+    is_restored: bool,
+    has_reported: bool,
+    /// The counter by which it is lined up, and its value in the last skipped report.
+    skipping: Option<(Counter, Option<f64>)>,
+    /// The last skipped report has other values than were recorded.
+    is_other_run: bool,
+    /// The trial's reports, without the repeated ones.
+    pub(super) evaluations: u32,
+}
+
+impl Restart {
+    pub(super) fn new(before: &Checkpoint, is_restored: bool) -> Self {
+        Self {
+            is_restored,
+            evaluations: before.evaluations.unwrap_or(before.reports),
+            ..Self::default()
+        }
+    }
+}
+
 impl TrialProcess {
-    /// The first report after those of `before`; `repeated` counts the skipped ones.
-    pub(super) fn next_new_report(
+    /// The next event that is beyond `before`; `repeated` counts the skipped epochs.
+    pub(super) fn next_new_event(
         &mut self,
         job: &Job<'_>,
         before: &Checkpoint,
+        epochs: u32,
         repeated: &mut u32,
-    ) -> Result<Option<Metrics>, Error> {
-        let mut report = self.next_report(job)?;
-        let mut is_other_run = false;
-        if std::mem::take(&mut self.is_new)
-            && before.reports > 0
-            && let Some(first) = &report
-        {
-            match self.counter(job, before, first) {
-                Some(counter) => {
-                    (report, is_other_run) =
-                        self.skip_steps(job, before, counter, report, repeated)?
+    ) -> Result<Event, Error> {
+        loop {
+            let report = match self.next_event(job)? {
+                Event::Report(report) => report,
+                Event::Exit => return self.check_exit(job, before).map(|()| Event::Exit),
+                save => return Ok(save),
+            };
+            if self.marks.is_some() {
+                if let Some(event) = self.place(job, report, epochs, repeated)? {
+                    return Ok(event);
                 }
-                None => self.align(before)?,
+            } else if self.is_repeat(job, before, &report)? {
+                self.restart.is_other_run = differs(job, &report, before);
+                *repeated += 1;
+            } else if self.notice.is_none() && !self.process.has_got_sigterm()
+                || self.counts_after_notice(before, &report)
+            {
+                if std::mem::take(&mut self.restart.is_other_run) {
+                    self.reports.warn(format!(
+                        "after a restart the program reported other values for its recorded epochs, so the \
+                         trial mixes two runs; {ADVICE}"
+                    ));
+                }
+                self.restart.evaluations += 1;
+                return Ok(Event::Report(report));
             }
-        }
-        while self.epoch < before.reports
-            && let Some(metrics) = &report
-        {
-            is_other_run = differs(job, metrics, before);
-            (self.epoch, *repeated) = (self.epoch + 1, *repeated + 1);
             self.history.running = Default::default();
-            report = self.next_report(job)?;
         }
-        if report.is_none() && (is_other_run || self.epoch < before.reports) {
+    }
+
+    fn check_exit(&mut self, job: &Job<'_>, before: &Checkpoint) -> Result<(), Error> {
+        let is_behind = match &self.marks {
+            Some(marks) => marks.is_behind(self.restart.is_restored),
+            None => self.restart.is_other_run || self.epoch < before.reports,
+        };
+        if is_behind {
             return Err(Error::Failed(format!(
                 "after a restart the program exited without reproducing its recorded epochs; {ADVICE}"
             )));
         }
-        if is_other_run {
-            self.reports.warn(format!(
-                "after a restart the program reported other values for its recorded epochs, so the \
-                 trial mixes two runs; {ADVICE}"
-            ));
+        self.check_silent_exit(job, before)
+    }
+
+    fn is_repeat(
+        &mut self,
+        job: &Job<'_>,
+        before: &Checkpoint,
+        report: &Metrics,
+    ) -> Result<bool, Error> {
+        if !std::mem::replace(&mut self.restart.has_reported, true) {
+            self.line_up(job, before, report)?;
         }
-        Ok(report)
+        if let Some((counter, last)) = self.restart.skipping.take()
+            && let Some(step) =
+                self.step(&counter.name, report).filter(|step| *step <= counter.last)
+        {
+            if last < Some(step) {
+                self.restart.skipping = Some((counter, Some(step)));
+                return Ok(true);
+            }
+            self.reports.warn(format!("after a restart {} did not rise, so a report that was skipped as a repeat may have been new", counter.name));
+        }
+        let is_repeat = self.epoch < before.reports;
+        self.epoch += u32::from(is_repeat);
+        Ok(is_repeat)
+    }
+
+    /// Finds out from its first report where a process has resumed.
+    fn line_up(
+        &mut self,
+        job: &Job<'_>,
+        before: &Checkpoint,
+        report: &Metrics,
+    ) -> Result<(), Error> {
+        let is_numbered = self.reports.whole_number().zip(before.first_number).is_some();
+        let has_skipped = match before.reports {
+            0 => self.reports.whole_number() >= Some(2),
+            _ => self.intervals_since(before, report).is_some_and(|it| it >= 1.9),
+        };
+        if has_skipped && self.origin.may_be_ahead {
+            // The gap may be the program's own schedule, and then it comes again.
+            if !job.has(|it| it.is_redone) {
+                return Err(missed_report());
+            }
+            self.reports.warn("a report may be missing after a restart; budget.progress keeps the later ones in their place".to_owned());
+        }
+        if before.reports == 0 {
+            return Ok(());
+        }
+        if let Some(counter) = self.counter(job, before, report) {
+            (self.restart.skipping, self.epoch) = (Some((counter.clone(), None)), before.reports);
+            return Ok(());
+        }
+        if job.resumes_latest()
+            && !is_numbered
+            && job.donor().is_none()
+            && !job.has(|it| it.is_extended)
+        {
+            self.reports.warn("the program resumed from its own position, and its reports have no `step` or `epoch`, so a \
+                repeated or missing one goes unnoticed; report either".to_owned());
+        }
+        self.align(job, before)
+    }
+
+    /// How far a report is beyond the last epoch, in mean intervals between epochs.
+    fn intervals_since(&self, before: &Checkpoint, report: &Metrics) -> Option<f64> {
+        let (counter, step) =
+            before.counters.iter().find_map(|it| Some((it, self.step(&it.name, report)?)))?;
+        let interval = match before.reports {
+            1 => counter.last,
+            reports => (counter.last - counter.first.0) / f64::from(reports - 1),
+        };
+        (interval > 0.0).then(|| (step - counter.last) / interval)
+    }
+
+    /// After SIGTERM, a program may evaluate in the middle of an epoch, which must not end that epoch.
+    fn counts_after_notice(&mut self, before: &Checkpoint, report: &Metrics) -> bool {
+        let has_steps = before.counters.first().is_some_and(|it| it.name != "epoch");
+        match self.intervals_since(before, report) {
+            Some(intervals) if has_steps || intervals < 1.0 => intervals >= 1.0,
+            _ if !self.reports.uses_channel() && self.reports.number.is_none() => false,
+            _ => {
+                self.reports.warn("a report after SIGTERM counts as an epoch; if the program evaluates when it is stopped, \
+                    set budget.progress".to_owned());
+                true
+            }
+        }
     }
 
     /// The value of a counter in the report that was taken last.
@@ -125,47 +244,22 @@ impl TrialProcess {
         (is_restored || !is_ahead).then_some(counter)
     }
 
-    /// The first report beyond the recorded step, and whether the one before it has other values than
-    /// were recorded.
-    fn skip_steps(
-        &mut self,
-        job: &Job<'_>,
-        before: &Checkpoint,
-        counter: &Counter,
-        mut report: Option<Metrics>,
-        repeated: &mut u32,
-    ) -> Result<(Option<Metrics>, bool), Error> {
-        let (mut last, mut is_other_run) = (None, false);
-        while let Some(metrics) = &report
-            && let Some(step) = self.step(&counter.name, metrics)
-            && step <= counter.last
-        {
-            if last.replace(step) >= Some(step) {
-                self.reports.warn(format!("after a restart {} did not rise, so a report that was skipped as a repeat may have been new", counter.name));
-                break;
-            }
-            is_other_run = differs(job, metrics, before);
-            *repeated += 1;
-            self.history.running = Default::default();
-            report = self.next_report(job)?;
-        }
-        self.epoch = before.reports;
-        Ok((report, is_other_run))
-    }
-
     /// Uses the program's own epoch numbers to find where it has really resumed.
-    fn align(&mut self, before: &Checkpoint) -> Result<(), Error> {
+    fn align(&mut self, job: &Job<'_>, before: &Checkpoint) -> Result<(), Error> {
         let numbers = self.reports.whole_number().zip(before.first_number);
         let Some(done) = numbers.and_then(|(number, first)| number.checked_sub(first)) else {
             return Ok(());
         };
+        if done > before.reports && self.origin.may_be_ahead {
+            return Err(missed_report());
+        }
         if done > before.reports {
             return Err(Error::Failed(format!(
                 "after a restart the program continued after epoch {done}, but only {} were recorded; {ADVICE}",
                 before.reports
             )));
         }
-        if done < self.epoch {
+        if done < self.epoch && !job.resumes_latest() {
             self.reports
                 .warn(format!("the program resumed before its last recorded epoch; {ADVICE}"));
         }

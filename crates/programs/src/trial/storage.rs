@@ -1,13 +1,23 @@
-//! Streams an epoch's checkpoint to where it is kept, while its program waits.
+//! Streams a checkpoint to where it is kept. Its program waits for a small one. Of a large one, the
+//! changed files are copied, and the program runs on meanwhile.
 
 use super::{SIGNAL_DELAY, TrialProcess};
-use crate::checkpoint::{Checkpoint, Content};
+use crate::checkpoint::{Checkpoint, Content, Occasion};
 use crate::saves::is_log;
+use crate::workspace::Workspace;
 use crate::{Error, Hosting, Job, interrupted};
-use std::io::{self, Read};
+use rustix::process::Signal;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
+use std::time::Duration;
+use wallaby_core::compat::Rule;
+use wallaby_core::ids::Digest;
+use wallaby_core::program::ProgramOutput;
+use wallaby_executor::{Part, Source};
 
 const POINTER_BYTES_MAX: usize = 1024;
+/// From this size of a folder on, its program need not wait for the store.
+const BACKGROUND_BYTES_MIN: u64 = 64 << 20;
 
 /// The checkpoint that one unit starts from, and the place for its next.
 pub(crate) trait Storage {
@@ -18,12 +28,27 @@ pub(crate) trait Storage {
     fn keep(
         &mut self,
         checkpoint: &Checkpoint,
-        source: &mut dyn Read,
-        bytes: u64,
+        source: &mut dyn Source,
+        parts: &[Part],
     ) -> Result<(), Error>;
 
     /// Makes the previous checkpoint the unit's result.
     fn keep_previous(&mut self) -> Result<(), Error>;
+
+    /// Whether a later process may resume from it. Otherwise snapshots are of no use.
+    fn is_durable(&self) -> bool {
+        false
+    }
+
+    /// The checkpoint that was kept, or else the previous one.
+    fn newest(&self) -> Option<Digest> {
+        None
+    }
+
+    /// See [`wallaby_executor::Store::has_part`].
+    fn has_part(&self, _version: Digest) -> bool {
+        false
+    }
 }
 
 pub(super) struct InMemory<'a> {
@@ -36,7 +61,7 @@ impl Storage for InMemory<'_> {
         Ok(Box::new(self.previous))
     }
 
-    fn keep(&mut self, _: &Checkpoint, source: &mut dyn Read, _: u64) -> Result<(), Error> {
+    fn keep(&mut self, _: &Checkpoint, source: &mut dyn Source, _: &[Part]) -> Result<(), Error> {
         self.next.clear();
         source.read_to_end(&mut self.next).map(drop).map_err(interrupted)
     }
@@ -47,55 +72,186 @@ impl Storage for InMemory<'_> {
     }
 }
 
-/// Counts reading as progress, so that a long copy is not taken for a stall.
-pub(super) struct WithHeartbeat<'a, R>(pub(super) &'a Job<'a>, pub(super) R);
+/// Calls a function before each read, so that a long copy is not taken for a stall.
+pub(super) struct Ticking<R, F>(pub(super) R, pub(super) F);
 
-impl<R: Read> Read for WithHeartbeat<'_, R> {
+impl<R: Read, F: FnMut()> Read for Ticking<R, F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        (self.0.heartbeat)(true);
-        self.1.read(buffer)
+        (self.1)();
+        self.0.read(buffer)
+    }
+}
+
+impl<R: Seek, F> Seek for Ticking<R, F> {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.0.seek(to)
     }
 }
 
 /// Stores a checkpoint, or else returns the file that has changed meanwhile.
 pub(super) fn store(
-    job: &Job<'_>,
     storage: &mut dyn Storage,
     checkpoint: &Checkpoint,
+    tick: impl FnMut(),
 ) -> Result<Option<String>, Error> {
-    let (mut stream, bytes) = checkpoint.stream()?;
-    let kept = storage.keep(checkpoint, &mut WithHeartbeat(job, &mut stream), bytes);
+    let mut stream = checkpoint.stream()?;
+    let parts = stream.parts();
+    let kept = storage.keep(checkpoint, &mut Ticking(&mut stream, tick), &parts);
     if stream.changed.is_some() { Ok(stream.changed) } else { kept.map(|()| None) }
 }
 
+fn require_unchanged(changed: Option<String>) -> Result<(), Error> {
+    changed.map_or(Ok(()), |path| {
+        Err(interrupted(format!("{path} changed while it was being stored")))
+    })
+}
+
+pub(super) fn describe(job: &Job<'_>, checkpoint: &Checkpoint, output: &mut ProgramOutput) {
+    output.is_snapshot = checkpoint.occasion.map(|_| true);
+    output.file_order =
+        Some(checkpoint.file_order.clone()).filter(|order| job.resumes() && order.len() > 1);
+}
+
+/// Stores the checkpoint that a crash has interrupted, from the folder that it has left.
+pub(super) fn recover(
+    job: &Job<'_>,
+    storage: &mut dyn Storage,
+    mut workspace: Workspace,
+    mut checkpoint: Checkpoint,
+) -> Result<ProgramOutput, Error> {
+    workspace.capture(job.hosting, &mut checkpoint)?;
+    require_unchanged(store(storage, &checkpoint, || job.show_activity())?)?;
+    workspace.keep_files(false);
+    let mut output = ProgramOutput { resumable: true, ..ProgramOutput::default() };
+    describe(job, &checkpoint, &mut output);
+    Ok(output)
+}
+
 impl TrialProcess {
+    /// Copies the captured files that the store lacks, so that the program may run on.
+    pub(super) fn detach(
+        &mut self,
+        job: &Job<'_>,
+        storage: &dyn Storage,
+        checkpoint: &mut Checkpoint,
+    ) -> Result<(), Error> {
+        let changed =
+            self.process.workspace.detach(job.hosting, checkpoint, |it| storage.has_part(it))?;
+        changed.map_or(Ok(()), |path| self.mark_inexact(job, checkpoint, &path))
+    }
+
+    fn mark_inexact(
+        &mut self,
+        job: &Job<'_>,
+        checkpoint: &mut Checkpoint,
+        path: &str,
+    ) -> Result<(), Error> {
+        // A handler of SIGTERM may be saving.
+        job.hosting.machine().check_terminating(SIGNAL_DELAY)?;
+        let effect = if job.resumes_latest() { "" } else { ", and nothing resumes from it" };
+        self.reports.warn(format!(
+            "{path} changed while it was being stored, so the kept copy may be incomplete{effect}; \
+             finish each save before its report"
+        ));
+        checkpoint.is_inexact = true;
+        Ok(())
+    }
+
+    /// Whether the program runs while this checkpoint is stored.
+    fn runs_ahead(&self, job: &Job<'_>, checkpoint: &Checkpoint) -> bool {
+        let bytes: u64 = checkpoint.files.values().map(Content::len).sum();
+        // Otherwise `wallaby.report` must not return before the policy has decided.
+        let may_return =
+            checkpoint.occasion.is_some() || job.hosting.never_prunes || job.resumes_latest();
+        checkpoint.occasion == Some(Occasion::Change)
+            || job.hosting.follows(Rule::Snapshots)
+                && self.blocked.is_some()
+                && may_return
+                && bytes >= BACKGROUND_BYTES_MIN
+    }
+
     pub(super) fn store(
         &mut self,
         job: &Job<'_>,
         storage: &mut dyn Storage,
         checkpoint: &mut Checkpoint,
+        epochs: u32,
     ) -> Result<(), Error> {
-        if let Some(warning) = disk_warning(job.hosting, checkpoint) {
+        self.warn_of_files(job, checkpoint);
+        let continues = !checkpoint.has_ended && checkpoint.reports < epochs;
+        let runs_ahead =
+            continues && self.process.status.is_none() && self.runs_ahead(job, checkpoint);
+        if let Some(watch) = &mut self.watch {
+            watch.note_captured(&mut self.process, &self.captured, self.blocked.is_some());
+        }
+        if let Some(folder) = &mut self.process.workspace.durable
+            && continues
+            && (runs_ahead || self.watch.is_some())
+        {
+            folder.note_storing(storage.newest(), &self.captured, checkpoint.without_files());
+        }
+        self.stored.note(checkpoint, &self.captured);
+        if runs_ahead {
+            self.detach(job, storage, checkpoint)?;
+            self.store_in_background(job, storage, checkpoint)?;
+        } else if let Some(path) = store(storage, checkpoint, || job.show_activity())? {
+            self.mark_inexact(job, checkpoint, &path)?;
+            self.process.workspace.detach(job.hosting, checkpoint, |_| false)?;
+            require_unchanged(store(storage, checkpoint, || job.show_activity())?)?;
+        }
+        if let Some(folder) = &mut self.process.workspace.durable {
+            folder.note_stored(storage.newest(), &self.captured);
+        }
+        Ok(())
+    }
+
+    fn store_in_background(
+        &mut self,
+        job: &Job<'_>,
+        storage: &mut dyn Storage,
+        checkpoint: &Checkpoint,
+    ) -> Result<(), Error> {
+        self.release();
+        self.process.signal(Signal::CONT);
+        let mut followed = Ok(false);
+        let changed = store(storage, checkpoint, || {
+            job.show_activity();
+            if self.reports.has_next() {
+                // Its files must stay those of the epoch that it has printed.
+                return self.process.signal(Signal::STOP);
+            }
+            // This passes SIGTERM on. The next unit handles the rest.
+            let _ = self.check_stop(job);
+            if followed.is_ok() {
+                followed = self.read_output(Duration::ZERO);
+            }
+            if let Some(watch) = &mut self.watch {
+                watch.look(&mut self.process, false);
+            }
+        })?;
+        if !self.reports.uses_channel() {
+            self.process.signal(Signal::STOP);
+        }
+        followed.and(require_unchanged(changed))
+    }
+
+    fn warn_of_files(&mut self, job: &Job<'_>, checkpoint: &Checkpoint) {
+        if !self.stored.has_large
+            && let Some(warning) = disk_warning(job.hosting, checkpoint)
+        {
             self.reports.warn(warning);
         }
+        let workspace = &self.process.workspace;
+        let may_move = job.hosting.is_foreign || !workspace.has_stable_path();
         if job.resumes()
-            && let Some(name) = pointer_file(checkpoint, &self.process.workspace.files())
+            && may_move
+            && let Some(name) = pointer_file(checkpoint, &workspace.files())
         {
             self.reports.warn(format!(
-                "{name} holds an absolute path into $WALLABY_FOLDER, which is elsewhere after a \
+                "{name} holds an absolute path into $WALLABY_FOLDER, which may be elsewhere after a \
                  restart; to resume by it, store a relative path"
             ));
         }
-        let Some(path) = store(job, storage, checkpoint)? else { return Ok(()) };
-        // A handler of SIGTERM may be saving.
-        job.hosting.machine().check_terminating(SIGNAL_DELAY)?;
-        self.reports.warn(format!(
-            "{path} changed while it was being stored, so the kept copy may be incomplete, and nothing \
-             resumes from it; finish each save before its report"
-        ));
-        checkpoint.is_inexact = true;
-        self.process.workspace.detach(job.hosting, checkpoint)?;
-        store(job, storage, checkpoint).map(drop)
     }
 }
 
@@ -114,9 +270,9 @@ fn pointer_file<'a>(checkpoint: &'a Checkpoint, folder: &Path) -> Option<&'a str
     files.find(points)?.0.rsplit('/').next()
 }
 
-/// Says, at the first reports of a study, if checkpoints of this size may fill the disk.
+/// Says, at the first checkpoints of a study, if checkpoints of this size may fill the disk.
 fn disk_warning(hosting: &Hosting, checkpoint: &Checkpoint) -> Option<String> {
-    if checkpoint.reports != 1 || hosting.trial >= hosting.slots {
+    if hosting.trial >= hosting.slots {
         return None;
     }
     let disk = rustix::fs::statvfs(hosting.scratch.as_deref()?).ok()?;

@@ -10,39 +10,50 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
 use std::path::Path;
+use std::sync::Arc;
 use wallaby_core::compat::Rule;
+use wallaby_core::ids::Digest;
 use wallaby_core::unit::Failure;
 
 impl Workspace {
     /// Replaces the files of `checkpoint` by those in the folder. The program must wait until they
-    /// are stored, or [detached](Self::detach).
+    /// are stored, or [detached](Self::detach). Returns an entry that cannot be kept, if any.
     pub(crate) fn capture(
         &self,
         hosting: &Hosting,
         checkpoint: &mut Checkpoint,
-    ) -> Result<(), Error> {
-        let folder = open_no_follow(CWD, &self.files()).map_err(save_failed)?;
+    ) -> Result<Option<String>, Error> {
+        let folder = Arc::new(open_no_follow(CWD, &self.files()).map_err(save_failed)?.into());
         checkpoint.files.clear();
         let root = self.files();
         let (files, layout) = Default::default();
-        let mut walk = Walk { root: &root, files, layout, spool: self.spool(hosting) };
-        walk.add_folder(&folder.into(), "").map_err(capture_failed)?;
+        let mut walk = Walk {
+            root: &root,
+            top: &folder,
+            skipped: None,
+            files,
+            layout,
+            spool: self.spool(hosting),
+        };
+        walk.add_folder(&folder, "").map_err(capture_failed)?;
         checkpoint.files = walk.files;
+        checkpoint.has_stable_layout = hosting.follows(Rule::Snapshots);
         if hosting.follows(Rule::ExactResume) {
             checkpoint.layout = walk.layout;
         }
         checkpoint.file_order =
             times::order(&root, &checkpoint.layout.paths(checkpoint.files.keys()));
-        Ok(())
+        Ok(walk.skipped)
     }
 
-    /// Makes captured files independent of what the program writes from now on.
+    /// Makes captured files independent of what the program writes from now on; see [`Spool::detach`].
     pub(crate) fn detach(
         &self,
         hosting: &Hosting,
         checkpoint: &mut Checkpoint,
-    ) -> Result<(), Error> {
-        self.spool(hosting).detach(&mut checkpoint.files).map_err(capture_failed)
+        is_stored: impl Fn(Digest) -> bool,
+    ) -> Result<Option<String>, Error> {
+        self.spool(hosting).detach(&mut checkpoint.files, is_stored).map_err(capture_failed)
     }
 
     fn spool(&self, hosting: &Hosting) -> Spool {
@@ -98,6 +109,8 @@ fn capture_failed(error: io::Error) -> Error {
 
 struct Walk<'a> {
     root: &'a Path,
+    top: &'a Arc<File>,
+    skipped: Option<String>,
     files: Files,
     layout: Layout,
     spool: Spool,
@@ -115,7 +128,10 @@ impl Walk<'_> {
     fn add_folder(&mut self, folder: &File, prefix: &str) -> io::Result<()> {
         for entry in Dir::read_from(folder)? {
             let entry = entry?;
-            let Ok(name) = entry.file_name().to_str() else { continue };
+            let Ok(name) = entry.file_name().to_str() else {
+                self.skipped = Some(format!("{prefix}{}", entry.file_name().to_string_lossy()));
+                continue;
+            };
             if name == "." || name == ".." {
                 continue;
             }
@@ -129,6 +145,10 @@ impl Walk<'_> {
                 Err(error) => match Errno::from_io_error(&error) {
                     Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::IO) => {
                         return Err(error);
+                    }
+                    Some(Errno::ACCESS) => {
+                        self.skipped = Some(path);
+                        continue;
                     }
                     // It is gone by now, or no file.
                     _ => continue,
@@ -145,7 +165,8 @@ impl Walk<'_> {
                 if metadata.mode() & 0o100 != 0 {
                     self.layout.executables.insert(path.clone());
                 }
-                self.files.insert(path, self.spool.add(file)?);
+                let content = self.spool.add(&file, self.top, &path)?;
+                self.files.insert(path, content);
             }
         }
         Ok(())

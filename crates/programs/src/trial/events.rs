@@ -1,0 +1,162 @@
+//! Lets a process run until it reports, saves or exits.
+
+use super::TrialProcess;
+use crate::channel::{self, Note, ProgramMessage, Sender};
+use crate::checkpoint::Occasion;
+use crate::process::POLL;
+use crate::{Error, Job, interrupted};
+use rustix::process::Signal;
+use std::os::fd::AsFd;
+use std::time::{Duration, Instant};
+use wallaby_core::unit::Metrics;
+
+/// How late a long trial may notice a request to stop, which bounds the wake-ups of a node. Output
+/// and reports are noticed at once.
+const STOP_DELAY_PER_SLOT: Duration = Duration::from_millis(20);
+const STOP_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The interval between two looks at a process that has been asked to stop.
+pub(super) const NOTICE_POLL: Duration = Duration::from_millis(10);
+
+#[derive(Debug)]
+pub(super) enum Event {
+    Report(Metrics),
+    Save(Occasion),
+    /// With success.
+    Exit,
+}
+
+impl TrialProcess {
+    pub(super) fn next_event(&mut self, job: &Job<'_>) -> Result<Event, Error> {
+        let mut last_active = Instant::now();
+        self.check_stop(job)?;
+        if !self.reports.has_next() {
+            self.process.signal(Signal::CONT);
+        }
+        loop {
+            self.check_stop(job)?;
+            let status = self.process.status;
+            let failure = status
+                .filter(|status| !status.success())
+                .map(|status| self.process.failure(status));
+            match (self.reports.next(), failure) {
+                (Some(report), _) if self.notice.is_some() => return Ok(Event::Report(report)),
+                (None, _) if self.notice.is_some() && status.is_some() => {
+                    return Err(Error::Stopped);
+                }
+                // What it printed last may come from a signal handler.
+                (_, Some(error @ Error::Interrupted(_))) | (None, Some(error)) => {
+                    return Err(error);
+                }
+                (Some(report), _) => return Ok(Event::Report(report)),
+                (None, None) if status.is_some() => return Ok(Event::Exit),
+                (None, None) => {}
+            }
+            if let Some(occasion) = self.reports.occasion.take() {
+                return Ok(Event::Save(occasion));
+            }
+            self.release();
+            if let Some(watch) = &mut self.watch {
+                watch.look(&mut self.process, self.notice.is_some());
+                if self.notice.is_none() && watch.take_due() {
+                    return Ok(Event::Save(Occasion::Change));
+                }
+            }
+            let timeout =
+                (STOP_DELAY_PER_SLOT * job.hosting.slots).min(self.started.elapsed() / 20);
+            let timeout = if self.notice.is_some() {
+                NOTICE_POLL
+            } else {
+                timeout.clamp(POLL, STOP_DELAY_MAX)
+            };
+            let mut is_active = self.read_output(timeout)?;
+            if let Some((message, sender)) = channel::receive(&self.listener)? {
+                is_active = true;
+                self.handle_message(job, message, sender)?;
+            }
+            if is_active {
+                last_active = Instant::now();
+            } else if let Some(stall) = job.hosting.stall.filter(|_| self.process.is_spinning()) {
+                return Err(interrupted(format!(
+                    "no output for {stall:?}, and it only spins in a wait; if the wait is intended, print \
+                     during it or raise budget.stall"
+                )));
+            } else if let Some(stall) =
+                job.hosting.stall.filter(|limit| last_active.elapsed() > *limit)
+            {
+                return Err(interrupted(format!(
+                    "no output and no CPU use for {stall:?} (budget.stall)"
+                )));
+            }
+        }
+    }
+
+    fn handle_message(
+        &mut self,
+        job: &Job<'_>,
+        message: ProgramMessage,
+        sender: Sender,
+    ) -> Result<(), Error> {
+        let mut sender = Some(sender);
+        // Its earlier output comes first in the log.
+        self.read_output(Duration::ZERO)?;
+        let line = match message {
+            ProgramMessage::Suggest(request) => {
+                let (response, line) = self.annotator.suggest(job, request);
+                if let Some(sender) = sender.take() {
+                    sender.respond(&response);
+                }
+                Ok(line)
+            }
+            ProgramMessage::Attributes(all) => {
+                for warning in self.annotator.store(all) {
+                    self.reports.warn(warning);
+                }
+                Ok(String::new())
+            }
+            ProgramMessage::Note(Note::Warning(warning)) => {
+                self.reports.warn(warning.chars().take(Note::CHARS_MAX).collect());
+                Ok(String::new())
+            }
+            ProgramMessage::Note(Note::UnusableResult(reason)) => {
+                self.process.note_children();
+                self.unusable_result = Some(reason.chars().take(Note::CHARS_MAX).collect());
+                Ok(String::new())
+            }
+            message => {
+                if matches!(message, ProgramMessage::Returned(_) | ProgramMessage::Pruned {}) {
+                    self.process.note_children();
+                }
+                self.reports.add_message(message)
+            }
+        };
+        self.blocked = sender;
+        self.process.output.log(line?.as_bytes());
+        Ok(())
+    }
+
+    pub(super) fn read_output(&mut self, timeout: Duration) -> Result<bool, Error> {
+        if self.process.status.is_some() {
+            return Ok(false);
+        }
+        let start = Instant::now();
+        let is_active = self.process.poll(Some(self.listener.as_fd()), timeout);
+        self.history.running += start.elapsed();
+        self.writes.read_journal();
+        for line in &self.process.output.lines {
+            self.reports.add_line(line)?;
+        }
+        self.reports.read_file(self.process.status.map(|status| status.success()))?;
+        if self.process.status.is_some_and(|status| status.success()) {
+            self.reports.finish()?;
+        }
+        Ok(is_active)
+    }
+
+    /// Lets a blocked call of the program return.
+    pub(super) fn release(&mut self) {
+        if let Some(sender) = self.blocked.take() {
+            sender.release();
+        }
+    }
+}
