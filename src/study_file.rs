@@ -29,6 +29,7 @@ mod objective_section;
 mod overrides;
 pub(crate) mod policy_section;
 mod program_sections;
+mod progress;
 pub(crate) mod run_section;
 mod search_section;
 pub(crate) mod section;
@@ -136,7 +137,11 @@ impl StudyFile {
             return Err(report.into_diagnostics());
         };
         overrides::apply(&mut root, overrides, &mut report);
-        let stated = explicit_keys(&root);
+        let mut stated = explicit_keys(&root);
+        if stated.contains("budget.progress") {
+            // Its `total` states the epochs.
+            stated.insert("budget.epochs".to_owned());
+        }
         custom_space::normalize(&mut root, families, &mut report);
         if dynamic::is_dynamic(&root) {
             dynamic::set_defaults(&mut root);
@@ -291,12 +296,13 @@ fn check(
     }
     let search = Section::of(root, "search", report);
     let sampler = search_section::sampler(&search, report);
-    let budget = budget_section::check(root, sampler, program.is_some(), report);
+    let mut budget = budget_section::check(root, sampler, program.is_some(), report);
+    let progress = progress::check(root, &mut budget, program.is_some(), report);
     let known = search_section::known(&search, folder, report);
     let is_dynamic = dynamic::is_dynamic(root);
     let search = search_section::check(&search, (sampler, is_dynamic), &model, &budget, report);
     let objective = objective_section::check(root, data.spec.task, own_metrics, report);
-    let mut program = program_sections::check(root, model.program(), report);
+    let mut program = program_sections::check(root, model.program(), progress, report);
     if let Some(program) = program.as_mut()
         && is_dynamic
     {

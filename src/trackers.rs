@@ -49,3 +49,16 @@ fn validated_epoch<'a>(
         study.trial(commit.unit.trial).filter(|_| commit.unit.step == UnitStep::Validate)?;
     Some((trial, trial.results.last()?))
 }
+
+/// The step under which a result is plotted. Trackers take only whole numbers.
+fn step_of(study: &Study, result: &EpochResult) -> u64 {
+    let axis = study.creation.spec.progress().filter(|axis| axis.every >= 1.0);
+    let progress = axis.map(|axis| {
+        result
+            .metrics
+            .get(&axis.name)
+            .filter(|it| it.fract() == 0.0)
+            .map_or(axis.mark(result.epoch.0), |it| *it)
+    });
+    progress.map_or(result.epoch.0.into(), |progress| progress as u64)
+}

@@ -252,6 +252,9 @@ pub(crate) struct BestTrial {
     /// The printed line that `objective` was read from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source_line: Option<String>,
+    /// Set if its files may hold another model than the one that was scored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) files_note: Option<String>,
 }
 
 /// The scores of a predictor that uses no feature.

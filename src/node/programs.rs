@@ -10,6 +10,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
+use std::time::Duration;
 use wallaby_actors::executor::RestoreBlob;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
@@ -19,6 +20,9 @@ use wallaby_util::scratch::remove_stale;
 
 /// Other users cannot enter the node's own folder.
 const SYSTEM_CACHE: &str = "/var/cache/wallaby";
+/// The folder in the cache with the checkpoint folders of running trials.
+const TRIALS: &str = "trials";
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// This node's settings for running user code.
 pub(super) struct ProgramHost {
@@ -87,21 +91,32 @@ impl ProgramHost {
             tracing::warn!(%error, "programs get temporary home directories; set node.cache to a writable folder");
         });
         let (home, projects) = folders.ok().unzip();
+        let name = format!("{:.16}-{}", creation.fingerprint.to_string(), user.unwrap_or(0));
+        let trials = projects.as_ref().map(|it| it.with_file_name(TRIALS).join(name));
         site.projects = projects.unwrap_or(site.projects);
         let scratch = user.map(|_| site.projects.clone());
         let mut execution = site.execution(creation, &facts, blobs, source, registry)?;
         let hosting = &mut execution.hosting;
         (hosting.is_foreign, hosting.user, hosting.home) = (true, user, home);
         hosting.scratch = scratch.or(hosting.scratch.take());
+        hosting.folders = trials;
         hosting.interpreter = Some(self.python.clone());
         hosting.passed_variables.clone_from(&self.variables);
         Ok(execution)
     }
 
-    /// Removes the unpacked projects that killed processes have left for the node folder `data`.
+    /// Removes the unpacked projects that killed processes have left for the node folder `data`,
+    /// and from now on the folders of trials that have not come back.
     pub(super) fn remove_leftovers(&self, data: &Path) {
-        if let Ok((_, projects)) = self.cache_and_projects(&data.join("blobs")) {
+        if let Ok((cache, projects)) = self.cache_and_projects(&data.join("blobs")) {
             remove_stale(&projects);
+            std::thread::spawn(move || {
+                let mut unused = Vec::new();
+                loop {
+                    unused = wallaby_programs::sweep_folders(&cache.join(TRIALS), &unused);
+                    std::thread::sleep(SWEEP_INTERVAL);
+                }
+            });
         }
     }
 
@@ -120,7 +135,9 @@ impl ProgramHost {
         let (cache, projects) = self.cache_and_projects(blobs)?;
         let home = cache.join(user.map_or("home".to_owned(), |id| format!("home-{id}")));
         self.cleared.call_once(|| drop(fs::remove_dir_all(&projects)));
-        for (folder, mode) in [(&cache, 0o711), (&projects, 0o711), (&home, 0o700)] {
+        for (folder, mode) in
+            [(&cache, 0o711), (&projects, 0o711), (&cache.join(TRIALS), 0o711), (&home, 0o700)]
+        {
             if !folder.exists() {
                 fs::create_dir_all(folder)?;
                 fs::set_permissions(folder, Permissions::from_mode(mode))?;

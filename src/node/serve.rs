@@ -32,6 +32,8 @@ use wallaby_util::gpus::Gpus;
 
 /// How long a node may take to hand over its work at shutdown. Docker kills after ten seconds.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
+/// The same after the grace period, for storing and sending what programs save on SIGTERM.
+const SAVE_HANDOVER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Marks the line that a node prints once it is ready. Released Python packages wait for it, so it is
 /// never reworded.
@@ -115,8 +117,10 @@ async fn run(
         // outlasts the others.
         () = signals.next() => !config.archive && {
             print_status(&format!("{name} hands over; on a second signal, it exits immediately\n"));
+            let grace = machine.and_then(Machine::grace_for_saves);
+            let limit = grace.map_or(HANDOVER_TIMEOUT, |grace| grace + SAVE_HANDOVER_TIMEOUT);
             tokio::select! {
-                done = node.hand_over(HANDOVER_TIMEOUT) => done,
+                done = node.hand_over(limit) => done,
                 () = signals.next() => false,
             }
         },

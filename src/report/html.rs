@@ -80,6 +80,9 @@ pub(crate) struct Content {
     trials_max: u64,
     /// `None` if the number of epochs is unlimited.
     epochs: Option<u32>,
+    /// The name and the interval of `budget.progress`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    axis: Option<(String, f64)>,
     facts: Vec<Fact>,
     best: Option<Best>,
     /// How the best score of a built-in model was selected.
@@ -156,6 +159,7 @@ pub(crate) fn content(
             .collect(),
         trials_max: study.trials_max(),
         epochs: spec.epochs(),
+        axis: spec.progress().map(|axis| (axis.name.clone(), axis.every)),
         facts: facts::facts(study, facts, folder, units.slots().len()),
         best: facts::best(study),
         selection: selection(study, folder).as_ref().map(selection_text),

@@ -63,6 +63,9 @@ fn flatten(document: &str) -> BTreeMap<String, Json> {
 pub(crate) fn with_current_budget(study: &Study, file: &StudyFile) -> String {
     let mut file = file.clone();
     file.budget = study.creation.spec.budget;
+    if let Some(program) = &mut file.program {
+        program.spec.progress = study.creation.spec.progress().cloned();
+    }
     let read = |text: &str| serde_json::from_str(text).unwrap_or(Json::Null);
     let mut old: Json = read(&study.creation.document);
     let new: Json = read(&file.canonical());

@@ -40,6 +40,8 @@ const READERS_WAIT: Duration = Duration::from_secs(10);
 
 /// The folder for the trials' captured output.
 pub(crate) const LOGS: &str = "logs";
+/// The checkpoint folders of running programs that resume.
+pub(crate) const TRIAL_FOLDERS: &str = "folders";
 
 /// The folder of TensorBoard's files in a run folder.
 pub(crate) const TENSORBOARD: &str = "tensorboard";

@@ -176,6 +176,8 @@ fn execution(
     let mut execution =
         host.execution(creation, &facts, Arc::clone(blobs), blob_restorer(file, blobs), registry)?;
     execution.log_folder = Some(folder.join(LOGS));
+    execution.hosting.folders = Some(folder.join(super::folder::TRIAL_FOLDERS).join("trial"));
+    execution.hosting.outputs = Some(folder.join(".wallaby-outputs"));
     Ok(execution)
 }
 

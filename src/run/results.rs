@@ -166,8 +166,17 @@ pub(crate) fn best_trial(
         weights_blake3: weights.map(|digest| digest.to_string()),
         revision: (study.revision() > 1).then_some(study.best_definition().revision_number()),
         source_line: best_result(trial).and_then(|result| result.source_line.clone()),
+        files_note: files_note(study).map(str::to_owned),
         state_blake3: best.state.to_string(),
     })
+}
+
+/// Says if the best trial's files may hold another model than the one that was scored.
+pub(crate) fn files_note(study: &Study) -> Option<&'static str> {
+    study.trial(study.best()?.0)?.has_unscored_best().then_some(
+        "it is not known whether the best trial's files hold the model that was scored, since they were \
+         not saved together with that report; save right before each report",
+    )
 }
 
 /// What a trial's function has stored besides metrics.

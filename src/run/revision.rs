@@ -17,8 +17,8 @@ use wallaby_programs::project::archive;
 use wallaby_train::Registry;
 
 /// The keys and sections that say what a trial runs.
-const CODE_KEYS: [&str; 5] =
-    ["model", "resources", "code", "objective.pattern", "budget.grace_period"];
+const CODE_KEYS: [&str; 6] =
+    ["model", "resources", "code", "objective.pattern", "objective.file", "budget.grace_period"];
 /// Those that say which trials there are.
 const SPACE_KEYS: [&str; 3] = ["search.space", "search.constraints", "search.mutable"];
 
@@ -58,7 +58,9 @@ impl Differences {
             match change.0.as_str() {
                 _ if is_unchanged || is_changed_default(&change, stored, new) => {}
                 key if is_revisable(key) => differences.revisable.push(change),
-                key if is_under(key, &["budget"]) => differences.budget.push(change),
+                key if is_under(key, &["budget"]) && !is_under(key, &["budget.progress"]) => {
+                    differences.budget.push(change)
+                }
                 _ => differences.others.push(change),
             }
         }

@@ -6,12 +6,14 @@ use crate::format::text::class_name;
 use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::launch::{Execution, local_execution};
 use crate::run::recorded::{BlobGuard, RecordedStudy};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tempfile::TempDir;
 use wallaby_actors::executor::StudyExecutor;
 use wallaby_blobs::BlobStore;
 use wallaby_core::engine::{Start, UnitAttempt, check_decisions};
 use wallaby_core::ids::{Digest, SlotId, TrialId};
+use wallaby_core::program::History;
 use wallaby_core::record::{Commit, JournalEntry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
@@ -164,9 +166,22 @@ impl Verifier {
         };
         let mut study = Study::new((**creation).clone());
         let mut units = 0;
+        // When a snapshot is taken depends on timing, so each stands for the start of its epoch.
+        let mut starts: BTreeMap<Digest, Option<Digest>> = BTreeMap::new();
+        let mut history = None;
         for entry in self.entries.iter().skip(1) {
-            if let Some(commit) = commit_of(entry, id) {
-                if let Some(what) = self.rerun_unit(&study, commit, checkpoints)? {
+            let newest = study.trial(id).and_then(Trial::newest).map(|checkpoint| checkpoint.state);
+            let input = newest.and_then(|state| starts.get(&state).copied().unwrap_or(newest));
+            if input == newest {
+                history = study.trial(id).and_then(|trial| study.history(trial));
+            }
+            if let Some(commit) = commit_of(entry, id).filter(|commit| commit.output.is_snapshot())
+            {
+                starts.insert(commit.output.state, input);
+            } else if let Some(commit) = commit_of(entry, id) {
+                if let Some(what) =
+                    self.rerun_unit(&study, commit, (input, history.clone()), checkpoints)?
+                {
                     let unit = commit.unit;
                     let class = commit.numerics.or(study.numerics.last().copied());
                     return Ok(ReplayOutcome::Different { what, equal: units, unit, class });
@@ -190,7 +205,9 @@ impl Verifier {
             let trial = study.trial(id).filter(|_| commit_of(entry, id).is_some());
             if let Some(trial) = trial {
                 for state in checkpoints.list()? {
-                    if trial.checkpoints.iter().all(|checkpoint| checkpoint.state != state) {
+                    let is_needed =
+                        |kept: Digest| kept == state || starts.get(&kept) == Some(&Some(state));
+                    if !trial.checkpoints.iter().any(|checkpoint| is_needed(checkpoint.state)) {
                         checkpoints.remove(&state)?;
                     }
                 }
@@ -204,11 +221,11 @@ impl Verifier {
         &self,
         study: &Study,
         commit: &Commit,
+        (input, history): (Option<Digest>, Option<History>),
         checkpoints: &Arc<BlobStore>,
     ) -> Result<Option<String>, Error> {
         let unit = commit.unit;
         let trial = study.trial(unit.trial).ok_or_else(|| unknown(unit.trial))?;
-        let input = trial.newest().map(|checkpoint| checkpoint.state);
         if let Some(state) = input.filter(|state| !checkpoints.contains(state)) {
             return Err(Error::StateUnknown { unit, state });
         }
@@ -223,7 +240,7 @@ impl Verifier {
             config: trial.config.clone(),
             closes_epoch: false,
             epochs: Some(study.epochs_of(trial)),
-            history: study.history(trial),
+            history,
             revision: None,
         };
         let executor = &self.executors[trial.revision as usize - 1];

@@ -231,7 +231,7 @@ pub(super) fn check_extension(
     require_remaining_work(recorded, budget, is_useful || has_remaining_work(study, budget))?;
     if outlasts_programs {
         warn(&format!(
-            "the program has already exited in {exited} of {} trials: those get no more epochs",
+            "the program has already exited in {exited} of {} trials: those get no more epochs; with model.resumes, --trial extends one",
             study.trials.len()
         ));
     }

@@ -157,6 +157,8 @@ struct ObjectiveDocument {
     average: Option<u32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pattern: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -178,6 +180,8 @@ struct BudgetDocument {
     trial_timeout: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     grace_period: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    progress: Option<Json>,
 }
 
 #[derive(Serialize)]
@@ -241,6 +245,9 @@ impl<'a> StudyDocument<'a> {
                 target: file.budget.target,
                 stall: Some(seconds(file.budget.stall_seconds.into())),
                 trial_timeout: file.budget.trial_timeout_seconds.map(seconds),
+                progress: program
+                    .and_then(|program| program.spec.progress.as_ref())
+                    .map(|axis| serde_json::json!({"name": axis.name, "every": axis.every})),
                 grace_period: program
                     .and_then(|program| Some(seconds(program.spec.grace_seconds?.into()))),
             },
@@ -325,6 +332,7 @@ impl ObjectiveDocument {
             epoch: section.epoch.map(|ranking| enum_name(RANKINGS, &ranking)),
             keep: section.keep,
             average: section.average,
+            file: file.program.as_ref().and_then(|program| program.spec.metrics_file.clone()),
             pattern: file
                 .program
                 .iter()

@@ -1,4 +1,4 @@
-//! The keys for users' own code: `[resources]`, `[code]`, `objective.pattern` and `budget.grace_period`.
+//! The keys for users' own code: `[resources]`, `[code]`, and some of `[objective]` and `[budget]`.
 
 use super::budget_section::duration;
 use super::field::{EnumNames, Field, enum_name};
@@ -8,7 +8,7 @@ use super::section::Section;
 use super::sink::DiagnosticSink;
 use super::tree::{NodeValue, Table};
 use serde_json::{Map, Value as Json, json};
-use wallaby_core::program::ProgramSpec;
+use wallaby_core::program::{ProgramSpec, ProgressAxis};
 use wallaby_core::resources::{Request, WHOLE_GPU};
 use wallaby_core::workload::ProgramKind;
 use wallaby_printed::Pattern;
@@ -34,6 +34,7 @@ pub(crate) struct ProgramSections {
 pub(super) fn check(
     root: &Table,
     setting: Option<&str>,
+    progress: Option<ProgressAxis>,
     report: &mut DiagnosticSink,
 ) -> Option<ProgramSections> {
     for name in ["resources", "code"] {
@@ -71,7 +72,19 @@ pub(super) fn check(
     let private_directory = keys.read("code.working_directory", for_processes, |field, report| {
         field.enum_value(DIRECTORIES, report)
     });
+    let metrics_file = keys.read("objective.file", for_processes, |field, report| {
+        let path = field.text("the path of a file with metrics", report)?.trim_start_matches("./");
+        if patterns.is_some() {
+            field.reject("expected either this or objective.pattern", report);
+        }
+        wallaby_programs::check_metrics_file(path)
+            .map_err(|problem| field.reject(problem, report))
+            .ok()?;
+        Some(path.to_owned())
+    });
     let spec = ProgramSpec {
+        progress,
+        metrics_file,
         resources,
         patterns: patterns.unwrap_or_default(),
         grace_seconds,

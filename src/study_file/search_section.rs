@@ -14,11 +14,12 @@ use super::warmup::warmup_epochs;
 use std::collections::BTreeSet;
 use std::path::Path;
 use wallaby_core::parameter::default_space;
+use wallaby_core::program::Resume;
 use wallaby_core::space::{Domain, Space};
 use wallaby_core::spec::{Budget, CONCURRENCY, EPOCHS, PolicyKind, SamplerKind, Search};
 use wallaby_core::value::Config;
 use wallaby_core::workload::ProgramKind;
-use wallaby_programs::{RESUMES, own_name, stored_name};
+use wallaby_programs::{own_name, stored_name};
 
 /// The sampler names. `auto` chooses one.
 pub(super) const SAMPLERS: &EnumNames<Option<SamplerKind>> = &[
@@ -161,7 +162,7 @@ fn immutable(
             "expected another policy: a population needs a built-in model, model.class or model.function",
             report,
         ),
-        Some(ProgramKind::Function) if model.fixed.get(RESUMES) != Some(&true.into()) => policy.reject(
+        Some(ProgramKind::Function) if Resume::of(&model.fixed) == Resume::Never => policy.reject(
             "a population continues from checkpoints, expected a function that loads them from \
              wallaby.folder(), with model.resumes = true",
             report,

@@ -186,6 +186,10 @@ pub const SECTIONS: Sections = &[
                 "Reads a command's metric from the first group of a regular expression; a list has one per metric",
             ),
             (
+                "file",
+                "Reads a program's metrics from this CSV, JSON, JSON Lines or TensorBoard file, in `$WALLABY_FOLDER` or the working directory",
+            ),
+            (
                 "keep",
                 "How many top trials keep their best checkpoint; default: 3 for your own code, 4 N with `average = N`, else 1",
             ),
@@ -207,6 +211,10 @@ pub const SECTIONS: Sections = &[
             (
                 "epochs",
                 "Epochs per trial, unless it is stopped early; default: 10, or 1 for a command or function",
+            ),
+            (
+                "progress",
+                "Measures a command or function by its own counter, as in `{ name = \"step\", every = 500, total = 10000 }`; default: by its number of reports",
             ),
             (
                 "wall_clock",

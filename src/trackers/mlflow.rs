@@ -34,7 +34,7 @@ type ExportResult = Result<Vec<String>, String>;
 
 enum MlflowEvent {
     Started { trial: u32, config: Config, at: u64 },
-    Validated { trial: u32, epoch: u32, metrics: Vec<(String, f64)>, at: u64 },
+    Validated { trial: u32, step: u64, metrics: Vec<(String, f64)>, at: u64 },
     Ended { trial: u32, status: &'static str, at: u64 },
     Result { best: Vec<(String, f64)>, at: u64 },
     Model { folder: PathBuf, at: u64 },
@@ -204,8 +204,8 @@ impl ProgressReporter for MlflowListener {
                 let Some((trial, result)) = validated_epoch(study, entry) else { return };
                 let metrics = result.metrics.iter().map(|(name, value)| (name.clone(), *value));
                 let trial = trial.id.0;
-                let epoch = result.epoch.0;
-                MlflowEvent::Validated { trial, epoch, metrics: metrics.collect(), at }
+                let step = super::step_of(study, result);
+                MlflowEvent::Validated { trial, step, metrics: metrics.collect(), at }
             }
         };
         // A failed exporter must not affect the study.

@@ -155,7 +155,10 @@ impl ProgressReporter for TensorBoard {
                         let value = ProtoMessage::default().string(1, name).float(2, *value as f32);
                         values.message(1, value)
                     });
-                self.write(trial.id.0, &summary_event(entry.at, result.epoch.0, values));
+                self.write(
+                    trial.id.0,
+                    &summary_event(entry.at, super::step_of(study, result), values),
+                );
             }
         }
     }
@@ -170,13 +173,9 @@ fn file_version_event(now: Timestamp) -> Vec<u8> {
     ProtoMessage::default().double(1, seconds(now)).string(3, "brain.Event:2").record()
 }
 
-/// A summary event for step `epoch`.
-fn summary_event(now: Timestamp, epoch: u32, values: ProtoMessage) -> Vec<u8> {
-    ProtoMessage::default()
-        .double(1, seconds(now))
-        .uint64(2, epoch.into())
-        .message(5, values)
-        .record()
+/// A summary event at `step`.
+fn summary_event(now: Timestamp, step: u64, values: ProtoMessage) -> Vec<u8> {
+    ProtoMessage::default().double(1, seconds(now)).uint64(2, step).message(5, values).record()
 }
 
 /// A summary that carries `content` for the HParams plugin.

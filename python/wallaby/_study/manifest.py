@@ -14,7 +14,7 @@ EPOCH_MODE = "epochs (with 1 a trial is ranked by its last report, with more eac
 
 # The labels of what a revision may change.
 _CODE = ("function ", "class ", "global ", "variable ", "module ", "file ", "the code")
-_KEYS = ("space.", "model.", "resources.", "code.", "search.constraints", "objective.pattern")
+_KEYS = ("space.", "model.", "resources.", "code.", "search.constraints", "objective.pattern", "objective.file")
 
 # The keys of [model] that are no hyperparameters, and those that only say where the code is.
 _MODEL_KEYS = {"command": "model.command", "family": "the model", "resumes": "model.resumes"}

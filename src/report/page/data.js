@@ -70,6 +70,13 @@ function summed(differences) {
   return Float64Array.from(differences, step => (sum += step));
 }
 
+// What training is measured in, and where an epoch ends on that axis.
+const [axisName, axisInterval] = content.axis || ["epoch", 1];
+
+function axisMark(epoch) {
+  return Number((epoch * axisInterval).toPrecision(14));
+}
+
 // The epoch after which a trial's own history begins.
 function born(trial) {
   return trials.from[trial] ? trials.from[trial][1] : 0;

@@ -7,8 +7,8 @@ function isStoppedAt(trial, epoch) {
 }
 
 function rungAxis() {
-  const names = rungs.map(({ epoch }) => (epoch === content.epochs ? `${epoch} (last)` : String(epoch)));
-  const of = { type: "category", name: "epoch", nameLocation: "middle", nameGap: 28, data: names, splitLine: { show: false } };
+  const names = rungs.map(({ epoch }) => (epoch === content.epochs ? `${axisMark(epoch)} (last)` : String(axisMark(epoch))));
+  const of = { type: "category", name: axisName, nameLocation: "middle", nameGap: 28, data: names, splitLine: { show: false } };
   return axis({ axis: of });
 }
 
@@ -16,7 +16,7 @@ function rungCounts() {
   const stopped = rungs.map(({ epoch, list }) => list.filter(trial => isStoppedAt(trial, epoch)).length);
   const words = at => {
     const all = rungs[at.dataIndex].list.length;
-    return `<b>epoch ${rungs[at.dataIndex].epoch}</b><br>${all} trials reached this rung<br>${stopped[at.dataIndex]} were pruned here`;
+    return `<b>${escaped(axisName)} ${axisMark(rungs[at.dataIndex].epoch)}</b><br>${all} trials reached this rung<br>${stopped[at.dataIndex]} were pruned here`;
   };
   const bar = (name, color, data) => ({
     name, type: "bar", stack: "all", barMaxWidth: 60, itemStyle: { color }, data, tooltip: { formatter: words },
@@ -42,9 +42,9 @@ function rungValues() {
     return { trial, epoch, value, itemStyle: { color, opacity } };
   })).filter(dot => dot.value[1] !== null);
   const words = ({ data: { trial, epoch, value } }) =>
-    `epoch ${epoch}: ${number(value[1])}${isStoppedAt(trial, epoch) ? ", pruned here" : ""}<br>${trialInWords(trial)}`;
+    `${escaped(axisName)} ${axisMark(epoch)}: ${number(value[1])}${isStoppedAt(trial, epoch) ? ", pruned here" : ""}<br>${trialInWords(trial)}`;
   const log = wantsLog(data.map(dot => dot.value[1]));
-  const rung = { range: "choice", name: "epoch", values: rungs.map(({ epoch }) => String(epoch)) };
+  const rung = { range: "choice", name: axisName, values: rungs.map(({ epoch }) => String(axisMark(epoch))) };
   return {
     grid: { left: 62, right: 20, top: 30, bottom: 46 },
     xAxis: parameterAxis(rung),

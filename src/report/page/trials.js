@@ -43,7 +43,8 @@ function curves() {
   // Some trials may be so bad that the others cannot be told apart.
   const isShown = trial => chosen.get("only") !== "best" || ranks[trial] < trialCount / 4 || marked.has(trial);
   const order = drawingOrder().filter(isShown).filter(trial => (known[trial] || []).some(value => value !== null));
-  const points = trial => known[trial].map((value, at) => [born(trial) + at + 1, value]).filter(point => point[1] !== null);
+  const place = (trial, at) => (content.axis && trials.curves[axisName]?.[trial]?.[at]) ?? axisMark(born(trial) + at + 1);
+  const points = trial => known[trial].map((value, at) => [place(trial, at), value]).filter(point => point[1] !== null);
   const epochs = order.reduce((most, trial) => Math.max(most, born(trial) + known[trial].length), 1);
   const [scale, values] = [chosen.get("curves"), order.flatMap(trial => known[trial])];
   const log = scale ? scale === "log" && values.every(value => value === null || value > 0) : wantsLog(values);
@@ -51,7 +52,7 @@ function curves() {
   const item = trial => ({ trial, coords: points(trial), lineStyle: lineOf(trial) });
   const extremes = trial => {
     const values = points(trial).map(point => point[1]);
-    return [[1, Math.min(...values)], [1, Math.max(...values)]];
+    return [[axisMark(1), Math.min(...values)], [axisMark(1), Math.max(...values)]];
   };
   const last = trial => ({
     trial,
@@ -60,7 +61,7 @@ function curves() {
   });
   return {
     grid: { left: 70, right: 24, top: 16, bottom: 46 },
-    xAxis: numberAxis("epoch", {
+    xAxis: numberAxis(axisName, content.axis ? { min: 0, nameGap: 28 } : {
       min: epochs === 1 ? 0 : 1, max: epochs === 1 ? 2 : epochs, minInterval: 1, nameGap: 28,
     }),
     yAxis: numberAxis(metric, { type: log ? "log" : "value", nameGap: 52 }),

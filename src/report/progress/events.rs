@@ -74,6 +74,10 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
             let trial = study.trial(commit.unit.trial)?;
             match commit.unit.step {
                 UnitStep::Validate => epoch_finished(study, trial),
+                UnitStep::Train(_) if commit.output.is_snapshot() => json!({
+                    "event": "snapshot_stored", "trial": trial.id.0, "epoch": commit.unit.epoch.0,
+                    "bytes": commit.output.bytes, "state": commit.output.state.to_string(),
+                }),
                 UnitStep::Train(partition) => json!({
                     "event": "unit_committed", "trial": trial.id.0, "epoch": commit.unit.epoch.0,
                     "partition": partition.0, "slot": commit.slot.index,

@@ -26,8 +26,10 @@ pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
         }
         Record::TrialEnded { end: TrialEnd::Failed(Failure::Misread(_)), .. } => None,
         Record::UnitFailed { unit, failure, .. } => Some(format!("{}: {failure}", place(unit))),
-        Record::TrialRolledBack { trial, epoch, visited, .. } => {
-            let from = if (*epoch, *visited) == (Epoch(1), 0) {
+        Record::TrialRolledBack { trial, epoch, visited, snapshot, .. } => {
+            let from = if snapshot.is_some() {
+                format!("from an earlier save in {epoch}")
+            } else if (*epoch, *visited) == (Epoch(1), 0) {
                 "from its start".to_owned()
             } else if *visited == 0 {
                 format!("from the start of {epoch}")

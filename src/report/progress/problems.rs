@@ -69,6 +69,7 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
     }
     lines.extend(ambiguous_ranking(study));
     lines.extend(unequal_progress(study));
+    lines.extend(crate::run::results::files_note(study).map(|note| format!("note: {note}")));
     lines.extend(exhausted_space(study));
     lines.extend(crate::report::winner::repeat_warnings(study, title));
     lines.extend(crate::report::ranking::mixed_revisions(study));
@@ -103,7 +104,10 @@ fn ambiguous_ranking(study: &Study) -> Option<String> {
 /// Policies compare programs by their number of reports, which need not mean equal training.
 fn unequal_progress(study: &Study) -> Option<String> {
     let spec = &study.creation.spec;
-    if !spec.workload().keeps_slots() || spec.search.policy == PolicyKind::None {
+    if !spec.workload().keeps_slots()
+        || spec.search.policy == PolicyKind::None
+        || spec.progress().is_some()
+    {
         return None;
     }
     let progress = |result: &EpochResult| {
@@ -120,8 +124,8 @@ fn unequal_progress(study: &Study) -> Option<String> {
         let (other, theirs) = progress(best.results.iter().find(|it| it.epoch == last.epoch)?)?;
         (name == other && ours < theirs * EQUAL_PROGRESS_MIN).then(|| format!(
 "warning: trials were compared at unequal progress: {} was pruned at {name} {ours}, where the \
-                 best trial was at {theirs} after as many reports; report at equal progress in all trials, \
-                 with `epoch`, or set search.policy = \"none\"", pruned.id))
+                 best trial was at {theirs} after as many reports; set budget.progress to compare \
+                 them at equal {name}, or set search.policy = \"none\"", pruned.id))
     };
     study.trials.iter().filter(|trial| trial.end == Some(TrialEnd::Stopped)).find_map(describe)
 }

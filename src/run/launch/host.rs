@@ -17,7 +17,7 @@ use wallaby_actors::memory::granted;
 use wallaby_blobs::BlobStore;
 use wallaby_core::constraint::Constraint;
 use wallaby_core::record::Creation;
-use wallaby_core::spec::Spec;
+use wallaby_core::spec::{PolicyKind, Spec};
 use wallaby_programs::Machine;
 use wallaby_train::executor::{Memory, StudyData};
 use wallaby_train::{Devices, Hosting, Registry};
@@ -94,6 +94,7 @@ impl ExecutionHost {
             machine: self.machine.clone(),
             stall: Some(Duration::from_secs(spec.budget.stall_seconds.into())),
             scratch: Some(blobs.folder().to_owned()),
+            never_prunes: spec.search.policy == PolicyKind::None && spec.search.patience.is_none(),
             checkpoints_max: checkpoints_max(spec, self.slots),
             dataset: facts.dataset(&creation.manifest),
             epochs: Some(spec.budget.epochs),
@@ -163,10 +164,10 @@ pub(crate) fn local_execution(
     site.execution(creation, facts, blobs, source, registry)
 }
 
-/// An estimate: each trial's last checkpoint, three more for a running trial, the best one of each top
+/// An estimate: each trial's last checkpoint, five more for a running trial, the best one of each top
 /// trial, and the three copies in `best/`.
 fn checkpoints_max(spec: &Spec, slots: u32) -> u64 {
     let trials = spec.trials_max();
     let at_most = |count: u32| trials.min(count.into());
-    trials.saturating_add(3 * at_most(slots) + at_most(spec.keep.unwrap_or(1)) + 3)
+    trials.saturating_add(5 * at_most(slots) + at_most(spec.keep.unwrap_or(1)) + 3)
 }

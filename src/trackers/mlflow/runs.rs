@@ -24,7 +24,7 @@ struct MlflowRun {
     id: String,
     artifact_uri: String,
     parameters: usize,
-    last_epoch: u32,
+    last_step: u64,
 }
 
 impl MlflowRun {
@@ -35,10 +35,10 @@ impl MlflowRun {
             id: info("run_id"),
             artifact_uri: info("artifact_uri"),
             parameters: list("params").count(),
-            last_epoch: list("metrics")
+            last_step: list("metrics")
                 .filter_map(|metric| metric["step"].as_u64())
                 .max()
-                .unwrap_or(0) as u32,
+                .unwrap_or(0),
         }
     }
 }
@@ -130,11 +130,11 @@ impl<'a> Runs<'a> {
     ) -> Result<Option<String>, MlflowError> {
         match event {
             MlflowEvent::Started { trial, config, at } => self.start(*trial, config, *at, keys)?,
-            MlflowEvent::Validated { trial, epoch, metrics, at } => {
+            MlflowEvent::Validated { trial, step, metrics, at } => {
                 // Keys depend on the names seen before, so map them even if this epoch is already
                 // logged.
-                let metrics = as_json(metrics, *epoch, *at, keys);
-                if let Some(run) = self.trials.get(trial).filter(|run| run.last_epoch < *epoch) {
+                let metrics = as_json(metrics, *step, *at, keys);
+                if let Some(run) = self.trials.get(trial).filter(|run| run.last_step < *step) {
                     self.log_batch(run, "metrics", &metrics)?;
                 }
             }
@@ -200,7 +200,7 @@ impl<'a> Runs<'a> {
     }
 }
 
-fn as_json(metrics: &[(String, f64)], step: u32, at: u64, keys: &mut KeyMap) -> Vec<Json> {
+fn as_json(metrics: &[(String, f64)], step: u64, at: u64, keys: &mut KeyMap) -> Vec<Json> {
     let finite = metrics.iter().filter(|(_, value)| value.is_finite());
     finite
         .map(|(name, value)| json!({"key": keys.key_for(name), "value": value, "timestamp": at, "step": step}))
