@@ -1,5 +1,6 @@
 //! `wallaby check FILE`.
 
+mod resuming;
 mod trial;
 
 use super::read_progress::progress_callback;
@@ -32,6 +33,10 @@ pub(super) struct CheckArgs {
     /// Run the first trial, and show which output lines become which values. Nothing is recorded
     #[arg(long, conflicts_with_all = ["json", "data_of"])]
     trial: bool,
+    /// With --trial, run a command or function again, interrupt it halfway with SIGTERM, resume it, and
+    /// compare the two runs
+    #[arg(long, requires = "trial")]
+    interrupt: bool,
     /// Print a JSON object: source, columns (name, holds, missing, becomes), first (rows, as
     /// strings), target, task, why, rows, search, code, warnings
     #[arg(long)]
@@ -58,7 +63,7 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> CommandResult {
         show(&format!("hint: {hint}\n"));
     }
     if args.trial {
-        trial::run(analysis, registry)?;
+        trial::run(analysis, args.interrupt, registry)?;
     }
     show(&format!("{path}: no errors\n"));
     Ok(Code::Done)
