@@ -75,6 +75,19 @@ fn a_killed_command_of_release_0_4_resumes_from_its_checkpoint_folder() {
     assert_eq!(sandbox.read("kept/state/epoch"), "4\n");
 }
 
+#[test]
+fn a_killed_command_of_format_7_resumes_from_its_snapshot() {
+    let sandbox = unpack("7");
+    for run in ["steps-1", "steps-2"] {
+        sandbox.copy(&format!("runs/{run}"), run);
+        assert_matches_fixture(&sandbox, run, run);
+    }
+    succeed(&sandbox, "run steps.json");
+    assert_eq!(sandbox.read("trained.log"), "8\n9\n10\n11\n12\n");
+    assert_eq!(sandbox.hashes("runs/steps-2"), sandbox.hashes("runs/steps-1"));
+    succeed(&sandbox, "verify runs/steps-2");
+}
+
 fn every_run_continues(fixture: &str) {
     let sandbox = || unpack_fixture(fixture);
     for study in ["network", "trees", "function"] {
