@@ -1,7 +1,6 @@
 """Saves and restores the random generators that training draws from."""
 
 import functools
-import pathlib
 import pickle
 import random
 import sys
@@ -38,12 +37,12 @@ class Generators:
     def _states(self) -> dict[str, bytes]:
         return {name: pickle.dumps(get(), 4) for name, (get, _) in self._all.items()}
 
-    def save(self, path: pathlib.Path) -> None:
+    def dumps(self) -> bytes:
         """Leaves out the unused ones: one that is not seeded would give equal runs different checkpoints."""
         used = {name: state for name, state in self._states().items() if state != self._initial[name]}
-        path.write_bytes(pickle.dumps(used, 4))
+        return pickle.dumps(used, 4)
 
-    def load(self, path: pathlib.Path) -> None:
-        for name, state in pickle.loads(path.read_bytes()).items():
+    def loads(self, saved: bytes) -> None:
+        for name, state in pickle.loads(saved).items():
             if name in self._all:
                 self._all[name][1](pickle.loads(state))
