@@ -66,7 +66,7 @@ fn fields_of_a_later_release_are_skipped_in_structs_and_variants() {
     assert_eq!(later(&minicbor::to_vec((11, ["new"])).unwrap()), Ok(Record::StudyResumed));
     let rolled_back = crate::testing::rolled_back(1, 2, 3);
     assert_eq!(
-        later(&minicbor::to_vec((8, (1, 2, 3, None::<bool>, "new"))).unwrap()),
+        later(&minicbor::to_vec((8, (1, 2, 3, None::<bool>, None::<u32>, "new"))).unwrap()),
         Ok(rolled_back)
     );
 }
@@ -103,10 +103,10 @@ fn only_auto_and_scaled_hyperband_need_format_6() {
 
 #[test]
 fn a_newer_format_is_reported_as_newer_behind_every_prefix() {
-    let newer = Some(DecodeError::Newer { found: 7 });
-    assert_eq!(decode::<JournalEntry>(&[7, 0, 1]).err(), newer);
-    assert_eq!(decode::<Message>(&[8, 1]).err(), newer);
-    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 7, 0, 1]).err(), newer);
+    let newer = Some(DecodeError::Newer { found: 8 });
+    assert_eq!(decode::<JournalEntry>(&[8, 0, 1]).err(), newer);
+    assert_eq!(decode::<Message>(&[9, 1]).err(), newer);
+    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 8, 0, 1]).err(), newer);
 }
 
 #[test]

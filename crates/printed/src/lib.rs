@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 type Metrics = BTreeMap<String, f64>;
 
 /// Lines are quoted up to this many characters.
-const QUOTED_MAX: usize = 240;
+pub const QUOTED_MAX: usize = 240;
 
 #[derive(Debug, Clone, Default)]
 pub struct Options {

@@ -12,8 +12,10 @@ use wallaby_core::unit::Metrics;
 
 /// How late a long trial may notice a request to stop, which bounds the wake-ups of a node. Output
 /// and reports are noticed at once.
-const STOP_DELAY_PER_SLOT: Duration = Duration::from_millis(20);
-const STOP_DELAY_MAX: Duration = Duration::from_secs(1);
+const STOP_DELAY_PER_SLOT: Duration = Duration::from_millis(30);
+const STOP_DELAY_MAX: Duration = Duration::from_secs(2);
+/// The same for one whose save on SIGTERM counts.
+const SAVING_STOP_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The interval between two looks at a process that has been asked to stop.
 pub(super) const NOTICE_POLL: Duration = Duration::from_millis(10);
@@ -67,7 +69,9 @@ impl TrialProcess {
             let timeout = if self.notice.is_some() {
                 NOTICE_POLL
             } else {
-                timeout.clamp(POLL, STOP_DELAY_MAX)
+                let most =
+                    if self.watch.is_some() { SAVING_STOP_DELAY_MAX } else { STOP_DELAY_MAX };
+                timeout.clamp(POLL, most)
             };
             let mut is_active = self.read_output(timeout)?;
             if let Some((message, sender)) = channel::receive(&self.listener)? {

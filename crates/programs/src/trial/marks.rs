@@ -56,12 +56,18 @@ impl Marks {
 
 /// The number that follows a word on a printed line: 1000 in `Step 1,000/3,000`.
 fn number_after(name: &str, line: &str) -> Option<f64> {
+    // A long line is quoted only up to some point, which may be within a number.
+    let line = if line.chars().count() < wallaby_printed::QUOTED_MAX {
+        line
+    } else {
+        line.rsplit_once(' ')?.0
+    };
     let (name, line) = (name.to_lowercase(), line.to_lowercase());
     line.match_indices(&name).find_map(|(at, _)| {
         let is_word = !line[..at].ends_with(|it: char| it.is_alphanumeric() || "_/".contains(it));
         let rest = line[at + name.len()..].trim_start_matches([' ', ':', '=', '[', '"', '\'']);
         let word = rest
-            .split(|it: char| !it.is_alphanumeric() && !".,+…".contains(it))
+            .split(|it: char| !it.is_alphanumeric() && !".,+".contains(it))
             .next()?
             .trim_end_matches([',', '.']);
         let is_grouped = word.split(',').skip(1).all(|group| group.len() == 3);
@@ -161,7 +167,7 @@ mod tests {
         ] {
             assert_eq!(number_after("step", line), Some(1000.0), "{line}");
         }
-        for line in ["step 1k", "step 1,5", "steps 7", "step 10…"] {
+        for line in ["step 1k", "step 1,5", "steps 7", &format!("{:>240}", "step 10")] {
             assert_eq!(number_after("step", line), None, "{line}");
         }
     }

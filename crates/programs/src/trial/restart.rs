@@ -11,6 +11,9 @@ use wallaby_core::unit::Metrics;
 pub(super) const ADVICE: &str = "to resume, it must save in $WALLABY_FOLDER before each report and load from \
                       there, with model.resumes = true";
 
+const MAY_BE_MISSING: &str =
+    "a report may be missing after a restart; budget.progress keeps the later ones in their place";
+
 /// The metrics that may count a program's progress, in order of preference.
 const COUNTERS: [&str; 3] = ["global_step", "step", "epoch"];
 
@@ -106,6 +109,14 @@ impl TrialProcess {
         if !std::mem::replace(&mut self.restart.has_reported, true) {
             self.line_up(job, before, report)?;
         }
+        // Only the second report shows that the first one came too late.
+        if before.reports == 1
+            && self.origin.may_be_ahead
+            && self.notice.is_none()
+            && self.intervals_since(before, report).is_some_and(|it| it > 0.0 && it < 0.55)
+        {
+            self.reports.warn(MAY_BE_MISSING.to_owned());
+        }
         if let Some((counter, last)) = self.restart.skipping.take()
             && let Some(step) =
                 self.step(&counter.name, report).filter(|step| *step <= counter.last)
@@ -138,7 +149,7 @@ impl TrialProcess {
             if !job.has(|it| it.is_redone) {
                 return Err(missed_report());
             }
-            self.reports.warn("a report may be missing after a restart; budget.progress keeps the later ones in their place".to_owned());
+            self.reports.warn(MAY_BE_MISSING.to_owned());
         }
         if before.reports == 0 {
             return Ok(());
