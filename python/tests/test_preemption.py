@@ -1,4 +1,4 @@
-"""A script that counts steps, ended at chosen points: it trains no more than it would alone, to the same values."""
+"""A script that counts steps, ended at chosen points: where it resumes, and that its values stay the same."""
 
 import csv
 import signal

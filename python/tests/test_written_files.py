@@ -46,7 +46,9 @@ class WrittenFiles(Project):
             self.assertEqual(self.losses(self.study(TABLE, folder, key)), [7, 8, 9, 17, 18, 19])
 
     def test_rows_that_are_moved_by_a_rewrite_do_not_count_again(self):
-        script = TABLE.replace("    time.sleep(0.1)", "    time.sleep(0.3)\n    rows = [it for it in rows if it[0] != '0']")
+        script = TABLE.replace(
+            "    time.sleep(0.1)", "    time.sleep(0.3)\n    rows = [it for it in rows if it[0] != '0']"
+        )
         study = self.study(script, "$WALLABY_FOLDER", 'objective.file = "metrics.csv"', [10])
         self.assertEqual(self.losses(study), [7, 8, 9])
 

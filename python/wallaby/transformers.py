@@ -74,7 +74,7 @@ class WallabyCallback(_TrainerCallback):  # type: ignore[misc]
         self._report(state)
 
     def on_pre_optimizer_step(self, args: Any, state: Any, control: Any, **kwargs: Any) -> None:
-        """A resumed trainer takes one step even if its training was over. Without gradients, that changes nothing."""
+        """A resumed trainer takes one step even if it had finished. Without gradients, that changes nothing."""
         if self._has_finished:
             kwargs["model"].zero_grad(set_to_none=True)
 

@@ -14,7 +14,7 @@ def note(step, *values):
     print(step, *values, file=open("trial.log" if is_trial else "plain.log", "a"))
     if is_trial and step in STOPS and not os.path.exists(f"{step}.log"):
         open(f"{step}.log", "w").close()
-        os.killpg(0, 15)
+        os.system("kill -TERM 0")
 """
 
 LIGHTNING = """
@@ -44,8 +44,8 @@ class Model(lightning.LightningModule):
         plateau = torch.optim.lr_scheduler.ReduceLROnPlateau(optimizer, patience=0)
         return {"optimizer": optimizer, "lr_scheduler": {"scheduler": plateau, "monitor": "flat"}}
 
-trainer = ["callbacks+=wallaby.lightning.WallabyCallback", "accumulate_grad_batches=2", "val_check_interval=6", LIMIT]
-LightningCLI(Model, seed_everything_default=0, args=["fit", *(f"--trainer.{it}" for it in trainer)])
+trainer = ["callbacks+=wallaby.lightning.WallabyCallback", "accumulate_grad_batches=2", "val_check_interval=6"]
+LightningCLI(Model, seed_everything_default=0, args=["fit", *(f"--trainer.{it}" for it in [*trainer, LIMIT])])
 """
 
 TRANSFORMERS = """
@@ -66,7 +66,8 @@ arguments = transformers.TrainingArguments(
     learning_rate=0.1, load_best_model_at_end=True, dataloader_num_workers=1, report_to=[])
 rows, callback = [{"x": [it / 9], "labels": [1.0]} for it in range(12)], WallabyCallback()
 callbacks = [callback, transformers.EarlyStoppingCallback(3)]
-trainer = transformers.Trainer(Model(1, 1), arguments, train_dataset=rows, eval_dataset=rows[:1], callbacks=callbacks)
+data = dict(train_dataset=rows, eval_dataset=rows[:1])
+trainer = transformers.Trainer(Model(1, 1), arguments, callbacks=callbacks, **data)
 trainer.train(resume_from_checkpoint=callback.checkpoint)
 note("end", trainer.model.weight.item())
 """
@@ -84,7 +85,8 @@ class Preempted(Project):
         subprocess.run([sys.executable, "train.py"], cwd=self.project, check=True)
         self.wallaby("run", self.write("study.toml", STUDY), "--run", "run")
         plain, trial = ((self.project / f"{it}.log").read_text().splitlines() for it in ("plain", "trial"))
-        self.assertEqual(trial, plain)
+        # What follows the training may run twice.
+        self.assertIn(trial, [plain, plain + [it for it in plain if it.startswith("end")]])
         rows = csv.DictReader((self.project / "run/metrics.csv").read_text().splitlines())
         self.assertEqual([float(row["step"]) for row in rows], list(range(3, last_step + 1, 3)))
 

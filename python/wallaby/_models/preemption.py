@@ -10,7 +10,7 @@ _received = False
 
 
 def listen(also: Any) -> Any:
-    """Handles SIGTERM if a save after it counts, and calls the user's handler `also`. Returns the one it replaces."""
+    """Handles SIGTERM if a save after it counts, and calls the user's handler `also`. Returns the old one."""
 
     def handle(number: int, frame: Any) -> None:
         global _received
