@@ -66,4 +66,5 @@ dashboard:
   type: ClusterIP
 
 # A node hands over for up to 8 s, and user code gets budget.grace_period, by default 10 s.
+# With model.resumes = "latest", add the time to store and send a checkpoint.
 terminationGracePeriodSeconds: 30
