@@ -57,6 +57,14 @@ while step < config["steps"]:
         save()
         sys.exit(0)
 """
+CALL = """
+import wallaby
+
+def train(config):
+    exec(open("train.py").read(), {})
+
+wallaby.run(train, space=%r, metric="loss", epochs=4, settings={"model.resumes": "latest"})
+"""
 EPOCHS = "epochs = 4"
 MARKS = 'progress = { name = "step", every = 20, total = 40 }'
 
@@ -139,6 +147,17 @@ class Latest(Script):
         self.study(halt="saved 40", budget="")
         self.interrupt(signal.SIGKILL)
         self.check([0, 40, 30], [40])
+
+    def test_a_python_script_passes_sigterm_on_to_its_function(self):
+        self.study()
+        space = {"notes": str(self.notes), "style": "a", "halt": "step 27", "steps": 40, "saves": 5, "reports": 10}
+        self.write("call.py", CALL % {name: [value] for name, value in space.items()})
+        command, options = [sys.executable, "call.py"], {"cwd": self.project, "env": self.environment}
+        with subprocess.Popen(command, **options) as caller:
+            self.wait_for((self.notes / "halted").exists)
+            caller.terminate()
+        subprocess.run(command, check=True, **options)
+        self.assertEqual((caller.returncode, self.starts()), (-signal.SIGTERM, [0, 27]))
 
     def test_a_node_hands_the_save_over(self):
         python = python_for_other_accounts() or sys.executable

@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import sysconfig
+import threading
 from typing import Any, Callable, NoReturn, Optional
 
 from . import source, worker
@@ -113,6 +114,7 @@ def follow(
     """Runs the binary to completion, passing stdout lines to `take` and stderr lines to `warn`. Trials run
     `code` in forks of this process, or in new processes if it is no longer safe to fork."""
     with contextlib.ExitStack() as stack:
+        relay = stack.enter_context(_SigtermRelay())
         watch = stack.enter_context(selectors.DefaultSelector())
         variables, copies = {}, None
         if code is not None:
@@ -120,6 +122,7 @@ def follow(
             variables["WALLABY_CALLER"] = copies.path
         running = Program(arguments, subprocess.PIPE, subprocess.PIPE, variables)
         stack.callback(_end, running)
+        relay.start(running)
         if copies:
             copies.program = running
         said: list[str] = []
@@ -147,6 +150,38 @@ def follow(
         raise KeyboardInterrupt
     if running.returncode:
         raise StudyFailed(words_of("\n".join(said)), exit_code=running.returncode)
+
+
+class _SigtermRelay:
+    """Lets the binary and its trials finish their grace period before SIGTERM ends this process. A script's own
+    handler is left as it is."""
+
+    def __enter__(self) -> "_SigtermRelay":
+        self._running: Optional[Program] = None
+        self._is_received = False
+        return self
+
+    def start(self, running: Program) -> None:
+        is_main = threading.current_thread() is threading.main_thread()
+        if is_main and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+            self._running = running
+            signal.signal(signal.SIGTERM, self)
+
+    def __call__(self, *_: object) -> None:
+        self._is_received = True
+        if self._running:
+            self._running.terminate()
+
+    @classmethod
+    def remove(cls) -> None:
+        if isinstance(signal.getsignal(signal.SIGTERM), cls):
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+    def __exit__(self, *_: object) -> None:
+        if self._running:
+            self.remove()
+        if self._is_received:
+            signal.raise_signal(signal.SIGTERM)
 
 
 def _end(running):
@@ -225,6 +260,7 @@ class _Copies:
                 wire.detach()
             worker.take_over(order, files)
             signal.set_wakeup_fd(-1)
+            _SigtermRelay.remove()
             sys.stdin = open(os.devnull)
             sys.stdout, sys.stderr = (open(printed, "w", buffering=1, closefd=False) for printed in _PRINTED)
             main = sys.modules["__main__"]

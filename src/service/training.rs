@@ -383,7 +383,7 @@ async fn pause_on_signals(
     view.suspend(&|| report(message));
     pausing.send_replace(true);
     let exit_on_second_signal = async {
-        signals.next().await;
+        signals.next_distinct().await;
         view.suspend(&|| std::process::exit(130));
     };
     // A failed node reports its own error.

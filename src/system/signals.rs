@@ -2,11 +2,15 @@
 
 use std::io;
 
+const ECHO_TIME: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// The signals received since [`Signals::listen`]. None is lost between waits.
 #[cfg(unix)]
 pub(crate) struct Signals {
     interrupt: tokio::signal::unix::Signal,
     terminate: tokio::signal::unix::Signal,
+    /// When SIGTERM last came.
+    terminated: Option<std::time::Instant>,
 }
 
 #[cfg(unix)]
@@ -19,7 +23,7 @@ impl Signals {
         use tokio::signal::unix::{SignalKind, signal};
         let interrupt = SignalKind::interrupt();
         let terminate = SignalKind::terminate();
-        Ok(Self { interrupt: signal(interrupt)?, terminate: signal(terminate)? })
+        Ok(Self { interrupt: signal(interrupt)?, terminate: signal(terminate)?, terminated: None })
     }
 
     /// Like [`Signals::listen`]. The handler also flags SIGTERM to `machine`, before any program's
@@ -36,7 +40,18 @@ impl Signals {
     pub(crate) async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
+            _ = self.terminate.recv() => self.terminated = Some(std::time::Instant::now()),
+        }
+    }
+
+    /// Like [`Signals::next`], but skips the echo of a SIGTERM: a whole job gets it, and a parent
+    /// process passes it on as well.
+    pub(crate) async fn next_distinct(&mut self) {
+        let first = self.terminated.take();
+        self.next().await;
+        while first.zip(self.terminated.take()).is_some_and(|(first, now)| now - first < ECHO_TIME)
+        {
+            self.next().await;
         }
     }
 }
