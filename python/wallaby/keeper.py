@@ -139,13 +139,15 @@ def _die_with_parent() -> None:
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
-def _keep(node: "subprocess.Popen[bytes]") -> None:
+def _keep(node: "subprocess.Popen[bytes]", log: pathlib.Path) -> None:
     """Returns when the node has ended, which it must once standard input closes or SIGTERM arrives."""
     signalled: list[int] = []
     signal.signal(signal.SIGTERM, lambda number, _: signalled.append(number))
     while node.poll() is None and not signalled:
         if select.select([0], [], [], 0.1)[0] and not os.read(0, 4096):
             break
+    if signalled:
+        _await_saves(node, log)
     # The second one skips the handover: there is nobody to hand over to.
     for _ in range(2):
         node.terminate()
@@ -154,6 +156,14 @@ def _keep(node: "subprocess.Popen[bytes]") -> None:
         node.wait(_STOP_SECONDS)
     except subprocess.TimeoutExpired:
         node.kill()
+        node.wait()
+
+
+def _await_saves(node: "subprocess.Popen[bytes]", log: pathlib.Path) -> None:
+    """SIGTERM to a whole job reaches the node too. It then sends what its trials save to the coordinator."""
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        node.wait(1)
+    if "waits for the saves" in log.read_text(errors="replace"):
         node.wait()
 
 
@@ -166,7 +176,7 @@ def main() -> int:
             arguments = [program(), "node", "--config", str(config)]
             options: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": output}
             node = subprocess.Popen(arguments, env=environment, preexec_fn=_die_with_parent, **options)
-            _keep(node)
+            _keep(node, pathlib.Path(output.name))
             output.seek(0)
             with contextlib.suppress(OSError):
                 os.write(2, "".join(output.readlines()[-5:]).encode())

@@ -51,6 +51,14 @@ class _Slurm(Cluster):
         self.steps[index] = keeper.start([*step, *keeper.command()], {**settings, **own})
         return f"{name}: {keeper.wait(self.steps[index])}"
 
+    def __exit__(self, *error: Any) -> None:
+        """After SIGTERM to the job, the coordinator ends by itself once it has the trials' last saves."""
+        if error[0] is SystemExit and self._coordinator:
+            self._released.set()
+            self._coordinator.terminate()
+            self._coordinator.wait()
+        super().__exit__(*error)
+
     def _cancel(self) -> None:
         for step in list(self.steps.values()):
             if step.stdin:

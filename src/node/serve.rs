@@ -19,6 +19,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 use wallaby_actors::MakeExecutor;
+use wallaby_actors::cluster::api_types::NodeState;
 use wallaby_actors::cluster::node::{ClusterNode, ClusterNodeArgs, ClusterNodeError};
 use wallaby_actors::memory::granted;
 use wallaby_actors::trainer::quiet_panics_of_trainers;
@@ -38,6 +39,8 @@ const SAVE_HANDOVER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Marks the line that a node prints once it is ready. Released Python packages wait for it, so it is
 /// never reworded.
 const READY_MARKER: &str = "takes part";
+/// Marks the line after which the Python package lets a node finish its handover.
+const SAVES_MARKER: &str = "waits for the saves";
 
 /// Runs a node. Status lines, such as when it looks for its cluster and when it joins, go to `print_status`.
 ///
@@ -115,9 +118,19 @@ async fn run(
         ended = node.ended() => ended.map(|()| true)?,
         // The node may never return, so it hands over. An archive node need not: its folder
         // outlasts the others.
-        () = signals.next() => !config.archive && {
+        () = signals.next() => if config.archive {
+            print_status(&format!("{name} {SAVES_MARKER} of the nodes that leave with it\n"));
+            let client = dashboard_backend(config)?.client;
+            tokio::select! {
+                _ = tokio::time::timeout(SAVE_HANDOVER_TIMEOUT, await_drains(&client)) => false,
+                () = signals.next() => false,
+            }
+        } else {
             print_status(&format!("{name} hands over; on a second signal, it exits immediately\n"));
             let grace = machine.and_then(Machine::grace_for_saves);
+            if grace.is_some() {
+                print_status(&format!("{name} {SAVES_MARKER} of its trials\n"));
+            }
             let limit = grace.map_or(HANDOVER_TIMEOUT, |grace| grace + SAVE_HANDOVER_TIMEOUT);
             tokio::select! {
                 done = node.hand_over(limit) => done,
@@ -131,6 +144,20 @@ async fn run(
     tokio::select! {
         () = node.stop() => Ok(Code::Done),
         () = signals.next() => std::process::exit(130),
+    }
+}
+
+/// Returns when no node is draining. Those that got the same signal take a moment to say so.
+async fn await_drains(client: &Client) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        if !client
+            .nodes()
+            .await
+            .is_ok_and(|all| all.iter().any(|node| node.state == NodeState::Draining))
+        {
+            return;
+        }
     }
 }
 

@@ -42,6 +42,21 @@ trials = 6
 epochs = 6
 """
 
+SAVING = """
+import os, signal, time, wallaby
+
+saved, log = wallaby.folder() / "state", %r
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+is_first = not os.path.exists(log)
+print(saved.exists(), file=open(log, "a"))
+if is_first:
+    signal.sigwait([signal.SIGTERM])
+    time.sleep(4)
+    saved.write_bytes(os.urandom(20_000_000))
+else:
+    wallaby.report(loss=1)
+"""
+
 NETWORK = """
 [data]
 path = "table.csv"
@@ -109,6 +124,18 @@ class Slurm(Engine):
         self.assertLessEqual(len(self.trained()), 36 + 2 * 6)
         self.environment["PAUSE"] = "0"
         self.assert_equals_a_local_run(self.run_folder)
+
+    def test_the_save_on_sigterm_reaches_the_next_job(self):
+        self.write("train.py", SAVING % str(self.root / "starts.log"))
+        model = 'model = { command = "python3 train.py", resumes = "latest" }'
+        self.write("study.toml", f'{model}\nobjective.metric = "loss"\nbudget.trials = 1')
+        job = self.submit("n[1-3]", "first")
+        self.wait_for((self.root / "starts.log").exists)
+        self.slurm("scancel", job)
+        self.wait_for_end(job)
+        self.assertEqual(self.wait_for_end(self.submit("n[4-6]", "second")), "0:0", self.log("second"))
+        self.assertEqual(self.log("starts").split(), ["False", "True"], self.log("first"))
+        self.assert_nothing_is_left()
 
     def test_a_requeued_job_and_a_lost_node_leave_the_hashes_of_a_local_run(self):
         self.write("study.toml", NETWORK)
