@@ -86,10 +86,13 @@ class Steering(unittest.TestCase):
     def test_a_clone_of_a_function_that_has_returned_continues_from_its_files(self):
         space = {"step": dict(low=1.0, high=9.0, guess=2.0), "length": 2}
         study = wallaby.run(descending, space=space, trials=1, epochs=2, settings={"model.resumes": True}, **LOSS)
-        with self.assertRaisesRegex(StudyFailed, "its program has exited: clone it"):
-            study.extend(0, "+2")
         study.clone(0, {"step": 5.0}, weights=True, epochs="+2")
         self.assertEqual((study.best.trial, study.best.value, study.best.epoch), (1, 86.0, 4), by_number(study))
+
+    def test_a_function_that_has_returned_and_does_not_resume_is_not_extended(self):
+        study = wallaby.run(descending, space={"step": [2.0], "length": 2}, epochs=2, **LOSS)
+        with self.assertRaisesRegex(StudyFailed, "its program has exited: clone it"):
+            study.extend(0, "+2")
 
     def test_a_class_is_validated_within_a_pass_extended_and_excluded(self):
         data = [[float(row)] for row in range(40)], [row % 2 for row in range(40)]

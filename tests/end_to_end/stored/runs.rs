@@ -76,8 +76,9 @@ fn a_killed_command_of_release_0_4_resumes_from_its_checkpoint_folder() {
 }
 
 #[test]
-fn a_killed_command_of_format_7_resumes_from_its_snapshot() {
-    let sandbox = unpack("7");
+fn a_killed_command_of_the_newest_format_resumes_from_its_snapshot() {
+    let sandbox = unpack(FORMAT);
+    assert_eq!(record_formats(&sandbox, "runs/steps-1"), [3, FORMAT].into());
     for run in ["steps-1", "steps-2"] {
         sandbox.copy(&format!("runs/{run}"), run);
         assert_matches_fixture(&sandbox, run, run);
@@ -178,12 +179,12 @@ fn only_a_revised_run_has_records_of_format_4() {
 
 /// A new format without a fixture fails this test.
 #[test]
-fn runs_of_the_newest_format_are_read_and_resumed_with_the_same_decisions() {
-    let sandbox = unpack(FORMAT);
+fn runs_of_format_6_are_read_and_resumed_with_the_same_decisions() {
+    let sandbox = unpack(6);
     for study in ["auto", "hyperband"] {
-        assert_eq!(record_formats(&sandbox, &format!("runs/{study}-1")), [3, FORMAT].into());
+        assert_eq!(record_formats(&sandbox, &format!("runs/{study}-1")), [3, 6].into());
         succeed(&sandbox, &format!("verify runs/{study}-1"));
-        continues(&sandbox, FORMAT, study, 14);
+        continues(&sandbox, 6, study, 14);
     }
     for run in ["steered-1", "front-1"] {
         assert_matches_fixture(&sandbox, run, &format!("runs/{run}"));
