@@ -6,6 +6,7 @@
 //! File I/O runs on blocking threads.
 
 mod announced;
+mod claims;
 mod error;
 mod file_body;
 #[doc(hidden)]
@@ -48,6 +49,7 @@ struct Inner {
     /// Connections to the other nodes; `None` without a cluster.
     peers: Option<Peers>,
     limits: Limits,
+    claims: claims::Claims,
     in_flight: Mutex<BTreeMap<Digest, watch::Receiver<TransferResult>>>,
     idle_timeout: Duration,
 }
@@ -77,8 +79,8 @@ impl Exchange {
         idle_timeout: Duration,
     ) -> Self {
         let limits = Limits::new();
-        let in_flight = Mutex::default();
-        Self { inner: Arc::new(Inner { blobs, peers, limits, in_flight, idle_timeout }) }
+        let (claims, in_flight) = Default::default();
+        Self { inner: Arc::new(Inner { blobs, peers, limits, claims, in_flight, idle_timeout }) }
     }
 
     /// Ensures that a blob is stored locally, fetching it from `sources` (`host:port`) in order if

@@ -288,3 +288,18 @@ async fn full_disk_is_reported_and_its_space_freed() {
     let small = server.put(bytes(2, 1_000_000));
     client.fetch(small, &[&server.address]).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_fetches_move_their_shared_chunks_once() {
+    let cluster = Cluster::new();
+    let (server, client) = (cluster.node(), cluster.node());
+    let [a, b, c] = [2, 3, 4].map(|number| {
+        let blob = [bytes(1, 60 << 20), bytes(number, 1000)].concat();
+        server.blobs.put_checkpoint_bytes(&blob, false).unwrap()
+    });
+    let from = [&*server.address];
+    let (a, b, c) =
+        tokio::join!(client.fetch(a, &from), client.fetch(b, &from), client.fetch(c, &from));
+    let moved: u64 = [a, b, c].map(|fetched| fetched.unwrap().bytes).iter().sum();
+    assert!((60 << 20..80 << 20).contains(&moved), "{moved}");
+}

@@ -54,8 +54,15 @@ impl Transfer<'_> {
         let durable = self.request.durable;
         let recipe = Arc::new(recipe);
         let owned = || (Arc::clone(&self.exchange.blobs), Arc::clone(&recipe));
-        let [(blobs, listed), (store, whole)] = [owned(), owned()];
-        let missing = blocking(move || Ok(blobs.begin_chunks(digest, &listed))).await?;
+        let list_missing = || {
+            let (blobs, recipe) = owned();
+            blocking(move || Ok(blobs.begin_chunks(digest, &recipe)))
+        };
+        let wanted = list_missing().await?.iter().map(|(_, chunk)| chunk.digest).collect();
+        let _claim = self.exchange.claims.claim(wanted).await;
+        // Another transfer may have brought some of them meanwhile.
+        let missing = list_missing().await?;
+        let (store, whole) = owned();
         for run in missing.chunk_by(|(offset, chunk), (next, _)| offset + chunk.bytes == *next) {
             if let Some(stopped) = self.receive_run(index, run).await? {
                 return Ok(stopped);
