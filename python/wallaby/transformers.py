@@ -147,6 +147,8 @@ def _restore_early_stopping(state: Any) -> bool:
     # A callback is told of no other, so they are taken from the handler that is calling it.
     while frame and not hasattr(frame.f_locals.get("self"), "call_event"):
         frame = frame.f_back
+    if not frame:
+        programs.warn("with this version of Transformers, a resumed trial resets its early stopping counter")
     has_stopped = False
     for callback in frame.f_locals["self"].callbacks if frame else ():
         saved = state.stateful_callbacks.get(type(callback).__name__)
