@@ -5,7 +5,7 @@ import sys
 
 from projects import Project
 
-# It writes its table anew for each epoch, as pandas would.
+# It writes its table again for each epoch, as pandas would.
 TABLE = """
 import pathlib, sys, time
 

@@ -44,7 +44,7 @@ impl BlobStore {
             return self.put_checkpoint(source, total, durable);
         }
         let mut hasher = TreeHasher::default();
-        let (mut stored, mut learnt) = (Vec::new(), Vec::new());
+        let (mut stored, mut seen) = (Vec::new(), Vec::new());
         for (&(bytes, version), known) in parts.iter().zip(known) {
             let offset = hasher.position;
             source.seek(SeekFrom::Start(offset)).map_err(unreadable)?;
@@ -54,14 +54,14 @@ impl BlobStore {
             };
             if let Some(version) = version.filter(|_| bytes > BLOCK_BYTES) {
                 let (chunks, blocks) = (pins.chunks.clone(), hasher.blocks_since(offset));
-                learnt.push(Arc::new(KnownPart { version, offset, chunks, blocks }));
+                seen.push(Arc::new(KnownPart { version, offset, chunks, blocks }));
             }
             stored.push(pins);
         }
         let digest = hasher.finish();
         let pins = Pins::merged(&self.chunks, stored);
         self.store_recipe(digest, &Recipe(pins.chunks.clone()), durable)?;
-        self.remember(learnt);
+        self.remember(seen);
         Ok(digest)
     }
 
@@ -114,13 +114,13 @@ impl BlobStore {
         self.known_parts().iter().rfind(|part| part.version == version).cloned()
     }
 
-    fn remember(&self, learnt: Vec<Arc<KnownPart>>) {
+    fn remember(&self, seen: Vec<Arc<KnownPart>>) {
         let mut all = self.known_parts();
         all.retain(|old| {
             self.chunks.is_retained(&old.chunks)
-                && learnt.iter().all(|new| new.version != old.version)
+                && seen.iter().all(|new| new.version != old.version)
         });
-        all.extend(learnt);
+        all.extend(seen);
         let mut blocks: usize = all.iter().map(|part| part.blocks.len()).sum();
         while blocks > REMEMBERED_BLOCKS_MAX
             && let Some(oldest) = all.pop_front()

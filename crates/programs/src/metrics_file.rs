@@ -1,5 +1,5 @@
 //! `objective.file`: follows the file that a program writes its metrics to. Loggers append to such a
-//! file or write it anew, so each change is read in full and compared with the rows before.
+//! file or write it again, so each change is read in full and compared with the rows before.
 
 mod events;
 mod json;
@@ -236,7 +236,7 @@ impl MetricsFile {
                 warnings.insert("objective.file had rows before the trial started, which were skipped; write it to $WALLABY_FOLDER".to_owned());
             }
         }
-        // A file that is written anew may round or drop its earlier rows.
+        // A file that is written again may round or drop its earlier rows.
         if let Some(last) = file
             .rows
             .last()
