@@ -113,6 +113,13 @@ class Latest(Script):
         self.assertFalse((self.project / "run/folders").exists())
         self.wallaby("verify", "run")
 
+    def test_a_restored_file_that_is_changed_in_place_is_stored_again(self):
+        self.study(halt="step 27", style="large")
+        change = 'if step:\n    open(folder / "base", "r+").write("2")\nwhile step <'
+        self.write("train.py", TRAIN.replace("while step <", change))
+        self.interrupt(signal.SIGTERM)
+        self.assertEqual((self.project / "run/best/files/base").read_bytes()[:2], b"21")
+
     def test_a_report_that_is_due_after_sigterm_counts(self):
         self.study(halt="step 30", saves=7)
         self.interrupt(signal.SIGTERM)

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_blobs::{BlobError, BlobStore};
@@ -63,6 +64,10 @@ impl Store for Adapter {
 
     fn has_part(&self, version: Digest) -> bool {
         self.0.has_part(version)
+    }
+
+    fn name_part(&self, checkpoint: Digest, range: Range<u64>, version: Digest) {
+        self.0.name_part(&checkpoint, range, version);
     }
 
     fn renew(&self, digest: Digest, durable: bool) -> Result<(), StoreError> {

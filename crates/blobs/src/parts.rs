@@ -8,6 +8,7 @@ use super::tree_hash::{BLOCK_BYTES, Blocks, TreeHasher};
 use super::{BlobError, BlobStore};
 use std::collections::VecDeque;
 use std::io::{Read, Seek, SeekFrom};
+use std::ops::Range;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use wallaby_core::ids::Digest;
 
@@ -69,6 +70,19 @@ impl BlobStore {
     pub fn has_part(&self, version: Digest) -> bool {
         self.known_part(version)
             .is_some_and(|part| part.chunks.iter().all(|chunk| self.chunks.contains(chunk)))
+    }
+
+    /// Notes that the part with this version is `range` of a stored blob. It has no effect unless
+    /// that range was stored as a part.
+    pub fn name_part(&self, blob: &Digest, range: Range<u64>, version: Digest) {
+        let recipe = self.recipe(blob).unwrap_or_default();
+        let is_within =
+            |(at, chunk): &(u64, Chunk)| *at >= range.start && at + chunk.bytes <= range.end;
+        let part = Recipe(recipe.with_offsets().filter(is_within).map(|it| it.1).collect());
+        if part.bytes() == range.end - range.start {
+            let (offset, chunks, blocks) = (range.start, part.0, Blocks::new());
+            self.remember(vec![Arc::new(KnownPart { version, offset, chunks, blocks })]);
+        }
     }
 
     /// Reads a chunk only if the hash needs it, and `source` only if that chunk is lost.
@@ -148,8 +162,14 @@ mod tests {
             let digest = store.put_parts(Cursor::new(whole(offered)), &parts, false).unwrap();
             assert_eq!(digest, Digest::of(&whole(&large)), "{head} {tail}");
             assert!(store.get(&digest).unwrap() == whole(&large));
+            digest
         };
-        put(9, &large, 3);
+        let first = put(9, &large, 3);
+        store.known_parts().clear();
+        for start in [8, 10, 9] {
+            store.name_part(&first, start..start + (17 << 20), version);
+            assert_eq!(store.has_part(version), start == 9);
+        }
         for (head, tail) in [(9, 700_000), (0, 0), (0, 0), (0, 1), (600_000, 0), (600_000, 5)] {
             put(head, &vec![0; large.len()], tail);
         }

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::fs::File;
 use std::io::{Read, Seek, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 use wallaby_core::ids::Digest;
@@ -72,6 +73,9 @@ pub trait Store: Debug + Send + Sync {
     fn has_part(&self, _version: Digest) -> bool {
         false
     }
+
+    /// Notes that the part with this version is a range of a stored checkpoint.
+    fn name_part(&self, _checkpoint: Digest, _range: Range<u64>, _version: Digest) {}
 
     /// Stores a checkpoint again, which protects it from a removal that is already on its way.
     fn renew(&self, digest: Digest, durable: bool) -> Result<(), StoreError> {

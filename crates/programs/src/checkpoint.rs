@@ -7,7 +7,7 @@ mod layout;
 mod stream;
 
 pub use archive::{Archive, Moment, SavedFile};
-pub(crate) use content::{Content, IN_PLACE_BYTES_MIN, Spool};
+pub(crate) use content::{Content, IN_PLACE_BYTES_MIN, Spool, Stamp};
 pub(crate) use layout::{Layout, Link};
 pub(crate) use stream::Stream;
 

@@ -104,6 +104,7 @@ impl Process {
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
         package::write(workspace.path()).map_err(interrupted)?;
         workspace.grant_access()?;
+        workspace.stamp_restored();
         if let Some(user) = hosting.user {
             command.uid(user).gid(user);
         }
@@ -125,6 +126,7 @@ impl Process {
     ) -> Result<Self, Error> {
         variables.extend(workspace.private.iter().flat_map(|private| private.variables(true)));
         workspace.grant_access()?;
+        workspace.stamp_restored();
         let (output, writers) = ProcessOutput::new().map_err(interrupted)?;
         let id = server.fork(&variables, &writers)?;
         Ok(Self::watched(id, Origin::Forked(server), workspace, output, job))

@@ -22,15 +22,18 @@ mod times;
 pub use durable::sweep_folders;
 pub(crate) use durable::{DurableFolder, Leftover};
 
+use crate::checkpoint::SavedFile;
 use crate::private_directory::PrivateDirectory;
 use crate::{Error, Hosting, interrupted};
 use rustix::fs::{CWD, Mode, OFlags, openat};
+use std::cell::Cell;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::os::unix::net::UnixListener;
 use std::path::{Component, Path, PathBuf};
+use wallaby_core::ids::Digest;
 use wallaby_util::scratch::{Naming, ScratchFolder};
 
 /// The folders in which the process may write.
@@ -53,6 +56,8 @@ pub(crate) struct Workspace {
     scratch: Option<ScratchFolder>,
     user: Option<u32>,
     times: times::Times,
+    /// The large restored files, each with its version when the process started.
+    pub(crate) restored: Vec<(SavedFile, Cell<Option<Digest>>)>,
     files: PathBuf,
     pub(crate) durable: Option<DurableFolder>,
     /// An earlier process has left its files, which have their owner already.
@@ -90,6 +95,7 @@ impl Workspace {
             scratch,
             user: hosting.user,
             times: Default::default(),
+            restored: Vec::new(),
             private: None,
         };
         for name in WRITABLE.iter().chain(&["given"]) {

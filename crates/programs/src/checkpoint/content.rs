@@ -19,7 +19,7 @@ const MEMORY_BYTES_MAX: u64 = 8 << 20;
 /// What the file system says about a file. A write changes it, except through a memory map or within
 /// one tick of the clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Stamp {
+pub(crate) struct Stamp {
     inode: (u64, u64),
     bytes: u64,
     modified: (i64, i64),
@@ -27,13 +27,18 @@ struct Stamp {
 }
 
 impl Stamp {
-    fn of(file: &Metadata) -> Self {
+    pub(crate) fn of(file: &Metadata) -> Self {
         Self {
             inode: (file.dev(), file.ino()),
             bytes: file.len(),
             modified: (file.mtime(), file.mtime_nsec()),
             changed: (file.ctime(), file.ctime_nsec()),
         }
+    }
+
+    /// `None` on a clock of whole seconds.
+    pub(crate) fn version(&self) -> Option<Digest> {
+        (self.changed.1 != 0).then(|| Digest::of(format!("{self:?}").as_bytes()))
     }
 }
 
@@ -88,12 +93,10 @@ impl Content {
         if let Self::Large(large) = self { large.version } else { None }
     }
 
-    /// Declares that a large file's stamp identifies its bytes. A clock of whole seconds does not.
+    /// Declares that a large file's stamp identifies its bytes.
     pub(crate) fn trust_stamp(&mut self) {
-        if let Self::Large(large) = self
-            && large.stamp.changed.1 != 0
-        {
-            large.version = Some(Digest::of(format!("{:?}", large.stamp).as_bytes()));
+        if let Self::Large(large) = self {
+            large.version = large.stamp.version();
         }
     }
 

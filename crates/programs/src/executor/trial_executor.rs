@@ -9,6 +9,7 @@ use crate::trial::{self, Storage};
 use crate::{Error, Hosting, locked};
 use std::collections::VecDeque;
 use std::io::Read;
+use std::ops::Range;
 use std::sync::Mutex;
 use wallaby_core::ids::Digest;
 use wallaby_core::program::{ProgramOutput, SCHEDULE_EPOCHS};
@@ -136,6 +137,12 @@ impl Storage for InStore<'_> {
 
     fn has_part(&self, version: Digest) -> bool {
         self.context.checkpoints.has_part(version)
+    }
+
+    fn name_part(&self, range: Range<u64>, version: Digest) {
+        if let Some(input) = self.context.start.attempt.input {
+            self.context.checkpoints.name_part(input, range, version);
+        }
     }
 }
 

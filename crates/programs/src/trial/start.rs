@@ -154,6 +154,11 @@ impl TrialProcess {
         } else {
             start_python(job.code(kind), job, workspace, None, variables)?
         };
+        for (file, version) in &process.workspace.restored {
+            if let Some(version) = version.get() {
+                storage.name_part(file.offset..file.offset + file.bytes, version);
+            }
+        }
         writes.set_process(process.id());
         process.grace = hosting.grace();
         process.workspace.keep_files(false);

@@ -8,6 +8,7 @@ use crate::workspace::Workspace;
 use crate::{Error, Hosting, Job, interrupted};
 use rustix::process::Signal;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 use wallaby_core::compat::Rule;
@@ -49,6 +50,9 @@ pub(crate) trait Storage {
     fn has_part(&self, _version: Digest) -> bool {
         false
     }
+
+    /// Notes that a file of this version has a range of the previous checkpoint.
+    fn name_part(&self, _range: Range<u64>, _version: Digest) {}
 }
 
 pub(super) struct InMemory<'a> {

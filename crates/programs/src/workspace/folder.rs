@@ -2,7 +2,10 @@
 
 use super::times::{self, Times};
 use super::{Workspace, open_no_follow, save_failed};
-use crate::checkpoint::{Archive, Checkpoint, Files, Layout, Link, Spool};
+use crate::checkpoint::{
+    Archive, Checkpoint, Files, IN_PLACE_BYTES_MIN, Layout, Link, Spool, Stamp,
+};
+use crate::listing::CLOCK_TICK;
 use crate::{Error, Hosting, interrupted, is_inside};
 use rustix::fs::{CWD, Dir, readlinkat};
 use rustix::io::Errno;
@@ -73,7 +76,21 @@ impl Workspace {
         }
         let root = self.files();
         self.times = Times::new(&root, &paths, order);
+        let large = archive.files.iter().filter(|file| file.bytes >= IN_PLACE_BYTES_MIN);
+        self.restored = large.map(|file| (file.clone(), None.into())).collect();
         unpack(archive, &root).and_then(|()| self.times.apply()).map_err(interrupted)
+    }
+
+    /// Call it last before the process starts.
+    pub(crate) fn stamp_restored(&self) {
+        for (file, version) in &self.restored {
+            let about = fs::symlink_metadata(self.files.join(&file.path));
+            version.set(about.ok().and_then(|it| Stamp::of(&it).version()));
+        }
+        if !self.restored.is_empty() {
+            // Any write after this gets another time.
+            std::thread::sleep(CLOCK_TICK);
+        }
     }
 }
 
