@@ -52,6 +52,11 @@ class WrittenFiles(Project):
         study = self.study(script, "$WALLABY_FOLDER", 'objective.file = "metrics.csv"', [10])
         self.assertEqual(self.losses(study), [7, 8, 9])
 
+    def test_a_file_that_holds_only_the_newest_value_is_warned_of(self):
+        script = TABLE.replace("join(rows)", "join([rows[0], rows[-1]])").replace("0.1)", "1.5)")
+        done = self.call("run", self.study(script, "$WALLABY_FOLDER", 'objective.file = "metrics.csv"', [10]))
+        self.assertIn("overwritten with each value", done.stdout + done.stderr)
+
     def test_concurrent_trials_need_a_file_each(self):
         keys = 'objective.file = "metrics.csv"\nrun.slots = 2\n'
         self.assertIn("concurrent trials share this file", self.refusal("run", self.study(TABLE, ".", keys)))

@@ -66,6 +66,8 @@ pub(crate) struct MetricsFile {
     /// Concurrent trials would write the same file in the working directory.
     is_shared: bool,
     is_resumed: bool,
+    /// Each row is the next of several epochs.
+    counts_rows: bool,
     required: Vec<String>,
     user: Option<u32>,
     files: BTreeMap<PathBuf, Followed>,
@@ -98,6 +100,7 @@ impl MetricsFile {
                 .collect(),
             is_shared: hosting.slots > 1 && workspace.private.is_none() && !path.contains(TRIAL),
             is_resumed: resumed.is_some(),
+            counts_rows: hosting.progress().is_none() && hosting.epochs != Some(1),
             required: hosting.metrics.clone(),
             user: hosting.user,
             files: BTreeMap::new(),
@@ -253,6 +256,10 @@ impl MetricsFile {
         let new = rows[known..].to_vec();
         if new.is_empty() {
             return Ok(new);
+        }
+        if self.counts_rows && rows.len() == 1 && !file.rows.is_empty() {
+            warnings.insert("objective.file is overwritten with each value, so one that is repeated or soon replaced goes unnoticed \
+                and shifts the later epochs; append rows, or write a step and set budget.progress".to_owned());
         }
         if is_unordered && !self.is_resumed {
             warnings.insert("the step or epoch in objective.file does not rise with each row, so its rows may be folds or splits".to_owned());
