@@ -10,6 +10,11 @@ use wallaby_core::ids::Digest;
 /// File times come from a clock that lags by up to this much.
 pub(crate) const CLOCK_TICK: Duration = Duration::from_millis(12);
 
+/// How long syncing or renaming a file may take after its last write.
+pub(crate) fn flush_time(bytes: u64) -> Duration {
+    Duration::from_secs_f64(bytes as f64 / 300e6)
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) bytes: u64,

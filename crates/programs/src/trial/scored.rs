@@ -4,7 +4,7 @@
 use super::TrialProcess;
 use crate::Job;
 use crate::checkpoint::{Checkpoint, Content};
-use crate::listing::{CLOCK_TICK, Listing};
+use crate::listing::{CLOCK_TICK, Listing, flush_time};
 use std::time::Duration;
 use wallaby_core::compat::Rule;
 use wallaby_core::ids::Digest;
@@ -50,7 +50,8 @@ impl TrialProcess {
             checkpoint.reports == 2 && last.as_ref().is_some_and(|(files, _)| files.0.is_empty());
         let is_old = self.reports.last_interval().is_some_and(|[previous, now]| {
             let interval = now.duration_since(previous).unwrap_or_default();
-            saved + CLOCK_TICK < previous || saved + DELAY_MAX.max(interval / 10) < now
+            saved + CLOCK_TICK < previous
+                || saved + DELAY_MAX.max(interval / 10) + flush_time(largest) < now
         });
         // A save that follows a print may then be the one for SIGTERM, from a later step.
         let is_stopping = self.notice.is_some() && !self.reports.uses_channel();

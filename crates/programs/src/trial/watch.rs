@@ -2,7 +2,7 @@
 //! writing, and none has changed for a while.
 
 use crate::checkpoint::IN_PLACE_BYTES_MIN;
-use crate::listing::{Listing, UnfinishedSave};
+use crate::listing::{Listing, UnfinishedSave, flush_time};
 use crate::process::{POLL, Process};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -168,7 +168,10 @@ impl Watch {
         let is_start_up = self.bursts < 2 && bytes < largest / 2 && age < START_UP;
         let is_early = bytes < IN_PLACE_BYTES_MIN
             && self.captured.1.elapsed() < (age / 100).min(SMALL_INTERVAL_MAX);
-        if is_start_up || is_early {
+        // A report may follow, which would have to wait for this snapshot.
+        let is_flushing = began.elapsed() < QUIET_MAX * RESTLESS_PAUSES
+            && self.seen.1.elapsed() < flush_time(bytes).min(QUIET_MAX);
+        if is_start_up || is_early || is_flushing {
             return false;
         }
         (self.seen.1, self.saving) = (Instant::now(), Some((Instant::now(), pause)));
