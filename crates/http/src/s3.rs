@@ -43,7 +43,15 @@ pub struct Object {
 struct Page {
     #[serde(default)]
     contents: Vec<Object>,
+    #[serde(default)]
+    common_prefixes: Vec<CommonPrefix>,
     next_continuation_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct CommonPrefix {
+    prefix: String,
 }
 
 #[derive(Deserialize)]
@@ -55,8 +63,10 @@ struct ErrorResponse {
     region: Option<String>,
 }
 
-/// A bucket, and how to reach it.
+/// A bucket, how to reach it, and what to send it.
 struct Bucket<'a> {
+    method: &'a str,
+    payload: Payload<'a>,
     name: &'a str,
     settings: Settings,
 }
@@ -70,7 +80,7 @@ impl<'a> Bucket<'a> {
         if let Some(region) = REGIONS.lock().unwrap_or_else(PoisonError::into_inner).get(name) {
             settings.region.clone_from(region);
         }
-        Ok(Self { name, settings })
+        Ok(Self { name, settings, method: "GET", payload: Payload::Empty })
     }
 
     /// The URL that gets `key`, or with an empty one lists the bucket. `query` is encoded already.
@@ -87,9 +97,13 @@ impl<'a> Bucket<'a> {
         format!("{base}/{}{query}", path.join("/"))
     }
 
-    /// Signs a GET in its headers, or in its URL if a validity is given.
+    /// Signs a request in its headers, or in its URL if a validity is given.
     fn sign(&self, url: &str, validity: Option<Duration>) -> io::Result<Parts> {
-        let request = ureq::http::Request::get(url).body(()).map_err(io::Error::other)?;
+        let request = ureq::http::Request::builder()
+            .method(self.method)
+            .uri(url)
+            .body(())
+            .map_err(io::Error::other)?;
         let mut head = request.into_parts().0;
         if let Some(credential) = &self.settings.credential {
             let signer = RequestSigner::new("s3", &self.settings.region);
@@ -110,17 +124,26 @@ impl<'a> Bucket<'a> {
             }
             let url = &signed.uri.to_string();
             let request =
-                Request { method: "GET", url, headers: &headers, payload: Payload::Empty };
+                Request { method: self.method, url, headers: &headers, payload: self.payload };
             let response = request.send_once()?;
             match header(&response, "x-amz-bucket-region") {
                 Some(region) if region != self.settings.region => Ok(response),
+                // As a GET, a write would seem to succeed.
+                _ if self.method != "GET" && matches!(response.status().as_u16(), 302 | 303) => {
+                    Ok(response)
+                }
                 _ => request.follow_redirects(response),
             }
         })
     }
 
     /// Repeats the request once if the store names another region for the bucket.
-    fn get(&mut self, key: &str, query: &str, headers: &[(&str, String)]) -> io::Result<Response> {
+    fn request(
+        &mut self,
+        key: &str,
+        query: &str,
+        headers: &[(&str, String)],
+    ) -> io::Result<Response> {
         let mut may_move = true;
         loop {
             let mut response =
@@ -151,13 +174,17 @@ impl<'a> Bucket<'a> {
             _ => "",
         };
         let detail = problem.map_or(String::new(), |it| format!(", {}: {}", it.code, it.message));
-        let kind = if status == 404 { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
+        let kind = match status.as_u16() {
+            404 => io::ErrorKind::NotFound,
+            401 | 403 => io::ErrorKind::PermissionDenied,
+            _ => io::ErrorKind::Other,
+        };
         io::Error::new(kind, format!("HTTP {status}{detail}{hint}"))
     }
 }
 
 /// Whether it can be part of a host name.
-fn is_name(name: &str) -> bool {
+pub fn is_name(name: &str) -> bool {
     let is_allowed =
         |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
     !name.is_empty() && name.chars().all(is_allowed)
@@ -177,7 +204,45 @@ pub fn object_url(bucket: &str, key: &str) -> io::Result<String> {
 /// # Errors
 /// The store's explanation; its kind is `NotFound` for a missing object or bucket.
 pub fn get(bucket: &str, key: &str, headers: &[(&str, String)]) -> io::Result<Response> {
-    Bucket::new(bucket)?.get(key, "", headers)
+    Bucket::new(bucket)?.request(key, "", headers)
+}
+
+/// Creates or replaces an object.
+///
+/// # Errors
+/// No response, or the store's explanation.
+pub fn put(bucket: &str, key: &str, bytes: &[u8]) -> io::Result<()> {
+    Bucket { method: "PUT", payload: Payload::Bytes(bytes), ..Bucket::new(bucket)? }
+        .request(key, "", &[])
+        .map(drop)
+}
+
+/// Deletes an object, if it exists.
+///
+/// # Errors
+/// No response, or the store's explanation.
+pub fn delete(bucket: &str, key: &str) -> io::Result<()> {
+    Bucket { method: "DELETE", ..Bucket::new(bucket)? }.request(key, "", &[]).map(drop)
+}
+
+/// The names of the objects and folders directly under `prefix`, which is empty or ends in a slash.
+///
+/// # Errors
+/// No response, or the store's explanation.
+pub fn children(bucket: &str, prefix: &str) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    list_pages(bucket, prefix, "&delimiter=%2F", |page| {
+        let keys = page
+            .contents
+            .iter()
+            .map(|it| &it.key)
+            .chain(page.common_prefixes.iter().map(|it| &it.prefix));
+        names.extend(
+            keys.filter_map(|key| Some(key.strip_prefix(prefix)?.trim_end_matches('/').to_owned())),
+        );
+        Ok(())
+    })?;
+    Ok(names)
 }
 
 /// Passes all objects whose keys start with `prefix` to `each`, until that fails.
@@ -189,14 +254,24 @@ pub fn list(
     prefix: &str,
     mut each: impl FnMut(Object) -> io::Result<()>,
 ) -> io::Result<()> {
+    list_pages(bucket, prefix, "", |page| page.contents.into_iter().try_for_each(&mut each))
+}
+
+fn list_pages(
+    bucket: &str,
+    prefix: &str,
+    options: &str,
+    mut each: impl FnMut(Page) -> io::Result<()>,
+) -> io::Result<()> {
     let mut continuation = String::new();
     loop {
-        let query = format!("?list-type=2&prefix={}{continuation}", encoded(prefix));
-        let body = Bucket::new(bucket)?.get("", &query, &[])?.into_body().into_reader();
-        let page: Page =
+        let query = format!("?list-type=2&prefix={}{options}{continuation}", encoded(prefix));
+        let body = Bucket::new(bucket)?.request("", &query, &[])?.into_body().into_reader();
+        let mut page: Page =
             quick_xml::de::from_reader(io::BufReader::new(body)).map_err(io::Error::other)?;
-        page.contents.into_iter().try_for_each(&mut each)?;
-        let Some(token) = page.next_continuation_token.filter(|token| !token.is_empty()) else {
+        let token = page.next_continuation_token.take();
+        each(page)?;
+        let Some(token) = token.filter(|token| !token.is_empty()) else {
             return Ok(());
         };
         continuation = format!("&continuation-token={}", encoded(&token));
@@ -214,7 +289,12 @@ mod tests {
         let credential =
             Some(Credential { access_key_id, secret_access_key, ..Default::default() });
         let region = "us-east-1".to_owned();
-        Bucket { name: "sets", settings: Settings { region, endpoint: Some(endpoint), credential } }
+        Bucket {
+            method: "GET",
+            payload: Payload::Empty,
+            name: "sets",
+            settings: Settings { region, endpoint: Some(endpoint), credential },
+        }
     }
 
     #[test]
@@ -225,7 +305,7 @@ mod tests {
             "400 Bad|<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region></Error>",
         ] {
             let (url, server) = serve(&[wrong_region, "200 OK|rows"]);
-            assert_eq!(bucket(url).get("a b", "", &[]).unwrap().status(), 200);
+            assert_eq!(bucket(url).request("a b", "", &[]).unwrap().status(), 200);
             let request = &server.join().unwrap()[1];
             assert!(request.starts_with("get /sets/a%20b "), "{request}");
             assert!(request.contains("/eu-west-1/s3/aws4_request"), "{request}");
@@ -237,7 +317,7 @@ mod tests {
         let (url, _server) = serve(&[
             "403 No|<Error><Code>RequestTimeTooSkewed</Code><Message>Late</Message></Error>",
         ]);
-        let error = bucket(url).get("a", "", &[]).unwrap_err().to_string();
+        let error = bucket(url).request("a", "", &[]).unwrap_err().to_string();
         assert_eq!(
             error,
             "HTTP 403 Forbidden, RequestTimeTooSkewed: Late; correct this machine's clock"
