@@ -8,6 +8,7 @@
 mod codec;
 mod exchange;
 mod fallback;
+mod pace;
 mod replay;
 pub mod seal;
 mod seeds;
@@ -224,8 +225,13 @@ impl Gossip {
         let _ = self.commands.send(WorkerCommand::Set(key.to_owned(), value));
     }
 
+    /// Looks for members at these addresses too, as it does where members have left.
+    pub fn look_at(&self, addresses: Vec<SocketAddr>) {
+        let _ = self.commands.send(WorkerCommand::LookAt(addresses));
+    }
+
     /// All known members by name, including this node, with one incarnation per name. Members that
-    /// have left stay listed for up to ten minutes.
+    /// have left stay listed for up to a minute.
     #[must_use]
     pub fn members(&self) -> Vec<(Member, Liveness)> {
         self.shared.members.lock().unwrap_or_else(PoisonError::into_inner).clone()

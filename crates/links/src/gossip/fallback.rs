@@ -12,6 +12,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use wallaby_util::backoff::Backoff;
 
+use super::pace::Pace;
 use super::view::{MembershipView, NODE_KEY, Observation};
 
 /// A member is contacted after this long without a heartbeat or a response by UDP. That is sooner
@@ -22,7 +23,7 @@ const ALIVE_FOR: Duration = Duration::from_secs(2);
 /// How long a member must be heard by TCP alone before that is reported.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 /// How long the state of a silent member is kept.
-const REMEMBERED: Duration = Duration::from_secs(600);
+const REMEMBERED: Duration = Duration::from_secs(60);
 /// The pause between exchanges with one address. It grows while they fail.
 const PAUSE: Backoff = Backoff::exponential(Duration::from_millis(250), Duration::from_secs(4));
 
@@ -57,6 +58,7 @@ struct Contact {
 /// The state of gossip over TCP.
 #[derive(Default)]
 pub(super) struct Fallback {
+    pub(super) pace: Pace,
     received: BTreeMap<IncarnationKey, Received>,
     /// Each member's latest heartbeat in chitchat, and when it arrived.
     heartbeats: BTreeMap<IncarnationKey, (u64, Instant)>,
@@ -64,12 +66,16 @@ pub(super) struct Fallback {
 }
 
 impl Fallback {
+    fn alive_for(&self) -> Duration {
+        ALIVE_FOR + self.pace.heartbeat_lasts()
+    }
+
     /// Records another node's state, from its request or its response.
     pub(super) fn receive(&mut self, now: Instant, state: OwnState) {
         let key = (state.name.clone(), state.boot);
         let mut received = Received { state, at: now, without_udp_since: Some(now) };
         if let Some(earlier) = self.received.remove(&key) {
-            if now < earlier.at + ALIVE_FOR {
+            if now < earlier.at + self.alive_for() {
                 received.without_udp_since = earlier.without_udp_since.or(Some(now));
             }
             // A request and a response may overtake each other.
@@ -88,14 +94,14 @@ impl Fallback {
         observations: &mut Vec<Observation>,
         view: &MembershipView,
     ) {
-        self.record_heartbeats(now, observations);
+        self.record_heartbeats(now, observations, view);
         self.received.retain(|_, received| now < received.at + REMEMBERED);
         for Received { state, at, .. } in self.received.values() {
             let is_known = view.version(&state.name, state.boot) == Some(state.version);
             let direct = Observation {
                 name: state.name.clone(),
                 boot: state.boot,
-                live: now < *at + ALIVE_FOR,
+                live: now < *at + self.alive_for(),
                 heartbeat: 0,
                 version: state.version,
                 values: (!is_known).then(|| state.values.clone()),
@@ -114,7 +120,12 @@ impl Fallback {
         }
     }
 
-    fn record_heartbeats(&mut self, now: Instant, observations: &[Observation]) {
+    fn record_heartbeats(
+        &mut self,
+        now: Instant,
+        observations: &mut [Observation],
+        view: &MembershipView,
+    ) {
         let earlier = std::mem::take(&mut self.heartbeats);
         for observation in observations {
             let key = (observation.name.clone(), observation.boot);
@@ -124,7 +135,10 @@ impl Fallback {
             {
                 received.without_udp_since = None;
             }
-            self.heartbeats.insert(key, unchanged.copied().unwrap_or((observation.heartbeat, now)));
+            let (heartbeat, at) = unchanged.copied().unwrap_or((observation.heartbeat, now));
+            observation.live = observation.live
+                || now < at + self.pace.heartbeat_lasts() && view.is_alive(&key.0, key.1);
+            self.heartbeats.insert(key, (heartbeat, at));
         }
     }
 
@@ -139,8 +153,10 @@ impl Fallback {
         let mut addresses = BTreeSet::new();
         for member in view.expected_peers() {
             let key = (member.name.clone(), member.boot);
-            let is_heard =
-                self.heartbeats.get(&key).is_some_and(|(_, at)| now < *at + SILENT_AFTER);
+            let is_heard = self
+                .heartbeats
+                .get(&key)
+                .is_some_and(|(_, at)| now < *at + self.pace.slow(SILENT_AFTER));
             if !is_heard || unresponsive.contains(&key) {
                 addresses.insert(member.address.clone());
             }
@@ -151,7 +167,7 @@ impl Fallback {
     /// The addresses that other nodes have recently listed as live, and this one does not.
     pub(super) fn unknown_members(&self, now: Instant, view: &MembershipView) -> BTreeSet<String> {
         let known = view.live_addresses();
-        let recent = self.received.values().filter(|received| now < received.at + ALIVE_FOR);
+        let recent = self.received.values().filter(|received| now < received.at + self.alive_for());
         let listed = recent.flat_map(|received| &received.state.members);
         listed.filter(|address| !known.contains(address)).cloned().collect()
     }
@@ -167,16 +183,24 @@ impl Fallback {
         self.contacts.retain(|address, contact| {
             contact.due_at.is_none() || members.contains(address) || unknown_peers.contains(address)
         });
-        let mut due = Vec::new();
         for address in members.union(unknown_peers) {
-            let first_at = if members.contains(address) { now } else { now + SILENT_AFTER };
+            let first_at =
+                if members.contains(address) { now } else { now + self.pace.slow(SILENT_AFTER) };
             let new = Contact { due_at: Some(first_at), pause: PAUSE };
-            let contact = self.contacts.entry(address.clone()).or_insert(new);
-            if contact.due_at.take_if(|due_at| now >= *due_at).is_some() {
-                due.push(address.clone());
-            }
+            self.contacts.entry(address.clone()).or_insert(new);
         }
-        due
+        let mut due: Vec<_> = self
+            .contacts
+            .iter_mut()
+            .filter(|(_, it)| it.due_at.is_some_and(|at| now >= at))
+            .collect();
+        if due.len() > self.pace.exchanges_max() {
+            due.sort_by_key(|(_, contact)| (contact.pause.retries() > 1, contact.due_at));
+            due.truncate(self.pace.exchanges_max());
+        }
+        due.into_iter()
+            .filter_map(|(address, contact)| contact.due_at.take().map(|_| address.clone()))
+            .collect()
     }
 
     /// Schedules the next exchange with `address`: soon if the member that advertises it responded,
@@ -186,15 +210,16 @@ impl Fallback {
         if found_member {
             contact.pause.reset();
         }
-        contact.due_at = Some(now + contact.pause.next_delay());
+        contact.due_at = Some(now + self.pace.slow(contact.pause.next_delay()));
     }
 
     /// The ids of the members that are heard by TCP, but not by UDP.
     pub(super) fn heard_only_by_tcp(&self, now: Instant) -> BTreeSet<&str> {
         let mut ids = BTreeSet::new();
         for Received { state, at, without_udp_since } in self.received.values() {
-            let lasts = without_udp_since.is_some_and(|since| *at >= since + REPORT_AFTER);
-            if lasts && now < *at + ALIVE_FOR {
+            let lasts =
+                without_udp_since.is_some_and(|since| *at >= since + self.pace.slow(REPORT_AFTER));
+            if lasts && now < *at + self.alive_for() {
                 ids.extend(state.values.get(NODE_KEY).map(String::as_str));
             }
         }

@@ -2,7 +2,7 @@
 //! counts and logs rejections. An error affects only one datagram and never stops the transport.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     net::{self, SocketAddr},
     sync::{
@@ -58,12 +58,33 @@ impl Unanswered {
     }
 }
 
+/// Drops some of the exchanges that chitchat starts, since its own rate is fixed.
+#[derive(Default)]
+pub(crate) struct Throttle {
+    pub(crate) gap: Duration,
+    pub(crate) live: BTreeSet<SocketAddr>,
+    /// The last exchange with another address, and with a live member. Neither may crowd out the other.
+    last: [Option<Instant>; 2],
+}
+
+impl Throttle {
+    fn admits(&mut self, to: SocketAddr) -> bool {
+        let last = &mut self.last[usize::from(self.live.contains(&to))];
+        let is_due = last.is_none_or(|at| at.elapsed() >= self.gap);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
+}
+
 /// Hands an already bound socket to chitchat. It can be opened only once.
 pub(crate) struct SealedTransport {
     bound: Mutex<Option<net::UdpSocket>>,
     key: [u8; 32],
     rejected: Arc<AtomicU64>,
     pub(crate) unanswered: Unanswered,
+    pub(crate) throttle: Arc<Mutex<Throttle>>,
 }
 
 impl SealedTransport {
@@ -74,7 +95,13 @@ impl SealedTransport {
         rejected: Arc<AtomicU64>,
     ) -> SealedTransport {
         let unanswered = Unanswered::default();
-        SealedTransport { bound: Mutex::new(Some(bound)), key, rejected, unanswered }
+        SealedTransport {
+            bound: Mutex::new(Some(bound)),
+            key,
+            rejected,
+            unanswered,
+            throttle: Arc::default(),
+        }
     }
 }
 
@@ -95,6 +122,7 @@ impl Transport for SealedTransport {
             replays: ReplayFilter::default(),
             rejected: Arc::clone(&self.rejected),
             unanswered: self.unanswered.clone(),
+            throttle: Arc::clone(&self.throttle),
             rejection_warnings: WarningLimiter::default(),
             send_warnings: WarningLimiter::default(),
             buffer: vec![0; MESSAGE_BYTES_MAX].into(),
@@ -112,6 +140,7 @@ struct SealedSocket {
     replays: ReplayFilter,
     rejected: Arc<AtomicU64>,
     unanswered: Unanswered,
+    throttle: Arc<Mutex<Throttle>>,
     rejection_warnings: WarningLimiter<SocketAddr>,
     send_warnings: WarningLimiter<SocketAddr>,
     buffer: Box<[u8]>,
@@ -132,6 +161,9 @@ impl Socket for SealedSocket {
         envelope: ChitchatEnvelope,
     ) -> anyhow::Result<SendOutcome> {
         if matches!(envelope.message, ChitchatMessage::Syn { .. }) {
+            if !self.throttle.lock().unwrap_or_else(PoisonError::into_inner).admits(to) {
+                return Ok(SendOutcome { num_bytes_sent: 0 });
+            }
             self.unanswered.record_request(to);
         }
         let sent = match self.send_sealed(to, envelope).await {

@@ -132,6 +132,12 @@ impl MembershipView {
         members
     }
 
+    pub(crate) fn is_alive(&self, name: &str, boot: u64) -> bool {
+        self.by_name
+            .get(name)
+            .is_some_and(|it| it.member.boot == boot && it.state == MemberState::Alive)
+    }
+
     /// Whether any other member is alive.
     pub(crate) fn has_live_peers(&self) -> bool {
         self.by_name.values().any(|incarnation| incarnation.state == MemberState::Alive)

@@ -3,7 +3,7 @@
 mod over_tcp;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, VecDeque},
     net::{self, SocketAddr},
     sync::{
         Arc, Mutex, PoisonError,
@@ -29,7 +29,7 @@ use super::{
     exchange::TcpFallback,
     fallback::{Fallback, OwnState},
     seeds::Seeds,
-    transport::{SealedTransport, Unanswered},
+    transport::{SealedTransport, Throttle, Unanswered},
     validate_entry,
     view::{ADDRESS_KEY, LEFT, MembershipView, Observation, STATE_KEY},
 };
@@ -43,17 +43,16 @@ const INTERVAL_MAX: Duration = Duration::from_secs(1);
 const SAMPLES: usize = 200;
 /// The phi accrual threshold: a node is suspected after this many mean intervals.
 const PHI: f64 = 8.0;
-/// How long dead nodes are remembered.
-const GRACE: Duration = Duration::from_secs(600);
+/// How long dead nodes are remembered. For half of that, every message lists them.
+const GRACE: Duration = Duration::from_secs(60);
+/// How many addresses of former members are tried after that and, below, for how long each in turn.
+const FORMER_MAX: usize = 32;
+const FORMER_TURN: Duration = Duration::from_secs(2);
 
-/// How often this thread polls chitchat's state.
-const TICK: Duration = Duration::from_millis(50);
-/// A longer gap between two polls means that this process stalled, not the others.
-const STALL_THRESHOLD: Duration = Duration::from_millis(500);
+/// A longer delay of a poll means that this process stalled, not the others.
+const STALL_THRESHOLD: Duration = Duration::from_millis(400);
 /// How often seeds that are not live members are contacted.
 const SEED_CONTACT_INTERVAL: Duration = Duration::from_millis(500);
-/// How often the members that need TCP are determined.
-const FALLBACK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the node is alone before the first warning and, below, between later ones.
 const ALONE_FIRST: Duration = Duration::from_secs(10);
 const ALONE_AGAIN: Duration = Duration::from_secs(60);
@@ -65,6 +64,8 @@ const LEAVING_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) enum WorkerCommand {
     /// Gossip a key-value pair.
     Set(String, String),
+    /// Look for members at these addresses.
+    LookAt(Vec<SocketAddr>),
     /// Send membership changes to this channel from now on.
     Subscribe(mpsc::UnboundedSender<MembershipChange>),
     /// Announce that the node is leaving, and stop.
@@ -140,6 +141,10 @@ struct Worker {
     exchanges: JoinSet<(String, Option<OwnState>)>,
     /// The seeds that are not live members according to UDP.
     silent_seeds: BTreeSet<String>,
+    throttle: Arc<Mutex<Throttle>>,
+    /// Where members have been, oldest first. A partition may outlast [`GRACE`], and the seeds.
+    former: VecDeque<SocketAddr>,
+    started_at: Instant,
 }
 
 impl Worker {
@@ -187,18 +192,18 @@ impl Worker {
             unanswered: transport.unanswered.clone(),
             exchanges: JoinSet::new(),
             silent_seeds: BTreeSet::new(),
+            throttle: Arc::clone(&transport.throttle),
+            former: VecDeque::new(),
+            started_at: now,
         };
         worker.poll().await;
         Ok(worker)
     }
 
     async fn run(mut self, mut commands: mpsc::UnboundedReceiver<WorkerCommand>) {
-        let mut ticks = interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut next_tick = tokio::time::Instant::now();
         let mut contacts = interval(SEED_CONTACT_INTERVAL);
         contacts.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut fallbacks = interval(FALLBACK_INTERVAL);
-        fallbacks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let seeds_changed = self.seeds.changed();
         let ended = self.chitchat.termination_watcher();
         tokio::pin!(ended);
@@ -209,14 +214,22 @@ impl Worker {
                     Some(command) => self.apply(command).await,
                     None => break,
                 },
-                _ = ticks.tick() => {}
-                _ = contacts.tick() => self.contact_seeds().await,
+                () = tokio::time::sleep_until(next_tick) => {
+                    self.poll().await;
+                    self.contact_by_tcp().await;
+                    next_tick = tokio::time::Instant::now() + self.fallback.pace.tick();
+                    continue;
+                }
+                _ = contacts.tick() => {
+                    self.contact_seeds().await;
+                    continue;
+                }
                 // Contact a seed as soon as its name resolves, without waiting for the next round.
                 () = seeds_changed.notified() => self.contact_seeds().await,
-                _ = fallbacks.tick() => self.contact_by_tcp().await,
                 Some(request) = over_tcp::next_request(&mut self.tcp) => self.respond(request).await,
                 Some(Ok((address, state))) = self.exchanges.join_next() => {
                     self.exchange_ended(&address, state);
+                    continue;
                 }
                 result = &mut ended => {
                     error!(
@@ -250,6 +263,10 @@ impl Worker {
                 }
                 self.changes = Some(changes);
             }
+            WorkerCommand::LookAt(addresses) => {
+                self.former.extend(addresses);
+                self.contact_seeds().await;
+            }
             WorkerCommand::Leave => {}
             #[cfg(test)]
             WorkerCommand::Freeze(thaw) => {
@@ -274,7 +291,7 @@ impl Worker {
         let now = Instant::now();
         let gap = now - self.polled_at;
         self.polled_at = now;
-        if gap > STALL_THRESHOLD {
+        if gap > STALL_THRESHOLD + self.fallback.pace.tick() {
             warn!(
                 gap_ms = gap.as_millis(),
                 "this process was stalled: failure detection is suspended for now"
@@ -306,9 +323,20 @@ impl Worker {
         let known: BTreeSet<SocketAddr> = {
             let chitchat = self.chitchat.chitchat();
             let chitchat = chitchat.lock().await;
-            chitchat.live_nodes().map(|id| id.gossip_advertise_addr).collect()
+            let alive = chitchat
+                .dead_nodes()
+                .filter(|id| self.view.is_alive(&id.node_id, id.generation_id));
+            chitchat.live_nodes().chain(alive).map(|id| id.gossip_advertise_addr).collect()
         };
         let mut unknown = self.seeds.addresses();
+        self.track_addresses(&known);
+        let age = self.started_at.elapsed();
+        if self.view.has_live_peers() && age > ALONE_FIRST {
+            let turn = (age.as_secs() / FORMER_TURN.as_secs()) as usize;
+            unknown.extend(self.former.get(turn % self.former.len().max(1)));
+        } else {
+            unknown.extend(&self.former);
+        }
         unknown.retain(|address| !known.contains(address) && *address != self.advertised);
         for address in &unknown {
             let _ = self.chitchat.gossip(*address);
@@ -324,8 +352,18 @@ impl Worker {
         }
     }
 
+    fn track_addresses(&mut self, live: &BTreeSet<SocketAddr>) {
+        let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
+        throttle.gap = self.fallback.pace.gap();
+        self.former.extend(std::mem::replace(&mut throttle.live, live.clone()));
+        let mut seen = live.clone();
+        self.former.retain(|address| seen.insert(*address));
+        self.former.drain(..self.former.len().saturating_sub(FORMER_MAX));
+    }
+
     /// Announces the leave to every live member, several times because datagrams get lost.
     async fn announce_leave(&mut self) {
+        self.throttle.lock().unwrap_or_else(PoisonError::into_inner).gap = Duration::ZERO;
         for _ in 0..LEAVING_TIMES {
             let others: Vec<SocketAddr> = {
                 let chitchat = self.chitchat.chitchat();

@@ -20,6 +20,7 @@ impl Worker {
         let now = Instant::now();
         let members = self.silent_members(now).await;
         let mut unknown_peers = self.fallback.unknown_members(now, &self.view);
+        self.fallback.pace.members = self.view.live_addresses().len() + unknown_peers.len();
         unknown_peers.extend(self.silent_seeds.iter().cloned());
         let due = self.fallback.start_exchanges(now, &members, &unknown_peers);
         self.spawn_exchanges(due).await;
@@ -40,7 +41,7 @@ impl Worker {
         let mut unresponsive = BTreeSet::<IncarnationKey>::new();
         for id in chitchat.node_states().keys() {
             let since = self.unanswered.since(id.gossip_advertise_addr);
-            if since.is_some_and(|since| now >= since + SILENT_AFTER) {
+            if since.is_some_and(|since| now >= since + self.fallback.pace.slow(SILENT_AFTER)) {
                 unresponsive.insert((id.node_id.to_string(), id.generation_id));
             }
         }
