@@ -4,7 +4,7 @@
 use crate::environment::{self, Variables};
 use crate::process::{POLL, Process};
 use crate::workspace::Workspace;
-use crate::{Error, FOLDER, Hosting, Job, interrupted, locked, package};
+use crate::{Error, Hosting, Job, interrupted, locked, package};
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use serde_json::{Value as Json, json};
 use std::ffi::OsString;
@@ -59,7 +59,7 @@ pub(crate) fn start_python(
     if caller.is_none() && (machine.capacity().gpus > 0 || workspace.private.is_some()) {
         return spawn(workspace, variables);
     }
-    let key = (hosting.study(), code.to_owned(), job.text(FOLDER).to_owned());
+    let key = (hosting.study(), code.to_owned(), job.folder()?.display().to_string());
     let server = Arc::clone(locked(&machine.fork_servers).entry(key).or_default());
     server.mark_used(true);
     server.connect(job, || match caller {

@@ -7,10 +7,11 @@ mod import_root;
 mod named_files;
 mod rules;
 pub mod sources;
+mod unpacked;
 
 pub use rules::Rules;
 
-use crate::{Error, interrupted, is_inside, locked, workspace};
+use crate::{Error, is_inside, locked, workspace};
 use sources::Sources;
 use std::collections::BTreeSet;
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -19,8 +20,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::SystemTime;
 use std::{fmt, fs};
+use unpacked::Unpacked;
 use wallaby_core::ids::Digest;
-use wallaby_util::scratch::{Naming, ScratchFolder};
 
 /// The name prefix of the folder that a project is unpacked into.
 pub(crate) const PREFIX: &str = "wallaby-project-";
@@ -43,7 +44,7 @@ struct Verified {
 
 enum Location {
     InPlace { sources: Sources, originals: PathBuf, verified: Mutex<Verified> },
-    Packed { unpack: Box<Unpack>, unpacked: Mutex<Option<ScratchFolder>> },
+    Packed { unpack: Box<Unpack>, unpacked: Mutex<Option<Unpacked>> },
 }
 
 /// The code of one study on one node.
@@ -198,23 +199,11 @@ impl Project {
             return Ok(self.folder.clone());
         };
         let mut unpacked = locked(unpacked);
-        // A subfolder, so that the scratch folder's lock file is not among the project's files.
-        let code_in = |scratch: &ScratchFolder| scratch.path().join(format!("{PREFIX}code"));
-        if let Some(scratch) = &*unpacked {
-            return Ok(code_in(scratch));
+        let fresh = || Unpacked::new(&self.folder, unpack, user);
+        match &mut *unpacked {
+            Some(copy) => copy.repair(fresh).map(|()| copy.path()),
+            None => Ok(unpacked.insert(fresh()?).path()),
         }
-        let scratch = ScratchFolder::new(&self.folder, Naming::Visible).map_err(interrupted)?;
-        let code = code_in(&scratch);
-        if let Some(user) = user {
-            workspace::share(scratch.path(), None, user).map_err(interrupted)?;
-        }
-        fs::create_dir(&code).map_err(interrupted)?;
-        unpack(&code).map_err(|reason| interrupted(format!("cannot unpack the code: {reason}")))?;
-        if let Some(user) = user {
-            workspace::share(&code, Some(user), user).map_err(interrupted)?;
-        }
-        *unpacked = Some(scratch);
-        Ok(code)
     }
 }
 
