@@ -155,6 +155,17 @@ class Latest(Script):
         self.interrupt(signal.SIGKILL)
         self.check([0, 40, 30], [40])
 
+    def test_files_that_are_ahead_of_their_printed_epoch_cost_no_epoch(self):
+        self.study(halt="end 40")
+        # All values arrive at once, after the last save.
+        script = TRAIN.replace(
+            "wallaby.report(loss=-weight, step=step)", "lines += f'step={step} loss={-weight}\\n'"
+        )
+        self.write("train.py", f"lines = ''{script}os.write(1, lines.encode())\nreach('end')")
+        self.interrupt(signal.SIGKILL, '"epoch":3')
+        rows = csv.DictReader((self.project / "run/metrics.csv").read_text().splitlines())
+        self.assertEqual([float(row["loss"]) for row in rows], [-55, -210, -465, -820])
+
     def test_a_python_script_passes_sigterm_on_to_its_function(self):
         self.study()
         space = {"notes": str(self.notes), "style": "a", "halt": "step 27", "steps": 40, "saves": 5, "reports": 10}

@@ -14,6 +14,8 @@ pub(super) struct Origin {
     /// They were found on the disk, and are not in the store.
     is_leftover: bool,
     may_be_torn: bool,
+    /// They are recorded for an epoch that the program had already left behind.
+    is_late: bool,
     pub(super) may_be_ahead: bool,
 }
 
@@ -23,21 +25,25 @@ impl Origin {
         let is_unvouched =
             before.occasion.map_or(before.is_unannounced, |it| it == Occasion::Change)
                 || before.is_inexact && job.resumes_latest();
+        let is_late = is_own && !is_leftover && before.is_inexact && job.resumes_latest();
         Self {
             is_leftover,
+            is_late,
             may_be_torn: is_leftover || is_own && is_unvouched,
-            may_be_ahead: is_leftover || before.occasion.is_some_and(|it| it != Occasion::Report),
+            may_be_ahead: is_leftover
+                || is_late
+                || before.occasion.is_some_and(|it| it != Occasion::Report),
         }
+    }
+
+    /// For a program that has skipped an epoch.
+    pub(super) fn missed_report(self) -> Error {
+        discarded(if self.is_late { Discard::Newest } else { Discard::Epoch }, MISSED)
     }
 }
 
 pub(super) fn discarded(discard: Discard, why: impl Into<String>) -> Error {
     Error::Storage(Failure::SaveDiscarded(discard, why.into()))
-}
-
-/// For a program that has skipped an epoch.
-pub(super) fn missed_report() -> Error {
-    discarded(Discard::Epoch, MISSED)
 }
 
 impl TrialProcess {
@@ -76,7 +82,7 @@ impl TrialProcess {
             return Err(discarded(discard, MISSED));
         }
         if before.pending.is_empty() {
-            return Err(missed_report());
+            return Err(self.origin.missed_report());
         }
         self.reports.warn("after a restart the program exited without a report, so its result is its last report from before, \
             and a later evaluation may be missing".to_owned());

@@ -144,7 +144,7 @@ impl TrialProcess {
         }
         if progress - marks.axis.mark(self.stored.epochs + 1) > OVERSHOOT_MAX * every {
             if previous.is_none() && self.origin.may_be_ahead && !job.has(|it| it.is_redone) {
-                return Err(super::fallback::missed_report());
+                return Err(self.origin.missed_report());
             }
             self.reports.warn(format!("the program did not report near each multiple of {name} {every}, so a later report stands for it and trials \
                 may be compared at unequal progress; report there, or raise budget.progress.every"));

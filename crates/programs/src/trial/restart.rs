@@ -2,7 +2,6 @@
 
 use super::TrialProcess;
 use super::events::Event;
-use super::fallback::missed_report;
 use crate::checkpoint::{Checkpoint, Counter};
 use crate::{Error, Job};
 use wallaby_core::compat::Rule;
@@ -147,7 +146,7 @@ impl TrialProcess {
         if has_skipped && self.origin.may_be_ahead {
             // The gap may be the program's own schedule, and then it comes again.
             if !job.has(|it| it.is_redone) {
-                return Err(missed_report());
+                return Err(self.origin.missed_report());
             }
             self.reports.warn(MAY_BE_MISSING.to_owned());
         }
@@ -262,7 +261,7 @@ impl TrialProcess {
             return Ok(());
         };
         if done > before.reports && self.origin.may_be_ahead {
-            return Err(missed_report());
+            return Err(self.origin.missed_report());
         }
         if done > before.reports {
             return Err(Error::Failed(format!(
