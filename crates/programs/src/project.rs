@@ -164,6 +164,12 @@ impl Project {
         if changed.is_empty() {
             return Ok(());
         }
+        if !self.folder.exists() {
+            return Err(Error::CodeChanged(format!(
+                "the project is no longer at {}; put it there, or repeat `wallaby run` with `--accept-changes`",
+                self.folder.display()
+            )));
+        }
         Err(Error::CodeChanged(format!(
             "the code in {} has changed since the study started: {}\nto continue with the new code, resume with \
              `--accept-changes`; for the old code, restore it from {}; if the program writes that file itself, list it \
