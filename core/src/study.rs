@@ -13,6 +13,7 @@ mod revisions;
 pub mod standings;
 mod steering;
 mod summary;
+mod unloading;
 
 pub use apply::Contradiction;
 pub use health::Health;
@@ -108,6 +109,7 @@ pub struct Study {
     pub(crate) top: Vec<TrialId>,
     /// See [`Conclusion::Misread`].
     pub(crate) is_misread: bool,
+    is_unloaded: bool,
     /// The number of trials when the study last ended.
     ended_with: usize,
     /// See [`Study::fails_always`].
@@ -154,6 +156,7 @@ impl Study {
             caller: None,
             top: Vec::new(),
             is_misread: false,
+            is_unloaded: false,
             creation,
             trials: Vec::new(),
             phase: Phase::Running,

@@ -138,6 +138,16 @@ impl Catalog {
         self.studies.get_mut(&id).ok_or(CatalogError::Unknown(id))
     }
 
+    /// Frees most of the memory of a study that has ended. See [`Study::is_unloaded`].
+    pub fn unload(&mut self, id: StudyId) {
+        self.studies.entry(id).and_modify(|listed| listed.study.unload());
+    }
+
+    /// Undoes [`Catalog::unload`], with the result of replaying the study's records.
+    pub fn reload(&mut self, id: StudyId, study: Study) {
+        self.studies.entry(id).and_modify(|listed| listed.study = study);
+    }
+
     /// The id of the next study.
     pub fn next_study(&self) -> StudyId {
         self.next_study

@@ -44,6 +44,15 @@ impl Coordinator {
         self.drain_engine(id);
     }
 
+    /// Unloads and reloads the ended studies that the catalog has. Only a loaded one may get a request.
+    pub fn load_like(&mut self, catalog: &crate::cluster::Catalog) {
+        for (id, listed) in catalog.studies() {
+            if let Some(study) = self.studies.get_mut(id) {
+                study.load_like(listed);
+            }
+        }
+    }
+
     /// Reactivates an ended study because a user requested more trials or epochs.
     pub(super) fn reopen(&mut self, id: StudyId) {
         if let Some(mut study) = self.studies.remove(id) {

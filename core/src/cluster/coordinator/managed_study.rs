@@ -82,6 +82,16 @@ impl ManagedStudy {
         self.data.entry(blob.digest).or_insert((blob.bytes, Vec::new()));
     }
 
+    /// Unloads or reloads an ended study as the catalog has, if that has all its records.
+    pub(super) fn load_like(&mut self, listed: &crate::cluster::CatalogEntry) {
+        if let EngineState::Inactive(study) = &mut self.state
+            && study.is_unloaded() != listed.study.is_unloaded()
+            && self.records == listed.records
+        {
+            **study = listed.study.clone();
+        }
+    }
+
     /// Lets an ended study be activated again.
     pub(super) fn reopen(&mut self) {
         self.reopened = true;
