@@ -10,7 +10,7 @@ use super::batches::Disposal;
 use super::events::{ClusterCommand, Ticket};
 use crate::deadlines::Deadlines;
 use crate::ids::{Digest, NodeId, Stamp, Timestamp};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How long a blob must be unused before it is removed. A result in flight, or a checkpoint that is
 /// recomputed after a rollback, becomes needed within this time.
@@ -23,6 +23,9 @@ const TOMBSTONE_MILLIS: u64 = 60_000;
 /// How long data that is being uploaded for a new study is protected from garbage collection.
 const RESERVED_MILLIS: u64 = 3_600_000;
 
+/// How soon the verification of moved data is requested again.
+const VERIFY_MILLIS: u64 = 5_000;
+
 /// Candidates for removal, and tombstones of removed blobs.
 #[derive(Debug, Default)]
 pub(super) struct GarbageCollector {
@@ -30,6 +33,8 @@ pub(super) struct GarbageCollector {
     candidates: Deadlines<(Digest, NodeId)>,
     /// Data that is being uploaded, and until when it is kept.
     pub(super) reserved: Deadlines<Digest>,
+    /// The old copies of moved data, which stay until a new one is verified.
+    moved: BTreeSet<(Digest, NodeId)>,
     collected: u64,
     /// For each released blob: the released stamp, and when the tombstone expires.
     tombstones: BTreeMap<(NodeId, Digest), (Stamp, Timestamp)>,
@@ -64,6 +69,7 @@ impl GarbageCollector {
         self.expire_tombstones(now);
         self.collected += 1;
         self.candidates.remove(&(blob, node));
+        self.moved.remove(&(blob, node));
         let until = Timestamp(now.0 + TOMBSTONE_MILLIS);
         self.tombstones.insert((node, blob), (stamp, until));
         self.expiry_queue.push_back((until, node, blob));
@@ -201,9 +207,28 @@ impl Coordinator {
         // Without a quorum, the decision that made a blob obsolete may never become durable.
         let lag = self.batches.lag_millis(self.now);
         while let Some((blob, node)) = self.garbage.candidates.pop_due(self.now) {
+            self.garbage.moved.remove(&(blob, node));
             if lag > GRACE_MILLIS / 2 {
                 self.garbage.mark(node, blob, self.now);
-            } else if self.is_removable_from(node, &blob) {
+            } else if !self.is_needed(&blob) {
+                self.remove_from(node, blob);
+            } else if self.hosts.node_holds(node, &blob) && self.is_removable_from(node, &blob) {
+                self.garbage.moved.insert((blob, node));
+                self.garbage.candidates.set((blob, node), Timestamp(self.now.0 + VERIFY_MILLIS));
+                for (id, study) in self.studies.all() {
+                    for holder in study.holders_of(&blob).flatten() {
+                        self.copies.enqueue_replica(*holder, blob, id, true);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Removes the old copies of moved data, now that `holder` has verified its own.
+    pub(super) fn finish_move(&mut self, holder: NodeId, blob: Digest) {
+        let old = self.garbage.moved.range((blob, NodeId(0))..=(blob, NodeId(u64::MAX)));
+        for node in old.map(|(_, node)| *node).collect::<Vec<_>>() {
+            if self.is_removable_from(node, &blob) && !self.is_removable_from(holder, &blob) {
                 self.remove_from(node, blob);
             }
         }

@@ -173,6 +173,7 @@ impl Coordinator {
         let was_in_flight = self.copies.arrived(node, blob);
         if was_in_flight {
             self.drains.copy_verified(node, blob);
+            self.finish_move(node, blob);
         }
         if !self.hosts.add_blob(node, blob, stamp) {
             return was_in_flight;
