@@ -27,7 +27,6 @@ mod fail_fast;
 mod full_nodes;
 mod loaded;
 mod losses;
-mod node_failures;
 mod nodes;
 mod outbox;
 mod records;
@@ -64,7 +63,6 @@ use crate::membership::ClusterView;
 use crate::policy::Population;
 use crate::record::{JournalEntry, Record, Steering};
 use crate::study::{Phase, Study};
-use crate::trial::Trial;
 use active_trials::ActiveTrials;
 use attempts::Attempts;
 use backups::Backups;
@@ -75,7 +73,6 @@ use costs::Costs;
 use exclusions::Exclusions;
 use full_nodes::FullNodes;
 use loaded::Loaded;
-use node_failures::NodeFailures;
 use outbox::Outbox;
 use records::Records;
 use residents::Residents;
@@ -121,7 +118,6 @@ pub struct Engine {
     // The nodes.
     view: ClusterView,
     exclusions: Exclusions,
-    node_failures: NodeFailures,
     full_nodes: FullNodes,
     /// The nodes whose numerics class is not that of this term.
     other_classes: BTreeMap<NodeId, Digest>,
@@ -137,7 +133,6 @@ impl Engine {
             planner: Planner::new(spec.order, partitions),
             outbox: Outbox::new(Auditor::new(&study, recorded)),
             checkpoints: Checkpoints::of(&study),
-            node_failures: NodeFailures::of(&study),
             residents: Residents::new(&study, now),
             loaded: Loaded::default(),
             wall_clock: WallClock::new(now),
@@ -396,7 +391,7 @@ impl Engine {
 
     /// The trial may run again as soon as everything decided so far is durable.
     fn make_ready(&mut self, trial: TrialId) {
-        let failures = self.study.trial(trial).map_or(0, Trial::failures);
+        let failures = self.strikes(trial);
         self.dequeue_trial(trial);
         self.active_trials.insert(trial, failures, self.records.newest());
     }

@@ -53,6 +53,7 @@ use crate::testing::{
     attempt, creation, decided, ended, fence, joined, left, offer, output, proposed, rolled_back,
     slot, state, term_began, train, validation,
 };
+use crate::trial::Trial;
 use crate::trouble::Others;
 use crate::unit::{Failure, Unit, UnitOutput, UnitStep};
 use leader::Leader;
@@ -115,14 +116,6 @@ fn commit(attempt: UnitAttempt, started: u64, output: UnitOutput) -> Record {
 fn failed(attempt: UnitAttempt, failure: Failure) -> Record {
     let UnitAttempt { unit, fence, slot, .. } = attempt;
     Record::UnitFailed { annotations: None, unit, fence, slot, failure, others: Others::default() }
-}
-
-/// The record of an attempt that was lost while `stayed` other nodes survived.
-fn lost(attempt: UnitAttempt, stayed: u32) -> Record {
-    let UnitAttempt { unit, fence, slot, .. } = attempt;
-    let failure = Failure::TrainerLost;
-    let others = Others { stayed, lost: 0 };
-    Record::UnitFailed { annotations: None, unit, fence, slot, failure, others }
 }
 
 /// The attempts that these commands start.

@@ -268,9 +268,17 @@ pub struct Budget {
     #[n(8)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeats: Option<u32>,
+    /// A trial fails once it was lost with its node this often without progress; `None` for 16.
+    #[n(9)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_failures: Option<u32>,
 }
 
 impl Budget {
+    pub(crate) fn losses_max(&self) -> u32 {
+        self.node_failures.unwrap_or(16)
+    }
+
     /// A budget of trials and epochs, without any other limit.
     pub fn new(trials: u32, epochs: u32) -> Self {
         Self {
@@ -283,6 +291,7 @@ impl Budget {
             trial_timeout_seconds: None,
             lag: None,
             repeats: None,
+            node_failures: None,
         }
     }
 

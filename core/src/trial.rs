@@ -16,7 +16,7 @@ use crate::program::Exit;
 use crate::record::{Commit, Decision, Origin, TrialEnd};
 use crate::spec::{Objective, Spec};
 use crate::study::standings::Standing;
-use crate::trouble::{FailureCounts, Others};
+use crate::trouble::FailureCounts;
 use crate::unit::{Discard, Failure, Metrics, Unit, UnitStep};
 use crate::value::Config;
 use std::collections::{BTreeMap, BTreeSet};
@@ -276,8 +276,14 @@ impl Trial {
             self.recoveries = 0;
             self.troubles.remove(&commit.unit);
             self.failed_on.take_if(|(unit, _)| *unit == commit.unit);
-        } else if self.recoveries < RECOVERIES_MAX && self.last_state != Some(commit.output.state) {
-            self.recoveries += u32::from(self.troubles.remove(&commit.unit).is_some());
+        } else if self.last_state != Some(commit.output.state)
+            && let Some(trouble) = self.troubles.get_mut(&commit.unit)
+        {
+            trouble.forgive_losses();
+            if trouble.failures == 0 || self.recoveries < RECOVERIES_MAX {
+                self.recoveries += u32::from(trouble.failures > 0);
+                self.troubles.remove(&commit.unit);
+            }
         }
         self.has_fallen_back = false;
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
@@ -463,7 +469,7 @@ impl Trial {
     }
 
     /// Records a failed attempt.
-    pub(crate) fn fail(&mut self, unit: Unit, fence: Fence, failure: &Failure, others: Others) {
+    pub(crate) fn fail(&mut self, unit: Unit, fence: Fence, failure: &Failure) {
         match failure {
             Failure::SaveDiscarded(discard, _) => {
                 self.has_fallen_back |= *discard != Discard::Unstored;
@@ -471,7 +477,7 @@ impl Trial {
                     self.redone_epoch = Some(unit.epoch);
                 }
             }
-            _ => self.troubles.entry(unit).or_default().add(failure, others),
+            _ => self.troubles.entry(unit).or_default().add(failure),
         }
         self.failed = self.failed.max(Some(fence));
         self.lost = (*failure == Failure::TrainerLost).then_some(fence);

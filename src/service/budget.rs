@@ -171,6 +171,7 @@ pub(super) fn raised_budget(file: &StudyFile, study: &Study) -> Budget {
             (true, false) => new.trials.max(Some(study.trials.len() as u32)),
         },
         repeats: current.repeats.max(new.repeats),
+        node_failures: new.node_failures.or(current.node_failures),
         epochs: if is_stated("epochs") { current.epochs.max(new.epochs) } else { current.epochs },
         wall_clock_seconds: limit("wall_clock", current.wall_clock_seconds, new.wall_clock_seconds),
         compute_seconds: limit("compute", current.compute_seconds, new.compute_seconds),

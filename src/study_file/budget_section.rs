@@ -40,6 +40,9 @@ pub(super) fn check(
         compute_seconds: compute.and_then(|field| duration(&field, report)),
         target: target.and_then(|field| field.number(report)),
         lag: None,
+        node_failures: section
+            .get("node_failures")
+            .and_then(|field| field.integer(1..=u32::MAX, report)),
         trial_timeout_seconds: section
             .get("trial_timeout")
             .and_then(|field| duration(&field, report)),

@@ -167,6 +167,8 @@ struct BudgetDocument {
     trials: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     repeats: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node_failures: Option<u32>,
     epochs: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     wall_clock: Option<String>,
@@ -239,6 +241,7 @@ impl<'a> StudyDocument<'a> {
             budget: BudgetDocument {
                 trials: file.budget.trials,
                 repeats: file.budget.repeats,
+                node_failures: file.budget.node_failures,
                 epochs: file.budget.epochs,
                 wall_clock: file.budget.wall_clock_seconds.map(seconds),
                 compute: file.budget.compute_seconds.map(seconds),

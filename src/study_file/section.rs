@@ -209,6 +209,10 @@ pub const SECTIONS: Sections = &[
                  winner by its mean and report an interval; default: none",
             ),
             (
+                "node_failures",
+                "A trial fails once it has lost its node this many times without a new checkpoint; default: 16",
+            ),
+            (
                 "epochs",
                 "Epochs per trial, unless it is stopped early; default: 10, or 1 for a command or function",
             ),
@@ -282,6 +286,10 @@ pub const SECTIONS: Sections = &[
             (
                 "tensorboard",
                 "Whether to write TensorBoard event files to the run folder during the run",
+            ),
+            (
+                "mirror",
+                "Keeps a copy of a local run, from which the same command continues on a new machine",
             ),
             (
                 "webhook",

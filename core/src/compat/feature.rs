@@ -55,6 +55,7 @@ features! {
     LatestSave: 8, V7, "model.resumes = \"latest\"";
     ProgressAxis: 8, V7, "budget.progress";
     MetricsFile: 8, V7, "objective.file";
+    NodeFailures: 9, V3, "budget.node_failures";
 }
 
 impl Feature {
@@ -114,6 +115,7 @@ impl Feature {
             (Self::TrialTimeout, budget.trial_timeout_seconds.is_some()),
             (Self::LagChange, budget.lag.is_some()),
             (Self::Repeats, budget.repeats.is_some()),
+            (Self::NodeFailures, budget.node_failures.is_some()),
         ])
     }
 

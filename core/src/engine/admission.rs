@@ -178,7 +178,7 @@ impl Engine {
         self.record(Record::StudyEnded { cause });
     }
 
-    fn has_no_trials_left(&self) -> bool {
+    pub(super) fn has_no_trials_left(&self) -> bool {
         self.searcher.is_over(&self.study) && next_repeat(&self.study) == NextRepeat::Nothing
             || self.study.fails_always()
     }

@@ -52,8 +52,4 @@ impl Attempts {
     pub(super) fn note_failure(&mut self, attempt: &UnitAttempt) -> bool {
         !self.is_inherited(attempt) || self.inherited_failures.insert(attempt.fence)
     }
-
-    pub(super) fn is_inherited_failure(&self, attempt: &UnitAttempt) -> bool {
-        self.inherited_failures.contains(&attempt.fence)
-    }
 }

@@ -4,6 +4,7 @@ use super::{Engine, UnitAttempt};
 use crate::ids::{NodeId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
 use crate::record::Pause;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Engine {
     /// When the study last made progress: a result, or a start, takeover or resume.
@@ -26,6 +27,42 @@ impl Engine {
             return None;
         };
         (!full.is_empty()).then_some((full, message))
+    }
+
+    /// Why it would leave a free slot idle. Empty if it starts no units anyway.
+    pub fn idle_reasons(&self) -> Vec<String> {
+        if !self.accepts_units() {
+            return Vec::new();
+        }
+        let undecided = self.active_trials.undecided();
+        let reason = |trial: TrialId| {
+            if undecided.contains(&trial) {
+                "waiting for the policy, which needs other trials' results"
+            } else if self.is_suspect(trial) {
+                "failed or lost repeatedly, and such trials run one at a time"
+            } else if !self.can_load(trial) {
+                "waiting for a node with the last checkpoint"
+            } else if self.active_trials.is_waiting(trial) || self.next_process_must_wait() {
+                "waiting for an earlier decision"
+            } else {
+                "waiting for a free slot with the data and the resources"
+            }
+        };
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let all: BTreeSet<TrialId> =
+            self.active_trials.trials().chain(undecided.iter().copied()).collect();
+        for trial in all.into_iter().filter(|it| self.running.slot_of(*it).is_none()) {
+            *counts.entry(reason(trial)).or_default() += 1;
+        }
+        let more = match self.study.trials.len() as u64 >= self.study.trials_max()
+            || self.has_no_trials_left()
+        {
+            true => "no new trial is left in the budget",
+            false => "new trials wait for the results of earlier ones",
+        };
+        let counted =
+            |(why, count)| format!("{count} trial{} {why}", if count == 1 { "" } else { "s" });
+        counts.into_iter().map(counted).chain([more.to_owned()]).collect()
     }
 
     /// The active trial whose unit was lost most often in a row, and how often.

@@ -8,6 +8,7 @@ use crate::hop::{self, Candidate, Planner, Situation};
 use crate::ids::{Epoch, NodeId, Timestamp, TrialId};
 use crate::membership::ClusterView;
 use crate::trial::Trial;
+use crate::trouble::FailureCounts;
 use crate::unit::{Unit, UnitStep};
 
 impl Engine {
@@ -103,9 +104,22 @@ impl Engine {
         epochs_left * units - trial.visited.len() as f64
     }
 
-    /// Whether the trial's unit has failed more than once in a row: one loss may have any cause.
+    /// The consecutive failures of a trial's unit that may be its own fault. User code has its own
+    /// process and rarely takes a node down, so its losses count as one until it has few tries left.
+    pub(super) fn strikes(&self, trial: TrialId) -> u32 {
+        let spec = &self.study.creation.spec;
+        let excused =
+            if spec.workload().is_user_code() { spec.budget.losses_max() / 4 * 3 } else { 0 };
+        let strikes = |it: &FailureCounts| match it.losses {
+            losses if (1..excused).contains(&losses) => (it.failures - losses).max(1),
+            _ => it.failures,
+        };
+        self.study.trial(trial).and_then(|it| it.troubles.values().map(strikes).max()).unwrap_or(0)
+    }
+
+    /// One failure may have any cause.
     pub(super) fn is_suspect(&self, trial: TrialId) -> bool {
-        self.study.trial(trial).is_some_and(|trial| trial.failures() > 1)
+        self.strikes(trial) > 1
     }
 
     /// Starts as many units as the bounds allow.

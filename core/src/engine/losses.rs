@@ -34,13 +34,12 @@ impl Engine {
         if self.promote_backup(&attempt) {
             // Recorded anyway: a trial that crashes its nodes must become suspect.
             let UnitAttempt { unit, fence, .. } = attempt;
-            let others = self.others_of(&attempt);
             self.record(Record::UnitFailed {
                 unit,
                 fence,
                 slot,
                 failure: Failure::TrainerLost,
-                others,
+                others: Default::default(),
                 annotations: None,
             });
         } else {

@@ -55,7 +55,6 @@ impl Engine {
         if self.view.leave(node, incarnation).is_none() {
             return;
         }
-        self.note_node_failure(node);
         self.costs.forget_node(node);
         // Restarting a node is the usual end of its repair.
         self.exclusions.probe_now(Some(node));

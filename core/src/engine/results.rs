@@ -239,17 +239,13 @@ impl Engine {
         let unit = attempt.unit;
         let fence = attempt.fence;
         let slot = attempt.slot;
-        let others = match failure {
-            Failure::TrainerLost => self.others_of(attempt),
-            _ => Others::default(),
-        };
         let may_be_node_fault = self.study.health.is_suspicious(slot.node, unit, &failure);
         self.record(Record::UnitFailed {
             unit,
             fence,
             slot,
             failure: failure.clone(),
-            others,
+            others: Others::default(),
             annotations,
         });
         if may_be_node_fault {
@@ -278,7 +274,7 @@ impl Engine {
             Failure::Diverged(_) | Failure::Refused(_) | Failure::Misread(_) => true,
             Failure::Program(_) => trouble.panics >= KILLS_MAX,
             Failure::Panicked(_) | Failure::Hung(_) => trouble.panics >= PANICS_MAX,
-            Failure::TrainerLost => trouble.losses_are_significant(),
+            Failure::TrainerLost => trouble.losses >= self.study.creation.spec.budget.losses_max(),
             _ => trouble.unusable >= UNUSABLE_MAX,
         }
     }

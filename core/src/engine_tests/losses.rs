@@ -19,7 +19,7 @@ fn units_of_a_lost_node_are_reassigned() {
     let nodes = [offer(1, [0]), Offer { partitions: [(PARTITION_0, 1)].into(), ..offer(1, []) }];
     let (mut leader, attempts) = Leader::with_nodes(creation(1, 1, 1), nodes);
     let commands = leader.send(left(1, 1));
-    assert_eq!(commands, [append(3, 0, [lost(attempts[0], 1)])]);
+    assert_eq!(commands, [append(3, 0, [failed(attempts[0], Failure::TrainerLost)])]);
     assert_eq!(leader.persist(), [closing(start_fresh(slot(2, 0), train(0, 1, 0), fence(1, 2)))]);
 }
 
@@ -68,7 +68,7 @@ fn a_departure_of_another_incarnation_is_ignored() {
 fn a_node_that_rejoins_as_a_new_incarnation_has_lost_its_units() {
     let (mut leader, attempt) = after(0);
     let commands = leader.send(joined(1, 2, offer(1, [0])));
-    assert_eq!(commands, [append(3, 0, [lost(attempt, 1)])]);
+    assert_eq!(commands, [append(3, 0, [failed(attempt, Failure::TrainerLost)])]);
     assert_eq!(leader.persist(), [start_fresh(slot(1, 0), train(0, 1, 0), fence(1, 2))]);
     assert_eq!(leader.send(joined(1, 1, offer(0, []))), [], "a report of its earlier incarnation");
 }
@@ -93,7 +93,7 @@ fn a_node_that_offers_fewer_slots_loses_the_units_on_the_others() {
 fn a_lost_slot_loses_its_unit_and_accepts_units_again() {
     let (mut leader, attempt) = after(0);
     let commands = leader.send(Event::SlotLost(slot(1, 0)));
-    assert_eq!(commands, [append(3, 0, [lost(attempt, 1)])]);
+    assert_eq!(commands, [append(3, 0, [failed(attempt, Failure::TrainerLost)])]);
     assert_eq!(leader.persist(), [start_fresh(slot(1, 0), train(0, 1, 0), fence(1, 2))]);
     assert_eq!(leader.send(Event::SlotLost(slot(2, 0))), [], "it was idle");
 }
@@ -110,7 +110,7 @@ fn a_unit_continues_when_its_source_node_is_lost() {
 fn a_lost_node_costs_only_the_unit_in_flight_if_its_input_survives() {
     let (mut leader, attempt) = after(1);
     let commands = leader.send(left(2, 1));
-    assert_eq!(commands, [append(4, 0, [lost(attempt, 1)])]);
+    assert_eq!(commands, [append(4, 0, [failed(attempt, Failure::TrainerLost)])]);
     assert_eq!(leader.persist(), [], "no other node has partition 1");
     let again = closing(start_from(slot(2, 0), train(0, 1, 1), fence(1, 3), state(0, 1, 1), 1));
     assert_eq!(leader.send(joined(2, 2, offer(1, [1]))), [again]);
@@ -121,7 +121,7 @@ fn a_trial_rolls_back_to_a_mid_epoch_checkpoint_on_a_live_node() {
     let (mut leader, validation) = after(2);
     assert_eq!(validation.slot, slot(2, 0), "validated where it is");
     let commands = leader.send(left(2, 1));
-    let lost = lost(validation, 1);
+    let lost = failed(validation, Failure::TrainerLost);
     assert_eq!(commands, [append(5, 0, [lost, rolled_back(0, 1, 1)])]);
     assert_eq!(leader.persist(), [], "partition 1 is gone with the node");
     let again = closing(start_from(slot(2, 0), train(0, 1, 1), fence(1, 4), state(0, 1, 1), 1));
@@ -152,9 +152,6 @@ fn a_trial_without_a_surviving_checkpoint_restarts() {
     let (mut leader, _) = after(1);
     assert_eq!(leader.send(left(1, 1)), []);
     let records = appended(&leader.send(left(2, 1)));
-    // The other node died just before.
-    let Record::UnitFailed { others, .. } = &records[0] else { panic!("{records:?}") };
-    assert_eq!(*others, Others { stayed: 0, lost: 1 });
     assert_eq!(records[1..], [], "the next node may bring the checkpoint");
     leader.persist();
     leader.send(joined(3, 1, offer(1, [0])));
@@ -239,9 +236,11 @@ fn a_unit_that_always_crashes_its_node_fails_its_trial() {
 }
 
 /// A single trial on four single-slot nodes, all of which hold its partition.
-fn on_four_nodes() -> (Leader, UnitAttempt) {
+fn on_four_nodes(node_failures: Option<u32>) -> (Leader, UnitAttempt) {
     let holder = |rank| Offer { partitions: [(PARTITION_0, rank)].into(), ..offer(1, []) };
-    let (leader, attempts) = Leader::with_nodes(creation(1, 1, 1), (0..4).map(holder));
+    let mut study = creation(1, 1, 1);
+    study.spec.budget.node_failures = node_failures;
+    let (leader, attempts) = Leader::with_nodes(study, (0..4).map(holder));
     (leader, attempts[0])
 }
 
@@ -254,21 +253,21 @@ fn restart(leader: &mut Leader, node: NodeId) -> Vec<UnitAttempt> {
 }
 
 #[test]
-fn few_crashes_fail_a_trial_if_other_nodes_are_stable() {
-    let (mut leader, mut attempt) = on_four_nodes();
+fn the_budget_sets_how_many_crashes_fail_a_trial() {
+    let (mut leader, mut attempt) = on_four_nodes(Some(40));
     let mut crashes = 1;
     while let [next] = restart(&mut leader, attempt.slot.node)[..] {
         attempt = next;
         crashes += 1;
     }
-    assert_eq!(crashes, 8);
+    assert_eq!(crashes, 40);
     let end = leader.engine.study().trials[0].end.clone();
     assert_eq!(end, Some(TrialEnd::Failed(Failure::TrainerLost)));
 }
 
 #[test]
 fn crashes_of_the_whole_cluster_count_like_those_of_a_single_node() {
-    let (mut leader, mut attempt) = on_four_nodes();
+    let (mut leader, mut attempt) = on_four_nodes(None);
     let crashes = (1..=2 * LOSSES).find(|_| {
         let (mut successor, _) = leader.successor();
         for (node, member) in leader.engine.view().nodes() {
@@ -280,19 +279,6 @@ fn crashes_of_the_whole_cluster_count_like_those_of_a_single_node() {
         leader.engine.study().trials[0].end.is_some()
     });
     assert_eq!(crashes, Some(LOSSES));
-}
-
-#[test]
-fn crashes_do_not_fail_a_trial_if_other_nodes_crash_as_often() {
-    let (mut leader, mut attempt) = on_four_nodes();
-    for _ in 0..20 {
-        for node in (1..=4).map(NodeId).filter(|node| *node != attempt.slot.node) {
-            assert_eq!(restart(&mut leader, node), [attempt]);
-        }
-        attempt = restart(&mut leader, attempt.slot.node)[0];
-        leader.wait(5_000);
-        leader.send(Event::UnitRunning(attempt));
-    }
 }
 
 #[test]
@@ -323,7 +309,7 @@ fn a_silent_trainer_loses_its_unit_when_the_lease_expires() {
     let (mut leader, attempt) = after(0);
     assert_eq!(leader.wait(LEASE_MILLIS_MAX).send(Event::Ticked), []);
     let commands = leader.wait(1).send(Event::Ticked);
-    let lost = lost(attempt, 1);
+    let lost = failed(attempt, Failure::TrainerLost);
     assert_eq!(commands, [append(3, LEASE_MILLIS_MAX + 1, [lost])]);
     let again = leader.persist();
     assert_eq!(again, [start_fresh(slot(1, 0), train(0, 1, 0), fence(1, 2))]);

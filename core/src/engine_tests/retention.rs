@@ -192,7 +192,7 @@ fn losing_several_unreplicated_checkpoints_costs_only_those() {
     leader.send(Event::StateStored { node: NodeId(2), state: state(0, 1, 2) });
     let attempt = leader.advance(attempt, 3, 0.5);
     let records = appended(&leader.send(left(1, 1)));
-    assert_eq!(records, [lost(attempt, 1), rolled_back(0, 1, 2)]);
+    assert_eq!(records, [failed(attempt, Failure::TrainerLost), rolled_back(0, 1, 2)]);
 }
 
 #[test]

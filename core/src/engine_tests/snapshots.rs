@@ -87,3 +87,27 @@ fn kills_between_snapshots_fail_a_trial_late_and_a_timeout_at_once() {
     run.snapshot(1, true, 1_000_000);
     assert!(run.has_failed());
 }
+
+#[test]
+fn a_program_survives_any_number_of_lost_nodes_while_it_saves() {
+    let mut run = Run::new();
+    for number in 1..=200 {
+        run.snapshot(number, true, 1);
+        for _ in 0..3 {
+            assert_eq!(run.fail(Failure::TrainerLost), Some(number));
+        }
+    }
+    assert_eq!((4..).find(|_| run.fail(Failure::TrainerLost).is_none()), Some(16));
+    assert!(run.has_failed());
+}
+
+#[test]
+fn programs_that_were_lost_together_fill_the_slots_again_until_their_last_tries() {
+    let mut run = Run(Leader::start(program_study(3, 1, PolicyKind::None)).0, None);
+    for node in 1..=13 {
+        run.send(left(node - 1, 1));
+        run.send(joined(node, 1, offer(3, [0])));
+        assert_eq!(run.0.engine.running_len(), if node <= 12 { 3 } else { 1 }, "on node {node}");
+    }
+    assert!(run.0.engine.idle_reasons()[0].starts_with("2 trials failed or lost repeatedly"));
+}

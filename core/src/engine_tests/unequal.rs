@@ -145,7 +145,10 @@ fn the_first_result_of_a_race_counts_and_the_other_attempt_is_stopped() {
 fn a_backup_takes_over_when_the_originals_node_is_lost() {
     let (mut leader, original, backups) = with_a_straggler(false);
     let commands = [leader.send(left(original.slot.node.0, 1)), leader.persist()].concat();
-    assert_eq!((appended(&commands), started(&commands)), (vec![lost(original, 1)], vec![]));
+    assert_eq!(
+        (appended(&commands), started(&commands)),
+        (vec![failed(original, Failure::TrainerLost)], vec![])
+    );
     assert_eq!(appended(&leader.finish(backups[0], 1.0)).len(), 1);
 }
 

@@ -58,6 +58,7 @@ impl Study {
     /// # Errors
     /// A record that contradicts those before it; the study is then unchanged.
     pub fn apply(&mut self, entry: &JournalEntry) -> Result<(), Contradiction> {
+        assert!(!self.is_unloaded(), "an unloaded study is replayed before it changes");
         let is_allowed_after_end = matches!(
             entry.record,
             Record::TermBegan { .. }
@@ -135,9 +136,9 @@ impl Study {
             Record::EpochDecided { trial, epoch, decision } => {
                 self.decide(*trial, *epoch, *decision)?
             }
-            Record::UnitFailed { unit, fence, slot, failure, others, annotations } => {
+            Record::UnitFailed { unit, fence, slot, failure, annotations, .. } => {
                 let trial = self.active_trial_mut(unit.trial, record)?;
-                trial.fail(*unit, *fence, failure, *others);
+                trial.fail(*unit, *fence, failure);
                 if let Failure::SaveDiscarded(_, why) = failure {
                     self.warn(why, unit.trial);
                 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use wallaby_actors::cluster::api_types::StudyPhase;
 
 /// The timeout for sixteen crashes and restarts.
-const RESTARTS_TIMEOUT: Duration = Duration::from_secs(180);
+const RESTARTS_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
 #[ignore = "takes a minute"]
@@ -34,5 +34,5 @@ fn a_unit_that_aborts_every_process_fails_its_trial_and_not_the_cluster() {
     let tolerances = Tolerances { failing: [2].into(), ..Tolerances::default() };
     let checked = cluster.finish_and_check_with(&[&test_study], &tolerances);
     // Not every death is recorded: the leader may die first, or the trial may have ended.
-    assert!(checked.failures >= 8, "it takes eight losses: {deaths} deaths, {checked:?}");
+    assert!(checked.failures >= 16, "it takes 16 losses: {deaths} deaths, {checked:?}");
 }

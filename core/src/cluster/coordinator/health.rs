@@ -5,7 +5,7 @@ use super::full_disks::MARGIN_BYTES;
 use super::host::Host;
 use super::managed_study::ManagedStudy;
 use crate::cluster::record::StudyId;
-use crate::ids::NodeId;
+use crate::ids::{NodeId, SlotId};
 use crate::study::Phase;
 use std::collections::BTreeMap;
 
@@ -20,6 +20,20 @@ impl Coordinator {
         let study = self.studies.get(id)?;
         let blobs = study.data().copied().chain(study.replicated_blobs());
         blobs.map(|blob| self.copies_of(&blob)).min()
+    }
+
+    /// The number of slots that no study holds, and why this one does not take them.
+    pub fn idle_slots(&self, id: StudyId) -> (u32, Vec<String>) {
+        let idle_on = |(node, host): (NodeId, &Host)| {
+            (0..host.slots)
+                .filter(|index| !self.slots.contains_key(&SlotId { node, index: *index }))
+                .count() as u32
+        };
+        let Some(engine) = self.studies.get(id).and_then(ManagedStudy::engine) else {
+            return Default::default();
+        };
+        let idle = self.hosts.iter().filter(|(_, host)| !host.draining).map(idle_on).sum();
+        (idle, if idle > 0 { engine.idle_reasons() } else { Vec::new() })
     }
 
     /// For each node that has one, the reasons why it gets no units or cannot leave.

@@ -70,7 +70,6 @@ impl Coordinator {
         let NodeReport { node, boot: incarnation, slots, numerics, room, draining, .. } = *report;
         let name = report.name.clone();
         if self.hosts.get(node).is_some_and(|host| host.incarnation < incarnation) {
-            self.announce_shared_failure(node);
             self.copies.forget_node(node);
             self.downloads.forget_node(node);
         }
@@ -158,7 +157,6 @@ impl Coordinator {
             self.downloads.forget_node(node);
             self.garbage.forget_node(node);
             self.repairs.wait_for(node, self.now);
-            self.announce_shared_failure(node);
             self.broadcast(&Event::NodeLeft { node, boot: incarnation });
             self.copies.request_review(self.now);
             self.repairs.request_review(self.now);

@@ -160,21 +160,6 @@ impl Coordinator {
         }
     }
 
-    /// Tells the studies that shared a failed node that another may have crashed it. Call it before
-    /// any of them frees its slots.
-    pub(super) fn announce_shared_failure(&mut self, node: NodeId) {
-        let slots = SlotId { node, index: 0 }..=SlotId { node, index: u32::MAX };
-        let owners: BTreeSet<StudyId> = self.slots.range(slots).map(|(_, owner)| *owner).collect();
-        if owners.len() < 2 {
-            return;
-        }
-        for id in owners {
-            if let Some(engine) = self.studies.engine_mut(id) {
-                engine.note_shared_failure(node, self.now);
-            }
-        }
-    }
-
     /// Whether nothing runs on a node any more.
     pub fn is_idle(&self, node: NodeId) -> bool {
         let slots = SlotId { node, index: 0 }..=SlotId { node, index: u32::MAX };
