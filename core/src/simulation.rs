@@ -20,8 +20,10 @@ mod network;
 mod node;
 mod oracle;
 mod scenario;
+mod situations;
 mod study;
 mod transfers;
+mod turnover;
 mod users;
 mod world;
 
@@ -29,6 +31,7 @@ pub(crate) use crate::random::Random;
 pub use heterogeneity::Heterogeneity;
 pub use maintenance::Maintenance;
 pub use scenario::{Kills, MachineSpec, Scenario};
+pub use situations::Situation;
 pub use study::StudyPlan;
 
 use std::collections::VecDeque;
@@ -96,6 +99,9 @@ pub struct SimulationStats {
     pub computed_millis: u64,
     /// The part of them that was committed.
     pub useful_millis: u64,
+    /// A bit for each [`Situation`] that has occurred.
+    #[doc(hidden)]
+    pub situations: u32,
     /// Virtual time until the end of the last study, in milliseconds.
     pub millis: u64,
 }
@@ -122,6 +128,7 @@ impl std::ops::AddAssign for SimulationStats {
         self.repeated_epochs += other.repeated_epochs;
         self.computed_millis += other.computed_millis;
         self.useful_millis += other.useful_millis;
+        self.situations |= other.situations;
         self.millis += other.millis;
     }
 }

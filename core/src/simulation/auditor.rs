@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 impl World {
     /// Checks that a leader's command is valid according to the leader's own knowledge.
     pub(super) fn audit_command(&mut self, term: Term, command: &LeaderCommand) {
+        let LeaderCommand::Send(to, Message::Order(_, order)) = command else { return };
+        self.observe_command(term, to, order);
         let Some(process) = self.leaders.get(&term) else { return };
         let coordinator = process.leader.coordinator();
-        let LeaderCommand::Send(to, Message::Order(_, order)) = command else { return };
         let violation = match order {
             LeaderMessage::Report
             | LeaderMessage::Stop(..)
@@ -48,11 +49,16 @@ impl World {
                 }
             }
             LeaderMessage::Copy { blob, sources, .. } => {
+                if self.machines.iter().any(|it| it.disk.contains(blob) && it.incarnation() == *to)
+                {
+                    self.verified.insert(*blob);
+                }
                 let holders = coordinator.holders(blob);
                 let named = sources.iter().any(|source| holders.contains(source));
                 (!named).then(|| format!("{to} is to fetch {blob} from {sources:?}"))
             }
             LeaderMessage::Release(blob, _) => {
+                self.released_at.entry(*blob).or_insert(self.now);
                 let was_full = self.machines.iter().any(|machine| machine.full_until.0 > 0);
                 if was_full && may_evict(coordinator, blob) {
                     self.evicted.insert(*blob);
@@ -103,7 +109,7 @@ impl World {
         // Steering may have made it needed while the command was on its way. It is then trained again.
         let relies = |id, study: &Study| {
             (study.stored_best() == Some(blob) || may_resume_from(study, &blob))
-                && !(self.evicted.contains(&blob) && self.was_steered(id))
+                && !(self.evicted.contains(&blob) && self.was_released_before_steering(id, &blob))
         };
         let relying = self.catalog.studies().find(|(id, listed)| relies(*id, &listed.study));
         if let Some(study) = relying.map(|(id, _)| id)
@@ -115,9 +121,13 @@ impl World {
         }
     }
 
-    pub(super) fn was_steered(&self, id: StudyId) -> bool {
+    /// Whether a user has steered a study since a blob was released.
+    pub(super) fn was_released_before_steering(&self, id: StudyId, blob: &Digest) -> bool {
+        let Some(released) = self.released_at.get(blob) else { return false };
         let mut journal = self.journals.get(&id).into_iter().flatten();
-        journal.any(|entry| matches!(entry.record, Record::TrialSteered { .. }))
+        journal.any(|entry| {
+            entry.at >= *released && matches!(entry.record, Record::TrialSteered { .. })
+        })
     }
 
     /// A live trial that has `blob` as a checkpoint and has no replicated checkpoint, either in the

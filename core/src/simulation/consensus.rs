@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 const ELECTION_CHECK_MILLIS: u64 = 200;
 
 /// A voter that has been offline this long is replaced. It is shorter than the fault period.
-const VOTER_TIMEOUT_MILLIS: u64 = 20_000;
+const VOTER_TIMEOUT_MILLIS: u64 = 10_000;
 
 impl World {
     /// Whether a machine is a healthy voter that can reach a majority of the voters.
@@ -224,6 +224,7 @@ impl World {
                     self.report_violation(|| format!("{study}, which is removed: {what}"));
                 }
             }
+            self.observe_record(record);
             if let Err(error) = self.catalog.apply(record) {
                 self.report_violation(|| format!("the journal contradicts itself: {error}"));
             }

@@ -59,6 +59,10 @@ pub(super) enum Fault {
     Scrubbed(usize),
     /// Gossip fails, while sessions work.
     GossipLost,
+    /// A machine is wiped in its turn.
+    Replaced(usize),
+    /// The new copy of a moved partition is corrupted.
+    MoveCorrupt,
 }
 
 impl World {
@@ -142,6 +146,8 @@ impl World {
             Fault::Drained(machine_index) => self.request_drain(machine_index),
             Fault::Deleted => self.delete_study(),
             Fault::Scrubbed(machine_index) => self.scrub(machine_index),
+            Fault::Replaced(machine_index) => self.replace_machine(machine_index),
+            Fault::MoveCorrupt => self.corrupt_move(),
             Fault::GossipLost => self.lose_gossip(),
             Fault::Paused => {
                 if let Some(study) = self.random_live_study() {
@@ -368,9 +374,8 @@ impl World {
         let data: Vec<Digest> = data.filter(elsewhere).copied().collect();
         if !data.is_empty() && self.can_spare(machine_index) {
             let blob = self.rng.pick(&data);
-            // With one replica, a partition has a second copy only until its move is complete.
-            let mut partitions = self.creations.iter().flat_map(|study| &study.manifest.partitions);
-            if self.scenario.replicas == 1 && partitions.any(|partition| partition.digest == blob) {
+            // With one replica, the other copy goes as soon as this one has been verified.
+            if self.scenario.replicas == 1 && self.verified.contains(&blob) {
                 return;
             }
             self.machines[machine_index].disk.lose(&blob);

@@ -74,6 +74,11 @@ impl World {
             || self.scenario.maintenance.faults == 0;
         if is_allowed && staying.filter(|machine| machine.slots > 0).count() >= 2 {
             self.with_leader(self.term, |leader, now| _ = leader.drain(now, node));
+            if self.scenario.kills_at_drains {
+                (0..self.machines.len())
+                    .filter(|it| *it != machine_index)
+                    .for_each(|it| self.kill(it));
+            }
         }
     }
 

@@ -30,10 +30,27 @@ pub(super) fn check_study(world: &World, id: StudyId, listed: &CatalogEntry) -> 
     let study = &listed.study;
     let plan = world.plan_of(id).ok_or("it was never submitted")?;
     let journal = world.journals.get(&id).map(Vec::as_slice).unwrap_or_default();
-    let replayed =
+    let mut replayed =
         Study::replay(journal).map_err(|(index, why)| format!("record {index}: {why}"))?;
     if replayed != *study {
         return Err("the replayed study differs".to_owned());
+    }
+    let summary = |it: &Study| {
+        let kept: Vec<Digest> =
+            it.top_states().chain(it.excluded_states()).chain(it.stored_best()).collect();
+        (
+            it.blobs(),
+            kept,
+            it.best(),
+            it.best_so_far(),
+            it.progress_units(),
+            it.trials_max(),
+            it.failures(),
+        )
+    };
+    replayed.unload();
+    if summary(&replayed) != summary(study) {
+        return Err("unloading changes its summary".to_owned());
     }
     check_checkpoint_chain(journal, plan)?;
     if study.phase == Phase::Ended(Conclusion::Cancelled) {
@@ -79,7 +96,9 @@ fn check_disks(world: &World) -> Result<(), String> {
         let copies = live.iter().filter(|machine| machine.disk.contains(&best)).count();
         // Steering can make a deleted checkpoint the best, which is then trained again. The auditor
         // has checked that no study relied on it when its last copy was removed.
-        if world.was_steered(id) && !world.machines.iter().any(|m| m.disk.contains(&best)) {
+        if world.was_released_before_steering(id, &best)
+            && !world.machines.iter().any(|m| m.disk.contains(&best))
+        {
             continue;
         }
         // Corruption of a blob that is never read goes undetected.

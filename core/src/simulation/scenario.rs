@@ -42,6 +42,12 @@ pub struct Scenario {
     pub stormy_millis: u64,
     /// Periodic kills, if any.
     pub kills: Option<Kills>,
+    /// The interval at which the machines are in turn replaced by empty ones, twice each.
+    pub turnover_millis: Option<u64>,
+    /// Whether the new copies of moved partitions get corrupted.
+    pub corrupts_moves: bool,
+    /// Whether all other nodes are killed when one is drained.
+    pub kills_at_drains: bool,
     /// Probability that a message is delivered twice.
     pub duplicates: f64,
     /// Probability that a message is lost although its session is open.
@@ -60,6 +66,10 @@ impl Scenario {
         let mut random = Random::new(seed ^ 0x5a7e_0000_0000_0005);
         for study in scenario.studies.iter_mut() {
             study.draw_snapshots(&mut random);
+        }
+        if scenario.faults > 0 {
+            scenario.turnover_millis = random.bernoulli(0.15).then(|| random.from(10_000..=40_000));
+            scenario.corrupts_moves = random.bernoulli(0.3);
         }
         scenario
     }
@@ -122,6 +132,9 @@ impl Scenario {
             faults: if fault_level < 0.15 { 0 } else { random.from(1..=20) as u32 },
             stormy_millis: (2 * units / slots).clamp(5_000, 240_000),
             kills: None,
+            turnover_millis: None,
+            corrupts_moves: false,
+            kills_at_drains: false,
             duplicates: if fault_level < 0.15 { 0.0 } else { random.uniform() * 0.1 },
             losses: if fault_level < 0.4 { 0.0 } else { random.uniform() * 0.03 },
             look_millis: random.pick(&[250, 500, 1000]),

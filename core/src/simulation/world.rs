@@ -95,6 +95,10 @@ pub(super) struct World {
     pub(super) degraded: BTreeSet<Digest>,
     /// Checkpoints that only a larger budget would need, and that were released after a disk was full.
     pub(super) evicted: BTreeSet<Digest>,
+    /// When each blob was first released.
+    pub(super) released_at: BTreeMap<Digest, Timestamp>,
+    /// Blobs that a holder was told to verify.
+    pub(super) verified: BTreeSet<Digest>,
     pub(super) stats: SimulationStats,
     /// Since when all studies have been over.
     pub(super) idle_since: Option<Timestamp>,
@@ -149,6 +153,8 @@ impl World {
             single_node_studies: BTreeSet::new(),
             degraded: BTreeSet::new(),
             evicted: BTreeSet::new(),
+            released_at: BTreeMap::new(),
+            verified: BTreeSet::new(),
             creations,
             scenario,
         };
@@ -171,6 +177,7 @@ impl World {
                 SimulationEvent::FaultInjected(Fault::FrozenFor(machine, millis)),
             );
         }
+        world.schedule_turnover();
         if let Some(kills) = world.scenario.kills {
             world.schedule(kills.every_millis, SimulationEvent::FaultInjected(Fault::KilledInTurn));
         }
