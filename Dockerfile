@@ -21,6 +21,7 @@ COPY train/Cargo.toml train/
 COPY crates/links/Cargo.toml crates/links/
 COPY crates/journal/Cargo.toml crates/journal/
 COPY crates/blobs/Cargo.toml crates/blobs/
+COPY crates/mirror/Cargo.toml crates/mirror/
 COPY actors/Cargo.toml actors/
 COPY fuzz/Cargo.toml fuzz/
 RUN for crate in . core data train actors crates/*; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \

@@ -205,6 +205,37 @@ impl BlobStore {
         if durable { self.make_durable(&digest) } else { Ok(()) }
     }
 
+    /// The digest and length of each chunk of a blob; empty if it is a single file.
+    pub fn chunks_of(&self, digest: &Digest) -> Vec<(Digest, u64)> {
+        self.recipe(digest)
+            .unwrap_or_default()
+            .0
+            .iter()
+            .map(|chunk| (chunk.digest, chunk.bytes))
+            .collect()
+    }
+
+    /// Stores a blob durably from the chunks that [`BlobStore::chunks_of`] has listed elsewhere. `fetch`
+    /// is called for those that are not here.
+    ///
+    /// # Errors
+    /// That of `fetch`, `Mismatch`, `Full` or `Storage`.
+    pub fn put_chunks<E: From<BlobError>>(
+        &self,
+        digest: Digest,
+        chunks: impl Iterator<Item = (Digest, u64)>,
+        fetch: impl Fn(Digest) -> Result<Vec<u8>, E>,
+    ) -> Result<(), E> {
+        let recipe = Recipe(chunks.map(|(digest, bytes)| Chunk { digest, bytes }).collect());
+        for (_, chunk) in self.begin_chunks(digest, &recipe) {
+            // Another thread may have brought it meanwhile.
+            if !self.chunks.contains(&chunk) {
+                self.put_chunk(chunk.digest, &fetch(chunk.digest)?)?;
+            }
+        }
+        Ok(self.finish_chunks(digest, &recipe, true).map(drop)?)
+    }
+
     /// Starts or resumes receiving a chunked blob. Returns the missing chunks with their offsets.
     pub(crate) fn begin_chunks(&self, digest: Digest, recipe: &Recipe) -> Vec<(u64, Chunk)> {
         let pins = Pins::new(&self.chunks, recipe.0.clone());

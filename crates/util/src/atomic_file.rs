@@ -145,6 +145,17 @@ pub fn replace(temporary: &Path, path: &Path, durability: Durability) -> io::Res
     sync_parent(path)
 }
 
+/// Creates a folder and its missing ancestors, so that they survive a power loss.
+///
+/// # Errors
+/// An I/O error.
+pub fn create_folder(path: &Path) -> io::Result<()> {
+    let missing =
+        path.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists()).count();
+    std::fs::create_dir_all(path)?;
+    path.ancestors().take(missing).try_for_each(sync_parent)
+}
+
 /// Fsyncs the folder that contains `path`, which makes the name durable.
 ///
 /// # Errors

@@ -1,0 +1,67 @@
+//! A mirror: a copy of a journal's records, blobs and files in a bucket or a shared folder. It has
+//! one writer, changes atomically, and costs only what has changed. All calls block.
+//!
+//! ```text
+//! heads/GENERATION-WRITER-COUNT    the writer, and the pages of the index; the last name counts
+//! objects/DIGEST-GENERATION        a page of the index, or a piece of a blob, a file or the records
+//! ```
+//!
+//! Nothing is overwritten. The store must list what has been written, as S3 does; it needs neither
+//! locks nor conditional writes. [`lease`] explains why a former writer can do no harm.
+
+mod index;
+pub mod lease;
+mod location;
+mod restoring;
+mod silence;
+mod writer;
+
+pub use location::Location;
+pub use silence::silence;
+pub use writer::{Mirror, PinnedBlob};
+
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use thiserror::Error;
+use wallaby_blobs::BlobError;
+
+/// Requests in flight.
+const THREADS: usize = 8;
+
+/// Why a mirror cannot be used. Each message follows its location.
+#[derive(Debug, Error)]
+pub enum MirrorError {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Blob(#[from] BlobError),
+    #[error("{} is writing to it; stop that one, or choose another mirror", .0.description)]
+    InUse(Box<lease::Owner>),
+    #[error("another writer has taken it over")]
+    TakenOver,
+    #[error("it has records that are not here, from another machine or an earlier study")]
+    OtherHistory,
+    #[error("it has format {0}: it was written by a newer wallaby, use that version")]
+    Newer(u64),
+    #[error("{0} is missing or corrupt")]
+    Corrupt(String),
+}
+
+/// Calls `work` for all items, on several threads, until it fails.
+fn in_parallel<T: Sync>(
+    items: &[T],
+    work: impl Fn(&T) -> Result<(), MirrorError> + Sync,
+) -> Result<(), MirrorError> {
+    let next = AtomicUsize::new(0);
+    let run = || {
+        let mut mine = std::iter::from_fn(|| items.get(next.fetch_add(1, Relaxed)));
+        mine.try_for_each(&work).inspect_err(|_| next.store(items.len(), Relaxed))
+    };
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..THREADS.min(items.len())).map(|_| scope.spawn(run)).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().expect("a transfer does not panic"))
+    })
+}
+
+#[cfg(test)]
+mod tests;

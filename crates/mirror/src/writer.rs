@@ -1,0 +1,287 @@
+//! Changes a mirror. Nothing counts before the commit, and every call can be repeated after an error.
+
+use crate::index::{self, Entry, Index, Name, OBJECTS, Piece};
+use crate::lease::{Lease, Owner, State, now_millis};
+use crate::{Location, MirrorError, in_parallel};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
+use wallaby_blobs::{BlobError, BlobReader, BlobStore};
+use wallaby_core::ids::Digest;
+
+const BLOB_PIECE_BYTES: u64 = 4 << 20;
+/// Records and logs grow, and each commit writes their last piece again.
+const GROWING_PIECE_BYTES: usize = 256 << 10;
+const QUEUED_BYTES_MAX: usize = 32 << 20;
+const QUEUED_MAX: usize = 256;
+
+/// A blob that stays readable even if its store removes it.
+pub struct PinnedBlob {
+    digest: Digest,
+    reader: BlobReader,
+    chunks: Vec<(Digest, u64)>,
+    pub bytes: u64,
+}
+
+impl PinnedBlob {
+    /// `None` if the store cannot read it.
+    pub fn open(store: &BlobStore, digest: Digest) -> Option<Self> {
+        let chunks = store.chunks_of(&digest);
+        let (reader, bytes) = store.contains(&digest).then(|| store.reader(&digest, 0).ok())??;
+        Some(Self { digest, reader, chunks, bytes })
+    }
+}
+
+/// A mirror that this process has claimed.
+pub struct Mirror {
+    pub(crate) objects: Location,
+    pub(crate) index: Index,
+    /// Why entries may be missing from the index, and those that were dropped for a missing object.
+    pub(crate) lost_page: Option<MirrorError>,
+    pub(crate) lost: Vec<Name>,
+    lease: Lease,
+    committed: State,
+    is_changed: bool,
+    /// The objects that are stored or queued, by digest.
+    known: BTreeMap<String, Piece>,
+    queue: Vec<(String, Vec<u8>)>,
+    garbage: BTreeSet<String>,
+    /// The full pieces of the records, and the rest.
+    records: (Vec<Piece>, Vec<u8>),
+}
+
+impl Mirror {
+    /// Claims a mirror. `accepts` says whether this writer's history continues the one with a mark.
+    ///
+    /// # Errors
+    /// It cannot be reached, has a live writer, or is not accepted.
+    pub fn claim(
+        location: &Location,
+        owner: Owner,
+        accepts: &dyn Fn(&str) -> bool,
+    ) -> Result<Self, MirrorError> {
+        let (lease, committed) = Lease::take(location, owner, accepts)?;
+        let objects = location.join(OBJECTS);
+        let (mut index, mut lost_page) = (Index::new(), None);
+        for page in &committed.pages {
+            match index::read_page(page, &objects) {
+                Err(error @ MirrorError::Corrupt(_)) => lost_page = Some(error),
+                entries => index.extend(entries?),
+            }
+        }
+        let is_earlier = |key: &String| {
+            let (digest, rest) = key.split_once('-')?;
+            Digest::from_hex(digest)?;
+            Some(rest.split('.').next()?.parse::<u64>().ok()? < lease.generation)
+        };
+        let lengths = objects.lengths()?;
+        let garbage = lengths.keys().filter(|it| is_earlier(it) == Some(true)).cloned().collect();
+        let is_lost = |_: &Name, entry: &mut Entry| {
+            entry.pieces.iter().any(|it| lengths.get(&it.key()) != Some(&it.1))
+        };
+        let lost = index.extract_if(.., is_lost).map(|(name, _)| name).collect();
+        let known =
+            index.values().flat_map(|it| &it.pieces).map(|it| (it.0.clone(), it.clone())).collect();
+        let (queue, records) = Default::default();
+        Ok(Self {
+            objects,
+            index,
+            lost_page,
+            lost,
+            lease,
+            committed,
+            is_changed: true,
+            known,
+            queue,
+            garbage,
+            records,
+        })
+    }
+
+    /// Notes the members of the writer's cluster, for new nodes to find.
+    ///
+    /// # Errors
+    /// The lease is lost, and the mirror must be claimed again.
+    pub fn check_lease(&self, members: Vec<String>) -> Result<(), MirrorError> {
+        self.lease.check(members)
+    }
+
+    /// Whether the store still lists all objects with their lengths. If not, a new claim replaces them.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn is_whole(&mut self) -> Result<bool, MirrorError> {
+        self.upload()?;
+        let lengths = self.objects.lengths()?;
+        Ok(self.known.values().all(|it| lengths.get(&it.key()) == Some(&it.1)))
+    }
+
+    /// The last commit.
+    pub fn state(&self) -> &State {
+        &self.committed
+    }
+
+    fn enqueue(&mut self, bytes: Vec<u8>) -> Piece {
+        let digest = Digest::of(&bytes).to_string();
+        let new = Piece(digest.clone(), bytes.len() as u64, self.lease.generation);
+        let queue = || {
+            self.queue.push((new.key(), bytes));
+            new
+        };
+        self.known.entry(digest).or_insert_with(queue).clone()
+    }
+
+    fn upload(&mut self) -> Result<(), MirrorError> {
+        in_parallel(&self.queue, |(key, bytes)| Ok(self.objects.put(key, bytes)?))?;
+        self.queue.clear();
+        Ok(())
+    }
+
+    fn add_piece(&mut self, bytes: Vec<u8>) -> Result<Piece, MirrorError> {
+        if self.queue.len() >= QUEUED_MAX
+            || self.queue.iter().map(|it| it.1.len()).sum::<usize>() >= QUEUED_BYTES_MAX
+        {
+            self.upload()?;
+        }
+        Ok(self.enqueue(bytes))
+    }
+
+    fn set(&mut self, name: Name, entry: Entry) {
+        self.is_changed |= self.index.get(&name) != Some(&entry);
+        self.index.insert(name, entry);
+    }
+
+    /// Appends to the records of this writer, or with `restarts` replaces them. Its first commit
+    /// replaces those of earlier writers.
+    pub fn add_records<'a>(&mut self, records: impl Iterator<Item = &'a [u8]>, restarts: bool) {
+        let (mut full, mut rest) =
+            if restarts { Default::default() } else { std::mem::take(&mut self.records) };
+        for record in records {
+            rest.extend((record.len() as u32).to_le_bytes());
+            rest.extend(record);
+            if rest.len() >= GROWING_PIECE_BYTES {
+                full.push(self.enqueue(std::mem::take(&mut rest)));
+            }
+            self.is_changed = true;
+        }
+        self.records = (full, rest);
+    }
+
+    pub fn has_blob(&self, digest: Digest) -> bool {
+        self.index.contains_key(&Name::Blob(digest.to_string()))
+    }
+
+    /// Adds a blob, without the chunks that the mirror has.
+    ///
+    /// # Errors
+    /// [`MirrorError::Blob`] if it is corrupt, or the store's error.
+    pub fn add_blob(
+        &mut self,
+        PinnedBlob { digest, mut reader, chunks, bytes }: PinnedBlob,
+    ) -> Result<(), MirrorError> {
+        let mut entry = Entry { pieces: Vec::new(), is_chunked: !chunks.is_empty() };
+        let mut read = |length: u64| {
+            let mut piece = vec![0; length as usize];
+            let unreadable =
+                |source| BlobError::Storage { path: digest.to_string().into(), source };
+            reader.read_exact(&mut piece).map(|()| piece).map_err(unreadable)
+        };
+        let check = |expected, found| {
+            if expected == found {
+                Ok(())
+            } else {
+                Err(BlobError::Mismatch { expected, found, bytes })
+            }
+        };
+        for (chunk, length) in chunks {
+            let content = read(length)?;
+            let piece = self
+                .known
+                .get(&chunk.to_string())
+                .cloned()
+                .map_or_else(|| self.add_piece(content), Ok)?;
+            check(chunk, piece.digest()?)?;
+            entry.pieces.push(piece);
+        }
+        if !entry.is_chunked {
+            let mut hasher = blake3::Hasher::new();
+            for start in (0..bytes).step_by(BLOB_PIECE_BYTES as usize) {
+                let piece = read(BLOB_PIECE_BYTES.min(bytes - start))?;
+                hasher.update(&piece);
+                entry.pieces.push(self.add_piece(piece)?);
+            }
+            check(digest, Digest(*hasher.finalize().as_bytes()))?;
+        }
+        self.set(Name::Blob(digest.to_string()), entry);
+        Ok(())
+    }
+
+    pub fn file_length(&self, path: &str) -> Option<u64> {
+        Some(self.index.get(&Name::File(path.to_owned()))?.pieces.iter().map(|piece| piece.1).sum())
+    }
+
+    /// Adds or replaces a file.
+    ///
+    /// # Errors
+    /// It cannot be read, or the store fails.
+    pub fn add_file(&mut self, path: &str, mut content: impl Read) -> Result<(), MirrorError> {
+        let mut entry = Entry::default();
+        loop {
+            let mut piece = Vec::new();
+            if io::copy(&mut content.by_ref().take(GROWING_PIECE_BYTES as u64), &mut piece)? == 0 {
+                self.set(Name::File(path.to_owned()), entry);
+                return Ok(());
+            }
+            entry.pieces.push(self.add_piece(piece)?);
+        }
+    }
+
+    /// Drops all other blobs and files.
+    pub fn retain(
+        &mut self,
+        keeps_blob: impl Fn(Digest) -> bool,
+        keeps_file: impl Fn(&str) -> bool,
+    ) {
+        let count = self.index.len();
+        self.index.retain(|name, _| match name {
+            Name::Records => true,
+            Name::Blob(digest) => Digest::from_hex(digest).is_some_and(&keeps_blob),
+            Name::File(path) => keeps_file(path),
+        });
+        self.is_changed |= self.index.len() != count;
+    }
+
+    /// Makes all changes count at once, and then deletes the objects that are no longer needed.
+    ///
+    /// # Errors
+    /// The store fails, or has another writer by now.
+    pub fn commit(&mut self, mark: &str) -> Result<(), MirrorError> {
+        if !self.is_changed && self.committed.mark == mark {
+            return Ok(());
+        }
+        // An unreachable store must not make the queue grow with each attempt.
+        self.upload()?;
+        let (mut pieces, rest) = self.records.clone();
+        pieces.push(self.enqueue(rest));
+        self.set(Name::Records, Entry { pieces, is_chunked: false });
+        let pages = index::pages(&self.index).into_iter().map(|page| self.enqueue(page)).collect();
+        self.upload()?;
+        let state = State { mark: mark.to_owned(), at: now_millis(), pages };
+        self.lease.commit(state.clone())?;
+        self.committed = state;
+        let used = self.index.values().flat_map(|it| &it.pieces).chain(&self.committed.pages);
+        let used: BTreeSet<String> = used.map(Piece::key).collect();
+        self.garbage.extend(
+            self.known.extract_if(.., |_, it| !used.contains(&it.key())).map(|(_, it)| it.key()),
+        );
+        in_parallel(&self.garbage.difference(&used).collect::<Vec<_>>(), |key| {
+            Ok(self.objects.delete(key)?)
+        })?;
+        (self.garbage, self.is_changed) = (BTreeSet::new(), false);
+        Ok(())
+    }
+
+    /// Lets the next writer start at once.
+    pub fn release(self) {
+        self.lease.release();
+    }
+}
