@@ -430,6 +430,10 @@ class Page(unittest.TestCase):
         page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
         width = page.evaluate("document.documentElement.scrollWidth")
         self.assertLessEqual(width, 400, "the page is as wide as a telephone")
+        page.wait_for_selector("#stale", state="hidden")
+        os.kill(next(node for node in nodes if node is not leader)["pid"], signal.SIGKILL)
+        page.click("text=Studies")
+        page.wait_for_selector("#stale")
 
     def begin_nodes(self, count, *flags):
         """Nodes with pages, by the addresses of these."""

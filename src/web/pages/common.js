@@ -194,7 +194,23 @@ function navigation() {
       cluster === "yes" ? link("/cluster", "Cluster") : null,
       user ? make("span", { textContent: `${user} (${rights})` }) : null,
       user ? logOut() : null),
+    make("p", { id: "stale", role: "alert", hidden: true }),
     make("p", { id: "trouble", role: "alert", hidden: true }));
+  if (cluster === "yes") watchQuorum();
+}
+
+// A node without a leader or a quorum still answers, from its own records.
+async function watchQuorum() {
+  const nodes = document.hidden ? null : await ask("/nodes").catch(() => null);
+  if (nodes) {
+    const voters = nodes.filter(node => ["leader", "voter"].includes(node.role));
+    const up = voters.filter(node => node.state !== "left");
+    Object.assign(document.getElementById("stale"), {
+      hidden: up.some(node => node.role === "leader") && 2 * up.length > voters.length,
+      textContent: "The cluster has no leader or no quorum, so this page may be out of date, and its studies make no progress.",
+    });
+  }
+  setTimeout(watchQuorum, 3000);
 }
 
 // A table that is sorted by a click on a head. A column has a head, a text or an element, and what to sort by.
