@@ -122,7 +122,7 @@ impl Assembly {
         journal: &Journal,
         on_error: impl FnOnce(HistoryError) + Send + 'static,
     ) -> History {
-        let history = History::follow(journal.clone(), on_error);
+        let history = History::start(journal.clone(), self.args.cluster.is_some(), on_error);
         let applied = *journal.applied().borrow();
         // A failure goes to `on_error`.
         history.wait_for(applied).await;

@@ -31,6 +31,10 @@ pub(crate) mod keys {
     pub(crate) const ARCHIVE: &str = "archive";
     /// With how many voters it would bootstrap a cluster.
     pub(crate) const VOTERS: &str = "voters";
+    /// The comma-separated ids of the voters, from the leader.
+    pub(crate) const VOTING: &str = "voting";
+    /// Present if it has `cluster.mirror`.
+    pub(crate) const MIRROR: &str = "mirror";
     pub(crate) const PID: &str = "pid";
     pub(crate) const SLOTS: &str = "slots";
     pub(crate) const VERSION: &str = "version";
@@ -66,7 +70,7 @@ const REMEMBERED: Duration = Duration::from_secs(600);
 /// A node in the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DirectoryEntry {
-    pub(crate) member: Member,
+    pub(crate) member: Arc<Member>,
     /// Its liveness according to this node's gossip.
     pub(crate) liveness: NodeLiveness,
     /// When its liveness last changed.
@@ -89,17 +93,31 @@ impl DirectoryEntry {
         self.number(keys::ID).map(NodeId)
     }
 
+    pub(crate) fn ids(&self, key: &str) -> BTreeSet<NodeId> {
+        let listed = self.value(key).unwrap_or_default().split(',');
+        listed.filter_map(|id| id.parse().ok()).map(NodeId).collect()
+    }
+
+    /// Whether it has a journal, and so may come to lead.
+    pub(crate) fn has_journal(&self) -> bool {
+        self.value(keys::STORED).is_some()
+    }
+
+    pub(crate) fn votes(&self) -> bool {
+        matches!(self.value(keys::ROLE), Some("leader" | "voter"))
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.value(keys::STANDING) == Some("draining")
+    }
+
     /// What it gossips about its links.
     fn link_report(&self) -> LinkReport {
-        let ids = |key| {
-            let listed = self.value(key).unwrap_or_default().split(',');
-            listed.filter_map(|id| id.parse().ok()).map(NodeId).collect()
-        };
         LinkReport {
             name: self.member.name.clone(),
             address: self.member.address.clone(),
-            no_tcp_to: ids(keys::NO_TCP_TO),
-            no_udp_from: ids(keys::NO_UDP_FROM),
+            no_tcp_to: self.ids(keys::NO_TCP_TO),
+            no_udp_from: self.ids(keys::NO_UDP_FROM),
         }
     }
 
@@ -120,8 +138,7 @@ impl DirectoryEntry {
 
     /// Whether it is a non-voter that left so long ago that it is no longer expected back.
     fn is_forgotten(&self) -> bool {
-        let votes = matches!(self.value(keys::ROLE), Some("leader" | "voter"));
-        self.liveness == NodeLiveness::Left && !votes && self.since.elapsed() >= REMEMBERED
+        self.liveness == NodeLiveness::Left && !self.votes() && self.since.elapsed() >= REMEMBERED
     }
 
     pub(crate) fn incarnation(&self) -> Incarnation {
@@ -208,7 +225,7 @@ impl Directory {
                 };
                 if known.is_none_or(is_superseded) {
                     self.mark_alive(known, member);
-                    let member = member.clone();
+                    let member = Arc::new(member.clone());
                     let since = Instant::now();
                     let entry = DirectoryEntry { member, liveness: NodeLiveness::Alive, since };
                     entries.insert(entry.member.name.clone(), entry);
@@ -218,7 +235,7 @@ impl Directory {
             MembershipChange::Updated(member) => {
                 let known = entries.get_mut(&member.name);
                 if let Some(known) = known.filter(|known| known.member.boot == member.boot) {
-                    known.member = member.clone();
+                    known.member = Arc::new(member.clone());
                 }
             }
             MembershipChange::Suspected { name, boot } => {
@@ -264,8 +281,36 @@ impl Directory {
 
     /// All known nodes of this cluster, ordered by name.
     pub(crate) fn all(&self) -> Vec<DirectoryEntry> {
+        self.matching(|_| true)
+    }
+
+    pub(crate) fn alive(&self) -> Vec<DirectoryEntry> {
+        self.matching(|entry| entry.liveness == NodeLiveness::Alive)
+    }
+
+    /// Whether all live nodes are draining.
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.alive().iter().all(DirectoryEntry::is_draining)
+    }
+
+    /// Corrects the last gossip of the nodes that have left, and that the leader has replaced as voters.
+    pub(crate) fn demote_replaced_voters(&self) {
+        let voters = self.leader().map(|it| it.ids(keys::VOTING)).unwrap_or_default();
+        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        for entry in
+            entries.values_mut().filter(|it| it.liveness == NodeLiveness::Left && it.votes())
+        {
+            if !voters.is_empty() && entry.id().is_some_and(|id| !voters.contains(&id)) {
+                Arc::make_mut(&mut entry.member).values.remove(keys::ROLE);
+            }
+        }
+    }
+
+    fn matching(&self, is_wanted: impl Fn(&DirectoryEntry) -> bool) -> Vec<DirectoryEntry> {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
-        let known = entries.values().filter(|entry| !entry.is_forgotten() && self.is_ours(entry));
+        let known = entries
+            .values()
+            .filter(|entry| is_wanted(entry) && !entry.is_forgotten() && self.is_ours(entry));
         known.cloned().collect()
     }
 
@@ -283,7 +328,7 @@ impl Directory {
             let announced = protocols_of(&entry.member);
             let newest = announced.map_or(Protocols::SUPPORTED.oldest, |range| range.newest);
             if newest < Protocols::SUPPORTED.newest {
-                outdated.insert(entry.member.name, newest);
+                outdated.insert(entry.member.name.clone(), newest);
             }
         }
         outdated
@@ -310,8 +355,7 @@ impl Directory {
 
     /// The node with this id. If several claim it, prefers a live one, then the newest.
     pub(crate) fn by_id(&self, id: NodeId) -> Option<DirectoryEntry> {
-        let mut claiming: Vec<DirectoryEntry> = self.all();
-        claiming.retain(|entry| entry.id() == Some(id));
+        let mut claiming = self.matching(|entry| entry.id() == Some(id));
         claiming.sort_by_key(|entry| (entry.liveness, Reverse(entry.member.boot)));
         claiming.into_iter().next()
     }
@@ -361,10 +405,10 @@ impl Directory {
 
     /// The node that claims leadership in the highest term.
     pub(crate) fn leader(&self) -> Option<DirectoryEntry> {
-        let leading = self.all().into_iter().filter(|entry| {
+        let leading = self.matching(|entry| {
             entry.liveness != NodeLiveness::Left && entry.value(keys::ROLE) == Some("leader")
         });
-        leading.max_by_key(|entry| entry.number::<u64>(keys::TERM))
+        leading.into_iter().max_by_key(|entry| entry.number::<u64>(keys::TERM))
     }
 }
 
@@ -375,7 +419,7 @@ fn addresses_by_liveness(mut entries: Vec<DirectoryEntry>) -> Vec<String> {
         NodeLiveness::Suspected => 1,
         NodeLiveness::Left => 2,
     });
-    entries.into_iter().map(|entry| entry.member.address).collect()
+    entries.into_iter().map(|entry| entry.member.address.clone()).collect()
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
 //! The cluster's state, replayed from this node's journal, whichever node is the leader. A voter
 //! serves queries from it, and a new leader starts from it.
 
+mod unloading;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use thiserror::Error;
 use tokio::sync::watch;
 use wallaby_core::cluster::{Catalog, CatalogError, ClusterRecord, StudyId, Superseded};
-use wallaby_core::ids::{Seq, Term};
+use wallaby_core::ids::{Seq, Term, Timestamp};
 use wallaby_core::record::{DecodeError, JournalEntry};
 use wallaby_journal::{Changes, Journal, JournalError, Obsolete, Record};
 
@@ -52,8 +54,10 @@ struct Contents {
     superseded: Superseded,
     /// The sequence number after the last applied record.
     next: u64,
-    /// The records of each study, encoded.
+    newest: Timestamp,
+    /// The records of each study, encoded. An unloaded study has only its first.
     entries: BTreeMap<StudyId, Vec<Arc<[u8]>>>,
+    uses: BTreeMap<StudyId, unloading::Use>,
 }
 
 /// A shared handle to the replayed state.
@@ -68,11 +72,20 @@ impl History {
     /// Starts a task that follows the journal until it is closed or cannot be replayed. An error is
     /// passed to `on_error`.
     pub fn follow(journal: Journal, on_error: impl FnOnce(HistoryError) + Send + 'static) -> Self {
+        Self::start(journal, false, on_error)
+    }
+
+    /// If it `unloads` ended studies, their details must be [loaded](Self::load) before they are read.
+    pub(crate) fn start(
+        journal: Journal,
+        unloads: bool,
+        on_error: impl FnOnce(HistoryError) + Send + 'static,
+    ) -> Self {
         let (progress, applied) = watch::channel(0);
         let contents = Arc::new(RwLock::new(Contents::default()));
         let history = Self { contents: Arc::clone(&contents), applied };
         tokio::spawn(async move {
-            if let Err(error) = follow_journal(&journal, &contents, &progress).await {
+            if let Err(error) = follow_journal(&journal, &contents, &progress, unloads).await {
                 tracing::error!(%error, "cannot replay the journal");
                 on_error(error);
             }
@@ -94,6 +107,12 @@ impl History {
     /// Reads the catalog.
     pub fn read<T>(&self, query: impl FnOnce(&Catalog) -> T) -> T {
         query(&self.contents.read().unwrap_or_else(PoisonError::into_inner).catalog)
+    }
+
+    /// Reads the catalog, the sequence number after its last record, and the time of a study's last one.
+    pub(crate) fn read_at<T>(&self, query: impl FnOnce(&Catalog, Seq, Timestamp) -> T) -> T {
+        let contents = self.contents.read().unwrap_or_else(PoisonError::into_inner);
+        query(&contents.catalog, Seq(contents.next), contents.newest)
     }
 
     /// Compacts the journal: removes obsolete records, if there are enough of them and this node is
@@ -137,9 +156,13 @@ impl Contents {
         self.next = seq.0 + 1;
         match record {
             ClusterRecord::Study { study, entry } => {
+                self.newest = entry.at;
+                self.note_record(study, seq);
                 self.entries.entry(study).or_default().push(entry.encode().into());
             }
-            ClusterRecord::Removed { study } => drop(self.entries.remove(&study)),
+            ClusterRecord::Removed { study } => {
+                drop((self.entries.remove(&study), self.uses.remove(&study)))
+            }
             _ => {}
         }
         Ok(())
@@ -177,11 +200,20 @@ async fn follow_journal(
     journal: &Journal,
     contents: &RwLock<Contents>,
     progress: &watch::Sender<u64>,
+    unloads: bool,
 ) -> Result<(), HistoryError> {
     let mut applied = journal.applied();
     let mut next = Seq(0);
+    let mut reviews = tokio::time::interval(unloading::UNUSED_FOR / 4);
     loop {
         let changes = journal.changes_since(next).await?;
+        if let Err(error) = unloading::load_changed(&changes, journal, contents).await {
+            // The study may have been deleted and compacted away meanwhile.
+            if journal.changes_since(next).await?.restart {
+                continue;
+            }
+            return Err(error);
+        }
         next = changes.next;
         // Replaying a whole journal is slow, and must not delay other tasks' heartbeats.
         tokio::task::block_in_place(|| apply_changes(&changes, contents))?;
@@ -189,8 +221,11 @@ async fn follow_journal(
         if *applied.borrow_and_update() > next.0 {
             continue;
         }
-        if applied.changed().await.is_err() {
-            return Ok(());
+        loop {
+            tokio::select! {
+                changed = applied.changed() => if changed.is_ok() { break } else { return Ok(()) },
+                _ = reviews.tick(), if unloads => unloading::unload_unused(contents),
+            }
         }
     }
 }

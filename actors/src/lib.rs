@@ -21,6 +21,7 @@ pub mod history;
 mod leader_task;
 mod logs;
 pub mod memory;
+pub mod mirror;
 pub mod node;
 pub mod origins;
 pub mod pieces;

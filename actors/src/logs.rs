@@ -5,11 +5,14 @@ mod shipper;
 
 pub(crate) use shipper::LogShipper;
 
+use crate::directory::{DirectoryEntry, keys};
 use std::fmt;
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
+use std::time::UNIX_EPOCH;
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::{NodeId, TrialId};
@@ -52,6 +55,17 @@ pub(crate) struct LogId {
     pub(crate) origin: Option<LogOrigin>,
 }
 
+impl LogId {
+    /// The relative path of its copy on another node than `own`.
+    pub(crate) fn name_of_copy(&self, own: &LogOrigin) -> String {
+        let copy = Self { origin: self.origin.clone().or(Some(own.clone())), ..*self };
+        LogStore(PathBuf::new()).path_of(&copy).display().to_string()
+    }
+}
+
+/// Counts the appends to copies, and serialises them.
+static APPENDS: Mutex<u64> = Mutex::new(0);
+
 /// The logs of a cluster node, beside its blobs. All methods block.
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore(PathBuf);
@@ -65,7 +79,35 @@ impl LogStore {
         self.0.join(study.0.to_string())
     }
 
-    fn path_of(&self, log: &LogId) -> PathBuf {
+    pub(crate) fn folder(&self) -> &Path {
+        &self.0
+    }
+
+    /// Changes if logs are added or copies grow, and once a minute for a trial that was too short to be
+    /// seen. `None` while this node runs units or drains. It spares an idle node the scan of all logs.
+    pub(crate) fn version(&self, own: Option<DirectoryEntry>) -> Option<u64> {
+        own.filter(|it| it.value(keys::RUNNING) == Some("0") && !it.is_draining())?;
+        let modified = |study| self.folder_of(study).metadata().and_then(|it| it.modified()).ok();
+        let folders: Vec<_> = self.studies().into_iter().map(modified).collect();
+        let mut hasher = DefaultHasher::new();
+        (folders, *APPENDS.lock().ok()?, UNIX_EPOCH.elapsed().ok()?.as_secs() / 60)
+            .hash(&mut hasher);
+        Some(hasher.finish())
+    }
+
+    /// This node's own logs and the copies of the wanted origins, with their lengths.
+    pub(crate) fn all(&self, is_wanted: impl Fn(&LogOrigin) -> bool) -> Vec<(LogId, u64)> {
+        let mut logs = Vec::new();
+        for study in self.studies() {
+            logs.extend(self.list(study, None));
+            for origin in self.origins(study).iter().filter(|it| is_wanted(it)) {
+                logs.extend(self.list(study, Some(origin)));
+            }
+        }
+        logs.into_iter().filter_map(|log| self.length(&log).map(|length| (log, length))).collect()
+    }
+
+    pub(crate) fn path_of(&self, log: &LogId) -> PathBuf {
         let mut folder = self.folder_of(log.study);
         folder.extend(log.origin.iter().map(|origin| format!("{COPIES_PREFIX}{origin}")));
         file_of(&folder, log.trial)
@@ -107,8 +149,8 @@ impl LogStore {
     /// Appends to a copy if its length is `offset`, so a repeated request is harmless. Returns its
     /// length afterwards.
     pub(crate) fn append(&self, log: &LogId, offset: u64, bytes: &[u8]) -> io::Result<u64> {
-        static APPENDING: Mutex<()> = Mutex::new(());
-        let _appending = APPENDING.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut appends = APPENDS.lock().unwrap_or_else(PoisonError::into_inner);
+        *appends += 1;
         let path = self.path_of(log);
         fs::create_dir_all(path.with_file_name(""))?;
         let mut file = File::options().create(true).append(true).open(path)?;

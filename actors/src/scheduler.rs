@@ -62,6 +62,8 @@ pub(crate) struct SchedulerArgs {
 
 /// A scheduler's state.
 pub(crate) struct SchedulerState {
+    journal: Journal,
+    history: History,
     leader: Leader,
     log: DebugLog,
     clock: Clock,
@@ -116,12 +118,20 @@ impl Actor for Scheduler {
             (leader, catalog.node_name(node).unwrap_or_default().to_owned())
         });
         leader.find_origins_with(origins::find);
+        if directory
+            .by_id(node)
+            .is_some_and(|own| own.value(crate::directory::keys::MIRROR).is_some())
+        {
+            leader.await_last_units();
+        }
         if is_archive {
             leader.archive_on(node);
         }
         let log = DebugLog::scheduler(&name, term);
-        let appender = Appender::start(journal, directory.clone(), term, myself.clone());
+        let appender = Appender::start(journal.clone(), directory.clone(), term, myself.clone());
         let mut state = SchedulerState {
+            journal,
+            history,
             leader,
             log,
             clock,
@@ -171,11 +181,20 @@ impl Actor for Scheduler {
                 myself.stop(Some(error.to_string()));
                 return Ok(());
             }
-            SchedulerMsg::Request(request) => state.handle_request(request),
+            SchedulerMsg::Request(request) => {
+                if let Some(study) = request.study_to_change(state.leader.coordinator()) {
+                    state.history.load(study, &state.journal).await?;
+                    state.history.read(|catalog| state.leader.load_like(catalog));
+                }
+                state.handle_request(request);
+            }
             // A stale timer, superseded by an earlier wake-up.
             SchedulerMsg::Wake(at) if state.next_wake != Some(at) => return Ok(()),
             SchedulerMsg::Wake(_) => {
                 state.next_wake = None;
+                if state.deferred.is_empty() {
+                    state.history.read(|catalog| state.leader.load_like(catalog));
+                }
                 state.poll_nodes(now);
                 state.retry_unsent();
                 state.log.cluster_event(&ClusterEvent::Ticked);

@@ -332,7 +332,7 @@ fn code_of_node(error: &ClusterNodeError) -> Code {
     match error {
         ClusterNodeError::Journal(error) => code_of_journal(error),
         ClusterNodeError::Identity(_) => Code::RunFolder,
-        ClusterNodeError::InUse { .. } => Code::RunFolder,
+        ClusterNodeError::InUse { .. } | ClusterNodeError::Mirror(_) => Code::RunFolder,
         ClusterNodeError::Blobs(BlobError::Full { .. }) => Code::StorageFull,
         ClusterNodeError::Folder { source, .. } => code_of_io(source),
         ClusterNodeError::Port(_) => Code::Usage,

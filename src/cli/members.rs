@@ -22,7 +22,7 @@ Example:
   wallaby members remove node3
 
 The cluster needs a quorum: more than half of the voters. A voter that has been down for 10 \
-minutes (replace_after) is replaced by a live node; `remove` does so immediately."
+seconds (replace_after) is replaced by a live node; `remove` does so immediately."
 )]
 pub(super) struct MembersArgs {
     #[command(subcommand)]

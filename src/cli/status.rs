@@ -13,6 +13,7 @@ use crate::service::idle_slots;
 use clap::Args;
 use wallaby_actors::cluster::api_types::{RunningInfo, StudyInfo, StudyPhase, WantedPhase};
 use wallaby_core::ids::Timestamp;
+use wallaby_data::diagnostic::counted;
 use wallaby_train::Registry;
 
 /// Show the status of a cluster's studies, or of one
@@ -57,6 +58,17 @@ pub(super) fn status(args: &StatusArgs, registry: &Registry) -> CommandResult {
     if !args.json {
         // Ignore errors: the nodes are needed only for advice.
         let nodes = service.nodes().unwrap_or_default();
+        for study in studies.iter().filter(|study| !study.idle_reasons.is_empty()) {
+            let slots = counted(study.idle_slots.into(), "slot", "slots");
+            show(&format!(
+                "{} leaves {slots} idle: {}\n",
+                study.name,
+                study.idle_reasons.join("; ")
+            ));
+        }
+        if let Some(mirror) = studies.first().and_then(|study| study.mirror.as_ref()) {
+            show(&format!("{mirror}\n"));
+        }
         show(&problem_lines(&nodes));
         if let Some(warning) = service.quorum_warning() {
             show(&format!("{warning}\n"));

@@ -6,6 +6,7 @@
 
 mod access;
 mod backup;
+mod members;
 mod nodes;
 mod pin;
 mod round;
@@ -17,6 +18,7 @@ use access::Access;
 pub(crate) use access::BODY_BYTES_MAX;
 use bytes::Bytes;
 use http::{Method, StatusCode};
+pub(crate) use members::remembered_members;
 use pin::ClusterPin;
 pub(crate) use pin::forget_cluster;
 use round::Round;
@@ -264,11 +266,35 @@ impl Client {
     /// Tries each node once. If none has a leader, they may all be cut off from the other voters, so
     /// those are tried too, seeds or not.
     async fn try_cluster(&self, call: &ApiRequest<'_>) -> Result<Round, ClusterError> {
-        let round = self.try_each_node(call).await?;
+        let round = match self.try_each_node(call).await {
+            Err(error @ ClusterError::NoAnswer { .. }) if call.status_command.is_none() => {
+                self.try_remembered(call).await.ok_or(error)??
+            }
+            round => round?,
+        };
         if matches!(round, Round::Stale(..) | Round::Leaderless(_)) && self.learn_voters().await {
             return self.try_each_node(call).await;
         }
         Ok(round)
+    }
+
+    /// Tries the members of earlier commands. `None` if none responds; by now, another cluster may have
+    /// their addresses.
+    async fn try_remembered(&self, call: &ApiRequest<'_>) -> Option<Result<Round, ClusterError>> {
+        let Access::Secret(_) = self.access else { return None };
+        let mut others = remembered_members(&self.config);
+        others.retain(|address| !self.addresses().contains(address));
+        let client = Self { addresses: Arc::new(Mutex::new(others)), ..self.clone() };
+        let round = Some(client.try_each_node(call).await)
+            .filter(|it| matches!(it, Ok(_) | Err(ClusterError::Refused { .. })))?;
+        let responder = client.addresses().first()?.clone();
+        self.addresses().insert(0, responder);
+        Some(round)
+    }
+
+    /// Changes when the cluster is recovered or restored, which may undo its newest records.
+    pub(crate) fn cluster_id(&self) -> Option<String> {
+        self.cluster_pin.id()
     }
 
     /// Asks the preferred node for the voters' addresses. Returns whether any of them is new.

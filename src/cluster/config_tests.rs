@@ -37,7 +37,7 @@ fn valid_file_resolves_paths_and_addresses() {
     let config = node(NODE, &ConfigOverrides::none()).unwrap();
     assert_eq!(config.cluster.secret_file, Path::new("etc/cluster.secret"));
     assert_eq!(config.cluster.seeds, ["127.0.0.1:7701", "127.0.0.1:7702"]);
-    assert_eq!((config.voters, config.replace_after), (3, Duration::from_secs(600)));
+    assert_eq!((config.voters, config.replace_after), (3, Duration::from_secs(10)));
     assert_eq!((config.replicas, config.slots, config.device), (2, Some(1), Some(DeviceKind::Cpu)));
     assert_eq!(config.data, Path::new("etc/data/node1"));
     assert_eq!(

@@ -54,7 +54,7 @@ impl Login {
         let text = serde_json::to_string_pretty(self).expect("texts are JSON");
         let mut private = AtomicFile::unique_in(folder).map_err(file_error)?;
         private.write_all(text.as_bytes()).map_err(file_error)?;
-        private.commit(file, Durability::Unsynced).map(drop).map_err(file_error)
+        private.commit(file, Durability::Synced).map(drop).map_err(file_error)
     }
 }
 

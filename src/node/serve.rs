@@ -138,6 +138,12 @@ async fn run(
             }
         },
     };
+    if config.mirror.is_some() {
+        tokio::select! {
+            state = node.flush_mirror(SAVE_HANDOVER_TIMEOUT) => print_status(&format!("{state}\n")),
+            () = signals.next() => {}
+        }
+    }
     if handed_over {
         print_status(&format!("{name} has handed over and leaves\n"));
     }
@@ -244,6 +250,8 @@ fn node_args(
             .transpose()?,
         advertise: config.advertise.clone(),
         seeds: config.cluster.seeds.clone(),
+        known_members: crate::cluster::client::remembered_members(&config.cluster),
+        mirror: config.mirror.clone(),
         voters: config.voters,
         replace_after: config.replace_after,
         replicas: config.replicas,

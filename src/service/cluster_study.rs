@@ -56,6 +56,7 @@ pub(super) fn with_snapshot(
     // A log of this very command would differ each time.
     inspection.with_snapshot(&[
         &client.config().secret_file,
+        &client.config().secret_file.with_extension("members"),
         Path::new("/dev/stdout"),
         Path::new("/dev/stderr"),
     ])

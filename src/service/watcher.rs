@@ -5,7 +5,7 @@ use crate::cluster::{Client, ClusterError, RemoteStudy, StaleReads};
 use crate::error::Error;
 use crate::report::progress::{ProgressReporter, SlotActivity};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use wallaby_core::record::JournalEntry;
 use wallaby_core::study::{Phase, Study};
 
@@ -65,8 +65,22 @@ impl StudyWatcher {
     ) -> Result<(), Error> {
         let outage = |error: &ClusterError| warn(&format!("{error}\ntrying again"));
         let mut reported = Vec::new();
+        let mut listed_at = Instant::now();
+        let mut cluster = self.client.cluster_id();
         while !is_done(&self.remote.study.phase) {
-            let entries = self.remote.poll(POLL_TIMEOUT, outage).await?;
+            let entries = self.remote.poll(POLL_TIMEOUT, outage).await;
+            if std::mem::replace(&mut cluster, self.client.cluster_id())
+                .is_some_and(|old| Some(old) != cluster)
+            {
+                warn("the cluster was restored, and may repeat its last units");
+                self.remote = RemoteStudy::read(Arc::clone(&self.client), &self.name).await?;
+                continue;
+            }
+            let entries = entries?;
+            // The nodes that it knows may all be replaced before the study ends.
+            if listed_at.elapsed() >= 2 * POLL_TIMEOUT && self.client.nodes().await.is_ok() {
+                listed_at = Instant::now();
+            }
             if entries.is_empty() {
                 reported = self.report_stall(reported, &warn).await;
             }

@@ -3,10 +3,11 @@
 
 use super::sink::DiagnosticSink;
 use super::synonyms;
-use super::tree::{NodeValue, TreeNode};
+use super::tree::{NodeValue, Origin, TreeNode};
 use crate::format::nearest;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
+use wallaby_mirror::Location;
 
 /// The longest value shown in a message, in characters.
 const SHOWN_CHARS_MAX: usize = 60;
@@ -73,6 +74,24 @@ impl<'a> Field<'a> {
                 None
             }
         }
+    }
+
+    /// A bucket or a folder. A path in the file starts at `folder`.
+    pub(crate) fn mirror(
+        &self,
+        folder: &std::path::Path,
+        report: &mut DiagnosticSink,
+    ) -> Option<Location> {
+        let is_from_file = matches!(self.node.origin, Origin::Line(..) | Origin::File);
+        let base = if is_from_file { folder } else { "".as_ref() };
+        let location = Location::parse(
+            self.text(Location::EXPECTED.trim_start_matches("expected "), report)?,
+            base,
+        );
+        if location.is_none() {
+            self.reject(Location::EXPECTED, report);
+        }
+        location
     }
 
     /// A path on this machine.

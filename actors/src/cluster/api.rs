@@ -11,6 +11,7 @@ mod labels;
 mod logs;
 mod members;
 pub(crate) mod metrics;
+mod mirror;
 mod nodes;
 pub mod operations;
 mod proxy;
@@ -24,7 +25,9 @@ mod users;
 pub(crate) use context::ApiContext;
 pub(crate) use shards::DataRoots;
 
-use super::api_types::{AFTER_HEADER, CLUSTER_HEADER, Hello, JournalEntries, Voter};
+use super::api_types::{
+    AFTER_HEADER, ANCESTORS_HEADER, CLUSTER_HEADER, Hello, JournalEntries, Voter,
+};
 use super::raft_transport::named_call;
 use crate::directory::{NodeLiveness, keys};
 use axum::Router;
@@ -110,9 +113,19 @@ async fn add_cluster_headers(
     mut response: Response,
 ) -> Response {
     let own_listing = context.directory().by_name(context.name());
-    let after = own_listing.and_then(|listing| listing.value(keys::AFTER).map(str::to_owned));
-    let cluster = context.directory().cluster().map(|cluster| cluster.to_string());
-    for (header, value) in [(CLUSTER_HEADER, cluster), (AFTER_HEADER, after)] {
+    let value =
+        |key| own_listing.as_ref().and_then(|listing| listing.value(key).map(str::to_owned));
+    // Clients pin the id, and a bootstrap may still be abandoned.
+    let cluster = context
+        .directory()
+        .cluster()
+        .filter(|_| value(keys::FOUNDED).as_deref() == Some(keys::YES));
+    let cluster = cluster.map(|cluster| cluster.to_string());
+    for (header, value) in [
+        (CLUSTER_HEADER, cluster),
+        (AFTER_HEADER, value(keys::AFTER)),
+        (ANCESTORS_HEADER, value(keys::ANCESTORS)),
+    ] {
         if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
             response.headers_mut().insert(header, value);
         }
@@ -159,7 +172,7 @@ async fn journal(
     let gossiped = listing.as_ref().and_then(|listing| listing.number(keys::STORED));
     let address = listing
         .filter(|listing| listing.liveness != NodeLiveness::Left)
-        .map(|listing| listing.member.address);
+        .map(|listing| listing.member.address.clone());
     let other = context.journal().filter(|_| node != context.id());
     let stored = other.and_then(|journal| journal.stored_by(node));
     Json(JournalEntries { entries: gossiped.max(stored), address })

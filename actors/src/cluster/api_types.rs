@@ -4,11 +4,13 @@
 //! Both sides ignore unknown fields, so that a newer version can add some.
 
 mod events;
+mod mirror;
 mod nodes;
 mod studies;
 mod submission;
 
 pub use events::EventInfo;
+pub use mirror::MirrorInfo;
 pub use nodes::{
     Hello, JournalEntries, MemberInfo, MembersInfo, NodeInfo, NodeState, Role, Voter, VotersBody,
 };
@@ -31,6 +33,9 @@ pub const PROTOCOL_HEADER: &str = wallaby_links::protocol::OLDEST_HEADER;
 
 /// The response header with the node's cluster id.
 pub const CLUSTER_HEADER: &str = "wallaby-cluster";
+
+/// The comma-separated ids of all clusters that this one replaces.
+pub const ANCESTORS_HEADER: &str = "wallaby-ancestors";
 
 /// The response header with the id of the cluster that this one replaces after a forced recovery.
 pub const AFTER_HEADER: &str = "wallaby-cluster-after";

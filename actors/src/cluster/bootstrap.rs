@@ -2,6 +2,7 @@
 //! [`Forming`] decide; this module feeds them gossip and executes their actions.
 
 use super::node::journal_manager::{JournalManager, lineages};
+use super::node::mirror_restore::{Restore, restore};
 use super::node::node_folder::SetAside;
 use super::node::{ClusterNodeError, new_incarnation_number};
 use crate::clock::Clock;
@@ -15,21 +16,23 @@ use wallaby_core::ids::NodeId;
 use wallaby_journal::Journal;
 
 /// How often gossip is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often the node logs what it is waiting for.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns once this node belongs to an established cluster. `heard_from_seeds` returns whether all seeds have
-/// responded.
+/// responded, and `objection` why this node must not bootstrap yet.
 pub(super) async fn join_or_bootstrap(
     keeper: &Arc<JournalManager>,
     heard_from_seeds: impl Fn() -> bool,
+    objection: impl Fn() -> Option<String>,
 ) -> Result<ClusterId, ClusterNodeError> {
     let me = keeper.folder.identity().node();
     let mut bootstrap = Bootstrap::new(me, keeper.voters);
     let mut clock = Clock::start();
     let mut forming = None;
+    let new_cluster = ClusterId(new_incarnation_number() ^ me.0.rotate_left(24));
     let mut logged_at = Instant::now();
     loop {
         if let Some(cluster) = keeper.established_cluster() {
@@ -60,11 +63,20 @@ pub(super) async fn join_or_bootstrap(
                     }
                     return Ok(cluster);
                 }
-                BootstrapAction::Found => {
-                    let cluster = ClusterId(new_incarnation_number() ^ me.0.rotate_left(24));
-                    keeper.open(cluster).await?.bootstrap(&[me]).await?;
-                    tracing::info!(%cluster, "bootstrapping a cluster");
-                }
+                BootstrapAction::Found if objection().is_some() => {}
+                BootstrapAction::Found => match restore(keeper, new_cluster).await? {
+                    Restore::Done => {}
+                    Restore::Later(why) => {
+                        tracing::warn!("waiting to start a cluster: {why}");
+                        tokio::time::sleep(LOG_INTERVAL / 2).await;
+                    }
+                    // Another founder may have recruited this node while it read the mirror.
+                    Restore::Nothing if keeper.directory.cluster().is_some() => {}
+                    Restore::Nothing => {
+                        keeper.open(new_cluster).await?.bootstrap(&[me]).await?;
+                        tracing::info!(cluster = %new_cluster, "bootstrapping a cluster");
+                    }
+                },
                 BootstrapAction::Wait if bootstrap.backs() != backed => {
                     let backs = bootstrap.backs().map_or(String::new(), |node| node.0.to_string());
                     keeper.gossip.set(keys::BACKS, backs);
@@ -74,7 +86,7 @@ pub(super) async fn join_or_bootstrap(
         }
         if logged_at.elapsed() >= LOG_INTERVAL {
             logged_at = Instant::now();
-            log_progress(keeper, others.len() + 1);
+            log_progress(keeper, others.len() + 1, objection());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -137,7 +149,7 @@ async fn apply(
     )))
 }
 
-fn log_progress(keeper: &JournalManager, there: usize) {
+fn log_progress(keeper: &JournalManager, there: usize, objection: Option<String>) {
     let expected = keeper.voters;
     if let Some(others) = voter_count_mismatches(&keeper.directory, expected) {
         tracing::warn!(
@@ -151,6 +163,8 @@ fn log_progress(keeper: &JournalManager, there: usize) {
             "waiting for other nodes: a new cluster starts once all its voters are up \
                  (--voters)"
         );
+    } else if let Some(objection) = objection.filter(|_| keeper.journal().is_none()) {
+        tracing::warn!("{objection}");
     } else {
         tracing::warn!(there, expected, "waiting for the cluster to bootstrap");
     }

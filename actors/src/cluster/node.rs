@@ -4,9 +4,12 @@ pub mod forced_recovery;
 mod gossip_service;
 mod inbox;
 pub(super) mod journal_manager;
+mod known_members;
 mod link_monitor;
 mod links;
 mod locked_folder;
+pub(super) mod mirror_restore;
+mod mirroring;
 pub(super) mod node_folder;
 mod rejoining;
 mod seeds;
@@ -75,6 +78,10 @@ pub struct ClusterNodeArgs {
     pub advertise: String,
     /// The seed nodes, as `host:port`.
     pub seeds: Vec<String>,
+    /// Where else members may be.
+    pub known_members: Vec<String>,
+    /// Where the leader keeps a copy of all studies.
+    pub mirror: Option<wallaby_mirror::Location>,
     /// The number of voters, if this node takes part in bootstrapping a cluster.
     pub voters: u32,
     /// A voter that has been offline this long is replaced.
@@ -136,6 +143,9 @@ pub enum ClusterNodeError {
     /// A seed rejects this node permanently.
     #[error("{0}")]
     Rejected(String),
+    /// The mirror has another writer, or cannot be restored.
+    #[error("{0}")]
+    Mirror(String),
     /// Another live node has its name.
     #[error(
         "the name {name:?} is taken by the running node at {address}; choose another one (--name)"
@@ -222,7 +232,15 @@ impl ClusterNode {
             metrics::listen(address, links.api.clone()).await?;
         }
         let keeper = keeper(&args, &folder, &mut links, &fail);
-        let cluster = find_cluster(&keeper, &links).await?;
+        if let Some(location) = args.mirror.clone() {
+            tokio::spawn(mirror_restore::look_for_members(Arc::clone(&keeper), location));
+        }
+        let cluster = find_cluster(&keeper, &links, &args).await?;
+        tokio::spawn(known_members::keep(
+            folder.path().to_owned(),
+            links.directory.clone(),
+            links.gossip.publisher(),
+        ));
         keeper.folder.set_cluster(cluster, false)?;
         links.directory.set_cluster(cluster);
         links.gossip.set(keys::CLUSTER, cluster.to_string());
@@ -299,6 +317,15 @@ impl ClusterNode {
             ended = self.ended() => ended.is_ok(),
             () = api.wait_until_leaderless(LEADERLESS_TIMEOUT) => false,
             () = tokio::time::sleep(limit) => false,
+        }
+    }
+
+    /// Brings the cluster's mirror up to date within `limit`, and says how it stands.
+    pub async fn flush_mirror(&self, limit: Duration) -> String {
+        match tokio::time::timeout(limit, mirroring::flush(&self.api, limit)).await {
+            Ok(Ok(info)) => info.to_string(),
+            Ok(Err(why)) => format!("the mirror may be behind: {why}"),
+            Err(_) => format!("the mirror is still behind after {} s", limit.as_secs()),
         }
     }
 
@@ -395,6 +422,7 @@ fn keeper(
         lead: links.lead.subscribe(),
         voters: args.voters,
         replace_after: args.replace_after,
+        mirror: args.mirror.clone(),
         deaths: Mutex::new(deaths),
         fail: fail.clone(),
     })
@@ -404,6 +432,7 @@ fn keeper(
 async fn find_cluster(
     keeper: &Arc<JournalManager>,
     links: &Links,
+    args: &ClusterNodeArgs,
 ) -> Result<ClusterId, ClusterNodeError> {
     let me = keeper.folder.identity();
     if let Some(cluster) = me.cluster
@@ -414,7 +443,24 @@ async fn find_cluster(
     tokio::spawn(Arc::clone(keeper).accept_invitation());
     match me.cluster {
         Some(cluster) if !me.journal => Ok(cluster),
-        _ => bootstrap::join_or_bootstrap(keeper, || links.seeds.are_known(&links.directory)).await,
+        _ => {
+            // An only voter is started before the others, and they have no journal without it.
+            let is_first = args.voters == 1
+                && args.seeds.first() == Some(&args.advertise)
+                && args.known_members.is_empty();
+            let objection = || {
+                links
+                    .seeds
+                    .objection(args.seeds.len(), links.api.uptime(), &links.directory)
+                    .filter(|_| !is_first)
+            };
+            bootstrap::join_or_bootstrap(
+                keeper,
+                || links.seeds.are_known(&links.directory),
+                objection,
+            )
+            .await
+        }
     }
 }
 

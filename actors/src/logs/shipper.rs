@@ -1,5 +1,8 @@
-//! A cluster node's background task for logs: copies new output to one other node, hands over all
-//! logs before the node leaves, and removes what is left of deleted studies.
+//! A cluster node's background task for logs: keeps each on two nodes, hands over all before the
+//! node leaves, and removes what is left of deleted studies.
+//!
+//! A node copies its own logs, and its copies of those of nodes that are gone, to the leader. The
+//! leader copies them to one other node.
 
 use super::{LogId, LogOrigin, LogStore};
 use crate::cluster::operations::{self, Body, Request};
@@ -11,16 +14,20 @@ use ractor::ActorRef;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::block_in_place;
-use wallaby_core::cluster::StudyId;
+use wallaby_core::cluster::{Incarnation, StudyId};
 use wallaby_core::compat::Feature;
 use wallaby_core::ids::NodeId;
 use wallaby_links::peers::Peers;
 
 /// The interval between two passes, and so the most output that a crash leaves without a copy.
-const INTERVAL: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(2);
+const DELETION_INTERVAL: Duration = Duration::from_secs(5);
+
+/// For a longer log, the target is first asked how much it has.
+const UNASKED_BYTES_MAX: u64 = 16 << 10;
 
 /// The first attempts at a handover often fail because the other nodes are leaving too.
 const HANDOVER_RETRY: Duration = Duration::from_millis(250);
@@ -34,9 +41,11 @@ pub(crate) struct LogShipper {
     peers: Peers,
     executors: Executors,
     /// The node that has the copies.
-    target: Option<NodeId>,
+    target: Option<Incarnation>,
     /// The length of each copy there.
     shipped: BTreeMap<LogId, u64>,
+    /// The version of the logs and the live nodes when the target last had everything.
+    settled: Option<(u64, BTreeSet<NodeId>)>,
 }
 
 impl LogShipper {
@@ -49,18 +58,27 @@ impl LogShipper {
         supervisor: ActorRef<SupervisorMsg>,
     ) -> watch::Sender<bool> {
         let store = LogStore::beside(&executors.blobs);
-        let mut shipper =
-            Self { origin, store, peers, executors, target: None, shipped: BTreeMap::new() };
+        let mut shipper = Self {
+            origin,
+            store,
+            peers,
+            executors,
+            target: None,
+            shipped: BTreeMap::new(),
+            settled: None,
+        };
         let (sender, mut leaving) = watch::channel(false);
         tokio::spawn(async move {
             let mut interval = INTERVAL;
             let mut handovers = 0;
+            let mut asked_at = Instant::now();
             while !matches!(tokio::time::timeout(interval, leaving.changed()).await, Ok(Err(_))) {
                 let is_leaving = *leaving.borrow_and_update();
                 if is_leaving {
                     interval = HANDOVER_RETRY;
                     handovers += 1;
-                } else {
+                } else if asked_at.elapsed() + INTERVAL > DELETION_INTERVAL {
+                    asked_at = Instant::now();
                     shipper.remove_deleted_studies(&supervisor).await;
                 }
                 match shipper.ship_to_any(is_leaving).await {
@@ -76,7 +94,7 @@ impl LogShipper {
         sender
     }
 
-    /// Tries the current target first, then the leader, which is the archive if there is one.
+    /// Tries the leader first, which is the archive or writes the mirror, and then the current target.
     /// Succeeds if there is no candidate, as when the whole cluster shuts down.
     async fn ship_to_any(&mut self, with_copies: bool) -> Result<(), String> {
         let mut candidates = self.executors.directory.all();
@@ -87,9 +105,21 @@ impl LogShipper {
                 && protocols_of(&entry.member)
                     .is_some_and(|range| range.newest >= Feature::LogCopies.protocol())
         });
+        let leader = self.executors.directory.leader();
         candidates.sort_by_key(|entry| {
-            (entry.id() != self.target, entry.value(keys::ROLE) != Some("leader"))
+            (
+                entry.id() != leader.as_ref().and_then(DirectoryEntry::id),
+                Some(entry.incarnation()) != self.target,
+                !entry.votes(),
+            )
         });
+        let writes_mirror = |it: &DirectoryEntry| {
+            it.value(keys::MIRROR).is_some() && it.id() != Some(self.origin.node)
+        };
+        if let Some(leader) = leader.filter(|it| candidates.is_empty() && writes_mirror(it)) {
+            // It is leaving too, and may have gone.
+            let _ = self.ship_to(&leader, false).await;
+        }
         let mut outcome = Ok(());
         for candidate in candidates {
             outcome = self.ship_to(&candidate, with_copies).await;
@@ -101,14 +131,26 @@ impl LogShipper {
     }
 
     async fn ship_to(&mut self, target: &DirectoryEntry, with_copies: bool) -> Result<(), String> {
-        if std::mem::replace(&mut self.target, target.id()) != target.id() {
-            self.shipped.clear();
+        if self.target.replace(target.incarnation()) != self.target {
+            (self.shipped, self.settled) = Default::default();
         }
-        for (log, length) in block_in_place(|| self.logs(with_copies)) {
+        let directory = &self.executors.directory;
+        let alive: BTreeSet<NodeId> =
+            directory.alive().iter().filter_map(DirectoryEntry::id).collect();
+        let state =
+            self.store.version(directory.by_id(self.origin.node)).map(|it| (it, alive.clone()));
+        if !with_copies && state.is_some() && state == self.settled {
+            return Ok(());
+        }
+        for (log, length) in
+            block_in_place(|| self.store.all(|it| with_copies || !alive.contains(&it.node)))
+        {
             let mut shipped = self.shipped.get(&log).copied();
             while shipped.is_none_or(|shipped| shipped < length) {
                 let offset = shipped.unwrap_or(0);
+                let asks = shipped.is_none() && length > UNASKED_BYTES_MAX;
                 let bytes = match block_in_place(|| self.store.read(&log, offset)) {
+                    Ok(_) if asks => Vec::new(),
                     Ok(bytes) => bytes,
                     Err(error) if with_copies && error.kind() != ErrorKind::NotFound => {
                         return Err(format!("the log of {} of {}: {error}", log.trial, log.study));
@@ -127,20 +169,8 @@ impl LogShipper {
                 self.shipped.extend(shipped.map(|shipped| (log.clone(), shipped)));
             }
         }
+        self.settled = state;
         Ok(())
-    }
-
-    /// The logs to ship, with their lengths.
-    fn logs(&self, with_copies: bool) -> Vec<(LogId, u64)> {
-        let mut logs = Vec::new();
-        for study in self.store.studies() {
-            logs.extend(self.store.list(study, None));
-            for origin in if with_copies { self.store.origins(study) } else { Vec::new() } {
-                logs.extend(self.store.list(study, Some(&origin)));
-            }
-        }
-        let with_length = |log| self.store.length(&log).map(|length| (log, length));
-        logs.into_iter().filter_map(with_length).collect()
     }
 
     /// Asks the leader, so a node that was down at the deletion catches up too.

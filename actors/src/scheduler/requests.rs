@@ -30,6 +30,10 @@ pub(crate) type HeldBlob = (NodeId, Digest, Stamp);
 pub(crate) enum LeaderRequest {
     /// A request with its author, for the event log.
     By(Author, Box<LeaderRequest>),
+    /// For each study, the number of idle slots and why it does not use them.
+    IdleSlots(Reply<BTreeMap<StudyId, (u32, Vec<String>)>>),
+    /// The live nodes that have a blob.
+    Holders(Digest, Reply<Vec<NodeId>>),
     /// Plan the placement of blobs with these digests and sizes. They are reserved for an hour.
     Plan { blobs: Vec<(Digest, u64)>, reply: Reply<PlacementPlan> },
     /// Start a study whose data is on the nodes in `held`.
@@ -69,6 +73,21 @@ pub(crate) enum LeaderRequest {
 }
 
 impl LeaderRequest {
+    /// The study that it may reopen.
+    pub(super) fn study_to_change(
+        &self,
+        coordinator: &wallaby_core::cluster::Coordinator,
+    ) -> Option<StudyId> {
+        match self {
+            Self::By(_, request) => request.study_to_change(coordinator),
+            Self::Control { study, .. } => Some(*study),
+            Self::Submit { creation, .. } => {
+                Some(coordinator.study_by_name(&creation.spec.name)?.0)
+            }
+            _ => None,
+        }
+    }
+
     /// Whether the reply depends on which blobs the nodes hold.
     fn places_data(&self) -> bool {
         match self {
@@ -193,6 +212,15 @@ impl SchedulerState {
                     (id, ReplicaDeficit { copies: copies as u64, nodes: nodes as u64, intact })
                 });
                 let _ = reply.send(lacking.collect());
+            }
+            LeaderRequest::IdleSlots(reply) => {
+                let coordinator = self.leader.coordinator();
+                let _ = reply.send(
+                    coordinator.studies().map(|(id, _)| (id, coordinator.idle_slots(id))).collect(),
+                );
+            }
+            LeaderRequest::Holders(blob, reply) => {
+                drop(reply.send(self.leader.coordinator().holders(&blob)))
             }
             LeaderRequest::Causes(reply) => {
                 let coordinator = self.leader.coordinator();

@@ -71,6 +71,16 @@ impl Leader {
         leader
     }
 
+    /// See [`Coordinator::await_last_units`].
+    pub fn await_last_units(&mut self) {
+        self.coordinator.await_last_units();
+    }
+
+    /// See [`Coordinator::load_like`].
+    pub fn load_like(&mut self, catalog: &Catalog) {
+        self.coordinator.load_like(catalog);
+    }
+
     /// See [`Coordinator::archive_on`].
     pub fn archive_on(&mut self, node: NodeId) {
         self.coordinator.archive_on(node);

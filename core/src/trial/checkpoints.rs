@@ -81,6 +81,14 @@ impl Trial {
         self.earlier_epochs.iter().chain(&self.earlier_units)
     }
 
+    /// All checkpoints that it could continue from if they are still stored, newest first.
+    pub fn resume_points(&self) -> Vec<Checkpoint> {
+        let mut all: Vec<_> =
+            self.earlier_checkpoints().chain(&self.checkpoints).copied().collect();
+        all.sort_by_key(|checkpoint| std::cmp::Reverse(checkpoint.progress()));
+        all
+    }
+
     /// The checkpoints that are always kept: the newest two, and the one that this epoch started
     /// from.
     pub fn needed(&self) -> impl Iterator<Item = &Checkpoint> {

@@ -341,6 +341,20 @@ impl Journal {
             .await
     }
 
+    /// Like [`Journal::read`], for a range of sequence numbers.
+    ///
+    /// # Errors
+    /// As [`Journal::read`].
+    pub async fn read_range(
+        &self,
+        range: std::ops::Range<u64>,
+    ) -> Result<Vec<Record>, JournalError> {
+        blocking(&self.member.store, move |store| {
+            store.read(|view| reading::records_in(view, range))
+        })
+        .await
+    }
+
     /// Whether this member has stored any record, committed or not. If not, no append has been
     /// acknowledged with its help.
     ///

@@ -14,7 +14,7 @@ use wallaby_util::atomic_file::{self, Durability};
 use wallaby_util::private;
 
 /// The size of the storage layer's page cache.
-const CACHE_BYTES: usize = 32 << 20;
+const CACHE_BYTES: usize = 8 << 20;
 /// No repair is attempted if more than this is missing at the end of the file.
 const REPAIR_BYTES_MAX: u64 = 16 << 20;
 

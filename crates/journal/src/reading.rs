@@ -30,8 +30,15 @@ pub(super) fn changes_since(view: &ReadView<'_>, from: Seq) -> Result<Changes, J
 
 /// The applied records from `from` on.
 pub(super) fn records(view: &ReadView<'_>, from: Seq) -> Result<Vec<Record>, JournalError> {
+    records_in(view, from.0..u64::MAX)
+}
+
+pub(super) fn records_in(
+    view: &ReadView<'_>,
+    range: std::ops::Range<u64>,
+) -> Result<Vec<Record>, JournalError> {
     let mut records = Vec::new();
-    view.visit(&RECORDS, from.0.., |number, payload| {
+    view.visit(&RECORDS, range, |number, payload| {
         records.push((Seq(number), payload.to_vec()));
         Ok(())
     })?;

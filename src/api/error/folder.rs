@@ -61,6 +61,9 @@ pub enum FolderError {
         /// That process's pid.
         process: String,
     },
+    /// Its mirror has another writer, or cannot be restored.
+    #[error("run.mirror: {location}: {why}")]
+    Mirror { location: String, why: String },
     /// It belongs to another study.
     #[error("{path} holds another study ({found}): the study file, the seed or the data differs", path = path.display())]
     OtherStudy {

@@ -2,7 +2,9 @@
 
 use super::{Client, ClusterError, WRITE_TIMEOUT};
 use std::time::Duration;
-use wallaby_actors::cluster::api_types::{EventInfo, NodeInfo, ShardsRequest, ShardsResponse};
+use wallaby_actors::cluster::api_types::{
+    EventInfo, NodeInfo, NodeState, ShardsRequest, ShardsResponse,
+};
 use wallaby_actors::cluster::operations;
 use wallaby_actors::cluster::upgrade::upgrade_required;
 use wallaby_core::compat::Feature;
@@ -18,6 +20,14 @@ impl Client {
     pub(crate) async fn nodes(&self) -> Result<Vec<NodeInfo>, ClusterError> {
         let nodes = self.call(operations::list_nodes()).await?;
         self.add_addresses(nodes.iter().map(|node| node.api.as_str()));
+        let is_up = |address: &String| {
+            nodes.iter().any(|it| it.api == *address && it.state != NodeState::Left)
+        };
+        // The first one has just responded.
+        self.addresses()[1..].sort_by_key(|address| !is_up(address));
+        if let super::Access::Secret(_) = self.access {
+            super::members::remember(&self.config, &nodes);
+        }
         Ok(nodes)
     }
 

@@ -4,7 +4,7 @@
 use crate::cluster::ClusterError;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use wallaby_actors::cluster::api_types::{AFTER_HEADER, CLUSTER_HEADER};
+use wallaby_actors::cluster::api_types::{AFTER_HEADER, ANCESTORS_HEADER, CLUSTER_HEADER};
 use wallaby_links::peers::PeerResponse;
 
 /// The id of the cluster that a client expects.
@@ -31,6 +31,10 @@ impl ClusterPin {
         Self { file, cluster: Mutex::new(known.filter(|known| !known.is_empty())) }
     }
 
+    pub(super) fn id(&self) -> Option<String> {
+        self.cluster.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Checks that a response comes from the pinned cluster or its successor. The first response
     /// sets the pin.
     pub(super) fn check(&self, address: &str, response: &PeerResponse) -> Result<(), ClusterError> {
@@ -39,9 +43,13 @@ impl ClusterPin {
         // A node that has not joined a cluster sends no id.
         let Some(found) = header_value(CLUSTER_HEADER) else { return Ok(()) };
         let mut cluster = self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ancestors = [AFTER_HEADER, ANCESTORS_HEADER]
+            .into_iter()
+            .filter_map(header_value)
+            .flat_map(|it| it.split(','));
         match cluster.as_deref() {
             Some(expected) if expected == found => Ok(()),
-            Some(expected) if header_value(AFTER_HEADER) != Some(expected) => {
+            Some(expected) if !ancestors.any(|it| it == expected) => {
                 let address = address.to_owned();
                 let found = found.to_owned();
                 let expected = expected.to_owned();

@@ -17,7 +17,12 @@ pub(super) const SECTIONS: Sections = &[
             ("replicas", "Replicas of each partition; default: 2"),
             (
                 "replace_after",
-                "How long a voter may be down before another node replaces it; default: 10m",
+                "How long a voter may be down before another node replaces it; default: 10s",
+            ),
+            (
+                "mirror",
+                "An s3:// prefix or a shared folder that keeps a copy of all studies, from which new \
+                 nodes continue once all nodes are gone; default: none",
             ),
         ],
     ),

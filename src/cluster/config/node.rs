@@ -18,7 +18,7 @@ use wallaby_train::DeviceKind;
 
 const REPLICAS_MAX: u32 = 16;
 
-const DEFAULT_REPLACE_AFTER_SECONDS: u64 = 600;
+const DEFAULT_REPLACE_AFTER_SECONDS: u64 = 10;
 const SLOTS_MAX: u32 = 1024;
 const USER_MAX: u32 = i32::MAX as u32;
 
@@ -31,6 +31,7 @@ pub(crate) struct NodeConfig {
     pub(crate) voters: u32,
     /// How long a voter may be down before it is replaced.
     pub(crate) replace_after: Duration,
+    pub(crate) mirror: Option<wallaby_mirror::Location>,
     /// How many nodes hold each partition.
     pub(crate) replicas: u32,
     /// Its name.
@@ -119,6 +120,7 @@ impl NodeConfig {
             section.get("voters").and_then(|field| voters(&field, &cluster.seeds, &mut report));
         let replace_after = section.get("replace_after");
         let replace_after = replace_after.and_then(|field| duration(&field, &mut report));
+        let mirror = section.get("mirror").and_then(|field| field.mirror(folder, &mut report));
         let replicas = section.get("replicas");
         let replicas = replicas.and_then(|field| field.integer(1..=REPLICAS_MAX, &mut report));
         let section = Section::of(&root, "node", &mut report);
@@ -158,6 +160,7 @@ impl NodeConfig {
         let config = Self {
             cluster,
             voters: voters.unwrap_or(DEFAULT_VOTERS),
+            mirror,
             replace_after: Duration::from_secs(
                 replace_after.unwrap_or(DEFAULT_REPLACE_AFTER_SECONDS),
             ),

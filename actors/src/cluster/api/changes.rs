@@ -178,6 +178,7 @@ pub(super) async fn steer(
     };
     let key = idempotency.key()?;
     let id = study_named(&context, &name)?;
+    super::studies::load(&context, id).await?;
     let check = |study: &Study| match key {
         Some(key) if study.idempotency_keys.contains(&key) => None,
         _ => Some(study.check_steering(trial, &steering)),

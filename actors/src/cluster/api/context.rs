@@ -4,6 +4,7 @@ use super::rejection::ApiRejection;
 use super::shards::DataRoots;
 use crate::directory::{Directory, DirectoryEntry, NodeLiveness, keys};
 use crate::history::History;
+use crate::mirror::Mirroring;
 use crate::scheduler::LeaderRequest;
 use crate::scheduler_handle::{LeaderError, SchedulerHandle};
 use std::sync::{Arc, OnceLock};
@@ -37,6 +38,7 @@ struct Inner {
     blobs: Arc<BlobStore>,
     roots: DataRoots,
     voter: OnceLock<VoterState>,
+    mirror: watch::Sender<Option<Mirroring>>,
     /// The cluster whose leader has tried to replicate to this node, which has no journal yet.
     invited: watch::Sender<Option<ClusterId>>,
 }
@@ -68,6 +70,7 @@ impl ApiContext {
             roots,
             voter,
             invited,
+            mirror: watch::Sender::new(None),
         };
         Self(Arc::new(inner))
     }
@@ -91,6 +94,11 @@ impl ApiContext {
     /// Watches for a cluster that wants this node to store its journal.
     pub(crate) fn invitations(&self) -> watch::Receiver<Option<ClusterId>> {
         self.0.invited.subscribe()
+    }
+
+    /// The mirror, while this node writes it.
+    pub(crate) fn mirror(&self) -> &watch::Sender<Option<Mirroring>> {
+        &self.0.mirror
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -189,7 +197,7 @@ impl ApiContext {
 
     /// The name of a node, or its id if the name is unknown.
     pub(crate) fn name_of(&self, id: NodeId) -> String {
-        let gossiped = self.directory().by_id(id).map(|listing| listing.member.name);
+        let gossiped = self.directory().by_id(id).map(|listing| listing.member.name.clone());
         let recorded = || {
             let voter = self.voter()?;
             voter.history.read(|catalog| catalog.node_name(id).map(str::to_owned))
@@ -263,7 +271,7 @@ impl ApiContext {
     pub(crate) async fn wait_until_leaderless(&self, length: Duration) {
         let mut last_seen = Instant::now();
         while last_seen.elapsed() < length {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(length / 10).await;
             if self.has_leader() {
                 last_seen = Instant::now();
             }

@@ -6,7 +6,7 @@ use super::operations;
 use super::rejection::ApiRejection;
 use super::studies::{history, read_json, study_named};
 use crate::cluster::api_types::LogPart;
-use crate::directory::{NodeLiveness, keys};
+use crate::directory::NodeLiveness;
 use crate::logs::{LogId, LogOrigin, LogStore};
 use axum::extract::{Path, Query, State};
 use axum::http::{Method, StatusCode};
@@ -78,7 +78,7 @@ pub(super) async fn append(
     let log = log_id(study, trial, Some(&origin))?;
     // It may already have handed over its own copies.
     let own = context.directory().by_id(context.id());
-    if own.is_some_and(|own| own.value(keys::STANDING) == Some("draining")) {
+    if own.is_some_and(|own| own.is_draining()) && !context.directory().is_shutting_down() {
         return Err(ApiRejection::new(StatusCode::CONFLICT, "this node is draining"));
     }
     let length = block_in_place(|| LogStore::beside(&context.blobs()).append(&log, after, &bytes));
@@ -122,7 +122,9 @@ pub(super) async fn from_all_nodes(
     let offset_of = |node: &String| offsets.get(node).copied().unwrap_or_default();
     let read = |after| operations::read_node_log(study.0, trial).query("after", after);
     let mut requests = JoinSet::new();
-    for listing in context.directory().all() {
+    for listing in
+        context.directory().all().into_iter().filter(|it| it.liveness != NodeLiveness::Left)
+    {
         let context = context.clone();
         let after = offset_of(&listing.member.name);
         let (own, copies) = (read(after).path, operations::list_log_copies(study.0, trial).path);
@@ -142,7 +144,7 @@ pub(super) async fn from_all_nodes(
     for (listing, own, lengths) in requests.join_all().await {
         found.extend(listing.id().filter(|_| own.is_some()));
         parts.extend(own);
-        let address = listing.member.address;
+        let address = &listing.member.address;
         copies
             .extend(lengths.into_iter().map(|(origin, length)| (length, origin, address.clone())));
     }
@@ -159,6 +161,7 @@ pub(super) async fn from_all_nodes(
         }
     }
     if parts.is_empty() {
+        super::studies::load(&context, study).await?;
         require_reachable(&context, study, TrialId(trial))?;
     }
     parts.sort_by(|a, b| a.node.cmp(&b.node));

@@ -18,7 +18,7 @@ pub use request::{Body, Encoded, Request, RequestBody, ResponseBody};
 
 use super::binding::{Binding, Route, any_node, blob_store, leader, leader_or_voter};
 use super::{CREATION_BYTES_MAX, RAFT_BYTES_MAX};
-use super::{backup, changes, events, labels, logs, members, metrics, nodes, records};
+use super::{backup, changes, events, labels, logs, members, metrics, mirror, nodes, records};
 use super::{shards, studies, submission, users};
 use crate::cluster::api_types::*;
 use axum::Json;
@@ -302,6 +302,9 @@ operations! {
             => any_node(logs::append).body_limit(CREATION_BYTES_MAX);
         fn deleted_studies(; Json<Vec<u32>>) -> Json<Vec<u32>>
             = POST "/v1/deleted" => leader(logs::deleted_studies);
+    }
+    FlushMirror, None, "Brings the mirror up to date before a node leaves" {
+        fn flush_mirror() -> Json<MirrorInfo> = POST "/v1/mirror/flush" => any_node(mirror::flush);
     }
     RecordWebhook, None, "Records that a study's webhook was called" {
         fn record_webhook(name; Json<WebhookNotification>) -> ()

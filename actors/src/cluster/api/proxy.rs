@@ -104,7 +104,7 @@ async fn forward_to_leader(
         body.map_err(|error| ApiRejection::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))?;
     let none = || ApiRejection::no_leader("the cluster has no leader at the moment");
     let leader = context.leader_listing().filter(|leader| leader.id() != Some(context.id()));
-    let address = leader.ok_or_else(none)?.member.address;
+    let address = leader.ok_or_else(none)?.member.address.clone();
     let path_and_query = parts.uri.path_and_query().map_or("/", |whole| whole.as_str());
     let [user, from] = Caller::from_parts(&parts).headers();
     let headers = [(FORWARDED_HEADER, "1".to_owned()), user, from];
@@ -192,7 +192,7 @@ pub(super) async fn anywhere(
     {
         silent.retain(|entry| members.iter().any(|member| member.name == entry.member.name));
     }
-    let silent: Vec<String> = silent.into_iter().map(|entry| entry.member.name).collect();
+    let silent: Vec<String> = silent.into_iter().map(|entry| entry.member.name.clone()).collect();
     if let Some(first) = silent.first() {
         let error = format!(
             "{} may have it, and is unreachable; if {first} is gone for good, run `wallaby members \

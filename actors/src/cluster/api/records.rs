@@ -59,6 +59,7 @@ pub(super) async fn records(
     let deadline = tokio::time::Instant::now() + wait;
     let entries = loop {
         folded.borrow_and_update();
+        super::studies::load(&context, id).await?;
         let entries = history.entries(id, query.from, RECORDS_BYTES_MAX);
         let changed = tokio::time::timeout_at(deadline, folded.changed());
         if !entries.is_empty() || !matches!(changed.await, Ok(Ok(()))) {

@@ -2,7 +2,7 @@
 //! its own history.
 
 use super::super::api_types::{
-    BestInfo, CauseInfo, FailureGroup, RunningInfo, StudyInfo, StudyPhase, UnitInfo,
+    BestInfo, CauseInfo, FailureGroup, MirrorInfo, RunningInfo, StudyInfo, StudyPhase, UnitInfo,
 };
 use super::context::ApiContext;
 use super::rejection::ApiRejection;
@@ -52,6 +52,16 @@ pub(super) async fn show(
     Ok(Json(found.ok_or_else(|| unknown_study(&context, &name))?))
 }
 
+/// Loads the records and trials of a study that has ended a while ago.
+pub(super) async fn load(context: &ApiContext, study: StudyId) -> Result<(), ApiRejection> {
+    let Some(voter) = context.voter() else { return Ok(()) };
+    voter
+        .history
+        .load(study, &voter.journal)
+        .await
+        .map_err(|error| ApiRejection::no_leader(error.to_string()))
+}
+
 /// The error for an unknown study. Without a leader, this node's history may only be stale.
 pub(super) fn unknown_study(context: &ApiContext, name: &str) -> ApiRejection {
     if context.is_leader() {
@@ -71,6 +81,8 @@ struct LeaderState {
     slow: BTreeMap<StudyId, Vec<(String, f64)>>,
     /// The cause that stalls all studies, if there is no quorum.
     no_quorum: Option<StallCause>,
+    idle: BTreeMap<StudyId, (u32, Vec<String>)>,
+    mirror: Option<MirrorInfo>,
 }
 
 impl LeaderState {
@@ -81,6 +93,8 @@ impl LeaderState {
             missing_replicas: context.query(LeaderRequest::MissingReplicas).await.ok(),
             causes: context.query(LeaderRequest::Causes).await.unwrap_or_default(),
             slow: context.query(LeaderRequest::SlowNodes).await.unwrap_or_default(),
+            idle: context.query(LeaderRequest::IdleSlots).await.unwrap_or_default(),
+            mirror: super::mirror::info(context),
             no_quorum: no_quorum_cause(&context.voter_liveness()),
         }
     }
@@ -143,6 +157,7 @@ fn info(
     let (done, all) = study.progress_units();
     let lacking = leader_state.missing_replicas.as_ref().and_then(|lacking| lacking.get(&id));
     let failures = FailureGroup::all_of(study);
+    let (idle_slots, idle_reasons) = leader_state.idle.get(&id).cloned().unwrap_or_default();
     StudyInfo {
         id: u64::from(id.0),
         name: study.creation.spec.name.clone(),
@@ -166,6 +181,9 @@ fn info(
         data_lacking: lacking.map(|lacking| lacking.copies),
         nodes_lacking: lacking.map(|lacking| lacking.nodes),
         intact_copies: lacking.and_then(|lacking| lacking.intact),
+        idle_slots,
+        idle_reasons,
+        mirror: leader_state.mirror.clone(),
         done: done / all.max(1.0),
         seconds: study.active_millis as f64 / 1000.0,
         label: listed.label.clone(),

@@ -46,7 +46,7 @@ pub(super) async fn plan(
     let planned = context.query(|reply| LeaderRequest::Plan { blobs, reply }).await?;
     let holder = |id: &NodeId| {
         let listing = context.directory().by_id(*id)?;
-        Some(Holder { name: listing.member.name, api: listing.member.address })
+        Some(Holder { name: listing.member.name.clone(), api: listing.member.address.clone() })
     };
     let holders: Vec<Vec<Holder>> =
         planned.placement.iter().map(|nodes| nodes.iter().filter_map(holder).collect()).collect();

@@ -1,5 +1,6 @@
 //! The JSON types that describe and change the studies of a cluster.
 
+use super::MirrorInfo;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -95,6 +96,15 @@ pub struct StudyInfo {
     /// `None` without a leader, or if the leader is older than 0.4.
     #[serde(default)]
     pub intact_copies: Option<u64>,
+    /// The slots of the cluster that no study uses.
+    #[serde(default)]
+    pub idle_slots: u32,
+    /// Why this study does not use them.
+    #[serde(default)]
+    pub idle_reasons: Vec<String>,
+    /// The cluster's mirror, if it has one and a leader.
+    #[serde(default)]
+    pub mirror: Option<MirrorInfo>,
     /// How much of it is done, from 0 to 1.
     pub done: f64,
     /// For how long it has run, in seconds.

@@ -6,12 +6,14 @@ use super::super::sessions::{SessionChange, Sessions};
 use super::ClusterNodeError;
 use crate::cluster::operations;
 use crate::directory::protocols_of;
-use crate::directory::{Directory, keys};
+use crate::directory::{Directory, NodeLiveness, keys};
 use crate::executors::Executors;
 use crate::scheduler::SchedulerMsg;
 use crate::scheduler_handle::SchedulerHandle;
 use crate::supervisor::Activity;
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -41,6 +43,7 @@ pub(crate) struct GossipPublisher(mpsc::UnboundedSender<GossipCommand>);
 
 enum GossipCommand {
     Set(&'static str, String),
+    LookAt(Vec<SocketAddr>),
     Leave(oneshot::Sender<()>),
 }
 
@@ -49,6 +52,17 @@ impl GossipPublisher {
     pub(crate) fn set(&self, key: &'static str, value: String) {
         // Gossip ends only with the node.
         let _ = self.0.send(GossipCommand::Set(key, value));
+    }
+
+    /// Looks for members at these addresses, besides the seeds.
+    pub(crate) fn look_at(&self, addresses: Vec<String>) {
+        for address in addresses {
+            let commands = self.0.clone();
+            tokio::spawn(async move {
+                let resolved = tokio::net::lookup_host(address).await.into_iter().flatten();
+                let _ = commands.send(GossipCommand::LookAt(resolved.collect()));
+            });
+        }
     }
 
     /// Whether gossip has ended.
@@ -159,9 +173,15 @@ impl GossipService {
 
 /// Owns the gossip handle and executes commands on it.
 async fn run_commands(gossip: Gossip, mut commands: mpsc::UnboundedReceiver<GossipCommand>) {
+    let mut values = BTreeMap::new();
     while let Some(command) = commands.recv().await {
         match command {
-            GossipCommand::Set(key, value) => gossip.set(key, value),
+            GossipCommand::Set(key, value) => {
+                if values.insert(key, value.clone()).as_ref() != Some(&value) {
+                    gossip.set(key, value);
+                }
+            }
+            GossipCommand::LookAt(addresses) => gossip.look_at(addresses),
             GossipCommand::Leave(done) => {
                 gossip.leave().await;
                 let _ = done.send(());
@@ -193,7 +213,11 @@ async fn follow_membership(
             );
             continue;
         }
+        let had_journal = directory.by_name(&me.name).is_some_and(|own| own.has_journal());
         directory.apply(&change);
+        if let MembershipChange::Joined(member) | MembershipChange::Updated(member) = &change {
+            connect(&sessions, &directory, &me, member, had_journal);
+        }
         match &change {
             MembershipChange::Joined(member) => {
                 let incarnation = Incarnation::new(&member.name, member.boot);
@@ -202,7 +226,6 @@ async fn follow_membership(
                     if member.name != me.name.as_ref() && conflicts.has_same_id(member) {
                         tokio::spawn(conflicts.clone().resolve(member.clone()));
                     }
-                    sessions.connect(incarnation.to_string(), member.address.clone());
                 }
             }
             MembershipChange::Updated(_) | MembershipChange::Trusted { .. } => {}
@@ -218,6 +241,29 @@ async fn follow_membership(
             }
         }
         lead_watch.borrow().send(SchedulerMsg::NodesChanged);
+    }
+}
+
+/// Messages go only to and from the leader, so two nodes need a session only if one of them may lead.
+fn connect(
+    sessions: &Sessions,
+    directory: &Directory,
+    me: &Incarnation,
+    changed: &Member,
+    had_journal: bool,
+) {
+    let dial = |to: &Member| {
+        sessions.connect(Incarnation::new(&to.name, to.boot).to_string(), to.address.clone())
+    };
+    let may_lead = changed.values.contains_key(keys::STORED);
+    if changed.name != me.name.as_ref() {
+        if may_lead || had_journal {
+            dial(changed);
+        }
+    } else if may_lead && !had_journal {
+        let others =
+            directory.all_clusters().into_iter().filter(|it| it.liveness != NodeLiveness::Left);
+        others.for_each(|it| dial(&it.member));
     }
 }
 

@@ -21,7 +21,7 @@ use wallaby_journal::{Journal, JournalError};
 use wallaby_links::peers::Peers;
 
 /// How often a node that has just started checks for a recovered successor of its cluster.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The advice for a corrupt journal that may have the only copy of some records.
 const CORRUPT_ADVICE: &str = "the file was kept, because the other voters have no quorum without \
@@ -44,6 +44,7 @@ pub(in crate::cluster) struct JournalManager {
     pub(in crate::cluster) voters: u32,
     /// A voter that has been offline this long is replaced.
     pub(in crate::cluster) replace_after: Duration,
+    pub(in crate::cluster) mirror: Option<wallaby_mirror::Location>,
     /// Nodes whose processes have exited. Taken when the journal is opened.
     pub(in crate::cluster) deaths: Mutex<Option<mpsc::Receiver<Death>>>,
     pub(in crate::cluster) fail: mpsc::Sender<ClusterNodeError>,
@@ -147,6 +148,14 @@ impl JournalManager {
             deaths: deaths.unwrap_or_else(|| mpsc::channel(1).1),
         });
         tokio::spawn(voters.run());
+        if let Some(location) = self.mirror.clone() {
+            tokio::spawn(super::mirroring::mirror_while_leader(
+                Arc::clone(self),
+                location,
+                journal.clone(),
+                history.clone(),
+            ));
+        }
         let manager = Arc::clone(self);
         tokio::spawn(async move {
             manager.assembly.lead_when_elected(journal.clone(), history).await;

@@ -21,6 +21,11 @@ const TICK: Duration = Duration::from_millis(250);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
+/// In a larger cluster than this, a node probes only its links to the leader, between voters, and to
+/// the next nodes by name.
+const FULL_MESH_MAX: usize = 8;
+const NEIGHBOURS: usize = 2;
+
 /// Enough to open a connection over a slow link.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -71,13 +76,14 @@ impl LinkMonitor {
     /// Runs until gossip stops.
     pub(super) async fn run(mut self) {
         while !self.gossip.is_closed() {
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(TICK * self.slowness()).await;
+            self.context.directory().demote_replaced_voters();
             let entries = self.context.directory().all();
             let leader = self.context.leader_listing().and_then(|leader| leader.id());
             let voters = self.context.leadership().map(|now| now.voters).unwrap_or_default();
             self.record_outcomes();
             self.track(&entries, &voters);
-            self.start_probes(&entries, leader);
+            self.start_probes(&entries, leader, &voters);
             self.publish(&voters);
 
             let connectivity = self.context.directory().connectivity();
@@ -92,6 +98,10 @@ impl LinkMonitor {
                 journal.step_down().await;
             }
         }
+    }
+
+    fn slowness(&self) -> u32 {
+        (1 + self.peers.len() / 12).min(4) as u32
     }
 
     fn now(&self) -> Timestamp {
@@ -126,13 +136,26 @@ impl LinkMonitor {
         }
     }
 
-    fn start_probes(&mut self, entries: &[DirectoryEntry], leader: Option<NodeId>) {
-        for entry in entries {
+    fn start_probes(
+        &mut self,
+        entries: &[DirectoryEntry],
+        leader: Option<NodeId>,
+        voters: &[NodeId],
+    ) {
+        let (before, after) =
+            entries.split_at(entries.partition_point(|it| *it.member.name < *self.context.name()));
+        let near = if self.peers.len() < FULL_MESH_MAX { FULL_MESH_MAX } else { NEIGHBOURS };
+        let (urgent_interval, mut distance) = (PROBE_INTERVAL * self.slowness(), 0);
+        for entry in after.iter().chain(before) {
             let incarnation = entry.incarnation();
             let Some(peer) = self.peers.get_mut(&incarnation) else { continue };
             let is_leaders_link = leader == Some(peer.id) || leader == Some(self.context.id());
             let is_urgent = is_leaders_link || peer.history.is_failing();
-            let interval = if is_urgent { PROBE_INTERVAL } else { IDLE_PROBE_INTERVAL };
+            distance += 1;
+            if !is_urgent && distance > near && !voters.contains(&peer.id) {
+                continue;
+            }
+            let interval = if is_urgent { urgent_interval } else { IDLE_PROBE_INTERVAL };
             if peer.idle_since.take_if(|since| since.elapsed() >= interval).is_some() {
                 let peers = self.context.peers().clone();
                 self.probes.spawn(probe(peers, entry.member.address.clone(), incarnation));

@@ -88,14 +88,24 @@ impl Links {
         let (fallback, gossip_route) = TcpFallback::new(Arc::clone(&identity));
         let router = api::router(context.clone()).merge(gossip_route);
         let port = Port::bind(args.listen, identity, router, streams)?;
+        let known =
+            [super::known_members::read(folder.path()), args.known_members.clone()].concat();
         let known_entries = match me.cluster {
-            Some(cluster) => rejoining::check(&peers, &args.seeds, cluster, id, boot).await?,
+            Some(cluster) => {
+                rejoining::check(&peers, &[&args.seeds[..], &known].concat(), cluster, id, boot)
+                    .await?
+            }
             None => 0,
         };
         let gossip_args = gossip_args(args, boot, &me, port.local_addr());
         let me = gossip_args.advertise.clone();
-        let prober =
-            SeedProber { me: id, peers: peers.clone(), was_member: belongs, fail: fail.clone() };
+        let prober = SeedProber {
+            me: id,
+            directory: directory.clone(),
+            peers: peers.clone(),
+            was_member: belongs,
+            fail: fail.clone(),
+        };
         let seeds = Seeds::probe_all(&prober, &me, &args.seeds);
         let gossip = Gossip::start_with_fallback(gossip_args, fallback).await?;
 
@@ -124,6 +134,7 @@ impl Links {
             context_for_gossip,
             (found_dead, fail.clone()),
         );
+        gossip_service.publisher().look_at(known);
         tokio::spawn(LinkMonitor::new(context.clone(), gossip_service.publisher()).run());
         let links = Self {
             port,
@@ -164,6 +175,9 @@ fn gossip_args(
     values.extend(own_protocols());
     if args.is_archive {
         values.insert(keys::ARCHIVE.to_owned(), true.to_string());
+    }
+    if args.mirror.is_some() {
+        values.insert(keys::MIRROR.to_owned(), true.to_string());
     }
     if let Some(web) = &args.web {
         values.insert(keys::WEB.to_owned(), web.clone());

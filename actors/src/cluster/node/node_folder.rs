@@ -18,7 +18,8 @@ pub(in crate::cluster) enum SetAside {
 /// The data folder of a node that may start.
 pub(in crate::cluster) struct NodeFolder {
     folder: LockedFolder,
-    secret: String,
+    /// The fingerprint of the secret.
+    pub(super) secret: String,
     me: Mutex<Identity>,
 }
 
@@ -52,6 +53,10 @@ impl NodeFolder {
                 new()
             }
         };
+        if !me.journal && me.cluster.is_none() {
+            // A restore was interrupted just before its end.
+            set_aside(&journal, SetAside::Outdated)?;
+        }
         // Avoid an unnecessary write, because the disk may be full.
         if stored.as_ref() != Some(&me) {
             me.write(&folder.path)?;

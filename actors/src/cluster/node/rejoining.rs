@@ -90,7 +90,7 @@ async fn ask_members(
             && listing.cluster_status() == ClusterStatus::Member(cluster)
         {
             let peers = peers.clone();
-            let address = listing.member.address;
+            let address = listing.member.address.clone();
             requests.spawn(async move { get(&peers, &address, &operations::hello().path).await });
         }
     }
@@ -106,10 +106,11 @@ async fn ask_members(
 
 /// The answers of the seeds that know this node.
 async fn ask_seeds(peers: &Peers, seeds: &[String], path: &str) -> Vec<JournalEntries> {
-    let mut addresses = BTreeSet::new();
-    for seed in seeds {
-        addresses.extend(addresses_of(seed).await);
-    }
+    let look_up = |seed: String| async move {
+        tokio::time::timeout(TIMEOUT, addresses_of(&seed)).await.unwrap_or_default()
+    };
+    let lookups: JoinSet<_> = seeds.iter().cloned().map(look_up).collect();
+    let addresses: BTreeSet<String> = lookups.join_all().await.into_iter().flatten().collect();
     let mut requests: JoinSet<Option<JournalEntries>> = JoinSet::new();
     for address in addresses {
         let peers = peers.clone();

@@ -22,13 +22,16 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a seed must refuse connections to count as vacant. A restarting node is back sooner.
 const VACANT_AFTER: Duration = Duration::from_secs(5);
 
+/// How long a new cluster waits for most of its seeds, which may be rebooting with an earlier one.
+const REBOOT_TIME: Duration = Duration::from_secs(60);
+
 /// What is known of a seed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum SeedStatus {
     /// Unknown: it may be partitioned.
     Silent,
-    /// Since this time no node has been listening there, except possibly this one.
-    Vacant(Instant),
+    /// Since this time no node has been listening there, except for this one if the flag is set.
+    Vacant(Instant, bool),
     /// A node of this name runs there.
     Runs(String),
     /// It belongs to another cluster, or speaks another protocol.
@@ -40,6 +43,7 @@ enum SeedStatus {
 pub(super) struct SeedProber {
     pub(super) me: NodeId,
     pub(super) peers: Peers,
+    pub(super) directory: Directory,
     /// Whether the node has belonged to a cluster before.
     pub(super) was_member: bool,
     /// The channel for fatal errors.
@@ -72,16 +76,49 @@ impl Seeds {
         let seeds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         seeds.values().all(|seed| match seed {
             SeedStatus::Silent => false,
-            SeedStatus::Vacant(since) => since.elapsed() >= VACANT_AFTER,
+            SeedStatus::Vacant(since, _) => since.elapsed() >= VACANT_AFTER,
             SeedStatus::Runs(name) => everybody.iter().any(|listing| listing.member.name == *name),
             SeedStatus::Foreign => true,
         })
     }
 
+    /// Why this node must not bootstrap a cluster yet: its absent seeds may have one. `count` is the
+    /// number of seeds, with this node's own address.
+    pub(super) fn objection(
+        &self,
+        count: usize,
+        uptime: Duration,
+        directory: &Directory,
+    ) -> Option<String> {
+        let alive = directory.live_addresses();
+        let seeds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_absent = |(seed, status): &(&String, &SeedStatus)| {
+            matches!(status, SeedStatus::Silent | SeedStatus::Vacant(_, false))
+                && !alive.contains(seed)
+        };
+        let absent: Vec<&str> =
+            seeds.iter().filter(is_absent).map(|(seed, _)| seed.as_str()).collect();
+        let until = match absent.len() {
+            0 => return None,
+            all if all == count => {
+                "once a seed runs; to start it here, add this node to cluster.seeds"
+            }
+            most if 2 * most >= count && uptime < REBOOT_TIME => {
+                "once most seeds run, or after a minute"
+            }
+            _ => return None,
+        };
+        Some(format!(
+            "waiting for {}, which may have the cluster already: a new one starts {until}",
+            absent.join(", ")
+        ))
+    }
+
     fn set_status(&self, address: &str, seed: SeedStatus) {
         let mut seeds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = seeds.get(address);
-        if !matches!((known, &seed), (Some(SeedStatus::Vacant(_)), SeedStatus::Vacant(_))) {
+        if !matches!((known, &seed), (Some(SeedStatus::Vacant(_, was)), SeedStatus::Vacant(_, is)) if was == is)
+        {
             seeds.insert(address.to_owned(), seed);
         }
     }
@@ -95,7 +132,10 @@ impl Seeds {
     /// Probes one seed until it responds.
     async fn probe_until_resolved(self, prober: SeedProber, seed: String) {
         let mut backoff = Backoff::constant(RETRY_INTERVAL);
-        while !prober.fail.is_closed() {
+        // Only a node without a cluster needs more than the first answer.
+        while !prober.fail.is_closed()
+            && (backoff.retries() == 0 || prober.directory.cluster().is_none())
+        {
             match prober.probe(&seed).await {
                 Ok(found @ SeedStatus::Runs(_)) => return self.set_status(&seed, found),
                 Ok(found) => self.set_status(&seed, found),
@@ -123,6 +163,7 @@ impl SeedProber {
     async fn probe(&self, seed: &str) -> Result<SeedStatus, String> {
         let mut rejection = None;
         let mut silent = false;
+        let mut is_own = seed.ends_with(":0");
         let addresses = addresses_of(seed).await;
         let path = operations::hello().path;
         for address in &addresses {
@@ -132,7 +173,7 @@ impl SeedProber {
                 .await
             {
                 Ok(response) => match serde_json::from_slice::<Hello>(&response.body) {
-                    Ok(hello) if hello.id == self.me.0 => {}
+                    Ok(hello) if hello.id == self.me.0 => is_own = true,
                     parsed => {
                         return Ok(SeedStatus::Runs(
                             parsed.map(|hello| hello.name).unwrap_or_default(),
@@ -150,7 +191,7 @@ impl SeedProber {
         match rejection {
             Some(rejection) => Err(rejection),
             None if silent || addresses.is_empty() => Ok(SeedStatus::Silent),
-            None => Ok(SeedStatus::Vacant(Instant::now())),
+            None => Ok(SeedStatus::Vacant(Instant::now(), is_own)),
         }
     }
 }

@@ -16,6 +16,7 @@ use wallaby_core::cluster::{
 use wallaby_core::encoding::encode;
 use wallaby_core::ids::NodeId;
 use wallaby_journal::{Journal, JournalError, Leadership};
+use wallaby_links::gossip::LISTED_IDS_MAX;
 
 /// How often a leader checks the set of voters.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -90,16 +91,22 @@ impl VoterManager {
     /// Gossips this node's role, so that others find the leader.
     fn publish_role(&self, now: &Leadership, is_established: bool) {
         let VotersArgs { journal, gossip, lead, .. } = &self.args;
-        gossip.set(keys::FOUNDED, if is_established { keys::YES } else { "no" }.to_owned());
         gossip.set(keys::STORED, journal.committed().to_string());
         let ancestors: Vec<String> = self.args.history.read(|catalog| {
             catalog.members().ancestors().iter().map(ToString::to_string).collect()
         });
         if let Some(after) = ancestors.last() {
             gossip.set(keys::AFTER, after.clone());
-            gossip.set(keys::ANCESTORS, ancestors.join(","));
+            gossip.set(
+                keys::ANCESTORS,
+                ancestors[ancestors.len().saturating_sub(LISTED_IDS_MAX)..].join(","),
+            );
         }
+        // After the ancestors, without which a client would reject the cluster.
+        gossip.set(keys::FOUNDED, if is_established { keys::YES } else { "no" }.to_owned());
         if let Some(term) = lead.borrow().term() {
+            let voters: Vec<String> = now.voters.iter().map(|id| id.0.to_string()).collect();
+            gossip.set(keys::VOTING, voters.join(","));
             gossip.set(keys::TERM, term.0.to_string());
             gossip.set(keys::ROLE, "leader".to_owned());
         } else if !now.is_leader {
@@ -150,7 +157,18 @@ impl VoterManager {
             wanted,
             patience_millis,
         };
-        let change = planner.next_change()?;
+        // A member that was dropped while it was away would otherwise go by its outdated journal.
+        let returned = || {
+            let is_outside = |id: &NodeId| {
+                !now.voters.contains(id) && !now.learners.contains(id) && !members.is_removed(*id)
+            };
+            let alive = self.args.directory.alive().into_iter();
+            alive
+                .filter(|it| is_established && it.has_journal())
+                .filter_map(|it| it.id())
+                .find(is_outside)
+        };
+        let change = planner.next_change().or_else(|| returned().map(VoterChange::Follow))?;
         let logs_failure = self.warned_at.is_none_or(|at| at.elapsed() >= WARN_INTERVAL);
         self.warned_at = if logs_failure { Some(Instant::now()) } else { self.warned_at };
         Some(tokio::spawn(apply_change(journal, change, logs_failure)))

@@ -22,6 +22,7 @@ pub(super) struct Drains {
     review_at: Option<Timestamp>,
     /// The copies that have arrived or were verified during the current drains.
     verified: BTreeSet<(NodeId, Digest)>,
+    awaits_last_units: bool,
 }
 
 impl Drains {
@@ -81,6 +82,12 @@ pub fn check_quorum_without(
 }
 
 impl Coordinator {
+    /// From now on, if all nodes shut down, none leaves before the last unit is recorded. For a
+    /// cluster that continues from a mirror, and not from its disks.
+    pub fn await_last_units(&mut self) {
+        self.drains.awaits_last_units = true;
+    }
+
     /// Whether a node may be told to leave: it is drained, and the decisions that this rests on are
     /// durable. The next leader would undo a delete or a rollback that is not, and need its blobs.
     /// Later decisions are not waited for, since a busy cluster always has some in flight.
@@ -90,7 +97,7 @@ impl Coordinator {
             return false;
         }
         // The quorum may be gone already.
-        if self.is_shutting_down() {
+        if self.is_shutting_down() && !self.drains.awaits_last_units {
             return true;
         }
         let newest = self.newest_ticket();
@@ -103,7 +110,7 @@ impl Coordinator {
     pub fn is_drained(&self, node: NodeId) -> bool {
         let Some(host) = self.hosts.get(node) else { return true };
         if self.is_shutting_down() {
-            return true;
+            return !self.drains.awaits_last_units || self.slots.is_empty();
         }
         let data = || self.studies.live().flat_map(|(_, study)| study.data());
         // It may have the last copy of a partition whose acknowledgement was lost.
@@ -219,6 +226,7 @@ impl Coordinator {
     fn is_shutting_down(&self) -> bool {
         let leaves =
             |node: &NodeId| self.hosts.contains(*node) || self.drains.drained.contains(node);
-        self.hosts.iter().all(|(_, host)| host.draining) && self.names.keys().all(leaves)
+        self.hosts.iter().all(|(_, host)| host.draining)
+            && (self.drains.awaits_last_units || self.names.keys().all(leaves))
     }
 }

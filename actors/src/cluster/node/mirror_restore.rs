@@ -1,0 +1,107 @@
+//! Starts a cluster from its mirror, on the node that would otherwise bootstrap an empty one. It is a
+//! forced recovery: the new cluster replaces the old one, whose clients and surviving nodes follow it.
+
+use super::ClusterNodeError;
+use super::journal_manager::JournalManager;
+use super::mirroring::owner;
+use crate::logs::LogStore;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::spawn_blocking;
+use wallaby_core::cluster::{Catalog, ClusterId, ClusterRecord};
+use wallaby_journal::Journal;
+use wallaby_mirror::{Location, Mirror, MirrorError, lease};
+use wallaby_util::atomic_file::{self, Durability};
+
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+const BATCH: usize = 1_000;
+
+pub(in crate::cluster) enum Restore {
+    Done,
+    /// The mirror has no cluster.
+    Nothing,
+    /// Why it is to be tried again.
+    Later(String),
+}
+
+/// Looks for the cluster where its mirror says it is, while this node knows no leader.
+pub(super) async fn look_for_members(keeper: Arc<JournalManager>, location: Location) {
+    while !keeper.gossip.is_closed() {
+        let location = location.clone();
+        if keeper.directory.leader().is_none()
+            && let Ok(Ok(Some((owner, _)))) = spawn_blocking(move || lease::peek(&location)).await
+            && owner.secret == keeper.folder.secret
+        {
+            keeper.gossip.look_at(owner.members);
+        }
+        tokio::time::sleep(LOOKUP_INTERVAL).await;
+    }
+}
+
+/// Gives this node the journal of `cluster`, with itself as the only voter.
+pub(in crate::cluster) async fn restore(
+    keeper: &Arc<JournalManager>,
+    cluster: ClusterId,
+) -> Result<Restore, ClusterNodeError> {
+    let Some(location) = &keeper.mirror else { return Ok(Restore::Nothing) };
+    let describe = |why: &dyn std::fmt::Display| format!("cluster.mirror: {location}: {why}");
+    let failed = |why: &dyn std::fmt::Display| ClusterNodeError::Mirror(describe(why));
+    let (source, owner, blobs) = (location.clone(), owner(keeper, cluster, 0), keeper.api.blobs());
+    let download = spawn_blocking(move || {
+        if lease::peek(&source)?.is_none_or(|(_, state)| state.mark.is_empty()) {
+            return Ok(None);
+        }
+        tracing::warn!(mirror = %source, "found a cluster in the mirror: restoring it unless it is still running");
+        let mut mirror = Mirror::claim(&source, owner, &|mark| mark.parse::<ClusterId>().is_ok())?;
+        let records = mirror.read_records()?;
+        for lost in mirror.restore(&blobs, LogStore::beside(&blobs).folder())? {
+            tracing::warn!("{lost} is missing or corrupt in the mirror");
+        }
+        Ok(Some(records))
+    });
+    let mut records = match download.await.map_err(|it| failed(&it))? {
+        Ok(Some(records)) => records,
+        Ok(None) => return Ok(Restore::Nothing),
+        Err(error) if may_pass(&error, keeper) => return Ok(Restore::Later(describe(&error))),
+        Err(error) => return Err(failed(&error)),
+    };
+    if keeper.directory.leader().is_some() || keeper.journal().is_some() {
+        return Ok(Restore::Later("the cluster has come back".to_owned()));
+    }
+    let mut catalog = Catalog::default();
+    for record in &records {
+        catalog
+            .apply(&ClusterRecord::decode(record).map_err(|it| failed(&it))?)
+            .map_err(|it| failed(&it))?;
+    }
+    records.push(
+        ClusterRecord::Founded { cluster, voters: keeper.voters, after: catalog.members().cluster }
+            .encode(),
+    );
+    let path = keeper.folder.journal();
+    let temporary = path.with_extension("redb.new");
+    // Left over from an interrupted restore.
+    let _ = std::fs::remove_file(&temporary);
+    let (journal, _) = Journal::open(&temporary, keeper.folder.identity().node()).await?;
+    for batch in records.chunks(BATCH) {
+        journal.append(batch.to_vec()).await?;
+    }
+    journal.close().await?;
+    atomic_file::replace(&temporary, &path, Durability::Synced)
+        .map_err(|source| ClusterNodeError::Folder { path, source })?;
+    keeper.open(cluster).await?;
+    tracing::warn!(studies = catalog.studies().count(), "restored the cluster from its mirror");
+    Ok(Restore::Done)
+}
+
+/// A writer with this node's secret is its own cluster, which it has not reached yet.
+fn may_pass(error: &MirrorError, keeper: &JournalManager) -> bool {
+    match error {
+        MirrorError::Io(error) => {
+            !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied)
+        }
+        MirrorError::InUse(owner) => owner.secret == keeper.folder.secret,
+        error => matches!(error, MirrorError::TakenOver),
+    }
+}

@@ -1,0 +1,208 @@
+//! A cluster's side of its mirror: the leader writes it, with the blobs of all nodes, and a node that
+//! leaves waits for it.
+
+use super::journal_manager::JournalManager;
+use super::known_members;
+use crate::cluster::api::ApiContext;
+use crate::cluster::api_types::MirrorInfo;
+use crate::cluster::operations;
+use crate::directory::{DirectoryEntry, keys};
+use crate::history::History;
+use crate::logs::{LogOrigin, LogStore};
+use crate::mirror::{MirrorSource, Mirroring};
+use crate::scheduler::LeaderRequest;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use wallaby_blobs::BlobStore;
+use wallaby_blobs::exchange::Exchange;
+use wallaby_core::cluster::{Catalog, ClusterId, StudyId};
+use wallaby_core::ids::{Digest, Timestamp};
+use wallaby_journal::Journal;
+use wallaby_mirror::lease::Owner;
+use wallaby_mirror::{Location, Mirror, PinnedBlob};
+use wallaby_util::scratch::{Naming, ScratchFolder};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) fn owner(keeper: &JournalManager, cluster: ClusterId, term: u64) -> Owner {
+    Owner {
+        id: cluster.to_string(),
+        term,
+        description: format!("the node {} of cluster {cluster}", keeper.api.name()),
+        secret: keeper.folder.secret.clone(),
+        members: known_members::current(&keeper.directory),
+    }
+}
+
+/// Holds other nodes' blobs until they are uploaded. The node's own store would report them as copies.
+struct Staging {
+    store: Arc<BlobStore>,
+    /// It stays, so that the next checkpoint need not bring the chunks that they share.
+    last: Option<Digest>,
+    _folder: ScratchFolder,
+}
+
+struct ClusterSource {
+    keeper: Arc<JournalManager>,
+    history: History,
+    cluster: ClusterId,
+    term: u64,
+    runtime: Handle,
+    staging: Option<Staging>,
+    /// The [`LogStore::version`] at which the mirror had all logs.
+    logs_version: Option<u64>,
+}
+
+impl MirrorSource for ClusterSource {
+    fn owner(&self) -> Owner {
+        owner(&self.keeper, self.cluster, self.term)
+    }
+
+    fn mark(&self, _: &Catalog, _: Timestamp) -> String {
+        self.cluster.to_string()
+    }
+
+    fn accepts(&self, mark: &str) -> bool {
+        let is_ancestor =
+            |id| self.history.read(|catalog| catalog.members().ancestors().contains(&id));
+        mark.parse().is_ok_and(|id| id == self.cluster || is_ancestor(id))
+    }
+
+    fn pin(&mut self, blob: Digest) -> Option<PinnedBlob> {
+        let JournalManager { api, directory, peers, .. } = &*self.keeper;
+        if let Some(pinned) = PinnedBlob::open(&api.blobs(), blob) {
+            return Some(pinned);
+        }
+        if self.staging.is_none() {
+            let folder = ScratchFolder::new(api.blobs().folder(), Naming::Unfinished).ok()?;
+            let store =
+                Arc::new(BlobStore::open(&folder.path().join("mirror")).ok()?.with_chunk_cache());
+            self.staging = Some(Staging { store, last: None, _folder: folder });
+        }
+        let Staging { store, last, .. } = self.staging.as_mut()?;
+        self.runtime.block_on(async {
+            // The Scheduler of a cluster that shuts down has stopped.
+            let holders = api.query(|reply| LeaderRequest::Holders(blob, reply)).await.ok();
+            let holders = holders.filter(|_| !directory.is_shutting_down());
+            let sources =
+                holders.map_or_else(|| directory.live_addresses(), |it| directory.addresses(&it));
+            Exchange::new(Arc::clone(store), Some(peers.clone()))
+                .fetch(blob, &sources, false)
+                .await
+                .ok()
+        })?;
+        if let Some(before) = last.replace(blob).filter(|it| *it != blob) {
+            // Otherwise it goes with the folder.
+            let _ = store.remove(&before);
+        }
+        PinnedBlob::open(store, blob)
+    }
+
+    fn pinned_bytes_max(&self) -> u64 {
+        self.keeper.api.blobs().free_space() / 4
+    }
+
+    /// A new leader may have less of a log than the mirror, which then keeps its own.
+    fn files(&mut self, mirror: &Mirror) -> Vec<(String, PathBuf)> {
+        let api = &self.keeper.api;
+        let store = LogStore::beside(&api.blobs());
+        let version = store.version(self.keeper.directory.by_id(api.id()));
+        if version.is_some() && version == self.logs_version {
+            return Vec::new();
+        }
+        let own = LogOrigin { node: api.id(), name: api.name().to_owned() };
+        let mut files = Vec::new();
+        for (log, length) in store.all(|_| true) {
+            let name = log.name_of_copy(&own);
+            if mirror.file_length(&name) < Some(length)
+                && self.history.read(|it| it.study(log.study).is_some())
+            {
+                files.push((name, store.path_of(&log)));
+            }
+        }
+        self.logs_version = version.filter(|_| files.is_empty());
+        files
+    }
+
+    fn keeps_file(&self, name: &str, catalog: &Catalog) -> bool {
+        let study = name.split('/').next().and_then(|it| it.parse().ok());
+        study.is_some_and(|id| catalog.study(StudyId(id)).is_some())
+    }
+}
+
+/// Runs until the journal ends.
+pub(super) async fn mirror_while_leader(
+    keeper: Arc<JournalManager>,
+    location: Location,
+    journal: Journal,
+    history: History,
+) {
+    let (mut term, mut said) = (None, None);
+    while !journal.has_stopped() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let now = journal.leadership().borrow().clone();
+        if term.take_if(|term| !now.is_leader || *term != now.term).is_some() {
+            keeper.api.mirror().send_replace(None);
+        }
+        // With a Scheduler, it has all records of earlier leaders.
+        if let Some(cluster) = keeper
+            .established_cluster()
+            .filter(|_| term.is_none() && now.is_leader && keeper.api.is_leader())
+        {
+            term = Some(now.term);
+            let source = ClusterSource {
+                keeper: Arc::clone(&keeper),
+                history: history.clone(),
+                cluster,
+                term: now.term.0,
+                runtime: Handle::current(),
+                staging: None,
+                logs_version: None,
+            };
+            keeper.api.mirror().send_replace(Some(Mirroring::start(
+                location.clone(),
+                journal.clone(),
+                history.clone(),
+                source,
+            )));
+        }
+        let info = keeper.api.mirror().borrow().as_ref().map(Mirroring::info).unwrap_or_default();
+        if std::mem::replace(&mut said, info.error.clone()) != said && said.is_some() {
+            tracing::warn!("{info}");
+        }
+    }
+    keeper.api.mirror().send_replace(None);
+}
+
+/// Has the leader update the mirror. If all nodes leave, it first waits for their last units, whose
+/// records need this node's vote.
+pub(super) async fn flush(api: &ApiContext, timeout: Duration) -> Result<MirrorInfo, String> {
+    let directory = api.directory();
+    let is_busy = |it: &DirectoryEntry| it.number::<u32>(keys::RUNNING) > Some(0);
+    while directory.is_shutting_down() {
+        let was_busy = directory.alive().iter().any(is_busy);
+        // A result takes a moment to be recorded.
+        tokio::time::sleep(2 * POLL_INTERVAL).await;
+        if !was_busy {
+            break;
+        }
+    }
+    let own = api.mirror().borrow().clone();
+    if let Some(mirror) = own {
+        mirror.flush(directory.is_shutting_down()).await;
+        return Ok(mirror.info());
+    }
+    let leader = api.leader_listing().ok_or("the cluster has no leader")?;
+    let request = operations::flush_mirror();
+    let response = api.peers().request(
+        &leader.member.address,
+        request.method,
+        &request.path,
+        Default::default(),
+        timeout,
+    );
+    serde_json::from_slice(&response.await.map_err(|it| it.to_string())?.body)
+        .map_err(|it| it.to_string())
+}
