@@ -14,6 +14,7 @@ pub mod folder;
 pub(crate) mod inbox;
 pub(crate) mod launch;
 pub(crate) mod memory_check;
+pub(crate) mod mirror;
 pub(crate) mod open;
 pub(crate) mod overview;
 pub(crate) mod predict;

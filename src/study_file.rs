@@ -318,7 +318,7 @@ fn check(
         search,
         known,
         budget,
-        run: run_section::check(root, report),
+        run: run_section::check(root, folder, report),
         program,
         stated: BTreeSet::new(),
         auto: None,

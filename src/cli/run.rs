@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::run::choose::candidates;
 use crate::run::folder::RUNS;
 use crate::run::launch::read_study;
+use crate::run::mirror::restore_runs;
 use crate::service::{Ensured, RunPlacement, Service};
 use crate::web::Server;
 use clap::Args;
@@ -57,11 +58,11 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
     let service = Service::new(args.dir.clone(), None, registry)
         .accepting_changes(args.changes.accept_changes);
-    let mut run = args.run.clone();
+    let runs = args.dir.as_deref().unwrap_or(Path::new(RUNS));
+    let mut run = restore_runs(&file, args.run.as_deref(), runs, args.new)?.or(args.run.clone());
     let ensured = match run.clone() {
         Some(first) if args.ensure => Some(service.ensure(&file, &StudyRef::Local(first))?),
         _ if args.changes.accept_changes => {
-            let runs = args.dir.as_deref().unwrap_or(Path::new(RUNS));
             match candidates(&file.name, run.as_deref(), runs)?.first() {
                 Some(newest) => {
                     service.continue_with(&file, &StudyRef::Local(newest.path().to_owned()))?
@@ -74,6 +75,7 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
     let runnable = match ensured {
         Some(Ensured::Exists(_, Some(mut runnable))) => {
             runnable.slots = file.run.slots;
+            runnable.mirror = Some(file.run.mirror.clone());
             // `wallaby.run` compares the files of a function or class itself.
             runnable.has_checked_files = args.ensure
                 && file.models.0.iter().all(|model| ProgramKind::Command.code(model).is_none());
@@ -84,7 +86,10 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
         }
         other => {
             if let Some(Ensured::Start(study) | Ensured::Restore(study)) = other {
-                run = Some(study.to_string().into());
+                let numbered = Some(study.to_string().into());
+                if std::mem::replace(&mut run, numbered) != run {
+                    restore_runs(&file, run.as_deref(), runs, false)?;
+                }
             }
             let placement = RunPlacement { run: run.as_deref(), new: args.new };
             let (runnable, table) = service.start(file, &placement, progress_callback())?;

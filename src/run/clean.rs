@@ -33,7 +33,7 @@ const FOLDERS: [&str; 10] = [
 
 /// The files that Wallaby writes, apart from `blobs/` and `running/`. `run.json` is deleted last,
 /// just before the lock, so that an interrupted removal can be repeated.
-const FILES: [&str; 24] = [
+pub(super) const FILES: [&str; 25] = [
     "best/model.safetensors",
     "best/model.json",
     "best/model.state",
@@ -54,6 +54,7 @@ const FILES: [&str; 24] = [
     "trials.csv",
     "report.html",
     LABEL,
+    super::mirror::FILE,
     "study.json",
     "process.json",
     "run.json",

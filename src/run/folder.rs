@@ -13,6 +13,7 @@
 //!   trials.csv        the ranking
 //!   report.html       the HTML report
 //!   label.json        the user's tags and notes
+//!   mirror.json       where it is mirrored, if anywhere
 //!   best/             model.safetensors, config.json
 //! ```
 
@@ -186,7 +187,7 @@ impl RunFolder {
     /// # Errors
     /// [`FolderError::InUse`] while another process holds it.
     pub fn lock(&self) -> Result<Lock, FolderError> {
-        self.create().map_err(|source| self.io_error(source))?;
+        atomic_file::create_folder(&self.0).map_err(|source| self.io_error(source))?;
         let path = self.join(LOCK);
         let open = File::options().create(true).truncate(false).read(true).write(true).open(&path);
         let mut file = open.map_err(|source| self.io_error(source))?;
@@ -227,15 +228,6 @@ impl RunFolder {
         FolderError::InUse { path: self.0.clone(), process: process.trim().to_owned() }
     }
 
-    /// Creates the folder and its missing ancestors, and syncs them so that they survive a power
-    /// loss.
-    fn create(&self) -> io::Result<()> {
-        let exists = |path: &Path| path.as_os_str().is_empty() || path.exists();
-        let missing = self.0.ancestors().take_while(|path| !exists(path)).count();
-        fs::create_dir_all(&self.0)?;
-        self.0.ancestors().take(missing).try_for_each(atomic_file::sync_parent)
-    }
-
     /// Writes `run.json`.
     ///
     /// # Errors
@@ -261,7 +253,7 @@ impl RunFolder {
         content: &mut impl std::io::Read,
     ) -> Result<(), FolderError> {
         let path = self.join(name);
-        let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
+        let folder = path.parent().map_or(Ok(()), atomic_file::create_folder);
         let written = folder.and_then(|()| atomic_file::write(&path, content, Access::Umask));
         written.map_err(|source| FolderError::File { path, source })
     }

@@ -214,7 +214,11 @@ fn create_study(prepared: PreparedStudy, blobs: &Arc<BlobStore>) -> Result<Study
 
 /// Deletes unreferenced blobs that an earlier process left behind.
 fn remove_leftovers(study: &Study, blobs: &BlobStore) -> Result<(), Error> {
-    let needed = study.blobs();
+    let mut needed = study.blobs();
+    // A run from a mirror may have only an older checkpoint of a trial.
+    for trial in study.trials.iter().filter(|trial| trial.end.is_none()) {
+        needed.extend(trial.resume_points().iter().map(|checkpoint| checkpoint.state));
+    }
     for digest in blobs.list()?.iter().filter(|digest| !needed.contains(digest)) {
         blobs.remove(digest)?;
     }

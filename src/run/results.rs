@@ -23,6 +23,7 @@ use wallaby_programs::checkpoint::{Archive, Moment};
 use wallaby_programs::project::archive;
 use wallaby_programs::{FOLDER, hyperparameters};
 use wallaby_train::{described_with, exported};
+use wallaby_util::atomic_file::create_folder;
 
 /// The possible names of the best model's file, one per format.
 pub(crate) const MODEL_FILES: [&str; 4] =
@@ -43,6 +44,36 @@ pub(crate) fn is_opaque(study: &Study) -> bool {
     let workload = study.creation.spec.workload();
     workload.uses_workers()
         || workload.program_kind().is_some_and(ProgramKind::is_process_per_trial)
+}
+
+/// Removes what `best/` has of another model than the study's best, which may not be available.
+/// Its description goes last and is written last, so an interrupted change is noticed too.
+pub(crate) fn remove_outdated_best(folder: &RunFolder, study: &Study) -> Result<(), Error> {
+    let stored: Json =
+        serde_json::from_slice(&std::fs::read(folder.join(CONFIG)).unwrap_or_default())
+            .unwrap_or_default();
+    let is_current = study.best().is_some_and(|(trial, best)| {
+        stored["trial"] == trial.0
+            && stored["state_blake3"].as_str().is_none_or(|it| it == best.state.to_string())
+    });
+    if is_current {
+        return Ok(());
+    }
+    let files =
+        super::clean::FILES.into_iter().filter(|name| name.starts_with("best/") && *name != CONFIG);
+    for path in files
+        .chain([FILES, FINAL, CODE, CONFIG])
+        .map(|name| folder.join(name))
+        .filter(|it| it.exists())
+    {
+        let removed = if path.is_dir() {
+            std::fs::remove_dir_all(&path)
+        } else {
+            std::fs::remove_file(&path)
+        };
+        removed.map_err(|source| Error::file(&path, source))?;
+    }
+    Ok(())
 }
 
 /// Writes `best/` from the best epoch's checkpoint, which has been verified.
@@ -105,7 +136,7 @@ pub(crate) fn write_files(archive: Archive<impl Read>, folder: &Path) -> Result<
     let mut path = folder.to_owned();
     let written = archive.unpack(|name, content| {
         path = folder.join(name);
-        std::fs::create_dir_all(path.parent().unwrap_or(folder))?;
+        create_folder(path.parent().unwrap_or(folder))?;
         write_to(&path, content)
     });
     written.map_err(|source| Error::file(&path, source))

@@ -60,7 +60,11 @@ impl Service {
 
     /// Reads a cluster study in order to follow it.
     pub(crate) async fn watch(&self, name: &str) -> Result<StudyWatcher, Error> {
-        StudyWatcher::start(Arc::clone(self.client(Operation::FollowStudy)?), name).await
+        let client = self.client(Operation::FollowStudy)?;
+        let warn = |error: &_| self.warn(&format!("{error}\ntrying again"));
+        crate::cluster::records::retry_through_outage(async || client.study(name).await, warn)
+            .await?;
+        StudyWatcher::start(Arc::clone(client), name).await
     }
 
     /// `out` defaults to a subfolder of the run. With `follow`, a tracker is fed until the study ends.
@@ -108,11 +112,12 @@ impl Service {
                 if !follow {
                     TensorBoard::open(&folder, &recorded.study, &recorded.entries, metrics)?;
                 }
+                crate::system::atomic_file::sync_tree(&folder)?;
                 return Ok(Exported::Tracker(folder.display().to_string()));
             }
         };
         let folder = folder("export")?;
-        std::fs::create_dir_all(&folder)
+        wallaby_util::atomic_file::create_folder(&folder)
             .map_err(|source| Error::out(&folder, "a folder for the tables", source))?;
         let write = |(table, frame): (&'static str, DataFrame)| {
             let path = folder.join(format!("{table}.{extension}"));

@@ -13,7 +13,7 @@ use crate::run::folder::{FolderError, Lock, RunFolder, RunMetadata};
 use crate::run::launch::{THIS_NODE, local_execution};
 use crate::run::open::LOCAL_STUDY;
 use crate::run::recorded::{RecordedStudy, migrate};
-use crate::run::results::{irreplaceable, write_best};
+use crate::run::results::{irreplaceable, remove_outdated_best, write_best};
 use std::path::Path;
 use std::sync::Arc;
 use wallaby_actors::history::entries_of;
@@ -70,6 +70,7 @@ pub(crate) async fn fetch(
     let folder = RunFolder::at(path);
     let study = &remote.study;
     let lock = claim_folder(&folder, &remote)?;
+    remove_outdated_best(&folder, study)?;
     replace_journal(&folder, &remote.entries).await?;
     let store = Arc::new(BlobStore::open(&folder.blobs())?);
     let manifest = &study.creation.manifest;
@@ -81,6 +82,7 @@ pub(crate) async fn fetch(
     let others = irreplaceable(study).filter(|digest| Some(*digest) != best);
     let digests = best.into_iter().chain(others).chain(test).chain(rows);
     let fetched = fetch_blobs(client, digests, &store, Some(&warn)).await?;
+    store.list()?.iter().try_for_each(|blob| store.make_durable(blob))?;
     if let Some((why, others)) = fetched.missing.split_first() {
         let others = match others.len() {
             0 => String::new(),
@@ -152,7 +154,7 @@ async fn replace_journal(folder: &RunFolder, entries: &[JournalEntry]) -> Result
         journal.append(batch.to_vec()).await?;
     }
     journal.close().await?;
-    Ok(atomic_file::replace(&temporary, &folder.journal(), Durability::Unsynced)
+    Ok(atomic_file::replace(&temporary, &folder.journal(), Durability::Synced)
         .map_err(file_error)?)
 }
 
@@ -192,6 +194,7 @@ fn write_results(
         write_best(folder, study, &facts, checkpoint, &execution.blobs)?;
     }
     write_report(folder, &recorded.entries, study, &facts)?;
+    crate::system::atomic_file::sync_tree(folder.path())?;
     if ended {
         let mut metadata = folder.require()?;
         metadata.ended = true;

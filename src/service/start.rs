@@ -113,9 +113,14 @@ impl Service {
         let (folder, lock) =
             choose_folder(&mut prepared, placement.run, runs, placement.new, &*self.warnings)?;
         let table = (!folder.journal().exists()).then_some(table);
-        let slots = prepared.file.run.slots;
+        let (slots, mirror) = (prepared.file.run.slots, Some(prepared.file.run.mirror.clone()));
         Ok((
-            Runnable { prepared: Some(Box::new(prepared)), slots, ..Runnable::new(folder, lock) },
+            Runnable {
+                prepared: Some(Box::new(prepared)),
+                slots,
+                mirror,
+                ..Runnable::new(folder, lock)
+            },
             table,
         ))
     }

@@ -90,6 +90,9 @@ impl Service {
         {
             return Err(Error::Unfit(format!("{}: {why}, or a node that has more", node.name)));
         }
+        if inspection.file.run.mirror.is_some() {
+            self.warn("run.mirror is for local runs; a cluster is mirrored by cluster.mirror on its nodes");
+        }
         for warning in study_warnings(&inspection).iter() {
             self.warn(warning);
         }

@@ -13,10 +13,12 @@ use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::code::{modified_files_warning, resources};
 use crate::run::folder::{Lock, RunFolder, TENSORBOARD};
 use crate::run::launch::PreparedStudy;
+use crate::run::mirror::{self, RunMirror};
 use crate::run::open::OpenRun;
 use crate::run::recorded::{replay, report_recovery};
 use crate::run::tail::TailWriter;
 use crate::run::{inbox, results};
+use crate::system::atomic_file::sync_tree;
 use crate::system::reexec;
 use crate::system::signals::Signals;
 use crate::system::stderr::report;
@@ -52,11 +54,13 @@ pub(crate) struct Runnable {
     pub(crate) slots: Option<u32>,
     /// Whether the caller has already reported changes of the files that the code names.
     pub(crate) has_checked_files: bool,
+    /// `run.mirror`, if the caller has stated the study again.
+    pub(crate) mirror: Option<Option<wallaby_mirror::Location>>,
 }
 
 impl Runnable {
     pub(super) fn new(folder: RunFolder, lock: Lock) -> Self {
-        Self { folder, lock, prepared: None, slots: None, has_checked_files: false }
+        Self { folder, lock, prepared: None, slots: None, has_checked_files: false, mirror: None }
     }
 }
 
@@ -89,7 +93,7 @@ impl Frontend for Silent {
 
 /// Runs the study, leaves its results in the folder, and passes its final state to `conclude`.
 pub(crate) fn train<T>(
-    Runnable { folder, lock, prepared, slots, has_checked_files }: Runnable,
+    Runnable { folder, lock, prepared, slots, has_checked_files, mirror }: Runnable,
     registry: &Registry,
     view: Arc<dyn Frontend>,
     conclude: impl FnOnce(&OpenRun, &Study) -> Result<T, Error>,
@@ -104,6 +108,9 @@ pub(crate) fn train<T>(
         if let Some(stated) = stated {
             // These may differ from those that it started with.
             (run.file.run.tensorboard, run.file.run.webhook) = (stated.tensorboard, stated.webhook);
+        }
+        if let Some(root) = mirror {
+            mirror::configure(&run, root.as_ref())?;
         }
         if !has_checked_files && let Some(warning) = modified_files_warning(&run) {
             report(&warning);
@@ -157,6 +164,7 @@ async fn drive(run: &OpenRun, view: Arc<dyn Frontend>) -> Result<Study, Error> {
 async fn run_until_stopped(run: &OpenRun, view: Arc<dyn Frontend>) -> Result<Study, Error> {
     let mut study = run.study.clone();
     let mut mlflow = None;
+    let mirror = RunMirror::start(run).await?;
     let pending = inbox::pending(&run.folder).into_iter().collect::<Result<Vec<_>, _>>()?;
     if !matches!(study.phase, Phase::Ended(_)) || !pending.is_empty() {
         // Callers have already checked this, unless the journal was lost or a request has just
@@ -178,11 +186,17 @@ async fn run_until_stopped(run: &OpenRun, view: Arc<dyn Frontend>) -> Result<Stu
         // The first record, the creation, is never passed to listeners.
         listeners.push(Box::new(TailWriter::new(&run.folder, run.record_count.max(1) as u64)));
         mlflow = tracker;
-        study = run_node(run, slots, numerics, view, listeners).await?;
+        study = run_node(run, slots, numerics, view, listeners, mirror.clone()).await?;
     } else {
         view.already_finished(run);
     }
+    // The mirror comes first, since the machine may be about to go.
+    let mirrored = match mirror {
+        Some(mirror) => finish_mirror(mirror).await,
+        None => Ok(()),
+    };
     finalize(run, &study).await?;
+    mirrored?;
     if let Some(mlflow) = mlflow {
         let result = mlflow.finish(&study, &run.folder, Clock::start().now().0, FLUSH_TIMEOUT);
         let warnings = result.unwrap_or_else(|error| {
@@ -194,6 +208,14 @@ async fn run_until_stopped(run: &OpenRun, view: Arc<dyn Frontend>) -> Result<Stu
         }
     }
     Ok(study)
+}
+
+/// Only Ctrl-C cuts the flush short: SIGTERM is the reason for it.
+async fn finish_mirror(mirror: RunMirror) -> Result<(), Error> {
+    tokio::select! {
+        finished = mirror.finish() => finished,
+        Ok(()) = tokio::signal::ctrl_c() => std::process::exit(130),
+    }
 }
 
 type Listeners = Vec<Box<dyn ProgressReporter>>;
@@ -240,6 +262,7 @@ pub(super) async fn finalize(run: &OpenRun, study: &Study) -> Result<(), Error> 
 }
 
 async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
+    results::remove_outdated_best(&run.folder, study)?;
     files::write_tables(&run.folder, study, &run.facts)?;
     let members = best_checkpoints(run, study, report).await?;
     if let Some(&(_, checkpoint)) = members.first() {
@@ -251,7 +274,8 @@ async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
         results::write_best(&run.folder, study, &run.facts, checkpoint, &run.blobs)?;
     }
     let entries = run.entries().await?;
-    files::write_report(&run.folder, &entries, study, &run.facts)
+    files::write_report(&run.folder, &entries, study, &run.facts)?;
+    sync_tree(run.folder.path())
 }
 
 /// Runs a node until the study ends or pauses, and returns the study's final state.
@@ -261,6 +285,7 @@ async fn run_node(
     numerics: Digest,
     view: Arc<dyn Frontend>,
     mut listeners: Listeners,
+    mirror: Option<RunMirror>,
 ) -> Result<Study, Error> {
     quiet_panics_of_trainers();
     // Install the handlers before the node starts, so that no signal is missed.
@@ -286,6 +311,9 @@ async fn run_node(
         let (pausing, paused) = watch::channel(false);
         let task = pause_on_signals(signals, studies.clone(), id, pausing, Arc::clone(&view));
         let pauser = tokio::spawn(task);
+        let guard = mirror.map(|it| {
+            tokio::spawn(pause_without_mirror(it, studies.clone(), id, Arc::clone(&view)))
+        });
         let activity = slot_activity(studies.clone(), paused);
         listeners.push(view.progress(&run.study, slots, activity));
         let progress = Box::new(CompositeReporter(listeners));
@@ -297,6 +325,7 @@ async fn run_node(
             studies.pause(id).await?;
         }
         pauser.abort();
+        guard.inspect(|task| task.abort());
         // Let the task finish: an applied request must be deleted, or the next process would apply
         // it again.
         drop(stop_sender);
@@ -388,6 +417,19 @@ async fn pause_on_signals(
     };
     // A failed node reports its own error.
     let _ = tokio::join!(studies.send_event(study, Event::PauseRequested), exit_on_second_signal);
+}
+
+/// Pauses a study whose mirror belongs to another writer.
+async fn pause_without_mirror(
+    mirror: RunMirror,
+    studies: Studies,
+    study: StudyId,
+    view: Arc<dyn Frontend>,
+) {
+    mirror.watch(|warning| view.suspend(&|| report(warning))).await;
+    view.suspend(&|| report("the mirror belongs to another run; pausing after the running units"));
+    // A failed node reports its own error.
+    let _ = studies.send_event(study, Event::PauseRequested).await;
 }
 
 /// Prints warnings about the run that is starting, and notifies the frontend.

@@ -44,9 +44,11 @@ pub struct RunSection {
     pub tensorboard: bool,
     /// The URL to notify when the study ends.
     pub webhook: Option<String>,
+    /// Where local runs are mirrored. It is no part of the study, so the canonical form omits it.
+    pub mirror: Option<wallaby_mirror::Location>,
 }
 
-pub(super) fn check(root: &Table, report: &mut DiagnosticSink) -> RunSection {
+pub(super) fn check(root: &Table, folder: &str, report: &mut DiagnosticSink) -> RunSection {
     let section = Section::of(root, "run", report);
     section.reject_unknown_keys(report);
     let slots = section.get("slots");
@@ -70,6 +72,7 @@ pub(super) fn check(root: &Table, report: &mut DiagnosticSink) -> RunSection {
         memory: memory.and_then(|field| memory_bytes(&field, report)),
         tensorboard: tensorboard.unwrap_or(false),
         webhook,
+        mirror: section.get("mirror").and_then(|field| field.mirror(folder.as_ref(), report)),
     }
 }
 

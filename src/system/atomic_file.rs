@@ -31,6 +31,42 @@ pub(crate) fn write_to(path: &Path, mut content: impl Read) -> io::Result<()> {
     }
 }
 
+/// Beyond this many files, syncing their whole file system is faster.
+const SINGLE_SYNCS_MAX: usize = 1_000;
+
+/// Makes a folder and everything in it survive a power loss, except its blob store and the folders of
+/// running trials, which have rules of their own.
+pub(crate) fn sync_tree(root: &Path) -> Result<(), Error> {
+    let (mut all, mut listed) = (vec![root.to_owned()], 0);
+    while let Some(path) = all.get(listed) {
+        let entries = fs::read_dir(path).into_iter().flatten().flatten();
+        let entries =
+            entries.filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir() || kind.is_file()));
+        all.extend(
+            entries
+                .filter(|it| listed > 0 || it.file_name() != "blobs" && it.file_name() != "folders")
+                .map(|it| it.path()),
+        );
+        listed += 1;
+    }
+    #[cfg(target_os = "linux")]
+    if all.len() > SINGLE_SYNCS_MAX
+        && File::open(root).is_ok_and(|it| rustix::fs::syncfs(it).is_ok())
+    {
+        return Ok(());
+    }
+    all.push(root.join(".."));
+    for path in all {
+        // Some file systems cannot sync a folder.
+        if let Ok(Err(source)) = File::open(&path).map(|file| file.sync_all())
+            && path.is_file()
+        {
+            return Err(Error::file(&path, source));
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -89,7 +89,7 @@ async fn upload(
     let folder = folder.join(&digest.finalize().to_hex()[..16]);
     std::fs::create_dir_all(&folder).map_err(failed)?;
     let path = folder.join(&name);
-    file.commit(&path, Durability::Unsynced).map_err(failed)?;
+    file.commit(&path, Durability::Synced).map_err(failed)?;
     Ok(Json(Uploaded { path: path.display().to_string() }))
 }
 
