@@ -1,10 +1,12 @@
 """S3 requests against SeaweedFS, which checks signatures."""
 
 import json
+import signal
 import subprocess
 
 import boto3
 import botocore.exceptions
+import test_spot
 from engines import Engine
 
 from wallaby.process import program
@@ -14,7 +16,7 @@ STUDY = 'data = { path = "s3://sets/a b+ü/table.csv", target = "label" }'
 SHARDS = 'data = { format = "files", path = "s3://sets/a b+ü/*.csv" }\nmodel.class = "model.py:Model"'
 
 
-class S3(Engine):
+class Store(Engine):
     def setUp(self):
         super().setUp()
         keys = {"accessKey": "reader", "secretKey": "secret"}
@@ -41,6 +43,31 @@ class S3(Engine):
             return False
         return True
 
+
+class Mirror(Store, test_spot.Spot):
+    def test_a_run_continues_from_a_bucket(self):
+        self.use("s3://sets/a b+ü/runs")
+        run = self.halted()
+        self.wait_for(lambda: any("/objects/" in it["Key"] for it in self.objects()))
+        self.assertIn("is writing to it", self.refusal(*test_spot.RUN, "--dir", "elsewhere"))
+        self.lose_disk(run)
+        self.wallaby(*test_spot.RUN)
+        self.check("0 25")
+        self.assertLess(sum(it["Size"] for it in self.objects()), 1_100_000)
+        self.environment.update(AWS_ACCESS_KEY_ID="reader", AWS_SECRET_ACCESS_KEY="wrong")
+        self.assertIn("SignatureDoesNotMatch", self.refusal(*test_spot.RUN))
+
+    def test_a_cluster_continues_from_a_bucket(self):
+        self.use("s3://sets/cluster")
+        self.submit(3, "--mirror", self.mirror)
+        self.replace_all(signal.SIGTERM)
+        self.check("0 25", "study")
+
+    def objects(self):
+        return self.store.list_objects_v2(Bucket="sets", Prefix="a b+ü/runs/").get("Contents", [])
+
+
+class S3(Store):
     def test_signed_reads_and_listings_and_the_causes_of_failures(self):
         self.assertIn("SignatureDoesNotMatch", self.with_keys("reader", "wrong"))
         late = ["faketime", "-f", "-5m", program(), "check", "study.toml", "--json"]
