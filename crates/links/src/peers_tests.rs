@@ -209,7 +209,7 @@ async fn another_protocol_is_named() {
     let acceptor = identity.acceptor();
     let server = tokio::spawn(async move {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-        for header in ["wallaby-protocol: 9\r\n", ""] {
+        for header in ["wallaby-protocol: 999\r\n", ""] {
             let (stream, _) = listener.accept().await.unwrap();
             let mut stream = acceptor.accept(stream).await.unwrap();
             let _ = stream.read(&mut [0; 1024]).await.unwrap();
@@ -221,7 +221,7 @@ async fn another_protocol_is_named() {
         }
     });
     let peers = Peers::new(identity);
-    for message in ["it uses protocol 9", "it uses no protocol version"] {
+    for message in ["it uses protocol 999", "it uses no protocol version"] {
         let error = peers.get(&address, "/").await.unwrap_err();
         assert!(matches!(error, LinkError::OtherProtocol { .. }), "{error:?}");
         assert!(error.to_string().contains(message), "{error}");

@@ -239,7 +239,7 @@ async fn oversized_body_is_rejected() {
 async fn another_protocol_is_answered_with_both_versions() {
     let node = Node::new(LIMITS);
     for (header, announced) in
-        [("wallaby-protocol: 9\r\n", "protocol 9"), ("", "no protocol version")]
+        [("wallaby-protocol: 999\r\n", "protocol 999"), ("", "no protocol version")]
     {
         for path in ["/hello", "/nowhere"] {
             let mut stream = node.dial().await;
