@@ -82,11 +82,12 @@ fn killed_node_is_down_at_once_and_its_next_incarnation_comes_up() {
     let address = bert.address.clone();
     bert.signal("-KILL");
     anna.expect_line("down bert#1");
+    // Otherwise a redial may reach the next incarnation, and one of two sessions ends with its messages.
+    anna.command("drop bert#1");
     anna.command("send bert#1 8 1");
     assert_eq!(anna.expect_line("sent"), "sent 0 NoSession");
     drop(bert);
     let mut next = Node::start_at(&secret, "bert#2", &address);
-    anna.command("drop bert#1");
     anna.connect(&next);
     anna.expect_line("up bert#2");
     next.expect_line("up anna#1");
