@@ -2,6 +2,7 @@
 
 import csv
 import json
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -144,6 +145,15 @@ class LocalRun(Spot):
         self.lose_disk(self.halted(*command))
         self.assertEqual(self.spawn(*command).wait(120), 0, (self.root / "spawned.log").read_text())
         self.check("0 25", next(self.project.glob("runs/*/run.json")).parent)
+
+    def test_a_mirror_of_format_1_is_restored(self):
+        # It is the study file in the archive, after `wallaby run`.
+        fixture = pathlib.Path(__file__).parents[2] / "tests/fixtures/mirror-1.tar.gz"
+        subprocess.run(["tar", "xzf", fixture], cwd=self.project, check=True)
+        self.assertIn("restored it as of 2027", self.call("run", "s.toml").stderr)
+        self.assertEqual([row["loss"] for row in self.json("trials", "runs/s-1")], [1, 2])
+        self.assertEqual((self.project / "runs/s-1/best/files/model").stat().st_size, 17_000_000)
+        self.assertIn("loss: 2", self.wallaby("logs", "runs/s-1", 0) + self.wallaby("logs", "runs/s-1", 1))
 
     def test_a_failing_store_delays_only_the_mirror(self):
         blocker = self.write("../mirror/study-1/objects", "")
