@@ -146,6 +146,11 @@ impl Mirroring {
         self.status()
     }
 
+    /// Whether its last pass has succeeded.
+    pub(crate) fn is_released(&self) -> bool {
+        self.status.has_changed().is_err()
+    }
+
     fn if_hung(&self) -> Option<MirrorStatus> {
         let error = std::io::Error::other("the store does not respond");
         (wallaby_mirror::silence() > OUTAGE_MAX).then(|| MirrorStatus {

@@ -28,5 +28,11 @@ pub(super) async fn flush(
     let mirror =
         mirror.ok_or_else(|| ApiRejection::no_leader("this node does not write the mirror"))?;
     mirror.flush(false).await;
+    // If the node left first, its trials would roll back, and the leader's last update would have that.
+    let is_leaving =
+        || context.directory().by_id(context.id()).is_some_and(|own| own.is_draining());
+    while is_leaving() && context.mirror().borrow().is_some() && !mirror.is_released() {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
     Ok(Json(mirror.info()))
 }

@@ -25,6 +25,7 @@ use wallaby_mirror::{Location, Mirror, PinnedBlob};
 use wallaby_util::scratch::{Naming, ScratchFolder};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const QUIET_POLLS: u32 = 3;
 
 pub(super) fn owner(keeper: &JournalManager, cluster: ClusterId, term: u64) -> Owner {
     Owner {
@@ -181,13 +182,12 @@ pub(super) async fn mirror_while_leader(
 pub(super) async fn flush(api: &ApiContext, timeout: Duration) -> Result<MirrorInfo, String> {
     let directory = api.directory();
     let is_busy = |it: &DirectoryEntry| it.number::<u32>(keys::RUNNING) > Some(0);
-    while directory.is_shutting_down() {
-        let was_busy = directory.alive().iter().any(is_busy);
-        // A result takes a moment to be recorded.
-        tokio::time::sleep(2 * POLL_INTERVAL).await;
-        if !was_busy {
-            break;
-        }
+    // Gossip and the record of a result each take a moment.
+    let mut quiet_polls = 0;
+    while quiet_polls < QUIET_POLLS {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let waits = directory.is_shutting_down() && directory.alive().iter().any(is_busy);
+        quiet_polls = if waits { 0 } else { quiet_polls + 1 };
     }
     let own = api.mirror().borrow().clone();
     if let Some(mirror) = own {
