@@ -92,7 +92,7 @@ class Fleet:
 
 
 def fleet(nodes: Fleet) -> None:
-    flags, steps = ("--mirror", str(nodes.root / "mirror")), 1100
+    flags, steps = ("--mirror", str(nodes.root / "mirror")), 1200
     for at in range(6):
         nodes.start(at, *flags)
     nodes.await_nodes()
