@@ -70,7 +70,7 @@ pub(super) async fn join_or_bootstrap(
                         tracing::warn!("waiting to start a cluster: {why}");
                         tokio::time::sleep(LOG_INTERVAL / 2).await;
                     }
-                    // Another founder may have recruited this node while it read the mirror.
+                    // Another bootstrapping node may have recruited this one while it read the mirror.
                     Restore::Nothing if keeper.directory.cluster().is_some() => {}
                     Restore::Nothing => {
                         keeper.open(new_cluster).await?.bootstrap(&[me]).await?;

@@ -1,4 +1,4 @@
-//! Keeps ended studies out of memory while nobody reads or changes them.
+//! Keeps ended studies out of memory while no request reads or changes them.
 
 use super::{BATCH, Contents, History, HistoryError, decode, entries_of};
 use std::collections::BTreeSet;

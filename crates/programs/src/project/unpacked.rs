@@ -45,7 +45,7 @@ impl Unpacked {
     }
 
     /// Whether a file is missing or code has changed.
-    fn is_damaged(&self) -> bool {
+    fn is_corrupt(&self) -> bool {
         let root = self.path();
         !root.is_dir()
             || self.files.0.iter().any(|(name, then)| {
@@ -58,15 +58,15 @@ impl Unpacked {
             })
     }
 
-    /// Replaces a damaged copy. Running trials keep theirs, and nothing is written where they may have put links.
+    /// Replaces a corrupt copy. Running trials keep theirs, and nothing is written where they may have put links.
     pub(super) fn repair(
         &mut self,
         fresh: impl FnOnce() -> Result<Self, Error>,
     ) -> Result<(), Error> {
-        if self.replaced.len() < REPAIRS_MAX && self.is_damaged() {
-            let damaged = std::mem::replace(self, fresh()?);
-            self.replaced = damaged.replaced;
-            self.replaced.push(damaged.scratch);
+        if self.replaced.len() < REPAIRS_MAX && self.is_corrupt() {
+            let corrupt = std::mem::replace(self, fresh()?);
+            self.replaced = corrupt.replaced;
+            self.replaced.push(corrupt.scratch);
         }
         Ok(())
     }
@@ -79,7 +79,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn damaged_code_is_unpacked_again_and_other_files_may_change() {
+    fn corrupt_code_is_unpacked_again_and_other_files_may_change() {
         let parent = tempfile::tempdir().unwrap();
         let unpack = |to: &Path| {
             ["train.py", "results.csv"].iter().try_for_each(|it| fs::write(to.join(it), "text"))
