@@ -71,7 +71,7 @@ class Project(unittest.TestCase):
 
     def start_node(self, name):
         own = ["--name", name, "--listen", self.addresses[name], "--data", self.root / name, "--slots", 1]
-        own += ["--voters", 3, "--cache", self.root / "node-cache", *self.flags(name)]
+        own += ["--voters", min(3, len(self.addresses)), "--cache", self.root / "node-cache", *self.flags(name)]
         with open(self.root / f"{name}.log", "a") as log:
             command = [program(), "node", *map(str, own)]
             node = self.nodes[name] = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)

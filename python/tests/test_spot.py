@@ -187,6 +187,19 @@ class Cluster(Spot):
         self.replace_all(signal.SIGKILL)
         self.check("0 20", "study")
 
+    def test_the_old_disk_of_an_only_voter_does_not_revive_its_cluster(self):
+        self.submit(1, "--mirror", self.mirror)
+        ((name, node),) = self.nodes.items()
+        node.terminate()
+        node.wait(120)
+        shutil.copytree(self.root / name, self.root / "old", symlinks=True)
+        self.replace_all(signal.SIGKILL)
+        self.destroy([name], signal.SIGTERM)
+        (self.root / "old").rename(self.root / name)
+        self.start_node(name)
+        self.wallaby("wait", "study")
+        self.check("0 25", "study")
+
     def test_votes_and_logs_outlive_all_seeds_and_members_find_each_other_after_a_restart(self):
         (self.notes / "go").touch()
         (self.notes / "halted").touch()

@@ -435,10 +435,11 @@ async fn find_cluster(
     args: &ClusterNodeArgs,
 ) -> Result<ClusterId, ClusterNodeError> {
     let me = keeper.folder.identity();
-    if let Some(cluster) = me.cluster
-        && me.journal
-    {
-        keeper.open(cluster).await?;
+    if let Some(cluster) = me.cluster {
+        mirror_restore::leave_if_replaced(keeper, cluster).await?;
+        if me.journal {
+            keeper.open(cluster).await?;
+        }
     }
     tokio::spawn(Arc::clone(keeper).accept_invitation());
     match me.cluster {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const FORMAT: u64 = 1;
 const HEADS: &str = "heads";
+const REPLACED: &str = "replaced";
 const RENEWAL: Duration = Duration::from_secs(4);
 const EXPIRY: Duration = Duration::from_secs(12);
 /// A lease that looks this much older still is not waited for. Clocks may differ.
@@ -101,6 +102,22 @@ fn last_head(
 pub fn peek(location: &Location) -> Result<Option<(Owner, State)>, MirrorError> {
     let head = last_head(&location.join(HEADS), |head| head.state.is_some())?;
     Ok(head.and_then(|(_, head)| Some((head.owner, head.state?))))
+}
+
+/// Notes that the history of the writer `id` has been restored, and goes on under another id.
+///
+/// # Errors
+/// The mirror cannot be written.
+pub fn mark_replaced(location: &Location, id: &str) -> std::io::Result<()> {
+    location.join(REPLACED).put(id, &[])
+}
+
+/// Whether [`mark_replaced`] has been called for `id`.
+///
+/// # Errors
+/// The mirror cannot be read.
+pub fn is_replaced(location: &Location, id: &str) -> std::io::Result<bool> {
+    Ok(location.join(REPLACED).get(id)?.is_some())
 }
 
 fn await_expiry(

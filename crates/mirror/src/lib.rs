@@ -4,6 +4,7 @@
 //! ```text
 //! heads/GENERATION-WRITER-COUNT    the writer, and the pages of the index; the last name counts
 //! objects/DIGEST-GENERATION        a page of the index, or a piece of a blob, a file or the records
+//! replaced/WRITER                  optional and empty: that writer's history goes on under another id
 //! ```
 //!
 //! Nothing is overwritten. The store must list what has been written, as S3 does; it needs neither

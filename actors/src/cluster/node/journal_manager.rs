@@ -196,13 +196,18 @@ impl JournalManager {
                 break;
             }
         }
+        let _ = self.fail.send(self.leave_replaced(cluster)).await;
+    }
+
+    /// Sets the identity and the journal aside. Returns the error with which the process restarts.
+    pub(super) fn leave_replaced(&self, cluster: ClusterId) -> ClusterNodeError {
         let reset = self
             .folder
             .reset_identity(new_incarnation_number(), None, SetAside::Outdated)
             .map_err(ClusterNodeError::from);
         let why =
             format!("cluster {cluster} was replaced by a recovered cluster, which this node joins");
-        let _ = self.fail.send(reset.err().unwrap_or(ClusterNodeError::MustRestart(why))).await;
+        reset.err().unwrap_or(ClusterNodeError::MustRestart(why))
     }
 }
 

@@ -5,6 +5,7 @@ use super::ClusterNodeError;
 use super::journal_manager::JournalManager;
 use super::mirroring::owner;
 use crate::logs::LogStore;
+use crate::mirror::OUTAGE_MAX;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use wallaby_mirror::{Location, Mirror, MirrorError, lease};
 use wallaby_util::atomic_file::{self, Durability};
 
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const BATCH: usize = 1_000;
 
 pub(in crate::cluster) enum Restore {
@@ -37,6 +39,63 @@ pub(super) async fn look_for_members(keeper: Arc<JournalManager>, location: Loca
         }
         tokio::time::sleep(LOOKUP_INTERVAL).await;
     }
+}
+
+/// Keeps a returning node from reviving `cluster` after it has been restored from the mirror. Gossip
+/// cannot tell it so if the restored cluster is down, or has other addresses.
+///
+/// The node starts without the answer once its cluster shows a leader, or the store stays unreachable.
+/// It may have accepted work by the time of a late answer, so it then exits and keeps its journal.
+pub(super) async fn leave_if_replaced(
+    keeper: &Arc<JournalManager>,
+    cluster: ClusterId,
+) -> Result<(), ClusterNodeError> {
+    let Some(location) = keeper.mirror.clone() else { return Ok(()) };
+    let mut answer = tokio::spawn(is_replaced(Arc::clone(keeper), location.clone(), cluster));
+    keeper.directory.set_cluster(cluster);
+    let has_leader = async {
+        let me = Some(keeper.api.id());
+        while keeper.directory.leader().is_none_or(|leader| leader.id() == me) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        answer = &mut answer => {
+            return if answer.unwrap_or(false) { Err(keeper.leave_replaced(cluster)) } else { Ok(()) };
+        }
+        _ = tokio::time::timeout(OUTAGE_MAX, has_leader) => {}
+    }
+    let fail = keeper.fail.clone();
+    tokio::spawn(async move {
+        if answer.await.unwrap_or(false) {
+            let why = format!(
+                "cluster.mirror: {location}: cluster {cluster} has been restored on other machines, so \
+                 this node's studies are out of date; start it again to join the restored cluster, or \
+                 without the mirror to read them"
+            );
+            let _ = fail.send(ClusterNodeError::Mirror(why)).await;
+        }
+    });
+    Ok(())
+}
+
+/// Asks until the store answers.
+async fn is_replaced(keeper: Arc<JournalManager>, location: Location, cluster: ClusterId) -> bool {
+    let mut has_warned = false;
+    while !keeper.gossip.is_closed() {
+        let source = location.clone();
+        match spawn_blocking(move || lease::is_replaced(&source, &cluster.to_string())).await {
+            Ok(Ok(answer)) => return answer,
+            Ok(Err(error)) if !std::mem::replace(&mut has_warned, true) => tracing::warn!(
+                "cluster.mirror: {location}: cannot check whether this cluster has been restored \
+                 on other machines: {error}"
+            ),
+            _ => {}
+        }
+        tokio::time::sleep(LOOKUP_INTERVAL).await;
+    }
+    false
 }
 
 /// Gives this node the journal of `cluster`, with itself as the only voter.
@@ -88,6 +147,13 @@ pub(in crate::cluster) async fn restore(
         journal.append(batch.to_vec()).await?;
     }
     journal.close().await?;
+    let (members, target) = (catalog.members(), location.clone());
+    let replaced: Vec<_> =
+        members.cluster.iter().chain(members.ancestors()).map(ToString::to_string).collect();
+    let mark = move || replaced.iter().try_for_each(|id| lease::mark_replaced(&target, id));
+    if let Err(error) = spawn_blocking(mark).await.map_err(|it| failed(&it))? {
+        return Ok(Restore::Later(describe(&error)));
+    }
     atomic_file::replace(&temporary, &path, Durability::Synced)
         .map_err(|source| ClusterNodeError::Folder { path, source })?;
     keeper.open(cluster).await?;
