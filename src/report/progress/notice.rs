@@ -46,7 +46,11 @@ pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
             Some(format!("{trial} stopped {how} after {epoch}"))
         }
         Record::TrialEnded { trial, end: TrialEnd::Failed(failure) } => {
-            let again = if matches!(failure, Failure::TrainerLost) { " too often" } else { "" };
+            let again = if matches!(failure, Failure::TrainerLost) {
+                " too often (budget.node_failures)"
+            } else {
+                ""
+            };
             Some(format!("{trial} failed{again}; the study continues"))
         }
         _ => None,
