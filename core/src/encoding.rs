@@ -36,11 +36,13 @@ pub enum Format {
     V6 = 6,
     /// Format 6 with snapshots of a program between two epochs.
     V7 = 7,
+    /// Format 7 with the decisions of a search that is made for many slots.
+    V8 = 8,
 }
 
 impl Format {
     /// The newest format.
-    pub const NEWEST: Self = Self::V7;
+    pub const NEWEST: Self = Self::V8;
 
     /// The newest format that a reader of formats up to `number` understands.
     pub fn at_most(number: u16) -> Self {
@@ -50,7 +52,8 @@ impl Format {
             4 => Self::V4,
             5 => Self::V5,
             6 => Self::V6,
-            _ => Self::V7,
+            7 => Self::V7,
+            _ => Self::V8,
         }
     }
 }

@@ -36,6 +36,7 @@ mod results;
 mod retention;
 mod revisions;
 mod running;
+mod screening;
 mod searcher;
 mod stalls;
 mod steering;

@@ -13,6 +13,8 @@ mod idle_slots;
 mod leader;
 #[path = "engine_tests/losses.rs"]
 mod losses;
+#[path = "engine_tests/parallel.rs"]
+mod parallel;
 #[path = "engine_tests/pauses.rs"]
 mod pauses;
 #[path = "engine_tests/processes.rs"]

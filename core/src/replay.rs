@@ -3,10 +3,14 @@
 //! causes.
 
 mod curves;
+mod forecast;
+#[cfg(test)]
+mod parallel_tests;
 
 pub use curves::{Case, Curves};
+pub use forecast::IdleForecast;
 
-use crate::engine::{Command, Engine, Event, Start, UnitAttempt};
+use crate::engine::{Command, Engine, Event, LEASE_MILLIS_MAX, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, PartitionId, Seq, Term, Timestamp, TrialId};
 use crate::membership::Offer;
 use crate::program::ProgramOutput;
@@ -49,30 +53,43 @@ pub struct Replayed {
     pub idle: f64,
     /// The compute spent, in epochs of average duration.
     pub epochs: f64,
+    /// The elapsed time, in the same unit.
+    pub elapsed: f64,
     /// Whether a trial that was not trained to its end would have beaten `best`.
     pub missed_winner: bool,
     /// The sampler's initial lag; `None` if it waits for no result.
     pub lag: Option<u32>,
 }
 
-impl Replay<'_> {
+impl<'a> Replay<'a> {
     /// Runs the study until its epochs are spent.
     ///
     /// # Panics
     /// If the engine has broken an invariant.
-    pub fn run(mut self) -> Replayed {
-        self.spec.budget.compute_seconds = Some(self.epochs * EPOCH_MILLIS as u64 / 1_000);
+    pub fn run(self) -> Replayed {
+        self.play(&|_| None).outcome()
+    }
+
+    /// `duration` gives a configuration's epoch time relative to the average, where that is known. A
+    /// wall-clock budget replaces that in epochs; an average epoch takes a second.
+    fn play(mut self, duration: &'a dyn Fn(&Config) -> Option<f64>) -> World<'a> {
+        if self.spec.budget.wall_clock_seconds.is_none() {
+            self.spec.budget.compute_seconds = Some(self.epochs * EPOCH_MILLIS as u64 / 1_000);
+        }
         let creation = creation(self.spec.clone());
         let numerics = Digest::of(b"replay");
         let engine = Engine::new(Study::new(creation), Seq(1), Term(1), numerics, Timestamp(0));
         let mut world = World {
             replay: self,
+            duration,
             engine,
             now: Timestamp(0),
             event_queue: BTreeMap::new(),
             scheduled: 0,
             busy: 0,
             processes: BTreeSet::new(),
+            #[cfg(test)]
+            journal: Vec::new(),
         };
         let offer = Offer {
             slots: world.replay.slots,
@@ -81,7 +98,7 @@ impl Replay<'_> {
         };
         world.schedule(0, Event::NodeJoined { node: NODE, boot: 1, offer });
         while world.engine.study().phase == Phase::Running && world.step() {}
-        world.outcome()
+        world
     }
 
     /// A trial's epoch time: pseudo-random, and independent of its configuration.
@@ -116,6 +133,7 @@ fn creation(spec: Spec) -> Creation {
 /// The simulated node and its engine.
 struct World<'a> {
     replay: Replay<'a>,
+    duration: &'a dyn Fn(&Config) -> Option<f64>,
     engine: Engine,
     now: Timestamp,
     event_queue: BTreeMap<(Timestamp, u64), Event>,
@@ -124,6 +142,8 @@ struct World<'a> {
     busy: u64,
     /// The trials whose process is alive.
     processes: BTreeSet<TrialId>,
+    #[cfg(test)]
+    journal: Vec<crate::record::JournalEntry>,
 }
 
 impl World<'_> {
@@ -161,6 +181,8 @@ impl World<'_> {
         match command {
             Command::Append { first, entries } => {
                 self.schedule(0, Event::Appended(Seq(first.0 + entries.len() as u64 - 1)));
+                #[cfg(test)]
+                self.journal.extend(entries);
             }
             Command::StartUnit(start) => self.start(&start),
             Command::StopUnit(attempt) => self.stop(attempt),
@@ -178,7 +200,13 @@ impl World<'_> {
                 let checkpoint = Digest::of(format!("{unit} {:?}", attempt.input).as_bytes());
                 let starts_process = holds_slot && self.processes.insert(unit.trial);
                 let epochs = if starts_process { u64::from(unit.epoch.0) } else { 1 };
-                (epochs * self.replay.epoch_millis(unit.trial.0), Metrics::new(), checkpoint)
+                let known =
+                    (self.duration)(&start.config).map(|it| (it * EPOCH_MILLIS).max(1.0) as u64);
+                (
+                    epochs * known.unwrap_or(self.replay.epoch_millis(unit.trial.0)),
+                    Metrics::new(),
+                    checkpoint,
+                )
             }
             UnitStep::Validate => {
                 let curve = (self.replay.curve)(&start.config);
@@ -195,6 +223,9 @@ impl World<'_> {
         let program =
             holds_slot.then(|| Box::new(ProgramOutput { holds_slot, ..ProgramOutput::default() }));
         let output = UnitOutput { state, bytes: 1, metrics, millis, program };
+        for delay in (0..millis).step_by(LEASE_MILLIS_MAX as usize / 2).skip(1) {
+            self.schedule(delay, Event::UnitRunning(attempt));
+        }
         self.schedule(millis, Event::UnitFinished(attempt, output));
     }
 
@@ -224,6 +255,7 @@ impl World<'_> {
         Replayed {
             best,
             epochs: self.busy as f64 / EPOCH_MILLIS,
+            elapsed: self.now.0 as f64 / EPOCH_MILLIS,
             missed_winner: values.any(is_better),
             lag: spec.search.lag_at(0),
             trials: study.trials.len() as u32,

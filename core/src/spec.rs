@@ -279,6 +279,11 @@ impl Budget {
         self.node_failures.unwrap_or(16)
     }
 
+    /// Whether it has a time budget, so that the results depend on the speed of the machines.
+    pub fn limits_time(&self) -> bool {
+        self.wall_clock_seconds.is_some() || self.compute_seconds.is_some()
+    }
+
     /// A budget of trials and epochs, without any other limit.
     pub fn new(trials: u32, epochs: u32) -> Self {
         Self {

@@ -3,6 +3,7 @@
 
 mod apply;
 mod clock;
+mod deadline;
 mod ensemble;
 mod health;
 mod importance;
@@ -20,13 +21,13 @@ pub use health::Health;
 pub use noise::{Lead, NoiseSource};
 pub use repeats::{Estimate, Group};
 
-use crate::compat::Rules;
+use crate::compat::{Rule, Rules};
 use crate::hop;
 use crate::ids::{Digest, Epoch, NodeId, PartitionId, Term, Timestamp, TrialId};
 use crate::policy::Auto;
 use crate::program::History;
 use crate::record::{Blob, CallerSearch, Conclusion, Creation, JournalEntry, Pause, Record};
-use crate::spec::{Budget, PartitionOrder, Spec};
+use crate::spec::{Budget, Inputs, PartitionOrder, Spec};
 use crate::trial::{Best, Trial};
 use crate::unit::{Unit, UnitStep};
 use crate::value::Config;
@@ -226,6 +227,11 @@ impl Study {
     #[doc(hidden)]
     pub fn rules(&self) -> Rules {
         self.rules
+    }
+
+    /// Whether it takes each decision when a slot is free, from all that has arrived by then.
+    pub(crate) fn is_asynchronous(&self) -> bool {
+        self.rules.has(Rule::ParallelSearch) && self.creation.spec.search.inputs == Inputs::Arrived
     }
 
     /// Whether it was migrated from format 1.

@@ -56,6 +56,7 @@ features! {
     ProgressAxis: 8, V7, "budget.progress";
     MetricsFile: 8, V7, "objective.file";
     NodeFailures: 9, V3, "budget.node_failures";
+    ParallelSearch: 10, V8, "the search rules for many slots";
 }
 
 impl Feature {

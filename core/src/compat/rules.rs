@@ -2,7 +2,7 @@
 
 use super::Feature;
 use crate::program::ProgramSpec;
-use crate::spec::{PolicyKind, SamplerKind, Search, Spec};
+use crate::spec::{Inputs, PolicyKind, SamplerKind, Search, Spec};
 use crate::workload::ProgramKind;
 
 /// A behaviour that some release has introduced for new studies.
@@ -30,12 +30,15 @@ pub enum Rule {
     /// A program's folder is also stored between two epochs, and a large one while the program runs
     /// on. A finished program can train longer, and a NaN before its first value is skipped.
     Snapshots,
+    /// `auto` and `median` wait less, and `auto` checks a rung against all later ones. Proposals
+    /// allow for running trials, for early failures and for the time that is left.
+    ParallelSearch,
 }
 
 use Rule::*;
 
 impl Rule {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         LossBreaksTies,
         AdaptiveSampler,
         FrontPruning,
@@ -46,6 +49,7 @@ impl Rule {
         SingleSource,
         ExactResume,
         Snapshots,
+        ParallelSearch,
     ];
 
     /// What the nodes need for it.
@@ -60,6 +64,7 @@ impl Rule {
             SingleSource => Some(Feature::SingleSource),
             ExactResume => Some(Feature::ExactResume),
             Snapshots => Some(Feature::Snapshots),
+            ParallelSearch => Some(Feature::ParallelSearch),
         }
     }
 
@@ -74,6 +79,9 @@ impl Rule {
                 "in this study, a restarted program gets only its regular files, and repeated steps may count twice",
             ),
             Snapshots => Some("this study stores a folder only at the end of an epoch"),
+            ParallelSearch => {
+                Some("this study waits for more results, and does not plan for a deadline")
+            }
             LossBreaksTies | FrontPruning | MedianOfBest | ReturnedResult => None,
         }
     }
@@ -93,7 +101,14 @@ impl Rules {
             sampler == SamplerKind::Gp || spec.dynamic().is_some_and(|it| it.chooses_sampler);
         let is_command =
             spec.models.0.iter().any(|it| it.contains_key(ProgramKind::Command.setting()));
+        // An ask-and-tell study is dynamic and in arrival order too, but its caller decides what runs.
+        let is_asynchronous = spec.search.inputs == Inputs::Arrived
+            && (spec.dynamic().is_none() || spec.budget.limits_time());
+        let is_parallel = is_median
+            || matches!(policy, PolicyKind::Auto { .. })
+            || sampler.learns() && (policy.has_rungs() || is_asynchronous);
         Self::of(spec)
+            .with(ParallelSearch, is_parallel)
             .with(FrontPruning, objectives > 1 && policy != PolicyKind::None)
             .with(MedianOfBest, objectives == 1 && is_median && spec.dynamic().is_some())
             .with(Hypervolume, objectives == 2 && may_use_gp)
@@ -115,6 +130,7 @@ impl Rules {
             .with(FrontPruning, search.prunes_by_front == Some(true))
             .with(MedianOfBest, search.prunes_by_best == Some(true))
             .with(Hypervolume, search.uses_hypervolume.is_some())
+            .with(ParallelSearch, search.is_parallel.is_some())
             .with(
                 ScaledBrackets,
                 matches!(search.policy, PolicyKind::Hyperband { trials: Some(_), .. }),
@@ -138,6 +154,7 @@ impl Rules {
         search.prunes_by_front = flag(FrontPruning);
         search.prunes_by_best = flag(MedianOfBest);
         search.uses_hypervolume = flag(Hypervolume);
+        search.is_parallel = flag(ParallelSearch);
         if let PolicyKind::Hyperband { trials, .. } = &mut search.policy {
             *trials = flag(ScaledBrackets).and(*trials);
         }

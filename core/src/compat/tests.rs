@@ -26,6 +26,7 @@ fn demanding() -> Spec {
 #[test]
 fn each_protocol_carries_its_released_format() {
     assert_eq!([1, 2, 3, 4, 5, 6, 7, 8].map(Format::of_protocol), [V2, V3, V3, V4, V5, V6, V6, V7]);
+    assert_eq!([9, 10].map(Format::of_protocol), [V7, V8]);
     assert_eq!(Format::of_protocol(u32::MAX), Format::NEWEST);
 }
 
@@ -48,6 +49,7 @@ fn a_new_study_stores_the_rules_that_affect_it() {
         SingleSource,
         ExactResume,
         Snapshots,
+        ParallelSearch,
     ];
     assert_eq!(Feature::of_spec(&demanding()), expected);
 
@@ -57,14 +59,17 @@ fn a_new_study_stores_the_rules_that_affect_it() {
     spec.search.policy = PolicyKind::Median { grace_epochs: 1, min_trials: 2 };
     assert_eq!(Feature::of_spec(&spec), [DynamicSpace]);
     Rules::for_new(&spec).store(&mut spec);
-    assert_eq!(Feature::of_spec(&spec), [DynamicSpace, MedianOfBest, ExactResume, Snapshots]);
+    assert_eq!(
+        Feature::of_spec(&spec),
+        [DynamicSpace, MedianOfBest, ExactResume, Snapshots, ParallelSearch]
+    );
 }
 
 #[test]
 fn a_fallback_removes_its_rule_and_no_other() {
     let rules = Rules::of(&demanding());
     let optional: Vec<Rule> = rules.iter().filter(|rule| rule.fallback().is_some()).collect();
-    assert_eq!(optional.len(), 6);
+    assert_eq!(optional.len(), 7);
     for rule in optional {
         let mut spec = demanding();
         rules.with(rule, false).store(&mut spec);

@@ -1,9 +1,10 @@
 //! Decides when new trials are proposed and when the study ends.
 
 use super::repeats::{NextRepeat, next_repeat};
+use super::searcher::active_max;
 use super::{Command, Engine};
 use crate::ids::{Digest, TrialId};
-use crate::record::{Conclusion, Pause, Record, TrialEnd};
+use crate::record::{Conclusion, Decision, Pause, Record, TrialEnd};
 use crate::spec::{Budget, Spec};
 use crate::study::Phase;
 use crate::trial::Trial;
@@ -98,6 +99,12 @@ impl Engine {
         let slots = self.view.slots_len().min(self.bounds.units_max) as u64;
         for _ in 0..PROPOSAL_BATCH_MAX {
             let active = self.active_trials.runnable_len() as u64;
+            if slots > 0
+                && active < active_max(&self.study, slots)
+                && self.resume_paused(active < slots)
+            {
+                continue;
+            }
             if !self.searcher.should_propose(&self.study, active, slots)
                 || self.withholds_proposals()
             {
@@ -109,6 +116,25 @@ impl Engine {
                 self.make_ready(trial);
             }
         }
+    }
+
+    /// Resumes the paused trial that the policy prefers to a new one; false if there is none.
+    fn resume_paused(&mut self, has_free_slot: bool) -> bool {
+        if self.active_trials.undecided().is_empty() {
+            return false;
+        }
+        let budget = self.study.creation.spec.budget;
+        let is_spare = has_free_slot
+            && self.searcher.is_over(&self.study)
+            && !self.bounds.contended
+            && (budget.wall_clock_seconds.is_some() && budget.compute_seconds.is_none());
+        let Some(trial) = self.searcher.policy.next_to_resume(&self.study, is_spare) else {
+            return false;
+        };
+        let epoch = self.study.trials[trial.0 as usize].epoch;
+        self.record(Record::EpochDecided { trial, epoch, decision: Decision::Continue });
+        self.reschedule(trial);
+        true
     }
 
     /// Changes the budget of the study and its trials.

@@ -5,7 +5,7 @@ use super::repeats::{NextRepeat, next_repeat};
 use super::suggestions::{Proposal, Suggestions};
 use crate::ids::{Epoch, TrialId};
 use crate::policy::{Boundary, Successor, decide, policy};
-use crate::record::{JournalEntry, Origin, Record};
+use crate::record::{Decision, JournalEntry, Origin, Record};
 use crate::study::Study;
 use crate::value::Config;
 use thiserror::Error;
@@ -92,7 +92,11 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
                     let trials = u32::try_from(total).unwrap_or(u32::MAX);
                     let boundary = Boundary { study: &study, trial: *id, epoch: *epoch, trials };
                     let expected = decide(&*policy, &boundary);
-                    if expected != Some(*decision) {
+                    let is_resumed = || {
+                        *decision == Decision::Continue
+                            && policy.next_to_resume(&study, true) == Some(*id)
+                    };
+                    if expected != Some(*decision) && !is_resumed() {
                         let what = format!("{id} after {epoch}: {decision:?}");
                         let expected = format!("{expected:?}");
                         return Err(DecisionMismatch::Policy { what, expected });

@@ -67,8 +67,7 @@ impl Searcher {
         if self.is_exhausted { study.repeats_left().into() } else { remaining }
     }
 
-    /// Whether to propose another trial. Twice as many trials as slots keep the slots busy while
-    /// some trials wait for their partition. The last trials all start together, because a
+    /// Whether to propose another trial. The last trials all start together, because a
     /// remainder that starts late would run alone.
     pub(super) fn should_propose(&self, study: &Study, active: u64, slots: u64) -> bool {
         let remaining = match self.is_over(study) {
@@ -78,12 +77,10 @@ impl Searcher {
         if remaining == 0 || self.awaits_results || slots == 0 {
             return false;
         }
-        match study.creation.spec.search.concurrency {
-            Some(concurrency) => active < u64::from(concurrency.max(1)),
-            None => {
-                active < 2 * slots || (remaining <= 2 * slots && !self.suggestions.is_adaptive())
-            }
-        }
+        let starts_together = study.creation.spec.search.concurrency.is_none()
+            && !self.suggestions.is_adaptive()
+            && !study.is_asynchronous();
+        active < active_max(study, slots) || (starts_together && remaining <= 2 * slots)
     }
 
     /// The record that proposes `trial`. After `None`, [`Self::should_propose`] says whether to
@@ -115,6 +112,18 @@ impl Searcher {
     pub(super) fn decide(&self, study: &Study, trial: TrialId, epoch: Epoch) -> Option<Decision> {
         let trials = self.trials_expected(study);
         policy::decide(&*self.policy, &Boundary { study, trial, epoch, trials })
+    }
+}
+
+/// How many trials may need a slot at once. More trials than slots keep the slots busy while some
+/// wait for their partition. An asynchronous study has few to spare, since a later decision knows more,
+/// and trials that share slots may all miss the deadline.
+pub(super) fn active_max(study: &Study, slots: u64) -> u64 {
+    match study.creation.spec.search.concurrency {
+        Some(concurrency) => concurrency.max(1).into(),
+        None if !study.is_asynchronous() => 2 * slots,
+        None if study.partitions() > 1 => slots + slots.div_ceil(4),
+        None => slots,
     }
 }
 

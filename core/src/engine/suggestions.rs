@@ -5,7 +5,7 @@
 //! than the lag before it. Under successive halving it uses their results at a rung: the older the
 //! trial, the higher the rung.
 
-use super::dynamic;
+use super::{dynamic, screening};
 use crate::ids::{Epoch, TrialId};
 use crate::policy::{Auto, Halving, PROPOSALS_PER_RUNG, Population, Successor};
 use crate::record::TrialEnd;
@@ -87,9 +87,11 @@ impl Suggestions {
         if self.is_adaptive()
             && !self.history.is_in_initial_design()
             && !self.update_history(study, trial)
+            || screening::screening_trials(study).is_none()
         {
             return Proposal::Wait;
         }
+        self.history.bonus = screening::speed_bonus(study, space);
         self.ask(study, trial)
     }
 
@@ -116,7 +118,7 @@ impl Suggestions {
                 let point = trial - study.wanted - study.repeats - study.clones;
                 self.sampler.propose(&Ask { trial: point, ..ask })
             }
-            None => ask.near_guess().or_else(|| self.sampler.propose(&ask)),
+            None => ask.near_guess().or_else(|| screening::propose(study, &*self.sampler, &ask)),
             Some(enqueued) => Some(ask.completed(enqueued)),
         };
         config.map_or(Proposal::Nothing, Proposal::Begin)
@@ -135,7 +137,8 @@ impl Suggestions {
         let results =
             (0..).zip(epochs).map(|(other, epoch)| Some((epoch, result(study, other, epoch)?)));
         let Some(results) = results.collect::<Option<Vec<_>>>() else { return Proposal::Wait };
-        let dynamic::Inferred { space, history, is_static } = dynamic::infer(study, &results);
+        let dynamic::Inferred { space, mut history, is_static } = dynamic::infer(study, &results);
+        history.bonus = screening::speed_bonus(study, &space);
         let planned = u32::try_from(study.search_end()).unwrap_or(u32::MAX);
         let ask = Ask { space: &space, models, history: &history, seed: *seed, trial, planned };
         let kind = match SamplerKind::fit_for(&space, search.policy, planned) {
@@ -205,6 +208,12 @@ fn result(study: &Study, trial: u32, epoch: Epoch) -> Option<TrialOutcome> {
     let current = &study.trials[trial as usize];
     // The value of a clone with weights is not that of its configuration.
     if current.is_excluded || (current.origin.is_some() && current.from.is_some()) {
+        return Some(TrialOutcome::Pending);
+    }
+    // Without rungs, a running trial's value so far would pass for its final one.
+    let is_partial =
+        study.is_asynchronous() && current.end.is_none() && !spec.search.policy.has_rungs();
+    if is_partial || epoch == Auto::HIDDEN {
         return Some(TrialOutcome::Pending);
     }
     let has_arrived = spec.search.inputs == Inputs::Arrived;

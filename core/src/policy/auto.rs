@@ -5,16 +5,22 @@
 //! paused, not pruned, until its cohort's [`Race`] is over. The race is a function of the cohort's
 //! results alone, so timing changes nothing.
 
+mod asynchronous;
+mod evidence;
 mod race;
+
+pub(super) use asynchronous::AsynchronousAuto;
 
 use super::front::front_order;
 use super::{Boundary, PROPOSALS_PER_RUNG, Policy};
+use crate::compat::Rule;
 use crate::ids::{Epoch, TrialId};
 use crate::record::{Decision, TrialEnd};
 use crate::spec::{EPOCHS, PolicyKind};
 use crate::study::Study;
 use crate::trial::Trial;
-use race::{Race, Ranking, Rung};
+use evidence::Ranking;
+use race::{Race, Rung};
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
 
@@ -33,6 +39,15 @@ const DEFAULT_COHORT: RangeInclusive<u32> = 16..=64;
 /// How many of a study's trials pass a rung at least, by the share of the epochs that the rung is
 /// below. This protects small studies, in which pruning saves little and may cost the winner.
 const SURVIVORS_MIN: [(f64, u32); 4] = [(0.05, 12), (0.15, 9), (0.4, 6), (f64::INFINITY, 4)];
+
+/// After the first cohort, one trial in this many trains to the end at least. Finalists that train side
+/// by side save rounds of resuming.
+const FINALIST_DIVISOR: usize = 32;
+
+/// The sampler sees a cohort's next rung when the cohort is this many times older: the trial budget
+/// divided by the divisor, within the range. A large study can afford to keep more cohorts in flight.
+const AGE_RATIO: RangeInclusive<u32> = RUNG_RATIO..=12;
+const AGE_RATIO_DIVISOR: u32 = 40;
 
 /// The last rung, which a trial reaches by ending.
 const END: Epoch = Epoch(u32::MAX);
@@ -86,29 +101,39 @@ impl Auto {
     /// How many trials after a cohort's last one a proposal must be based on to see the cohort.
     pub const SAMPLER_DELAY: u32 = RUNG_RATIO * PROPOSALS_PER_RUNG as u32;
 
+    /// The last visible epoch of a trial that the sampler does not see yet.
+    pub(crate) const HIDDEN: Epoch = Epoch(0);
+
     /// The last epoch of each of `visible` that a proposal based on all trials up to their end may
     /// see, or `None` while one is missing. The older a cohort is, the higher its visible rung. If
-    /// its ranks disagree up to there, all its results are awaited instead.
+    /// its first two rungs disagree, it stays hidden until the third; an older study awaits all results
+    /// of a cohort whose ranks disagree.
     ///
     /// The list ends before the first cohort that is too young for its second rung. Results of the
     /// first alone would steer the sampler towards configurations that only start fast.
     pub(crate) fn visible_epochs(self, study: &Study, visible: Range<u32>) -> Option<Vec<Epoch>> {
         let trials = planned_trials(study);
+        let is_parallel = study.rules.has(Rule::ParallelSearch);
+        let ratio = match is_parallel {
+            true => (trials / AGE_RATIO_DIVISOR).clamp(*AGE_RATIO.start(), *AGE_RATIO.end()),
+            false => RUNG_RATIO,
+        };
         let mut epochs = Vec::new();
         let mut next = visible.start;
         while next < trials {
             let cohort = self.cohort_of(TrialId(next), trials);
-            // In multiples of the time to the first rung.
-            let age = u64::from(visible.end.saturating_sub(cohort.end)) / PROPOSALS_PER_RUNG;
-            let level = age.checked_ilog(RUNG_RATIO.into()).unwrap_or(0) as usize;
-            if level == 0 {
+            let age = visible.end.saturating_sub(cohort.end) / Self::SAMPLER_DELAY;
+            let Some(level) = age.checked_ilog(ratio).map(|steps| steps as usize + 1) else {
                 break;
-            }
+            };
             let rank = |members: &[TrialId], epoch: Epoch| ranking(study, members, epoch);
             let mut race = self.race(study, cohort.clone());
             let mut first_pass = race.clone();
-            if level < race.last_level() && first_pass.run_first_pass(level, &rank)? {
+            let is_young = level < race.last_level() + usize::from(is_parallel);
+            if is_young && (first_pass.run_first_pass(level, &rank)? || is_parallel && level > 1) {
                 epochs.extend((next..cohort.end).map(|trial| first_pass.epoch_of(TrialId(trial))));
+            } else if is_young && is_parallel {
+                epochs.extend((next..cohort.end).map(|_| Self::HIDDEN));
             } else {
                 race.run(&rank)?;
                 epochs.extend((next..cohort.end).map(|_| END));
@@ -118,22 +143,26 @@ impl Auto {
         Some(epochs)
     }
 
+    fn is_at_rung(self, at: &Boundary<'_>) -> bool {
+        self.rungs(at.study.creation.spec.budget.epochs).any(|rung| rung == at.epoch.0)
+    }
+
     /// A cohort's race before any result.
     fn race(self, study: &Study, members: Range<u32>) -> Race {
         let epochs = study.creation.spec.budget.epochs;
         let share = members.len() as f64 / f64::from(planned_trials(study).max(1));
+        let is_parallel = study.rules.has(Rule::ParallelSearch);
+        let finalists =
+            if is_parallel && members.start > 0 { members.len() / FINALIST_DIVISOR } else { 1 };
         let mut quota = members.len();
         let mut rungs = Vec::new();
         for epoch in self.rungs(epochs) {
             quota /= REDUCTION;
-            let progress = f64::from(epoch) / f64::from(epochs);
-            let survivors = SURVIVORS_MIN.iter().find(|(limit, _)| progress < *limit);
-            let survivors = survivors.map_or(0.0, |(_, count)| f64::from(*count) * share);
-            let quota = quota.max(libm::round(survivors) as usize).max(1);
+            let quota = quota.max(survivors_min(epoch, epochs, share)).max(finalists.max(1));
             rungs.push(Rung { epoch: Epoch(epoch), quota });
         }
         rungs.push(Rung { epoch: END, quota: 0 });
-        Race::new(members, rungs)
+        Race::new(members, rungs, is_parallel)
     }
 
     /// Runs the race of a trial's cohort as far as the results allow.
@@ -168,14 +197,16 @@ impl Progress {
     /// Whether the trial is within the rung's quota, whatever the missing results are. It then
     /// continues at once, which saves a program its restart.
     fn is_certain_to_pass(&self, at: &Boundary<'_>) -> bool {
-        let Some(quota) = self.initial.quota_at(at.epoch) else { return true };
+        let race =
+            if at.study.rules.has(Rule::ParallelSearch) { &self.race } else { &self.initial };
+        let Some(quota) = race.quota_at(at.epoch) else { return true };
         let Some(own) = at.value_of(at.trial) else { return true };
         let direction = at.study.creation.spec.objective.direction;
         let is_behind = |other: TrialId| {
             let value = at.value_of(other).filter(|_| !at.prunes_by_front());
             value.is_some_and(|value| direction.better(own, value))
         };
-        let rivals = self.initial.members().filter(|other| *other != at.trial);
+        let rivals = race.contenders(at.epoch).filter(|other| *other != at.trial);
         rivals.filter(|other| !is_behind(*other)).count() < quota
     }
 }
@@ -186,7 +217,7 @@ impl Policy for Auto {
     }
 
     fn decide(&self, at: &Boundary<'_>) -> Option<Decision> {
-        if self.rungs(at.study.creation.spec.budget.epochs).all(|rung| rung != at.epoch.0) {
+        if !self.is_at_rung(at) {
             return Some(Decision::Continue);
         }
         self.progress(at).decision(at)
@@ -214,6 +245,13 @@ fn rungs(first: u32, epochs: u32) -> impl Iterator<Item = u32> {
         (u64::from(next) * 3 <= u64::from(epochs) * 2).then_some(next)
     };
     std::iter::successors(Some(first.max(1)).filter(|first| *first < epochs), next)
+}
+
+/// The places of [`SURVIVORS_MIN`] at a rung that fall to this share of a study's trials.
+fn survivors_min(rung: u32, epochs: u32, share: f64) -> usize {
+    let progress = f64::from(rung) / f64::from(epochs);
+    let survivors = SURVIVORS_MIN.iter().find(|(limit, _)| progress < *limit);
+    survivors.map_or(0, |(_, count)| libm::round(f64::from(*count) * share) as usize)
 }
 
 /// The study's trial budget. Unlike [`Boundary::trials`], it does not depend on timing.

@@ -33,7 +33,9 @@ impl Policy for Median {
         let is_named = matches!(self.inputs, Inputs::Named { .. });
         let others = (0..at.trial.0).map(TrialId);
         if is_named && others.clone().any(|other| at.is_open(other)) {
-            return None;
+            let is_by_mean = !at.prunes_by_front() && !at.study.rules.has(Rule::MedianOfBest);
+            let is_early = is_by_mean && at.study.rules.has(Rule::ParallelSearch);
+            return is_early.then(|| self.certain_decision(at, own)).flatten();
         }
         if at.prunes_by_front() {
             let end = if is_named { at.trial.0 + 1 } else { at.study.trials.len() as u32 };
@@ -64,6 +66,22 @@ impl Policy for Median {
 }
 
 impl Median {
+    /// The decision, if it is the same whatever the missing results of earlier trials are.
+    fn certain_decision(&self, at: &Boundary<'_>, own: f64) -> Option<Decision> {
+        let direction = at.study.creation.spec.objective.direction;
+        let others = || (0..at.trial.0).map(TrialId);
+        let open = others().filter(|other| at.is_open(*other)).count();
+        let means = || others().filter_map(|other| Some(at.standing_of(other)?.mean));
+        let (known, ahead) =
+            (means().count(), means().filter(|it| direction.better(*it, own)).count());
+        let enough = self.min_trials as usize;
+        if known + open < enough || 2 * (ahead + open) < known + open {
+            Some(Decision::Continue)
+        } else {
+            (known >= enough && 2 * ahead > known + open).then_some(Decision::Stop)
+        }
+    }
+
     /// Stops a trial whose best value so far is worse than the median of the others' at this epoch.
     fn decide_by_best(&self, at: &Boundary<'_>, trials: impl Iterator<Item = TrialId>) -> Decision {
         let direction = at.study.creation.spec.objective.direction;

@@ -2,12 +2,14 @@
 //! them trains nothing but still sees real curves.
 
 use super::{Replay, Replayed};
+use crate::compat::Rules;
 use crate::program::ProgramSpec;
 use crate::search::{LagRule, Spread};
 use crate::space::{Domain, Scale, Space};
 use crate::spec::{Inputs, PolicyKind, SamplerKind, Spec};
 use crate::value::{Config, Value};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 /// A table of learning curves.
 pub struct Curves {
@@ -15,6 +17,8 @@ pub struct Curves {
     ranks: Vec<Vec<f64>>,
     /// For each configuration the loss after each epoch, up to where it diverges.
     losses: Vec<Vec<f64>>,
+    /// For each configuration the time of an epoch relative to the mean; empty if unknown.
+    durations: Vec<f64>,
     epochs: u32,
     spread: Spread,
 }
@@ -53,15 +57,28 @@ impl Curves {
         let best = |curve: &Vec<f64>| curve.iter().copied().fold(f64::INFINITY, f64::min);
         Self {
             ranks: ranks(&settings),
+            durations: Vec::new(),
             epochs,
             spread: Spread::of(losses.iter().map(best)),
             losses,
         }
     }
 
+    /// Gives each configuration its own epoch time, in any unit.
+    pub fn with_durations(self, times: &[f64]) -> Self {
+        let mean = times.iter().sum::<f64>() / times.len() as f64;
+        Self { durations: times.iter().map(|time| time / mean).collect(), ..self }
+    }
+
     /// Runs a study. Returns its normalised regret (see [`Spread::regret`]) and the replay's
     /// result.
     pub fn study(&self, case: &Case) -> (f64, Replayed) {
+        self.study_within(case, None)
+    }
+
+    /// [`Curves::study`], with a wall-clock budget instead of `case.epochs` if one is given, in epochs
+    /// of average duration.
+    pub fn study_within(&self, case: &Case, wall_clock: Option<u64>) -> (f64, Replayed) {
         let trials = case.trials.unwrap_or(u32::MAX).min(self.losses.len() as u32);
         let mut spec = Spec::new("curves", self.space(case.sampler), trials, self.epochs);
         spec.seed = case.seed;
@@ -73,25 +90,30 @@ impl Curves {
             let lag = spec.search.default_lag(case.trials.unwrap_or(full_trials));
             spec.search.inputs = Inputs::Named { lag };
             spec.search.adapt(LagRule::Growing);
+        } else if case.inputs == Inputs::Arrived {
+            spec.search.adapt(LagRule::Fixed);
         }
+        spec.budget.wall_clock_seconds = wall_clock;
+        Rules::for_new(&spec).store(&mut spec);
         spec.program =
             case.restarts.then(|| ProgramSpec { keeps_slots: true, ..ProgramSpec::default() });
         let slots = case.slots;
         let epochs = case.epochs;
         let unevenness = case.unevenness;
         // Each row of the table is used once: the nearest unused one to the proposal.
-        let taken: RefCell<Vec<(Config, usize)>> = RefCell::default();
-        let curve = |config: &Config| {
-            let mut taken = taken.borrow_mut();
-            let assigned = taken.iter().find(|(other, _)| other == config).map(|(_, row)| *row);
-            let row = assigned.unwrap_or_else(|| {
-                let row = self.row(config, |row| taken.iter().all(|(_, other)| *other != row));
-                taken.push((config.clone(), row));
-                row
-            });
-            self.losses[row].as_slice()
+        let taken = RefCell::new((BTreeMap::new(), vec![false; self.losses.len()]));
+        let row = |config: &Config| -> usize {
+            let (rows, is_used) = &mut *taken.borrow_mut();
+            let key: Vec<u64> =
+                config.values().filter_map(Value::as_f64).map(f64::to_bits).collect();
+            let row = *rows.entry(key).or_insert_with(|| self.row(config, |row| !is_used[row]));
+            is_used[row] = true;
+            row
         };
-        let replayed = Replay { spec, slots, epochs, unevenness, curve: &curve }.run();
+        let curve = |config: &Config| self.losses[row(config)].as_slice();
+        let duration = |config: &Config| self.durations.get(row(config)).copied();
+        let replayed =
+            Replay { spec, slots, epochs, unevenness, curve: &curve }.play(&duration).outcome();
         (self.spread.regret(replayed.best.unwrap_or(f64::INFINITY)), replayed)
     }
 

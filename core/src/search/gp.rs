@@ -59,7 +59,8 @@ impl Sampler for Gp {
 fn maximise_acquisition(ask: &Ask<'_>, seen: &ProposedPoints) -> Option<Point> {
     let data = TrainingData::of(ask);
     let axes = Axis::of(ask.space, &data);
-    let acquisition = Acquisition::new(&axes, &data)?;
+    let mut acquisition = Acquisition::new(&axes, &data)?;
+    acquisition.bonus.clone_from(&ask.history.bonus);
     let best = AcquisitionOptimizer::new(ask, &acquisition, &data, seen).best()?;
     if best.score > NEGLIGIBLE_LOG_EI || ask.trial.is_multiple_of(2) {
         return Some(best.point);

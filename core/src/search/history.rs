@@ -1,9 +1,9 @@
 //! A sampler's view of earlier trials: their points and outcomes.
 
-use super::INITIAL_DESIGN_SIZE;
+use super::{INITIAL_DESIGN_SIZE, LinearModel};
 use crate::compat::{Rule, Rules};
 use crate::space::{Point, Space};
-use crate::spec::Search;
+use crate::spec::{Inputs, PolicyKind, Search};
 use crate::value::Config;
 
 /// Points and outcomes, in the order in which they were proposed.
@@ -17,6 +17,10 @@ pub struct History {
     rules: Option<Rules>,
     /// See [`Search::guess`].
     pub(super) guess: Option<Config>,
+    /// TPE compares the best values of all trials, however long they have trained.
+    pub(super) pools_fidelities: bool,
+    /// Added to the logarithm of the acquisition function.
+    pub(crate) bonus: Option<LinearModel>,
 }
 
 /// The outcome of a trial, as a sampler sees it.
@@ -59,6 +63,9 @@ impl History {
         Self {
             design: Some(search.design()),
             rules: Some(Rules::of_search(search)),
+            pools_fidelities: Rules::of_search(search).has(Rule::ParallelSearch)
+                && matches!(search.policy, PolicyKind::Auto { .. })
+                && search.inputs == Inputs::Arrived,
             guess: search.guess.clone(),
             ..Self::new()
         }

@@ -21,6 +21,8 @@ const DRAWS_PER_CANDIDATE: usize = 20;
 /// The bandwidth of bad trials' kernels relative to good ones: the neighbourhood of a bad trial is
 /// hardly better.
 const BAD_BANDWIDTH_FACTOR: f64 = 2.0;
+/// The bandwidth of all kernels where partial results count: they locate the optimum only roughly.
+const POOLED_BANDWIDTH_FACTOR: f64 = 4.0;
 
 /// A multivariate tree-structured Parzen estimator.
 #[derive(Debug, Clone, Copy)]
@@ -45,14 +47,21 @@ impl Sampler for Tpe {
 
 /// Feasible samples from the good density, sorted by descending log density ratio.
 fn ranked_candidates(ask: &Ask<'_>, split: &Split<'_>) -> Vec<Point> {
-    let good = Density::new(ask.space, &split.good, 1.0);
-    let bad = Density::new(ask.space, &split.bad, BAD_BANDWIDTH_FACTOR);
+    let [good, bad] = match ask.history.pools_fidelities {
+        true => [POOLED_BANDWIDTH_FACTOR; 2],
+        false => [1.0, BAD_BANDWIDTH_FACTOR],
+    };
+    let good = Density::new(ask.space, &split.good, good);
+    let bad = Density::new(ask.space, &split.bad, bad);
     let mut rng = ask.rng("tpe");
     let draws = (0..CANDIDATES * DRAWS_PER_CANDIDATE).map(|_| good.draw(&mut rng));
     let permitted = draws.filter(|point| ask.permits(point)).take(CANDIDATES);
     let points: Vec<Point> = permitted.map(|point| ask.snapped(&point)).collect();
     let scores = good.log_densities(&points).into_iter().zip(bad.log_densities(&points));
     let mut ranked: Vec<(f64, Point)> = scores.map(|(good, bad)| good - bad).zip(points).collect();
+    if let Some(bonus) = &ask.history.bonus {
+        ranked.iter_mut().for_each(|(score, point)| *score += bonus.at(point));
+    }
     ranked.sort_by(|(a, _), (b, _)| b.total_cmp(a));
     ranked.into_iter().map(|(_, point)| point).collect()
 }

@@ -71,10 +71,13 @@ impl Scenario {
             scenario.turnover_millis = random.bernoulli(0.15).then(|| random.from(10_000..=40_000));
             scenario.corrupts_moves = random.bernoulli(0.3);
         }
+        for study in scenario.studies.iter_mut() {
+            study.draw_parallel(&mut random);
+        }
         scenario
     }
 
-    /// Like [`Scenario::draw`], without the features of format 7, for regression seeds.
+    /// Like [`Scenario::draw`], without the features of formats 7 and 8, for regression seeds.
     #[doc(hidden)]
     pub fn draw_without_snapshots(seed: u64) -> Self {
         let mut scenario = Self::draw_without_auto(seed);

@@ -7,7 +7,7 @@ use crate::random::Random;
 use crate::record::{Blob, Creation, Manifest};
 use crate::resources::Request;
 use crate::space::{Domain, Scale, Space};
-use crate::spec::{Explore, PartitionOrder, PolicyKind, Spec};
+use crate::spec::{Explore, Inputs, PartitionOrder, PolicyKind, Spec};
 
 /// A study that a simulated user will submit.
 #[derive(Debug, Clone, PartialEq)]
@@ -54,6 +54,8 @@ pub struct StudyPlan {
     pub steerings: u32,
     /// If its program resumes from its latest save: the most snapshots in an epoch.
     pub snapshots: u32,
+    /// If it has the search rules for many slots: the results that its decisions depend on.
+    pub parallel: Option<Inputs>,
 }
 
 impl StudyPlan {
@@ -97,6 +99,7 @@ impl StudyPlan {
             partitions_per_epoch: None,
             steerings: 0,
             snapshots: 0,
+            parallel: None,
         }
     }
 
@@ -138,6 +141,14 @@ impl StudyPlan {
     pub(super) fn draw_snapshots(&mut self, random: &mut Random) {
         if self.program.is_some() {
             self.snapshots = random.pick(&[0, 0, 2, 12]);
+        }
+    }
+
+    /// Gives most studies with a policy that waits the search rules for many slots.
+    pub(super) fn draw_parallel(&mut self, random: &mut Random) {
+        if matches!(self.policy, PolicyKind::Auto { .. } | PolicyKind::Median { .. }) {
+            self.parallel =
+                random.pick(&[None, Some(Inputs::Named { lag: 0 }), Some(Inputs::Arrived)]);
         }
     }
 
@@ -195,6 +206,11 @@ impl StudyPlan {
             (self.repeats, self.partitions_per_epoch);
         if self.snapshots > 0 {
             spec.models.0 = vec![[(RESUMES.to_owned(), Resume::LATEST.into())].into()];
+        }
+        if let Some(inputs) = self.parallel {
+            (spec.search.inputs, spec.search.is_parallel) = (inputs, Some(true));
+            // It is never reached, but lets spare slots train ahead.
+            spec.budget.wall_clock_seconds = Some(1 << 30);
         }
         spec.keep = self.program.map(|_| 2);
         let fingerprint = Digest::of(name.as_bytes());

@@ -61,6 +61,10 @@ pub struct Search {
     #[n(13)]
     #[serde(skip)]
     pub prunes_by_best: Option<bool>,
+    /// The study has the search rules for many slots. Format 8.
+    #[n(14)]
+    #[serde(skip)]
+    pub is_parallel: Option<bool>,
 }
 
 impl Search {
@@ -81,6 +85,7 @@ impl Search {
             guess: None,
             uses_hypervolume: None,
             prunes_by_best: None,
+            is_parallel: None,
         }
     }
 }

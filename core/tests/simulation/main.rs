@@ -33,6 +33,7 @@ fn fault_free(trials: u32, epochs: u32) -> Scenario {
     (scenario.voters, scenario.replicas) = (3, 2);
     (scenario.faults, scenario.duplicates, scenario.losses) = (0, 0.0, 0.0);
     scenario.studies = vec![StudyPlan {
+        parallel: None,
         repeats: None,
         partitions_per_epoch: None,
         steerings: 0,

@@ -75,10 +75,22 @@ fn a_killed_command_of_release_0_4_resumes_from_its_checkpoint_folder() {
     assert_eq!(sandbox.read("kept/state/epoch"), "4\n");
 }
 
+/// A new format without a fixture fails this test.
 #[test]
-fn a_killed_command_of_the_newest_format_resumes_from_its_snapshot() {
+fn runs_of_the_newest_format_are_read_and_resumed_with_the_same_decisions() {
     let sandbox = unpack(FORMAT);
-    assert_eq!(record_formats(&sandbox, "runs/steps-1"), [3, FORMAT].into());
+    assert_matches_fixture(&sandbox, "timed-1", "runs/timed-1");
+    for run in ["runs/auto-1", "runs/timed-1"] {
+        assert!(record_formats(&sandbox, run).contains(&FORMAT));
+        succeed(&sandbox, &format!("verify {run}"));
+    }
+    continues(&sandbox, FORMAT, "auto", 14);
+}
+
+#[test]
+fn a_killed_command_of_format_7_resumes_from_its_snapshot() {
+    let sandbox = unpack(7);
+    assert_eq!(record_formats(&sandbox, "runs/steps-1"), [3, 7].into());
     for run in ["steps-1", "steps-2"] {
         sandbox.copy(&format!("runs/{run}"), run);
         assert_matches_fixture(&sandbox, run, run);
@@ -177,7 +189,6 @@ fn only_a_revised_run_has_records_of_format_4() {
     assert_eq!(record_formats(&sandbox, "runs/revised-1"), [3, 4].into());
 }
 
-/// A new format without a fixture fails this test.
 #[test]
 fn runs_of_format_6_are_read_and_resumed_with_the_same_decisions() {
     let sandbox = unpack(6);

@@ -2,11 +2,12 @@
 //!
 //! The best trials of each rung are promoted to the next, up to the end of training. If their ranks
 //! at the next rung disagree with those at a rung, it did not separate good from bad trials: its quota
-//! grows, and paused trials follow. This repeats until the ranks agree or all trials are promoted.
-//! Promotions come first and high rungs before low ones, so that a study that runs out of time has
+//! grows, and paused trials follow. It also grows if the leaders of any later rung only just passed it.
+//! This repeats until no quota grows. Promotions come first, so that a study that runs out of time has
 //! finished trials. Each step waits for all the results that it reads.
 
 use super::REDUCTION;
+use super::evidence::{Ranking, leader_quota};
 use crate::ids::{Epoch, TrialId};
 use std::ops::Range;
 
@@ -18,9 +19,6 @@ const SAMPLE_MIN: usize = 4;
 
 /// A rung is also trusted if the best trial at the next one was in this top share of the promoted.
 const LEADER_SHARE: f64 = 0.125;
-
-/// Trials with their costs, best first.
-pub(super) type Ranking = Vec<(TrialId, f64)>;
 
 /// Ranks trials at an epoch; `None` while a result is missing.
 pub(super) type Rank<'a> = dyn Fn(&[TrialId], Epoch) -> Option<Ranking> + 'a;
@@ -41,17 +39,35 @@ pub(super) struct Race {
     levels: Vec<usize>,
     /// For each level, the members that have been promoted to it and did not fail on the way.
     rankings: Vec<Ranking>,
+    /// The level that was last ranked, or whose results are awaited.
+    current: usize,
+    /// See [`crate::compat::Rule::ParallelSearch`].
+    is_parallel: bool,
 }
 
 impl Race {
     /// `rungs` must not be empty.
-    pub(super) fn new(members: Range<u32>, rungs: Vec<Rung>) -> Self {
+    pub(super) fn new(members: Range<u32>, rungs: Vec<Rung>, is_parallel: bool) -> Self {
         let levels = vec![0; members.len()];
-        Self { rankings: vec![Ranking::new(); rungs.len()], members, rungs, levels }
+        Self {
+            rankings: vec![Ranking::new(); rungs.len()],
+            members,
+            rungs,
+            levels,
+            current: 0,
+            is_parallel,
+        }
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = TrialId> + use<> {
         self.members.clone().map(TrialId)
+    }
+
+    /// The members that may be ranked at the rung at `epoch` when it next promotes.
+    pub(super) fn contenders(&self, epoch: Epoch) -> impl Iterator<Item = TrialId> {
+        // A lower rung promotes again only after a reopening, which may bring any member.
+        let from = if epoch < self.rungs[self.current].epoch { 0 } else { self.current };
+        self.members().filter(move |trial| self.level_of(*trial) >= from)
     }
 
     pub(super) fn contains(&self, trial: TrialId) -> bool {
@@ -83,12 +99,32 @@ impl Race {
         loop {
             if let Some(level) = levels.clone().find(|level| self.promote(*level)) {
                 self.update_ranking(level + 1, rank)?;
-            } else if let Some(level) = levels.clone().rfind(|level| self.is_misleading(*level)) {
-                self.rungs[level].quota = (self.promoted_costs(level).len() * 3).div_ceil(2);
-            } else {
+            } else if !self.reopen() {
                 return Some(());
             }
         }
+    }
+
+    /// Raises the quotas of the misleading rungs, or in an older study that of the highest one.
+    /// Returns whether there are any.
+    fn reopen(&mut self) -> bool {
+        let mut has_reopened = false;
+        for level in (0..self.last_level()).rev() {
+            let promoted = self.promoted_costs(level).len();
+            let mut quota = if self.is_misleading(level) { (promoted * 3).div_ceil(2) } else { 0 };
+            if self.is_parallel {
+                quota = quota
+                    .max(leader_quota(&self.rankings[level..]))
+                    .min(self.rankings[level].len());
+            }
+            if quota > promoted {
+                (self.rungs[level].quota, has_reopened) = (quota, true);
+                if !self.is_parallel {
+                    break;
+                }
+            }
+        }
+        has_reopened
     }
 
     /// Takes only the first steps of [`Race::run`], which promote once up to level `top`. Returns
@@ -103,6 +139,7 @@ impl Race {
     }
 
     fn update_ranking(&mut self, level: usize, rank: &Rank<'_>) -> Option<()> {
+        self.current = level;
         let arrived = self.members().filter(|trial| self.level_of(*trial) >= level);
         self.rankings[level] = rank(&arrived.collect::<Vec<_>>(), self.rungs[level].epoch)?;
         Some(())
@@ -174,7 +211,7 @@ mod tests {
     fn epochs(cost: impl Fn(u32, u32) -> f64) -> Vec<u32> {
         let rungs = [(1, 4), (3, 1), (9, 0)];
         let rungs = rungs.map(|(epoch, quota)| Rung { epoch: Epoch(epoch), quota });
-        let mut race = Race::new(0..16, rungs.into());
+        let mut race = Race::new(0..16, rungs.into(), false);
         let rank = |trials: &[TrialId], epoch: Epoch| {
             let mut ranking: Ranking = trials.iter().map(|id| (*id, cost(id.0, epoch.0))).collect();
             ranking.sort_by(|a, b| a.1.total_cmp(&b.1));

@@ -7,6 +7,7 @@ use super::log_ei::{log_ei, log_normal_cdf};
 use super::model::{GaussianProcess, Posterior};
 use super::training_data::{Observations, TrainingData};
 use super::warp::Warp;
+use crate::search::LinearModel;
 use crate::search::linear::add_scaled;
 use crate::space::Point;
 
@@ -31,6 +32,7 @@ pub(super) struct Acquisition {
     hypervolume: Option<HypervolumeImprovement>,
     /// The infeasibility model, and the threshold above which a point is infeasible.
     feasibility: Option<(GaussianProcess, f64)>,
+    pub(super) bonus: Option<LinearModel>,
 }
 
 impl Acquisition {
@@ -47,6 +49,7 @@ impl Acquisition {
             objective,
             hypervolume,
             feasibility,
+            bonus: None,
         })
     }
 
@@ -69,7 +72,8 @@ impl Acquisition {
             .feasibility
             .as_ref()
             .map(|(model, limit)| log_probability_below(*limit, model.predict(point)).0);
-        improvement.unwrap_or_default() + log_feasible.unwrap_or_default()
+        let score = improvement.unwrap_or_default() + log_feasible.unwrap_or_default();
+        self.bonus.as_ref().map_or(score, |bonus| score + bonus.at(point))
     }
 
     /// The acquisition value and its gradient.
@@ -90,6 +94,10 @@ impl Acquisition {
             let term = model
                 .gradient_at(point, |posterior| take(log_probability_below(*limit, posterior)));
             add_scaled(&mut gradient, 1.0, &term);
+        }
+        if let Some(bonus) = &self.bonus {
+            score += bonus.at(point);
+            bonus.add_gradient(&mut gradient);
         }
         (score, gradient)
     }

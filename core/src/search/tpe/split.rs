@@ -37,7 +37,8 @@ impl<'a> Split<'a> {
     pub(super) fn of(history: &'a History) -> Option<Self> {
         let finished =
             history.all().filter(|(_, outcome)| **outcome != TrialOutcome::Pending).count();
-        let results = comparable(history, INITIAL_DESIGN_SIZE);
+        let enough = if history.pools_fidelities { usize::MAX } else { INITIAL_DESIGN_SIZE };
+        let results = comparable(history, enough);
         if results.is_empty() || finished < INITIAL_DESIGN_SIZE {
             return None;
         }
