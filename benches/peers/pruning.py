@@ -3,7 +3,7 @@
     pip install optuna
     python3 benches/peers/pruning.py target/release/wallaby DIR
 
-DIR holds tables named taskset-*.txt.gz, as benches/make_tables.py writes them. Each line has a configuration's
+DIR holds the curves of benches/make_tables.py and benches/make_curves.py. Each line has a configuration's
 hyperparameters, `|`, and its losses from before the first epoch on.
 
 As in `wallaby bench search`, a sampler proposes the hyperparameters' quantiles and gets the nearest unused row.
@@ -18,6 +18,7 @@ import math
 import statistics
 import subprocess
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import optuna
@@ -41,6 +42,17 @@ class Curves:
         self.epochs = max(map(len, self.losses))
         best = sorted(min(curve, default=math.inf) for curve in self.losses)
         self.optimum, self.median = best[0], best[len(best) // 2]
+        seconds = np.array([row[2][0] for row in rows if len(row) > 2])
+        self.durations: list[float] = (seconds / seconds.mean()).tolist() if seconds.size else []
+
+    def take(self, point: list[float], used: Any) -> int:
+        """The nearest row that is not used, which is then."""
+        row = int(np.where(used, np.inf, ((self.quantiles - point) ** 2).sum(axis=1)).argmin())
+        used[row] = True
+        return row
+
+    def normalised(self, loss: float) -> float:
+        return (loss - self.optimum) / (self.median - self.optimum)
 
     def regret(self, pruner: str, budget: int, seed: int) -> float:
         """Runs Optuna's TPE with a pruner for `budget` epochs."""
@@ -51,9 +63,7 @@ class Curves:
         while budget > 0 and not used.all():
             trial = study.ask()
             point = [trial.suggest_float(f"x{axis}", 0, 1) for axis in range(self.quantiles.shape[1])]
-            row = int(np.where(used, np.inf, ((self.quantiles - point) ** 2).sum(axis=1)).argmin())
-            used[row] = True
-            curve = self.losses[row][:budget]
+            curve = self.losses[self.take(point, used)][:budget]
             for epoch, loss in enumerate(curve, 1):
                 seen.append(loss)
                 budget -= 1
@@ -67,7 +77,12 @@ class Curves:
                 else:
                     budget -= 1
                     study.tell(trial, state=optuna.trial.TrialState.FAIL)
-        return (min(seen) - self.optimum) / (self.median - self.optimum)
+        return self.normalised(min(seen))
+
+
+def read_curves(folder: Path, problem: str) -> list[Curves]:
+    paths = [path for kind in ("lcbench", "taskset", "warmup") for path in sorted(folder.glob(f"{kind}-*.txt.gz"))]
+    return [Curves(path) for path in paths if problem in path.name]
 
 
 def main() -> None:
@@ -89,8 +104,7 @@ def main() -> None:
             print(f"Wallaby {row['policy']:10} {mean:.3f} ± {error:.3f}", flush=True)
 
     optuna.logging.set_verbosity(optuna.logging.ERROR)
-    paths = sorted(path for path in args.tables.glob("taskset-*.txt.gz") if args.problem in path.name)
-    tables = [Curves(path) for path in paths]
+    tables = read_curves(args.tables, args.problem)
     for pruner in PRUNERS:
         # The tables share their configurations, so studies with one seed would be correlated.
         regrets = [table.regret(pruner, args.epochs, seed) for seed, table in enumerate(tables * args.seeds)]

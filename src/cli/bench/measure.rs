@@ -76,6 +76,8 @@ pub(super) struct ReplaySummary {
     pub(super) regret_error: f64,
     /// The mean number of epochs trained.
     pub(super) epochs: f64,
+    /// The mean elapsed time, in epochs of average duration.
+    pub(super) elapsed: f64,
     /// The fraction of studies in which an unfinished trial would have been the best.
     pub(super) missed_winner: f64,
     /// The largest initial lag; `None` if the sampler waits for no result.
@@ -85,11 +87,16 @@ pub(super) struct ReplaySummary {
 impl ReplaySummary {
     /// Replays `seeds` studies on each task. No two share a seed: tasks often have the same
     /// configurations, and correlated studies would make the standard error too small.
-    pub(super) fn run(case: Case, curves: &[(String, Curves)], seeds: u64) -> Self {
+    pub(super) fn run(
+        case: Case,
+        wall_clock: Option<u64>,
+        curves: &[(String, Curves)],
+        seeds: u64,
+    ) -> Self {
         let tasks = (0..seeds).flat_map(|_| curves.iter().map(|(_, curves)| curves));
         let cases: Vec<(&Curves, Case)> =
             tasks.zip(0..).map(|(curves, seed)| (curves, Case { seed, ..case })).collect();
-        let runs = in_parallel(&cases, |(curves, case)| curves.study(case));
+        let runs = in_parallel(&cases, |(curves, case)| curves.study_within(case, wall_clock));
         let trials = runs.iter().map(|(_, replayed)| f64::from(replayed.trials)).collect();
         let count = runs.len().max(1) as f64;
         let mean = |value: fn(&Replayed) -> f64| {
@@ -104,6 +111,7 @@ impl ReplaySummary {
             lag: runs.iter().filter_map(|(_, replayed)| replayed.lag).max(),
             idle: mean(|replayed| replayed.idle),
             epochs: mean(|replayed| replayed.epochs),
+            elapsed: mean(|replayed| replayed.elapsed),
             missed_winner: mean(|replayed| f64::from(u8::from(replayed.missed_winner))),
         }
     }
@@ -200,8 +208,8 @@ mod tests {
             default_lag: false,
             restarts: false,
         };
-        let one = ReplaySummary::run(case, &[task()], 8);
-        let two = ReplaySummary::run(case, &[task(), task()], 4);
+        let one = ReplaySummary::run(case, None, &[task()], 8);
+        let two = ReplaySummary::run(case, None, &[task(), task()], 4);
         assert!(one.regret_error > 0.0);
         assert_eq!((two.regret, two.regret_error), (one.regret, one.regret_error));
     }

@@ -48,8 +48,8 @@ Regret is the gap between the best trial and the optimum. On test functions it i
 difference. On tables and learning curves it is normalised: 0 is the optimum, 1 the median \
 configuration.
 
-The tables are tabular benchmarks (hpolib-*, hpobench-*, nasbench201-*) and TaskSet learning \
-curves (taskset-*), one gzipped text file each. On curves, a study with a policy runs on one node \
+The tables are tabular benchmarks (hpolib-*, hpobench-*, nasbench201-*) and learning \
+curves (taskset-*, lcbench-*, warmup-*), one gzipped text file each. On curves, a study with a policy runs on one node \
 in virtual time. Population-based training is excluded: no table covers hyperparameters that \
 change during training.
 
@@ -89,13 +89,17 @@ pub(super) struct SearchArgs {
     /// On learning curves: a study's epoch budget, summed over its trials
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     epochs: u32,
+    /// On learning curves: a time budget instead, in epochs of average duration. As in a study file, the
+    /// search is then in arrival order, unless --lag is given
+    #[arg(long, value_name = "N", conflicts_with = "epochs", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    wall_clock: Option<u64>,
     /// On learning curves: how many of the latest trials the sampler ignores [default: 8]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=100_000))]
     lag: Option<u32>,
     /// On learning curves: trials are programs that cannot resume, and repeat their epochs after a pause
     #[arg(long)]
     restarts: bool,
-    /// On learning curves: ratio of the slowest trials' duration to the fastest
+    /// On learning curves: ratio of the slowest trials' duration to the fastest, if the table has no durations
     #[arg(long, value_name = "X", default_value_t = 1.0, value_parser = unevenness)]
     unevenness: f64,
     /// Only measure the sampling time after 100, 1,000 and 10,000 trials
@@ -189,10 +193,11 @@ impl SearchArgs {
         if curves.is_empty() {
             return;
         }
-        let Self { slots, epochs, seeds, restarts, .. } = *self;
+        let Self { slots, epochs, seeds, restarts, wall_clock, .. } = *self;
+        let budget = wall_clock.map_or(epochs.to_string(), |time| format!("the time of {time}"));
         let tasks = curves.len();
         report.print(&format!(
-            "normalised regret after {epochs} epochs on {slots} slots, {tasks} tasks, {seeds} seeds"
+            "normalised regret after {budget} epochs on {slots} slots, {tasks} tasks, {seeds} seeds"
         ));
         report.print(&format!(
             "{:9}  {:7}  {:>8}  {:>20}  {:>13}  trials  epochs  winner missed  idle",
@@ -208,9 +213,10 @@ impl SearchArgs {
                     trials,
                     idle,
                     epochs: trained,
+                    elapsed,
                     missed_winner,
                     lag,
-                } = ReplaySummary::run(case, curves, u64::from(seeds));
+                } = ReplaySummary::run(case, wall_clock, curves, u64::from(seeds));
                 let line = format!(
                     "{name:9}  {sampler_name:7}  {regret}  {:.3} ± {regret_error:.3}  {trials:6.0}  \
                      {trained:6.0}  {:11.0} %  {:.1} %",
@@ -223,7 +229,8 @@ impl SearchArgs {
                     "policy": name, "sampler": sampler_name, "tasks": tasks, "epochs": epochs, "slots": slots,
                     "seeds": seeds, "lag": lag, "regret": as_json(&regret), "regret_error": regret_error,
                     "trials": trials, "idle": idle, "epochs_trained": trained,
-                    "missed_winner": missed_winner, "restarts": restarts,
+                    "missed_winner": missed_winner, "restarts": restarts, "elapsed": elapsed,
+                    "wall_clock": wall_clock,
                 });
                 report.add(&line, object);
             }
@@ -240,6 +247,7 @@ impl SearchArgs {
         };
         let inputs = match policy {
             PolicyKind::Asha { .. } => Inputs::Arrived,
+            _ if self.wall_clock.is_some() && self.lag.is_none() => Inputs::Arrived,
             _ => Inputs::Named { lag: self.lag.unwrap_or(LAG) },
         };
         Case {

@@ -1,5 +1,5 @@
 //! Reads published benchmark results: tabular benchmarks, which have a result for every
-//! configuration, and TaskSet learning curves. A file name's prefix selects the format.
+//! configuration, and learning curves. A file name's prefix selects the format.
 
 use crate::error::Error;
 use flate2::read::MultiGzDecoder;
@@ -65,7 +65,7 @@ impl Tables {
             let name = name.unwrap_or_default().to_owned();
             if let Some(kind) = FORMATS.iter().find(|kind| kind.prefix == prefix) {
                 tables.problems.push(kind.problem(name, &path)?);
-            } else if prefix == "taskset" {
+            } else if ["taskset", "lcbench", "warmup"].contains(&prefix) {
                 tables.curves.push((name, curves(&path)?));
             }
         }
@@ -112,15 +112,20 @@ impl TableFormat {
 }
 
 /// Reads a task's learning curves. Each line has a configuration's hyperparameters, a `|`, and the
-/// validation loss before the first epoch and after each one.
+/// validation loss before the first epoch and after each one. Either all lines or none end with another
+/// `|` and the duration of an epoch.
 fn curves(path: &Path) -> Result<Curves, Error> {
-    let mut configurations = Vec::new();
+    let (mut configurations, mut durations) = (Vec::new(), Vec::new());
     for_each_line(path, |line| {
-        let (settings, losses) = line.split_once('|')?;
-        configurations.push((numbers(settings)?, numbers(losses)?.split_off(1)));
-        Some(())
+        let mut parts = line.splitn(3, '|');
+        configurations.push((numbers(parts.next()?)?, numbers(parts.next()?)?.split_off(1)));
+        if let Some(text) = parts.next() {
+            durations
+                .push(text.trim().parse().ok().filter(|it: &f64| it.is_finite() && *it > 0.0)?);
+        }
+        [0, configurations.len()].contains(&durations.len()).then_some(())
     })?;
-    Ok(Curves::new(configurations))
+    Ok(Curves::new(configurations).with_durations(&durations))
 }
 
 fn numbers(text: &str) -> Option<Vec<f64>> {
