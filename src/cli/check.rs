@@ -9,9 +9,11 @@ use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::json;
 use crate::report::data_table::{check_response, data_table, search_line};
+use crate::report::idle_slots::forecast;
 use crate::run::advice::pruning_hint;
-use crate::run::launch::read_study;
+use crate::run::launch::{ExecutionHost, read_study};
 use crate::service::Service;
+use crate::system::stderr::report;
 use clap::Args;
 use std::path::PathBuf;
 use wallaby_train::Registry;
@@ -51,6 +53,12 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> CommandResult {
         args.data_of.as_deref(),
         progress_callback(),
     )?;
+    let slots =
+        analysis.file.run.slots.or_else(|| Some(ExecutionHost::local(&analysis.file).ok()?.slots));
+    if let Some(forecast) = slots.and_then(|it| forecast(&analysis.spec, &analysis.file.stated, it))
+    {
+        report(&forecast);
+    }
     if args.json {
         show(&json::text(check_response(&analysis)));
         return Ok(Code::Done);

@@ -67,7 +67,10 @@ pub(super) fn extended_budget(
     let overrides: Vec<String> =
         changed.iter().map(|(key, text)| format!("budget.{key}={text}")).collect();
     let parsed = reparse(recorded, &overrides, registry)?.budget;
-    if request.lag.is_some() && study.lag_limit().is_none() {
+    // Scripts pass it to studies with a time budget, which had a lag by default before 0.5.
+    let spec = &study.creation.spec;
+    let is_tolerated = spec.search.sampler.learns() && spec.budget.limits_time();
+    if request.lag.is_some() && study.lag_limit().is_none() && !is_tolerated {
         let why = "--lag has no effect: this study's sampler waits for no results";
         return Err(Error::Usage(why.to_owned()));
     }

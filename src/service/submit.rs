@@ -8,6 +8,7 @@ use crate::api::responses::Submitted;
 use crate::api::roles::Operation;
 use crate::cluster::{Client, ClusterError, block_on};
 use crate::error::Error;
+use crate::report::idle_slots::forecast;
 use crate::run::advice::study_warnings;
 use crate::run::code::resources;
 use crate::run::launch::{InspectedStudy, PreparedStudy};
@@ -104,6 +105,11 @@ impl Service {
         prepared.creation.spec.search.fit_lag(live_slots(&nodes));
         if stored.is_empty() {
             self.drop_unsupported_rules(client, &mut prepared.creation.spec)?;
+            if let Some(forecast) =
+                forecast(&prepared.creation.spec, &prepared.file.stated, live_slots(&nodes))
+            {
+                self.warn(&forecast);
+            }
         }
         self.recognise(&name, &mut prepared, &stored, current.as_ref(), options.restores)?;
         let sent = block_on(

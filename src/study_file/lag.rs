@@ -5,7 +5,7 @@ use super::section::Section;
 use super::sink::DiagnosticSink;
 use super::tree::NodeValue;
 use wallaby_core::search::LagRule;
-use wallaby_core::spec::{Inputs, LAG, LAGS, PolicyKind, Search};
+use wallaby_core::spec::{Budget, Inputs, LAG, LAGS, PolicyKind, Search};
 
 /// The values of `search.order`: whether decisions use a fixed set of results, or those that have
 /// arrived.
@@ -17,12 +17,12 @@ pub(super) const RULES: &EnumNames<LagRule> =
 /// The value of `search.lag` that derives the lag from the number of slots.
 pub(super) const SLOTS: &str = "slots";
 
-/// Sets the lag of `search`, whose sampler, policy and space are already final, for `trials`
-/// trials.
+/// Sets the lag of `search`, whose sampler, policy and space are already final. A time budget makes
+/// results depend on timing anyway, so such a study waits for none unless it states a lag.
 pub(super) fn check(
     section: &Section<'_>,
     search: &mut Search,
-    trials: u32,
+    budget: &Budget,
     report: &mut DiagnosticSink,
 ) {
     let is_asha = matches!(search.policy, PolicyKind::Asha { .. });
@@ -36,7 +36,9 @@ pub(super) fn check(
             report,
         );
     }
-    let is_named = is_named.unwrap_or(!is_asha);
+    let is_timed = budget.limits_time() && lag.is_none() && rule.is_none();
+    let is_named = is_named.unwrap_or(!is_asha && !is_timed);
+    let trials = budget.search_trials().unwrap_or(0);
     for field in lag.iter().chain(&rule).filter(|_| !is_named) {
         field.reject_key("has no effect when search.order is \"arrival\"", report);
     }

@@ -128,7 +128,7 @@ pub(super) fn check(
     if is_dynamic {
         dynamic::check(section, &search, (model.program_kind(), budget.epochs), report);
     }
-    lag::check(section, &mut search, budget.search_trials().unwrap_or(0), report);
+    lag::check(section, &mut search, budget, report);
     search
 }
 

@@ -136,7 +136,7 @@ pub const SECTIONS: Sections = &[
             ("sampler", "The search algorithm that proposes configurations"),
             ("policy", "The early-stopping policy (pruner, scheduler); a table sets its options"),
             ("patience", "Stop a trial after this many epochs without improvement"),
-            ("concurrency", "Number of concurrent trials; default: twice the slots"),
+            ("concurrency", "Number of concurrent trials; default: up to twice the slots"),
             ("space", "The hyperparameter search space, or `dynamic` if model.function defines it"),
             ("constraints", "Constraints on hyperparameters that every configuration must satisfy"),
             (
@@ -153,7 +153,8 @@ pub const SECTIONS: Sections = &[
             (
                 "order",
                 "`named`: each decision uses a fixed set of earlier results, so the search is \
-                 deterministic; `arrival`: it uses whichever results have arrived",
+                 deterministic; `arrival`: it uses whichever results have arrived, and is the default with \
+                 `asha`, or with a time budget and no `search.lag`",
             ),
             (
                 "lag",

@@ -37,6 +37,7 @@ fn idle_slots_are_explained_and_the_advice_uses_them() {
         output.contains(advice) && output.contains("wallaby extend --lag 16 digits"),
         "{output}"
     );
+    assert!(output.contains("will leave its 12 slots idle for about"), "{output}");
     assert!(cluster.run_ok(&["status"]).contains(advice));
     let rejected = cluster.wallaby(&["extend", "digits", "--lag", "4000000000"]).finish().expect(2);
     rejected.expect_stderr("expected an integer from 0 to 1000000");
