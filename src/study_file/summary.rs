@@ -4,7 +4,7 @@ use super::field::enum_name;
 use super::objective_section::DIRECTIONS;
 use super::policy_section;
 use super::search_section::SAMPLERS;
-use wallaby_core::spec::Spec;
+use wallaby_core::spec::{Inputs, Spec};
 
 /// The sampler, policy and objectives in one line.
 pub(crate) fn search_summary(spec: &Spec) -> String {
@@ -19,5 +19,7 @@ pub(crate) fn search_summary(spec: &Spec) -> String {
         .filter(|_| spec.dynamic().is_none_or(|dynamic| !dynamic.chooses_sampler));
     let sampler = enum_name(SAMPLERS, &sampler);
     let repeats = spec.budget.repeats.map_or(String::new(), |count| format!(", {count} repeats"));
-    format!("sampler {sampler}, policy {policy}{settings}{repeats}, {objectives}")
+    let is_timed = spec.search.inputs == Inputs::Arrived && spec.budget.limits_time();
+    let order = if is_timed { ", order arrival" } else { "" };
+    format!("sampler {sampler}, policy {policy}{settings}{order}{repeats}, {objectives}")
 }

@@ -57,6 +57,8 @@ fn a_time_budget_keeps_all_slots_busy_and_finishes_the_leader() {
     for slots in [1, 8, 32] {
         let (study, replayed) = play(timed(if slots == 1 { 80 } else { 45 }), slots, steady);
         assert!(replayed.idle < 0.01, "{replayed:?}");
+        let (done, total) = study.progress_units();
+        assert_eq!(done, total);
         // A late trial may have overtaken it.
         let is_complete = |it: &&crate::trial::Trial| it.end == Some(TrialEnd::Completed);
         assert!(study.ranking().iter().take(2).any(is_complete), "on {slots} slots");

@@ -10,7 +10,7 @@ const CURVE_POINTS: usize = 40;
 
 impl Study {
     /// The study's progress in units: done, and expected in total. Trials that ended early count as
-    /// fully done.
+    /// fully done, and at least the share of a time budget that is spent is done.
     pub fn progress_units(&self) -> (f64, f64) {
         let units = f64::from(self.visits_per_epoch()) + 1.0;
         let ended = self.trials.iter().filter(|trial| trial.end.is_some());
@@ -22,7 +22,9 @@ impl Study {
                 .min(trial_units - 1.0),
         });
         let trials = self.trials_max().max(self.trials.len() as u64);
-        (done.sum(), trial_units * trials as f64)
+        let total = trial_units * trials as f64;
+        let time_spent = self.time_left().map_or(0.0, |(_, share_left)| 1.0 - share_left);
+        (done.sum::<f64>().max(time_spent * total), total)
     }
 
     /// The best-so-far curve: pairs of a trial count and the best objective among those first
