@@ -10,6 +10,12 @@ search.space.x = { low = 0.0, high = 1.0 }
 objective.metric = "loss"
 budget.trials = 40
 """
+HALTING = """
+for epoch in $(seq $((WALLABY_EPOCH + 1)) $WALLABY_BUDGET); do
+  [ $epoch -lt 2 -o -e ../go ] || sleep 60
+  echo "loss: $epoch"
+done
+"""
 FORECAST = "will leave its 16 slots idle for about"
 
 
@@ -37,3 +43,15 @@ class Order(Project):
         for setting in ("search.order=named", "budget.wall_clock=1h", "search.sampler=random"):
             checked = self.call("check", "s.toml", "--set=run.slots=16", f"--set={setting}")
             self.assertEqual((checked.returncode, FORECAST in checked.stderr), (0, False), checked.stderr)
+
+    def test_a_program_that_restarted_with_more_epochs_verifies(self):
+        self.write("t.sh", HALTING)
+        model = 'model = { command = "sh t.sh", resumes = true }'
+        self.write(
+            "t.toml", model + '\nobjective.metric = "loss"\nbudget = { trials = 1, epochs = 3, wall_clock = "3s" }'
+        )
+        self.call("run", "t.toml")
+        (self.root / "go").touch()
+        self.wallaby("extend", "runs/t-1", "--epochs", 5, "--wall-clock", "+5m")
+        self.assertIn("loss: 5", self.wallaby("logs", "runs/t-1", 0))
+        self.wallaby("verify", "runs/t-1")

@@ -169,6 +169,7 @@ impl Verifier {
         // When a snapshot is taken depends on timing, so each stands for the start of its epoch.
         let mut starts: BTreeMap<Digest, Option<Digest>> = BTreeMap::new();
         let mut history = None;
+        let mut told_epochs = None;
         for entry in self.entries.iter().skip(1) {
             let newest = study.trial(id).and_then(Trial::newest).map(|checkpoint| checkpoint.state);
             let input = newest.and_then(|state| starts.get(&state).copied().unwrap_or(newest));
@@ -179,9 +180,17 @@ impl Verifier {
             {
                 starts.insert(commit.output.state, input);
             } else if let Some(commit) = commit_of(entry, id) {
-                if let Some(what) =
-                    self.rerun_unit(&study, commit, (input, history.clone()), checkpoints)?
-                {
+                let rerun =
+                    || self.rerun_unit(&study, commit, (input, history.clone()), checkpoints);
+                let epochs = study.trial(id).map(|trial| study.epochs_of(trial));
+                told_epochs = told_epochs.or(epochs);
+                let mut difference = rerun()?;
+                // A program learns of a new budget when it restarts, and the journal does not say when
+                // it did. Running a unit again restarts it.
+                if difference.is_some() && told_epochs != epochs {
+                    (difference, told_epochs) = (rerun()?, epochs);
+                }
+                if let Some(what) = difference {
                     let unit = commit.unit;
                     let class = commit.numerics.or(study.numerics.last().copied());
                     return Ok(ReplayOutcome::Different { what, equal: units, unit, class });
