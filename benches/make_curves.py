@@ -3,8 +3,8 @@
     pip install scikit-learn onnxruntime
     python3 benches/make_curves.py DIR [--lcbench FOLDER]
 
-The warm-up curves are trained here. FOLDER is lcbench of github.com/slds-lmu/yahpo_data: YAHPO Gym's surrogate of
-LCBench (Zimmer, Lindauer and Hutter). The default tables are held out; `--tuning` writes the others.
+The warm-up curves are trained here. FOLDER is lcbench of github.com/slds-lmu/yahpo_data: YAHPO Gym's surrogate
+of LCBench (Zimmer, Lindauer and Hutter). The default tables are held out; `--tuning` writes the others.
 """
 
 import argparse
@@ -76,7 +76,9 @@ def train(settings: Any, inputs: Any, labels: Any, width: int, random: Any) -> A
         hidden *= gate
         error = (softmax(hidden @ weights[1]).round(7) - targets[batch]) / len(batch)
         gradients = [inputs[batch].T @ (error @ weights[1].mT * gate), hidden.mT @ error]
-        now = rate * np.where(done < warmup, done / warmup, (1 + np.cos(np.pi * (done - warmup) / (1 - warmup))) / 2)
+        now = rate * np.where(
+            done < warmup, done / warmup, (1 + np.cos(np.pi * (done - warmup) / (1 - warmup))) / 2
+        )
         for weight, mean, square, gradient in zip(weights, means, squares, gradients, strict=True):
             mean += (1 - beta) * (gradient - mean)
             square += 0.001 * (gradient**2 - square)

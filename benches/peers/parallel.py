@@ -1,11 +1,11 @@
-"""Compares regret at equal elapsed time with Optuna's and Syne Tune's, on recorded learning curves in virtual time.
+"""Compares regret at equal elapsed time with Optuna's and Syne Tune's, on learning curves in virtual time.
 
     pip install optuna torch scipy greenlet syne-tune huggingface-hub scikit-learn xgboost
     python3 benches/peers/parallel.py target/release/wallaby DIR --problem lcbench
 
-DIR holds the tables of benches/make_curves.py and benches/make_tables.py. Time is counted in epochs of mean duration.
-Where a table has no durations, they differ up to fourfold between trials. Proposals take no time, and a worker starts
-its next trial at once. Prints the mean regret and its standard error.
+DIR holds the tables of benches/make_curves.py and benches/make_tables.py. Time is counted in epochs of mean
+duration. Where a table has no durations, they differ up to fourfold between trials. Proposals take no time, and
+a worker starts its next trial at once. Prints the mean regret and its standard error.
 """
 
 import argparse
@@ -33,7 +33,9 @@ class OptunaSearch:
             "tpe": lambda: optuna.samplers.TPESampler(seed=seed, constant_liar=True),
             "gp": lambda: optuna.samplers.GPSampler(seed=seed),
         }
-        self.study = optuna.create_study(study_name=str(seed), sampler=samplers[sampler](), pruner=PRUNERS[pruner]())
+        self.study = optuna.create_study(
+            study_name=str(seed), sampler=samplers[sampler](), pruner=PRUNERS[pruner]()
+        )
         self.table = table
 
     def ask(self) -> tuple[Any, list[float]]:
@@ -61,7 +63,9 @@ class SyneTuneSearch:
 
         self.space = {f"x{axis}": config_space.uniform(0, 1) for axis in range(table.quantiles.shape[1])}
         scheduler = getattr(baselines, name)
-        self.scheduler = scheduler(self.space, metric="loss", time_attr="epoch", max_t=table.epochs, random_seed=seed)
+        self.scheduler = scheduler(
+            self.space, metric="loss", time_attr="epoch", max_t=table.epochs, random_seed=seed
+        )
         self.numbers = itertools.count()
 
     def ask(self) -> tuple[Any, list[float]]:
@@ -72,7 +76,9 @@ class SyneTuneSearch:
         return trial, [trial.config[name] for name in self.space]
 
     def continues(self, trial: Any, losses: list[float]) -> bool:
-        return bool(self.scheduler.on_trial_result(trial, {"loss": losses[-1], "epoch": len(losses)}) == "CONTINUE")
+        return bool(
+            self.scheduler.on_trial_result(trial, {"loss": losses[-1], "epoch": len(losses)}) == "CONTINUE"
+        )
 
     def fail(self, trial: Any) -> None:
         self.scheduler.on_trial_error(trial)
@@ -84,7 +90,8 @@ def regrets(peer: str, table: Curves, slots: int, times: list[int], seed: int) -
     search = OptunaSearch(sampler, pruner, table, seed) if pruner else SyneTuneSearch(peer, table, seed)
     used = np.zeros(len(table.losses), dtype=bool)
     running: list[tuple[float, int, int, float, Any]] = []
-    now, seen = 0.0, []
+    seen: list[tuple[float, float]] = []
+    now = 0.0
     while True:
         while len(running) < slots and not used.all():
             trial, point = search.ask()
@@ -123,7 +130,9 @@ def main() -> None:
     parser.add_argument("wallaby", help="the program, for example target/release/wallaby")
     parser.add_argument("tables", type=Path)
     parser.add_argument("--problem", default="lcbench", help="only tables whose name contains this")
-    parser.add_argument("--peers", nargs="+", choices=peers, default=peers, help="auto and none are Wallaby's policies")
+    parser.add_argument(
+        "--peers", nargs="+", choices=peers, default=peers, help="auto and none are Wallaby's policies"
+    )
     parser.add_argument("--slots", nargs="+", type=int, default=[1, 8, 32])
     parser.add_argument("--times", nargs="+", type=int, default=[50, 100], help="in epochs of mean duration")
     parser.add_argument("--seeds", type=int, default=4, help="studies on each table")
