@@ -57,7 +57,7 @@ class OptunaSearch:
 
 
 class SyneTuneSearch:
-    def __init__(self, name: str, table: Curves, seed: int) -> None:
+    def __init__(self, name: str, table: Curves, seed: int, slots: int) -> None:
         from syne_tune import config_space
         from syne_tune.optimizer import baselines
 
@@ -66,6 +66,8 @@ class SyneTuneSearch:
         self.scheduler = scheduler(
             self.space, metric="loss", time_attr="epoch", max_t=table.epochs, random_seed=seed
         )
+        # A fit takes seconds, so that a study with one for each trial takes up to an hour.
+        self.scheduler.searcher.update_frequency = slots
         self.numbers = itertools.count()
 
     def ask(self) -> tuple[Any, list[float]]:
@@ -87,7 +89,7 @@ class SyneTuneSearch:
 def regrets(peer: str, table: Curves, slots: int, times: list[int], seed: int) -> list[float]:
     """One study's regret at each of these times. No peer plans for a deadline, so one run serves for all."""
     sampler, _, pruner = peer.partition("+")
-    search = OptunaSearch(sampler, pruner, table, seed) if pruner else SyneTuneSearch(peer, table, seed)
+    search = OptunaSearch(sampler, pruner, table, seed) if pruner else SyneTuneSearch(peer, table, seed, slots)
     used = np.zeros(len(table.losses), dtype=bool)
     running: list[tuple[float, int, int, float, Any]] = []
     seen: list[tuple[float, float]] = []
