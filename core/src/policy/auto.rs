@@ -3,7 +3,7 @@
 //!
 //! Trials are compared within cohorts of consecutive trials. A trial that misses a promotion is
 //! paused, not pruned, until its cohort's [`Race`] is over. The race is a function of the cohort's
-//! results alone, so timing changes nothing.
+//! results alone, so timing changes nothing. In arrival order, [`AsynchronousAuto`] takes its place.
 
 mod asynchronous;
 mod evidence;

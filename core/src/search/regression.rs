@@ -82,8 +82,8 @@ impl LinearModel {
             let mut gradient: Vec<f64> =
                 ridges.iter().zip(&model.weights).map(|(a, b)| a * b).collect();
             for (features, label) in &rows {
-                let (predicted, slope) = link(dot(features, &model.weights));
-                hessian.add_outer_product(slope, features);
+                let (predicted, derivative) = link(dot(features, &model.weights));
+                hessian.add_outer_product(derivative, features);
                 add_scaled(&mut gradient, predicted - **label, features);
             }
             let factor = hessian.cholesky()?;
