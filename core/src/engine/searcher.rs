@@ -4,7 +4,7 @@
 use super::repeats::{NextRepeat, next_repeat};
 use super::suggestions::{Proposal, Suggestions};
 use crate::ids::{Epoch, TrialId};
-use crate::policy::{self, Boundary, Policy, Successor};
+use crate::policy::{self, Auto, Boundary, Policy, Successor};
 use crate::record::{Decision, Record};
 use crate::study::Study;
 use crate::unit::UnitStep;
@@ -117,10 +117,13 @@ impl Searcher {
 
 /// How many trials may need a slot at once. More trials than slots keep the slots busy while some
 /// wait for their partition. An asynchronous study has few to spare, since a later decision knows more,
-/// and trials that share slots may all miss the deadline.
+/// and trials that share slots may all miss the deadline. Without hopping, `auto` has none to spare:
+/// new trials would delay the promoted ones, which show whether its rungs mislead.
 pub(super) fn active_max(study: &Study, slots: u64) -> u64 {
-    match study.creation.spec.search.concurrency {
+    let search = &study.creation.spec.search;
+    match search.concurrency {
         Some(concurrency) => concurrency.max(1).into(),
+        None if Auto::of(search.policy).is_some() && study.partitions() == 1 => slots,
         None if !study.is_asynchronous() => 2 * slots,
         None if study.partitions() > 1 => slots + slots.div_ceil(4),
         None => slots,

@@ -91,6 +91,15 @@ fn curves_that_cross_late_reopen_the_first_rung() {
 }
 
 #[test]
+fn one_slot_finishes_the_promoted_trials_before_it_starts_another_cohort() {
+    let losses: Vec<f64> = (1..=EPOCHS).map(|epoch| steady(0.0, epoch.into())).collect();
+    let curve = |_: &Config| losses.as_slice();
+    let replay =
+        Replay { spec: spec(240, NAMED), slots: 1, epochs: 100, unevenness: 1.0, curve: &curve };
+    assert_eq!(replay.run().trials, 32);
+}
+
+#[test]
 fn configurations_that_fail_at_once_are_avoided() {
     for inputs in [NAMED, Inputs::Arrived] {
         let loss = |x: f64, epoch| if x > 0.7 { f64::NAN } else { steady((x - 0.4).abs(), epoch) };
