@@ -34,7 +34,9 @@ class Order(Project):
         self.assertEqual(self.order("compute", "budget.compute=1h"), "arrival")
         self.assertEqual(self.order("lag", "budget.wall_clock=1h", "search.lag=2"), "named")
         self.assertEqual(self.order("named", "budget.wall_clock=1h", "search.order=named"), "named")
-        self.wallaby("extend", "clock", "--lag", 4, "--trials", 3)
+        extended = self.call("extend", "clock", "--lag", 4, "--trials", 3)
+        self.assertEqual(extended.returncode, 0, extended.stderr)
+        self.assertIn("--lag has no effect", extended.stderr)
         self.wallaby("verify", "clock")
 
     def test_check_and_run_forecast_idle_slots_unless_the_order_is_settled(self):

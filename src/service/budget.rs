@@ -15,6 +15,8 @@ use wallaby_core::study::{Phase, Study};
 use wallaby_core::trial::Trial;
 use wallaby_train::Registry;
 
+const LAG_UNUSED: &str = "--lag has no effect: this study's sampler waits for no results";
+
 /// Turns `+N` into the total. Other text is left for the caller to validate.
 pub(super) fn resolve_count(text: &str, base: u32) -> String {
     match text.strip_prefix('+').map(str::parse::<u32>) {
@@ -71,8 +73,7 @@ pub(super) fn extended_budget(
     let spec = &study.creation.spec;
     let is_tolerated = spec.search.sampler.learns() && spec.budget.limits_time();
     if request.lag.is_some() && study.lag_limit().is_none() && !is_tolerated {
-        let why = "--lag has no effect: this study's sampler waits for no results";
-        return Err(Error::Usage(why.to_owned()));
+        return Err(Error::Usage(LAG_UNUSED.to_owned()));
     }
     if let Some(lag) = request.lag.filter(|lag| !LAGS.contains(lag)) {
         return Err(Error::Usage(format!(
@@ -238,6 +239,9 @@ pub(super) fn check_extension(
             "the program has already exited in {exited} of {} trials: those get no more epochs; with model.resumes, --trial extends one",
             study.trials.len()
         ));
+    }
+    if budget.lag != before.lag && study.lag_limit().is_none() {
+        warn(LAG_UNUSED);
     }
     let is_final =
         |trial: &&Trial| trial.can_extend(budget.epochs) && !study.can_extend(trial, budget.epochs);
