@@ -1,4 +1,4 @@
-"""The checkpoint of a model class: one safetensors file, with tensors as bytes and everything else as JSON.
+"""Safetensors files, and a class's checkpoint in studies from before format 9: its state dicts and plain values.
 
 The encoding is deterministic and contains no pickled code.
 """
@@ -10,6 +10,8 @@ import struct
 from typing import Any, Optional
 
 _TYPES = {"F32": "<f4", "I32": "<i4", "U8": "u1", "I64": "<i8", "F64": "<f8", "BOOL": "?"}
+
+_START = b'{"__metadata__": '
 
 
 def tensors(path: str) -> tuple[dict[str, Any], dict[str, str]]:
@@ -29,6 +31,15 @@ def tensors(path: str) -> tuple[dict[str, Any], dict[str, str]]:
         array = np.frombuffer(mapped, kind, count, start) if count else np.empty(0, kind)
         arrays[name] = array.reshape(tensor["shape"])
     return arrays, metadata
+
+
+def metadata(path: str) -> dict[str, str]:
+    """That of a file that starts with `header`; empty for any other file."""
+    with open(path, "rb") as file:
+        length, start = file.read(8), file.read(len(_START))
+        if start != _START:
+            return {}
+        return dict(json.loads(start + file.read(struct.unpack("<Q", length)[0] - len(start)))["__metadata__"])
 
 
 def write(path: str, state: dict[str, Any]) -> None:
@@ -64,7 +75,7 @@ def write(path: str, state: dict[str, Any]) -> None:
     tree = {name: walk(value, name) for name, value in sorted(state.items())}
     sizes = {f"{at:05} {place}": it.numel() * it.element_size() for at, (place, it) in enumerate(found)}
     with open(path, "wb") as file:
-        file.write(_header(sizes, {"wallaby": json.dumps(tree)}))
+        file.write(header(sizes, {"wallaby": json.dumps(tree)}))
         for _, tensor in found:
             if tensor.numel():
                 file.write(tensor.cpu().contiguous().reshape(-1).view(torch.uint8).numpy().data)
@@ -101,7 +112,7 @@ def write_arrays(path: str, arrays: list[Any], text: str) -> None:
     """Writes NumPy arrays and a text."""
     kinds = json.dumps([[array.dtype.name, array.shape] for array in arrays])
     with open(path, "wb") as file:
-        file.write(_header({str(at): it.nbytes for at, it in enumerate(arrays)}, {"arrays": kinds, "text": text}))
+        file.write(header({str(at): it.nbytes for at, it in enumerate(arrays)}, {"arrays": kinds, "text": text}))
         for array in arrays:
             file.write(array.tobytes())
 
@@ -112,15 +123,15 @@ def read_arrays(path: str) -> tuple[list[Any], str]:
     return [named[str(at)].copy().view(dtype).reshape(shape) for at, (dtype, shape) in kinds], metadata["text"]
 
 
-def _header(sizes: dict[str, int], metadata: dict[str, str]) -> bytes:
+def header(sizes: dict[str, int], metadata: dict[str, str]) -> bytes:
     head: dict[str, Any] = {"__metadata__": metadata}
     end = 0
     for name, size in sizes.items():
         head[name] = {"dtype": "U8", "shape": [size], "data_offsets": [end, end + size]}
         end += size
-    header = json.dumps(head).encode()
-    header += b" " * (-len(header) % 8)
-    return struct.pack("<Q", len(header)) + header
+    text = json.dumps(head).encode()
+    text += b" " * (-len(text) % 8)
+    return struct.pack("<Q", len(text)) + text
 
 
 def structure(parts: dict[str, Any]) -> dict[str, Any]:

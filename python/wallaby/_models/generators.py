@@ -1,11 +1,59 @@
 """Saves and restores the random generators that training draws from."""
 
+import contextlib
 import functools
 import pickle
 import random
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any, Callable
+
+
+def seed(value: int) -> None:
+    """Seeds the global RNGs, so that a unit does not depend on what ran before it."""
+    random.seed(value)
+    if "numpy" in sys.modules:
+        sys.modules["numpy"].random.seed(value % 2**32)
+    if "torch" in sys.modules:
+        sys.modules["torch"].manual_seed(value)
+
+
+def states() -> dict[str, Any]:
+    """Those of the global RNGs, as JSON."""
+    found: dict[str, Any] = {"python": random.getstate()}
+    if numpy := sys.modules.get("numpy"):
+        name, key, *rest = numpy.random.get_state()
+        found["numpy"] = [name, key.tolist(), *rest]
+    if torch := sys.modules.get("torch"):
+        on_gpus = torch.cuda.get_rng_state_all() if torch.cuda.is_initialized() else []
+        found["torch"] = [bytes(it.tolist()).hex() for it in (torch.get_rng_state(), *on_gpus)]
+    return found
+
+
+def set_states(saved: dict[str, Any]) -> None:
+    if "python" in saved:
+        version, key, gaussian = saved["python"]
+        random.setstate((version, tuple(key), gaussian))
+    if "numpy" in saved and (numpy := sys.modules.get("numpy")):
+        numpy.random.set_state(tuple(saved["numpy"]))
+    if "torch" in saved and (torch := sys.modules.get("torch")):
+        on_cpu, *on_gpus = (torch.ByteTensor(list(bytes.fromhex(it))) for it in saved["torch"])
+        torch.set_rng_state(on_cpu)
+        torch.cuda.set_rng_state_all(on_gpus[: torch.cuda.device_count()] if on_gpus else [])
+
+
+@contextlib.contextmanager
+def seeded(value: int) -> Iterator[None]:
+    """Afterwards, the global RNGs continue as if nothing had been drawn."""
+    before, torch = states(), sys.modules.get("torch")
+    # CUDA is seeded when it starts, which may be in between.
+    first = torch.initial_seed() if torch else 0
+    seed(value)
+    try:
+        yield
+    finally:
+        seed(first)
+        set_states(before)
 
 
 class Generators:

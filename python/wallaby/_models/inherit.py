@@ -47,7 +47,7 @@ def _children(value: Any) -> Optional[dict[Any, Any]]:
     if value is None or len(value) > _ITEMS_MAX:
         return None
     items = value.items() if isinstance(value, dict) else enumerate(value)
-    return {key: inner for key, inner in items if isinstance(key, (str, int))}
+    return {key: inner for key, inner in items if isinstance(key, (str, int)) and key != "_as_built"}
 
 
 def snapshot(value: Any, depth: int = 0, seen: Optional[dict[int, Any]] = None) -> Any:
