@@ -202,6 +202,55 @@ print([after_epoch(it) for it in [
 ]])
 """
 
+CALLBACKS = """
+import sys
+sys.path.insert(0, TESTS)
+import keras, numpy as np, wallaby
+from hops import Hops
+
+x = np.sin(np.arange(144, dtype="f")).reshape(4, 12, 3)
+y = (x.sum(2) > 0).astype(int)
+
+class Decay(keras.callbacks.Callback):
+    def on_train_begin(self, logs):
+        self.losses = []
+
+    def on_train_batch_end(self, batch, logs):
+        self.losses.append(batch)
+        self.model.layers[0].seen.append(batch)
+        self.model.layers[0].bias.assign(self.model.layers[0].bias + sum(self.losses) / 1e3)
+
+def parts():
+    keras.utils.set_random_seed(0)
+    model = keras.Sequential([keras.Input((3,)), keras.layers.Dense(4), keras.layers.Dense(2, "softmax")])
+    model.compile("adam", "sparse_categorical_crossentropy")
+    model.layers[0].seen = []
+    plateau = keras.callbacks.ReduceLROnPlateau(patience=1, min_delta=9)
+    return model, [Decay(), plateau, keras.callbacks.LearningRateScheduler(lambda epoch, rate: rate * 3)]
+
+class Net(wallaby.KerasModel):
+    class_weight = {1: 3.0}
+
+    def build(self, config, data):
+        self.model, self.callbacks = parts()
+        self.total = keras.Variable(0.0)
+
+    def loader(self, rows, training):
+        self.total.assign_add(1)
+        at = min(3, int(rows.paths[0]))
+        return zip(np.split(x[at], 2), np.split(y[at], 2))
+
+plain, callbacks = parts()
+options = dict(class_weight=Net.class_weight, callbacks=callbacks, validation_data=(x[3], y[3]))
+plain.fit(np.concatenate(x[:3]), np.concatenate(y[:3]), 6, 3, verbose=0, shuffle=False, **options)
+hops = Hops(Net, "hopped").train()
+model = hops.model()
+for ours, theirs in zip(model.model.get_weights(), plain.get_weights()):
+    np.testing.assert_allclose(ours, theirs, atol=1e-6)
+assert hops.checkpoints == Hops(Net, "stayed", stays=True).train().checkpoints
+print(model.total.numpy(), len(model.model.layers[0].seen), repr(hops.warnings))
+"""
+
 
 @unittest.skipUnless(importlib.util.find_spec("keras"), "Keras is not here")
 class Keras(Project):
@@ -252,3 +301,7 @@ class Keras(Project):
         )
         self.assertLessEqual({"loss", "gap_loss", "sum_loss"}, set(metrics))
         self.assertEqual(rate, 1e-9)
+
+    def test_callbacks_and_class_weights_give_the_weights_of_fit(self):
+        script = CALLBACKS.replace("TESTS", repr(os.path.dirname(__file__)))
+        self.assertEqual(self.last_line(script), "9.0 18 ''")

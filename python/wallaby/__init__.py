@@ -1,7 +1,7 @@
 """Fault-tolerant hyperparameter optimisation.
 
 `run` starts or resumes a study from a script or notebook, and `Loop` is the ask-and-tell interface. Trial code
-uses `report`, `checkpoint`, `folder`, `context`, `TorchModel`, `KerasModel` and `LightningModel`.
+uses `report`, `checkpoint`, `folder`, `context`, `shards`, `TorchModel`, `KerasModel` and `LightningModel`.
 """
 
 import importlib
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._study.foreign_names import PACKAGE, no_attribute
 from .dynamic import ObjectiveTrial, TrialPruned
+from .hopping import shards, validation_shards
 from .keras_model import KerasModel
 from .lightning_model import LightningModel
 from .loop import Loop, Trial
@@ -37,6 +38,8 @@ __all__ = [
     "folder",
     "report",
     "run",
+    "shards",
+    "validation_shards",
 ]
 
 

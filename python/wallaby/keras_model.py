@@ -8,18 +8,17 @@ import random
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Optional
 
-from ._models import checkpoint, determinism, keras_batches, keras_losses, skew
-from .models import Rows
+from ._models import checkpoint, determinism, keras_batches, keras_callbacks, keras_losses, skew
+from ._state import baseline, reader, writer
+from .models import Rows, mean_loss, own_callbacks, rows_per_batch
 from .partitions import Shards
-
-_INFERENCE_BATCH = 1024
 
 
 class KerasModel:
     """Base class for Keras models: implement `build` to set a compiled `self.model`.
 
-    The checkpoint holds the variables of the model, its random generators and its optimizer, and the attributes
-    that JSON can represent. An `end_epoch(epoch, metrics)` method is called between epochs.
+    The checkpoint holds all that training changes in the instance, except the attributes named in `transient`.
+    Set `callbacks` and `class_weight` as for `fit`. An `end_epoch(epoch, metrics)` method runs between epochs.
     """
 
     config: dict[str, Any]
@@ -34,7 +33,7 @@ class KerasModel:
         rows in order. Dicts are matched with the model's inputs and outputs by name."""
         if isinstance(rows, Shards):
             raise NotImplementedError("implement loader(rows, training) to read batches from rows.paths")
-        size = int(self.config.get("batch_size", 32)) if training else _INFERENCE_BATCH
+        size = rows_per_batch(self, training)
         if isinstance(rows, Rows):
             return rows.batches(size, training, one_hot="categories" not in keras_batches.inputs(self.model))
         outputs = list(keras_batches.outputs(self.model))
@@ -46,26 +45,37 @@ class KerasModel:
         import keras
 
         keras.utils.set_random_seed(random.getrandbits(31))
-        total, samples = 0.0, 0
+        total, samples, fit = 0.0, 0, fit_of(self)
+        class_weight = getattr(self, "class_weight", None) if baseline.of(self) else None
+        if fit:
+            fit.begin_partition(rows.epoch)
         for x, y, weights in self._batches(rows, True):
+            if fit and self.model.stop_training:
+                return {}
             self.model.reset_metrics()
-            loss = self.model.train_on_batch(x, y, weights, return_dict=True)["loss"]
+            # A loader that yields weights may have applied the class weights itself.
+            if class_weight and (weights is None or type(self).loader is KerasModel.loader):
+                weights = keras_callbacks.weighted(y, weights, class_weight)
+            elif class_weight:
+                determinism.warn("class_weight is not applied to batches for which your loader yields weights")
             count = len(keras.tree.flatten(x)[0])
+            if fit:
+                loss = fit.train_on_batch((x, y, weights), count)
+            else:
+                loss = self.model.train_on_batch(x, y, weights, return_dict=True)["loss"]
             total, samples = total + float(loss) * count, samples + count
-        if not samples:
-            raise ValueError("loader yielded no batch")
         scaling = rows._data.get("target_scaling") if isinstance(rows, Rows) else None
         if scaling and keras_losses.degree(keras_batches.only_loss(self.model)) == 1:
             # The study multiplies a loss by the target's variance.
             total /= scaling["deviation"]
-        return {"loss": total / samples, **({"samples": samples} if isinstance(rows, Shards) else {})}
+        return mean_loss(self, rows, total, samples)
 
     def scores(self, rows: Any) -> Any:
         """Logits for each row, or the predicted values, in the units of `rows.y`; a dict for several outputs."""
         import keras
         import numpy as np
 
-        with _no_gradients():
+        with _no_gradients(), self._testing():
             outputs = (self.model(x, training=False) for x, _, _ in self._batches(rows, False, False))
             batches = [[keras.ops.convert_to_numpy(it) for it in keras.tree.flatten(out)] for out in outputs]
         scores = [np.concatenate(parts).astype(np.float32) for parts in zip(*batches)]
@@ -85,18 +95,32 @@ class KerasModel:
                 "self.model has other variables, or other trainable ones, than after build, so it cannot be "
                 "restored: freeze layers only in build, and call a subclassed model once there"
             )
+        if built := baseline.of(self):
+            return writer.write(path, built)
         attributes = {name: it for name, it in vars(self).items() if name not in ("config", "_built")}
         plain = json.dumps({name: it for name, it in attributes.items() if _is_json(it)}, sort_keys=True)
         checkpoint.write_arrays(path, [keras.ops.convert_to_numpy(it) for it in variables], plain)
 
     def load(self, path: str) -> None:
         """Restores a checkpoint, after `build`."""
-        variables, (arrays, plain) = self._variables(), checkpoint.read_arrays(path)
+        variables = self._variables()
+        if reader.read(path, self):
+            return
+        arrays, plain = checkpoint.read_arrays(path)
         if [tuple(it.shape) for it in variables] != [it.shape for it in arrays]:
             raise ValueError("the checkpoint has other variables than the model that build has set")
         for variable, array in zip(variables, arrays):
             variable.assign(array)
         vars(self).update(json.loads(plain))
+
+    @contextlib.contextmanager
+    def _testing(self) -> Iterator[None]:
+        """A callback may swap averaged weights in."""
+        if fit := fit_of(self):
+            fit.call("on_test_begin", {})
+        yield
+        if fit:
+            fit.call("on_test_end", {})
 
     def _variables(self) -> list[Any]:
         """`model.variables` includes the state of dropout's generators, which `model.save` omits."""
@@ -124,7 +148,7 @@ class KerasModel:
         scaling = rows._data.get("target_scaling") if isinstance(rows, Rows) else None
         self.model.reset_metrics()
         total, samples = 0.0, 0
-        with _no_gradients():
+        with _no_gradients(), self._testing():
             for batch in self._batches(rows, False):
                 x, y, weights = keras.tree.map_structure(_as_tensor, batch)
                 output, count = self.model(x, training=False), len(keras.tree.flatten(x)[0])
@@ -162,13 +186,31 @@ def reset() -> None:
     keras.backend.clear_session(free_memory=False)
 
 
-def finish_build(model: KerasModel) -> None:
+def fit_of(model: Any) -> Optional[keras_callbacks.Fit]:
+    found: Optional[keras_callbacks.Fit] = getattr(model, "__dict__", {}).get("_callbacks_fit")
+    return found
+
+
+def finish_build(model: KerasModel, epochs: Optional[int] = None) -> None:
+    """Studies from before format 9 pass no `epochs`, and call no callbacks."""
+    import keras
+
     vars(model)["_built"] = _layout(model._variables())
+    given = own_callbacks(model) if epochs else None
+    callbacks = [it for it in keras.tree.flatten(given) if isinstance(it, keras.callbacks.Callback)]
+    if callbacks and epochs:
+        vars(model)["_callbacks_fit"] = keras_callbacks.Fit(model.model, callbacks, epochs)
+    for callback in callbacks:
+        if type(callback).on_train_end is not keras.callbacks.Callback.on_train_end and not hasattr(
+            callback, "patience"
+        ):
+            determinism.warn(f"{type(callback).__name__}.on_train_end is called only if a callback stops training")
     optimizer = model.model.optimizer
-    if getattr(optimizer, "use_ema", False) and not optimizer.ema_overwrite_frequency:
+    swaps = any(isinstance(it, keras.callbacks.SwapEMAWeights) for it in callbacks)
+    if getattr(optimizer, "use_ema", False) and not optimizer.ema_overwrite_frequency and not swaps:
         determinism.warn(
             "use_ema has no effect, since only Keras's fit swaps the averaged weights in: set "
-            "ema_overwrite_frequency"
+            "ema_overwrite_frequency, or add the callback SwapEMAWeights"
         )
 
 
@@ -178,6 +220,11 @@ def unsaved_settings(model: KerasModel) -> dict[str, Any]:
         return {}
     network = model.model
     settings = {"the compiled loss": network.loss}
+    if baseline.of(model):
+        return {
+            **settings,
+            "the compiled loss weights": repr(getattr(network._compile_loss, "_user_loss_weights", None)),
+        }
     for part in (*network._flatten_layers(), network.optimizer):
         public = ((name, it) for name, it in vars(part).items() if not name.startswith("_") and name != "built")
         settings |= {f"{part.name}.{name}": repr(it) for name, it in public if _is_json(it)}

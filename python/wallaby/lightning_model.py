@@ -1,26 +1,31 @@
-"""Lets a `LightningModule` hop: runs its steps and hooks as a single-device `Trainer` does."""
+"""Lets a `LightningModule` hop: a single-device `Trainer` runs its steps, hooks and callbacks."""
 
 import collections
+import contextlib
+import functools
+import itertools
 import math
+import os
+from collections.abc import Iterator
 from typing import Any, Optional
 
-from ._models import checkpoint, determinism
-from .models import TorchModel, batch_size
+from ._models import checkpoint, determinism, lightning_loop
+from ._state import baseline
+from .models import TorchModel, batch_size, is_pair, mean_loss, own_callbacks
 
-# A module that overrides any other hook of Lightning's is refused, since it would train differently here.
-_CALLED = (
-    "forward training_step validation_step configure_optimizers on_train_epoch_start on_train_epoch_end "
-    "on_train_batch_start on_train_batch_end on_before_zero_grad on_before_backward on_after_backward "
-    "on_before_optimizer_step on_validation_epoch_start on_validation_epoch_end"
-).split()
-_NOT_FOR_TRAINING = ("_", "test_", "predict_", "on_test_", "on_predict_", "prepare_data", "to_")
+# The study decides when a trial ends, what is saved and which data is read.
+_NOT_CALLED = {"on_train_end", "on_fit_end", "on_save_checkpoint", "on_load_checkpoint"}
+_NOT_CALLED |= {"train_dataloader", "val_dataloader"}
+
+_NO_BATCH: Any = object()
 
 
 class LightningModel(TorchModel):
     """Base class for Lightning: implement `build` to set `self.net` to a `LightningModule`.
 
-    Its optimizer and scheduler come from `configure_optimizers`. What `validation_step` logs becomes metrics. Set
-    `gradient_clip_val` to clip the gradient's norm.
+    Its optimizers and schedulers come from `configure_optimizers`. What `validation_step` logs becomes metrics.
+    The attributes `accumulate_grad_batches`, `callbacks`, `gradient_clip_val` and `gradient_clip_algorithm` are
+    passed to the `Trainer`.
     """
 
     gradient_clip_val: Optional[float] = None
@@ -30,60 +35,138 @@ class LightningModel(TorchModel):
     _global_step: int
 
     def step(self, x: Any, y: Any, weights: Any = None) -> Any:
-        """Takes one optimizer step on a mini-batch and returns its loss."""
-        import torch
-
-        batch, index, net = (x, y) if weights is None else (x, y, weights), self._batch_index, self.net
-        net.on_train_batch_start(batch, index)
-        with self._autocast():
-            output = _call(net.training_step, batch, index)
-        loss = output["loss"] if isinstance(output, dict) else output
-        if loss is None:
-            raise TypeError("training_step returned None, expected the loss")
-        net.on_before_zero_grad(self.optimizer)
-        self.optimizer.zero_grad()
-        net.on_before_backward(loss)
-        loss.backward()
-        net.on_after_backward()
-        net.on_before_optimizer_step(self.optimizer)
-        if self.gradient_clip_val:
-            torch.nn.utils.clip_grad_norm_(net.parameters(), self.gradient_clip_val)
-        self.optimizer.step()
-        self._batch_index, self._global_step = index + 1, self._global_step + 1
-        self._step_scheduler("step", self._batch_index, {})
-        net.on_train_batch_end(output if isinstance(output, dict) else {"loss": loss.detach()}, batch, index)
+        """Trains on a mini-batch and returns its loss. A batch that is no pair, such as a dict, is `x`."""
+        batch = x if y is _NO_BATCH else (x, y) if weights is None else (x, y, weights)
+        with self._in_trainer() as trainer:
+            loss = self._loop.advance(batch)
+            self._batch_index, self._global_step = self._batch_index + 1, trainer.global_step
         return loss
 
     def train(self, rows: Any) -> Optional[dict[str, float]]:
         """Trains for one pass over a partition and returns the mean training loss as `loss`."""
-        if not self._batch_index:
-            self._set_training(True)
-            self.net.on_train_epoch_start()
-            self._remember_modes()
-        metrics = super().train(rows)
+        loop, closes_epoch = self._loop, rows._closes_epoch and bool(baseline.of(self))
+        if rows.epoch > self._epoch + 1 and baseline.of(self):
+            raise RuntimeError(
+                "the module is an epoch behind: call super().end_epoch(epoch, metrics) in end_epoch"
+            )
+        self._set_training(True)
+        with self._in_trainer() as trainer:
+            if trainer.should_stop or loop.has_finished_epoch:
+                return {}
+            if not self._batch_index and not self._loop.has_begun_epoch:
+                self._loop.has_begun_epoch = True
+                loop.call("on_train_epoch_start")
+        total, samples, first = 0.0, 0, self._batch_index
+        batches = (it for it in self._batches(rows, True) if self._size_of(it))
+        for batch, self._loop.is_next_last in _with_last(batches, closes_epoch):
+            loss = self.step(*batch) if is_pair(batch) else self.step(batch, _NO_BATCH)
+            if loss is not None:
+                count = self._size_of(batch)
+                total, samples = total + float(loss.detach()) * count, samples + count
+            else:
+                vars(self)["_trained_epoch"] = rows.epoch
+            if trainer.should_stop or loop.has_finished_epoch:
+                break
+        self._end_partition(closes_epoch)
+        return mean_loss(self, rows, total, samples) if samples or self._batch_index == first else {}
+
+    def _end_partition(self, closes_epoch: bool) -> None:
+        with self._in_trainer() as trainer:
+            if closes_epoch and not self._loop.has_finished_epoch and not trainer.should_stop:
+                self._loop.finish_without_batch()
+                self._global_step = trainer.global_step
+            if closes_epoch and self._framework_validates():
+                self.net.on_validation_model_zero_grad()
+            reads_gradients = {"optimizer_zero_grad", "on_before_zero_grad"} & _overridden(self.net)
+            if self.net.automatic_optimization and not self._loop.is_accumulating and not reads_gradients:
+                # The next step would clear them, so they need not hop.
+                trainer.optimizers[0].zero_grad()
         self._remember_modes()
-        return metrics
 
     def end_epoch(self, epoch: int, metrics: dict[str, float]) -> None:
-        """Calls the module's hook and steps its scheduler. An override must call this."""
+        """Calls the hooks for the end of an epoch, and steps schedulers. An override must call this."""
         self._set_training(True)
-        self.net.on_train_epoch_end()
+        with self._in_trainer() as trainer:
+            if not trainer.should_stop:
+                self._loop.end_epoch(metrics)
+            if trainer.should_stop:
+                determinism.warn(determinism.STOPPED)
         self._remember_modes()
-        self._step_scheduler("epoch", epoch, metrics)
-        self._epoch, self._batch_index = epoch, 0
+        self._epoch, self._batch_index, self._loop.has_begun_epoch = epoch, 0, False
 
-    def _complete_build(self, data: dict[str, Any]) -> None:
-        _require_supported(self.net)
+    def scores(self, rows: Any) -> Any:
+        """What `forward` returns for each row."""
+        with self._validating() if hasattr(self, "_loop") else contextlib.nullcontext():
+            return super().scores(rows)
+
+    @contextlib.contextmanager
+    def _in_trainer(self) -> Iterator[Any]:
+        with self._loop.at(self._epoch, self._batch_index, self._global_step):
+            yield self._loop.trainer
+
+    def _other_batch(self, batch: Any) -> Any:
+        return batch
+
+    def _size_of(self, batch: Any) -> int:
+        return batch_size(batch) if is_pair(batch) else self._loop.size_of(batch)
+
+    def _complete_build(self, data: dict[str, Any], keeps_all: bool) -> None:
+        import torch
+
         if self._precision() == "float16":
             raise ValueError('LightningModel has no loss scaling: set mixed_precision to "bf16"')
         self._epoch, self._batch_index, self._global_step = 0, 0, 0
-        self._built_in_eval_mode = frozenset(self._modules_in_eval_mode())
         self._log = _Log()
-        self.net.log, self.net.trainer = self._log.log, _Trainer(self, data)
-        self.net.log_dict = self._log.log_dict
-        self.optimizer, self._schedule = _optimization(self.net.configure_optimizers())
-        if "scheduler" in self._schedule:
-            self.scheduler = self._schedule.pop("scheduler")
+        settings = {"max_epochs": data.get("epochs", -1), "gradient_clip_val": self.gradient_clip_val}
+        first = next(self.net.parameters(), None)
+        settings["device"] = torch.device(self.device) if first is None else first.device
+        if keeps_all:
+            settings["accumulate_grad_batches"] = getattr(self, "accumulate_grad_batches", 1)
+            settings["gradient_clip_algorithm"] = getattr(self, "gradient_clip_algorithm", None)
+            settings["callbacks"] = own_callbacks(self) or []
+        else:
+            self.net.log, self.net.log_dict = self._log.log, self._log.log_dict
+            self.net.configure_optimizers = functools.partial(self._note_schedule, self.net.configure_optimizers)
+        self._loop = lightning_loop.Loop(self.net, settings, functools.partial(self._count_steps, data))
+        trainer = self._loop.trainer
+        trainer.precision_plugin.forward_context = self._autocast
+        self._built_in_eval_mode = frozenset(self._modules_in_eval_mode())
+        self.optimizer = trainer.optimizers[0]
+        if trainer.lr_scheduler_configs:
+            self.scheduler = trainer.lr_scheduler_configs[0].scheduler
+        callback = self._loop.package.Callback
+        for owner in (self.net, *trainer.callbacks):
+            hooks = _overridden(owner) if owner is self.net else lightning_loop.overridden(owner, callback)
+            if (names := sorted(hooks & _NOT_CALLED)) and "WALLABY_SOCKET" in os.environ:
+                determinism.warn(
+                    f"{type(owner).__name__} has {', '.join(names)}, which LightningModel does not call: the "
+                    "study provides the data, saves the model and ends the trial"
+                )
+
+    def _note_schedule(self, configure: Any) -> Any:
+        """A checkpoint from before format 9 has the scheduler's settings, and `verify` compares its bytes."""
+        configured = last = configure()
+        while isinstance(last, (list, tuple)) and last:
+            last = last[-1]
+        given = last if isinstance(last, dict) else {}
+        if "optimizer" in given:
+            inner = given.get("lr_scheduler")
+            monitor = {"monitor": given["monitor"]} if "monitor" in given and inner is not None else {}
+            given = {**monitor, **(inner if isinstance(inner, dict) else {})}
+        self._schedule = {name: it for name, it in given.items() if name != "scheduler"}
+        return configured
+
+    def _count_steps(self, data: dict[str, Any]) -> int:
+        """An upper bound, since partitions differ in size and batches do not span them."""
+        rows, partitions = data.get("rows"), data.get("partitions")
+        if not rows or not partitions or type(self).loader is not TorchModel.loader:
+            raise ValueError("the number of steps is unknown with your own loader: pass it to the module")
+        size = int(self.config.get("batch_size", 32))
+        batches = data.get("partitions_per_epoch", partitions) * math.ceil(math.ceil(rows / partitions) / size)
+        return int(data["epochs"] * math.ceil(batches / self.net.trainer.accumulate_grad_batches))
+
+    def _keeps_mode(self, name: str, part: Any) -> bool:
+        return part is self.net or super()._keeps_mode(name, part)
 
     def _modules_in_eval_mode(self) -> list[str]:
         return [name for name, module in self.net.named_modules() if not module.training]
@@ -102,42 +185,45 @@ class LightningModel(TorchModel):
             for name, module in self.net.named_modules():
                 module.training = name not in in_eval_mode
 
-    def _step_scheduler(self, interval: str, count: int, metrics: dict[str, float]) -> None:
-        import torch
-
-        schedule = self._schedule
-        is_due = schedule.get("interval", "epoch") == interval and count % schedule.get("frequency", 1) == 0
-        if not is_due or not hasattr(self, "scheduler"):
-            return
-        if not isinstance(self.scheduler, torch.optim.lr_scheduler.ReduceLROnPlateau):
-            self.scheduler.step()
-        elif schedule.get("monitor") in metrics:
-            self.scheduler.step(metrics[schedule["monitor"]])
-        else:
-            raise ValueError(
-                f"the scheduler monitors {schedule.get('monitor')!r}, expected a validation metric: "
-                f"{', '.join(metrics)}"
-            )
-
     def _has_scores(self) -> bool:
         return "forward" in _overridden(self.net)
 
+    def _framework_validates(self) -> bool:
+        return "validation_step" in _overridden(self.net)
+
+    @contextlib.contextmanager
+    def _validating(self) -> Iterator[None]:
+        """Its hooks may swap averaged weights in."""
+        with self._in_trainer() as trainer, contextlib.ExitStack() as undo:
+            for owner, name in itertools.product((self.net, *trainer.callbacks), ("log", "log_dict")):
+                own = vars(owner)
+                undo.callback(*((own.__setitem__, name, own[name]) if name in own else (own.pop, name)))
+                own[name] = getattr(self._log, name)
+            trainer.validating = True
+            undo.callback(setattr, trainer, "training", True)
+            self._set_training(False)
+            self.net.on_validation_model_eval()
+            self._loop.call("on_validation_start")
+            yield
+            self._loop.call("on_validation_end")
+
     def _framework_metrics(self, rows: Any) -> dict[str, float]:
-        """What `validation_step` and `on_validation_epoch_end` log."""
+        """What validation logs."""
         import torch
 
-        if "validation_step" not in _overridden(self.net):
+        if not self._framework_validates():
             return {}
-        self._set_training(False)
         self._log.open()
-        before = checkpoint.structure({"net": self.net})["settings"]
-        with torch.no_grad(), self._autocast():
-            self.net.on_validation_epoch_start()
-            for index, batch in enumerate(self._batches(rows, False)):
-                self._log.batch_size = batch_size(batch)
-                _call(self.net.validation_step, batch, index)
-            self.net.on_validation_epoch_end()
-        metrics = self._log.close()
+        loop, before = self._loop, checkpoint.structure({"net": self.net})["settings"]
+        with torch.no_grad(), self._autocast(), self._validating():
+            loop.call("on_validation_epoch_start")
+            for index, batch in enumerate(map(loop.transferred, self._batches(rows, False))):
+                self._log.batch_size = self._size_of(batch)
+                loop.call("on_validation_batch_start", batch, index)
+                loop.call("on_validation_batch_end", _call(self.net.validation_step, batch, index), batch, index)
+            loop.call("on_validation_epoch_end")
+            metrics = self._log.close()
+            loop.set_metrics(metrics)
         for name, value in checkpoint.structure({"net": self.net})["settings"].items():
             if before.get(name, value) != value:
                 path = name.replace("..", ".")
@@ -146,7 +232,7 @@ class LightningModel(TorchModel):
 
 
 class _Log:
-    """Stands in for `self.log`, and keeps what validation logs."""
+    """Stands in for `self.log` during validation."""
 
     def __init__(self) -> None:
         self.is_open, self.batch_size = False, 1
@@ -184,38 +270,6 @@ class _Log:
         return metrics
 
 
-class _Trainer:
-    """What a module may read from `self.trainer`."""
-
-    global_rank = local_rank = 0
-    world_size = num_devices = accumulate_grad_batches = 1
-    is_global_zero, sanity_checking, logger = True, False, None
-
-    def __init__(self, model: LightningModel, data: dict[str, Any]):
-        self._model, self._data, self.max_epochs = model, data, data.get("epochs")
-
-    @property
-    def current_epoch(self) -> int:
-        return self._model._epoch
-
-    @property
-    def global_step(self) -> int:
-        return self._model._global_step
-
-    @property
-    def estimated_stepping_batches(self) -> int:
-        """An upper bound, since partitions differ in size and batches do not span them."""
-        rows, partitions = self._data.get("rows"), self._data.get("partitions")
-        if not rows or not partitions or type(self._model).loader is not TorchModel.loader:
-            raise ValueError("the number of steps is unknown with your own loader: pass it to the module")
-        size = int(self._model.config.get("batch_size", 32))
-        visits = self._data.get("partitions_per_epoch", partitions)
-        return int(self._data["epochs"] * visits * math.ceil(math.ceil(rows / partitions) / size))
-
-    def __getattr__(self, name: str) -> Any:
-        raise AttributeError(f"trainer.{name} is not available in a LightningModel; use a function with a Trainer")
-
-
 def _call(step: Any, batch: Any, index: int) -> Any:
     import inspect
 
@@ -223,43 +277,15 @@ def _call(step: Any, batch: Any, index: int) -> Any:
 
 
 def _overridden(module: Any) -> set[str]:
-    """The methods of `LightningModule` that the module's own classes define."""
-    import torch
-
-    classes = type(module).__mro__
-    bases = [it for it in classes if it.__name__ == "LightningModule"]
-    if not bases:
-        raise TypeError(f"self.net is a {type(module).__name__}, expected a LightningModule")
-    hooks = {name for name in dir(bases[-1]) if name == "forward" or not hasattr(torch.nn.Module, name)}
-    own = (it for it in classes if it not in bases[-1].__mro__)
-    return {name for it in own for name, value in vars(it).items() if name in hooks and callable(value)}
+    return lightning_loop.overridden(module, lightning_loop.base_class(module))
 
 
-def _require_supported(module: Any) -> None:
-    others = (it for it in _overridden(module) if it not in _CALLED and not it.startswith(_NOT_FOR_TRAINING))
-    unsupported = sorted(name for name in others if not name.endswith("_dataloader"))
-    unsupported += [] if module.automatic_optimization else ["manual optimization"]
-    if unsupported:
-        raise TypeError(
-            f"{type(module).__name__} uses {', '.join(unsupported)}, which LightningModel does not run: move "
-            "that to build or end_epoch, or use a function with a Trainer"
-        )
-
-
-def _optimization(configured: Any) -> tuple[Any, dict[str, Any]]:
-    """The optimizer and the scheduler's settings, from any form that `configure_optimizers` returns."""
-    is_pair = isinstance(configured, (list, tuple)) and len(configured) == 2 and isinstance(configured[0], list)
-    optimizers, schedulers = configured if is_pair else (configured, [])
-    optimizers = list(optimizers) if isinstance(optimizers, (list, tuple)) else [optimizers]
-    schedulers = list(schedulers) if isinstance(schedulers, (list, tuple)) else [schedulers]
-    if len(optimizers) != 1 or optimizers[0] is None or len(schedulers) > 1:
-        raise TypeError("configure_optimizers must return one optimizer and at most one scheduler")
-    (optimizer,) = optimizers
-    if isinstance(optimizer, dict):
-        optimizer, schedule = optimizer["optimizer"], optimizer.get("lr_scheduler")
-        monitor = {"monitor": optimizers[0]["monitor"]} if "monitor" in optimizers[0] else {}
-    else:
-        schedule, monitor = next(iter(schedulers), None), {}
-    if schedule is None:
-        return optimizer, {}
-    return optimizer, {**monitor, **(schedule if isinstance(schedule, dict) else {"scheduler": schedule})}
+def _with_last(batches: Iterator[Any], closes_epoch: bool) -> Iterator[tuple[Any, bool]]:
+    """Each batch, and whether it ends the epoch. Only the last partition reads ahead for that."""
+    if not closes_epoch:
+        yield from zip(batches, itertools.repeat(False))
+        return
+    following = next(batches, _NO_BATCH)
+    while following is not _NO_BATCH:
+        batch, following = following, next(batches, _NO_BATCH)
+        yield batch, following is _NO_BATCH

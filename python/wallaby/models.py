@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import copy
 import functools
 import itertools
 import os
@@ -9,7 +10,8 @@ import types
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Callable, Optional
 
-from ._models import checkpoint, skew
+from ._models import checkpoint, determinism, skew
+from ._state import baseline, pretrained, reader, writer
 from .partitions import Shards, Table, batch_indices
 
 # The checkpoint's entry for frozen parameters and optimizer groups; no attribute has such a name.
@@ -27,6 +29,7 @@ class Rows:
 
     epoch = 0
     epochs = 0
+    _closes_epoch = False
 
     def __init__(self, path: str, data: dict[str, Any], seed: int, tell: Callable[[int, int], None]):
         import numpy as np
@@ -92,9 +95,9 @@ class Rows:
 class TorchModel:
     """Base class for PyTorch models: implement `build` to set `self.net` and `self.optimizer`.
 
-    The checkpoint holds every attribute that has a `state_dict`, and those that are numbers, strings, tensors, or
-    lists, tuples or dicts of them. Set `mixed_precision` to "bf16" or "fp16" for autocast, with loss scaling for
-    "fp16". An `end_epoch(epoch, metrics)` method is called between epochs, and what it changes is kept. With
+    The checkpoint holds all that training changes in the instance, except the attributes named in `transient`.
+    Set `mixed_precision` to "bf16" or "fp16" for autocast, with loss scaling for "fp16". An
+    `end_epoch(epoch, metrics)` method is called between epochs, and what it changes is kept. With
     `one_hot_categories = False`, `x` is a dict of `numbers` and `categories`, which are indices for embeddings.
     """
 
@@ -117,6 +120,12 @@ class TorchModel:
     def build(self, config: dict[str, Any], data: dict[str, Any]) -> None:
         """Sets `self.net` and `self.optimizer`. `data` describes the dataset: `inputs`, `outputs` and more."""
         raise NotImplementedError("implement build(config, data) to set self.net and self.optimizer")
+
+    def pretrained(self, load: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        """In `build`: the module that `load(*args, **kwargs)` returns, on `self.device`. A worker loads it once,
+        with seed 0, and its trials share the weights that none of them changes."""
+        device = self.device
+        return pretrained.get((load, args, kwargs), lambda: _on_device(load(*args, **kwargs), device))
 
     def loader(self, rows: Any, training: bool) -> Iterable[Any]:
         """For shards and raw tables: the `(x, y)` or `(x, y, weights)` batches of a partition, as a `DataLoader`
@@ -161,9 +170,10 @@ class TorchModel:
             if not (count := batch_size(batch)):
                 continue
             total, samples = total + float(self.step(*batch).detach()) * count, samples + count
-        if not samples:
-            raise ValueError("loader yielded no labelled sample")
-        return {"loss": total / samples, **({"samples": samples} if isinstance(rows, Shards) else {})}
+        if baseline.of(self) and type(self).step is TorchModel.step:
+            # The next step would clear them, so they need not hop.
+            self.optimizer.zero_grad()
+        return mean_loss(self, rows, total, samples)
 
     def scores(self, rows: Any) -> Any:
         """Logits for each row, or the predicted value for regression, in the units of `rows.y`."""
@@ -176,6 +186,8 @@ class TorchModel:
 
     def save(self, path: str) -> None:
         """Writes a checkpoint."""
+        if built := baseline.of(self):
+            return writer.write(path, built)
         parts = self._parts()
         state = {name: value for name, value in vars(self).items() if name != "config" and _is_plain(value)}
         state |= {name: part.state_dict() for name, part in parts.items()}
@@ -185,6 +197,8 @@ class TorchModel:
 
     def load(self, path: str) -> None:
         """Restores a checkpoint, after `build`."""
+        if reader.read(path, self):
+            return
         state = checkpoint.read(path)
         if _STRUCTURE in state:
             checkpoint.restructure(self._parts(), state.pop(_STRUCTURE))
@@ -211,18 +225,24 @@ class TorchModel:
     def _batches(self, rows: Any, training: bool) -> Iterator[tuple[Any, ...]]:
         """Batches on the network's device."""
         if isinstance(rows, (Shards, Table)):
-            batches = itertools.islice(self.loader(rows, training), getattr(rows, "_batches_max", None))
+            loader = _with_workers_for(rows, self.loader(rows, training))
+            batches = itertools.islice(loader, getattr(rows, "_batches_max", None))
         else:
-            size = int(self.config.get("batch_size", 32)) if training else 1024
             batches = rows.batches(
-                size, shuffle=training, **({} if self.one_hot_categories else {"one_hot": False})
+                rows_per_batch(self, training),
+                shuffle=training,
+                **({} if self.one_hot_categories else {"one_hot": False}),
             )
         first = next(self.net.parameters(), None)
         dtype = first.dtype if first is not None and first.is_floating_point() else None
         for batch in skew.observed(rows, batches):
-            if not isinstance(batch, (tuple, list)) or len(batch) not in (2, 3):
-                raise TypeError(f"loader yielded a {type(batch).__name__}, expected (x, y) or (x, y, weights)")
-            yield self._here(batch[0], dtype), *map(self._here, batch[1:])
+            if is_pair(batch):
+                yield self._here(batch[0], dtype), *map(self._here, batch[1:])
+            else:
+                yield self._other_batch(batch)
+
+    def _other_batch(self, batch: Any) -> Any:
+        raise TypeError(f"loader yielded a {type(batch).__name__}, expected (x, y) or (x, y, weights)")
 
     def _here(self, value: Any, dtype: Any = None) -> Any:
         """Converts arrays to tensors on the network's device. Floats become `dtype`, or at most 32 bits wide."""
@@ -242,7 +262,7 @@ class TorchModel:
         first = next(self.net.parameters(), None)
         return value if first is None else value.to(first.device)
 
-    def _complete_build(self, data: dict[str, Any]) -> None:
+    def _complete_build(self, data: dict[str, Any], keeps_all: bool) -> None:
         """For subclasses of ours that derive parts from what `build` has set."""
 
     def _precision(self) -> Optional[str]:
@@ -263,22 +283,93 @@ class TorchModel:
         return {name: part for name, part in sorted(vars(self).items()) if hasattr(part, "load_state_dict")}
 
     def _set_training(self, training: bool) -> None:
-        for part in self._parts().values():
-            if hasattr(part, "train"):
+        for name, part in self._parts().items():
+            if hasattr(part, "train") and not (training and baseline.of(self) and self._keeps_mode(name, part)):
                 part.train(training)
 
+    def _keeps_mode(self, name: str, part: Any) -> bool:
+        """Whether a module stays in evaluation mode: a teacher does, which no optimizer trains."""
+        built = vars(self)["_as_built"].node_at(id(part))
+        if not hasattr(part, "named_modules"):
+            return False
+        if part.training:
+            _warn_of_evaluation_mode(f"self.{name}", part)
+            return False
+        groups = (group for it in self._parts().values() for group in getattr(it, "param_groups", ()))
+        trained = {id(it) for group in groups for it in group["params"]}
+        is_trained = part is vars(self).get("net") or any(id(it) in trained for it in part.parameters())
+        return not is_trained and not (built and built.attributes.get("training"))
 
-def finish_build(model: TorchModel, data: dict[str, Any]) -> None:
-    """Completes what `build` has set up. Checkpoints of studies that predate `end_epoch` keep their layout."""
+
+def _warn_of_evaluation_mode(path: str, module: Any) -> None:
+    """A pretrained model comes in evaluation mode without being meant to stay so."""
+    if hasattr(module, "from_pretrained") or not type(module).train.__module__.startswith("torch."):
+        return
+    if not module.training and any(it in type(module).__name__ for it in ("BatchNorm", "Dropout")):
+        determinism.warn(
+            f"{'.'.join(path.split('.')[:3])} has layers in evaluation mode, which train() undoes before each "
+            "partition: to keep them so, override train(mode) in the module"
+        )
+    for name, child in module.named_children():
+        _warn_of_evaluation_mode(f"{path}.{name}", child)
+
+
+def _on_device(module: Any, device: Any) -> Any:
+    is_on_cpu = all(it.device.type == "cpu" for it in module.parameters())
+    return module.to(device) if is_on_cpu and str(device) != "cpu" else module
+
+
+def _with_workers_for(rows: Any, loader: Any) -> Any:
+    """WebDataset gives whole shards to its workers, and fails in one that gets none."""
+    for part in getattr(loader, "pipeline", [loader]) if isinstance(rows, Shards) else ():
+        if any(it.__module__.startswith("webdataset") for it in type(getattr(part, "dataset", None)).__mro__):
+            part.num_workers = min(part.num_workers, len(rows.paths))
+    return loader
+
+
+def own_callbacks(model: Any) -> Any:
+    """Those of a class attribute are copied, since all trials of a worker would share their state."""
+    if "callbacks" not in vars(model) and isinstance(getattr(model, "callbacks", None), (list, tuple)):
+        vars(model)["callbacks"] = copy.deepcopy(model.callbacks)
+    return vars(model).get("callbacks")
+
+
+def is_pair(batch: Any) -> bool:
+    return isinstance(batch, (tuple, list)) and len(batch) in (2, 3)
+
+
+def rows_per_batch(model: Any, training: bool) -> int:
+    """Inference keeps no activations for a backward pass, so a few times the training batch fits."""
+    if not training and not baseline.of(model):
+        return 1024
+    size = int(model.config.get("batch_size", 32))
+    return size if training else min(1024, 4 * size)
+
+
+def mean_loss(model: Any, rows: Any, total: float, samples: int) -> dict[str, float]:
+    """The metrics of a pass. A partition may have no batch, but an epoch may not."""
+    if samples:
+        if baseline.of(model):
+            vars(model)["_trained_epoch"] = getattr(rows, "epoch", 0)
+        return {"loss": total / samples, **({"samples": samples} if isinstance(rows, Shards) else {})}
+    if not baseline.of(model) or rows._closes_epoch and vars(model).get("_trained_epoch") != rows.epoch:
+        raise ValueError("loader yielded no labelled sample" + " in a whole epoch" * bool(baseline.of(model)))
+    place = os.path.basename(rows.paths[0]) if isinstance(rows, Shards) else "a partition"
+    determinism.warn(f"loader yielded no labelled sample for {place}, which adds no step")
+    return {}
+
+
+def finish_build(model: TorchModel, data: dict[str, Any], keeps_all: bool = False) -> None:
+    """Completes what `build` has set up. Checkpoints of older studies, without `keeps_all`, keep their layout."""
     import torch
 
     move_to_device(model)
-    model._complete_build(data)
+    model._complete_build(data, keeps_all)
     if model._precision() == "float16":
         device = next(model.net.parameters()).device.type
         general = getattr(torch.amp, "GradScaler", None)
         vars(model)["_loss_scaler"] = general(device) if general else torch.cuda.amp.GradScaler()
-    if "epochs" in data:
+    if "epochs" in data and not keeps_all:
         vars(model)["_built"] = types.SimpleNamespace(structure=checkpoint.structure(model._parts()))
 
 

@@ -34,6 +34,7 @@ class Shards:
 
     epoch = 0
     epochs = 0
+    _closes_epoch = False
 
     def __init__(self, paths: list[str], seed: int = 0):
         self.paths, self.seed = paths, seed % 2**31
@@ -57,6 +58,7 @@ class Table:
 
     epoch = 0
     epochs = 0
+    _closes_epoch = False
 
     def __init__(self, path: str, data: dict[str, Any], seed: int, tell: Callable[[int, int], None]):
         import numpy as np

@@ -11,6 +11,9 @@ from typing import Any, NamedTuple, Optional
 
 from ._hooks import ranks
 
+#: The running unit of a function with `[data]`.
+hop: Any = None
+
 
 class Context(NamedTuple):
     """The running trial. Outside a study, all numbers are 0."""
@@ -46,7 +49,9 @@ def report(*values: Any, **metrics: Any) -> None:
         raise LookupError("only a trial can report")
     # From here on, a checkpoint that is loaded is the trial's own.
     os.environ.pop("WALLABY_DONOR", None)
-    if _rank() == 0 and not send("report", found):
+    if hop:
+        hop.report(found)
+    elif _rank() == 0 and not send("report", found):
         print(json.dumps(found), flush=True)
 
 

@@ -27,6 +27,7 @@ from ._study.foreign_names import explaining_arguments
 from ._study.manifest import Manifest
 from ._study.plan import Model, Plan, Space, file_of
 from ._study.start_or_resume import Start
+from ._trial import instances
 from .models import Rows, TorchModel
 from .partitions import Table
 from .process import StudyFailed, can_copy, follow, output_of
@@ -364,13 +365,10 @@ class Study:
         originals = folder.resolve().parent / python.get("originals", "code")
         stored = recorded_class.loaded(originals, folder / python["folder"], python["class"], is_newest)
         with contextlib.nullcontext(live) if live else stored as make:
-            model, config = make(), copy.deepcopy(recorded_config)
+            config = copy.deepcopy(recorded_config)
             # A stored class decodes the choices of its own revision, in place.
-            config = model.config = self._choices().decode(config) if live else config
-            model.build(config, python["data"])
-            if isinstance(model, TorchModel):
-                model._complete_build(python["data"])
-            model.load(str(state))
+            config = self._choices().decode(config) if live else config
+            model = instances.trained(make, config, python["data"], str(state))
         return model.answering() if isinstance(model, TorchModel) else model
 
     def enqueue(self, **config: Any) -> None:

@@ -20,7 +20,7 @@ import sys
 import threading
 import traceback
 from collections.abc import MutableMapping
-from typing import Any
+from typing import Any, Callable
 
 if not __package__:
     # This file was started, not imported.
@@ -29,8 +29,8 @@ if not __package__:
 from wallaby import _hooks, dynamic, models, programs, source  # noqa: E402
 from wallaby._host import fork_safety  # noqa: E402
 from wallaby._host.open_writers import OpenWriters  # noqa: E402
-from wallaby._models import determinism, inherit  # noqa: E402
-from wallaby._trial import shared_state, units  # noqa: E402
+from wallaby._models import determinism, generators, inherit  # noqa: E402
+from wallaby._trial import hopping_function, shared_state, units  # noqa: E402
 from wallaby._trial.units import StateLost  # noqa: E402, F401
 
 _PROTOCOL = 1
@@ -55,6 +55,12 @@ def run(code):
     """Serves units with a class, or calls a function."""
     if isinstance(code, type) and issubclass(code, models.TorchModel):
         import torch  # noqa: F401  seeded from the first unit on
+    # A rank or a loader process that runs the main module again must not start the study again.
+    sys.modules["__main__"].__spec__ = importlib.machinery.ModuleSpec("wallaby._spawn.rank", None)
+    if "WALLABY_HOPS" in os.environ:
+        # Their generators are seeded and saved.
+        for name in ["numpy", *["torch"] * ("torch" in sys.modules or _may_import_torch())]:
+            importlib.import_module(name)
     if "WALLABY_SOCKET" in os.environ:
         _work(code)
     else:
@@ -67,12 +73,10 @@ def _may_import_torch() -> bool:
 
 
 def _call(function):
-    units.seed(int(os.environ["WALLABY_SEED"]))
+    generators.seed(int(os.environ["WALLABY_SEED"]))
     if "WALLABY_DONOR" in os.environ:
         if "torch" in sys.modules or _may_import_torch():
             inherit.patch_torch()
-    # Launchers that run the main module again for each rank must arrive at this function.
-    sys.modules["__main__"].__spec__ = importlib.machinery.ModuleSpec("wallaby._spawn.rank", None)
     snapshot = shared_state.Snapshot(function)
     is_dynamic = "WALLABY_OBJECTIVES" in os.environ
     result = dynamic.call(function) if is_dynamic else function(json.loads(os.environ["WALLABY_CONFIG"]))
@@ -114,6 +118,13 @@ def _ignore(function, result):
 # ---- units ----------------------------------------------------------------------------------
 
 
+def _server(code: Any, progress: Callable[[int, int], None]) -> Callable[[units.Order], dict[str, Any]]:
+    if "WALLABY_HOPS" in os.environ:
+        return lambda order: hopping_function.Hop(code, order, progress).run()
+    determinism.require()
+    return units.Units(code, progress).run
+
+
 def _work(model):
     """Serves units until the socket closes."""
     wire = socket.socket(socket.AF_UNIX)
@@ -121,13 +132,12 @@ def _work(model):
     if "torch" in sys.modules:
         torch = sys.modules["torch"]
         torch.set_num_threads(int(os.environ.get("OMP_NUM_THREADS", "1")))
-    determinism.require()
 
     def tell(**answer):
         wire.sendall((json.dumps(answer) + "\n").encode())
 
     tell(protocol=_PROTOCOL)
-    served = units.Units(model, lambda done, of: tell(done=done, of=of))
+    serve = _server(model, lambda done, of: tell(done=done, of=of))
     for line in wire.makefile():
         order = json.loads(line)
         os.environ.update(
@@ -135,7 +145,8 @@ def _work(model):
             WALLABY_SLOT=str(order["slot"]),
             WALLABY_SEED=str(order["trial_seed"]),
         )
-        response = determinism.run(served.run, order)
+        with units.explaining_companions(order):
+            response = determinism.run(serve, order)
         source.refuse_stale(os.environ.get("WALLABY_STALE", "").split(os.pathsep))
         tell(**{**response, "metrics": {name: repr(float(it)) for name, it in response["metrics"].items()}})
 

@@ -50,10 +50,6 @@ class Model(wallaby.LightningModel):
     def loader(self, rows, training):
         return batches()
 
-class Unsupported(Model):
-    def build(self, config, data):
-        self.net = type("Hooked", (Module,), {"on_fit_start": lambda self: None})()
-
 if __name__ == "__main__":
     torch.set_num_threads(1)
     search = dict(data="shard-*", trials=1, epochs=3, slots=1, metric="val_loss")
@@ -65,10 +61,6 @@ if __name__ == "__main__":
     hopped = best.model().net.state_dict()
     assert all(torch.equal(it, hopped[name]) for name, it in module.state_dict().items())
     assert abs(best.value - trainer.callback_metrics["val_loss"]) < 1e-6
-    try:
-        wallaby.run(Unsupported, **search)
-    except wallaby.StudyFailed as error:
-        print(error)
 """
 
 
@@ -81,7 +73,7 @@ class KerasOnTorch(test_keras.Keras):
 
 
 class Lightning(Project):
-    def test_hopping_gives_the_weights_of_a_trainer_and_other_hooks_are_refused(self):
+    def test_hopping_gives_the_weights_of_a_trainer(self):
         self.compare(LIGHTNING)
 
     def test_a_step_scheduler_counts_the_batches_of_each_epoch(self):
@@ -93,5 +85,4 @@ class Lightning(Project):
         command = [sys.executable, self.write("script.py", script)]
         done = subprocess.run(command, cwd=self.project, env=self.environment, capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertIn("Hooked uses on_fit_start", done.stdout + done.stderr)
         self.assertIn("validation changes net.validations", done.stderr)

@@ -51,9 +51,13 @@ class Snapshot:
             for name, read in self._reachable(function, "self"):
                 self._variables.append((name, read, self._fingerprint(read)))
 
+    def changed(self) -> dict[str, Any]:
+        """The variables that have changed since, with their values."""
+        return {name: read() for name, read, before in self._variables if self._fingerprint(read) != before}
+
     def warning(self) -> Optional[str]:
         """Names the variables that have changed since; None if there are none."""
-        changed = {name: read() for name, read, before in self._variables if self._fingerprint(read) != before}
+        changed = self.changed()
         generators = [name for name, value in changed.items() if _generator_state(value)]
         warnings = []
         if others := [name for name in changed if name not in generators]:

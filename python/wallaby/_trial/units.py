@@ -1,20 +1,22 @@
 """Runs the units of a class: builds or reuses the model, calls its hooks, trains it and validates it."""
 
-import gc
+import contextlib
 import hashlib
 import inspect
 import os
-import random
 import re
-import sys
 import time
+from collections.abc import Iterator
 from typing import Any, Callable, Optional
 
 from .. import keras_model, models, programs
 from .._models import determinism, inherit, skew
+from .._models.generators import seed
+from .._state import baseline, comparison
 from ..lightning_model import LightningModel
 from ..partitions import Shards, Table
-from . import output_checks
+from . import output_checks, state_checks
+from .instances import Instances, number_hooks
 
 Order = dict[str, Any]
 Metrics = dict[str, Any]
@@ -29,9 +31,6 @@ _CHECK_ROUNDS = 6
 # Shards cannot be shortened, so they are used for that check only if a pass takes less than this.
 _QUICK_SECONDS = 2.0
 
-# A model with a larger checkpoint is freed before the next one is built.
-_LARGE_BYTES = 64 << 20
-
 _TRAIN_WITH_LOADER = (models.TorchModel.train, LightningModel.train, keras_model.KerasModel.train)
 
 # Metrics whose value over all samples is not the mean of their values over the shards.
@@ -45,96 +44,57 @@ class StateLost(Exception):
     """A checkpoint lacks state that training depends on."""
 
 
-def seed(value: int) -> None:
-    """Seeds the global RNGs, so that a unit does not depend on what ran before it."""
-    random.seed(value)
-    if "numpy" in sys.modules:
-        sys.modules["numpy"].random.seed(value % 2**32)
-    if "torch" in sys.modules:
-        sys.modules["torch"].manual_seed(value)
-
-
 class Units:
     """Serves one class. The model of the last training unit may stay loaded for that trial's next unit."""
 
     def __init__(self, model: Any, tell: Callable[[int, int], None]):
-        self._model, self._tell = model, tell
+        self._model, self._instances, self._tell = model, Instances(model), tell
         self._loaded: Any = None
-        self._is_large = False
         self._skew = skew.Detector()
-        self._is_keras = isinstance(model, type) and issubclass(model, keras_model.KerasModel)
-        if self._is_keras:
-            keras_model.prepare_process()
 
     def run(self, order: Order) -> dict[str, Any]:
         """Runs a unit and returns the response."""
         trial, self._loaded = self._loaded if order.get("loaded") else None, None
         has_shards, stays = order["data"].get("format") == "files", order.get("stays", False)
         if order.get("check") and not has_shards:
-            stays = self._check(order, _rows(order).first(_FEW_ROWS))
+            stays = self._check(order, rows_of(order).first(_FEW_ROWS))
         if trial is None:
-            trial = self._restore(order)
+            trial = self._instances.restore(order)
+        if order["do"] == "complete":
+            trial.save(order["next"])
+            return {"metrics": {}}
         if order["do"] != "train":
             return self._validate(trial, order)
+        number_hooks(order["unit_seed"])
         # The checkpoint test has not covered the hook, so its model is reloaded.
         is_loaded = not _end_epoch(trial, order)
         seed(order["unit_seed"])
         began = time.monotonic()
-        rows = _rows(order, self._tell)
+        rows = rows_of(order, self._tell)
         labels = _count_labels(rows, order)
-        metrics = trial.train(rows) or {}
+        rows._closes_epoch = order.get("closes_epoch", False)
+        with state_checks.watching(trial, rows, order):
+            metrics = trial.train(rows) or {}
         is_quick = time.monotonic() - began < _QUICK_SECONDS
         if labels:
             self._skew.trained(order["trial"], labels, metrics)
-        self._save(trial, order["next"])
+        self._instances.save(trial, order["next"])
+        # A change that is not saved must be lost wherever the trial continues.
+        is_loaded &= not getattr(baseline.of(trial), "unsaved", None)
         if order.get("check") and has_shards:
             has_loader = getattr(type(trial), "train", None) in _TRAIN_WITH_LOADER
             if (is_quick or has_loader) and getattr(trial, "keep_loaded", None) is not True:
-                trial, is_loaded, rows = None, False, _rows(order)
+                trial, is_loaded, rows = None, False, rows_of(order)
                 rows._batches_max = _FEW_BATCHES
                 stays = self._check(order, rows)
         stays = getattr(trial, "keep_loaded", stays)
         self._loaded = trial if stays and is_loaded else None
         return {"metrics": metrics, "loaded": bool(stays and is_loaded), "stays": bool(stays)}
 
-    def _build(self, order: Order, config: dict[str, Any]) -> Any:
-        if self._is_large:
-            gc.collect()
-        if self._is_keras:
-            keras_model.reset()
-        seed(order["trial_seed"])
-        trial = self._model()
-        trial.config = config
-        trial.build(config, order["data"])
-        if isinstance(trial, models.TorchModel):
-            models.finish_build(trial, order["data"])
-        elif self._is_keras:
-            keras_model.finish_build(trial)
-        return trial
-
-    def _restore(self, order: Order) -> Any:
-        donor, config = order.get("donor"), order["config"]
-        before = inherit.snapshot(self._build(order, donor)) if donor else None
-        trial = self._build(order, dict(config))
-        after = inherit.snapshot(trial) if donor else None
-        if order["state"]:
-            trial.load(order["state"])
-        if donor:
-            inherit.merge(trial, before, after)
-            trial.config = config
-            if hasattr(trial, "reconfigure"):
-                trial.reconfigure(config)
-        return trial
-
-    def _save(self, trial: Any, path: str) -> None:
-        trial.save(path)
-        self._is_large = os.path.isfile(path) and os.path.getsize(path) > _LARGE_BYTES
-        if isinstance(trial, models.TorchModel):
-            models.drop_gradients(trial)
-
     def _validate(self, trial: Any, order: Order) -> dict[str, Any]:
         seed(order["unit_seed"])
-        rows, rates = _rows(order, self._tell), inherit.rates(trial)
+        rows, rates = rows_of(order, self._tell), inherit.rates(trial)
+        counters = state_checks.counters(trial) if hasattr(trial, "validate") else {}
         labels = _count_labels(rows, order)
         metrics, scores = (
             (_over_shards(trial, rows), None) if isinstance(rows, Shards) else _answers(trial, rows, order)
@@ -144,6 +104,9 @@ class Units:
                 file.write(scores.tobytes())
         warning = "what validate changes is discarded: step the scheduler in end_epoch(self, epoch, metrics)"
         warnings = [warning] if inherit.rates(trial) != rates else []
+        after = state_checks.counters(trial)
+        if names := [name for name, it in counters.items() if after.get(name) != it and not warnings]:
+            warnings.append(f"validate changes {state_checks.listed(names)}, which is discarded: use end_epoch")
         warnings += self._skew.warnings(order["trial"], labels, metrics) if labels else []
         warnings += [] if order.get("predict") else _output_warnings(trial, rows, scores, order["data"])
         return {"metrics": metrics, "warnings": warnings}
@@ -154,28 +117,38 @@ class Units:
         saved, compared = order["next"] + ".check", order["next"] + ".compared"
         compares, rows.epoch, rows.epochs = "epochs" in order["data"], 1, order.get("epochs") or 0
 
+        instances = self._instances
+        # The model as it is built, trained and restored, if the class has its own checkpoint.
+        stages: list[comparison.Values] = []
+
+        def note(trial: Any) -> None:
+            if order.get("complete_state") and state_checks.has_own_checkpoint(trial) and len(stages) < 3:
+                stages.append(comparison.values(trial))
+
         def outcome(is_restored: bool) -> tuple[Any, bytes, list[str]]:
-            trial = self._build(order, dict(order["config"]))
-            if is_restored:
-                trial.load(saved)
-            else:
+            trial = instances.restore({**order, "donor": None, "state": saved if is_restored else None})
+            note(trial)
+            if not is_restored:
                 seed(1)
                 trial.train(rows)
-                self._save(trial, saved)
+                instances.save(trial, saved)
+                note(trial)
             seed(2)
             trial.train(rows)
             if compares:
-                trial.save(compared)
+                instances.save(trial, compared)
             seed(3)
             metrics, scores = _answers(trial, rows, order)
-            names = [name for name in vars(trial) if name not in ("config", "_built")]
+            names = [f"self.{name}" for name in vars(trial) if name not in ("config", "_built", "_as_built")]
+            names = getattr(baseline.of(trial), "unsaved", None) or names
             return repr(metrics if scores is None else scores.tobytes()), _digest(compared), names
 
         try:
             for attempt in range(_CHECK_ROUNDS):
                 (whole, whole_bytes, names), (restored, restored_bytes, _) = outcome(False), outcome(True)
+                is_lossy = bool(stages) and state_checks.warn_of_lost(*stages)
                 if whole == restored and attempt == 0:
-                    return compares and whole_bytes == restored_bytes
+                    return compares and not is_lossy and whole_bytes == restored_bytes
                 if whole == restored or outcome(True)[0] != restored:
                     determinism.warn(
                         "training is nondeterministic: the results of this study cannot be reproduced"
@@ -186,8 +159,9 @@ class Units:
                 os.remove(path)
         raise StateLost(
             f"{self._model.__name__} trains differently after save and load: the checkpoint is missing state "
-            f"from one of {', '.join(f'self.{name}' for name in names)}. Random generators, as of dropout, are "
-            "easy to miss; wallaby.TorchModel and wallaby.KerasModel keep them"
+            f"from one of {', '.join(names)}, or from a global variable. Random generators, as of dropout, are "
+            "easy to miss. wallaby.TorchModel and wallaby.KerasModel keep those, but no running generator, "
+            "open file or new lambda: create it in build or for each partition"
         )
 
 
@@ -207,7 +181,7 @@ def _digest(path: str) -> bytes:
     return digest.digest()
 
 
-def _rows(order: Order, tell: Callable[[int, int], None] = lambda done, of: None) -> Any:
+def rows_of(order: Order, tell: Callable[[int, int], None] = lambda done, of: None) -> Any:
     data = order["data"]
     rows: Any
     if data.get("format") == "files":
@@ -220,6 +194,19 @@ def _rows(order: Order, tell: Callable[[int, int], None] = lambda done, of: None
     return rows
 
 
+@contextlib.contextmanager
+def explaining_companions(order: Order) -> Iterator[None]:
+    """A shard is given in a folder of its own."""
+    try:
+        yield
+    except FileNotFoundError as error:
+        shards = [*(order.get("shards") or ()), *order.get("validation", ())]
+        if not any(os.path.dirname(it) + os.sep in str(error) for it in shards):
+            raise
+        suffix = os.path.splitext(str(error.filename))[1] or ".idx"
+        raise FileNotFoundError(f'a file beside a shard needs data.companions = ["{suffix}"]: {error}') from error
+
+
 def _count_labels(rows: Any, order: Order) -> Optional[skew.Labels]:
     """Only users' own shards can be sorted; Wallaby shuffles tables."""
     if not isinstance(rows, Shards) or rows.epoch != 1 or order["data"].get("partitions", 1) < 2:
@@ -230,19 +217,25 @@ def _count_labels(rows: Any, order: Order) -> Optional[skew.Labels]:
 
 def _end_epoch(trial: Any, order: Order) -> bool:
     """Whether the hook ran. It precedes the next epoch's first pass, whose checkpoint keeps its changes."""
-    hook = getattr(trial, "end_epoch", None)
-    if order.get("previous") is None or not callable(hook) or "epochs" not in order["data"]:
+    hook, fit = getattr(trial, "end_epoch", None), keras_model.fit_of(trial)
+    if order.get("previous") is None or "epochs" not in order["data"]:
         return False
-    try:
-        inspect.signature(hook).bind(0, {})
-    except TypeError:
-        print("wallaby: end_epoch is not called, because it does not take (epoch, metrics)", flush=True)
+    hooks = [fit.end_epoch] if fit else []
+    if callable(hook):
+        try:
+            inspect.signature(hook).bind(0, {})
+            hooks.append(hook)
+        except TypeError:
+            determinism.warn("end_epoch is not called, because it does not take (epoch, metrics)")
+    if not hooks:
         return False
     before, settings = models.part_types(trial), _unsaved_settings(trial)
     seed(order["unit_seed"] + 1)
-    hook(order["epoch"] - 1, order["previous"])
+    for hook in hooks:
+        hook(order["epoch"] - 1, order["previous"])
+    keeps_new_parts = baseline.of(trial) and not state_checks.has_own_checkpoint(trial)
     for name, kind in models.part_types(trial).items():
-        if before.get(name) is not kind:
+        if before.get(name) is not kind and not keeps_new_parts:
             raise StateLost(f"end_epoch sets self.{name} to a new {kind.__name__}: create it in build instead")
     if changed := [name for name, it in _unsaved_settings(trial).items() if settings.get(name) != it]:
         raise StateLost(
