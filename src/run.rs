@@ -7,6 +7,7 @@ pub(crate) mod best_checkpoint;
 pub(crate) mod best_model;
 pub(crate) mod changes;
 pub(crate) mod choose;
+pub(crate) mod class_winner;
 pub(crate) mod clean;
 pub(crate) mod code;
 pub(crate) mod confusion;

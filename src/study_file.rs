@@ -236,6 +236,7 @@ impl StudyFile {
             keep: self.objective.trials_to_keep().or(program.map(|_| KEEP)).or(ranking.map(|_| 1)),
             average: self.objective.average.filter(|members| *members > 1),
             partitions_per_epoch: self.data.partitions_per_epoch,
+            shuffles_order: None,
             program: program.map(|program| program.spec.clone()),
             scheduling: Some(self.scheduling())
                 .filter(|scheduling| *scheduling != Scheduling::default()),
@@ -302,7 +303,7 @@ fn check(
     let is_dynamic = dynamic::is_dynamic(root);
     let search = search_section::check(&search, (sampler, is_dynamic), &model, &budget, report);
     let objective = objective_section::check(root, data.spec.task, own_metrics, report);
-    let mut program = program_sections::check(root, model.program(), progress, report);
+    let mut program = program_sections::check(root, &model, progress, report);
     if let Some(program) = program.as_mut()
         && is_dynamic
     {

@@ -38,11 +38,13 @@ pub enum Format {
     V7 = 7,
     /// Format 7 with the decisions of a search that is made for many slots.
     V8 = 8,
+    /// Format 8 with a shuffled order of partitions, complete model state, and functions that hop.
+    V9 = 9,
 }
 
 impl Format {
     /// The newest format.
-    pub const NEWEST: Self = Self::V8;
+    pub const NEWEST: Self = Self::V9;
 
     /// The newest format that a reader of formats up to `number` understands.
     pub fn at_most(number: u16) -> Self {
@@ -53,7 +55,8 @@ impl Format {
             5 => Self::V5,
             6 => Self::V6,
             7 => Self::V7,
-            _ => Self::V8,
+            8 => Self::V8,
+            _ => Self::V9,
         }
     }
 }

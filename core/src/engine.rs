@@ -131,7 +131,10 @@ impl Engine {
         let partitions = study.partitions();
         let mut engine = Self {
             searcher: Searcher::of(&study),
-            planner: Planner::new(spec.order, partitions),
+            planner: match study.shuffle {
+                Some(_) => Planner::for_shuffle(partitions),
+                None => Planner::new(spec.order, partitions),
+            },
             outbox: Outbox::new(Auditor::new(&study, recorded)),
             checkpoints: Checkpoints::of(&study),
             residents: Residents::new(&study, now),

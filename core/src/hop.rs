@@ -1,7 +1,7 @@
 //! The hop planner: which ready trial runs next on which idle slot.
 //!
 //! Model hopper parallelism after Nakandala et al., "Cerebro: A Data System for Optimized Deep
-//! Learning Model Selection", VLDB 2020, section 5, without its barriers and with a fixed cyclic
+//! Learning Model Selection", VLDB 2020, section 5, without its barriers and with a seeded cyclic
 //! order in place of a random one.
 //!
 //! The planner is incremental: it tracks ready trials and idle slots, so a decision costs only as
@@ -15,14 +15,17 @@ pub mod makespan;
 mod ready;
 mod rotation;
 mod shortage;
+mod shuffle;
 mod slots;
+
+pub use shuffle::Shuffle;
 
 use crate::ids::{Epoch, NodeId, PartitionId, SlotId, Timestamp, TrialId};
 use crate::membership::ClusterView;
 use crate::spec::PartitionOrder;
 use crate::unit::UnitStep;
 use free::Arrivals;
-use ready::ReadyTrials;
+use ready::{ReadyTrials, Turns};
 use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -120,6 +123,14 @@ impl Planner {
         let arrivals = Arrivals::default();
         let incoming = BTreeMap::new();
         Self { order, partitions, incoming, ready, slots, arrivals, allowed_deferred: true }
+    }
+
+    /// A planner for trials in the order of a [`Shuffle`]. It prefers those that have had the fewest
+    /// turns, because trials in different epochs follow different cycles and get in each other's way.
+    pub(crate) fn for_shuffle(partitions: u32) -> Self {
+        let mut planner = Self::new(PartitionOrder::Rotation, partitions);
+        planner.ready.turns = Some(Turns::default());
+        planner
     }
 
     /// Adds a trial that is ready for its next unit.
@@ -309,6 +320,9 @@ impl Planner {
     fn assign(&mut self, trial: TrialId, slot: SlotId, situation: &Situation<'_>) -> Assignment {
         let waiting = self.ready.remove(trial).expect("only ready trials are found");
         let candidate = waiting.candidate;
+        if let Some(turns) = &mut self.ready.turns {
+            turns.take(trial);
+        }
         let step = candidate.steps.iter().find(|step| situation.view.serves(slot.node, **step));
         let step = *step.expect("only nodes with its data find a trial");
         let millis = situation.cost_on(&candidate, slot.node);

@@ -63,6 +63,15 @@ pub struct ProgramSpec {
     /// The glob pattern of the file that has the metrics.
     #[n(10)]
     pub metrics_file: Option<String>,
+    /// See [`Rule::CompleteState`](crate::compat::Rule::CompleteState).
+    #[n(11)]
+    pub complete_state: Option<bool>,
+    /// The suffixes of files that belong to the shard before them, such as an index.
+    #[n(12)]
+    pub companions: Option<Vec<String>>,
+    /// The function trains on the study's partitions.
+    #[n(13)]
+    pub function_hops: Option<bool>,
 }
 
 /// A program's own measure of its progress, such as steps or tokens.

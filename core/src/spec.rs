@@ -74,6 +74,10 @@ pub struct Spec {
     #[n(14)]
     #[serde(skip)]
     pub partitions_per_epoch: Option<u32>,
+    /// See [`Rule::ShuffledOrder`](crate::compat::Rule::ShuffledOrder).
+    #[n(15)]
+    #[serde(skip)]
+    pub shuffles_order: Option<bool>,
 }
 
 /// Which nodes of a cluster a study uses, and how.
@@ -125,6 +129,7 @@ impl Spec {
             scheduling: None,
             average: None,
             partitions_per_epoch: None,
+            shuffles_order: None,
         }
     }
 

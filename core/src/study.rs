@@ -131,6 +131,7 @@ pub struct Study {
     gaps: Vec<(Timestamp, Timestamp)>,
     /// With shards: the partitions at which consecutive trials start their cycle.
     starts: Vec<u32>,
+    pub(crate) shuffle: Option<hop::Shuffle>,
     /// How many trials the last proposal before a change of the lag could see. Later proposals
     /// never see fewer.
     visible_trials_min: u32,
@@ -142,6 +143,7 @@ impl Study {
     pub fn new(creation: Creation) -> Self {
         let shards = creation.manifest.shards.as_ref();
         Self {
+            shuffle: hop::Shuffle::of(&creation),
             starts: shards
                 .map_or(Vec::new(), |shards| hop::spread_starts(shards.partitions.len() as u32)),
             enqueued: creation.spec.search.first.iter().cloned().collect(),
@@ -249,6 +251,11 @@ impl Study {
         self.creation.spec.partitions_per_epoch.unwrap_or(u32::MAX).min(self.partitions())
     }
 
+    /// Whether a trial's next training unit is the last one of its epoch.
+    pub fn closes_epoch(&self, trial: &Trial) -> bool {
+        trial.visited.len() + 1 == self.visits_per_epoch() as usize
+    }
+
     /// Why `unit` cannot be a trial's next; `None` if it can.
     pub(crate) fn rejection_reason(&self, trial: &Trial, unit: &Unit) -> Option<String> {
         if unit.step == UnitStep::Validate {
@@ -265,6 +272,10 @@ impl Study {
     /// What a trial may do next: see [`hop::open_steps`]. A shorter epoch takes the next partitions of
     /// the trial's cycle.
     pub fn open_steps(&self, trial: &Trial) -> Vec<UnitStep> {
+        if let Some(shuffle) = &self.shuffle {
+            let next = shuffle.order(trial.id, trial.epoch).nth(trial.visited.len());
+            return vec![next.map_or(UnitStep::Validate, UnitStep::Train)];
+        }
         let start = self.starts.get(trial.id.0 as usize % self.starts.len().max(1));
         let start = start.map_or(trial.id, |partition| TrialId(*partition));
         let order = self.creation.spec.order;

@@ -37,6 +37,9 @@ impl Workload {
         match (kind, program) {
             (None, None) => Self::Family,
             (Some(kind), None) => Self::Format2Program(kind),
+            (Some(ProgramKind::Function), Some(program)) if program.function_hops.is_some() => {
+                Self::Program(ProgramKind::HoppingFunction)
+            }
             (Some(kind), Some(program)) if kind.is_process_per_trial() == program.keeps_slots => {
                 Self::Program(kind)
             }
@@ -75,12 +78,22 @@ impl Workload {
     pub fn uses_workers(self) -> bool {
         self.is_scheduled_as_program() && !self.keeps_slots()
     }
+
+    /// Whether it is a function that trains on the study's partitions.
+    pub fn is_hopping_function(self) -> bool {
+        self == Self::Program(ProgramKind::HoppingFunction)
+    }
 }
 
 impl Spec {
     /// What its trials run.
     pub fn workload(&self) -> Workload {
         Workload::of(&self.models, self.program.as_ref())
+    }
+
+    /// See [`ProgramSpec::companions`].
+    pub fn companions(&self) -> &[String] {
+        self.program.as_ref().and_then(|it| it.companions.as_deref()).unwrap_or_default()
     }
 
     /// Whether a node of any release might start user code for it. The specification is not trusted

@@ -116,6 +116,35 @@ class Shards(Project):
         self.wallaby("run", "study.toml", "--run", "r")
         self.assertEqual(self.json("best", "r")["metrics"]["accuracy"], 0.75)
 
+    def test_a_winner_that_scores_differently_in_a_new_instance_is_reported(self):
+        lossy = SUMS.replace("self.seen = json.load(open(path))", "pass").replace("sum(values)", "len(self.seen)")
+        self.write("model.py", f"{lossy}    keep_loaded = True\n")
+        done = self.call("run", "study.toml", "--run", "r", "--set", "run.slots=1")
+        self.assertIn("ranked by loss 1.5, but its checkpoint gives 0 in a new instance", done.stderr)
+        self.assertEqual(self.json("best", "r")["reloaded_objective"], 0)
+
+    @needs_torch
+    def test_the_kept_winner_has_its_frozen_weights(self):
+        model = """
+        import torch, wallaby
+
+        class Sums(wallaby.TorchModel):
+            def build(self, config, data):
+                self.net = torch.nn.Sequential(torch.nn.Linear(600, 600), torch.nn.Linear(600, 1))
+                self.optimizer = torch.optim.SGD(self.net[1].parameters(), 0.001)
+                self.net[0].requires_grad_(False)
+            def loader(self, rows, training):
+                return [(torch.ones(2, 600), torch.ones(2))]
+        """
+        self.write("model.py", model)
+        self.assertNotIn("warning", self.call("run", "study.toml", "--run", "r").stderr)
+        self.assertIn("lacks the frozen weights", self.call("weights", "r", 0, "--out", "stored").stderr)
+        sizes = [(self.project / it).stat().st_size for it in ("stored", "r/best/model.state")]
+        self.assertTrue(sizes[0] < 20_000 and sizes[1] > 1_440_000, sizes)
+        best = self.json("best", "r")
+        self.assertEqual(best["reloaded_objective"], best["objective"])
+        self.wallaby("verify", "r")
+
     def test_a_trial_stays_loaded_within_an_epoch(self):
         counted = SUMS.replace("self.seen = json.load", "print('load'); self.seen = json.load")
         for run, attribute, loads in [("a", "True", 1), ("b", "False", 7)]:

@@ -255,6 +255,9 @@ pub(crate) struct BestTrial {
     /// Set if its files may hold another model than the one that was scored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) files_note: Option<String>,
+    /// For a class: the objective of its checkpoint in a new instance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reloaded_objective: Option<f64>,
 }
 
 /// The scores of a predictor that uses no feature.

@@ -49,6 +49,13 @@ pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> CommandResult 
         true => service.stored_weights(&study, args.trial, args.last)?,
         false => service.weights(&study, args.trial)?,
     };
+    if weights.is_partial() && !args.json {
+        report(&format!(
+            "this checkpoint lacks the frozen weights that build provides; in Python, \
+             study.model({}).save(path) writes all",
+            args.trial
+        ));
+    }
     match (&args.files, &args.out) {
         (Some(folder), _) => return write_files(folder, weights.files(args.last)?, args.last),
         (_, Some(path)) => stream_out(path, weights.export()?.content)?,

@@ -143,7 +143,9 @@ fn program_summary(inspection: &InspectedStudy) -> String {
     match &inspection.data {
         InspectedData::Reused(_) => return "data of another study\n".to_owned(),
         InspectedData::Files(files) => {
-            return shards::summary(&files.manifest().1).unwrap_or_default() + "\n";
+            return shards::summary(&files.manifest().1, inspection.spec.companions())
+                .unwrap_or_default()
+                + "\n";
         }
         _ => {}
     }

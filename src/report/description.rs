@@ -138,7 +138,9 @@ impl<'a> Description<'a> {
             Task::Regression => "regression".to_owned(),
             Task::Own if self.facts.table.is_some() => "a custom task".to_owned(),
             Task::Own => {
-                return shards::summary(manifest).unwrap_or("loaded by your code".to_owned());
+                let companions = self.recorded.study.creation.spec.companions();
+                return shards::summary(manifest, companions)
+                    .unwrap_or("loaded by your code".to_owned());
             }
         };
         if let Some(folds) = &self.facts.problem.folds {

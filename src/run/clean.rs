@@ -33,7 +33,7 @@ const FOLDERS: [&str; 10] = [
 
 /// The files that Wallaby writes, apart from `blobs/` and `running/`. `run.json` is deleted last,
 /// just before the lock, so that an interrupted removal can be repeated.
-pub(super) const FILES: [&str; 25] = [
+pub(super) const FILES: [&str; 26] = [
     "best/model.safetensors",
     "best/model.json",
     "best/model.state",
@@ -42,6 +42,7 @@ pub(super) const FILES: [&str; 25] = [
     "best/model.tar",
     "best/standard-error.json",
     "best/validation.json",
+    "best/reloaded.json",
     "export/trials.csv",
     "export/trials.json",
     "export/trials.parquet",

@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_actors::executor::RestoreBlob;
 use wallaby_blobs::BlobStore;
+use wallaby_core::compat::Rules;
 use wallaby_core::ids::{Digest, NodeId};
 use wallaby_core::models::family_of;
 use wallaby_core::parameter::Parameter;
@@ -174,7 +175,9 @@ impl InspectedStudy {
             return Err(Error::Unfit(why));
         }
         code::check_conditional_placeholders(&self.spec)?;
-        if self.file.data.layout != DataLayout::Preprocessed {
+        if self.file.data.layout != DataLayout::Preprocessed
+            || self.spec.workload().is_hopping_function()
+        {
             return Ok(self);
         }
         let problem = &self.problem;
@@ -302,7 +305,7 @@ impl InspectedStudy {
 
     /// Partitions the data into a new temporary folder in `parent`.
     pub(crate) fn prepare(self, parent: &Path) -> Result<PreparedStudy, Error> {
-        let Self { file, data, problem, spec, archive, .. } = self;
+        let Self { file, data, problem, mut spec, archive, .. } = self;
         // If `parent` is not writable, creating the run folder reports that with a better message.
         let folder = ScratchDir::new(parent).or_else(|_| ScratchDir::new(&std::env::temp_dir()))?;
         let failed = |error| locate_data_error(&file, error);
@@ -327,6 +330,9 @@ impl InspectedStudy {
                 (Vec::new(), other.0)
             }
         };
+        if file.data.shuffles {
+            Rules::for_partitions(&spec, manifest.partitions.len() as u32).store(&mut spec);
+        }
         facts.origin.clone_from(&file.origin);
         facts.epochs = spec.workload().uses_workers().then_some(spec.budget.epochs);
         facts.partitions_per_epoch = spec.partitions_per_epoch;

@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::format::json;
 use crate::run::baseline;
 use crate::run::best_model::{Validation, members, saved_standard_error, saved_test_scores};
+use crate::run::class_winner::{is_partial, reloaded_objective};
 use crate::run::folder::RunFolder;
 use crate::run::recorded::{StudyMetadata, metadata_of};
 use crate::system::atomic_file::write_to;
@@ -27,7 +28,9 @@ use wallaby_util::atomic_file::create_folder;
 
 /// The possible names of the best model's file, one per format.
 pub(crate) const MODEL_FILES: [&str; 4] =
-    ["best/model.safetensors", "best/model.json", "best/model.state", "best/model.tar"];
+    ["best/model.safetensors", "best/model.json", MODEL_STATE, "best/model.tar"];
+/// The checkpoint of user code.
+pub(crate) const MODEL_STATE: &str = "best/model.state";
 const CONFIG: &str = "best/config.json";
 /// The folder of the best model.
 pub(crate) const BEST: &str = "best";
@@ -46,12 +49,27 @@ pub(crate) fn is_opaque(study: &Study) -> bool {
         || workload.program_kind().is_some_and(ProgramKind::is_process_per_trial)
 }
 
+fn stored_description(folder: &RunFolder) -> Json {
+    serde_json::from_slice(&std::fs::read(folder.join(CONFIG)).unwrap_or_default())
+        .unwrap_or_default()
+}
+
+/// The digest of the best model's file, if that has all its weights.
+fn complete_model(folder: &RunFolder) -> Option<Digest> {
+    let file = std::fs::File::open(folder.join(MODEL_STATE)).ok()?;
+    if is_partial(file) { None } else { weights_digest(folder) }
+}
+
+/// Whether the best model's file has all its weights, and is intact.
+pub(crate) fn has_complete_model(folder: &RunFolder) -> bool {
+    complete_model(folder)
+        .is_some_and(|it| stored_description(folder)["weights_blake3"] == it.to_string())
+}
+
 /// Removes what `best/` has of another model than the study's best, which may not be available.
 /// Its description goes last and is written last, so an interrupted change is noticed too.
 pub(crate) fn remove_outdated_best(folder: &RunFolder, study: &Study) -> Result<(), Error> {
-    let stored: Json =
-        serde_json::from_slice(&std::fs::read(folder.join(CONFIG)).unwrap_or_default())
-            .unwrap_or_default();
+    let stored = stored_description(folder);
     let is_current = study.best().is_some_and(|(trial, best)| {
         stored["trial"] == trial.0
             && stored["state_blake3"].as_str().is_none_or(|it| it == best.state.to_string())
@@ -76,7 +94,8 @@ pub(crate) fn remove_outdated_best(folder: &RunFolder, study: &Study) -> Result<
     Ok(())
 }
 
-/// Writes `best/` from the best epoch's checkpoint, which has been verified.
+/// Writes `best/` from the best epoch's checkpoint, which has been verified. Call
+/// [`remove_outdated_best`] first: a completed model is kept.
 pub(crate) fn write_best(
     folder: &RunFolder,
     study: &Study,
@@ -85,10 +104,12 @@ pub(crate) fn write_best(
     blobs: &BlobStore,
 ) -> Result<(), Error> {
     let (name, weights) = if is_opaque(study) {
-        let name = "best/model.state".to_owned();
-        let (mut content, _) = blobs.reader(&checkpoint, 0)?;
-        folder.write_from(&name, &mut content)?;
-        (name, checkpoint)
+        let content = || blobs.reader(&checkpoint, 0).map(|(content, _)| content);
+        let completed = is_partial(content()?).then(|| complete_model(folder)).flatten();
+        if completed.is_none() {
+            folder.write_from(MODEL_STATE, &mut content()?)?;
+        }
+        (MODEL_STATE.to_owned(), completed.unwrap_or(checkpoint))
     } else {
         let state = blobs.get(&checkpoint)?;
         let model = exported(&state)
@@ -197,6 +218,7 @@ pub(crate) fn best_trial(
         weights_blake3: weights.map(|digest| digest.to_string()),
         revision: (study.revision() > 1).then_some(study.best_definition().revision_number()),
         source_line: best_result(trial).and_then(|result| result.source_line.clone()),
+        reloaded_objective: reloaded_objective(folder, best.state),
         files_note: files_note(study).map(str::to_owned),
         state_blake3: best.state.to_string(),
     })

@@ -1,10 +1,13 @@
 //! Finds the shards of a study with `data.format = "files"`, and assigns them to training,
 //! validation and test.
 
+mod companions;
+
 use crate::error::Error;
 use crate::format::text::truncated_list;
 use crate::run::launch::locate_data_error;
 use crate::study_file::StudyFile;
+use companions::Companions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use wallaby_core::ids::Digest;
@@ -24,6 +27,7 @@ pub(crate) struct MatchedFile {
     pub(crate) pattern: String,
     pub(crate) name: String,
     pub(crate) bytes: u64,
+    is_companion: bool,
 }
 
 impl MatchedFile {
@@ -63,9 +67,11 @@ pub(crate) fn arrange(
     mut list: impl FnMut(&'static str, &str) -> Result<Matches, Error>,
 ) -> Result<Arranged<MatchedFile>, Error> {
     let spec = &file.data.spec;
+    let mut companions = Companions::of(file);
     let mut matches = |key, source: &wallaby_data::Source| {
         let pattern = source.absolute().unwrap_or_else(|| source.path.clone());
         let (mut sizes, matched) = list(key, &pattern)?;
+        companions.find(key, &pattern, &mut sizes, &mut list);
         let empty: Vec<String> =
             sizes.extract_if(.., |_, bytes| *bytes == 0).map(|entry| entry.0).collect();
         warnings.extend(
@@ -89,7 +95,13 @@ pub(crate) fn arrange(
                 format!("missing: {}", truncated_list(&missing)),
             ));
         }
-        let to_match = |(name, bytes)| MatchedFile { key, pattern: pattern.clone(), name, bytes };
+        let to_match = |(name, bytes)| MatchedFile {
+            key,
+            pattern: pattern.clone(),
+            name,
+            bytes,
+            is_companion: false,
+        };
         let mut all: Vec<MatchedFile> = sizes.into_iter().map(to_match).collect();
         all.sort_by(|a, b| natural_order(&a.name, &b.name));
         Ok(all)
@@ -106,7 +118,7 @@ pub(crate) fn arrange(
     if training.iter().any(|shard| !held.contains(&shard.path())) {
         training.retain(|shard| !held.contains(&shard.path()));
     }
-    let arranged = Arranged::new(spec, training, validation, test)
+    let mut arranged = Arranged::new(spec, training, validation, test)
         .map_err(|error| locate_data_error(file, error))?;
     if !file.stated.contains("data.validation") {
         let names = truncated_list(arranged.validation.iter().map(|shard| &shard.name));
@@ -119,6 +131,11 @@ pub(crate) fn arrange(
             "each of the {} training shards is a partition, with a checkpoint after it; data.partitions groups them",
             arranged.partitions.len()
         ));
+    }
+    let held_out = [&mut arranged.validation, &mut arranged.test];
+    for group in arranged.partitions.iter_mut().chain(held_out) {
+        *group =
+            companions.with_shards(group).map_err(|why| data_key_error(file, "companions", why))?;
     }
     Ok(arranged)
 }
@@ -200,6 +217,7 @@ impl StudyShards {
         let mut first = BTreeMap::new();
         let pairs = shards
             .all()
+            .filter(|shard| !shard.matched.is_companion)
             .map(|shard| (*first.entry(shard.digest).or_insert(&shard.matched), &shard.matched));
         let duplicates: Vec<_> = pairs.filter(|(a, b)| !std::ptr::eq(*a, *b)).collect();
         let duplicates = duplicates
@@ -243,12 +261,13 @@ impl StudyShards {
 }
 
 /// Shard counts and sizes per split, if the data is the user's own files.
-pub(crate) fn summary(manifest: &Manifest) -> Option<String> {
+pub(crate) fn summary(manifest: &Manifest, companions: &[String]) -> Option<String> {
     let shards = manifest.shards.as_ref().filter(|_| manifest.validation.rows == 0)?;
     let describe = |kind: &str, shards: Vec<&record::Shard>| {
         let megabytes = shards.iter().map(|shard| shard.blob.bytes).sum::<u64>() as f64 / 1e6;
         let count =
-            counted(shards.len() as u64, &format!("{kind} shard"), &format!("{kind} shards"));
+            shards.iter().filter(|it| !companions::has_suffix(&it.name, companions)).count();
+        let count = counted(count as u64, &format!("{kind} shard"), &format!("{kind} shards"));
         (!shards.is_empty()).then(|| format!("{count} ({megabytes:.1} MB)"))
     };
     let parts = [
@@ -262,7 +281,7 @@ pub(crate) fn summary(manifest: &Manifest) -> Option<String> {
 /// Names the users' files that differ between two studies; `None` if none do.
 pub(crate) fn differences(before: &Manifest, after: &Manifest) -> Option<String> {
     let files = |manifest: &Manifest| {
-        summary(manifest)?;
+        summary(manifest, &[])?;
         let all =
             manifest.shards.as_ref()?.all().map(|shard| (shard.name.clone(), shard.blob.digest));
         Some(all.collect::<BTreeSet<_>>())

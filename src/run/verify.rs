@@ -238,6 +238,7 @@ impl Verifier {
         if let Some(state) = input.filter(|state| !checkpoints.contains(state)) {
             return Err(Error::StateUnknown { unit, state });
         }
+        let uses_workers = study.creation.spec.workload().uses_workers();
         let start = Start {
             attempt: UnitAttempt {
                 slot: SlotId { index: 0, ..commit.slot },
@@ -247,7 +248,7 @@ impl Verifier {
             },
             source: None,
             config: trial.config.clone(),
-            closes_epoch: false,
+            closes_epoch: uses_workers && study.closes_epoch(trial),
             epochs: Some(study.epochs_of(trial)),
             history,
             revision: None,
@@ -268,7 +269,7 @@ impl Verifier {
         if state != expected {
             return Ok(Some(format!("{unit}: state {state}, journaled {expected}")));
         }
-        if let (UnitStep::Train(_), Some(found)) = (unit.step, program) {
+        if let (UnitStep::Train(_), Some(found)) = (unit.step, program.filter(|_| !uses_workers)) {
             // A program's metrics are part of its state; its return value is not.
             let journaled =
                 commit.output.program.as_ref().filter(|recorded| recorded.exit != found.exit);

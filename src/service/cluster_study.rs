@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::run::code::python_host::PythonHost;
 use crate::run::launch::{InspectedStudy, PreparedStudy};
 use crate::run::recorded::RecordedStudy;
-use crate::run::results::{final_checkpoint, is_opaque, write_best};
+use crate::run::results::{final_checkpoint, is_opaque, remove_outdated_best, write_best};
 use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use crate::system::scratch::ScratchDir;
@@ -147,6 +147,7 @@ impl StudyHandle for ClusterStudy {
         if !blobs.is_intact(&best.state)? {
             return Ok(());
         }
+        remove_outdated_best(&recorded.folder, &recorded.study)?;
         write_best(&recorded.folder, &recorded.study, &recorded.facts()?, best.state, &blobs)
     }
 

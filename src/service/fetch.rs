@@ -9,6 +9,7 @@ use crate::report::files::{write_report, write_tables};
 use crate::run::best_checkpoint::recorded_best_checkpoints;
 use crate::run::best_model::BestModel;
 use crate::run::choose::require_same_study;
+use crate::run::class_winner;
 use crate::run::folder::{FolderError, Lock, RunFolder, RunMetadata};
 use crate::run::launch::{THIS_NODE, local_execution};
 use crate::run::open::LOCAL_STUDY;
@@ -21,6 +22,7 @@ use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::record::JournalEntry;
 use wallaby_core::study::Phase;
+use wallaby_core::unit::UnitStep;
 use wallaby_journal::journal_of;
 use wallaby_journal::{Journal, read_journal};
 use wallaby_train::Registry;
@@ -76,8 +78,12 @@ pub(crate) async fn fetch(
     let manifest = &study.creation.manifest;
     let with_data = options.data && !manifest.is_in_place();
     let rows = manifest.data().map(|blob| blob.digest).filter(|_| with_data);
-    let test =
-        manifest.test_blobs().map(|blob| blob.digest).filter(|_| !with_data && options.computed);
+    let validation = manifest.blobs_of(UnitStep::Validate).filter(|_| class_winner::applies(study));
+    let test = manifest
+        .test_blobs()
+        .chain(validation)
+        .map(|blob| blob.digest)
+        .filter(|_| !with_data && options.computed);
     let best = study.stored_best();
     let others = irreplaceable(study).filter(|digest| Some(*digest) != best);
     let digests = best.into_iter().chain(others).chain(test).chain(rows);
@@ -188,6 +194,7 @@ fn write_results(
         let checkpoint = members[0].1;
         if ended {
             let execution = execution.clone().of_best_trial(study)?;
+            class_winner::finish(folder, study, &execution, &warn);
             let model = BestModel { study, execution: &execution, members };
             model.save_scores(folder).unwrap_or_else(|error| warn(&error.to_string()));
         }

@@ -9,6 +9,7 @@ use crate::report::progress::{
 };
 use crate::run::best_checkpoint::best_checkpoints;
 use crate::run::best_model::BestModel;
+use crate::run::class_winner;
 use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::code::{modified_files_warning, resources};
 use crate::run::folder::{Lock, RunFolder, TENSORBOARD};
@@ -268,6 +269,7 @@ async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
     if let Some(&(_, checkpoint)) = members.first() {
         if matches!(study.phase, Phase::Ended(_)) {
             let execution = run.execution()?.of_best_trial(study)?;
+            class_winner::finish(&run.folder, study, &execution, report);
             let model = BestModel { study, execution: &execution, members };
             model.save_scores(&run.folder).unwrap_or_else(|error| report(&error.to_string()));
         }

@@ -1,6 +1,7 @@
 //! A trial's checkpoint on its way to the user: as a model file, or as the files that it holds.
 
 use crate::error::Error;
+use crate::run::class_winner::is_partial;
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
 use wallaby_programs::checkpoint::{Archive, Moment};
@@ -28,6 +29,11 @@ fn unusable(source: io::Error) -> Error {
 impl Weights {
     pub(super) fn empty(trial: u32, is_opaque: bool) -> Result<Self, Error> {
         Ok(Self { trial, is_opaque, checkpoint: tempfile::tempfile().map_err(unusable)? })
+    }
+
+    /// Whether it lacks frozen weights of a class.
+    pub(crate) fn is_partial(&self) -> bool {
+        (&self.checkpoint).rewind().is_ok() && is_partial(&self.checkpoint)
     }
 
     /// The model file: safetensors, JSON for trees, or the checkpoint of user code as it is.

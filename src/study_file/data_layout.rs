@@ -8,7 +8,9 @@ use super::tree::NodeValue;
 use wallaby_data::raw::RawSpec;
 
 /// The keys that apply to the user's own files.
-const FILES_KEYS: [&str; 8] = [
+const FILES_KEYS: [&str; 10] = [
+    "shuffle_partitions",
+    "companions",
     "path",
     "folder",
     "format",
@@ -67,7 +69,7 @@ pub(super) fn check(
     if let Some(field) = files.as_ref().or(raw.as_ref())
         && !is_class
     {
-        field.reject("expected it only with model.class or model.worker", report);
+        field.reject("expected it only with model.class, function or worker", report);
     }
     let mut reject = |is_rejected: &dyn Fn(&str) -> bool, problem: &str| {
         for (_, field) in section.fields().filter(|(key, _)| is_rejected(key)) {
@@ -81,6 +83,7 @@ pub(super) fn check(
         );
         return DataLayout::Files;
     }
+    reject(&|key| key == "companions" && is_class, "needs data.format = \"files\"");
     if raw.is_none() {
         reject(
             &|key| key == "weight" && weight.is_some() || key == "target" && multi_target.is_some(),

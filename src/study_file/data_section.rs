@@ -50,6 +50,8 @@ pub struct DataSection {
     pub(crate) replicas: Option<u32>,
     /// How many partitions a trial visits between two validations; `None` for all.
     pub(crate) partitions_per_epoch: Option<u32>,
+    /// Whether each pass visits the partitions in a new order.
+    pub(crate) shuffles: bool,
     /// The keys that the user set, as written.
     explicit: Map<String, Json>,
 }
@@ -174,6 +176,7 @@ pub(super) fn check(
             layout,
             replicas: None,
             partitions_per_epoch: None,
+            shuffles: false,
             explicit: Map::new(),
         };
     }
@@ -242,6 +245,8 @@ pub(super) fn check(
         layout,
         replicas,
         partitions_per_epoch,
+        shuffles: section.get("shuffle_partitions").and_then(|it| it.boolean(report))
+            != Some(false),
         explicit: explicit_settings(&section),
     }
 }

@@ -47,7 +47,9 @@ pub(super) fn check(
     let mut reject = |key, problem: &str| {
         section.get(key).inspect(|field| field.reject(problem, report)).is_some()
     };
-    if program != Some(ProgramKind::Function) {
+    if program == Some(ProgramKind::HoppingFunction) {
+        reject("space", "expected a table of hyperparameters for a function with [data]");
+    } else if program != Some(ProgramKind::Function) {
         reject(
             "space",
             "expected a table of hyperparameters; only model.function can define its own",

@@ -27,6 +27,7 @@ pub(super) struct ModelSection<'a> {
     pub(super) parameters: Option<Vec<Parameter>>,
     /// The parameters that the file fixes.
     pub(super) fixed: Config,
+    has_data: bool,
 }
 
 impl ModelSection<'_> {
@@ -47,12 +48,16 @@ impl ModelSection<'_> {
     }
 
     pub(super) fn program_kind(&self) -> Option<ProgramKind> {
-        self.program().and_then(ProgramKind::of_setting)
+        match self.program().and_then(ProgramKind::of_setting) {
+            Some(ProgramKind::Function) if self.has_data => Some(ProgramKind::HoppingFunction),
+            kind => kind,
+        }
     }
 
     /// Like [`ModelSection::program`], but only for a program that loads its own data.
     pub(super) fn self_loading_program(&self) -> Option<&'static str> {
-        self.program().filter(|_| self.families.iter().any(|family| family.reads_own_data))
+        let hops = self.program_kind() == Some(ProgramKind::HoppingFunction);
+        self.program().filter(|_| !hops && self.families.iter().any(|family| family.reads_own_data))
     }
 
     /// With several families, adds `family` to the space, and makes each parameter conditional on
@@ -105,8 +110,9 @@ pub(super) fn check<'a>(
 ) -> ModelSection<'a> {
     let section = Section::of(root, "model", report);
     let mut fixed = Config::new();
+    let has_data = root.get("data").is_some();
     let Some(families) = selected_families(&section, root, families, report) else {
-        return ModelSection { families: Vec::new(), parameters: None, fixed };
+        return ModelSection { families: Vec::new(), parameters: None, fixed, has_data };
     };
     let named = section.get(FAMILY).or_else(|| searched_family(root));
     let parameters = parameters(&families, named.as_ref(), report);
@@ -121,7 +127,7 @@ pub(super) fn check<'a>(
     if let ([family], None) = (families.as_slice(), searched_family(root)) {
         fixed.insert(FAMILY.to_owned(), family.name.into());
     }
-    let model = ModelSection { families, parameters: Some(parameters), fixed };
+    let model = ModelSection { families, parameters: Some(parameters), fixed, has_data };
     match model.program() {
         Some(program) => check_program(model, program, folder, named.as_ref(), &section, report),
         None => model,

@@ -3,6 +3,7 @@
 use super::budget_section::duration;
 use super::field::{EnumNames, Field, enum_name};
 use super::memory_size::memory_bytes;
+use super::model_section::ModelSection;
 use super::overrides::table_at;
 use super::section::Section;
 use super::sink::DiagnosticSink;
@@ -33,14 +34,21 @@ pub(crate) struct ProgramSections {
 /// `None` for built-in models, which take none of these keys.
 pub(super) fn check(
     root: &Table,
-    setting: Option<&str>,
+    model: &ModelSection<'_>,
     progress: Option<ProgressAxis>,
     report: &mut DiagnosticSink,
 ) -> Option<ProgramSections> {
     for name in ["resources", "code"] {
         Section::of(root, name, report).reject_unknown_keys(report);
     }
-    let kind = setting.and_then(ProgramKind::of_setting);
+    let (setting, kind) = (model.program(), model.program_kind());
+    let function_hops = kind == Some(ProgramKind::HoppingFunction);
+    if function_hops && let Some(field) = Section::of(root, "data", report).get("test") {
+        field.reject_key(
+            "a function is not tested: evaluate the files in best/files yourself",
+            report,
+        );
+    }
     let keeps_slots = kind.is_some_and(ProgramKind::is_process_per_trial);
     let for_user_code = (setting.is_some(), "model.command, function, class or worker");
     let mut keys = KeyReader { root, report };
@@ -67,7 +75,13 @@ pub(super) fn check(
             texts(field, "a regular expression", |text| Pattern::new(text).map(drop), report)
         },
     );
-    let for_processes = (keeps_slots, "model.command or function");
+    let companions = keys.read("data.companions", for_user_code, |field, report| {
+        texts(field, "a suffix, such as \".idx\"", check_suffix, report)
+    });
+    let for_processes = match function_hops {
+        true => (false, "a function that has no [data]"),
+        false => (keeps_slots, "model.command or function"),
+    };
     let grace_seconds = keys.read("budget.grace_period", for_processes, grace_seconds);
     let private_directory = keys.read("code.working_directory", for_processes, |field, report| {
         field.enum_value(DIRECTORIES, report)
@@ -89,10 +103,17 @@ pub(super) fn check(
         patterns: patterns.unwrap_or_default(),
         grace_seconds,
         keeps_slots,
+        companions,
+        function_hops: function_hops.then_some(true),
         private_directory: private_directory.filter(|is_private| *is_private),
         ..ProgramSpec::default()
     };
     setting.map(|_| ProgramSections { kind, spec, rules: Rules { include, exclude }, snapshot })
+}
+
+fn check_suffix(suffix: &str) -> Result<(), String> {
+    let is_valid = !suffix.is_empty() && !suffix.contains(['/', '*', '?', '[', '{']);
+    is_valid.then_some(()).ok_or_else(|| "expected a suffix, such as \".idx\"".to_owned())
 }
 
 struct KeyReader<'a> {

@@ -98,6 +98,11 @@ pub const SECTIONS: Sections = &[
                  within a pass over the data; default: all",
             ),
             (
+                "shuffle_partitions",
+                "`false` visits the partitions in the same cycle in every epoch, which needs \
+                 the fewest hops; default: `true`",
+            ),
+            (
                 "format",
                 "The file format, or `files` to pass the files to a class unopened, as shards; \
                  default: detected from the name or content",
@@ -106,6 +111,10 @@ pub const SECTIONS: Sections = &[
                 "replicas",
                 "With `files` or `raw`: the copies of each partition on a cluster; default: 1 for \
                  shards that are on its nodes already, else `cluster.replicas`",
+            ),
+            (
+                "companions",
+                "With `files`: the suffixes of files that go beside each shard, such as `.idx`",
             ),
             ("header", "Whether the first line is a header; default: inferred"),
             ("delimiter", "The field delimiter; default: inferred"),

@@ -57,6 +57,10 @@ features! {
     MetricsFile: 8, V7, "objective.file";
     NodeFailures: 9, V3, "budget.node_failures";
     ParallelSearch: 10, V8, "the search rules for many slots";
+    ShuffledOrder: 11, V9, "a new order of partitions in each epoch";
+    CompleteState: 11, V9, "saving all that training changes in a class";
+    HoppingFunction: 11, V9, "a function with [data]";
+    Companions: 11, V9, "data.companions";
 }
 
 impl Feature {
@@ -92,6 +96,8 @@ impl Feature {
             ),
             (Self::ProgressAxis, spec.progress().is_some()),
             (Self::MetricsFile, spec.program.as_ref().is_some_and(|it| it.metrics_file.is_some())),
+            (Self::HoppingFunction, spec.workload().is_hopping_function()),
+            (Self::Companions, !spec.companions().is_empty()),
             (Self::AutoPolicy, matches!(search.policy, PolicyKind::Auto { .. })),
             (Self::Guess, search.guess.is_some()),
             (Self::DynamicWarmStart, spec.dynamic().is_some() && !search.known.is_empty()),

@@ -1,9 +1,10 @@
 //! The behaviours that a study keeps for life, because its results depend on them.
 
 use super::Feature;
+use crate::hop::Shuffle;
 use crate::program::ProgramSpec;
-use crate::spec::{Inputs, PolicyKind, SamplerKind, Search, Spec};
-use crate::workload::ProgramKind;
+use crate::spec::{Inputs, PartitionOrder, PolicyKind, SamplerKind, Search, Spec};
+use crate::workload::{ProgramKind, Workload};
 
 /// A behaviour that some release has introduced for new studies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,12 +34,17 @@ pub enum Rule {
     /// `auto` and `median` wait less, and `auto` checks a rung against all later ones. Proposals
     /// allow for running trials, for early failures and for the time that is left.
     ParallelSearch,
+    /// Each pass over the partitions has its own order, instead of one cycle.
+    ShuffledOrder,
+    /// A class's checkpoint has all that training has changed, instead of its state dicts and plain
+    /// attributes, and leaves out frozen weights.
+    CompleteState,
 }
 
 use Rule::*;
 
 impl Rule {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 13] = [
         LossBreaksTies,
         AdaptiveSampler,
         FrontPruning,
@@ -50,6 +56,8 @@ impl Rule {
         ExactResume,
         Snapshots,
         ParallelSearch,
+        ShuffledOrder,
+        CompleteState,
     ];
 
     /// What the nodes need for it.
@@ -65,6 +73,8 @@ impl Rule {
             ExactResume => Some(Feature::ExactResume),
             Snapshots => Some(Feature::Snapshots),
             ParallelSearch => Some(Feature::ParallelSearch),
+            ShuffledOrder => Some(Feature::ShuffledOrder),
+            CompleteState => Some(Feature::CompleteState),
         }
     }
 
@@ -82,6 +92,8 @@ impl Rule {
             ParallelSearch => {
                 Some("this study waits for more results, and does not plan for a deadline")
             }
+            ShuffledOrder => Some("this study visits its partitions in a fixed cycle"),
+            CompleteState => Some("this study saves only state dicts and plain attributes"),
             LossBreaksTies | FrontPruning | MedianOfBest | ReturnedResult => None,
         }
     }
@@ -115,11 +127,20 @@ impl Rules {
             .with(SingleSource, is_command && spec.program.is_some())
             .with(ExactResume, spec.workload().keeps_slots())
             .with(Snapshots, spec.workload().keeps_slots())
+            .with(CompleteState, spec.workload() == Workload::Program(ProgramKind::Class))
+    }
+
+    /// The rules of a new study once its data is partitioned.
+    pub fn for_partitions(spec: &Spec, partitions: u32) -> Self {
+        let visits = spec.partitions_per_epoch.unwrap_or(partitions).min(partitions);
+        let can_shuffle = Shuffle::fits(partitions, visits);
+        Self::of(spec).with(ShuffledOrder, can_shuffle && spec.order == PartitionOrder::Rotation)
     }
 
     /// The rules that a specification stores. See [`crate::study::Study::rules`] for a loaded study.
     pub fn of(spec: &Spec) -> Self {
         Self(Self::of_search(&spec.search).0 | Self::of_program(spec.program.as_ref()).0)
+            .with(ShuffledOrder, spec.shuffles_order.is_some())
     }
 
     /// The part that a sampler can know.
@@ -144,11 +165,13 @@ impl Rules {
             .with(SingleSource, program.is_some_and(|it| it.single_source == Some(true)))
             .with(ExactResume, program.is_some_and(|it| it.exact_resume == Some(true)))
             .with(Snapshots, program.is_some_and(|it| it.snapshots == Some(true)))
+            .with(CompleteState, program.is_some_and(|it| it.complete_state == Some(true)))
     }
 
     /// Writes the rules into a specification. One with parameters of its own can only be removed.
     pub fn store(self, spec: &mut Spec) {
         let flag = |rule| self.has(rule).then_some(true);
+        spec.shuffles_order = flag(ShuffledOrder);
         let search = &mut spec.search;
         search.adaptation = flag(AdaptiveSampler).and(search.adaptation);
         search.prunes_by_front = flag(FrontPruning);
@@ -162,6 +185,7 @@ impl Rules {
             program.single_source = flag(SingleSource);
             program.exact_resume = flag(ExactResume);
             program.snapshots = flag(Snapshots);
+            program.complete_state = flag(CompleteState);
         }
     }
 

@@ -180,7 +180,7 @@ impl Engine {
             history.get_or_insert_default().is_leaving = Some(true);
         }
         let revision = Some(trial.revision).filter(|revision| *revision > 1);
-        let closes_epoch = trial.visited.len() + 1 == self.study.visits_per_epoch() as usize;
+        let closes_epoch = self.study.closes_epoch(trial);
         let epochs = Some(self.study.epochs_of(trial));
         self.running.insert(attempt, kind, self.is_suspect(planned.trial), self.now);
         self.checkpoints.mark_changed(planned.trial);

@@ -33,8 +33,8 @@ impl Engine {
         let Some(trial) = trial.filter(|_| spec.workload().uses_workers()) else {
             return;
         };
-        let stays =
-            self.study.open_steps(trial).iter().any(|step| self.view.serves(slot.node, *step));
+        let (steps, cost) = (self.study.open_steps(trial), self.costs.trial_millis(id));
+        let stays = steps.iter().any(|step| self.planner.stays(&self.view, slot.node, *step, cost));
         if stays && self.is_idle(slot) {
             self.loaded.0.insert(slot, (id, self.records.newest()));
             self.planner.occupy(slot, 0.0, self.now);

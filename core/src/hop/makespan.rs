@@ -2,8 +2,8 @@
 //! bound max(busiest slot, longest trial) for the sampled durations (open shop, as in Nakandala et
 //! al., "Cerebro", VLDB 2020, section 5.1).
 
-use super::{Assignment, Candidate, Planner, Situation, URGENT, open_steps};
-use crate::ids::{NodeId, PartitionId, SlotId, Timestamp, TrialId};
+use super::{Assignment, Candidate, Planner, Shuffle, Situation, URGENT, open_steps};
+use crate::ids::{Epoch, NodeId, PartitionId, SlotId, Timestamp, TrialId};
 use crate::membership::{ClusterView, Offer};
 use crate::random::Random;
 use crate::spec::PartitionOrder;
@@ -43,6 +43,7 @@ struct SimulatedTrial {
 /// A study on nodes of one slot each, with as many partitions as nodes.
 struct Simulation {
     order: PartitionOrder,
+    shuffle: Option<Shuffle>,
     random: Random,
     view: ClusterView,
     slowness: BTreeMap<NodeId, f64>,
@@ -76,6 +77,7 @@ impl Simulation {
         let runners = (0..trials).map(&mut runner).collect();
         let mut simulation = Self {
             order,
+            shuffle: None,
             random,
             view: ClusterView::default(),
             slowness: BTreeMap::new(),
@@ -93,6 +95,12 @@ impl Simulation {
             simulation.join(NodeId(u64::from(node) + 1), held.collect(), 1.0 + slow);
         }
         simulation
+    }
+
+    fn shuffled(mut self, seed: u64) -> Self {
+        self.shuffle = Some(Shuffle::new(seed, self.partitions, self.partitions));
+        self.planner.ready.turns = Some(Default::default());
+        self
     }
 
     fn join(&mut self, node: NodeId, partitions: BTreeMap<PartitionId, u32>, slowness: f64) {
@@ -193,9 +201,15 @@ impl Simulation {
         let cost = runner.size * UNIT_MILLIS;
         let epoch_units = f64::from(self.partitions) + VALIDATION;
         let epochs_left = f64::from(EPOCHS - runner.epochs_done);
+        let epoch = Epoch(runner.epochs_done + 1);
+        let order = self.shuffle.as_ref().map(|it| it.order(TrialId(trial), epoch));
+        let steps = match order.and_then(|mut order| order.nth(runner.visited.len())) {
+            Some(partition) => vec![UnitStep::Train(partition)],
+            None => open_steps(self.order, TrialId(trial), &runner.visited, self.partitions),
+        };
         let candidate = Candidate {
             trial: TrialId(trial),
-            steps: open_steps(self.order, TrialId(trial), &runner.visited, self.partitions),
+            steps,
             place: runner.place,
             copies: Default::default(),
             since: URGENT + 1 + runner.since,
@@ -231,12 +245,18 @@ pub enum Scheduler {
     Planner(PartitionOrder),
     /// Cerebro's: random order, a barrier after each epoch. Its validation is not counted.
     Cerebro,
+    /// Our planner, with a new cycle in each epoch.
+    Shuffled,
 }
 
 /// The makespan over its lower bound, for `(trials, nodes)` and the durations that `seed` draws.
 pub fn ratio(scheduler: Scheduler, costs: Costs, size: (u32, u32), seed: u64) -> f64 {
     match scheduler {
         Scheduler::Planner(order) => Simulation::new(order, costs, size, 1, seed).run().ratio(),
+        Scheduler::Shuffled => Simulation::new(PartitionOrder::Rotation, costs, size, 1, seed)
+            .shuffled(seed)
+            .run()
+            .ratio(),
         Scheduler::Cerebro => {
             let mut simulation = Simulation::new(PartitionOrder::Free, costs, size, 1, seed);
             for _ in 0..EPOCHS {
@@ -276,6 +296,27 @@ mod tests {
                 let plenty = size.0 >= 2 * size.1;
                 assert!(free <= if plenty { 1.02 } else { 1.05 }, "{size:?} {costs:?}: {free}");
             }
+        }
+    }
+
+    #[test]
+    fn a_new_cycle_in_each_epoch_costs_little() {
+        for costs in [Costs::Equal, Costs::Models, Costs::Nodes] {
+            for size in [(8, 8), (16, 8), (16, 16), (32, 8)] {
+                let ratios =
+                    (0..30).map(|seed| super::ratio(Scheduler::Shuffled, costs, size, seed));
+                let mean = ratios.sum::<f64>() / 30.0;
+                assert!(mean < 1.035, "{size:?} {costs:?}: {mean}");
+            }
+        }
+    }
+
+    #[test]
+    fn replicas_do_not_make_shuffled_trials_wait_for_each_other() {
+        for (size, seed) in [(4, 4), (8, 8), (16, 8)].into_iter().zip(0..) {
+            let simulation = Simulation::new(PartitionOrder::Rotation, Costs::Equal, size, 2, seed);
+            let ratio = simulation.shuffled(seed).run().ratio();
+            assert!(ratio <= 1.03, "{size:?}: {ratio}");
         }
     }
 

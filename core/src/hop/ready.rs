@@ -47,6 +47,24 @@ impl Rank {
     }
 }
 
+/// Start-time fair queueing by units: a new trial begins at the count of the one that last started.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    counts: BTreeMap<TrialId, u64>,
+    current: u64,
+}
+
+impl Turns {
+    fn of(&mut self, trial: TrialId) -> u64 {
+        *self.counts.entry(trial).or_insert(self.current)
+    }
+
+    pub(super) fn take(&mut self, trial: TrialId) {
+        self.current = self.of(trial);
+        self.counts.insert(trial, self.current + 1);
+    }
+}
+
 /// A ready trial.
 #[derive(Debug)]
 pub(super) struct QueuedTrial {
@@ -88,6 +106,8 @@ pub(super) struct ReadyTrials {
     deferred: BTreeSet<TrialId>,
     /// The largest `since` of any trial that is not deferred.
     newest: u64,
+    /// If set, the fewest turns go before the longest wait.
+    pub(super) turns: Option<Turns>,
 }
 
 fn micros(candidate: &Candidate) -> u64 {
@@ -99,12 +119,23 @@ impl ReadyTrials {
         let trials = BTreeMap::new();
         let lines = BTreeMap::new();
         let steps = BTreeMap::new();
-        Self { order, trials, queues: lines, steps, deferred: BTreeSet::new(), newest: 0 }
+        Self {
+            order,
+            trials,
+            queues: lines,
+            steps,
+            deferred: BTreeSet::new(),
+            newest: 0,
+            turns: None,
+        }
     }
 
     pub(super) fn insert(&mut self, candidate: Candidate, home: Option<NodeId>) {
-        let rank = Rank::of(self.order, &candidate);
+        let mut rank = Rank::of(self.order, &candidate);
         let trial = candidate.trial;
+        if let Some(turns) = self.turns.as_mut().filter(|_| !rank.is_deferred()) {
+            rank.done = turns.of(trial);
+        }
         let moves = candidate.place.is_some() && candidate.place != home;
         let hops = self.order == PartitionOrder::Rotation
             && moves

@@ -1,5 +1,5 @@
 //! The `rotation` order. A trial has one next step and waits for one node that can run it: the node
-//! that has its checkpoint, if that holds the partition, else the primary holder, unless that is
+//! that has its checkpoint, if it can stay there, else the primary holder, unless that is
 //! much busier than another holder.
 //!
 //! Another holder steals the trial only if waiting would cost more than the detour, or if its slot
@@ -9,7 +9,10 @@
 
 use super::ready::QueuedTrial;
 use super::{COMPARED_MAX, Candidate, Planner, Situation, Steal};
-use crate::ids::{NodeId, SlotId, Timestamp, TrialId};
+use crate::ids::{NodeId, PartitionId, SlotId, Timestamp, TrialId};
+use crate::membership::ClusterView;
+use crate::unit::UnitStep;
+use std::collections::BTreeMap;
 
 /// A detour is taken if the expected wait exceeds this many times the unit's own duration on the
 /// other node. Taking any idle holder at once costs 1.03 to 1.15 of the makespan.
@@ -23,7 +26,34 @@ const IDLE_FACTOR: f64 = 1.0;
 /// The minimum idle time before stealing: gaps between shorter units are noise.
 pub(super) const IDLE_MILLIS_MIN: f64 = 100.0;
 
+/// Beside a shorter unit, a hop costs more than the waiting that it may prevent.
+const LONG_UNIT_MILLIS: f64 = 1000.0;
+
 impl Planner {
+    /// Whether a trial takes its next step, of `cost` milliseconds, on the node that has its checkpoint.
+    ///
+    /// In a shuffled cycle it leaves a mere replica to the trial that comes for the node's own
+    /// partition. If it stayed, that one would wait while the primary holder is idle.
+    pub(crate) fn stays(
+        &self,
+        view: &ClusterView,
+        node: NodeId,
+        step: UnitStep,
+        cost: f64,
+    ) -> bool {
+        let is_visited = |held: &BTreeMap<PartitionId, u32>| {
+            held.len() < self.partitions as usize && held.values().any(|rank| *rank == 0)
+        };
+        let makes_way = || {
+            self.ready.turns.is_some()
+                && cost >= LONG_UNIT_MILLIS
+                && step != UnitStep::Validate
+                && view.holders(step).next() != Some(node)
+                && view.node(node).is_some_and(|it| is_visited(&it.offer.partitions))
+        };
+        view.serves(node, step) && !makes_way()
+    }
+
     /// The node in whose queue a trial waits.
     pub(super) fn home_in_rotation(
         &self,
@@ -32,7 +62,9 @@ impl Planner {
     ) -> Option<NodeId> {
         let view = situation.view;
         let step = candidate.steps[0];
-        if let Some(place) = candidate.place.filter(|place| view.serves(*place, step)) {
+        if let Some(place) =
+            candidate.place.filter(|place| self.stays(view, *place, step, candidate.cost))
+        {
             return Some(place);
         }
         let first = view.holders(step).next()?;

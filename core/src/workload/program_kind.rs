@@ -26,6 +26,8 @@ pub enum ProgramKind {
     Class,
     /// Any program that speaks the worker protocol.
     Worker,
+    /// A Python function that trains on the study's partitions. It has the family of any function.
+    HoppingFunction,
 }
 
 impl ProgramKind {
@@ -49,7 +51,7 @@ impl ProgramKind {
     pub fn setting(self) -> &'static str {
         match self {
             Self::Command => "command",
-            Self::Function => "function",
+            Self::Function | Self::HoppingFunction => "function",
             Self::Class => "class",
             Self::Worker => "worker",
         }
@@ -84,7 +86,9 @@ impl ProgramKind {
     pub fn about(self) -> &'static str {
         match self {
             Self::Command => "any command that prints its metrics; loads its own data",
-            Self::Function => "a Python function; loads its own data",
+            Self::Function | Self::HoppingFunction => {
+                "a Python function; loads its own data, or hops over [data]"
+            }
             Self::Class => "your own Python class, such as a PyTorch model",
             Self::Worker => "your own model in any language, through the worker protocol",
         }
@@ -94,7 +98,7 @@ impl ProgramKind {
     pub fn parameters(self) -> Vec<Parameter> {
         let help = match self {
             Self::Command => COMMAND,
-            Self::Function => FUNCTION,
+            Self::Function | Self::HoppingFunction => FUNCTION,
             Self::Class => "The file and name of a Python class, such as `train.py:Digits`.",
             Self::Worker => "The command that starts a worker process, see docs/worker.md.",
         };

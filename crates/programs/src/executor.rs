@@ -24,6 +24,7 @@ impl Hosting {
             slot: start.attempt.slot.index,
             epoch: start.attempt.unit.epoch.0,
             epochs: start.epochs,
+            closes_epoch: start.closes_epoch,
             history: start.history.clone(),
             ..self.clone()
         };

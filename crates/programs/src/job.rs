@@ -105,6 +105,10 @@ pub struct Hosting {
     pub history: Option<History>,
     /// The names and files of the unit's shards, instead of `rows`.
     pub shards: Option<Vec<(String, PathBuf)>>,
+    /// The validation data of a function that hops, as in `shards`.
+    pub validation: Vec<(String, PathBuf)>,
+    /// Whether the unit trains on the last partition of its epoch.
+    pub closes_epoch: bool,
     /// If set, a worker's checkpoints go through it instead of through memory.
     pub checkpoints: Option<Arc<dyn Checkpoints>>,
 }
@@ -162,6 +166,8 @@ impl Hosting {
         epoch: 0,
         history: None,
         shards: None,
+        validation: Vec::new(),
+        closes_epoch: false,
         checkpoints: None,
     };
 

@@ -3,6 +3,7 @@
 
 mod units;
 
+pub(crate) use units::usable;
 pub use units::{Rows, WorkerUnit, Workers};
 
 use crate::channel::{MESSAGE_BYTES_MAX, Numbers};
@@ -22,6 +23,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
+use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::ids::Digest;
 use wallaby_core::seed::Seed;
 use wallaby_core::unit::Metrics;
@@ -36,7 +38,7 @@ const EXIT_WAIT: Duration = Duration::from_secs(10);
 struct WorkRequest<'a> {
     /// The setting that names the code: `class` or `worker`.
     kind: ProgramKind,
-    /// `train` or `scores`.
+    /// `train`, `scores`, or for a class `complete`.
     action: &'a str,
     /// The rows have no targets, so only scores are of use.
     predicts: bool,
@@ -89,7 +91,10 @@ fn run(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
     }
     let (result, worker) =
         done.or_else(|error| machine.check_terminating(SIGNAL_DELAY).and(Err(error)))?;
-    locked(&machine.workers).push((Instant::now(), key, worker));
+    // A function may have changed its globals, so each call gets a new process.
+    if work.kind != ProgramKind::HoppingFunction {
+        locked(&machine.workers).push((Instant::now(), key, worker));
+    }
     Ok(result)
 }
 
@@ -136,11 +141,16 @@ impl Worker {
         let (listener, path) = workspace.socket()?;
         let mut variables = environment::of_trial(job, &workspace, &lease);
         variables.insert("WALLABY_SOCKET".into(), path.into());
+        if kind == ProgramKind::HoppingFunction {
+            variables.insert("WALLABY_HOPS".into(), "1".into());
+        }
         // The order of sums, and with it the result, depends on the number of threads.
         let code = job.code(kind);
         let threads = Some(1);
         let mut process = match kind {
-            ProgramKind::Class => start_python(code, job, workspace, threads, variables)?,
+            ProgramKind::Class | ProgramKind::HoppingFunction => {
+                start_python(code, job, workspace, threads, variables)?
+            }
             _ => Process::spawn(
                 &["sh", "-c", code].map(Into::into),
                 job,
@@ -209,7 +219,7 @@ impl Worker {
             hosting.checkpoints.as_ref().inspect(|store| store.warn(warning));
         }
         let written =
-            match (output, hosting.checkpoints.as_ref().filter(|_| work.action == "train")) {
+            match (output, hosting.checkpoints.as_ref().filter(|_| work.action != "scores")) {
                 (Some((file, bytes)), Some(store)) => {
                     let digest = with_heartbeats(job, || store.keep(file, bytes))?;
                     self.loaded = loaded.then_some((hosting.trial, digest));
@@ -239,8 +249,10 @@ impl Worker {
                 .state
                 .map(|state| workspace.stage_input("state", |path| fs::write(path, state))),
         };
-        let shards =
-            hosting.shards.as_ref().map(|shards| workspace.stage_shards(shards)).transpose()?;
+        let spec = hosting.spec.as_ref();
+        let companions = spec.and_then(|it| it.companions.as_deref()).unwrap_or_default();
+        let stage = |label, shards: &[_]| workspace.stage_shards(label, shards, companions);
+        let shards = hosting.shards.as_ref().map(|shards| stage("shard", shards)).transpose()?;
         let rows = match &hosting.rows {
             _ if shards.is_some() => None,
             Some(rows) if hosting.user.is_none() => {
@@ -266,6 +278,9 @@ impl Worker {
             "donor": job.donor(),
             "rows": rows,
             "shards": shards,
+            "validation": stage("validation", &hosting.validation)?,
+            "closes_epoch": hosting.closes_epoch,
+            "complete_state": Rules::of_program(spec).has(Rule::CompleteState),
             "state": state.transpose()?,
             "loaded": loaded,
             "stays": work.stays,

@@ -233,19 +233,31 @@ impl Workspace {
     ///
     /// # Errors
     /// There is no disk space.
-    pub(crate) fn stage_shards(&self, shards: &[(String, PathBuf)]) -> Result<Vec<PathBuf>, Error> {
-        let stage = |(index, (name, file)): (usize, &(String, PathBuf))| {
+    /// A file with a suffix of `companions` goes beside the shard before it, and is not listed.
+    pub(crate) fn stage_shards(
+        &self,
+        label: &str,
+        shards: &[(String, PathBuf)],
+        companions: &[String],
+    ) -> Result<Vec<PathBuf>, Error> {
+        let (mut paths, mut last_folder) = (Vec::new(), None);
+        for (name, file) in shards {
             if !is_inside(name) {
                 return Err(Error::Failed(format!("shard {name:?} has no relative path")));
             }
-            // Validation shards from different folders may share a name.
-            let folder = self.stage_input(&format!("shard-{index}"), |folder| {
-                fs::create_dir_all(folder.join(name).parent().unwrap_or(folder))
-            })?;
-            let path = folder.join(name);
-            self.link(file, &path).map_err(interrupted).map(|()| path)
-        };
-        shards.iter().enumerate().map(stage).collect()
+            let is_companion = companions.iter().any(|suffix| name.ends_with(suffix));
+            let folder = match last_folder.take().filter(|_| is_companion) {
+                Some(folder) => folder,
+                // Validation shards from different folders may share a name.
+                None => self.stage_input(&format!("{label}-{}", paths.len()), |folder| {
+                    fs::create_dir_all(folder.join(name).parent().unwrap_or(folder))
+                })?,
+            };
+            self.link(file, &folder.join(name)).map_err(interrupted)?;
+            paths.extend((!is_companion).then(|| folder.join(name)));
+            last_folder = Some(folder);
+        }
+        Ok(paths)
     }
 
     fn link(&self, blob: &Path, path: &Path) -> io::Result<()> {

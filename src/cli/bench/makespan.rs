@@ -8,10 +8,11 @@ use wallaby_core::spec::PartitionOrder;
 const SIZES: [(u32, u32); 5] = [(8, 8), (16, 8), (16, 16), (32, 8), (64, 16)];
 const COSTS: [(&str, Costs); 3] =
     [("equal", Costs::Equal), ("models", Costs::Models), ("nodes", Costs::Nodes)];
-const SCHEDULERS: [(&str, Scheduler); 3] = [
+const SCHEDULERS: [(&str, Scheduler); 4] = [
     ("rotation", Scheduler::Planner(PartitionOrder::Rotation)),
     ("free", Scheduler::Planner(PartitionOrder::Free)),
     ("cerebro", Scheduler::Cerebro),
+    ("shuffled", Scheduler::Shuffled),
 ];
 
 /// One case under one scheduler.

@@ -161,7 +161,8 @@ impl<'a> Rehearsal<'a> {
             attempt: UnitAttempt { slot, unit, fence, input },
             source: None,
             config: trial.config.clone(),
-            closes_epoch: self.is_compared,
+            closes_epoch: self.is_compared
+                || study.creation.spec.workload().uses_workers() && study.closes_epoch(trial),
             epochs: Some(epochs),
             history: study.history(trial),
         };

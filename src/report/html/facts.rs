@@ -126,7 +126,10 @@ fn setup(study: &Study, data: &StudyMetadata) -> Vec<Fact> {
             study.creation.spec.epochs().map_or("any".to_owned(), |epochs| epochs.to_string()),
         ),
         ("partitions", manifest.partitions.len().to_string()),
-        match (crate::run::shards::summary(manifest), &data.problem.folds) {
+        match (
+            crate::run::shards::summary(manifest, study.creation.spec.companions()),
+            &data.problem.folds,
+        ) {
             (Some(shards), _) => ("data", shards),
             (None, Some(folds)) => ("rows", folds_text(folds)),
             (None, None) => {

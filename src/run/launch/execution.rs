@@ -8,6 +8,7 @@ use std::sync::Arc;
 use wallaby_actors::executor::StudyExecutor;
 use wallaby_actors::fault::Faults;
 use wallaby_blobs::BlobStore;
+use wallaby_core::hop::Shuffle;
 use wallaby_core::record::Creation;
 use wallaby_core::study::Study;
 use wallaby_core::workload::ProgramKind;
@@ -24,6 +25,7 @@ pub(crate) struct Execution {
     pub(crate) program: Option<ProgramKind>,
     pub(crate) seed: u64,
     pub(crate) partitions_per_epoch: Option<u32>,
+    pub(crate) shuffle: Option<Shuffle>,
     /// The families that its trials may name.
     pub(crate) registry: Registry,
     pub(crate) devices: Devices,
@@ -100,11 +102,12 @@ impl Execution {
             data: Arc::clone(&self.data),
             seed: self.seed,
             partitions_per_epoch: self.partitions_per_epoch,
+            shuffle: self.shuffle.clone(),
             hosting,
         }
     }
 
-    fn worker_executor(&self, kind: ProgramKind, hosting: Hosting) -> WorkerExecutor {
+    pub(crate) fn worker_executor(&self, kind: ProgramKind, hosting: Hosting) -> WorkerExecutor {
         WorkerExecutor::new(kind, self.seed, hosting, self.data.clone())
     }
 }

@@ -16,6 +16,7 @@ use wallaby_actors::fault::Faults;
 use wallaby_actors::memory::granted;
 use wallaby_blobs::BlobStore;
 use wallaby_core::constraint::Constraint;
+use wallaby_core::hop::Shuffle;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::{PolicyKind, Spec};
 use wallaby_programs::Machine;
@@ -116,6 +117,7 @@ impl ExecutionHost {
             program: registry.built_in_program(spec.workload()),
             seed: spec.seed,
             partitions_per_epoch: spec.partitions_per_epoch,
+            shuffle: Shuffle::of(creation),
             registry,
             devices: self.devices.clone(),
             data: Arc::new(data),

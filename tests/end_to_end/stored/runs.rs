@@ -79,12 +79,21 @@ fn a_killed_command_of_release_0_4_resumes_from_its_checkpoint_folder() {
 #[test]
 fn runs_of_the_newest_format_are_read_and_resumed_with_the_same_decisions() {
     let sandbox = unpack(FORMAT);
+    for study in ["function", "line"] {
+        assert!(record_formats(&sandbox, &format!("runs/{study}-1")).contains(&FORMAT));
+        continues(&sandbox, FORMAT, study, 6);
+    }
+}
+
+#[test]
+fn runs_of_format_8_are_read_and_resumed_with_the_same_decisions() {
+    let sandbox = unpack(8);
     assert_matches_fixture(&sandbox, "timed-1", "runs/timed-1");
     for run in ["runs/auto-1", "runs/timed-1"] {
-        assert!(record_formats(&sandbox, run).contains(&FORMAT));
+        assert!(record_formats(&sandbox, run).contains(&8));
         succeed(&sandbox, &format!("verify {run}"));
     }
-    continues(&sandbox, FORMAT, "auto", 14);
+    continues(&sandbox, 8, "auto", 14);
 }
 
 #[test]

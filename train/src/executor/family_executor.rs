@@ -6,7 +6,7 @@ use super::study_data::{Input, StudyData};
 use crate::program::{CheckpointStream, UnitData};
 use crate::{Devices, Family, Folded, Hosting, Progress, Registry, UnitError};
 use std::sync::Arc;
-use wallaby_core::hop::first_of_epoch;
+use wallaby_core::hop::{Shuffle, first_of_epoch};
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::seed::Seed;
@@ -26,6 +26,8 @@ pub struct FamilyExecutor {
     pub seed: u64,
     /// How many partitions an epoch visits; `None` for all.
     pub partitions_per_epoch: Option<u32>,
+    /// `None` for a fixed cycle of partitions.
+    pub shuffle: Option<Shuffle>,
     /// For a user's family that starts a program itself.
     pub hosting: Hosting,
 }
@@ -133,9 +135,12 @@ impl FamilyExecutor {
         let partitions = self.data.manifest.partitions.len().max(1) as u32;
         let visits = self.partitions_per_epoch.unwrap_or(partitions).min(partitions);
         let first = first_of_epoch(unit.trial, unit.epoch, visits, partitions);
-        let visited = match unit.step {
-            UnitStep::Train(id) => (id.0 + partitions - first.0) % partitions,
-            UnitStep::Validate => visits - 1,
+        let visited = match (unit.step, &self.shuffle) {
+            (UnitStep::Train(id), Some(shuffle)) => {
+                shuffle.order(unit.trial, unit.epoch).take_while(|it| *it != id).count() as u32
+            }
+            (UnitStep::Train(id), None) => (id.0 + partitions - first.0) % partitions,
+            (UnitStep::Validate, _) => visits - 1,
         };
         [visited, visited + 1].map(|visited| epochs + f64::from(visited) / f64::from(visits))
     }

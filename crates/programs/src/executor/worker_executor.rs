@@ -2,15 +2,17 @@
 
 use super::streamed::CheckpointStream;
 use super::with_job;
-use crate::worker::{Rows, WorkerUnit, Workers};
+use crate::checkpoint::Checkpoint;
+use crate::worker::{Rows, WorkerUnit, Workers, usable};
 use crate::{Error, Hosting, Job};
 use std::sync::Arc;
+use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::seed::Seed;
 use wallaby_core::unit::{Failure, Metrics, UnitOutput, UnitStep};
 use wallaby_core::value::Config;
 use wallaby_core::workload::ProgramKind;
-use wallaby_executor::{Executor, Progress, Store, TrainedModel, UnitContext};
+use wallaby_executor::{Executor, Progress, Store, TrainedModel, UnitContext, rejected};
 
 /// A study's data. This crate decodes none of it.
 pub trait Dataset: Send + Sync {
@@ -102,6 +104,45 @@ impl WorkerExecutor {
         Ok(metrics)
     }
 
+    /// Stores a class's checkpoint with the frozen weights that it had left out, and returns its digest.
+    ///
+    /// # Errors
+    /// As [`Executor::run`].
+    pub fn complete(
+        &self,
+        model: TrainedModel<'_>,
+        store: &Arc<dyn Store>,
+        description: serde_json::Value,
+    ) -> Result<Digest, Failure> {
+        let stream = CheckpointStream::new(store, Some(model.state), false);
+        let mut hosting = Hosting { trial: model.trial.0, ..self.hosting.clone() };
+        hosting.checkpoints = Some(stream.clone());
+        let metrics = Box::new(|_: &[f32]| Metrics::new());
+        let unit = WorkerUnit {
+            rows: Rows { description, count: 0, outputs: None, encoded: Vec::new(), metrics },
+            unit_seed: model.unit_seed(self.seed),
+            state: None,
+            progress: &|_, _| {},
+        };
+        with_job(model.config, self.seed, &hosting, &Progress::default(), |job| {
+            self.workers.complete(job, &unit)
+        })
+        .map_err(|error| error.into_failure(None))?;
+        stream.kept().map(|(digest, _)| digest).ok_or_else(|| rejected("it saves no state"))
+    }
+
+    /// A function validates by itself, within the last training unit of an epoch.
+    fn train_function(&self, mut call: Call<'_>) -> Result<Metrics, Failure> {
+        let validation = self.dataset.open(UnitStep::Validate, call.progress)?;
+        let mut located = Hosting::default();
+        validation.locate(&mut located);
+        let table = located.rows.map(|rows| ("rows".to_owned(), rows));
+        call.hosting.validation = located.shards.into_iter().flatten().chain(table).collect();
+        let trained = self.call(call, Workers::train);
+        validation.check_unchanged()?;
+        trained.map(|(metrics, _)| metrics)
+    }
+
     fn call_model<T>(
         &self,
         model: TrainedModel<'_>,
@@ -154,23 +195,29 @@ impl Executor for WorkerExecutor {
             data: &*data,
             progress: context.progress,
         };
-        let mut output = match step {
+        let is_function = self.kind() == ProgramKind::HoppingFunction;
+        let (mut metrics, (state, bytes)) = match step {
             UnitStep::Train(_) => {
-                let (metrics, _) = self.call(call, Workers::train)?;
-                let (state, bytes) = checkpoints.kept().expect("a trained checkpoint is streamed");
-                UnitOutput { state, bytes, metrics, millis: 0, program: None }
+                let metrics = match is_function {
+                    true => self.train_function(call)?,
+                    false => self.call(call, Workers::train)?.0,
+                };
+                (metrics, checkpoints.kept().expect("a trained checkpoint is streamed"))
             }
             UnitStep::Validate => {
-                let (state, bytes) = context.validated_checkpoint()?;
-                let metrics = self.call(call, Workers::validate)?;
-                let warnings = checkpoints.take_warnings();
-                let program = (!warnings.is_empty())
-                    .then(|| Box::new(ProgramOutput { warnings, ..ProgramOutput::default() }));
-                UnitOutput { state, bytes, metrics, millis: 0, program }
+                let validated = context.validated_checkpoint()?;
+                let metrics = match is_function {
+                    true => reported(context, validated.0, &call.hosting)?,
+                    false => self.call(call, Workers::validate)?,
+                };
+                (metrics, validated)
             }
         };
-        data.restore_metrics(&mut output.metrics);
-        Ok(output)
+        data.restore_metrics(&mut metrics);
+        let warnings = checkpoints.take_warnings();
+        let program = (!warnings.is_empty())
+            .then(|| Box::new(ProgramOutput { warnings, ..ProgramOutput::default() }));
+        Ok(UnitOutput { state, bytes, metrics, millis: 0, program })
     }
 
     fn keeps_processes(&self) -> bool {
@@ -180,4 +227,15 @@ impl Executor for WorkerExecutor {
     fn vacate(&self, slot: u32) {
         self.hosting.machine().vacate(slot);
     }
+}
+
+/// The metrics that a function has reported at the end of its epoch.
+fn reported(
+    context: &UnitContext<'_>,
+    state: Digest,
+    hosting: &Hosting,
+) -> Result<Metrics, Failure> {
+    let content = context.checkpoints.reader(state).map_err(|error| error.for_checkpoint(state))?;
+    let metrics = Checkpoint::header(content).and_then(|header| usable(header.metrics, hosting));
+    metrics.map_err(|error| error.into_failure(Some(state)))
 }

@@ -1,7 +1,7 @@
 //! Training, scoring and validation by worker processes, and the checks of what they return.
 
 use super::{WorkRequest, WorkResult};
-use crate::{Error, FOLDER, Job, locked};
+use crate::{Error, FOLDER, Hosting, Job, locked};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -83,6 +83,11 @@ impl Workers {
         self.infer(true, job, unit)
     }
 
+    /// Has a class save its checkpoint again, with the frozen weights that it had left out.
+    pub(crate) fn complete(&self, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<(), Error> {
+        self.run("complete", false, job, unit).map(drop)
+    }
+
     fn infer(
         &self,
         predicts: bool,
@@ -117,14 +122,7 @@ impl Workers {
             metrics.extend((unit.rows.metrics)(&scores));
             metrics
         };
-        if metrics.values().any(|value| !value.is_finite()) {
-            return Err(Error::NonFiniteValidation);
-        }
-        if let Some(metric) = job.hosting.metrics.iter().find(|name| !metrics.contains_key(*name)) {
-            let reported = metrics.into_keys().collect::<Vec<_>>().join(", ");
-            return Err(Error::MissingMetric { metric: metric.clone(), reported });
-        }
-        Ok(metrics)
+        usable(metrics, job.hosting)
     }
 
     fn run(
@@ -163,4 +161,16 @@ impl Workers {
     fn bad_result(&self, reason: impl Into<String>) -> Error {
         Error::BadResult { family: self.kind.family(), reason: reason.into() }
     }
+}
+
+/// The metrics of a validation, if they are finite and include those that the study needs.
+pub(crate) fn usable(metrics: Metrics, hosting: &Hosting) -> Result<Metrics, Error> {
+    if metrics.values().any(|value| !value.is_finite()) {
+        return Err(Error::NonFiniteValidation);
+    }
+    if let Some(metric) = hosting.metrics.iter().find(|name| !metrics.contains_key(*name)) {
+        let reported = metrics.into_keys().collect::<Vec<_>>().join(", ");
+        return Err(Error::MissingMetric { metric: metric.clone(), reported });
+    }
+    Ok(metrics)
 }
