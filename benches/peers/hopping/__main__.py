@@ -35,6 +35,8 @@ def main() -> None:
     )
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--no-kill", action="store_true")
+    parser.add_argument("--no-restart", action="store_true", help="the killed node never returns")
+    parser.add_argument("--sleep", type=float, help="Wallaby's units sleep this many seconds instead of training")
     options = parser.parse_args()
     if options.mnist:
         testbed.isolate()
@@ -71,7 +73,7 @@ def measure(name: str, options: argparse.Namespace, folder: pathlib.Path, kill_a
             system = systems.ALL[name](bed, folder / "data", options)
             try:
                 system.set_up()
-                return bed.measure(system.train, system.start, kill_at)
+                return bed.measure(system.train, (lambda _: None) if options.no_restart else system.start, kill_at)
             except subprocess.CalledProcessError as error:
                 sys.exit(f"{error}\n{bed.log.read_text()[-5000:]}")
 

@@ -59,12 +59,14 @@ class Wallaby(System):
     def set_up(self) -> None:
         self.project = self.bed.folder / "project"
         self.project.mkdir()
-        for name in ["with_wallaby.py", "workload.py"]:
+        for name in ["with_wallaby.py", "workload.py", "sleeping.py"]:
             shutil.copy(HERE / name, self.project)
         folder = self.bed.folder
         study = STUDY.format(
             epochs=self.options.epochs, rates=workload.RATES, folder=folder, replicas=self.replicas
         )
+        if self.options.sleep:
+            study = f"model.seconds = {self.options.sleep}" + study.replace("with_wallaby", "sleeping")
         (self.project / "study.toml").write_text(study)
         os.environ["WALLABY_CLUSTER"] = f"{folder}/cluster/cluster.toml"
         os.environ["WALLABY_CLUSTER_SEEDS"] = ",".join(f"{node.address}:7701" for node in self.bed.nodes)
@@ -88,7 +90,9 @@ class Wallaby(System):
             # `wait` also returns when the study pauses for a killed node's shard.
             self.bed.store.spawn(self.options.wallaby, "wait", "mnist", pinned=False).wait()
             time.sleep(0.1)
-        from wallaby._models import checkpoint
+        if self.options.sleep:
+            return 0.0
+        from with_wallaby import Model
 
         self.ask(
             "weights",
@@ -98,9 +102,10 @@ class Wallaby(System):
             "--out",
             f"{self.project}/best",
         )
-        net = workload.network()
-        net.load_state_dict(checkpoint.read(f"{self.project}/best")["net"])
-        return workload.accuracy(net, workload.load(self.data / "test.npz"))
+        model = Model()
+        model.build({"rate": 0.0}, {})
+        model.load(f"{self.project}/best")
+        return workload.accuracy(model.net, workload.load(self.data / "test.npz"))
 
 
 class WallabyReplicas(Wallaby):
