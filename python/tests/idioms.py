@@ -259,6 +259,20 @@ def pruning(model):
     return step
 
 
+@idiom
+def hooks_that_are_installed_late(model):
+    def step(x):
+        if model.steps == 2:
+            mask, calls = model.net.head.weight.detach() > 0, []
+            model.net.head.weight.register_hook(lambda gradient: gradient * mask)
+            model.net.drop.register_forward_hook(
+                lambda _, x, y, rate=0.01: calls.append(0) or y + rate * len(calls)
+            )
+        return 0
+
+    return step
+
+
 class Stream:
     """It cannot be saved as it is, but has a state dict."""
 

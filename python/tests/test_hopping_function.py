@@ -105,12 +105,15 @@ class WithoutFramework(Function):
 
     def test_a_loop_that_would_miss_data_or_state_is_told(self):
         body = "random.random()])\n"
+        loop = "path in wallaby.shards(save=lambda: file.write_text(json.dumps([epoch, seen])))"
         for old, new, expected in [
             (body, f"{body}            break\n", "has not ended"),
             ("wallaby.shards(save", "sorted(wallaby.shards()) or dict(save", "cannot be listed"),
             ("range(start, 3)", "()", "before it had trained on all"),
             ("file.write_text(", "len(", "wallaby.folder() is empty"),
             ("[epoch, seen]", "[epoch, []]", "seen[0][0] differs once the function has resumed"),
+            ("[epoch, seen]", "[epoch + 1, seen]", "is one ahead"),
+            (loop, f"_, path in enumerate({loop[8:]})", "starts again with each partition"),
             ("wallaby.report", "dict", "an epoch has no metrics"),
             ("range(start, 3)", "range(start, 2)", "has returned before budget.epochs"),
             ('config["rate"]', 'float("nan")', "loss is NaN"),

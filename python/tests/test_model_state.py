@@ -72,7 +72,9 @@ def test_a_hop_after_every_partition_equals_no_hop(tmp_path, names):
     config = {"idioms": names}
     hopped = Hops(Generated, tmp_path / "hopped", config).train()
     assert_same_weights(hopped.model(), plain_loop(Generated, config))
-    assert hopped.warnings == ""
+    # Pruning computes its weights again in validation.
+    expected = ["validation changes self.net.body.1.weight"] * ("pruning" in names)
+    assert [it.partition(",")[0] for it in hopped.warnings.splitlines()] == expected
     stayed = Hops(Generated, tmp_path / "stayed", config, stays=True).train()
     assert stayed.metrics == hopped.metrics
     assert [a == b for a, b in zip(stayed.checkpoints, hopped.checkpoints)] == [True] * 9
@@ -85,7 +87,7 @@ class Unsavable(Base):
 
     def step(self, x, y, weights=None):
         print(next(self.numbers), file=self.log)
-        self.net.scale = lambda: 2
+        self.net.scale = (it for it in x)
         return super().step(x, y)
 
 
@@ -96,6 +98,16 @@ def test_what_cannot_be_saved_is_named_unless_it_is_transient(tmp_path):
     assert "transient = ['net.scale']" in hops.warnings and not hops.loaded
     declared = type("Declared", (Unsavable,), {"transient": ["net.scale", "numbers"]})
     assert Hops(declared, tmp_path).train(1).warnings == ""
+
+
+class Parametrized(Base):
+    def end_epoch(self, epoch, metrics):
+        nn.utils.parametrizations.spectral_norm(self.net.head)
+
+
+def test_a_structure_that_cannot_be_saved_fails_by_name(tmp_path):
+    with pytest.raises(TypeError, match=r"the structure of self\.net\.head"):
+        Hops(Parametrized, tmp_path).train()
 
 
 class OwnCheckpoint(Generated):

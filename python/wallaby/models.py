@@ -288,17 +288,18 @@ class TorchModel:
                 part.train(training)
 
     def _keeps_mode(self, name: str, part: Any) -> bool:
-        """Whether a module stays in evaluation mode: a teacher does, which no optimizer trains."""
+        """Whether the modes in a module are left alone, as in a teacher, which no optimizer trains."""
         built = vars(self)["_as_built"].node_at(id(part))
         if not hasattr(part, "named_modules"):
             return False
-        if part.training:
-            _warn_of_evaluation_mode(f"self.{name}", part)
-            return False
         groups = (group for it in self._parts().values() for group in getattr(it, "param_groups", ()))
         trained = {id(it) for group in groups for it in group["params"]}
-        is_trained = part is vars(self).get("net") or any(id(it) in trained for it in part.parameters())
-        return not is_trained and not (built and built.attributes.get("training"))
+        if part is vars(self).get("net") or any(id(it) in trained for it in part.parameters()):
+            if part.training:
+                _warn_of_evaluation_mode(f"self.{name}", part)
+            return False
+        # Inference switches the whole module, which has to be undone.
+        return bool(part.training) or not (built and built.attributes.get("training"))
 
 
 def _warn_of_evaluation_mode(path: str, module: Any) -> None:

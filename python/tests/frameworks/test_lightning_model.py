@@ -50,6 +50,7 @@ class EpochState(Plain):
         logged = self.trainer.callback_metrics["logged"]
         self.scale = float(torch.stack(self.losses).sum() + self.mean.compute() + logged)
         self.losses.clear()
+        self.trainer.gradient_clip_val = 0.1
 
 
 class Manual(Plain):

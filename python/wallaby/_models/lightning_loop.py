@@ -7,10 +7,20 @@ import contextlib
 import functools
 import importlib
 import logging
+import math
+import sys
 import types
 import warnings
 from collections.abc import Iterator
 from typing import Any, Callable
+
+from . import determinism
+
+# What hooks may change in the trainer, with an effect on training.
+_SETTINGS = ("accumulate_grad_batches", "gradient_clip_val", "gradient_clip_algorithm", "should_stop")
+
+# Callbacks that need checkpointing, a logger or a terminal.
+_FOR_OUTPUT = {"Checkpoint", "LearningRateMonitor", "DeviceStatsMonitor", "ProgressBar", "ModelSummary"}
 
 
 class _Ready(Exception):
@@ -40,6 +50,21 @@ def overridden(value: Any, base: Any) -> set[str]:
     return {name for it in own for name, member in vars(it).items() if hasattr(base, name) and callable(member)}
 
 
+def _unknown_length(trainer: Any) -> float:
+    """Lightning takes infinity for unknown. A module would compute with it."""
+    if sys._getframe(1).f_globals.get("__name__", "").startswith(("lightning.", "pytorch_lightning.")):
+        return math.inf
+    raise ValueError("trainer.num_training_batches is unknown across partitions: pass the number to the module")
+
+
+def _usable(callbacks: Any) -> Iterator[Any]:
+    for callback in callbacks:
+        if any(it.__name__ in _FOR_OUTPUT and "lightning" in it.__module__ for it in type(callback).__mro__):
+            determinism.warn(f"{type(callback).__name__} is left out: the study saves the model and its metrics")
+        else:
+            yield callback
+
+
 @functools.cache
 def _classes(package: Any) -> tuple[Any, Any]:
     def stop(trainer: Any) -> None:
@@ -49,6 +74,7 @@ def _classes(package: Any) -> tuple[Any, Any]:
         trainer.last_output = outputs
 
     members = {"_run_stage": stop, "estimated_stepping_batches": property(lambda it: it.count_steps())}
+    members["num_training_batches"] = property(_unknown_length)
     recorder = type("Outputs", (package.Callback,), {"on_train_batch_end": keep_output})
     return type("Trainer", (package.Trainer,), members), recorder
 
@@ -79,7 +105,7 @@ class Loop:
         device = settings.pop("device")
         with _quietly(package):
             trainer = self.trainer = trainer_class(
-                **{**settings, "callbacks": [recorder(), *settings.get("callbacks", ())]},
+                **{**settings, "callbacks": [recorder(), *_usable(settings.get("callbacks", ()))]},
                 accelerator=device.type,
                 devices=[device.index or 0] if device.type == "cuda" else 1,
                 plugins=importlib.import_module(f"{package.__name__}.plugins.environments").LightningEnvironment(),
@@ -108,8 +134,7 @@ class Loop:
             logged=self._batches._results,
             metrics=trainer._logger_connector._callback_metrics,
             batches=self._batches.batch_progress,
-            accumulation=trainer.accumulate_grad_batches,
-            should_stop=False,
+            settings={name: getattr(trainer, name) for name in _SETTINGS},
             logging=(None, None),
         )
 
@@ -133,7 +158,7 @@ class Loop:
             tracker.ready = tracker.started = tracker.processed = tracker.completed = count
         batches.automatic_optimization.optim_progress.optimizer.step.total.completed = step
         batches.manual_optimization.optim_step_progress.total.completed = step
-        trainer.accumulate_grad_batches, trainer.should_stop = state.accumulation, state.should_stop
+        vars(trainer).update(state.settings)
         if trainer.optimizers is not state.optimizers:
             trainer.optimizers = state.optimizers
         trainer.strategy.lr_scheduler_configs = state.schedulers
@@ -141,7 +166,7 @@ class Loop:
         connector._first_loop_iter, connector._current_fx = state.logging
         yield
         state.logging = connector._first_loop_iter, connector._current_fx
-        state.accumulation, state.should_stop = trainer.accumulate_grad_batches, trainer.should_stop
+        state.settings.update({name: getattr(trainer, name) for name in _SETTINGS})
         state.optimizers, state.schedulers = trainer.optimizers, trainer.lr_scheduler_configs
 
     def call(self, hook: str, *arguments: Any) -> None:

@@ -4,8 +4,10 @@ import base64
 import contextlib
 import functools
 import importlib
+import inspect
 import json
 import sys
+import types
 import weakref
 from collections.abc import Iterator
 from typing import Any, Optional
@@ -57,6 +59,15 @@ def find(root: Any, module: str, name: str) -> Any:
         ]
         return functools.reduce(getattr, rest, next(it[first] for it in scopes if first in it))
     return None
+
+
+def inner_codes(function: Any, name: str) -> list[tuple[Any, Any]]:
+    """The code of the functions of this name that `function` defines, each with its globals."""
+    function = inspect.unwrap(getattr(function, "__func__", function))
+    codes = [function.__code__] if hasattr(function, "__code__") else []
+    for code in codes:
+        codes += [it for it in code.co_consts if isinstance(it, types.CodeType)]
+    return [(it, function.__globals__) for it in codes[1:] if it.co_name == name]
 
 
 class _Reader:
@@ -152,7 +163,9 @@ class _Reader:
         tag, *parts = encoded
         if tag in ("built", "id", "type"):
             built = self._built(parts[0])
-            return id(built) if tag == "id" else type(built) if tag == "type" else built
+            if tag == "type":
+                return self._baseline.nodes[parts[0]].attributes["__class__"]
+            return id(built) if tag == "id" else built
         if tag == "new":
             if parts[0] not in self._objects:
                 self._objects[parts[0]] = self._decode(self._document["objects"][parts[0]], parts[0])
@@ -165,10 +178,22 @@ class _Reader:
             if (found := find(self._root, *parts)) is None:
                 raise _Gone(parts[1])
             return found
+        if tag == "closure":
+            return self._closure(*parts)
         if tag == "weak":
             target = self._decode(parts[0])
             return weakref.ref(set() if target is None else target)
         return self._called(index, *parts) if tag == "call" else self._filled(index, tag, *parts)
+
+    def _closure(self, module: str, outer: str, name: str, place: int, title: str, own: Any, parts: Any) -> Any:
+        codes = inner_codes(find(self._root, module, outer), name)
+        if place >= len(codes):
+            raise _Gone(title)
+        cells, defaults, keyword_defaults = self._decode(parts)
+        function = types.FunctionType(*codes[place], name, defaults, cells)
+        function.__qualname__, function.__kwdefaults__ = title, keyword_defaults
+        vars(function).update({key: self._decode(it) for key, it in own.items()})
+        return function
 
     def _filled(self, index: int, tag: str, cls: Any, source: Any, attributes: Any, items: list[Any]) -> Any:
         cls = self._decode(cls)

@@ -33,6 +33,13 @@ def write(path: str, baseline: Baseline) -> None:
         for value in stored.values():
             file.write(buffers.content(value))
     baseline.unsaved = list(writer.unsaved)
+    for name, reason in writer.unsaved.items():
+        # Without these, the restored network would be broken, not just behind.
+        if name.endswith((".__class__", "._modules", "._parameters")):
+            raise TypeError(
+                f"training has changed the structure of {name.rpartition('.')[0]} in a way that cannot be saved "
+                f"({reason}): make that change in build"
+            )
     for name, reason in list(writer.unsaved.items())[:5]:
         determinism.warn(
             f"{name} has changed since build, but cannot be saved ({reason}), so each partition starts without "
@@ -197,7 +204,7 @@ class _Writer:
             return [cls.__name__, *map(self._encode, objects.items(value))]
         if (node := self._baseline.node_at(id(value))) and self._reach(node):
             return ["built", node.path]
-        if isinstance(value, (type, types.FunctionType)):
+        if isinstance(value, type) or cls is types.FunctionType and "<" not in value.__qualname__:
             return self._by_name(value, value.__qualname__)
         if objects.kind_of(value) is Kind.VALUE:
             return self._reduced(value)
@@ -209,21 +216,27 @@ class _Writer:
         return ["new", self._indices[id(value)][0]]
 
     def _by_name(self, value: Any, name: str) -> Any:
+        if value is types.CellType:
+            return ["global", "types", "CellType"]
         module = getattr(value, "__module__", None) or type(value).__module__
         # The script has another name in each way of running it.
         for candidate in ([""] if module == type(self._root).__module__ else []) + [module]:
             if reader.find(self._root, candidate, name) is value:
                 return ["global", candidate, name]
         for node in self._baseline.nodes.values():
-            if type(node.get()) is value:
+            if node.attributes.get("__class__") is value:
                 return ["type", node.path]
         raise TypeError(f"{name} is not defined at the top of a module")
 
     def _new(self, value: Any) -> Any:
         kind = objects.kind_of(value)
         cls: Any = type(value)
+        if cls.__module__.startswith("pyarrow"):
+            return self._reduced(value)
         if kind is Kind.FOREIGN or kind is Kind.PLAIN and objects.links(value) or buffers.is_variable(cls):
             raise TypeError(f"it holds a new {cls.__name__}")
+        if cls is types.FunctionType:
+            return self._closure(value)
         if cls is weakref.ref:
             return ["weak", self._encode(value())]
         if kind not in (Kind.PLAIN, Kind.BUFFER) or buffers.has_no_data(value):
@@ -235,6 +248,19 @@ class _Writer:
             if kind is Kind.BUFFER or not hasattr(cls, "__setstate__") or hasattr(cls, "add_param_group"):
                 raise
             return self._reduced(value)
+
+    def _closure(self, function: Any) -> Any:
+        """Its code is found again inside the function that defines it."""
+        module, outer = function.__globals__.get("__name__"), function.__qualname__.partition(".<locals>")[0]
+        module = "" if module == type(self._root).__module__ else module
+        name = function.__code__.co_name
+        codes = reader.inner_codes(reader.find(self._root, module, outer), name)
+        places = [at for at, it in enumerate(codes) if it[0] is function.__code__]
+        if not places:
+            raise TypeError(f"{function.__qualname__} is not defined inside a named function")
+        parts = function.__closure__, function.__defaults__, function.__kwdefaults__
+        attributes = {name: self._encode(it) for name, it in vars(function).items()}
+        return ["closure", module, outer, name, places[0], function.__qualname__, attributes, self._encode(parts)]
 
     def _plain(self, value: Any, kind: Kind) -> Any:
         attributes = {} if buffers.is_array(value) else objects.attributes(value)

@@ -57,6 +57,7 @@ class Hop:
         self._function, self._order, self._tell = function, order, tell
         self._folder, self._owner = SavedFolder(programs.folder()), (os.getpid(), threading.get_ident())
         self._phase = "starting"
+        self._epochs: list[_Epoch] = []
         self._metrics: dict[str, float] = {}
         self._generators: Any = {}
         self._checks = order["check"] or order["closes_epoch"]
@@ -88,7 +89,8 @@ class Hop:
         return {"metrics": {name: it for name, it in objective.items() if not math.isfinite(it)}}
 
     def shards(self, save: _Save) -> _Epoch:
-        return _Epoch(self._epoch(save))
+        self._epochs.append(_Epoch(self._epoch(save)))
+        return self._epochs[-1]
 
     def validation(self) -> list[Any]:
         paths = self._order["validation"]
@@ -126,6 +128,11 @@ class Hop:
         os.environ.pop("WALLABY_DONOR", None)
         self._globals = shared_state.Snapshot(self._function)
         generators.set_states(self._generators)
+        if self._order["check"] and _is_counted(self._epochs):
+            determinism.warn(
+                "enumerate or zip over wallaby.shards() starts again with each partition: if the position "
+                "matters, count in a variable that you save"
+            )
         yield from self._parts(self._order)
         if not self._order["closes_epoch"]:
             self._leave(save)
@@ -186,10 +193,14 @@ class Hop:
                 for name, it in found.items()
                 if objects.is_of_torch(it) and objects.has_state_dict(it)
             }
+            for name, module in list(found.items()):
+                if objects.is_of_torch(module) and hasattr(module, "named_modules"):
+                    found[f"{name}.training"] = {path: it.training for path, it in module.named_modules()}
             self._values.append({name: comparison.values_of(name, it) for name, it in found.items()})
 
     def _check(self) -> None:
         """Resumes the function from what it has saved, up to its first shard, and compares its variables."""
+        self._epochs.clear()
         gc.collect()
         self._folder.restore(self._order["next"])
         self._phase = "resuming"
@@ -206,12 +217,35 @@ class Hop:
         )
         if names := [lost[it][0] for it in lost if lost[it] and it.endswith(_STATE_DICT)]:
             raise units.StateLost(f"{state_checks.listed(names)} differs once the function has resumed: {advice}")
+        if not self._order["closes_epoch"] and self._order["epoch"] == 1:
+            # Within the first epoch, a resumed function is where a new one starts.
+            moved = [it for it in after if _is_next(before.get(it), after[it], resumed.get(it), it)]
+            if moved:
+                determinism.warn(
+                    f"{state_checks.listed(moved)} is one ahead once the function has resumed: if it counts "
+                    "epochs, resume the saved one, not the next"
+                )
         if paths := [it[0].partition(".keys()")[0] for it in lost.values() if it]:
             determinism.warn(
                 f"{state_checks.listed(paths)} differs once the function has resumed. If it matters, {advice}"
             )
         if all(after.get(name) == it for name, it in before.items()):
             determinism.warn(f"a partition has changed no variable of the function: train inside `{_LOOP}`")
+
+
+def _is_next(before: Any, after: Any, resumed: Any, name: str) -> bool:
+    """Whether an integer that training has left alone comes back larger by one."""
+    value = str(after.get(name))
+    return bool(before == after and value.isdigit() and resumed == {name: str(int(value) + 1)})
+
+
+def _is_counted(iterators: list[Any], depth: int = 3) -> bool:
+    """Whether an `enumerate` or a `zip` reads from these, also through a progress bar."""
+    readers = gc.get_referrers(*iterators)
+    if any(type(it) in (enumerate, zip) for it in readers):
+        return True
+    between = [it for it in readers if type(it) in (tuple, map, types.GeneratorType, types.FrameType)]
+    return bool(between) and depth > 1 and _is_counted(between, depth - 1)
 
 
 def _variables() -> Iterator[tuple[str, Any]]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from .._models import determinism
-from .._state import comparison
+from .._state import baseline, buffers, comparison
 from ..keras_model import KerasModel
 from ..lightning_model import LightningModel
 from ..models import Rows, TorchModel
@@ -77,6 +77,23 @@ def counters(trial: Any) -> dict[str, str]:
         for name, it in getattr(trial, "__dict__", {}).items()
         if type(it) in (int, float, bool, list, type(None)) and name not in getattr(trial, "transient", ())
     }
+
+
+def network_state(trial: Any) -> dict[str, str]:
+    """The digests of the network's tensors that are no parameters, such as statistics and recurrent states."""
+    if isinstance(trial, KerasModel):
+        found = {it.path: it for layer in trial.model._flatten_layers() for it in layer._non_trainable_variables}
+        found = {name: it for name, it in found.items() if "seed_generator" not in name}
+    elif isinstance(trial, TorchModel) and hasattr(getattr(trial, "net", None), "named_buffers"):
+        found = dict(trial.net.named_buffers("self.net"))
+        for path, module in trial.net.named_modules(prefix="self.net"):
+            # Pruning computes these in each forward pass, and selects its next mask by them.
+            names = [it.removesuffix("_orig") for it in module._parameters.keys() if it.endswith("_orig")]
+            found |= {f"{path}.{it}": getattr(module, it) for it in names if hasattr(module, f"{it}_mask")}
+    else:
+        found = {}
+    transient = getattr(baseline.of(trial), "transient", ())
+    return {name: buffers.digest(it) for name, it in found.items() if name not in transient}
 
 
 def _class_values(trial: Any) -> dict[str, comparison.Values]:

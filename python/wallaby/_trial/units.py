@@ -95,6 +95,7 @@ class Units:
         seed(order["unit_seed"])
         rows, rates = rows_of(order, self._tell), inherit.rates(trial)
         counters = state_checks.counters(trial) if hasattr(trial, "validate") else {}
+        tensors = state_checks.network_state(trial) if baseline.of(trial) and rows.epoch else {}
         labels = _count_labels(rows, order)
         metrics, scores = (
             (_over_shards(trial, rows), None) if isinstance(rows, Shards) else _answers(trial, rows, order)
@@ -107,6 +108,12 @@ class Units:
         after = state_checks.counters(trial)
         if names := [name for name, it in counters.items() if after.get(name) != it and not warnings]:
             warnings.append(f"validate changes {state_checks.listed(names)}, which is discarded: use end_epoch")
+        after = state_checks.network_state(trial) if tensors else {}
+        if names := [name for name, it in tensors.items() if after.get(name) != it]:
+            warnings.append(
+                f"validation changes {state_checks.listed(names)}, which is discarded, unlike in a plain loop: "
+                "if training depends on it, reset or recompute it at the end of each epoch"
+            )
         warnings += self._skew.warnings(order["trial"], labels, metrics) if labels else []
         warnings += [] if order.get("predict") else _output_warnings(trial, rows, scores, order["data"])
         return {"metrics": metrics, "warnings": warnings}
@@ -160,8 +167,8 @@ class Units:
         raise StateLost(
             f"{self._model.__name__} trains differently after save and load: the checkpoint is missing state "
             f"from one of {', '.join(names)}, or from a global variable. Random generators, as of dropout, are "
-            "easy to miss. wallaby.TorchModel and wallaby.KerasModel keep those, but no running generator, "
-            "open file or new lambda: create it in build or for each partition"
+            "easy to miss. wallaby.TorchModel and wallaby.KerasModel keep those, but no running generator or "
+            "open file: create it for each partition"
         )
 
 
