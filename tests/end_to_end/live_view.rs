@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use vt100::Parser;
 
-const ROWS: NonZero<u16> = NonZero::new(28).unwrap();
+const ROWS: NonZero<u16> = NonZero::new(36).unwrap();
 const COLUMNS: NonZero<u16> = NonZero::new(80).unwrap();
 
 /// Runs `wallaby run study.toml --run RUN` on a terminal. Writes its process id to the file `pid`

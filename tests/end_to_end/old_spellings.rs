@@ -35,7 +35,7 @@ fn simulate_takes_cluster_and_seed() {
 #[test]
 fn bench_schedule_with_draws_gives_makespans() {
     let rows = printed(&["bench", "schedule", "--draws", "1", "--json"]);
-    assert_eq!(rows.as_array().unwrap().len(), 45);
+    assert_eq!(rows.as_array().unwrap().len(), 60);
     assert_eq!((&rows[0]["order"], &rows[2]["order"]), (&"rotation".into(), &"cerebro".into()));
     assert!(rows[0]["mean"].as_f64().unwrap() < rows[2]["mean"].as_f64().unwrap());
 }

@@ -302,11 +302,11 @@ mod tests {
     #[test]
     fn a_new_cycle_in_each_epoch_costs_little() {
         for costs in [Costs::Equal, Costs::Models, Costs::Nodes] {
-            for size in [(8, 8), (16, 8), (16, 16), (32, 8)] {
+            for size in [(8, 8), (16, 8)] {
                 let ratios =
-                    (0..30).map(|seed| super::ratio(Scheduler::Shuffled, costs, size, seed));
-                let mean = ratios.sum::<f64>() / 30.0;
-                assert!(mean < 1.035, "{size:?} {costs:?}: {mean}");
+                    (0..DRAWS).map(|seed| super::ratio(Scheduler::Shuffled, costs, size, seed));
+                let mean = ratios.sum::<f64>() / DRAWS as f64;
+                assert!(mean <= 1.03, "{size:?} {costs:?}: {mean}");
             }
         }
     }

@@ -2,6 +2,7 @@
 
 mod old_release;
 
+use super::evidence::Tolerances;
 use super::harness::ClusterLayout;
 use super::reference::TestStudy;
 use super::waiting::DEADLINE;
@@ -37,7 +38,8 @@ fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
     client("5-6").expect(14).expect_stderr("protocol 1 to 3");
     cluster.run_ok(&["label", test_study.name, "--note", "upgraded"]);
     let journal = cluster.node(&cluster.leader()).data().join("journal.redb");
-    cluster.finish_and_check(&test_study);
+    let tolerances = Tolerances { has_fixed_cycle: true, ..Tolerances::default() };
+    cluster.finish_and_check_with(&[&test_study], &tolerances);
     assert_eq!(read_journal(&journal).unwrap().0.last().unwrap().1[0], 3);
 }
 
