@@ -77,7 +77,8 @@ class LightningModel(TorchModel):
                 self._global_step = trainer.global_step
             if closes_epoch and self._framework_validates():
                 self.net.on_validation_model_zero_grad()
-            reads_gradients = {"optimizer_zero_grad", "on_before_zero_grad"} & _overridden(self.net)
+            hooks = {"optimizer_zero_grad", "on_before_zero_grad"} & _overridden(self.net)
+            reads_gradients = hooks or type(self).train is not LightningModel.train
             if self.net.automatic_optimization and not self._loop.is_accumulating and not reads_gradients:
                 # The next step would clear them, so they need not hop.
                 trainer.optimizers[0].zero_grad()

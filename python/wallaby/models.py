@@ -170,7 +170,7 @@ class TorchModel:
             if not (count := batch_size(batch)):
                 continue
             total, samples = total + float(self.step(*batch).detach()) * count, samples + count
-        if baseline.of(self) and type(self).step is TorchModel.step:
+        if baseline.of(self) and (type(self).step, type(self).train) == (TorchModel.step, TorchModel.train):
             # The next step would clear them, so they need not hop.
             self.optimizer.zero_grad()
         return mean_loss(self, rows, total, samples)
