@@ -84,6 +84,9 @@ def network_state(trial: Any) -> dict[str, str]:
     if isinstance(trial, KerasModel):
         found = {it.path: it for layer in trial.model._flatten_layers() for it in layer._non_trainable_variables}
         found = {name: it for name, it in found.items() if "seed_generator" not in name}
+        for layer in trial.model._flatten_layers():
+            states = sys.modules["keras"].tree.flatten(getattr(layer, "states", None))
+            found |= {f"{layer.name}.states[{at}]": it for at, it in enumerate(states) if hasattr(it, "assign")}
     elif isinstance(trial, TorchModel) and hasattr(getattr(trial, "net", None), "named_buffers"):
         found = dict(trial.net.named_buffers("self.net"))
         for path, module in trial.net.named_modules(prefix="self.net"):
