@@ -121,7 +121,8 @@ class Shards(Project):
         lossy = SUMS.replace("self.seen = json.load(open(path))", "pass").replace("sum(values)", "len(self.seen)")
         self.write("model.py", f"{lossy}    keep_loaded = True\n")
         done = self.call("run", "study.toml", "--run", "r", "--set", "run.slots=1")
-        self.assertIn("ranked by loss 1.5, but its checkpoint gives 0 in a new instance", done.stderr)
+        self.assertIn("ranked by loss 1, but its checkpoint gives 0 in a new instance", done.stderr)
+        self.assertIn("training changes self.seen, which your save and load", done.stderr)
         self.assertEqual(self.json("best", "r")["reloaded_objective"], 0)
 
     @needs_torch
@@ -151,8 +152,8 @@ class Shards(Project):
         for run, attribute, loads in [("a", "True", 1), ("b", "False", 7)]:
             self.write("model.py", f"{counted}    keep_loaded = {attribute}\n")
             self.wallaby("run", "study.toml", "--run", run, "--set", "run.slots=1")
-            # Without `keep_loaded`, the checkpoint test loads once more.
-            self.assertEqual(self.wallaby("logs", run, 0).split().count("load"), loads + (run == "b"))
+            # Without `keep_loaded`, the checkpoint test loads once more. So does the test of `self.seen`.
+            self.assertEqual(self.wallaby("logs", run, 0).split().count("load"), loads + 1 + (run == "b"))
         self.assertEqual(self.states("a"), self.states("b"))
 
 

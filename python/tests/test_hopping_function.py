@@ -121,6 +121,11 @@ class WithoutFramework(Function):
             with self.subTest(expected):
                 self.assertIn(expected, self.said(COUNTING.replace(old, new)))
 
+    def test_a_variable_that_changes_only_within_a_late_epoch_is_named(self):
+        script = COUNTING.replace("random.seed(1)", "late = 0")
+        script = script.replace("seen.append", "late += len(seen) == 13; seen.append")
+        self.assertIn("late differs once the function has resumed", self.said(script))
+
     def test_a_companion_is_beside_its_shard(self):
         script = COUNTING.replace("open(path)", 'open(path[:-3] + "idx")').replace("(held)", '(held + ".idx")')
         for number in range(6):

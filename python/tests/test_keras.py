@@ -236,7 +236,7 @@ class Net(wallaby.KerasModel):
         self.total = keras.Variable(0.0)
 
     def loader(self, rows, training):
-        self.total.assign_add(1)
+        self.total.assign_add(int(training))
         at = min(3, int(rows.paths[0]))
         return zip(np.split(x[at], 2), np.split(y[at], 2))
 

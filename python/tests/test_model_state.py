@@ -1,10 +1,13 @@
 """A hop keeps all that training has changed in a `TorchModel`, or names what it loses."""
 
 import collections
+import hashlib
 import json
+import multiprocessing
 import os
 import pathlib
 import random
+import types
 
 import pytest
 
@@ -72,9 +75,12 @@ def test_a_hop_after_every_partition_equals_no_hop(tmp_path, names):
     config = {"idioms": names}
     hopped = Hops(Generated, tmp_path / "hopped", config).train()
     assert_same_weights(hopped.model(), plain_loop(Generated, config))
-    # Pruning computes its weights again in validation.
-    expected = ["validation changes self.net.body.1.weight"] * ("pruning" in names)
-    assert [it.partition(",")[0] for it in hopped.warnings.splitlines()] == expected
+    # These also run in validation.
+    changed = {"pruning": "self.net.body.1.weight", "forward_hook_and_spectral_norm": "head._forward_hooks"}
+    changed["hooks_that_are_installed_late"] = "drop._forward_hooks"
+    expected = [path for name, path in changed.items() if name in names]
+    assert all(path in hopped.warnings for path in expected)
+    assert {it[:18] for it in hopped.warnings.splitlines()} == {"validation changes" for _ in expected}
     stayed = Hops(Generated, tmp_path / "stayed", config, stays=True).train()
     assert stayed.metrics == hopped.metrics
     assert [a == b for a, b in zip(stayed.checkpoints, hopped.checkpoints)] == [True] * 9
@@ -153,18 +159,80 @@ def test_settings_without_effect_are_named(tmp_path):
         assert part in warnings
 
 
-class Patient(Base):
+class Late(Base):
+    """Changes its state once, in the middle of the last epoch."""
+
+    shared = [0] * 2000
+
     def build(self, config, data):
         super().build(config, data)
-        self.bad_epochs = 0
+        self.inner = types.SimpleNamespace(count=0, rng=torch.Generator(), queue=[1, 2], mean=torch.zeros(2))
 
+    def train(self, rows):
+        if (rows.epoch, rows.paths[0]) == (3, "1"):
+            LATE[self.config["change"]](self)
+        return super().train(rows)
+
+
+class LateWithOwnCheckpoint(Late):
+    def save(self, path):
+        torch.save([self.net.state_dict(), self.optimizer.state_dict(), self.inner.mean.half()], path)
+
+    def load(self, path):
+        net, optimizer, mean = torch.load(path)
+        self.net.load_state_dict(net)
+        self.optimizer.load_state_dict(optimizer)
+        self.inner.mean.copy_(mean)
+
+
+class LateInValidation(Late):
     def validate(self, rows):
-        self.bad_epochs += 1
+        if rows.epoch == 2:
+            LATE[self.config["change"]](self)
         return {"loss": 1}
 
 
-def test_what_validate_changes_is_named(tmp_path):
-    assert "validate changes self.bad_epochs" in Hops(Patient, tmp_path).train(1).warnings
+AVERAGE = torch.zeros(50_000)
+
+
+def add_to_average(model):
+    AVERAGE.data[-1] += 1
+
+
+LATE = {
+    "self.inner.count": lambda model: setattr(model.inner, "count", 1),
+    "self.inner.rng": lambda model: torch.rand(1, generator=model.inner.rng),
+    "self.inner.queue": lambda model: model.inner.queue.pop(),
+    "self.inner.mean": lambda model: model.inner.mean.add_(0.1),
+    "Late.shared": lambda model: model.shared.insert(1500, model.shared.pop(1500) + 1),
+}
+
+
+@pytest.mark.parametrize("change", LATE)
+@pytest.mark.parametrize("cls", [LateWithOwnCheckpoint, LateInValidation])
+def test_a_change_that_a_hop_loses_is_named_whenever_it_comes(tmp_path, cls, change):
+    (warning,) = Hops(cls, tmp_path, {"change": change}, stays=True).train().warnings.splitlines()
+    assert f" changes {change}, which" in warning
+
+
+def test_a_global_tensor_that_a_hook_changes_is_named_unless_it_is_transient(tmp_path):
+    cls = type("Global", (Base,), {"end_epoch": lambda self, epoch, metrics: add_to_average(self)})
+    assert "training changes AVERAGE, which" in Hops(cls, tmp_path).train(2).warnings
+    cls.transient = ["AVERAGE"]
+    assert Hops(cls, tmp_path).train(2).warnings == ""
+
+
+class Compiled(Base):
+    def build(self, config, data):
+        super().build(config, data)
+        self.engine, self.epoch = types.SimpleNamespace(hash=hashlib.md5()), multiprocessing.Value("i")
+
+
+def test_an_object_whose_state_cannot_be_seen_is_named_unless_it_is_transient(tmp_path):
+    warnings = Hops(Compiled, tmp_path).train(1).warnings
+    assert "state of self.engine.hash," in warnings and "state of self.epoch," in warnings
+    declared = type("Declared", (Compiled,), {"transient": ["engine.hash", "epoch"]})
+    assert Hops(declared, tmp_path).train(1).warnings == ""
 
 
 class Short(Base):

@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterator
 from typing import Any, Optional
 
-from ._models import checkpoint, determinism, lightning_loop
+from ._models import determinism, lightning_loop
 from ._state import baseline
 from .models import TorchModel, batch_size, is_pair, mean_loss, own_callbacks
 
@@ -215,7 +215,7 @@ class LightningModel(TorchModel):
         if not self._framework_validates():
             return {}
         self._log.open()
-        loop, before = self._loop, checkpoint.structure({"net": self.net})["settings"]
+        loop = self._loop
         with torch.no_grad(), self._autocast(), self._validating():
             loop.call("on_validation_epoch_start")
             for index, batch in enumerate(map(loop.transferred, self._batches(rows, False))):
@@ -225,10 +225,6 @@ class LightningModel(TorchModel):
             loop.call("on_validation_epoch_end")
             metrics = self._log.close()
             loop.set_metrics(metrics)
-        for name, value in checkpoint.structure({"net": self.net})["settings"].items():
-            if before.get(name, value) != value:
-                path = name.replace("..", ".")
-                determinism.warn(f"validation changes {path}, which is discarded: change it in end_epoch")
         return {**({"loss": metrics["val_loss"]} if "val_loss" in metrics else {}), **metrics}
 
 

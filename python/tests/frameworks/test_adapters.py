@@ -85,4 +85,4 @@ class Lightning(Project):
         command = [sys.executable, self.write("script.py", script)]
         done = subprocess.run(command, cwd=self.project, env=self.environment, capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertIn("validation changes net.validations", done.stderr)
+        self.assertIn("validation changes self.net.validations", done.stderr)

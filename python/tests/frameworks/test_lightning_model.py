@@ -114,7 +114,7 @@ def test_hopping_equals_a_trainer(tmp_path, case):
     trainer.fit(plain, *(torch.utils.data.DataLoader(it, batch_size=None) for it in parts))
     hopped = Hops(Model, tmp_path / "hopped").train()
     assert hopped.metrics[-1]["val_loss"] == pytest.approx(float(trainer.callback_metrics["val_loss"]), 1e-6)
-    assert "cannot be saved" not in hopped.warnings
+    assert not any(it in hopped.warnings for it in ("cannot be saved", "cannot see", "validation changes"))
     # Its `on_train_end` copies the averages into the module.
     if case != "averaging":
         torch.testing.assert_close(hopped.model().net.state_dict(), plain.state_dict(), rtol=0, atol=0)

@@ -69,9 +69,7 @@ class Baseline:
         self.partial_file: Optional[str] = None
         #: What the last save could not keep; None before the first.
         self.unsaved: Optional[list[str]] = None
-        own = getattr(root, "transient", ())
-        names = [own] if isinstance(own, str) else own if isinstance(own, (tuple, list, set)) else ()
-        self.transient = {f"{ROOT}.{name}" for name in (*_TRANSIENT, *names)}
+        self.transient = {f"{ROOT}.{name}" for name in (*_TRANSIENT, *transient_names(root))}
         self._by_id: dict[int, Node] = {}
         self._queue: collections.deque[tuple[Node, Any]] = collections.deque()
         self._add(ROOT, root)
@@ -148,6 +146,11 @@ class Baseline:
         }
         is_worthwhile = sum(map(buffers.size, found.values())) >= _FROZEN_BYTES_MIN
         return {path: buffers.digest(it) for path, it in found.items() if is_worthwhile}
+
+
+def transient_names(model: Any) -> list[str]:
+    own = getattr(model, "transient", ())
+    return [own] if isinstance(own, str) else list(own) if isinstance(own, (tuple, list, set)) else []
 
 
 def of(model: Any) -> Optional[Baseline]:

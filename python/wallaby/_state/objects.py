@@ -40,7 +40,7 @@ _CONTAINERS = (dict, collections.OrderedDict, collections.defaultdict, list, col
 _VALUES = (*ATOMS, bytes, complex, tuple, frozenset, range, slice, type, enum.Enum, pathlib.PurePath)
 _LIBRARY_VALUES = {"numpy.generic", "numpy.dtype", "torch.dtype", "torch.device", "torch.layout"}
 _LINKS = (types.FunctionType, types.MethodType, types.BuiltinFunctionType, functools.partial, weakref.ref)
-_FRAMEWORKS = ("torch", "transformers", "keras", "tensorflow", "jax", "lightning", "pytorch_lightning")
+FRAMEWORKS = ("torch", "transformers", "keras", "tensorflow", "jax", "lightning", "pytorch_lightning")
 _FOREIGN = (
     *"""_thread. threading. multiprocessing. concurrent. subprocess. asyncio. socket. logging. tempfile. tqdm.
     rich. wandb. mlflow. tensorboardX. tokenizers. pyarrow. h5py. datasets.arrow_dataset. builtins.module
@@ -70,7 +70,8 @@ def native(cls: Any) -> Any:
         if is_compiled or not base.__flags__ & _HEAP_TYPE:
             return base
         # A Python class adds only a pointer for each slot, for its dict and for its weak references.
-        if base.__basicsize__ > base.__base__.__basicsize__ + 8 * (len(_slots(base)) + 2):
+        pointers = len(_slots(base)) + bool(base.__dictoffset__) + bool(base.__weakrefoffset__)
+        if base.__basicsize__ > base.__base__.__basicsize__ + 8 * pointers:
             return base
 
 
@@ -112,7 +113,7 @@ def _own(value: Any) -> dict[str, Any]:
 
 
 @functools.lru_cache(4096)
-def _is_of_keras(cls: Any) -> bool:
+def is_of_keras(cls: Any) -> bool:
     """Its private attributes are graphs and caches, except in a callback."""
     names = [it for it in _ancestors(cls) if it.startswith(("keras.", "tensorflow."))]
     return bool(names) and not any(".callbacks." in it for it in names)
@@ -137,7 +138,7 @@ def attributes(value: Any) -> dict[str, Any]:
         return dict(zip(["cell_contents"], gc.get_referents(value)))
     if cls is collections.OrderedDict:
         return dict(vars(value))
-    found = {"__class__": cls, **(_keras_attributes(value) if _is_of_keras(cls) else _own(value))}
+    found = {"__class__": cls, **(_keras_attributes(value) if is_of_keras(cls) else _own(value))}
     for name, slot in _slots(cls).items():
         with contextlib.suppress(AttributeError):
             found[name] = slot.__get__(value)
@@ -163,7 +164,7 @@ def links(value: Any) -> dict[str, Any]:
     """What an object refers to besides its attributes and items. None of it can be replaced."""
     cls: Any = type(value)
     if cls is types.FunctionType:
-        if value.__globals__.get("__name__", "").partition(".")[0] in _FRAMEWORKS:
+        if value.__globals__.get("__name__", "").partition(".")[0] in FRAMEWORKS:
             return {"__wrapped__": getattr(value, "__wrapped__", None)}
         cells = dict(zip(value.__code__.co_freevars, value.__closure__ or ()))
         return {**cells, "__defaults__": value.__defaults__, "__dict__": vars(value)}
@@ -172,7 +173,7 @@ def links(value: Any) -> dict[str, Any]:
         return {name: getattr(value, name, None) for name in names}
     if "torch.jit._script.ScriptModule" in _ancestors(cls):
         return dict([*value.named_parameters(), *value.named_buffers()])
-    if _is_of_keras(cls) and hasattr(cls, "variables"):
+    if is_of_keras(cls) and hasattr(cls, "variables"):
         return {"variables": tuple(value.variables), "_layers": tuple(_own(value).get("_layers", ()))}
     return {}
 
@@ -247,6 +248,15 @@ def _traces(value: Any, depth: int) -> Any:
     return [getattr(value, "__length_hint__", int)(), *(_traces(it, depth - 1) for it in inner)]
 
 
+def is_hidden(value: Any, fingerprint: tuple[Any, Any]) -> bool:
+    """Whether it may have state that can be neither saved nor compared."""
+    cls = type(value)
+    if cls.__module__.startswith("multiprocessing.shared") or cls.__name__ == "memmap" and value.flags.writeable:
+        return True
+    is_machinery = cls.__module__.startswith((*FRAMEWORKS, "builtins", "_abc", "_struct", "weakref", "functools"))
+    return fingerprint == (id(value), None) and (not is_machinery or cls.__name__ in ("SwigPyObject", "PyCapsule"))
+
+
 def is_of_torch(value: Any) -> bool:
     """Whether it is a module, an optimizer or a scheduler."""
     cls: Any = type(value)
@@ -256,6 +266,6 @@ def is_of_torch(value: Any) -> bool:
 def has_state_dict(value: Any) -> bool:
     """That of a Keras model on PyTorch does not count: its keys differ with each instance."""
     cls: Any = type(value)
-    return all(callable(getattr(cls, it, None)) for it in ("state_dict", "load_state_dict")) and not _is_of_keras(
+    return all(callable(getattr(cls, it, None)) for it in ("state_dict", "load_state_dict")) and not is_of_keras(
         cls
     )

@@ -9,10 +9,11 @@ import json
 import sys
 import types
 import weakref
+from collections.abc import Iterable
 from typing import Any
 
 from .._models import checkpoint, determinism
-from . import buffers, objects, reader
+from . import buffers, comparison, objects, reader
 from .baseline import ROOT, Baseline, Node, held
 from .objects import ATOMS, Kind
 
@@ -32,7 +33,14 @@ def write(path: str, baseline: Baseline) -> None:
         file.write(checkpoint.header({name: buffers.size(it) for name, it in stored.items()}, metadata))
         for value in stored.values():
             file.write(buffers.content(value))
-    baseline.unsaved = list(writer.unsaved)
+    hidden = writer.hidden(owners=document["state_dicts"])
+    baseline.unsaved = [*writer.unsaved, *hidden]
+    for name in comparison.attributes(hidden)[:5]:
+        determinism.warn(
+            f"Wallaby cannot see the state of {name}, so each partition starts with it as build has made it. If "
+            "training changes it, wrap it in an object with state_dict and load_state_dict. If not, set "
+            f"transient = {[name.partition('.')[2]]} in the class"
+        )
     for name, reason in writer.unsaved.items():
         # Without these, the restored network would be broken, not just behind.
         if name.endswith((".__class__", "._modules", "._parameters")):
@@ -81,6 +89,17 @@ class _Writer:
             "state_dicts": {path: it for path, it in state_dicts.items() if it},
             "objects": self._objects,
         }
+
+    def hidden(self, owners: Iterable[str]) -> list[str]:
+        """The objects whose changes would go unnoticed, unless the `state_dict` of their owner covers them."""
+        nodes = self._baseline.nodes
+        covered = tuple(f"{it}." for it in owners if not objects.is_of_torch(nodes[it].get()))
+        return [
+            path
+            for path, node in nodes.items()
+            if node.kind is not Kind.PLAIN and path in self._reached and path not in self._baseline.transient
+            if objects.is_hidden(node.get(), node.fingerprint) and not path.startswith(covered)
+        ]
 
     def buffer_entries(self, may_omit: bool) -> tuple[list[dict[str, Any]], dict[str, Any]]:
         """A description of each buffer, and those whose bytes are stored, by name."""

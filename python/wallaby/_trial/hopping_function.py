@@ -21,7 +21,7 @@ from .. import programs
 from .._models import determinism, generators, inherit
 from .._state import comparison, objects
 from ..partitions import Shards
-from . import shared_state, state_checks, units
+from . import state_checks, units
 from .saved_folder import SavedFolder
 
 _Save = Optional[Callable[[], Any]]
@@ -60,7 +60,6 @@ class Hop:
         self._epochs: list[_Epoch] = []
         self._metrics: dict[str, float] = {}
         self._generators: Any = {}
-        self._checks = order["check"] or order["closes_epoch"]
         # The function's variables at its first shard, at its save, and once it has resumed from that.
         self._values: list[dict[str, comparison.Values]] = []
         self._gradients = state_checks.Gradients()
@@ -82,7 +81,7 @@ class Hop:
         result = self._call(order["epoch"] - 1)
         if self._phase != "left":
             self._finish(result)
-        elif self._checks:
+        else:
             self._check()
         objective = {name: it for name, it in self._metrics.items() if name == os.environ["WALLABY_METRIC"]}
         # The node fails a trial whose unit returns a value that is not finite.
@@ -126,9 +125,9 @@ class Hop:
             raise _Leave
         self._phase = "training"
         os.environ.pop("WALLABY_DONOR", None)
-        self._globals = shared_state.Snapshot(self._function)
+        self._globals = state_checks.Globals(self._function)
         generators.set_states(self._generators)
-        if self._order["check"] and _is_counted(self._epochs):
+        if self._order["epoch"] == 1 and _is_counted(self._epochs):
             determinism.warn(
                 "enumerate or zip over wallaby.shards() starts again with each partition: if the position "
                 "matters, count in a variable that you save"
@@ -186,7 +185,7 @@ class Hop:
         return int(self._order["epoch"] - (not self._order["closes_epoch"]))
 
     def _note_values(self) -> None:
-        if self._checks and self._phase != "left":
+        if self._phase != "left":
             found = dict(_variables())
             found |= {
                 name + _STATE_DICT: it.state_dict()
@@ -229,7 +228,7 @@ class Hop:
             determinism.warn(
                 f"{state_checks.listed(paths)} differs once the function has resumed. If it matters, {advice}"
             )
-        if all(after.get(name) == it for name, it in before.items()):
+        if self._order["check"] and all(after.get(name) == it for name, it in before.items()):
             determinism.warn(f"a partition has changed no variable of the function: train inside `{_LOOP}`")
 
 

@@ -49,6 +49,12 @@ def number_hooks(seed: int) -> None:
         hooks.RemovableHandle.next_id = (seed + 1) << 20
 
 
+def _with_seed_of(state: str, order: _Json) -> _Json:
+    """A trial that continues from another one is built as that one was."""
+    seed = (reader.document_of(state) or {}).get("seed")
+    return order if seed is None else {**order, "trial_seed": seed}
+
+
 class Instances:
     """A worker uses one instance at a time."""
 
@@ -64,9 +70,7 @@ class Instances:
         donor, config, state = order.get("donor"), order["config"], order["state"]
         if not state:
             return self._new(order)
-        # A trial that continues from another one is built as that one was.
-        if (seed := (reader.document_of(state) or {}).get("seed")) is not None:
-            order = {**order, "trial_seed": seed}
+        order = _with_seed_of(state, order)
         before = inherit.snapshot(self._build(order, donor)) if donor else None
         trial = self._build(order, config)
         after = inherit.snapshot(trial) if donor else None
@@ -85,6 +89,10 @@ class Instances:
             if hasattr(trial, "reconfigure"):
                 trial.reconfigure(config)
         return trial
+
+    def for_checkpoint(self, order: _Json, state: str) -> Any:
+        """A new instance, which can load `state`."""
+        return self._build(_with_seed_of(state, order), order["config"])
 
     def save(self, trial: Any, path: str) -> None:
         if as_built := baseline.of(trial):

@@ -1,14 +1,15 @@
 """Names state of a class that no checkpoint of ours holds, and settings that have no effect."""
 
 import contextlib
+import re
 import sys
 import types
 import weakref
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Callable
 
 from .._models import determinism
-from .._state import baseline, buffers, comparison
+from .._state import baseline, comparison
 from ..keras_model import KerasModel
 from ..lightning_model import LightningModel
 from ..models import Rows, TorchModel
@@ -16,6 +17,7 @@ from ..partitions import Shards
 from . import shared_state
 
 _NAMES_MAX = 5
+_TRIALS_MAX = 256
 
 PENDING_GRADIENTS = (
     "gradients that no optimizer step has applied are lost between partitions, unless you save them"
@@ -31,16 +33,78 @@ def has_own_checkpoint(trial: Any) -> bool:
     return getattr(type(trial), "save", None) not in (TorchModel.save, KerasModel.save)
 
 
-def warn_of_lost(built: comparison.Values, trained: comparison.Values, restored: comparison.Values) -> bool:
-    """Whether a class's own save and load lose anything."""
-    paths = [it for it in comparison.lost(built, trained, restored) if restored.get(it) == built.get(it)]
-    if names := list(dict.fromkeys(it.partition("[")[0].partition(".keys()")[0] for it in paths)):
-        names = [it for it in names if not any(it.startswith(f"{other}.") for other in names)]
+class OwnCheckpoints:
+    """Tests a class's own `save` and `load` on each value, when a trial first changes it in this worker."""
+
+    def __init__(self) -> None:
+        self._tested: dict[int, set[int]] = {}
+        self.is_lossy = False
+
+    def untested(self, trial: int, before: comparison.Values, after: comparison.Values) -> list[str]:
+        tested = self._tested.get(trial, ())
+        return [it for it in comparison.changed(before, after) if _pattern(it) not in tested]
+
+    def test(self, trial: int, paths: list[str], *stages: comparison.Values) -> None:
+        """`stages` are the model as it is built, trained and restored."""
+        built, trained, restored = stages
+        # A value that is as `build` made it says nothing about `load`.
+        paths = [it for it in paths if built.get(it) != trained.get(it)]
+        self._tested.setdefault(trial, set()).update(map(_pattern, paths))
+        if len(self._tested) > _TRIALS_MAX:
+            del self._tested[next(iter(self._tested))]
+        lost = [
+            it
+            for it in paths
+            if restored.get(it) != trained.get(it)
+            # A handle has another address once it is loaded, and a number may have another type.
+            if restored.get(it) == built.get(it) or isinstance(restored.get(it), comparison.Digest)
+        ]
+        if lost:
+            self.is_lossy = True
+            determinism.warn(
+                f"training changes {listed(comparison.attributes(lost))}, which your save and load do not "
+                "restore: save it too, or, if training does not depend on it, name it in transient"
+            )
+
+
+def _pattern(path: str) -> int:
+    """The items of a list count as one value, since a history grows with each pass."""
+    return hash(re.sub(r"\[\d+\]", "", path))
+
+
+class Globals(shared_state.Snapshot):
+    """Also compares large values, and the content of libraries' objects."""
+
+    def __init__(self, function: Any, ignored: Any = ()):
+        self._ignored = ignored
+        super().__init__(function)
+
+    def _variable(self, name: str, read: Callable[[], Any]) -> Iterator[Any]:
+        return iter(()) if name in self._ignored else super()._variable(name, read)
+
+    def _fingerprint(self, read: Callable[[], Any]) -> Any:
+        # Objects may do anything when they are inspected.
+        with contextlib.suppress(Exception):
+            return super()._fingerprint(read), comparison.values_of("", read())
+        return super()._fingerprint(read)
+
+
+@contextlib.contextmanager
+def watching_shared(trial: Any, order: dict[str, Any]) -> Iterator[None]:
+    """Names the class attributes and globals that a unit changes."""
+    if not order.get("complete_state"):
+        yield
+        return
+    cls = type(trial)
+    # `_class_values` covers the class itself.
+    ignored = {*baseline.transient_names(trial), cls.__name__, "__class__"}
+    shared, reachable = _class_values(cls, ignored), Globals(cls, ignored)
+    yield
+    if names := [*comparison.changed(shared, _class_values(cls, ignored)), *reachable.changed()]:
         determinism.warn(
-            f"training changes {listed(names)}, which your save and load do not restore: save it too, or, if "
-            "training does not depend on it, name it in the class attribute transient"
+            f"training changes {listed(list(dict.fromkeys(names)))}, which a worker's trials share and no "
+            "checkpoint holds: set it on self in build, or, if it is a cache, name it in transient"
         )
-    return bool(names)
 
 
 @contextlib.contextmanager
@@ -49,8 +113,6 @@ def watching(trial: Any, rows: Any, order: dict[str, Any]) -> Iterator[None]:
     if not order.get("complete_state"):
         yield
         return
-    shared = _class_values(trial) if order.get("check") else None
-    reachable = shared_state.Snapshot(type(trial)) if order.get("check") else None
     with contextlib.closing(Gradients(is_needed=has_own_checkpoint(trial))) as gradients:
         yield
     # An override that calls ours saves them.
@@ -58,56 +120,31 @@ def watching(trial: Any, rows: Any, order: dict[str, Any]) -> Iterator[None]:
     is_extended = code and {"super", "save"}.issubset(code.co_names)
     if not is_extended and gradients.are_pending(getattr(trial, "__dict__", {}).values()):
         determinism.warn(f"{PENDING_GRADIENTS}: step at the end of train")
-    if shared is not None and reachable:
-        names = [name for name, it in _class_values(trial).items() if shared.get(name) != it]
-        names += [it for it in reachable.changed() if it not in getattr(trial, "transient", ())]
-        if names:
-            determinism.warn(
-                f"training changes {listed(list(dict.fromkeys(names)))}, which a worker's trials share and no "
-                "checkpoint holds: set it on self in build, or, if it is a cache, name it in transient"
-            )
     for warning in _unused(trial, rows):
         determinism.warn(warning)
 
 
-def counters(trial: Any) -> dict[str, str]:
-    """The model's own numbers, and the lengths of its lists."""
-    return {
-        f"self.{name}": repr(len(it) if type(it) is list else it)
-        for name, it in getattr(trial, "__dict__", {}).items()
-        if type(it) in (int, float, bool, list, type(None)) and name not in getattr(trial, "transient", ())
-    }
+def discarded(before: comparison.Values, trial: Any) -> list[str]:
+    """A warning if validation has changed the model."""
+    ours = ("self._log.", "self._loop._state.metrics") if isinstance(trial, LightningModel) else ()
+    paths = [it for it in comparison.changed(before, comparison.values(trial)) if not it.startswith(ours)]
+    if not (names := comparison.attributes(paths)):
+        return []
+    return [
+        f"validation changes {listed(names)}, which is discarded, unlike in a plain loop: if training depends on "
+        "it, change it in end_epoch instead; if not, name it in the class attribute transient"
+    ]
 
 
-def network_state(trial: Any) -> dict[str, str]:
-    """The digests of the network's tensors that are no parameters, such as statistics and recurrent states."""
-    if isinstance(trial, KerasModel):
-        found = {it.path: it for layer in trial.model._flatten_layers() for it in layer._non_trainable_variables}
-        found = {name: it for name, it in found.items() if "seed_generator" not in name}
-        for layer in trial.model._flatten_layers():
-            states = sys.modules["keras"].tree.flatten(getattr(layer, "states", None))
-            found |= {f"{layer.name}.states[{at}]": it for at, it in enumerate(states) if hasattr(it, "assign")}
-    elif isinstance(trial, TorchModel) and hasattr(getattr(trial, "net", None), "named_buffers"):
-        found = dict(trial.net.named_buffers("self.net"))
-        for path, module in trial.net.named_modules(prefix="self.net"):
-            # Pruning computes these in each forward pass, and selects its next mask by them.
-            names = [it.removesuffix("_orig") for it in module._parameters.keys() if it.endswith("_orig")]
-            found |= {f"{path}.{it}": getattr(module, it) for it in names if hasattr(module, f"{it}_mask")}
-    else:
-        found = {}
-    transient = getattr(baseline.of(trial), "transient", ())
-    return {name: buffers.digest(it) for name, it in found.items() if name not in transient}
-
-
-def _class_values(trial: Any) -> dict[str, comparison.Values]:
+def _class_values(model: type, ignored: set[str]) -> dict[str, comparison.Values]:
     """The content of the class's own attributes."""
-    own = (it for it in type(trial).__mro__ if it.__module__.partition(".")[0] not in ("wallaby", "builtins"))
+    own = (it for it in model.__mro__ if it.__module__.partition(".")[0] not in ("wallaby", "builtins"))
     return {
         f"{cls.__name__}.{name}": comparison.values_of(name, value)
         for cls in own
         for name, value in vars(cls).items()
         if not name.startswith("__") and not hasattr(type(value), "__get__")
-        if name not in getattr(trial, "transient", ()) and name not in getattr(trial, "__dict__", ())
+        if name not in ignored
     }
 
 

@@ -51,6 +51,7 @@ class Units:
         self._model, self._instances, self._tell = model, Instances(model), tell
         self._loaded: Any = None
         self._skew = skew.Detector()
+        self._own = state_checks.OwnCheckpoints()
 
     def run(self, order: Order) -> dict[str, Any]:
         """Runs a unit and returns the response."""
@@ -64,38 +65,53 @@ class Units:
             trial.save(order["next"])
             return {"metrics": {}}
         if order["do"] != "train":
-            return self._validate(trial, order)
-        number_hooks(order["unit_seed"])
-        # The checkpoint test has not covered the hook, so its model is reloaded.
-        is_loaded = not _end_epoch(trial, order)
-        seed(order["unit_seed"])
-        began = time.monotonic()
-        rows = rows_of(order, self._tell)
-        labels = _count_labels(rows, order)
-        rows._closes_epoch = order.get("closes_epoch", False)
-        with state_checks.watching(trial, rows, order):
-            metrics = trial.train(rows) or {}
-        is_quick = time.monotonic() - began < _QUICK_SECONDS
-        if labels:
-            self._skew.trained(order["trial"], labels, metrics)
+            with state_checks.watching_shared(trial, order):
+                return self._validate(trial, order)
+        is_own = order.get("complete_state") and state_checks.has_own_checkpoint(trial)
+        before = comparison.values(trial) if is_own else {}
+        with state_checks.watching_shared(trial, order):
+            number_hooks(order["unit_seed"])
+            # The checkpoint test has not covered the hook, so its model is reloaded.
+            is_loaded = not _end_epoch(trial, order)
+            began = time.monotonic()
+            metrics = self._train(trial, order)
+            is_quick = time.monotonic() - began < _QUICK_SECONDS
         self._instances.save(trial, order["next"])
         # A change that is not saved must be lost wherever the trial continues.
         is_loaded &= not getattr(baseline.of(trial), "unsaved", None)
+        trained = comparison.values(trial) if is_own else {}
+        if paths := self._own.untested(order["trial"], before, trained):
+            # The device may not hold two models.
+            del trial
+            trial = self._instances.for_checkpoint(order, order["next"])
+            built = comparison.values(trial)
+            trial.load(order["next"])
+            self._own.test(order["trial"], paths, built, trained, comparison.values(trial))
         if order.get("check") and has_shards:
             has_loader = getattr(type(trial), "train", None) in _TRAIN_WITH_LOADER
             if (is_quick or has_loader) and getattr(trial, "keep_loaded", None) is not True:
                 trial, is_loaded, rows = None, False, rows_of(order)
                 rows._batches_max = _FEW_BATCHES
                 stays = self._check(order, rows)
-        stays = getattr(trial, "keep_loaded", stays)
+        stays = getattr(trial, "keep_loaded", stays and not self._own.is_lossy)
         self._loaded = trial if stays and is_loaded else None
         return {"metrics": metrics, "loaded": bool(stays and is_loaded), "stays": bool(stays)}
+
+    def _train(self, trial: Any, order: Order) -> Metrics:
+        seed(order["unit_seed"])
+        rows = rows_of(order, self._tell)
+        labels = _count_labels(rows, order)
+        rows._closes_epoch = order.get("closes_epoch", False)
+        with state_checks.watching(trial, rows, order):
+            metrics: Metrics = trial.train(rows) or {}
+        if labels:
+            self._skew.trained(order["trial"], labels, metrics)
+        return metrics
 
     def _validate(self, trial: Any, order: Order) -> dict[str, Any]:
         seed(order["unit_seed"])
         rows, rates = rows_of(order, self._tell), inherit.rates(trial)
-        counters = state_checks.counters(trial) if hasattr(trial, "validate") else {}
-        tensors = state_checks.network_state(trial) if baseline.of(trial) and rows.epoch else {}
+        before = comparison.values(trial) if rows.epoch and not order.get("predict") else None
         labels = _count_labels(rows, order)
         metrics, scores = (
             (_over_shards(trial, rows), None) if isinstance(rows, Shards) else _answers(trial, rows, order)
@@ -105,15 +121,8 @@ class Units:
                 file.write(scores.tobytes())
         warning = "what validate changes is discarded: step the scheduler in end_epoch(self, epoch, metrics)"
         warnings = [warning] if inherit.rates(trial) != rates else []
-        after = state_checks.counters(trial)
-        if names := [name for name, it in counters.items() if after.get(name) != it and not warnings]:
-            warnings.append(f"validate changes {state_checks.listed(names)}, which is discarded: use end_epoch")
-        after = state_checks.network_state(trial) if tensors else {}
-        if names := [name for name, it in tensors.items() if after.get(name) != it]:
-            warnings.append(
-                f"validation changes {state_checks.listed(names)}, which is discarded, unlike in a plain loop: "
-                "if training depends on it, reset or recompute it at the end of each epoch"
-            )
+        if before is not None and not warnings:
+            warnings = state_checks.discarded(before, trial)
         warnings += self._skew.warnings(order["trial"], labels, metrics) if labels else []
         warnings += [] if order.get("predict") else _output_warnings(trial, rows, scores, order["data"])
         return {"metrics": metrics, "warnings": warnings}
@@ -125,21 +134,13 @@ class Units:
         compares, rows.epoch, rows.epochs = "epochs" in order["data"], 1, order.get("epochs") or 0
 
         instances = self._instances
-        # The model as it is built, trained and restored, if the class has its own checkpoint.
-        stages: list[comparison.Values] = []
-
-        def note(trial: Any) -> None:
-            if order.get("complete_state") and state_checks.has_own_checkpoint(trial) and len(stages) < 3:
-                stages.append(comparison.values(trial))
 
         def outcome(is_restored: bool) -> tuple[Any, bytes, list[str]]:
             trial = instances.restore({**order, "donor": None, "state": saved if is_restored else None})
-            note(trial)
             if not is_restored:
                 seed(1)
                 trial.train(rows)
                 instances.save(trial, saved)
-                note(trial)
             seed(2)
             trial.train(rows)
             if compares:
@@ -153,9 +154,8 @@ class Units:
         try:
             for attempt in range(_CHECK_ROUNDS):
                 (whole, whole_bytes, names), (restored, restored_bytes, _) = outcome(False), outcome(True)
-                is_lossy = bool(stages) and state_checks.warn_of_lost(*stages)
                 if whole == restored and attempt == 0:
-                    return compares and not is_lossy and whole_bytes == restored_bytes
+                    return compares and whole_bytes == restored_bytes
                 if whole == restored or outcome(True)[0] != restored:
                     determinism.warn(
                         "training is nondeterministic: the results of this study cannot be reproduced"
