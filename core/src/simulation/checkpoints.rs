@@ -1,7 +1,7 @@
 //! Simulated training as a hash chain, and checks that a journal's checkpoints form such a chain.
 
 use super::study::StudyPlan;
-use crate::hop::rotation_order;
+use crate::hop::{Shuffle, rotation_order};
 use crate::ids::{Digest, Epoch, PartitionId, TrialId};
 use crate::record::{JournalEntry, Record, Steering, TrialEnd};
 use crate::seed::Seed;
@@ -165,7 +165,13 @@ fn fault_free_checkpoint(
     let per_epoch = plan.partitions_per_epoch.unwrap_or(plan.partitions) as usize;
     let epochs = (1..=through.0).flat_map(|epoch| std::iter::repeat_n(Epoch(epoch), per_epoch));
     let cycle = std::iter::repeat_with(|| rotation_order(id, plan.partitions)).flatten();
-    let visits = epochs.zip(cycle).filter(|(epoch, _)| *epoch > trial.start_epoch());
+    let order: Vec<PartitionId> = match Shuffle::of(&study.creation) {
+        Some(shuffle) => {
+            (1..=through.0).flat_map(|epoch| shuffle.order(id, Epoch(epoch))).collect()
+        }
+        None => cycle.take(per_epoch * through.0 as usize).collect(),
+    };
+    let visits = epochs.zip(order).filter(|(epoch, _)| *epoch > trial.start_epoch());
     visits.fold(first, |state, (epoch, partition)| {
         Some(trained(origin(plan, state), id, epoch, partition))
     })

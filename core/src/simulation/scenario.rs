@@ -74,6 +74,9 @@ impl Scenario {
         for study in scenario.studies.iter_mut() {
             study.draw_parallel(&mut random);
         }
+        for study in scenario.studies.iter_mut() {
+            study.shuffles = random.bernoulli(0.7);
+        }
         scenario
     }
 

@@ -1,5 +1,6 @@
 //! A simulated study: its size, its failure rates and its submission time.
 
+use crate::compat::Rules;
 use crate::cluster::{DEFAULT_PRIORITY, PRIORITIES};
 use crate::ids::{Digest, TrialId};
 use crate::program::{ProgramSpec, RESUMES, Resume};
@@ -56,6 +57,8 @@ pub struct StudyPlan {
     pub snapshots: u32,
     /// If it has the search rules for many slots: the results that its decisions depend on.
     pub parallel: Option<Inputs>,
+    /// Whether each pass over its partitions has a new order, where a new study's would.
+    pub shuffles: bool,
 }
 
 impl StudyPlan {
@@ -100,6 +103,7 @@ impl StudyPlan {
             steerings: 0,
             snapshots: 0,
             parallel: None,
+            shuffles: false,
         }
     }
 
@@ -211,6 +215,9 @@ impl StudyPlan {
             (spec.search.inputs, spec.search.is_parallel) = (inputs, Some(true));
             // It is never reached, but lets spare slots train ahead.
             spec.budget.wall_clock_seconds = Some(1 << 30);
+        }
+        if self.shuffles {
+            Rules::for_partitions(&spec, self.partitions).store(&mut spec);
         }
         spec.keep = self.program.map(|_| 2);
         let fingerprint = Digest::of(name.as_bytes());

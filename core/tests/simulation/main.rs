@@ -34,6 +34,7 @@ fn fault_free(trials: u32, epochs: u32) -> Scenario {
     (scenario.faults, scenario.duplicates, scenario.losses) = (0, 0.0, 0.0);
     scenario.studies = vec![StudyPlan {
         parallel: None,
+        shuffles: false,
         repeats: None,
         partitions_per_epoch: None,
         steerings: 0,
