@@ -128,7 +128,9 @@ const [bestWeights, lastWeights] = ["best", "last"].map(which => button(`Downloa
   const answer = await fetch(`/api/v1${here}/trials/${detailsOf}/weights?last=${which === "last"}`);
   if (!answer.ok) throw new Error((await answer.json()).detail);
   const [, file] = answer.headers.get("Content-Disposition").match(/"(.*)"/);
-  download(file.replace(".", `-${which}.`), await answer.blob());
+  const content = await answer.blob();
+  const isPartial = (await content.slice(8, 64).text()).includes('"wallaby omits"');
+  download(file.replace(".", `-${which}${isPartial ? "-without-frozen-weights" : ""}.`), content);
 }));
 
 // The controls that stop, extend and exclude a trial.
