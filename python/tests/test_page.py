@@ -293,6 +293,24 @@ class Page(unittest.TestCase):
             page.click("#failures button")
             self.assertEqual(page.locator("#ranking tbody tr").count(), len(failed))
 
+    def test_diverged_and_failed_trials_are_at_the_worst_edge_and_leave_the_axis_to_the_others(self):
+        (self.folder / "train.py").write_text(
+            "def objective(trial):\n"
+            "    assert trial.number != 5\n"
+            "    return 3e4 if trial.number in (3, 9) else trial.suggest_float('x', 1, 2)\n"
+        )
+        (self.folder / "two.toml").write_text(DYNAMIC)
+        self.wallaby("run", "two.toml")
+        self.serve()
+        page = self.open()
+        for _ in self.dashboard_and_report(page):
+            plot = self.plot(page, "Optimisation history")
+            edge, (dots, _, failed) = plot["yAxis"][0]["max"], (it["data"] for it in plot["series"])
+            self.assertLess(edge, 2.2)
+            self.assertEqual([it["value"][1:] for it in dots if it["trial"] in (3, 9)], [[3e4, edge]] * 2)
+            self.assertEqual(len({it["itemStyle"]["color"] for it in dots if it["trial"] in (3, 9)}), 1)
+            self.assertEqual([it["value"] for it in failed], [[5, 1]])
+
     def test_a_define_by_run_study_shows_true_plots_attributes_files_and_retry(self):
         (self.folder / "train.py").write_text(BRANCHES)
         (self.folder / "two.toml").write_text(DYNAMIC)
@@ -325,8 +343,11 @@ class Page(unittest.TestCase):
             page.click("[aria-label='Download notes & more.html']")
         self.assertEqual(pathlib.Path(download.value.path()).read_text(), "<b>bold</b>")
         self.shoot(page, "files")
-        page.click("text=Exclude from ranking")
+        steering = page.locator("#compared .steer:has-text('ranking') button")
+        self.assertEqual(steering.all_inner_texts(), ["Exclude from ranking"])
+        steering.click()
         page.wait_for_selector("#ranking >> text=completed, excluded")
+        self.assertEqual(steering.all_inner_texts(), ["Include in ranking"])
         (self.folder / "fixed").touch()
         page.click("text=Retry failed trials")
         page.wait_for_selector("#failures:not(.has-failures)")
@@ -377,7 +398,7 @@ class Page(unittest.TestCase):
             for title in ("Optimisation history", "Slice plots: rate", "Parallel coordinates"):
                 values = [point["value"][-1] for point in self.plot(page, title)["series"][0]["data"]]
                 self.assertEqual(sorted((it for it in values if it != "-"), reverse=True), speeds, title)
-            self.assertEqual([x for x, _ in self.plot(page, "Empirical")["series"][0]["data"]], speeds)
+            self.assertEqual([x for x, *_ in self.plot(page, "Empirical")["series"][0]["data"]], speeds)
             self.assertEqual(self.plot(page, "Optimisation history")["yAxis"][0]["name"], "speed")
             # A trial has one epoch.
             self.assertEqual(page.locator("[aria-label^='Learning curves']").count(), 0)

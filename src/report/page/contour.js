@@ -48,7 +48,7 @@ function smoothed(cells, parameter, step, starts) {
   return result;
 }
 
-// For each cell how many trials are near, and the sum of their ranks as shares of the last one.
+// For each cell how many trials are near, and the sum of their quantiles.
 function nearby(x, y, known) {
   const [columns, rows] = [cellsOf(x), cellsOf(y)];
   let counts = new Float64Array(columns * rows);
@@ -57,7 +57,7 @@ function nearby(x, y, known) {
   for (const trial of known) {
     const at = cell(shareOf(y, trial), rows) * columns + cell(shareOf(x, trial), columns);
     counts[at] += 1;
-    sums[at] += ranks[trial] / Math.max(1, ranked.length - 1);
+    sums[at] += quantileOf(trial);
   }
   const along = Array.from({ length: rows }, (_, row) => row * columns);
   const down = Array.from({ length: columns }, (_, column) => column);

@@ -23,6 +23,13 @@ let units, start, term, attempt;
 readUnits(content.units);
 const ranked = objective.ranking.filter(trial => objective.values[trial] !== null);
 
+// Each value's quantile, from 0 for the best to 1. The ranking differs: it puts all completed trials first.
+const quantiles = new Map();
+ranked.map(trial => objective.values[trial]).sort((a, b) => (objective.maximize ? b - a : a - b)).forEach((value, at, all) => {
+  if (!quantiles.has(value)) quantiles.set(value, at && value === all.at(-1) ? 1 : at / Math.max(1, all.length - 1));
+});
+const quantileOf = trial => quantiles.get(objective.values[trial]) ?? 1;
+
 // The trials whose values can be compared with the winner's: the final ones, if there are any.
 const provisional = new Set(trials.provisional);
 const comparable = ranked.every(trial => provisional.has(trial)) ? ranked : ranked.filter(trial => !provisional.has(trial));
@@ -115,3 +122,29 @@ function wantsLog(values) {
   const middle = sorted[sorted.length >> 1];
   return sorted[sorted.length - 1] > 30 * middle || middle > 30 * sorted[0];
 }
+
+// The axis for a metric's values. Up to a fifth of them, if they are far worse than the others, are drawn at its worst end.
+// `chosenScale` is "linear" or "log" to show all values where they are.
+function scaleFor(values, maximize, chosenScale = "") {
+  const sign = maximize ? -1 : 1;
+  const known = values.filter(value => value !== null).sort((a, b) => sign * (a - b));
+  const [best, usual] = [known[0], known[Math.floor(0.8 * (known.length - 1))]];
+  const isLog = wantsLog(known.filter(value => sign * value <= sign * usual)) && known.at(-1) > 0;
+  const scaled = isLog ? Math.log : value => value;
+  const isFar = value => sign * (scaled(value) - scaled(usual)) > (isLog ? 1.5 : 10) * Math.abs(scaled(usual) - scaled(best));
+  const kept = chosenScale || known.length < 8 || best === usual ? known : known.filter(value => !isFar(value));
+  const log = chosenScale ? chosenScale === "log" : wantsLog(kept);
+  const [type, worst] = [log ? "log" : "value", kept.at(-1)];
+  if (kept.length === known.length) return { log, axis: { type }, place: value => value, label: number };
+  const further = log ? worst * (worst / best) ** 0.12 : worst + 0.12 * (worst - best);
+  const edge = sign * Math.min(sign * further, sign * known[kept.length]);
+  const label = value => (isNear(value, edge) ? `${maximize ? "≤" : "≥"} ${withDigits(edge, 3)}` : number(value));
+  const place = value => (value !== null && sign * value > sign * edge ? edge : value);
+  return { log, axis: { type, [maximize ? "min" : "max"]: edge }, place, label, end: maximize ? "showMinLabel" : "showMaxLabel" };
+}
+
+function isNear(a, b) {
+  return Math.abs(a - b) <= 1e-6 * Math.max(Math.abs(a), Math.abs(b));
+}
+
+const objectiveScale = scaleFor(ranked.map(trial => objective.values[trial]), objective.maximize);

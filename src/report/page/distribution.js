@@ -3,14 +3,14 @@
 function distribution() {
   const sign = objective.maximize ? -1 : 1;
   const values = comparable.map(trial => objective.values[trial]).sort((a, b) => sign * (a - b));
-  const log = wantsLog(values);
-  const steps = values.map((value, rank) => [value, (rank + 1) / values.length]);
+  const scale = scaleFor(values, objective.maximize);
+  const steps = values.map((value, rank) => [scale.place(value), (rank + 1) / values.length, value]);
   const words = ([{ value }]) =>
-    `${Math.round(100 * value[1])}% of trials reach ${number(value[0])} or better`;
+    `${Math.round(100 * value[1])}% of trials reach ${number(value[2])} or better`;
   return {
-    grid: { left: 62, right: 20, top: 12, bottom: 46 },
+    grid: { left: 62, right: 30, top: 12, bottom: 46 },
     tooltip: { ...basis({}).tooltip, trigger: "axis", formatter: words },
-    xAxis: numberAxis(objective.metric, { type: log ? "log" : "value", inverse: objective.maximize, nameGap: 28 }),
+    xAxis: metricAxis(objective.metric, scale, { inverse: objective.maximize, nameGap: 28 }),
     yAxis: numberAxis("fraction of trials", { min: 0, max: 1, nameGap: 40 }),
     series: [{
       type: "line", step: "end", symbol: "none", data: steps, lineStyle: { color: palette.middle, width: 2 },

@@ -16,11 +16,10 @@ function goalsInWords(trial) {
 
 function front() {
   const [x, y] = [goals[goalAcross], goals[goalUpwards]];
-  const place = trial => [valueAtBest(trial, x.metric), valueAtBest(trial, y.metric)];
+  const scales = [x, y].map(goal => scaleFor(drawingOrder().map(trial => valueAtBest(trial, goal.metric)), goal.maximize));
+  const place = trial => [x, y].map((goal, at) => scales[at].place(valueAtBest(trial, goal.metric)));
   const known = drawingOrder().filter(trial => !place(trial).includes(null));
   const named = ({ metric, maximize }) => `${metric} (${maximize ? "higher" : "lower"} is better)`;
-  const axisOf = ({ metric, maximize }, nameGap) =>
-    numberAxis(named({ metric, maximize }), { type: wantsLog(known.map(trial => valueAtBest(trial, metric))) ? "log" : "value", nameGap });
   const dot = trial => {
     const color = marked.has(trial) ? markColour(trial) : inFront.has(trial) ? palette.best : palette.worst;
     return { trial, value: place(trial), itemStyle: { color, opacity: marked.size === 0 || marked.has(trial) ? 1 : 0.4 } };
@@ -31,8 +30,8 @@ function front() {
   const line = best.map(place).sort((a, b) => a[0] - b[0] || a[1] - b[1]);
   return {
     grid: { left: 70, right: 24, top: 16, bottom: 46 },
-    xAxis: axisOf(x, 28),
-    yAxis: axisOf(y, 52),
+    xAxis: metricAxis(named(x), scales[0], { nameGap: 28 }),
+    yAxis: metricAxis(named(y), scales[1], { nameGap: 52 }),
     series: [
       { type: "scatter", progressive: 0, symbolSize: size, tooltip, data: known.filter(trial => !inFront.has(trial)).map(dot) },
       // With more objectives the front is no line.

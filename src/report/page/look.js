@@ -19,9 +19,9 @@ function colourOf(trial) {
   return `hsl(${(trial * 137.508 % 360).toFixed(0)} 58% ${palette.light})`;
 }
 
-// From the best trial's colour to the worst's, by rank: a single outlier spoils no scale.
+// From the best trial's colour to the worst's, by quantile: a single outlier spoils no scale.
 function shadeOf(trial) {
-  return shadeAt(ranked.length > 1 ? ranks[trial] / (ranked.length - 1) : 0);
+  return shadeAt(quantileOf(trial));
 }
 
 // The same for a share from 0, the best, to 1.
@@ -64,6 +64,12 @@ function numberAxis(name, { odd, ...more }) {
   const label = { formatter: number, ...odd && { showMaxLabel: false } };
   const axisOf = { type: "value", name, nameLocation: "middle", scale: true, ...more };
   return axis({ label, axis: axisOf });
+}
+
+function metricAxis(name, scale, more) {
+  const made = numberAxis(name, { ...scale.axis, ...more });
+  Object.assign(made.axisLabel, { formatter: scale.label }, scale.end && { [scale.end]: true, hideOverlap: false });
+  return made;
 }
 
 function basis(more) {

@@ -41,7 +41,6 @@ function parallelAxis(parameter, dim) {
 // A trial without a conditional parameter crosses its axis at this label, below the range.
 const NOT_SET = "not set";
 const isOptional = parameter => parameter.at?.includes(null);
-const isNear = (a, b) => Math.abs(a - b) <= 1e-6 * Math.max(Math.abs(a), Math.abs(b));
 
 function placeOfNotSet({ low, high, log }) {
   return log ? low * (low / high) ** 0.2 : low - 0.2 * (high - low);
@@ -49,8 +48,9 @@ function placeOfNotSet({ low, high, log }) {
 
 // The objective as the last axis, with the range that its values ask for.
 function objectiveAxis(dim) {
-  const log = wantsLog(ranked.map(trial => objective.values[trial]));
-  return { ...parallelAxis({ name: objective.metric, range: "numbers", log }, dim), scale: true };
+  const made = parallelAxis({ name: objective.metric, range: "numbers" }, dim);
+  made.axisLabel.formatter = value => `{shown|${objectiveScale.label(value)}}`;
+  return { ...made, ...objectiveScale.axis, scale: true };
 }
 
 function parallel() {
@@ -62,7 +62,7 @@ function parallel() {
   };
   const line = trial => {
     const result = objective.values[trial];
-    const value = [...parameters.map(parameter => place(parameter, trial)), result].map(at => at ?? "-");
+    const value = [...parameters.map(parameter => place(parameter, trial)), objectiveScale.place(result)].map(at => at ?? "-");
     const failed = { color: palette.alarm, width: 1, opacity: 0.7, type: "dashed" };
     return { trial, value, lineStyle: result === null && !marked.has(trial) ? failed : lineOf(trial) };
   };
@@ -118,17 +118,16 @@ function parameterAxis(parameter) {
 }
 
 function against(parameter) {
-  const log = wantsLog(ranked.map(trial => objective.values[trial]));
   const dot = trial => {
     const at = parameter.at[trial] + (parameter.range === "choice" ? jitter(trial) : 0);
     const { color, opacity } = lineOf(trial);
-    return { trial, value: [at, objective.values[trial]], symbol: symbolOf(trial), itemStyle: { color, opacity } };
+    return { trial, value: [at, objectiveScale.place(objective.values[trial])], symbol: symbolOf(trial), itemStyle: { color, opacity } };
   };
   const known = drawingOrder().filter(trial => objective.values[trial] !== null && parameter.at[trial] !== null);
   return {
     grid: { left: 62, right: 20, top: 12, bottom: 46 },
     xAxis: parameterAxis(parameter),
-    yAxis: numberAxis(objective.metric, { type: log ? "log" : "value", nameGap: 46 }),
+    yAxis: metricAxis(objective.metric, objectiveScale, { nameGap: 48 }),
     series: [{
       type: "scatter", progressive: 0, symbolSize: trialCount > 200 ? 4 : 8, data: known.map(dot),
       tooltip: { formatter: at => trialInWords(at.data.trial) },

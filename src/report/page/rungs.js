@@ -43,14 +43,15 @@ function rungValues() {
   })).filter(dot => dot.value[1] !== null);
   const words = ({ data: { trial, epoch, value } }) =>
     `${escaped(axisName)} ${axisMark(epoch)}: ${number(value[1])}${isStoppedAt(trial, epoch) ? ", pruned here" : ""}<br>${trialInWords(trial)}`;
-  const log = wantsLog(data.map(dot => dot.value[1]));
+  const scale = scaleFor(data.map(dot => dot.value[1]), objective.maximize);
+  for (const { value } of data) value.push(scale.place(value[1]));
   const rung = { range: "choice", name: axisName, values: rungs.map(({ epoch }) => String(axisMark(epoch))) };
   return {
     grid: { left: 62, right: 20, top: 30, bottom: 46 },
     xAxis: parameterAxis(rung),
-    yAxis: numberAxis(objective.metric, { type: log ? "log" : "value", nameGap: 46 }),
+    yAxis: metricAxis(objective.metric, scale, { nameGap: 46 }),
     series: [{
-      type: "scatter", progressive: 0, symbolSize: trialCount > 200 ? 4 : 8, data, tooltip: { formatter: words },
+      type: "scatter", progressive: 0, symbolSize: trialCount > 200 ? 4 : 8, data, encode: { x: 0, y: 2 }, tooltip: { formatter: words },
     }],
   };
 }

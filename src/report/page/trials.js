@@ -44,10 +44,13 @@ function curves() {
   const isShown = trial => chosen.get("only") !== "best" || ranks[trial] < trialCount / 4 || marked.has(trial);
   const order = drawingOrder().filter(isShown).filter(trial => (known[trial] || []).some(value => value !== null));
   const place = (trial, at) => (content.axis && trials.curves[axisName]?.[trial]?.[at]) ?? axisMark(born(trial) + at + 1);
-  const points = trial => known[trial].map((value, at) => [place(trial, at), value]).filter(point => point[1] !== null);
+  const points = trial => known[trial].map((value, at) => [place(trial, at), scale.place(value)]).filter(point => point[1] !== null);
   const epochs = order.reduce((most, trial) => Math.max(most, born(trial) + known[trial].length), 1);
-  const [scale, values] = [chosen.get("curves"), order.flatMap(trial => known[trial])];
-  const log = scale ? scale === "log" && values.every(value => value === null || value > 0) : wantsLog(values);
+  const values = order.flatMap(trial => known[trial]);
+  const wanted = chosen.get("curves") === "log" && values.some(value => value !== null && value <= 0) ? "linear" : chosen.get("curves");
+  // The start of a curve is no outlier, so each trial counts with its two extremes.
+  const ends = order.map(trial => known[trial].filter(value => value !== null)).flatMap(all => [Math.min(...all), Math.max(...all)]);
+  const scale = scaleFor(ends, goals.find(goal => goal.metric === metric)?.maximize, wanted);
   const hover = { formatter: at => curveInWords(at.data.trial, known[at.data.trial]) };
   const item = trial => ({ trial, coords: points(trial), lineStyle: lineOf(trial) });
   const extremes = trial => {
@@ -64,7 +67,7 @@ function curves() {
     xAxis: numberAxis(axisName, content.axis ? { min: 0, nameGap: 28 } : {
       min: epochs === 1 ? 0 : 1, max: epochs === 1 ? 2 : epochs, minInterval: 1, nameGap: 28,
     }),
-    yAxis: numberAxis(metric, { type: log ? "log" : "value", nameGap: 52 }),
+    yAxis: metricAxis(metric, scale, { nameGap: 52 }),
     series: [
       {
         type: "lines", progressive: 0, coordinateSystem: "cartesian2d", polyline: true, tooltip: hover,
@@ -136,12 +139,12 @@ function bestOverTime() {
   return results().sort((a, b) => a.at - b.at).map(({ at, value }) => [at, best = better(best ?? value, value)]);
 }
 
-// Failed trials as crosses along the lower edge, on a hidden axis: most have no value.
+// Failed trials as crosses along the worst edge, on a hidden axis: most have no value.
 function failedSeries() {
   const failed = isOverTrials ? Object.keys(trials.failures).map(Number) : [];
   return {
     type: "scatter", progressive: 0, yAxisIndex: 1, symbol: CROSS, symbolSize: trialCount > 200 ? 6 : 9, itemStyle: { color: palette.alarm },
-    data: failed.map(trial => ({ trial, value: [trial, 0] })),
+    data: failed.map(trial => ({ trial, value: [trial, objective.maximize ? 0 : 1] })),
     tooltip: { formatter: ({ data: { trial } }) => `${trialInWords(trial)}<br>${escaped(trials.failures[trial])}` },
   };
 }
@@ -154,11 +157,11 @@ function optimisationHistory() {
     ? shown.filter(drawn).map(trial => ({ trial, epoch: trials.best_epoch[trial], at: trial, value: objective.values[trial] }))
     : results().filter(({ trial }) => isShown(trial) && drawn(trial)).map(result => ({ ...result, at: result.at / clock.millis }))
       .filter((_, at, { length }) => at % Math.ceil(length / DOTS_MAX) === 0);
-  const isLog = chosenScale ? chosenScale === "log" : wantsLog(all.map(result => result.value));
+  const scale = scaleFor(all.map(result => result.value), objective.maximize, chosenScale);
   const words = at => `${trialInWords(at.data.trial)}<br>epoch ${at.data.epoch}: ${number(at.data.value[1])}`;
   const dot = ({ trial, epoch, at, value }) => {
     const { color, opacity } = lineOf(trial);
-    return { trial, epoch, value: [at, value], symbol: symbolOf(trial), itemStyle: { color, opacity } };
+    return { trial, epoch, value: [at, value, scale.place(value)], symbol: symbolOf(trial), itemStyle: { color, opacity } };
   };
   const overTime = bestOverTime().map(([at, best]) => [at / clock.millis, best]);
   if (overTime.length) overTime.push([lastMoment / clock.millis, overTime.at(-1)[1]]);
@@ -168,14 +171,15 @@ function optimisationHistory() {
   return {
     grid: { left: 70, right: 24, top: 16, bottom: 46 },
     xAxis: numberAxis(across.name, { ...across, scale: false, nameGap: 28 }),
-    yAxis: [numberAxis(objective.metric, { type: isLog ? "log" : "value", nameGap: 52 }), { show: false, min: 0, max: 1 }],
+    yAxis: [metricAxis(objective.metric, scale, { nameGap: 52 }), { show: false, min: 0, max: 1 }],
     series: [
       {
-        type: "scatter", progressive: 0, symbolSize: all.length > 500 ? 4 : 8, tooltip: { formatter: words },
-        data: (isLog ? all.filter(({ value }) => value > 0) : all).map(dot), ...(!isOverTrials && { markLine: interruptions() }),
+        type: "scatter", progressive: 0, symbolSize: all.length > 500 ? 4 : 8, tooltip: { formatter: words }, encode: { x: 0, y: 2 },
+        data: (scale.log ? all.filter(({ value }) => value > 0) : all).map(dot), ...(!isOverTrials && { markLine: interruptions() }),
       },
       {
-        type: "line", step: "end", symbol: "none", silent: true, data: isOverTrials ? bestOverTrials(shown) : overTime,
+        type: "line", step: "end", symbol: "none", silent: true,
+        data: (isOverTrials ? bestOverTrials(shown) : overTime).map(([at, best]) => [at, scale.place(best)]),
         lineStyle: { color: palette.ink, width: 1.5 },
       },
       failedSeries(),

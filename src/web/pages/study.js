@@ -133,6 +133,9 @@ const [bestWeights, lastWeights] = ["best", "last"].map(which => button(`Downloa
   download(file.replace(".", `-${which}${isPartial ? "-without-frozen-weights" : ""}.`), content);
 }));
 
+// Shows the controls that apply to the marked trial in its present state.
+let updateSteering = () => {};
+
 // The controls that stop, extend and exclude a trial.
 function steeringOf(trial) {
   const outcome = make("p", { role: "status" });
@@ -141,16 +144,26 @@ function steeringOf(trial) {
     outcome.textContent = [said, remarks].filter(Boolean).join("; ");
   };
   const epochs = make("input", { placeholder: "+5", ariaLabel: "additional epochs of this trial" });
-  const training = [
-    button("Stop trial", () => send("/cancel", {})),
-    epochs, "epochs",
-    button("Train longer", () => send("/extend", { epochs: more(epochs.value.trim()) || null })),
-    figuresShown.trials.ends[trial] === "failed" ? button("Retry trial", () => ask(here + "/retry", { trials: [trial] })) : null,
-  ];
-  const controls = make("p", { className: "steer" },
-    ...(isAskAndTell() ? [] : training),
-    button("Exclude from ranking", () => send("/label", { excluded: true })),
-    button("Include in ranking", () => send("/label", { excluded: false })));
+  const stop = button("Stop trial", () => send("/cancel", {}));
+  const longer = [epochs, "epochs", button("Train longer", () => send("/extend", { epochs: more(epochs.value.trim()) || null }))];
+  const retry = button("Retry trial", () => ask(here + "/retry", { trials: [trial] }));
+  const exclude = button("Exclude from ranking", () => send("/label", { excluded: true }));
+  const include = button("Include in ranking", () => send("/label", { excluded: false }));
+  const controls = make("p", { className: "steer" });
+  let shownFor = null;
+  updateSteering = () => {
+    const state = figuresShown.trials.excluded.includes(trial) ? "excluded" : figuresShown.trials.ends[trial];
+    if (state === shownFor) return;
+    shownFor = state;
+    const { model, search } = about.document;
+    const isPopulation = ["pbt", "pb2"].includes(search?.policy?.name ?? search?.policy);
+    const hasExited = state === "completed" && ("command" in model || "function" in model) && !model.resumes && !about.document.data;
+    const extension = isPopulation || hasExited ? [] : longer;
+    const training = { unfinished: [stop, ...extension], failed: [retry], excluded: [] }[state] ?? extension;
+    const isRanked = state !== "unfinished" && figuresShown.trials.objective[trial] !== null;
+    controls.replaceChildren(...(isAskAndTell() ? [] : training), ...(state === "excluded" ? [include] : isRanked ? [exclude] : []));
+  };
+  updateSteering();
   return [controls, outcome];
 }
 
@@ -262,6 +275,7 @@ function showNewest() {
   const focusAgain = noteFocus();
   figuresShown = newest;
   show(newest);
+  updateSteering();
   scrolling().forEach((element, at) => element.scrollTo(places[at]));
   focusAgain();
 }
