@@ -8,7 +8,12 @@ use crate::space::{Domain, Space};
 use crate::study::Study;
 use crate::trial::Trial;
 use crate::value::Config;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Numbers of consecutive trials with one domain, for [`edited`].
+const NEW_RUN: usize = 3;
+const STEADY_RUN: usize = 5;
+const CERTAIN_RUN: usize = 30;
 
 /// The space and history inferred from the trials so far.
 pub(super) struct Inferred {
@@ -25,6 +30,8 @@ pub(super) fn infer(study: &Study, results: &[(Epoch, TrialOutcome)]) -> Inferre
     let mut configs = Vec::new();
     let mut measured = Vec::new();
     let mut ranges_differ = false;
+    let edited = if study.caller.is_some() { edited_ranges(study) } else { BTreeMap::new() };
+    let mut outside = BTreeSet::new();
     for (index, trial) in study.trials.iter().enumerate() {
         let definition = trial.definition.as_deref();
         let suggested = definition
@@ -32,10 +39,17 @@ pub(super) fn infer(study: &Study, results: &[(Epoch, TrialOutcome)]) -> Inferre
             .map(|(definition, (through, _))| definition.asked(*through));
         let mut config = Config::new();
         for (name, suggestion) in suggested.into_iter().flatten() {
-            ranges_differ |=
-                space.domains.get(name).is_some_and(|domain| *domain != suggestion.domain);
-            space.include(name, suggestion);
-            config.insert(name.clone(), suggestion.value.clone());
+            let (mut domain, mut value) = (&suggestion.domain, suggestion.value.clone());
+            if let Some(current) = edited.get(name).filter(|current| **current != domain) {
+                domain = *current;
+                match domain.nearest(&value) {
+                    Some(nearest) => value = nearest,
+                    None => _ = outside.insert(index),
+                }
+            }
+            ranges_differ |= space.domains.get(name).is_some_and(|known| known != domain);
+            space.widen(name, domain);
+            config.insert(name.clone(), value);
         }
         if matches!(results.get(index), Some((_, TrialOutcome::Measured(_)))) {
             measured.push(index);
@@ -44,6 +58,7 @@ pub(super) fn infer(study: &Study, results: &[(Epoch, TrialOutcome)]) -> Inferre
         }
         configs.push(config);
     }
+    measured.retain(|index| !outside.contains(index));
     space.domains.retain(|name, _| spec.models.0.iter().all(|fixed| !fixed.contains_key(name)));
     space.infer_conditions(&measured.iter().map(|index| &configs[*index]).collect::<Vec<_>>());
     let mut history = History::of(&spec.search);
@@ -53,10 +68,36 @@ pub(super) fn infer(study: &Study, results: &[(Epoch, TrialOutcome)]) -> Inferre
         }
     }
     let mut outcomes = impute_pruned(study, results).into_iter();
-    for config in &configs {
-        history.push(&space, config, outcomes.next().unwrap_or(TrialOutcome::Pending));
+    for (index, config) in configs.iter().enumerate() {
+        let outcome = outcomes.next().unwrap_or(TrialOutcome::Pending);
+        if !outside.contains(&index) {
+            history.push(&space, config, outcome);
+        }
     }
     Inferred { is_static: !ranges_differ && space.conditions.is_empty(), space, history }
+}
+
+/// The present domain of each name whose domain the caller has edited.
+fn edited_ranges(study: &Study) -> BTreeMap<&String, &Domain> {
+    let mut runs: BTreeMap<&String, Vec<(&Domain, usize)>> = BTreeMap::new();
+    let definitions = study.trials.iter().filter_map(|trial| trial.definition.as_deref());
+    for (name, suggestion) in definitions.flat_map(|it| it.asked(Epoch(u32::MAX))) {
+        let runs = runs.entry(name).or_default();
+        match runs.last_mut() {
+            Some((domain, length)) if **domain == suggestion.domain => *length += 1,
+            _ => runs.push((&suggestion.domain, 1)),
+        }
+    }
+    runs.into_iter().filter_map(|(name, runs)| Some((name, edited(&runs)?))).collect()
+}
+
+/// `runs` has each domain with the number of consecutive trials that asked for it. A domain that
+/// depends on other hyperparameters changes every few trials and comes back; an edited one stays.
+fn edited<'a>(runs: &[(&'a Domain, usize)]) -> Option<&'a Domain> {
+    let (&(current, length), earlier) = runs.split_last().filter(|_| runs.len() > 1)?;
+    let was_steady = 2 * earlier.iter().filter(|run| run.1 >= STEADY_RUN).count() > earlier.len();
+    let is_new = earlier.iter().all(|run| run.0 != current);
+    (was_steady || length >= if is_new { NEW_RUN } else { CERTAIN_RUN }).then_some(current)
 }
 
 /// The values of a prior result that are in `space`, whose types a table does not state. `None` if it
@@ -116,4 +157,25 @@ fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<f64> = values.filter(|value| value.is_finite()).collect();
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edited_domain_is_told_from_one_that_depends_on_a_branch() {
+        let [a, b] = [1, 2].map(|it: i64| Domain::Choice(vec![it.into()]));
+        for (runs, expected) in [
+            (vec![(&a, 40)], None),
+            (vec![(&a, 30), (&b, 1)], Some(&b)),
+            (vec![(&a, 2), (&b, 3)], Some(&b)),
+            (vec![(&a, 20), (&b, 20), (&a, 1)], Some(&a)),
+            (vec![(&a, 9), (&b, 1), (&a, 12)], None),
+            (vec![(&a, 2), (&b, 1), (&a, 3), (&b, 8)], None),
+            (vec![(&a, 2), (&b, 1), (&a, 3), (&b, 30)], Some(&b)),
+        ] {
+            assert_eq!(edited(&runs), expected, "{runs:?}");
+        }
+    }
 }
