@@ -29,6 +29,7 @@ mod loaded;
 mod losses;
 mod nodes;
 mod outbox;
+mod peers;
 mod records;
 mod repeats;
 mod residents;

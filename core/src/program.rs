@@ -177,6 +177,37 @@ pub struct History {
     /// This epoch has been started over once, because a report seemed to be missing.
     #[n(6)]
     pub is_redone: Option<bool>,
+    /// For a trial that runs its own pruner.
+    #[n(7)]
+    pub peers: Option<Box<Peers>>,
+}
+
+/// The other trials of a study, at one step.
+#[derive(Debug, Clone, PartialEq, serde::Serialize, Encode, Decode)]
+pub struct Peers {
+    /// The step of the asking trial's last report.
+    #[n(0)]
+    pub step: f64,
+    /// Newest first.
+    #[n(1)]
+    pub trials: Vec<Peer>,
+}
+
+/// What a pruner needs to know of another trial.
+#[derive(Debug, Clone, PartialEq, serde::Serialize, Encode, Decode)]
+pub struct Peer {
+    /// Its number.
+    #[n(0)]
+    pub trial: u32,
+    /// Whether it has returned a result.
+    #[n(1)]
+    pub is_completed: bool,
+    /// Steps and values: its report at that step, if it has one, and its last.
+    #[n(2)]
+    pub reports: Vec<(f64, f64)>,
+    /// What its own pruner has noted, as JSON.
+    #[n(3)]
+    pub state: Option<String>,
 }
 
 /// The part of a unit's output that only commands and functions have.

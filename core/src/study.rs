@@ -311,6 +311,7 @@ impl Study {
                 .newest()
                 .and_then(|newest| donor.unwrap_or(trial).file_orders.get(&newest.state).cloned()),
             is_leaving: None,
+            peers: None,
             is_extended: trial
                 .extended_from
                 .filter(|state| trial.last_state == Some(*state))

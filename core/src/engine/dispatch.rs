@@ -179,6 +179,11 @@ impl Engine {
         if self.must_leave(trial, planned.slot) {
             history.get_or_insert_default().is_leaving = Some(true);
         }
+        if planned.step != UnitStep::Validate
+            && let Some(peers) = super::peers::peers_of(&self.study, trial)
+        {
+            history.get_or_insert_default().peers = Some(Box::new(peers));
+        }
         let revision = Some(trial.revision).filter(|revision| *revision > 1);
         let closes_epoch = self.study.closes_epoch(trial);
         let epochs = Some(self.study.epochs_of(trial));

@@ -1,7 +1,7 @@
 //! A simulated study: its size, its failure rates and its submission time.
 
-use crate::compat::Rules;
 use crate::cluster::{DEFAULT_PRIORITY, PRIORITIES};
+use crate::compat::Rules;
 use crate::ids::{Digest, TrialId};
 use crate::program::{ProgramSpec, RESUMES, Resume};
 use crate::random::Random;

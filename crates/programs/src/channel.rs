@@ -27,6 +27,8 @@ pub(crate) enum ProgramMessage {
     /// The function has raised `TrialPruned`.
     Pruned {},
     Suggest(SuggestRequest),
+    /// Asks for the other trials at the step of the last report.
+    Peers {},
     Attributes(BTreeMap<String, Json>),
     Note(Note),
 }

@@ -224,7 +224,9 @@ impl Reports {
                 self.is_pruned = true;
                 return Ok("pruned by the function\n".to_owned());
             }
-            ProgramMessage::Suggest(_) | ProgramMessage::Attributes(_) => return Ok(String::new()),
+            ProgramMessage::Suggest(_)
+            | ProgramMessage::Peers {}
+            | ProgramMessage::Attributes(_) => return Ok(String::new()),
             ProgramMessage::Report(_) if self.has_printed_epochs => {
                 return Err(Error::Misread(
                     "a printed metric was counted as an epoch before the first `wallaby.report`; put \

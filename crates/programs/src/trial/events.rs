@@ -112,6 +112,13 @@ impl TrialProcess {
                 }
                 Ok(line)
             }
+            ProgramMessage::Peers {} => {
+                let peers = job.hosting.history.as_ref().and_then(|it| it.peers.as_ref());
+                if let Some(sender) = sender.take() {
+                    sender.respond(&serde_json::json!(peers));
+                }
+                Ok(String::new())
+            }
             ProgramMessage::Attributes(all) => {
                 for warning in self.annotator.store(all) {
                     self.reports.warn(warning);
