@@ -33,6 +33,8 @@ pub(super) struct Host {
     claims: BTreeSet<String>,
     /// The open trials that fail with their client.
     owners: BTreeMap<TrialId, u64>,
+    /// For those of an earlier server: the key of the call of `optimize` that runs each.
+    workers: BTreeMap<TrialId, String>,
 }
 
 fn invalid(why: Contradiction) -> Error {
@@ -65,8 +67,8 @@ impl Host {
                 return Err(Error::Usage("expected a folder or a study file".to_owned()));
             }
         };
-        let (events, claims, owners) = Default::default();
-        let mut host = Self { session, store, clock, events, claims, owners };
+        let (events, claims, owners, workers) = Default::default();
+        let mut host = Self { session, store, clock, events, claims, owners, workers };
         for entry in entries {
             host.follow(&entry.record, GONE);
         }
@@ -196,6 +198,8 @@ impl Host {
                 self.claims.extend(event["claim"].as_str().map(str::to_owned));
                 if let Some(trial) = event["trial"].as_u64().filter(|_| event["owned"] == true) {
                     self.owners.insert(TrialId(trial as u32), client);
+                    let worker = event["worker"].as_str().filter(|_| client == GONE);
+                    self.workers.extend(worker.map(|key| (TrialId(trial as u32), key.to_owned())));
                 }
                 self.events.push(text.clone());
             }
@@ -209,12 +213,19 @@ impl Host {
         }
     }
 
-    /// Fails the trials that a client was running when it went.
+    /// Fails the trials that a client was running when it went. The client of an earlier server may
+    /// still be training, and connects with its next request.
     pub(super) fn abandon_trials_of(&mut self, client: u64) -> Result<(), Error> {
         self.session.set_time(self.clock.now());
+        self.workers.retain(|trial, key| {
+            self.session.study().trial(*trial).is_some_and(|trial| trial.end.is_none())
+                && self.store.as_ref().is_some_and(|store| store.is_worker_alive(key))
+        });
         let owned: Vec<TrialId> = self
             .owners
-            .extract_if(.., |_, owner| *owner == client)
+            .extract_if(.., |trial, owner| {
+                [client, GONE].contains(owner) && !self.workers.contains_key(trial)
+            })
             .map(|(trial, _)| trial)
             .collect();
         for trial in owned {
@@ -230,6 +241,9 @@ impl Host {
     /// Applies what other commands have requested, and stores the new records. Of an ask-and-tell study,
     /// they can only change the ranking.
     pub(super) fn apply_inbox(&mut self) -> Result<(), Error> {
+        if !self.workers.is_empty() {
+            self.abandon_trials_of(GONE)?;
+        }
         let requests = self.store.as_ref().map(Store::requests).unwrap_or_default();
         for request in &requests {
             if let Event::SteeringWanted(trial, steering @ (Steering::Exclude | Steering::Include)) =

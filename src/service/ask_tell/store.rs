@@ -9,6 +9,7 @@ use crate::run::recorded::report_recovery;
 use crate::run::tail::TailWriter;
 use crate::service::training::finalize;
 use crate::system::stderr::report;
+use std::fs::{File, TryLockError};
 use std::path::Path;
 use tokio::runtime::Runtime;
 use wallaby_core::cluster::ClusterRecord;
@@ -19,6 +20,9 @@ use wallaby_core::study::{Phase, Study};
 use wallaby_journal::journal_of;
 use wallaby_programs::checkpoint::Checkpoint;
 use wallaby_train::Registry;
+
+/// With a key, the name of a file in the run folder; see [`Store::is_worker_alive`].
+const WORKER: &str = "run.worker-";
 
 pub(super) struct Store {
     tail: TailWriter,
@@ -47,6 +51,8 @@ impl Store {
         let metadata =
             if prepared.is_some() { folder.metadata()? } else { Some(folder.require()?) };
         let lock = folder.lock()?;
+        // That of a killed server would make clients look for this one on another machine.
+        let _ = std::fs::remove_file(path.join(super::ADDRESS));
         let run = runtime.block_on(OpenRun::open(folder, lock, prepared, Some(1), registry))?;
         if run.journal_lost {
             report(&format!("{} is missing: its trials are lost", run.folder.journal().display()));
@@ -99,6 +105,12 @@ impl Store {
         Ok(())
     }
 
+    /// A call of `optimize` holds a lock on its file for as long as it runs.
+    pub(super) fn is_worker_alive(&self, key: &str) -> bool {
+        File::open(self.run.folder.join(&format!("{WORKER}{key}")))
+            .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
     pub(super) fn requests(&self) -> Vec<ControlRequest> {
         inbox::pending(&self.run.folder).into_iter().flatten().collect()
     }
@@ -115,6 +127,14 @@ impl Store {
 
     pub(super) fn close(mut self, study: &Study) -> Result<(), Error> {
         self.write_results(study);
+        for file in std::fs::read_dir(self.run.folder.join("")).into_iter().flatten().flatten() {
+            let name = file.file_name();
+            let key = name.to_str().and_then(|name| name.strip_prefix(WORKER));
+            if key.is_some_and(|key| !self.is_worker_alive(key)) {
+                // That of a killed process is only litter.
+                let _ = std::fs::remove_file(file.path());
+            }
+        }
         Ok(self.runtime.block_on(self.run.journal.clone().close())?)
     }
 }
