@@ -248,10 +248,12 @@ def test_optunas_own_samplers_pruners_plots_and_artifacts_take_our_objects(tmp_p
 
 
 def test_what_is_not_supported_is_named_with_an_alternative():
-    with pytest.raises(NotImplementedError, match=r"storage postgresql is not supported: use 'sqlite") as caught:
+    with pytest.raises(
+        NotImplementedError, match=r"storage postgresql is not supported.*WallabySampler"
+    ) as caught:
         ours.create_study(storage="postgresql://me:secret@127.0.0.1/db")
     assert "secret" not in str(caught.value)
-    with pytest.raises(AttributeError, match="GrpcStorageProxy is not supported.*cluster="):
+    with pytest.raises(AttributeError, match="GrpcStorageProxy is not supported.*WallabySampler"):
         _ = ours.storages.GrpcStorageProxy
     with pytest.warns(UserWarning, match="TPESampler ignores n_ei_candidates"):
         ours.samplers.TPESampler(n_ei_candidates=5)
@@ -274,11 +276,11 @@ def three_of_four(trial):
     return 10 * a * a + 3 * b * b + c * c
 
 
-def test_importances_are_the_shares_of_the_variance_or_an_error():
+def test_importances_are_the_shares_of_the_variance_or_come_with_a_warning():
     study = ours.create_study()
     study.optimize(three_of_four, n_trials=5)
-    with pytest.raises(ValueError, match="too few trials: 5 have a result, and it needs 12"):
-        ours.importance.get_param_importances(study)
+    with pytest.warns(UserWarning, match="uncertain.*too few trials: 5 have a result, and it needs 12"):
+        assert sum(ours.importance.get_param_importances(study).values()) == pytest.approx(1)
     study.optimize(three_of_four, n_trials=55)
     shares = ours.importance.get_param_importances(study)
     assert shares == pytest.approx({"a": 0.909, "b": 0.082, "c": 0.009, "unused": 0}, abs=0.05)
@@ -408,3 +410,25 @@ def test_a_file_with_two_header_rows_warm_starts_a_run():
     prior.optimize(bowl, n_trials=30)
     prior.trials_dataframe(multi_index=True).to_csv("prior.csv")
     assert wallaby.run(bowl, trials=3, settings={"search.known": ["prior.csv"]}).best.value < 0.01
+
+
+def test_exceptions_and_enums_are_optunas_and_distributions_equal_its():
+    assert wallaby.TrialPruned is ours.TrialPruned is real.TrialPruned
+    assert all(getattr(ours.exceptions, it) is getattr(real.exceptions, it) for it in ours.exceptions.__all__)
+    assert (ours.trial.TrialState, ours.study.StudyDirection) == (real.trial.TrialState, real.study.StudyDirection)
+    assert real.distributions.IntDistribution(1, 9) == ours.distributions.IntDistribution(1, 9)
+
+
+def test_a_name_without_a_storage_continues_with_a_warning():
+    ours.create_study(study_name="again", load_if_exists=True).optimize(bowl, n_trials=2)
+    with pytest.warns(UserWarning, match="'again' continues with the 2 trials.*Optuna starts afresh"):
+        assert len(ours.create_study(study_name="again", load_if_exists=True).trials) == 2
+
+
+@pytest.mark.parametrize("sampler", [ours.samplers.TPESampler, ours.samplers.AutoSampler])
+def test_a_narrowed_range_is_searched_within(sampler):
+    study = ours.create_study(direction="maximize", sampler=sampler(seed=0))
+    for high, count in [(10, 20), (1, 40)]:
+        study.optimize(lambda it, high=high: sum(it.suggest_float(name, 0, high) for name in "ab"), count)
+    # Random search has a median of 1.
+    assert sorted(it.value for it in study.trials[-20:])[10] > 1.5

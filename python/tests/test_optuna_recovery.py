@@ -7,6 +7,8 @@ import pathlib
 import shutil
 import signal
 import socket
+import subprocess
+import sys
 import threading
 import time
 
@@ -79,18 +81,44 @@ def test_optimize_goes_on_after_a_kill_in_memory(kill):
 
 
 @pytest.mark.parametrize("notices", [False, True])
-def test_optimize_names_the_value_that_a_kill_has_cost(kill, notices):
+def test_a_running_trial_outlives_kills_with_all_that_it_has_recorded(kill, notices):
     def objective(trial):
-        line(trial)
-        kill()
-        return 12.5 + (notices and 0 * len(study.trials))
+        x = line(trial)
+        for step in range(2):
+            trial.report(x, step)
+            trial.set_user_attr(f"a{step}", trial.suggest_categorical(f"c{step}", [None, "b"]))
+            kill()
+        return x + (notices and 0 * len(study.trials))
 
     study = ours.create_study(study_name="stored")
-    study.optimize(line, n_trials=2)
-    with pytest.raises(StorageError, match="the value 12.5 of trial 2 .*was not recorded"):
-        study.optimize(objective, n_trials=2, catch=Exception)
-    study.optimize(line, n_trials=1)
-    assert states(study) == ["COMPLETE", "COMPLETE", "FAIL", "COMPLETE"]
+    study.optimize(objective, n_trials=2)
+    assert not list(study.path.glob("run.worker-*"))
+    study._client.detach()
+    study = ours.load_study(study_name="stored")
+    assert states(study) == ["COMPLETE", "COMPLETE"]
+    for trial in study.trials:
+        assert trial.params == {"x": trial.value, "c0": trial.user_attrs["a0"], "c1": trial.user_attrs["a1"]}
+        assert trial.intermediate_values == {0: trial.value, 1: trial.value}
+
+
+def test_a_worker_of_an_earlier_server_keeps_its_trial_until_it_dies(kill):
+    study = ours.create_study(study_name="stored")
+    code = "import wallaby.optuna as o; o.load_study(study_name='stored').optimize(lambda it: input('.'), 1)"
+    with subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as worker:
+        worker.stdout.read(1)
+        kill()
+        assert states(study) == ["RUNNING"]
+        worker.kill()
+    while states(study) == ["RUNNING"]:
+        time.sleep(0.05)
+    assert states(study) == ["FAIL", "WAITING"]
+
+
+def test_a_machine_that_cannot_reach_the_server_is_sent_to_the_sampler():
+    study = ours.create_study(study_name="stored")
+    (study.path / "run.socket").write_text(str(study.path / "elsewhere"))
+    with pytest.raises(ConnectionError, match="another machine.*WallabySampler"):
+        _connection.Connection(study.path, None)
 
 
 def test_tell_names_its_value_if_the_study_cannot_be_opened_again(kill):

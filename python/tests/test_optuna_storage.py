@@ -170,6 +170,45 @@ class Stored(Project):
         """)
         self.assertEqual((states, first, pids), (["COMPLETE"] * 5, 2, [True] * 2 + [False] * 3))
 
+    def test_one_slot_of_a_cluster_records_and_prunes_as_a_local_run(self):
+        self.wallaby("dev", "--nodes=1", "--slots=1", "--dir=../one", "--detach", f"--set=cache={self.root}/cache")
+        self.addCleanup(self.wallaby, "dev", "stop", "--dir=../one")
+        code = """
+            import time
+
+            def remote(trial):
+                x = trial.suggest_float("x", 0, 1)
+                if trial.number % 2:
+                    trial.suggest_categorical("depth", [None, 5])
+                trial.set_user_attr("file", trial.number or None)
+                time.sleep(0.01)
+                for step in range(0, 700, 200 if trial.number % 3 else 100):
+                    trial.report(x + step / 1e4, step)
+                    if trial.should_prune():
+                        trial.set_user_attr("stopped", None)
+                        raise optuna.TrialPruned()
+                return float("inf") if trial.number == 2 else x
+
+            def facts(study):
+                assert all(it.duration.total_seconds() >= 0.01 for it in study.trials)
+                fields = "state values params distributions user_attrs intermediate_values".split()
+                return [[getattr(it, field) for field in fields] for it in study.trials]
+
+            pruned = []
+            for pruner in optuna.pruners.MedianPruner(3, 200), optuna.pruners.SuccessiveHalvingPruner(100, 2):
+                there = optuna.create_study(sampler=optuna.samplers.RandomSampler(1), pruner=pruner)
+                there.optimize(remote, n_trials=2)
+                there.optimize(remote, n_trials=8, cluster="../one")
+                here = optuna.create_study(pruner=pruner)
+                for trial in there.trials:
+                    here.enqueue_trial(trial.params)
+                here.optimize(remote, n_trials=10)
+                assert facts(here) == facts(there), (facts(here), facts(there))
+                pruned.append(any(it.state.name == "PRUNED" for it in there.trials[2:]))
+            print(pruned)
+        """
+        self.assertEqual(self.python(code), [True, True])
+
     def test_a_study_of_format_6_opens_whole_and_continues(self):
         with tarfile.open(pathlib.Path(__file__).parents[2] / "tests/fixtures/format-6-optuna.tar.gz") as archive:
             archive.extractall(self.project, filter="data")

@@ -1,6 +1,7 @@
 """Released interfaces may only grow, and a stored `wallaby.run` call finds its study again."""
 
 import pathlib
+import re
 import subprocess
 import sys
 import tempfile
@@ -11,6 +12,11 @@ from interfaces import call, interfaces
 TESTS = pathlib.Path(__file__).parents[2] / "tests"
 
 
+def plain_enums(text):
+    """With Optuna installed, its own `TrialState` is used, whose `repr` has the number too."""
+    return re.sub(r"<(TrialState\.\w+): \d>", r"\1", text)
+
+
 class Released(unittest.TestCase):
     maxDiff = None
 
@@ -19,7 +25,9 @@ class Released(unittest.TestCase):
         self.assertGreaterEqual(len(snapshots), 4)
         for snapshot in snapshots:
             with self.subTest(snapshot.name):
-                self.assertEqual(sorted(set(snapshot.read_text().splitlines()) - current), [])
+                self.assertEqual(
+                    sorted(set(snapshot.read_text().splitlines()) - set(map(plain_enums, current))), []
+                )
 
     def test_a_run_with_shards_and_a_chunked_checkpoint_opens(self):
         with tempfile.TemporaryDirectory() as folder:
@@ -48,7 +56,7 @@ class Released(unittest.TestCase):
             subprocess.run(["tar", "-xzf", TESTS / "fixtures/release-0.4.tar.gz"], cwd=folder, check=True)
             before = pathlib.Path(folder, "expected/call_optuna.txt").read_text().splitlines()
             printed = subprocess.check_output([sys.executable, "call_optuna.py", "1"], cwd=folder, text=True)
-            self.assertEqual([line for line in printed.splitlines() if line in before], before)
+            self.assertEqual([line for line in plain_enums(printed).splitlines() if line in before], before)
             self.assertEqual(len(printed.splitlines()), len(before) + 3)
 
     def repeat_the_call_of(self, fixture, script="call.py", runs="called", budgets=("2", "3")):

@@ -8,7 +8,7 @@ import importlib
 from typing import TYPE_CHECKING, Any
 
 from ._study.foreign_names import PACKAGE, no_attribute
-from .dynamic import ObjectiveTrial, TrialPruned
+from .dynamic import ObjectiveTrial
 from .hopping import shards, validation_shards
 from .keras_model import KerasModel
 from .lightning_model import LightningModel
@@ -48,12 +48,15 @@ if TYPE_CHECKING:
     from . import optuna as optuna
     from . import ray as ray
     from . import spark as spark
+    from .optuna import TrialPruned
 else:
 
     def __getattr__(name: str) -> Any:
         """`wallaby.optuna`, `wallaby.ray` and `wallaby.spark` are imported on first use."""
         if name in ("optuna", "ray", "spark"):
             return importlib.import_module(f"{__name__}.{name}")
+        if name == "TrialPruned":
+            return __getattr__("optuna").TrialPruned
         raise no_attribute(f"module {__name__!r}", PACKAGE, name)
 
 

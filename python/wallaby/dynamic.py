@@ -18,10 +18,6 @@ from . import programs
 _Choice = TypeVar("_Choice")
 
 
-class TrialPruned(Exception):
-    """Ends a trial as pruned. `optuna.TrialPruned` does the same."""
-
-
 class ObjectiveTrial:
     """What a define-by-run objective can rely on, in `wallaby.run` and in `wallaby.optuna` alike."""
 
@@ -244,3 +240,10 @@ def stand_in_for_optuna() -> None:
     """Lets an objective's script `import optuna` where that is not installed."""
     if "optuna" not in sys.modules and not importlib.util.find_spec("optuna"):
         importlib.import_module("wallaby.optuna")
+
+
+def __getattr__(name: str) -> Any:
+    """Stored code may name the exception by this module."""
+    if name == "TrialPruned":
+        return importlib.import_module("wallaby.optuna").TrialPruned
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

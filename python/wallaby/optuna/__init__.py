@@ -10,6 +10,7 @@ from typing import Any
 from . import distributions, exceptions, importance, logging, pruners, samplers, storages, study, trial
 from ._interop import ADD_ONS, missing_name
 from .exceptions import TrialPruned
+from .samplers import WallabySampler
 from .study import (
     Study,
     copy_study,
@@ -25,6 +26,7 @@ __all__ = [
     "Study",
     "Trial",
     "TrialPruned",
+    "WallabySampler",
     "copy_study",
     "create_study",
     "create_trial",

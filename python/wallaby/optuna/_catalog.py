@@ -12,7 +12,7 @@ from typing import Any, Callable, Optional
 
 from .._host.paths import local_path
 from ._client import FUNCTION, Client
-from ._interop import error, installed, require
+from ._interop import USE_SAMPLER, installed, require
 from ._storage_file import StorageFile
 from ._table import Event
 from .exceptions import DuplicatedStudyError
@@ -49,10 +49,7 @@ class Catalog:
         elif storage is not None:
             # A URL may hold a password.
             kind = url.partition(":")[0] if isinstance(url, str) and "://" in url else type(storage).__name__
-            raise NotImplementedError(
-                f"the storage {kind} is not supported: use 'sqlite:///FILE', which the processes of one machine "
-                "can share, or optimize(cluster=…) for several machines"
-            )
+            raise NotImplementedError(f"the storage {kind} is not supported by wallaby.optuna: {USE_SAMPLER}")
         self._root = self._file.folder if self._file else pathlib.Path("runs").absolute()
 
     def warn_of_earlier_studies(self) -> None:
@@ -76,6 +73,11 @@ class Catalog:
                 f"Optuna has stored {count} trials of {name!r} in {self._file}, but {copied} were copied to "
                 f"{self._folders(name)[-1]}, which is used. Load it with Optuna, and pass the rest to add_trials",
                 stacklevel=3,
+            )
+        if count is not None:
+            logger.warning(
+                f"{self._file} gets no further trials of {name!r}, so Optuna and its dashboard will not see them: "
+                f"they go to {self._root}. To keep them in the file, {USE_SAMPLER}"
             )
         folders = [folder for folder in self._folders(name) if (folder / "run.json").exists()]
         client = Client.of_folder(folders[-1]) if folders else None
@@ -180,7 +182,6 @@ class Catalog:
                 # Another process may have been faster.
                 if not self._folders(name):
                     raise
-        logger.info(f"Copied {name!r} from {self._file}, which does not get its further trials")
 
 
 def _copied(folder: pathlib.Path) -> int:
@@ -197,4 +198,4 @@ def _is_ours(folder: pathlib.Path) -> bool:
 
 def _duplicate(name: str) -> Exception:
     message = f"the storage has a study {name!r}: pass load_if_exists=True to continue it, or use another name"
-    return error(DuplicatedStudyError, message)
+    return DuplicatedStudyError(message)

@@ -1,25 +1,26 @@
 """Sends changes to a study's process, and keeps the table of its trials current."""
 
 import contextlib
+import copy
 import datetime
 import json
 import os
 import pathlib
+import secrets
 import sys
 import threading
 import uuid
 import warnings
 import weakref
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Optional
 
 from ..dynamic import labels_of
-from ._connection import Connection
+from ._connection import Connection, Worker
 from ._frozen import FrozenTrial, TrialState, violation
-from ._interop import error
 from ._json import to_json
 from ._table import Event, Table
-from .distributions import BaseDistribution, CategoricalDistribution
+from .distributions import BaseDistribution, CategoricalDistribution, _adopt
 from .exceptions import StorageInternalError, UpdateFinishedTrialError
 from .logging import logger
 
@@ -40,6 +41,8 @@ _NOTE = {"action": {"note": {}}, "durable": True}
 # More studies in memory give up their process, and start another when they next change.
 _PROCESSES_MAX = 16
 
+_RESTARTS_MAX = 10
+
 # The most characters of one attribute that are stored.
 _JSON_MAX = 16 << 20
 
@@ -57,6 +60,7 @@ class Client:
         #: A request has not been answered, so the table may lack its event.
         self._is_behind = False
         self._is_batching = False
+        self._worker = Worker()
         _clients[id(self)] = self
 
     @staticmethod
@@ -92,6 +96,16 @@ class Client:
                 self._is_batching = False
             self._request({"action": {"sync": {}}, "durable": True})
 
+    def working(self) -> contextlib.AbstractContextManager[None]:
+        """Within it, the trials that this process owns outlive the study's process."""
+        return (
+            self._worker.alive(self.folder) if self.folder and self.folder.is_dir() else contextlib.nullcontext()
+        )
+
+    def planned(self) -> int:
+        """Without a number of trials, samplers plan for the next hundred."""
+        return (len(self.table.trials) // 100 + 1) * 100
+
     def ask(
         self,
         search: dict[str, Any],
@@ -104,7 +118,8 @@ class Client:
         """The number of a new trial, which `table.started` has under `key`; None if another has taken `claim`."""
         ask = {"search": search, "planned": min(planned, 2**32 - 1), "claim": claim, "owned": owned}
         key = key or new_key()
-        self._change({"op": "ask", "time": time and time.timestamp(), "request": key}, {"ask": ask}, durable=True)
+        event = {"op": "ask", "time": time and time.timestamp(), "request": key, "worker": self._worker.key}
+        self._change(event, {"ask": ask}, durable=True)
         return self.table.started.get(key)
 
     def reserve(self, search: dict[str, Any]) -> None:
@@ -118,7 +133,8 @@ class Client:
         key = key or new_key()
         self._request({"event": {"op": "start", "trial": number, "request": key}, **_NOTE})
         if owned and key in self.table.started:
-            self._request({"event": {"op": "own", "trial": number, "owned": True}, **_NOTE})
+            event = {"op": "own", "trial": number, "owned": True, "worker": self._worker.key}
+            self._request({"event": event, **_NOTE})
         return self.table.started.get(key)
 
     def suggest(self, number: int, name: str, distribution: BaseDistribution, fixed: list[Any]) -> None:
@@ -157,6 +173,23 @@ class Client:
         }
         self._change(event, durable=True)
 
+    def complete(self, number: int, trial: FrozenTrial) -> None:
+        """Gives a running trial the content of `trial`, and its end if it has one."""
+        for name, theirs in trial.distributions.items():
+            distribution, value = _adopt(theirs), trial.params[name]
+            if not isinstance(distribution, CategoricalDistribution):
+                value = distribution.to_external_repr(value.item() if hasattr(value, "item") else value)
+            self.suggest(number, name, distribution, [value])
+        for step, value in sorted(trial.intermediate_values.items()):
+            self.report(number, int(step), float(value))
+        for kind, attributes in (("user", trial.user_attrs), ("system", trial.system_attrs)):
+            for key, value in attributes.items():
+                self.set_attribute(number, kind, key, value)
+        if trial.state != TrialState.RUNNING:
+            ended = copy.copy(self.table.trials[number])
+            ended.state, ended.values, ended.datetime_complete = trial.state, trial.values, trial.datetime_complete
+            self.tell(ended, trial.system_attrs.get("fail_reason", ""))
+
     def importance(self, objective: int) -> dict[str, float]:
         return dict(self._request({"action": {"importance": {"objective": objective}}}))
 
@@ -179,7 +212,7 @@ class Client:
         return {"json": text} if is_whole else {"json": text, "ref": self._keep(value)}
 
     def _change(self, event: Event, action: Optional[dict[str, Any]] = None, durable: bool = False) -> None:
-        """Only a trial that would fail with the study's process does not wait until its changes are stored."""
+        """A trial of `optimize` does not wait until its changes are stored: they are sent again if need be."""
         with self.lock:
             number = event.get("trial")
             self._require_open(number, self.synced() if self._is_behind else self.table)
@@ -194,10 +227,10 @@ class Client:
         if number in table.abandoned:
             raise self._failure(f"trial {number} has failed, since its process or that of the study has ended")
         if number is not None and table.trials[number].state.is_finished():
-            raise error(UpdateFinishedTrialError, f"trial {number} has finished, and cannot change")
+            raise UpdateFinishedTrialError(f"trial {number} has finished, and cannot change")
 
     def _failure(self, problem: object) -> Exception:
-        return error(StorageInternalError, f"{self.folder or 'the study in memory'}: {problem}")
+        return StorageInternalError(f"{self.folder or 'the study in memory'}: {problem}")
 
     def _request(self, request: dict[str, Any]) -> Any:
         """If the study's process has ended, this starts another and asks that."""
@@ -222,19 +255,19 @@ class Client:
         return response["result"]
 
     def _exchange(self, request: dict[str, Any]) -> dict[str, Any]:
-        connection, earlier = self._connected(), self.table.events
-        try:
-            return connection.request({**request, "since": len(earlier)})
-        except OSError:
-            self._disconnect()
-        logger.warning(f"The process that holds the study {self.table.name!r} has ended; starting another")
-        connection, events = self._connected(), self.table.events
-        if self._is_batching and events[: len(earlier)] != earlier:
-            raise ConnectionError("the process that holds the study has ended, and not all trials were added")
-        key = request.get("event", {}).get("request")
-        if key and any(event.get("request") == key for event in events):
-            return {"result": None}
-        return connection.request({**request, "since": len(events)})
+        earlier, key = self.table.events, request.get("event", {}).get("request")
+        for attempt in range(_RESTARTS_MAX):
+            try:
+                connection, events = self._connected(), self.table.events
+                if attempt and self._is_batching and events[: len(earlier)] != earlier:
+                    raise ConnectionError("the process that holds the study has ended; not all trials were added")
+                if attempt and key and any(event.get("request") == key for event in events):
+                    return {"result": None}
+                return connection.request({**request, "since": len(events)})
+            except (ConnectionResetError, ConnectionRefusedError, BrokenPipeError):
+                self._disconnect()
+            logger.warning(f"The process that holds the study {self.table.name!r} has ended; starting another")
+        raise ConnectionError(f"the process that holds the study has ended {_RESTARTS_MAX} times in a row")
 
     def _disconnect(self) -> None:
         if self._connection:
@@ -245,7 +278,9 @@ class Client:
             return self._connection
         events = self.table.events
         creation = events[0] if events and not self.folder else self._creation
-        connection = Connection(self.folder, (_study_file(creation), creation) if creation else None)
+        own = {number for number, worker in self.table.owned.items() if worker == self._worker.key}
+        own = {number for number in own if not self.table.trials[number].state.is_finished()}
+        connection = Connection(self.folder, (_study_file(creation), creation) if creation else None, bool(own))
         if self.folder:
             # An earlier server may have died with events that it had not stored.
             table = Table(self.table.originals)
@@ -254,6 +289,11 @@ class Client:
             if events and table.events[:1] != events[:1]:
                 connection.close()
                 raise ConnectionError("the folder now holds another study")
+            for at, event in enumerate(events):
+                if event.get("trial") in own and table.events[at : at + 1] != [event]:
+                    again = {"since": len(table.events), "event": event, "action": _action_of(event)}
+                    for new in connection.request(again)["events"]:
+                        table.apply(new)
             self.table, self._creation = table, None
         else:
             _release_oldest()
@@ -261,6 +301,13 @@ class Client:
                 connection.request({"since": sys.maxsize, "event": event, "action": _action_of(event)})
         self._connection = connection
         return connection
+
+
+def creation_event(name: str, directions: Iterable[Any]) -> Event:
+    words = [it if isinstance(it, str) else getattr(it, "name", repr(it)).lower() for it in directions]
+    if not words or not set(words) <= {"minimize", "maximize"}:
+        raise ValueError(f"the directions are {words}, expected 'minimize' or 'maximize' for each objective")
+    return {"op": "create", "name": name, "directions": words, "seed": secrets.randbits(53)}
 
 
 def new_key() -> str:
@@ -347,7 +394,8 @@ def _domain(distribution: dict[str, Any]) -> dict[str, Any]:
 
 def _unlock_in_child() -> None:
     for client in list(_clients.values()):
-        client.lock = threading.RLock()
+        client._worker.forget()
+        client.lock, client._worker = threading.RLock(), Worker()
 
 
 os.register_at_fork(after_in_child=_unlock_in_child)

@@ -1,24 +1,34 @@
 """The socket to the `wallaby` process that holds a study. See src/service/ask_tell.rs."""
 
 import contextlib
+import fcntl
 import json
 import os
 import pathlib
+import signal
 import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import weakref
+from collections.abc import Iterator
 from typing import IO, Any, Optional
 
 from .._host import fork_safety
 from ..process import program, words_of
+from ._interop import USE_SAMPLER
 
 _ADDRESS = "run.socket"
 
 # Another process may hold the run folder for this many seconds without serving it.
 _LOCK_WAIT = 60.0
+
+# A server that has published its address accepts at once, if it is on this machine.
+_JOIN_WAIT = 2.0
+
+_ELSEWHERE = f"another machine, container or user has the study open. To share one with them, {USE_SAMPLER}"
 
 _open: "weakref.WeakSet[Connection]" = weakref.WeakSet()
 
@@ -26,18 +36,27 @@ _open: "weakref.WeakSet[Connection]" = weakref.WeakSet()
 class Connection:
     """Raises ConnectionError if the study cannot be opened, or its process has gone."""
 
-    def __init__(self, folder: Optional[pathlib.Path], create: Optional[tuple[str, dict[str, Any]]]):
-        """`create` has the study file and the first event, for a study that may not exist yet."""
+    def __init__(self, folder: Optional[pathlib.Path], create: Optional[tuple[str, Any]], waits: bool = False):
+        """`create` has the study file and the first event, for a study that may not exist yet. A worker with a
+        running trial `waits` for as long as the folder is in use."""
         self._requests = self._answered = 0
         self._received = bytearray()
-        deadline = time.monotonic() + _LOCK_WAIT
+        began, unreachable, has_warned = time.monotonic(), None, False
         while not (folder and self._join(folder)):
             failure = self._launch(folder, create)
             if failure is None:
                 break
-            if "in use" not in failure or time.monotonic() > deadline:
+            if not folder or "in use" not in failure:
                 raise ConnectionError(failure)
-            time.sleep(0.05)
+            unreachable = (unreachable or time.monotonic()) if (folder / _ADDRESS).exists() else None
+            is_elsewhere = unreachable and time.monotonic() - unreachable > _JOIN_WAIT
+            if not has_warned and (is_elsewhere or time.monotonic() - began > _LOCK_WAIT):
+                failure = _ELSEWHERE if is_elsewhere else failure
+                if not waits:
+                    raise ConnectionError(failure)
+                _warn(f"{folder}: waiting to record a running trial: {failure}")
+                has_warned = True
+            time.sleep(1 if has_warned else 0.05)
         _open.add(self)
 
     def _connect(self, address: str, server: "Optional[_Server]") -> None:
@@ -66,7 +85,8 @@ class Connection:
         """Returns why it failed."""
         server = _Server({"folder": folder and str(folder), "create": create})
         if not server.address:
-            server.process.wait()
+            if server.process.wait() in (-signal.SIGKILL, -signal.SIGTERM):
+                raise ConnectionResetError(server.finish())
             return server.finish() or f"wallaby exited with status {server.process.returncode}"
         _warn(server.take_errors())
         self._connect(server.address, server)
@@ -87,7 +107,7 @@ class Connection:
             while end < 0:
                 chunk = self._socket.recv(1 << 20)
                 if not chunk:
-                    raise ConnectionError("the process that holds the study has ended")
+                    raise ConnectionResetError("the process that holds the study has ended")
                 self._received += chunk
                 end = self._received.find(b"\n", len(self._received) - len(chunk))
             line, self._received = self._received[:end], self._received[end + 1 :]
@@ -100,6 +120,38 @@ class Connection:
     def close(self) -> None:
         """If it is the last, this waits until the study's results are written."""
         self._close()
+
+
+class Worker:
+    """A locked file tells the study's next process that this one still runs its trials."""
+
+    def __init__(self) -> None:
+        self.key = os.urandom(8).hex()
+        self._files: list[IO[bytes]] = []
+        self._lock = threading.Lock()
+
+    @contextlib.contextmanager
+    def alive(self, folder: pathlib.Path) -> Iterator[None]:
+        path = folder / f"run.worker-{self.key}"
+        with self._lock:
+            if self._files:
+                self._files.append(self._files[0])
+            else:
+                self._files.append(path.open("wb"))
+                fcntl.flock(self._files[0], fcntl.LOCK_EX)
+        try:
+            yield
+        finally:
+            with self._lock:
+                file = self._files.pop()
+                if not self._files and not file.closed:
+                    file.close()
+                    path.unlink(missing_ok=True)
+
+    def forget(self) -> None:
+        """In a forked child, which must not keep the lock."""
+        for file in self._files:
+            file.close()
 
 
 class _Server:

@@ -5,7 +5,6 @@ import json
 import math
 from typing import TYPE_CHECKING, Any, Optional
 
-from ..process import StudyFailed
 from ._frozen import FrozenTrial, TrialState, create_trial
 from ._interop import require
 from ._json import to_json
@@ -28,23 +27,25 @@ class Results:
     system_attrs: dict[str, Any]
 
 
-def results_of_run(study: "wallaby.Study") -> Results:
-    """Intermediate values are by epoch, from 1."""
+def results_of_run(study: "wallaby.Study", by_step: bool = False) -> Results:
+    """Intermediate values are by epoch, from 1, or else by the `step` that was reported with them."""
     about = json.loads(study._ask("show", "--json"))
     metrics, directions = (list(column) for column in zip(*about["objectives"]))
     space = {name: _from_json(domain) for name, domain in about["space"].items()}
     curves: dict[int, dict[int, float]] = {}
     for row in study._epoch_rows():
-        if row.get(metrics[0]) is not None:
-            curves.setdefault(row["trial"], {})[row["epoch"]] = row[metrics[0]]
+        if row.get(metrics[0]) is not None and (step := row.get("step" if by_step else "epoch")) is not None:
+            curves.setdefault(row["trial"], {})[int(step)] = row[metrics[0]]
     rows = sorted(json.loads(study._ask("trials", "--json")), key=lambda row: row["trial"])
     has_limits = bool(about["document"].get("objective", {}).get("limits"))
     trials = []
     for row in rows:
-        is_winner = row["trial"] == (about["best"] or {}).get("trial")
+        is_winner = not by_step and row["trial"] == (about["best"] or {}).get("trial")
         trial = _trial_of(row, metrics, space, is_winner)
         curve = curves.get(row["trial"], {})
-        trial.intermediate_values = curve if len(curve) > 1 or trial.state != TrialState.COMPLETE else {}
+        trial.intermediate_values = (
+            curve if by_step or len(curve) > 1 or trial.state != TrialState.COMPLETE else {}
+        )
         if has_limits and trial.state == TrialState.COMPLETE:
             trial.system_attrs["constraints"] = [float(row["objective"] is None)]
         trials.append(trial)
@@ -124,10 +125,3 @@ def _optuna_trial(optuna: Any, trial: FrozenTrial) -> Any:
 
 def _storable(label: Any) -> Any:
     return json.dumps(label) if isinstance(label, list) else label
-
-
-def results_despite_failures(error: StudyFailed) -> Results:
-    """The trials of a run in which none has a result. Raises `error` for any other failure."""
-    if error.exit_code != StudyFailed.NO_RESULT or error.study is None:
-        raise error
-    return results_of_run(error.study)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any, Optional, TypeVar
 
 from ..dynamic import ObjectiveTrial
-from ._interop import LookAlike
+from ._interop import LookAlike, shared
 from .distributions import (
     BaseDistribution,
     CategoricalDistribution,
@@ -22,12 +22,11 @@ _Choice = TypeVar("_Choice")
 
 
 class _Enum(enum.IntEnum):
-    """Equal to Optuna's member of the same name."""
-
     def __repr__(self) -> str:
         return f"{type(self).__name__}.{self.name}"
 
 
+@shared("trial")
 class TrialState(_Enum):
     RUNNING = 0
     COMPLETE = 1
@@ -39,6 +38,7 @@ class TrialState(_Enum):
         return self not in (TrialState.RUNNING, TrialState.WAITING)
 
 
+@shared("study")
 class StudyDirection(_Enum):
     NOT_SET = 0
     MINIMIZE = 1

@@ -1,11 +1,15 @@
 """Works beside an installed Optuna, whose plots, integrations and samplers take our objects for its own."""
 
-import functools
+import contextlib
 import importlib
 import importlib.util
 import sys
 from types import ModuleType
-from typing import Any, ClassVar, Optional
+from typing import Any, Callable, ClassVar, Optional, TypeVar
+
+_Class = TypeVar("_Class", bound=type)
+
+USE_SAMPLER = "`import optuna` itself, and pass sampler=wallaby.optuna.WallabySampler() to its create_study"
 
 #: The parts of Optuna that are used as they are, each with what to do without it.
 ADD_ONS = {
@@ -26,7 +30,8 @@ def loaded() -> Optional[ModuleType]:
 def installed() -> Optional[Any]:
     """Optuna itself, if it can be imported."""
     if "optuna" not in sys.modules and importlib.util.find_spec("optuna"):
-        importlib.import_module("optuna")
+        with contextlib.suppress(ImportError):
+            importlib.import_module("optuna")
     return loaded()
 
 
@@ -67,16 +72,20 @@ def _blank(kind: type) -> Any:
     return object.__new__(kind)
 
 
-def error(kind: type[Exception], message: str) -> Exception:
-    """An exception that `except` catches by our class, and by Optuna's of that name."""
-    theirs = getattr(getattr(loaded(), "exceptions", None), kind.__name__, None)
-    ours: Any = kind
-    return (_both(ours, theirs) if theirs else kind)(message)
+def shared(module: str) -> Callable[[_Class], _Class]:
+    """Replaces a class by that of its name in a module of Optuna, if that is installed."""
+    return lambda ours: getattr(getattr(installed(), module, None), ours.__name__, ours)
 
 
-@functools.cache
-def _both(ours: Any, theirs: Any) -> type[Exception]:
-    def reduce(self: Exception) -> tuple[Any, ...]:
-        return ours, self.args
+def bases(name: str) -> tuple[type, ...]:
+    """Optuna's class of this name, such as "samplers.BaseSampler", if that is installed."""
+    module, _, name = name.partition(".")
+    found = getattr(getattr(installed(), module, None), name, None)
+    return (found,) if found else ()
 
-    return type(ours.__name__, (ours, theirs), {"__module__": ours.__module__, "__reduce__": reduce})
+
+def borrowed(module: str, name: str) -> Any:
+    """A name that only Optuna has, and that works with our objects."""
+    if name.startswith("__") or not (found := bases(f"{module}.{name}")):
+        raise missing_name(f"optuna.{module}", name, "install a release of `optuna` that has it")
+    return found[0]

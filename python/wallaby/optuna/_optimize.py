@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Callable, Optional
 
 from ._client import new_key
 from ._frozen import FrozenTrial, TrialState
-from .exceptions import StorageInternalError
+from .exceptions import StorageInternalError, TrialPruned
 from .logging import logger
 from .trial import Trial
 
@@ -96,8 +96,7 @@ class Optimization:
         try:
             result = self._objective(trial)
         except BaseException as error:
-            # Optuna's integrations raise its own class.
-            if any(kind.__name__ == "TrialPruned" for kind in type(error).__mro__):
+            if isinstance(error, TrialPruned):
                 logger.info(f"Trial {trial.number} pruned. {error}")
                 return study._finish(trial.number, TrialState.PRUNED)
             is_caught = isinstance(error, self._catch)

@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple, Optional
 
 from ._client import Client
-from ._interop import error
 from .exceptions import StorageInternalError
 from .logging import logger
 
@@ -77,7 +76,7 @@ class StorageFile:
                 has_table = database.execute("SELECT 1 FROM sqlite_master WHERE name = ?", [table]).fetchall()
                 return database.execute(query).fetchall() if has_table else []
         except sqlite3.Error as failure:
-            raise error(StorageInternalError, f"{self}: {failure}") from None
+            raise StorageInternalError(f"{self}: {failure}") from None
 
     def _find_folder(self) -> bool:
         if not self.path.exists():
@@ -93,12 +92,10 @@ class StorageFile:
         found = next((it for it in earlier + others if _id_of(pathlib.Path(it)) == marker.id), None)
         if found is None:
             advice = f"bring that folder to {self.folder}. To go on without them, make that an empty folder"
-            raise error(StorageInternalError, f"the studies of {self} were in {marker.folder}: {advice}")
+            raise StorageInternalError(f"the studies of {self} were in {marker.folder}: {advice}")
         if found not in earlier:
             advice = f"move or copy that folder to {self.folder}"
-            raise error(
-                StorageInternalError, f"{self} was moved or copied without its studies in {found}: {advice}"
-            )
+            raise StorageInternalError(f"{self} was moved or copied without its studies in {found}: {advice}")
         self._set_aside()
         _move(pathlib.Path(found), self.folder)
         logger.warning(f"{self} is back, so its studies were moved back from {found}")
@@ -135,7 +132,7 @@ class StorageFile:
                 database.execute(f"CREATE TABLE IF NOT EXISTS {_MARKER} (id TEXT, folder TEXT)")
                 database.execute(f"INSERT INTO {_MARKER} VALUES (?, ?)", marker)
         except sqlite3.Error as failure:
-            raise error(StorageInternalError, f"{self}: {failure}") from None
+            raise StorageInternalError(f"{self}: {failure}") from None
         return marker
 
     def _digest(self) -> str:
@@ -173,7 +170,7 @@ def _move(folder: pathlib.Path, target: pathlib.Path) -> None:
         client.detach(moved_to=run)
         if _is_in_use(run):
             problem = "belongs to a storage file that was deleted or replaced, but another process still uses it"
-            raise error(StorageInternalError, f"{run} {problem}: end that process, or use another file name")
+            raise StorageInternalError(f"{run} {problem}: end that process, or use another file name")
     folder.rename(target)
     for run, client in clients.items():
         client.detach(moved_to=target / run.name)

@@ -42,8 +42,8 @@ class Table:
         self.reserved: set[int] = set()
         #: The trial that the request with this key has started.
         self.started: dict[str, int] = {}
-        #: Trials that fail with their connection, and those that have failed so.
-        self.owned: set[int] = set()
+        #: Trials that fail with their worker, with its key, and those that have failed so.
+        self.owned: dict[int, Optional[str]] = {}
         self.abandoned: set[int] = set()
         self.claims: set[str] = set()
         self.excluded: set[int] = set()
@@ -112,7 +112,7 @@ class Table:
             self.reserved.remove(trial.number)
 
     def _own(self, event: Event) -> None:
-        self.owned.add(event["trial"])
+        self.owned[event["trial"]] = event.get("worker")
 
     def _suggest(self, event: Event) -> None:
         trial, name = self.trials[event["trial"]], event["name"]

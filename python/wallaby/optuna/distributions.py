@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import Any, Optional
 
 from ..dynamic import labels_of
-from ._interop import LookAlike, missing_name
+from ._interop import LookAlike, bases, borrowed
 
 __all__ = ["BaseDistribution", "CategoricalDistribution", "FloatDistribution", "IntDistribution"]
 
@@ -43,7 +43,9 @@ class BaseDistribution(LookAlike):
         raise NotImplementedError
 
     def __eq__(self, other: object) -> bool:
-        return type(other).__name__ == type(self).__name__ and vars(other) == vars(self)
+        # A choice may be NaN.
+        is_alike = type(other).__name__ == type(self).__name__
+        return is_alike and (vars(other) == vars(self) or "nan" in repr(self) and repr(other) == repr(self))
 
     def __hash__(self) -> int:
         return hash(repr(self._to_json()))
@@ -70,7 +72,7 @@ def _last_step(low: float, high: float, step: float) -> Decimal:
     return last
 
 
-class FloatDistribution(BaseDistribution):
+class FloatDistribution(BaseDistribution, *bases("distributions.FloatDistribution")):  # type: ignore[misc]
     """Numbers from `low` to `high`, both included."""
 
     _optuna_class = "distributions.FloatDistribution"
@@ -101,7 +103,7 @@ class FloatDistribution(BaseDistribution):
         return {"type": "float", **vars(self)}
 
 
-class IntDistribution(BaseDistribution):
+class IntDistribution(BaseDistribution, *bases("distributions.IntDistribution")):  # type: ignore[misc]
     """Integers from `low` to `high`, both included."""
 
     _optuna_class = "distributions.IntDistribution"
@@ -130,7 +132,7 @@ class IntDistribution(BaseDistribution):
         return {"type": "int", **vars(self)}
 
 
-class CategoricalDistribution(BaseDistribution):
+class CategoricalDistribution(BaseDistribution, *bases("distributions.CategoricalDistribution")):  # type: ignore[misc]
     """One of `choices`. Other processes see an object that is not JSON by its name."""
 
     _optuna_class = "distributions.CategoricalDistribution"
@@ -204,4 +206,4 @@ def _adopt(distribution: Any) -> BaseDistribution:
 
 
 def __getattr__(name: str) -> Any:
-    raise missing_name("optuna.distributions", name, f"use one of {', '.join(__all__[1:])}")
+    return borrowed("distributions", name)

@@ -1,6 +1,6 @@
-"""Optuna's exceptions."""
+"""Optuna's exceptions: its own classes, if it is installed."""
 
-from ..dynamic import TrialPruned
+from ._interop import shared
 
 __all__ = [
     "DuplicatedStudyError",
@@ -12,21 +12,31 @@ __all__ = [
 ]
 
 
+@shared("exceptions")
 class OptunaError(Exception):
-    """The base of the errors of a study's storage."""
+    """The base of these exceptions."""
 
 
+@shared("exceptions")
+class TrialPruned(OptunaError):
+    """Ends a trial as pruned."""
+
+
+@shared("exceptions")
 class DuplicatedStudyError(OptunaError):
     """The storage has a study of this name."""
 
 
+@shared("exceptions")
 class StorageInternalError(OptunaError):
     """The study cannot be read or stored."""
 
 
+@shared("exceptions")
 class UpdateFinishedTrialError(OptunaError, RuntimeError):
     """A finished trial cannot change."""
 
 
+@shared("exceptions")
 class ExperimentalWarning(Warning):
     """Never issued; scripts filter it."""

@@ -31,10 +31,6 @@ class BasePruner:
     def prune(self, study: "Study", trial: FrozenTrial) -> bool:
         raise NotImplementedError
 
-    def _policy(self) -> Optional[dict[str, Any]]:
-        """The `search.policy` that stands for it on a cluster, if there is one."""
-        return None
-
 
 def _at_least(minimum: float, **arguments: float) -> None:
     for name, value in arguments.items():
@@ -70,9 +66,6 @@ class NopPruner(BasePruner):
     def prune(self, study: "Study", trial: FrozenTrial) -> bool:
         return False
 
-    def _policy(self) -> dict[str, Any]:
-        return {"name": "none"}
-
 
 class PercentilePruner(BasePruner):
     """Keeps a trial whose best value so far is within the top `percentile` of completed trials at its step."""
@@ -105,12 +98,6 @@ class PercentilePruner(BasePruner):
         position = self._share * (len(costs) - 1)
         below, above = costs[math.floor(position)], costs[math.ceil(position)]
         return own > below + position % 1 * (above - below)
-
-    def _policy(self) -> Optional[dict[str, Any]]:
-        if (self._share, self._interval) != (0.5, 1):
-            return None
-        min_trials = max(self._startup, self._min_trials)
-        return {"name": "median", "grace_epochs": self._warmup + 1, "min_trials": min_trials}
 
 
 class MedianPruner(PercentilePruner):
@@ -198,9 +185,6 @@ class SuccessiveHalvingPruner(BasePruner):
 
     def _step_of(self, rung: int) -> int:
         return int((self._min_resource or 1) * self._eta ** (self._skipped + rung))
-
-    def _policy(self) -> Optional[dict[str, Any]]:
-        return None if self._bootstrap else {"name": "asha", "min_epochs": self._step_of(0), "eta": self._eta}
 
 
 def _resource(name: str, resource: Union[str, int], bootstrap_count: int) -> Optional[int]:

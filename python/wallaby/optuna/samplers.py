@@ -3,6 +3,7 @@
 import hashlib
 import json
 import math
+import os
 import random
 import warnings
 from collections.abc import Mapping, Sequence
@@ -10,8 +11,9 @@ from typing import TYPE_CHECKING, Any, Callable, ClassVar, Optional
 
 from ..dynamic import labels_of
 from ._frozen import FrozenTrial, TrialState
-from ._interop import missing_name
-from .distributions import BaseDistribution, FloatDistribution, IntDistribution
+from ._interop import bases, borrowed
+from ._mirror import Mirror
+from .distributions import BaseDistribution, FloatDistribution, IntDistribution, _adopt
 
 if TYPE_CHECKING:
     from .study import Study
@@ -29,6 +31,7 @@ __all__ = [
     "QMCSampler",
     "RandomSampler",
     "TPESampler",
+    "WallabySampler",
 ]
 
 _Constraints = Callable[[FrozenTrial], Sequence[float]]
@@ -107,6 +110,27 @@ class _EngineSampler(BaseSampler):
         self._n_startup_trials = self._startup_trials if n_startup_trials is None else int(n_startup_trials)
         self._constraints_func = constraints_func
 
+    def __getstate__(self) -> dict[str, Any]:
+        return {name: it for name, it in vars(self).items() if name != "_mirrors"}
+
+    def _settings(self, default_seed: int) -> dict[str, Any]:
+        seed = default_seed if self._seed is None else self._seed
+        startup_trials = min(max(self._n_startup_trials, 0), 10**6)
+        return {"sampler": self._kind[0], "seed": seed % 2**64, "startup_trials": startup_trials}
+
+    def sample_relative(
+        self, study: "Study", trial: FrozenTrial, search_space: dict[str, BaseDistribution]
+    ) -> dict[str, Any]:
+        return {name: self.sample_independent(study, trial, name, it) for name, it in search_space.items()}
+
+    def sample_independent(
+        self, study: "Study", trial: FrozenTrial, param_name: str, param_distribution: BaseDistribution
+    ) -> Any:
+        """Despite the name, a trial's first call makes one joint proposal, from which the others read."""
+        # By process, since a fork may copy a lock that is held.
+        mirror = vars(self).setdefault("_mirrors", {}).setdefault(os.getpid(), Mirror())
+        return mirror.sample(self, study, trial, param_name, param_distribution)
+
     def after_trial(
         self, study: "Study", trial: FrozenTrial, state: TrialState, values: Optional[Sequence[float]]
     ) -> None:
@@ -114,11 +138,15 @@ class _EngineSampler(BaseSampler):
             constraints = tuple(map(float, self._constraints_func(trial)))
             if any(map(math.isnan, constraints)):
                 raise ValueError(f"constraints_func returned {constraints}, expected no NaN")
-            study._client.set_attribute(trial.number, "system", "constraints", constraints)
+            study._storage.set_trial_system_attr(trial._trial_id, "constraints", constraints)
 
 
 class AutoSampler(_EngineSampler):
     """The default, which chooses a Gaussian process or TPE by the space and the number of trials."""
+
+
+class WallabySampler(AutoSampler, *bases("samplers.BaseSampler")):  # type: ignore[misc]
+    """The default sampler, for a study of Optuna itself. Workers may share a `seed`: trials differ by number."""
 
 
 class TPESampler(_EngineSampler):
@@ -177,7 +205,7 @@ class RandomSampler(_EngineSampler):
     def sample_independent(
         self, study: "Study", trial: FrozenTrial, param_name: str, param_distribution: BaseDistribution
     ) -> Any:
-        rng, domain = _rng(self._seed, study, trial, param_name), param_distribution
+        rng, domain = _rng(self._seed, study, trial, param_name), _adopt(param_distribution)
         if isinstance(domain, IntDistribution) and domain.log:
             value = math.exp(rng.uniform(math.log(domain.low - 0.5), math.log(domain.high + 0.5)))
             return min(max(round(value), domain.low), domain.high)
@@ -206,7 +234,9 @@ def _name_of(sampler: BaseSampler) -> str:
 
 
 def _rng(seed: Optional[int], study: "Study", trial: FrozenTrial, name: str) -> random.Random:
-    return random.Random(f"{study._client.table.seed if seed is None else seed} {trial.number} {name}")
+    if seed is None:
+        seed = study._client.table.seed if hasattr(study, "_client") else random.SystemRandom().getrandbits(53)
+    return random.Random(f"{seed} {trial.number} {name}")
 
 
 class PartialFixedSampler(BaseSampler):
@@ -303,4 +333,4 @@ def _is_covered(trials: list[FrozenTrial], decided: set[str]) -> bool:
 
 
 def __getattr__(name: str) -> Any:
-    raise missing_name("optuna.samplers", name, "import it from Optuna itself, whose samplers work in our studies")
+    return borrowed("samplers", name)

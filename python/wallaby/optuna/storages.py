@@ -7,7 +7,7 @@ import warnings
 from typing import Any, Optional, Union
 
 from ._frozen import FrozenTrial
-from ._interop import missing_name
+from ._interop import USE_SAMPLER, missing_name
 from .study import get_all_study_names, load_study
 
 __all__ = [
@@ -62,6 +62,8 @@ class RDBStorage(BaseStorage):
                     "a callback for stale trials is not supported: such a trial fails, and is enqueued again once"
                 )
         self.url = url
+        # Scripts close its connections.
+        self.engine = types.SimpleNamespace(dispose=lambda close=True: None)
 
 
 class JournalFileOpenLock:
@@ -108,10 +110,9 @@ RetryHeartbeatStaleTrialCallback = RetryFailedTrialCallback
 
 journal: Any = types.ModuleType(f"{__name__}.journal")
 vars(journal).update({name: globals()[name] for name in __all__ if name.startswith("Journal")})
+journal.__getattr__ = lambda name: __getattr__(name)
 sys.modules[journal.__name__] = journal
 
 
 def __getattr__(name: str) -> Any:
-    raise missing_name(
-        "optuna.storages", name, "use a sqlite:/// URL, and optimize(cluster=…) for several machines"
-    )
+    raise missing_name("optuna.storages", name, USE_SAMPLER)

@@ -6,7 +6,6 @@ import datetime
 import math
 import os
 import pathlib
-import secrets
 import uuid
 import warnings
 from collections.abc import Container, Iterable, Sequence
@@ -16,13 +15,12 @@ from ..dynamic import labels_of
 from . import _cluster, _convert
 from ._adapter import StorageAdapter
 from ._catalog import Catalog
-from ._client import NO_SEARCH, Client
+from ._client import NO_SEARCH, Client, creation_event
 from ._dataframe import dataframe
 from ._frozen import FrozenTrial, StudyDirection, TrialState, validate
-from ._interop import LookAlike, error, missing_name
+from ._interop import LookAlike, missing_name
 from ._optimize import Callback, Objective, Optimization
-from ._table import Event
-from .distributions import CategoricalDistribution, _adopt
+from .distributions import _adopt
 from .exceptions import StorageInternalError
 from .logging import logger
 from .pruners import BasePruner, MedianPruner
@@ -43,9 +41,6 @@ __all__ = [
 ]
 
 _Direction = Union[str, StudyDirection]
-
-# Without a number of trials, samplers plan for the next multiple of this.
-_PLANNED = 100
 
 _COLUMNS = "number value datetime_start datetime_complete duration params user_attrs system_attrs state".split()
 
@@ -186,7 +181,8 @@ class Study(LookAlike):
         caught = tuple(catch) if isinstance(catch, Iterable) else (catch,)
         try:
             self._optimization = Optimization(self, func, n_trials, timeout, caught, callbacks, gc_after_trial)
-            self._optimization.run((os.cpu_count() or 1) if n_jobs == -1 else n_jobs, show_progress_bar)
+            with self._client.working():
+                self._optimization.run((os.cpu_count() or 1) if n_jobs == -1 else n_jobs, show_progress_bar)
         finally:
             self._optimization = None
 
@@ -297,7 +293,7 @@ class Study(LookAlike):
                 is_exhausted |= isinstance(sampler, BruteForceSampler) and sampler.is_exhausted(self)
                 if is_optimizing and is_exhausted and not claim:
                     return None
-                planned = planned or (len(table.trials) // _PLANNED + 1) * _PLANNED
+                planned = planned or client.planned()
                 number = client.ask(self._search(sampler), planned, claim or point, is_optimizing, key=key)
         trial = Trial(self, number)
         if point:
@@ -314,11 +310,7 @@ class Study(LookAlike):
     def _search(self, sampler: BaseSampler) -> dict[str, Any]:
         search = {**NO_SEARCH, "sampler_name": _name_of(sampler), "pruner_name": type(self.pruner).__name__}
         engine = _in_engine(sampler)
-        if not engine:
-            return search
-        seed = self._client.table.seed if engine._seed is None else engine._seed
-        startup_trials = min(max(engine._n_startup_trials, 0), 10**6)
-        return {**search, "sampler": engine._kind[0], "seed": seed % 2**64, "startup_trials": startup_trials}
+        return {**search, **engine._settings(self._client.table.seed)} if engine else search
 
     def _checked_values(self, result: Any) -> list[float]:
         is_many = isinstance(result, Sequence) and not isinstance(result, str) or getattr(result, "ndim", 0) == 1
@@ -371,32 +363,21 @@ class Study(LookAlike):
     def _frozen(self, number: int) -> FrozenTrial:
         return copy.deepcopy(self._client.table.trials[number])
 
-    def _add(self, trial: FrozenTrial, number: Optional[int] = None) -> None:
+    def _add(self, trial: FrozenTrial, number: Optional[int] = None) -> Optional[int]:
         """With `number`, it is the result of that enqueued trial, unless another process has started that."""
         client = self._client
         if trial.state == TrialState.WAITING:
             fixed = {**trial.system_attrs.get("fixed_params", {}), **trial.params}
-            return client.enqueue(dict(trial.user_attrs), {**trial.system_attrs, "fixed_params": fixed})
+            client.enqueue(dict(trial.user_attrs), {**trial.system_attrs, "fixed_params": fixed})
+            return None
         client.reserve(self._search(_unwrap(self.sampler)[1]))
         if number is not None and client.start(number) is not None:
             self._show_enqueued_attributes(number)
         else:
             number = client.ask(NO_SEARCH, time=trial.datetime_start)
             assert number is not None
-        for name, theirs in trial.distributions.items():
-            distribution, value = _adopt(theirs), trial.params[name]
-            if not isinstance(distribution, CategoricalDistribution):
-                value = distribution.to_external_repr(value.item() if hasattr(value, "item") else value)
-            client.suggest(number, name, distribution, [value])
-        for step, value in sorted(trial.intermediate_values.items()):
-            client.report(number, int(step), float(value))
-        for kind, attributes in (("user", trial.user_attrs), ("system", trial.system_attrs)):
-            for key, value in attributes.items():
-                client.set_attribute(number, kind, key, value)
-        if trial.state != TrialState.RUNNING:
-            ended = copy.copy(client.table.trials[number])
-            ended.state, ended.values, ended.datetime_complete = trial.state, trial.values, trial.datetime_complete
-            client.tell(ended, trial.system_attrs.get("fail_reason", ""))
+        client.complete(number, trial)
+        return number
 
     def _require_one_objective(self, what: str, kind: type[Exception], alternative: str = "") -> None:
         if self._is_multi_objective():
@@ -424,7 +405,7 @@ def _not_recorded(
     message = f"the value {result} of {source} was not recorded: {failure}"
     # Of several threads, only one raises its error.
     logger.error(message)
-    return error(StorageInternalError, message)
+    return StorageInternalError(message)
 
 
 def _are_same(first: dict[str, Any], second: dict[str, Any]) -> bool:
@@ -479,7 +460,7 @@ def create_study(
         raise ValueError("expected only one of direction and directions")
     goals = [direction or "minimize"] if directions is None else directions
     name = f"no-name-{uuid.uuid4()}" if study_name is None else study_name
-    creation = _creation(name, goals)
+    creation = creation_event(name, goals)
     if study_name is None and storage is None:
         return Study(name, Client(None, creation), sampler, pruner)
     catalog = Catalog(storage)
@@ -490,15 +471,14 @@ def create_study(
         raise ValueError(
             f"the study {name!r} has the directions {stored}, not {creation['directions']}; use another name"
         )
+    if loaded and storage is None and (count := len(loaded.table.trials)):
+        warnings.warn(
+            f"the study {name!r} continues with the {count} trials in {study.path}, whereas Optuna starts afresh "
+            "without a storage. For a new search, leave out load_if_exists; to continue, use load_study",
+            stacklevel=2,
+        )
     logger.info(f"{'Using the existing' if loaded else 'A new'} study {name!r} in {study.path or 'memory'}")
     return study
-
-
-def _creation(name: str, directions: Iterable[Any]) -> Event:
-    words = [it if isinstance(it, str) else getattr(it, "name", repr(it)).lower() for it in directions]
-    if not words or not set(words) <= {"minimize", "maximize"}:
-        raise ValueError(f"the directions are {words}, expected 'minimize' or 'maximize' for each objective")
-    return {"op": "create", "name": name, "directions": words, "seed": secrets.randbits(53)}
 
 
 def load_study(
@@ -539,7 +519,7 @@ def _copy(source: Any, target: Study) -> None:
 
 
 def _import(source: Any, folder: pathlib.Path) -> None:
-    client = Client(folder, _creation(source.study_name, source.directions))
+    client = Client(folder, creation_event(source.study_name, source.directions))
     try:
         _copy(source, Study(source.study_name, client))
     finally:
