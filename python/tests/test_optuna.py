@@ -1,5 +1,6 @@
 """`wallaby.optuna` behaves as Optuna does, which these tests run beside it."""
 
+import concurrent.futures
 import contextlib
 import io
 import math
@@ -427,8 +428,20 @@ def test_a_name_without_a_storage_continues_with_a_warning():
 
 @pytest.mark.parametrize("sampler", [ours.samplers.TPESampler, ours.samplers.AutoSampler])
 def test_a_narrowed_range_is_searched_within(sampler):
-    study = ours.create_study(direction="maximize", sampler=sampler(seed=0))
-    for high, count in [(10, 20), (1, 40)]:
-        study.optimize(lambda it, high=high: sum(it.suggest_float(name, 0, high) for name in "ab"), count)
-    # Random search has a median of 1.
-    assert sorted(it.value for it in study.trials[-20:])[10] > 1.5
+    late = []
+    for seed in range(4):
+        study = ours.create_study(direction="maximize", sampler=sampler(seed=seed))
+        for high, count in [(10, 20), (1, 40)]:
+            study.optimize(lambda it, high=high: sum(it.suggest_float(name, 0, high) for name in "ab"), count)
+        late += [it.value for it in study.trials[-20:]]
+    # Random search has 1 ± 0.05.
+    assert sum(late) / len(late) > 1.3
+
+
+def test_threads_may_each_call_optimize_and_a_changed_type_is_named():
+    study, together = ours.create_study(), threading.Barrier(2, timeout=60)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(study.optimize, [lambda it: together.wait() + it.suggest_int("n", 0, 9)] * 2, [2, 2]))
+    assert [it.state.name for it in study.trials] == ["COMPLETE"] * 4
+    with pytest.warns(UserWarning, match="'n' has another type.*Optuna raises"):
+        study.ask().suggest_float("n", 0, 9)

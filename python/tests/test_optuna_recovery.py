@@ -248,6 +248,7 @@ def test_a_replaced_file_starts_afresh_and_its_studies_return_with_it(add, logge
     assert logged.pop().endswith("my.db.wallaby.1")
     os.replace("theirs.db", "my.db")
     assert add("my.db", 1) == 6
+    assert "my.db gets no further trials" in logged.pop()
     assert logged.pop().endswith("my.db.wallaby.2")
     os.replace("first.db", "my.db")
     assert add("my.db", 1) == 3

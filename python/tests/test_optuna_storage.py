@@ -203,7 +203,8 @@ class Stored(Project):
                 for trial in there.trials:
                     here.enqueue_trial(trial.params)
                 here.optimize(remote, n_trials=10)
-                assert facts(here) == facts(there), (facts(here), facts(there))
+                for local, other in zip(facts(here), facts(there), strict=True):
+                    assert local == other, (local, other)
                 pruned.append(any(it.state.name == "PRUNED" for it in there.trials[2:]))
             print(pruned)
         """
@@ -220,4 +221,5 @@ class Stored(Project):
             study.optimize(objective, n_trials=2)
             print((text, study.trials[-2].params))
         """)
+        found = re.sub(r"<(TrialState\.\w+): \d>", r"\1", found[0]), found[1]
         self.assertEqual(found, (expected, {"x": 3.0}))

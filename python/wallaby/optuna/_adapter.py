@@ -25,7 +25,7 @@ class StorageAdapter(LookAlike):
     def get_study_id_from_name(self, study_name: str) -> int:
         if study_name != self._client.table.name:
             raise KeyError(f"there is no study {study_name!r}")
-        return 0
+        return self._client.table.seed
 
     def get_study_directions(self, study_id: int) -> list[StudyDirection]:
         return list(self._client.table.directions)

@@ -59,7 +59,8 @@ class Catalog:
     def names(self) -> list[str]:
         if self._memory is not None:
             return list(self._memory)
-        return list(dict.fromkeys([*self._in_file(), *(name for name, _, _ in self._runs())]))
+        runs = sorted(self._runs(), key=lambda run: _created(run[2]))
+        return list(dict.fromkeys([*self._in_file(), *(name for name, _, _ in runs)]))
 
     def load(self, name: str, copy: Callable[[Any, pathlib.Path], None]) -> Optional[Client]:
         """`copy` writes a study of Optuna's to a new run folder."""
@@ -182,6 +183,13 @@ class Catalog:
                 # Another process may have been faster.
                 if not self._folders(name):
                     raise
+
+
+def _created(folder: pathlib.Path) -> float:
+    try:
+        return (folder / "study.json").stat().st_mtime
+    except FileNotFoundError:
+        return float("inf")
 
 
 def _copied(folder: pathlib.Path) -> int:

@@ -37,7 +37,8 @@ class Optimization:
         callbacks: Sequence[Callback],
         collects_garbage: bool,
     ):
-        self.is_stopped = False
+        self.is_stopped = self._has_started = False
+        self.threads: set[int] = set()
         self._study, self._objective, self._catch, self._callbacks = study, objective, catch, callbacks
         self._left, self._collects_garbage = trials, collects_garbage
         self._planned = None if trials is None else len(study._client.synced().trials) + int(trials)
@@ -64,9 +65,14 @@ class Optimization:
             if self.is_stopped or is_late or self._left is not None and self._left <= 0:
                 return None
             self._left = None if self._left is None else self._left - 1
-            return study._ask(self._planned, is_optimizing=True, key=key)
+            trial = study._ask(self._planned, is_optimizing=True, key=key)
+            if not trial and not self._has_started:
+                logger.warning("Every combination has been tried, so no trial runs; Optuna would repeat one")
+            self._has_started = True
+            return trial
 
     def _work(self, bar: Any) -> None:
+        self.threads.add(threading.get_ident())
         while True:
             key = new_key()
             try:

@@ -21,6 +21,9 @@ RECORD = "wallaby:trial"
 #: `PRUNER_STATE` in core/src/engine/peers.rs.
 PRUNER_STATE = "wallaby:pruner"
 
+# Marks a trial that is complete for a pruner, although the cluster fails it.
+_INFINITE = "infinite"
+
 
 def describe(study: Any, numbers: list[int], waiting: Sequence[FrozenTrial]) -> str:
     """What `evaluate` needs to know of the study. `numbers` are those that the new trials will have in it."""
@@ -94,7 +97,7 @@ class _Study:
         if trial.number < len(enqueued):
             self.own.user_attrs, self.own.system_attrs = enqueued[trial.number]
         self._known = [self.own, *(_frozen(*it) for it in earlier)]
-        self.table = types.SimpleNamespace(trials=self._known)
+        self.table = types.SimpleNamespace(trials=self._known, distributions={})
         programs.store({PRUNER_STATE: {}})
 
     def update(self) -> None:
@@ -108,7 +111,7 @@ class _Study:
         self.table.trials = list(self._known)
         for it in peers["trials"]:
             rungs = {key: float(value) for key, value in (json.loads(it["state"] or "{}") or {}).items()}
-            state = TrialState.COMPLETE if it["is_completed"] else TrialState.RUNNING
+            state = TrialState.COMPLETE if it["is_completed"] or _INFINITE in rungs else TrialState.RUNNING
             self.table.trials.append(_frozen(self._numbers[it["trial"]], state, it["reports"], rungs))
 
     def suggest(self, number: int, name: str, distribution: Any, fixed: list[Any]) -> None:
@@ -139,6 +142,8 @@ class _Study:
         texts = {key: to_json(it)[0] for key, it in own.user_attrs.items()}
         special = {key: it for key, it in texts.items() if it in ("null", "NaN", "Infinity", "-Infinity")}
         record = [began, time.time(), params, others[:100], own.system_attrs, special, result]
+        if math.isinf(programs.number(result) or 0):
+            programs.store({PRUNER_STATE: {**_rungs(own), _INFINITE: 1}})
         programs.store({RECORD: to_json(record)[0], **own.user_attrs})
 
     def _require_one_objective(self, what: str, kind: type[Exception]) -> None:

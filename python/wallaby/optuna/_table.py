@@ -45,6 +45,8 @@ class Table:
         #: Trials that fail with their worker, with its key, and those that have failed so.
         self.owned: dict[int, Optional[str]] = {}
         self.abandoned: set[int] = set()
+        #: The latest of each name.
+        self.distributions: dict[str, Any] = {}
         self.claims: set[str] = set()
         self.excluded: set[int] = set()
         #: By the first objective.
@@ -119,7 +121,7 @@ class Table:
         distribution = self.originals.get(event.get("ref", "")) or _from_json(event["distribution"])
         is_choice = "choices" in event["distribution"]
         trial.params[name] = distribution.to_external_repr(event["choice"]) if is_choice else event["value"]
-        trial.distributions[name] = distribution
+        trial.distributions[name] = self.distributions[name] = distribution
 
     def _report(self, event: Event) -> None:
         self.trials[event["trial"]].intermediate_values[event["step"]] = float(event["value"])

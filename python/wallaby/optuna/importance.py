@@ -44,6 +44,8 @@ def get_param_importances(
     if unknown := sorted(set(params or ()) - shares.keys()):
         raise ValueError(f"no trial has {unknown[0]!r}, expected one of {', '.join(shares)}")
     shares = {name: shares[name] for name in params or shares}
+    if normalize and not any(shares.values()):
+        shares = dict.fromkeys(shares, 1.0)
     total = (sum(shares.values()) if normalize else 1) or 1
     return {name: shares[name] / total for name in sorted(shares, key=lambda name: -shares[name])}
 
@@ -53,7 +55,7 @@ def _shares(study: "Study") -> dict[str, float]:
     try:
         return study._client.importance(0)
     except ValueError as problem:
-        if len(trials) < 2:
+        if not trials:
             raise
         warnings.warn(f"the importances are uncertain, and only rough main effects: {problem}", stacklevel=3)
     trials = [it for it in trials if math.isfinite(it.value or 0)]

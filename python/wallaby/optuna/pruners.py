@@ -2,6 +2,7 @@
 
 import importlib
 import math
+import warnings
 import zlib
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Optional, Union
@@ -252,7 +253,12 @@ class WilcoxonPruner(BasePruner):
             for it in (trial, best)
         )
         gaps = [own[step] - rival[step] for step in sorted(own.keys() & rival.keys())]
-        if len(gaps) < self._min_steps or not all(map(math.isfinite, [*own.values(), *rival.values()])):
+        if not all(map(math.isfinite, [*own.values(), *rival.values()])):
+            warnings.warn("a report of this trial or the best is not finite, so it is not pruned", stacklevel=3)
+            return False
+        if best and len(gaps) < len(own):
+            warnings.warn("the best trial lacks some steps of this one, which are ignored", stacklevel=3)
+        if len(gaps) < self._min_steps:
             return False
         test = importlib.import_module("scipy.stats").wilcoxon(gaps, alternative="greater", zero_method="zsplit")
         # Scripts return the mean of a pruned trial, so that must not beat the best.

@@ -64,7 +64,7 @@ class BaseSampler:
         """Called before a trial's end is stored."""
 
     def reseed_rng(self) -> None:
-        """Trials differ by their number, so nothing needs a new seed."""
+        """Called before a search in several threads."""
 
     def __str__(self) -> str:
         return type(self).__name__
@@ -112,6 +112,10 @@ class _EngineSampler(BaseSampler):
 
     def __getstate__(self) -> dict[str, Any]:
         return {name: it for name, it in vars(self).items() if name != "_mirrors"}
+
+    def reseed_rng(self) -> None:
+        """From here on it uses a random seed of each study."""
+        self._seed = None
 
     def _settings(self, default_seed: int) -> dict[str, Any]:
         seed = default_seed if self._seed is None else self._seed

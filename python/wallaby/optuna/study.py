@@ -6,6 +6,7 @@ import datetime
 import math
 import os
 import pathlib
+import threading
 import uuid
 import warnings
 from collections.abc import Container, Iterable, Sequence
@@ -49,7 +50,6 @@ class Study(LookAlike):
     """A study, from `create_study` or `load_study`. Its `sampler` and `pruner` may be replaced."""
 
     _optuna_class = "study.Study"
-    _study_id = 0
 
     def __init__(
         self,
@@ -65,7 +65,9 @@ class Study(LookAlike):
         self.study_name = client.synced().name
         self.sampler = sampler or AutoSampler()
         self.pruner = pruner or MedianPruner()
-        self._optimization: Optional[Optimization] = None
+        self._study_id = client.table.seed
+        # The running calls of `optimize`, by thread.
+        self._optimizations: dict[int, Optimization] = {}
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Study, (self.study_name, self._client, self.sampler, self.pruner)
@@ -167,8 +169,8 @@ class Study(LookAlike):
         `n_jobs` is the number of threads, or -1 for one per core. An exception of `func` fails its trial, and is
         raised unless `catch` has it. With `cluster`, as for `wallaby.run`, each trial is a process there.
         """
-        if self._optimization:
-            raise RuntimeError("optimize is already running on this study; use n_jobs for several threads")
+        if any(threading.get_ident() in it.threads for it in list(self._optimizations.values())):
+            raise RuntimeError("optimize is already running on this study, and cannot be nested")
         if n_jobs != -1 and n_jobs < 1:
             raise ValueError(f"n_jobs is {n_jobs}, expected at least 1, or -1 for one per core")
         callbacks = list(callbacks or ())
@@ -179,18 +181,22 @@ class Study(LookAlike):
                 )
             return _cluster.optimize(self, func, n_trials, timeout, cluster) if n_trials > 0 else None
         caught = tuple(catch) if isinstance(catch, Iterable) else (catch,)
+        optimization = Optimization(self, func, n_trials, timeout, caught, callbacks, gc_after_trial)
+        if n_jobs != 1:
+            self.sampler.reseed_rng()
         try:
-            self._optimization = Optimization(self, func, n_trials, timeout, caught, callbacks, gc_after_trial)
+            self._optimizations[threading.get_ident()] = optimization
             with self._client.working():
-                self._optimization.run((os.cpu_count() or 1) if n_jobs == -1 else n_jobs, show_progress_bar)
+                optimization.run((os.cpu_count() or 1) if n_jobs == -1 else n_jobs, show_progress_bar)
         finally:
-            self._optimization = None
+            self._optimizations.pop(threading.get_ident(), None)
 
     def stop(self) -> None:
         """From an objective or a callback: `optimize` returns once its running trials have finished."""
-        if not self._optimization:
+        if not self._optimizations:
             raise RuntimeError("stop works only within optimize: call it from an objective or a callback")
-        self._optimization.is_stopped = True
+        for optimization in list(self._optimizations.values()):
+            optimization.is_stopped = True
 
     def ask(self, fixed_distributions: Optional[dict[str, Any]] = None) -> Trial:
         """Starts a trial, which stays open until `tell`, also across processes."""

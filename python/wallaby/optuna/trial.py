@@ -106,6 +106,10 @@ class Trial(BaseTrial, abc.ABC):
     def _suggest(self, name: str, distribution: BaseDistribution) -> Any:
         earlier = self._state.distributions.get(name)
         if earlier is None:
+            known = self.study._client.table.distributions.get(name, distribution)
+            if _kind(known) != _kind(distribution):
+                message = f"{name!r} has another type, scale or choices than in an earlier trial"
+                warnings.warn(f"{message}; the search goes on, whereas Optuna raises ValueError", stacklevel=3)
             fixed = [checked_value(name, it, distribution) for it in self._chosen(name, distribution)]
             self.study._client.suggest(self.number, name, distribution, fixed)
         elif earlier._to_json() != distribution._to_json():
@@ -129,6 +133,10 @@ class Trial(BaseTrial, abc.ABC):
         if name in self._relative and distribution._contains(distribution.to_internal_repr(self._relative[name])):
             return [self._relative[name]]
         return [sampler.sample_independent(self.study, self._state, name, distribution)]
+
+
+def _kind(distribution: BaseDistribution) -> tuple[Any, ...]:
+    return tuple(map(distribution._to_json().get, ("type", "log", "choices")))
 
 
 # What an objective gets in `wallaby.run`, and on a cluster.
