@@ -11,6 +11,7 @@ import io
 import pathlib
 import pickle
 import sys
+import threading
 import types
 import warnings
 import weakref
@@ -248,13 +249,19 @@ def _traces(value: Any, depth: int) -> Any:
     return [getattr(value, "__length_hint__", int)(), *(_traces(it, depth - 1) for it in inner)]
 
 
-def is_hidden(value: Any, fingerprint: tuple[Any, Any]) -> bool:
-    """Whether it may have state that can be neither saved nor compared."""
+def is_hidden(value: Any, fingerprint: tuple[Any, Any], is_own: bool) -> bool:
+    """Whether it may have state that can be neither saved nor compared. `is_own`: no library holds it."""
     cls = type(value)
+    if is_own and (cls.__name__ == "_lru_cache_wrapper" or isinstance(value, (threading.local, threading.Event))):
+        return True
     if cls.__module__.startswith("multiprocessing.shared") or cls.__name__ == "memmap" and value.flags.writeable:
         return True
-    is_machinery = cls.__module__.startswith((*FRAMEWORKS, "builtins", "_abc", "_struct", "weakref", "functools"))
-    return fingerprint == (id(value), None) and (not is_machinery or cls.__name__ in ("SwigPyObject", "PyCapsule"))
+    is_machinery = cls.__module__.startswith(
+        (*FRAMEWORKS, "builtins", "_abc", "_struct", "_csv", "weakref", "functools")
+    )
+    return fingerprint == (id(value), None) and (
+        not is_machinery or cls.__name__ in ("SwigPyObject", "reader", "PyCapsule")
+    )
 
 
 def is_of_torch(value: Any) -> bool:

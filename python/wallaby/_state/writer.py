@@ -98,7 +98,8 @@ class _Writer:
             path
             for path, node in nodes.items()
             if node.kind is not Kind.PLAIN and path in self._reached and path not in self._baseline.transient
-            if objects.is_hidden(node.get(), node.fingerprint) and not path.startswith(covered)
+            if objects.is_hidden(node.get(), node.fingerprint, is_own=path.count(".") == 1)
+            if not path.startswith(covered)
         ]
 
     def buffer_entries(self, may_omit: bool) -> tuple[list[dict[str, Any]], dict[str, Any]]:
