@@ -181,6 +181,7 @@ class Stored(Project):
                 if trial.number % 2:
                     trial.suggest_categorical("depth", [None, 5])
                 trial.set_user_attr("file", trial.number or None)
+                trial.set_user_attr("more", {"sizes": [2**70, float("inf")], "text": "1"})
                 time.sleep(0.01)
                 for step in range(0, 700, 200 if trial.number % 3 else 100):
                     trial.report(x + step / 1e4, step)

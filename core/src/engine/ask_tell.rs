@@ -11,7 +11,7 @@ use crate::record::{
 };
 use crate::seed::Seed;
 use crate::space::Domain;
-use crate::spec::Budget;
+use crate::spec::{Budget, SamplerKind};
 use crate::study::{Contradiction, Phase, Study};
 use crate::trial::Trial;
 use crate::unit::{Failure, Metrics, Unit, UnitOutput, UnitStep};
@@ -93,8 +93,10 @@ impl AskTell {
         if self.study.caller.as_ref() != Some(search) {
             self.record(Record::SearchChanged(search.clone()))?;
         }
-        let proposed = match Suggestions::of(&self.study).next(&self.study) {
-            Proposal::Begin(config) => config,
+        // `suggest` draws at random anyway, and a proposal reads all trials.
+        let is_random = search.sampler == Some(SamplerKind::Random);
+        let proposed = match (!is_random).then(|| Suggestions::of(&self.study).next(&self.study)) {
+            Some(Proposal::Begin(config)) => config,
             _ => Config::new(),
         };
         let config = self.study.creation.spec.models.complete(proposed);

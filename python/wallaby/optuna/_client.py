@@ -307,6 +307,8 @@ def creation_event(name: str, directions: Iterable[Any]) -> Event:
     words = [it if isinstance(it, str) else getattr(it, "name", repr(it)).lower() for it in directions]
     if not words or not set(words) <= {"minimize", "maximize"}:
         raise ValueError(f"the directions are {words}, expected 'minimize' or 'maximize' for each objective")
+    if len(words) > 8:
+        raise ValueError(f"the study has {len(words)} objectives, expected at most 8")
     return {"op": "create", "name": name, "directions": words, "seed": secrets.randbits(53)}
 
 

@@ -34,6 +34,8 @@ def optimize(study: "Study", objective: Objective, trials: int, timeout: Optiona
         raise unsupported("a constraint", "use wallaby.run with objective.limits")
     if not _compares_one_step(pruner):
         raise unsupported(f"this {type(pruner).__name__}", "use one of wallaby.optuna.pruners, but not Wilcoxon")
+    if sampler._n_startup_trials != sampler._startup_trials:
+        warnings.warn(f"with cluster=, the sampler has {sampler._startup_trials} startup trials", stacklevel=3)
     waiting = study.get_trials(deepcopy=False, states=[TrialState.WAITING])[:trials]
     first = [entry.system_attrs["fixed_params"] for entry in waiting]
     settings: dict[str, Any] = {}

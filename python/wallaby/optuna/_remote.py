@@ -24,6 +24,8 @@ PRUNER_STATE = "wallaby:pruner"
 # Marks a trial that is complete for a pruner, although the cluster fails it.
 _INFINITE = "infinite"
 
+_NOT_FINITE_MAX = 500
+
 
 def describe(study: Any, numbers: list[int], waiting: Sequence[FrozenTrial]) -> str:
     """What `evaluate` needs to know of the study. `numbers` are those that the new trials will have in it."""
@@ -34,7 +36,10 @@ def describe(study: Any, numbers: list[int], waiting: Sequence[FrozenTrial]) -> 
     enqueued = [[it.user_attrs, it.system_attrs] for it in waiting]
     for entry in enqueued:
         entry[1] = {"fixed_params": {k: dynamic.labels_of([it])[0] for k, it in entry[1]["fixed_params"].items()}}
-    return to_json([study.study_name, study.directions, study.user_attrs, numbers, enqueued, earlier])[0]
+    # With the id, another study never collects these trials as its own.
+    return to_json(
+        [study._study_id, study.study_name, study.directions, study.user_attrs, numbers, enqueued, earlier]
+    )[0]
 
 
 def evaluate(objective: Any, pruner: BasePruner, description: str, trial: dynamic.Trial) -> Any:
@@ -89,7 +94,7 @@ class _Study:
     _storage = None
 
     def __init__(self, trial: dynamic.Trial, pruner: BasePruner, description: str):
-        self.study_name, directions, self.user_attrs, self._numbers, enqueued, earlier = json.loads(description)
+        _, self.study_name, directions, self.user_attrs, self._numbers, enqueued, earlier = json.loads(description)
         self.directions = list(map(StudyDirection, directions))
         self.direction, self.pruner, self._client, self._trial = self.directions[0], pruner, self, trial
         self.own = _frozen(self._numbers[trial.number], TrialState.RUNNING, (), {})
@@ -130,21 +135,22 @@ class _Study:
         getattr(self.own, f"{kind}_attrs")[key] = value
         if kind == "system":
             programs.store({PRUNER_STATE: _rungs(self.own)})
+        else:
+            # As a text, since the cluster's tables have no dicts, no NaN and no None.
+            programs.store({key: to_json(value)[0]})
 
     def record(self, began: float, result: Optional[Any]) -> None:
-        """The record comes first, since the attributes of a trial share a limit."""
         own = self.own
         params = {name: [it._to_json(), own.params[name]] for name, it in own.distributions.items()}
         for name, entry in params.items():
             entry[1] = own.distributions[name].to_internal_repr(entry[1]) if "choices" in entry[0] else entry[1]
         others = [it for it in own.intermediate_values.items() if not math.isfinite(it[1])]
-        # The cluster stores strict JSON, and its tables cannot tell None from no attribute.
-        texts = {key: to_json(it)[0] for key, it in own.user_attrs.items()}
-        special = {key: it for key, it in texts.items() if it in ("null", "NaN", "Infinity", "-Infinity")}
-        record = [began, time.time(), params, others[:100], own.system_attrs, special, result]
+        if len(others) > _NOT_FINITE_MAX:
+            programs.warn(f"with cluster=, a trial keeps only {_NOT_FINITE_MAX} reports that are not finite")
+        record = [began, time.time(), params, others[:_NOT_FINITE_MAX], own.system_attrs, result]
         if math.isinf(programs.number(result) or 0):
             programs.store({PRUNER_STATE: {**_rungs(own), _INFINITE: 1}})
-        programs.store({RECORD: to_json(record)[0], **own.user_attrs})
+        programs.store({RECORD: to_json(record)[0], **{key: to_json(it)[0] for key, it in own.user_attrs.items()}})
 
     def _require_one_objective(self, what: str, kind: type[Exception]) -> None:
         if len(self.directions) > 1:
@@ -157,14 +163,24 @@ class _Study:
 def apply_record(trial: FrozenTrial) -> Any:
     """Completes a trial of the cluster's study, and returns what its objective has returned."""
     trial.user_attrs.pop(PRUNER_STATE, None)
+    trial.user_attrs = {key: _decoded(it) for key, it in trial.user_attrs.items()}
     if not (record := trial.user_attrs.pop(RECORD, None)):
-        # Its process was killed.
+        # Its process was killed. The cluster's table also has None for what it never asked for.
+        for name in [name for name, it in trial.params.items() if it is None]:
+            del trial.params[name], trial.distributions[name]
         return None
-    began, ended, params, others, system_attrs, special, result = json.loads(record)
+    began, ended, params, others, system_attrs, result = record
     trial.datetime_start, trial.datetime_complete = map(datetime.datetime.fromtimestamp, (began, ended))
     trial.distributions = {name: _from_json(it[0]) for name, it in params.items()}
     trial.params = {name: trial.distributions[name].to_external_repr(it[1]) for name, it in params.items()}
     trial.intermediate_values.update(others)
     trial.system_attrs.update(system_attrs)
-    trial.user_attrs.update({key: json.loads(it) for key, it in special.items()})
     return result
+
+
+def _decoded(attribute: Any) -> Any:
+    """One from a returned dict is not encoded."""
+    try:
+        return json.loads(attribute)
+    except (TypeError, ValueError):
+        return attribute
