@@ -199,6 +199,7 @@ struct Idempotency {
 
 /// Runs the command line of this process with these model families.
 pub fn main(registry: Registry) -> ExitCode {
+    crate::system::open_files::raise_limit();
     if std::env::args_os().skip(1).eq([job::ARGUMENT]) {
         init_logging("off");
         job::serve(&registry);

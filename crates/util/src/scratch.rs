@@ -49,7 +49,7 @@ impl Naming {
 pub struct ScratchFolder {
     path: PathBuf,
     naming: Naming,
-    _lock: File,
+    lock: Option<File>,
 }
 
 impl ScratchFolder {
@@ -65,7 +65,7 @@ impl ScratchFolder {
             let _ = lock.lock();
             // Another process may have removed the folder as stale before the lock was taken.
             if path.exists() {
-                return Ok(Self { path: folder.keep(), naming, _lock: lock });
+                return Ok(Self { path: folder.keep(), naming, lock: Some(lock) });
             }
         }
     }
@@ -77,6 +77,8 @@ impl ScratchFolder {
 
 impl Drop for ScratchFolder {
     fn drop(&mut self) {
+        // NFS does not remove a folder with an open file.
+        self.lock.take();
         // A concurrent writer can make removal fail, so retry. A final error cannot be reported.
         let is_gone = || remove_folder(&self.path, self.naming).is_ok() || !self.path.exists();
         let _ = (0..REMOVE_ATTEMPTS).any(|_| is_gone());
