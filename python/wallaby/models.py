@@ -10,6 +10,7 @@ import types
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Callable, Optional
 
+from ._hooks import gpus
 from ._models import checkpoint, determinism, skew
 from ._state import baseline, pretrained, reader, writer
 from .partitions import Shards, Table, batch_indices
@@ -115,6 +116,9 @@ class TorchModel:
         has_gpu = os.environ.get("WALLABY_GPUS", "0") != "0"
         if has_gpu and not torch.cuda.is_available():
             print("wallaby: this trial has a GPU, but this PyTorch cannot use it; training on the CPU")
+        is_unassigned = "WALLABY_GPUS" in os.environ and "WALLABY_GPU_IDS" not in os.environ
+        if is_unassigned and not has_gpu and getattr(torch, "accelerator", torch.cuda).is_available():
+            determinism.warn(f"training runs on the CPU: {gpus.UNLISTED}")
         return torch.device("cuda" if has_gpu and torch.cuda.is_available() else "cpu")
 
     def build(self, config: dict[str, Any], data: dict[str, Any]) -> None:

@@ -80,6 +80,7 @@ def _call(function):
     snapshot = shared_state.Snapshot(function)
     is_dynamic = "WALLABY_OBJECTIVES" in os.environ
     result = dynamic.call(function) if is_dynamic else function(json.loads(os.environ["WALLABY_CONFIG"]))
+    _hooks.gpus.check()
     if warning := snapshot.warning():
         programs.warn(warning)
     returned = programs.numbers(result if isinstance(result, dict) else {os.environ["WALLABY_METRIC"]: result})

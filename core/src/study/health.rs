@@ -61,7 +61,8 @@ impl Health {
         quarantined.filter_map(|(node, errors)| Some((*node, errors.last()?.message.as_str())))
     }
 
-    pub(crate) fn is_quarantined(&self, node: NodeId) -> bool {
+    /// Whether the node should get no units for now.
+    pub fn is_quarantined(&self, node: NodeId) -> bool {
         let errors = self.errors.get(&node).into_iter().flatten();
         let is_alone =
             |error: &&NodeError| !self.has_done(node, error.unit) && self.any_has_done(error.unit);
@@ -84,7 +85,7 @@ impl Health {
     }
 
     /// Whether the node has finished a step of this kind, in this epoch or a later one.
-    pub(crate) fn has_done(&self, node: NodeId, unit: Unit) -> bool {
+    pub fn has_done(&self, node: NodeId, unit: Unit) -> bool {
         self.latest_epochs(unit.step).get(&node).is_some_and(|epoch| *epoch >= unit.epoch)
     }
 
@@ -142,11 +143,7 @@ impl Health {
     }
 
     /// Whether all these nodes have had errors in the unit's epoch, and no node has got past it.
-    pub(crate) fn fails_everywhere(
-        &self,
-        mut nodes: impl Iterator<Item = NodeId>,
-        unit: Unit,
-    ) -> bool {
+    pub fn fails_everywhere(&self, mut nodes: impl Iterator<Item = NodeId>, unit: Unit) -> bool {
         !self.any_has_done(unit) && nodes.all(|node| self.erred.contains(&(node, unit.epoch)))
     }
 
@@ -159,7 +156,8 @@ impl Health {
         if step == UnitStep::Validate { &self.validated } else { &self.trained }
     }
 
-    pub(super) fn failed(&mut self, node: NodeId, unit: Unit, failure: &Failure) {
+    /// `unit` has failed on `node`, which may be at fault.
+    pub fn failed(&mut self, node: NodeId, unit: Unit, failure: &Failure) {
         self.erred.insert((node, unit.epoch));
         let errors = self.errors.entry(node).or_default();
         errors.retain(|error| error.unit != unit);
@@ -173,7 +171,7 @@ impl Health {
 
     /// `node` has finished `unit`. A program that keeps its slot may fail only late, so only an epoch
     /// at least as late as an error clears it.
-    pub(super) fn succeeded(&mut self, node: NodeId, unit: Unit, keeps_slots: bool) {
+    pub fn succeeded(&mut self, node: NodeId, unit: Unit, keeps_slots: bool) {
         let validates = unit.step == UnitStep::Validate;
         let latest_epochs = if validates { &mut self.validated } else { &mut self.trained };
         let latest = latest_epochs.entry(node).or_insert(unit.epoch);
@@ -195,7 +193,7 @@ impl Health {
     }
 
     /// A trial has ended, so its open errors will never be confirmed.
-    pub(super) fn trial_ended(&mut self, trial: TrialId) {
+    pub fn trial_ended(&mut self, trial: TrialId) {
         self.retain(|_, error| error.confirmed || error.unit.trial != trial);
     }
 

@@ -4,6 +4,7 @@ use crate::job::seed_number;
 use crate::machine::Lease;
 use crate::workspace::Workspace;
 use crate::{Hosting, Job, package};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -16,7 +17,7 @@ pub(crate) type Variables = BTreeMap<OsString, OsString>;
 pub(crate) const MARK: &str = "WALLABY_PROCESS";
 
 /// What submitted code always inherits from the node.
-const ALWAYS_PASSED: [&str; 17] = [
+const ALWAYS_PASSED: [&str; 22] = [
     "PATH",
     "LANG",
     "LC_*",
@@ -30,6 +31,11 @@ const ALWAYS_PASSED: [&str; 17] = [
     "ROCR_VISIBLE_DEVICES",
     "CUDA_DEVICE_ORDER",
     "CUDA_HOME",
+    "HSA_*",
+    "NCCL_*",
+    "PYTORCH_*",
+    "XLA_*",
+    "TF_FORCE_GPU_ALLOW_GROWTH",
     "SSL_CERT_FILE",
     "SSL_CERT_DIR",
     "REQUESTS_CA_BUNDLE",
@@ -48,6 +54,50 @@ const TORCH_RANK: [&str; 7] = [
     "LOCAL_WORLD_SIZE",
     "TORCHELASTIC_RUN_ID",
 ];
+
+/// Otherwise TensorFlow reserves nearly all of a GPU, and JAX three quarters.
+const FOR_A_SHARE: [(&str, &str); 2] =
+    [("TF_FORCE_GPU_ALLOW_GROWTH", "true"), ("XLA_PYTHON_CLIENT_PREALLOCATE", "false")];
+
+/// Shorter values, such as `1` or `offline`, are no secrets, and occur by chance.
+const SECRET_BYTES_MIN: usize = 8;
+
+/// Names and values that a study brings. The values may be secret.
+#[derive(Clone, Default)]
+pub struct StudyVariables(pub BTreeMap<String, String>);
+
+impl StudyVariables {
+    /// Without the values that metrics are read from: numbers, and the names of metrics.
+    pub(crate) fn secrets(&self, metrics: &[String]) -> Self {
+        let mut secrets = self.0.clone();
+        secrets.retain(|_, value| {
+            value.parse::<f64>().is_err()
+                && !metrics.iter().any(|name| name.contains(value.as_str()))
+        });
+        Self(secrets)
+    }
+
+    /// Replaces each value by its name; also its parts between line breaks and what `repr` escapes.
+    pub(crate) fn redact<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        let is_escaped = |it: char| !(' '..='~').contains(&it) || "\\\"'".contains(it);
+        let parts = self.0.iter().flat_map(|(name, value)| {
+            value.lines().chain(value.split(is_escaped)).map(move |it| (name, it.trim()))
+        });
+        let mut found: Vec<_> =
+            parts.filter(|(_, it)| it.len() >= SECRET_BYTES_MIN && text.contains(it)).collect();
+        // One value may be a part of another.
+        found.sort_by_key(|(_, it)| std::cmp::Reverse(it.len()));
+        found
+            .iter()
+            .fold(text.into(), |text, (name, it)| text.replace(it, &format!("${name}")).into())
+    }
+}
+
+impl std::fmt::Debug for StudyVariables {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_list().entries(self.0.keys()).finish()
+    }
+}
 
 /// The variables that no trial inherits.
 pub(crate) fn withheld() -> Vec<&'static str> {
@@ -71,6 +121,7 @@ pub(crate) fn base(hosting: &Hosting, workspace: &Workspace, threads: Option<u32
     if hosting.is_foreign {
         restrict(&mut all, hosting, workspace);
     }
+    all.extend(hosting.variables.0.iter().map(|(name, value)| (name.into(), value.into())));
     for name in withheld() {
         all.remove(OsStr::new(name));
     }
@@ -162,6 +213,11 @@ pub(crate) fn of_trial(job: &Job<'_>, workspace: &Workspace, lease: &Lease) -> V
         texts.into_iter().chain(lease.variables.clone()).map(|(name, text)| (name, text.into()));
     let texts = texts
         .chain(objectives(hosting).map(|objectives| ("WALLABY_OBJECTIVES", objectives.into())));
+    let given = lease.variables.iter().filter(|it| it.0 == "CUDA_VISIBLE_DEVICES");
+    let is_set = |name: &str| env::var_os(name).is_some() || hosting.variables.0.contains_key(name);
+    let defaults = FOR_A_SHARE.into_iter().filter(|it| lease.is_share() && !is_set(it.0));
+    let gpus = given.map(|it| ("WALLABY_GPU_IDS", it.1.as_str())).chain(defaults);
+    let texts = texts.chain(gpus.map(|(name, text)| (name, OsString::from(text))));
     let paths = [(MARK, workspace.path().into()), ("WALLABY_FOLDER", workspace.files().into())];
     texts.chain(paths).map(|(name, value)| (name.into(), value)).collect()
 }

@@ -70,6 +70,10 @@ pub struct Hosting {
     pub is_foreign: bool,
     /// The variables that it inherits nevertheless; `*` at the end matches any suffix.
     pub passed_variables: Vec<String>,
+    /// The study's own variables.
+    pub variables: crate::environment::StudyVariables,
+    /// The supplementary groups of `user`.
+    pub groups: Vec<u32>,
     /// A persistent home directory for submitted code.
     pub home: Option<PathBuf>,
     /// `None` for studies from before format 3.
@@ -149,6 +153,8 @@ impl Hosting {
         user: None,
         is_foreign: false,
         passed_variables: Vec::new(),
+        variables: crate::environment::StudyVariables(std::collections::BTreeMap::new()),
+        groups: Vec::new(),
         home: None,
         spec: None,
         machine: None,

@@ -11,6 +11,7 @@ pub mod checkpoint;
 mod environment;
 pub mod executor;
 mod fork_server;
+mod gpu_health;
 mod job;
 mod listing;
 mod machine;

@@ -3,20 +3,24 @@
 //! user has exited.
 
 use crate::fork_server::ForkServer;
+use crate::gpu_health::{GpuHealth, Verdict};
 use crate::shared_files::WatchedDirectories;
 use crate::trial::TrialProcess;
 use crate::worker::Worker;
 use crate::{Error, Hosting, Job, locked};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock, Mutex, Weak};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use wallaby_core::resources::{Capacity, Request, WHOLE_GPU};
+use wallaby_core::unit::Failure;
 use wallaby_util::gpus::Gpus;
 
 const POLL: Duration = Duration::from_millis(20);
+
+const GPU_WAIT: Duration = Duration::from_millis(300);
 
 /// Bounds on the time after which an idle worker exits. Fork servers exit a second or two after
 /// their last child.
@@ -40,6 +44,8 @@ pub struct Machine {
     capacity: Capacity,
     usage: Arc<Mutex<Usage>>,
     terminating: Arc<AtomicBool>,
+    /// By study.
+    health: Mutex<BTreeMap<u64, GpuHealth>>,
     pub(crate) residents: Mutex<BTreeMap<u32, (Instant, TrialProcess)>>,
     pub(crate) workers: Mutex<Vec<(Instant, CodeKey, Worker)>>,
     pub(crate) fork_servers: Mutex<BTreeMap<CodeKey, Arc<ForkServer>>>,
@@ -56,6 +62,8 @@ struct Usage {
     grace: Duration,
     /// How many processes may save on SIGTERM.
     savers: u32,
+    /// When a trial last found no GPU that it may use.
+    last_wait: Option<Instant>,
 }
 
 /// Resources that are returned on drop.
@@ -65,8 +73,15 @@ pub(crate) struct Lease {
     request: Request,
     share: u32,
     is_saver: bool,
+    since: Instant,
     pub(crate) gpus: Vec<usize>,
     pub(crate) variables: Vec<(&'static str, String)>,
+}
+
+impl Lease {
+    pub(crate) fn is_share(&self) -> bool {
+        !self.gpus.is_empty() && self.share < WHOLE_GPU
+    }
 }
 
 impl Drop for Lease {
@@ -98,6 +113,7 @@ impl Machine {
             gpus,
             usage: Arc::new(Mutex::new(usage)),
             terminating: Arc::default(),
+            health: Mutex::default(),
             residents: Mutex::default(),
             workers: Mutex::default(),
             fork_servers: Mutex::default(),
@@ -166,26 +182,99 @@ impl Machine {
         locked(&self.fork_servers).clear();
     }
 
+    /// The GPUs that this unit must stay off.
+    pub(crate) fn avoided(&self, hosting: &Hosting) -> BTreeSet<usize> {
+        let needed = self.capacity.milligpus(&hosting.request()).div_ceil(WHOLE_GPU).max(1);
+        let spare = self.gpus.ids.len().saturating_sub(needed as usize);
+        let all = locked(&self.health);
+        all.get(&hosting.study()).map(|it| it.avoided(hosting.trial, spare)).unwrap_or_default()
+    }
+
+    /// A unit runs with this lease.
+    pub(crate) fn note_use(&self, hosting: &Hosting, lease: &Lease) {
+        if (1..self.gpus.ids.len()).contains(&lease.gpus.len()) {
+            let mut all = locked(&self.health);
+            all.entry(hosting.study()).or_default().note_use(
+                hosting.trial,
+                &lease.gpus,
+                lease.since,
+            );
+        }
+    }
+
+    /// Runs a unit, and again on other GPUs if its failure may be theirs. Also returns warnings.
+    pub(crate) fn confirming<T>(
+        &self,
+        hosting: &Hosting,
+        run: impl Fn() -> T,
+        failure: impl Fn(&T) -> Option<Failure>,
+    ) -> (T, Vec<String>) {
+        loop {
+            let result = run();
+            let judge =
+                |it: &mut GpuHealth| it.judge(hosting, failure(&result).as_ref(), &self.gpus.ids);
+            match locked(&self.health).get_mut(&hosting.study()).map(judge) {
+                Some(Verdict::Confirm) => {}
+                Some(Verdict::Final(warnings)) => return (result, warnings),
+                None => return (result, Vec::new()),
+            }
+        }
+    }
+
+    /// While a GPU is left out, there are more units than GPUs. One that finds none soon goes back to
+    /// the leader, so that it may run elsewhere, and its wait does not count as its time.
+    pub(crate) fn await_gpu(&self, job: &Job<'_>) -> Result<(), Error> {
+        let began = Instant::now();
+        self.give_way();
+        while !self.avoided(job.hosting).is_empty()
+            && locked(&self.workers).is_empty()
+            && self.try_lease(job.hosting).is_none()
+        {
+            if began.elapsed() > GPU_WAIT {
+                return Err(Error::Stopped);
+            }
+            self.wait_a_moment(job)?;
+        }
+        Ok(())
+    }
+
+    /// Lets a unit that waits for a GPU go first.
+    fn give_way(&self) {
+        if locked(&self.usage).last_wait.is_some_and(|at| at.elapsed() < 5 * POLL) {
+            sleep(2 * POLL);
+        }
+    }
+
+    fn wait_a_moment(&self, job: &Job<'_>) -> Result<(), Error> {
+        let is_idle = |_: &u32, resident: &mut (Instant, _)| resident.0.elapsed() > RESIDENT_IDLE;
+        let idle = locked(&self.residents).extract_if(.., is_idle).next();
+        drop(idle);
+        self.check_terminating(POLL)?;
+        job.send_heartbeat(true)
+    }
+
     /// Waits for the resources of one trial.
     pub(crate) fn lease(&self, job: &Job<'_>) -> Result<Lease, Error> {
         loop {
             if let Some(mut lease) = self.try_lease(job.hosting) {
                 lease.is_saver = job.resumes_latest();
                 locked(&self.usage).savers += u32::from(lease.is_saver);
+                self.note_use(job.hosting, &lease);
                 return Ok(lease);
             }
             if locked(&self.workers).pop().is_none() {
-                let is_idle =
-                    |_: &u32, resident: &mut (Instant, _)| resident.0.elapsed() > RESIDENT_IDLE;
-                let idle = locked(&self.residents).extract_if(.., is_idle).next();
-                drop(idle);
-                self.check_terminating(POLL)?;
-                job.send_heartbeat(true)?;
+                // Another unit has been faster.
+                if !self.avoided(job.hosting).is_empty() {
+                    self.await_gpu(job)?;
+                    continue;
+                }
+                self.wait_a_moment(job)?;
             }
         }
     }
 
     fn try_lease(&self, hosting: &Hosting) -> Option<Lease> {
+        let avoided = self.avoided(hosting);
         let mut usage = locked(&self.usage);
         let mut request = hosting.request();
         // Only `predict` and `verify` run on a machine that is too small. They use what is
@@ -200,9 +289,10 @@ impl Machine {
         let all = usage.milligpus.len();
         let mut gpus: Vec<usize> =
             (0..all).map(|at| (hosting.slot as usize * count + at) % all).collect();
-        gpus.retain(|gpu| usage.milligpus[*gpu] + share <= WHOLE_GPU);
+        gpus.retain(|gpu| usage.milligpus[*gpu] + share <= WHOLE_GPU && !avoided.contains(gpu));
         gpus.sort_by_key(|gpu| usage.milligpus[*gpu]);
         if gpus.len() < count || self.capacity.fits(&request, &usage.requests) == 0 {
+            usage.last_wait = (!avoided.is_empty()).then(Instant::now).or(usage.last_wait);
             return None;
         }
         gpus.truncate(count);
@@ -217,6 +307,7 @@ impl Machine {
             request,
             share,
             is_saver: false,
+            since: Instant::now(),
             gpus,
             variables,
         })

@@ -1,6 +1,7 @@
 //! A user's process and all its descendants. Dropping it terminates them; a watchdog kills them if
 //! Wallaby itself is killed. It is polled by the thread that runs its unit.
 
+mod account;
 mod cause;
 mod log;
 mod output;
@@ -106,7 +107,7 @@ impl Process {
         workspace.grant_access()?;
         workspace.stamp_restored();
         if let Some(user) = hosting.user {
-            command.uid(user).gid(user);
+            account::run_as(&mut command, user, hosting.groups.clone());
         }
         let child = command.spawn().map_err(|error| {
             interrupted(format!(
@@ -145,6 +146,7 @@ impl Process {
         watchdog.args(["-c", WATCHDOG, &id.to_string()]).args(workspace.folders()).process_group(0);
         let watchdog =
             watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
+        output.secrets = job.hosting.variables.secrets(&job.hosting.metrics);
         output.log_to(job.hosting.log.as_deref());
         let pipes = output.open_pipes().filter_map(|pipe| rustix::fs::fstat(pipe).ok());
         let pipes = pipes.map(|pipe| format!("pipe:[{}]", pipe.st_ino).into()).collect();

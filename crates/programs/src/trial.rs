@@ -86,6 +86,7 @@ pub(crate) fn run_epoch_after(
         None if job.must_stop() => return Err(Error::Stopped),
         None => {
             hosting.check_code()?;
+            machine.await_gpu(job)?;
             let (workspace, leftover) = start::workspace(job, kind, storage)?;
             if let Leftover::Checkpoint(header) = leftover {
                 return storage::recover(job, storage, workspace, *header);
@@ -99,6 +100,7 @@ pub(crate) fn run_epoch_after(
             }
         }
     };
+    machine.note_use(hosting, &trial.lease);
     let stored =
         trial.run(job, &before, storage, epochs, &mut output).and_then(|mut checkpoint| {
             trial.store(job, storage, &mut checkpoint, epochs).map(|()| checkpoint)
@@ -176,7 +178,7 @@ pub(crate) struct TrialProcess {
     writes: TrialWrites,
     process: Process,
     /// Dropped after the process.
-    _lease: Lease,
+    lease: Lease,
 }
 
 impl TrialProcess {

@@ -69,21 +69,38 @@ struct WorkResult {
     stays: bool,
 }
 
-/// Runs a unit on an idle worker or a new one.
 fn run(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
+    let (result, warnings) = job.hosting.machine().confirming(
+        job.hosting,
+        || run_once(job, work),
+        |result| Some(result.as_ref().err()?.clone().into_failure(None)),
+    );
+    if let Some(store) = &job.hosting.checkpoints {
+        warnings.into_iter().for_each(|warning| store.warn(warning));
+    }
+    result
+}
+
+/// Runs a unit on an idle worker or a new one.
+fn run_once(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
     let hosting = job.hosting;
     let machine = job.hosting.machine();
     hosting.check_code()?;
     let key = (hosting.study(), job.code(work.kind).to_owned(), job.text(FOLDER).to_owned());
+    machine.await_gpu(job)?;
+    let avoided = machine.avoided(hosting);
     let idle = {
         let mut workers = locked(&machine.workers);
-        let fitting = workers.iter().enumerate().filter(|(_, (_, other, _))| *other == key);
+        let fitting = workers.iter().enumerate().filter(|(_, (_, other, worker))| {
+            *other == key && !worker.lease.gpus.iter().any(|gpu| avoided.contains(gpu))
+        });
         let best =
             fitting.filter_map(|(at, (.., worker))| Some((worker.affinity_rank(job)?, at))).min();
         best.map(|(_, at)| workers.remove(at))
     };
     let is_new = idle.is_none();
     let worker = idle.map_or_else(|| Worker::start(job, work.kind), |(.., worker)| Ok(worker));
+    let worker = worker.inspect(|worker| machine.note_use(hosting, &worker.lease));
     let done = worker.and_then(|mut worker| Ok((worker.work(job, work)?, worker)));
     if is_new || done.is_err() {
         // It may have loaded the changed file.
@@ -109,7 +126,7 @@ pub(crate) struct Worker {
     /// How long it took to become ready.
     pub(crate) startup: Duration,
     /// Dropped after the process.
-    _lease: Lease,
+    lease: Lease,
 }
 
 #[derive(Deserialize)]
@@ -161,7 +178,7 @@ impl Worker {
         };
         let stream = BufReader::new(process.accept(&listener, job)?);
         let (slot, startup) = (job.hosting.slot, Duration::ZERO);
-        let mut worker = Self { process, stream, slot, loaded: None, startup, _lease: lease };
+        let mut worker = Self { process, stream, slot, loaded: None, startup, lease };
         match worker.receive(job)? {
             Response::Ready { protocol: PROTOCOL } => {
                 worker.startup = began.elapsed();

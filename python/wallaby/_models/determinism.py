@@ -5,6 +5,8 @@ import signal
 import sys
 from typing import Any, Callable
 
+from .._hooks import gpus
+
 _Message = dict[str, Any]
 
 _REFUSAL = "use_deterministic_algorithms(True"
@@ -54,6 +56,7 @@ def run(unit: Callable[[_Message], _Message], order: _Message) -> _Message:
     """Runs a unit. If PyTorch refuses an operation, allows it from now on and repeats the unit with a warning."""
     known = set(_warnings)
     response = _run(unit, order)
+    gpus.check(warn)
     if order["do"] == "train":
         # The validation may run on another node.
         new = sorted(_warnings - known)

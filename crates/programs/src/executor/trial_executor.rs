@@ -150,11 +150,22 @@ impl Executor for TrialExecutor {
     fn run(&self, context: &UnitContext<'_>) -> Result<UnitOutput, Failure> {
         let hosting = self.hosting.enter_slot(context);
         let attempt = &context.start.attempt;
-        let output = match attempt.unit.step {
-            UnitStep::Train(_) => self.train(context, &hosting),
-            UnitStep::Validate => self.validate(context, &hosting),
-        };
-        output.map_err(|error| error.into_failure(attempt.input))
+        let as_failure = |error: Error| error.into_failure(attempt.input);
+        if attempt.unit.step == UnitStep::Validate {
+            return self.validate(context, &hosting).map_err(as_failure);
+        }
+        let (mut output, warnings) = hosting.machine().confirming(
+            &hosting,
+            || self.train(context, &hosting).map_err(as_failure),
+            |output| match output {
+                Ok(output) => output.program.as_ref()?.failure.clone(),
+                Err(failure) => Some(failure.clone()),
+            },
+        );
+        if let Ok(UnitOutput { program: Some(program), .. }) = &mut output {
+            program.warnings.extend(warnings);
+        }
+        output
     }
 
     fn keeps_processes(&self) -> bool {

@@ -3,7 +3,9 @@
 
 use super::cause::Tail;
 use super::log::Log;
+use crate::environment::StudyVariables;
 use rustix::io::ioctl_fionbio;
+use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read};
 use std::path::Path;
@@ -26,6 +28,7 @@ pub(crate) struct ProcessOutput {
     /// The file in which ranks other than 0 print, and its unfinished line.
     other_ranks: Option<(File, Vec<u8>)>,
     pub(super) tail: Tail,
+    pub(super) secrets: StudyVariables,
     /// The lines of the last read. One that is about to be overwritten ends in `\r`.
     pub(crate) lines: Vec<String>,
 }
@@ -46,6 +49,7 @@ impl ProcessOutput {
                 log: None,
                 other_ranks: None,
                 tail: Tail::default(),
+                secrets: StudyVariables::default(),
                 lines: Vec::new(),
             },
             [out_writer, err_writer],
@@ -58,7 +62,10 @@ impl ProcessOutput {
 
     pub(crate) fn log(&mut self, bytes: &[u8]) {
         if let Some(log) = &mut self.log {
-            log.append(bytes);
+            match self.secrets.redact(&String::from_utf8_lossy(bytes)) {
+                Cow::Owned(text) => log.append(text.as_bytes()),
+                Cow::Borrowed(_) => log.append(bytes),
+            }
         }
     }
 
@@ -82,7 +89,7 @@ impl ProcessOutput {
         let bytes: Vec<u8> = pending.drain(..end).collect();
         self.log(&bytes);
         for line in String::from_utf8_lossy(&bytes).lines().filter(|it| !it.trim().is_empty()) {
-            self.tail.push(&without_escapes(line));
+            self.tail.push(&self.secrets.redact(&without_escapes(line)));
         }
         count > 0
     }
@@ -130,7 +137,7 @@ impl ProcessOutput {
         let bytes: Vec<u8> = stream.pending.drain(..length).collect();
         let is_cut = std::mem::replace(&mut stream.is_overlong, end.is_none()) || end.is_none();
         self.log(&bytes);
-        let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n");
+        let text = self.secrets.redact(&String::from_utf8_lossy(&bytes)).replace("\r\n", "\n");
         for line in text.split_inclusive(['\r', '\n']).skip(is_cut.into()).map(without_escapes) {
             if line.ends_with('\n') && !line.trim().is_empty() {
                 self.tail.push(&line);

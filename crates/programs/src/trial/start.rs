@@ -188,7 +188,7 @@ impl TrialProcess {
             blocked: None,
             writes,
             process,
-            _lease: lease,
+            lease,
         })
     }
 }
