@@ -29,6 +29,7 @@ mod steering;
 mod submission;
 mod submit;
 pub(crate) mod training;
+mod variables;
 mod watcher;
 mod weights;
 
@@ -73,6 +74,8 @@ pub(crate) struct Service {
     idempotency_key: Option<String>,
     /// Edited code or ranges become a revision of the study.
     accepts_changes: bool,
+    /// Those of `--env`, encrypted.
+    variables: std::collections::BTreeMap<String, String>,
     warnings: Arc<dyn Fn(&str) + Send + Sync>,
     /// A stale read is reported to `warnings` once.
     stale_warning: Arc<Once>,
@@ -90,6 +93,7 @@ impl Service {
             caller: Caller::Owner,
             idempotency_key: None,
             accepts_changes: false,
+            variables: Default::default(),
             warnings: Arc::new(report),
             stale_warning: Arc::new(Once::new()),
         }

@@ -62,6 +62,7 @@ def run(
     test: Any = None,
     repeats: Optional[int] = None,
     timeout: Optional[float] = None,
+    env: Optional[list[str]] = None,
 ) -> "Study":
     """Runs a hyperparameter search to its end and returns the study.
 
@@ -100,11 +101,14 @@ def run(
         repeats: How many of the trials repeat the top configurations on new seeds. The winner is then chosen by
             its mean, and `best.repeats` has an interval.
         timeout: The study ends after this many seconds of running time, if `trials` has not ended it before.
+        env: Names of environment variables that trials on a cluster get from this process, such as "HF_TOKEN".
 
     Raises:
         StudyFailed: The study is invalid or cannot run, or no trial has a result.
     """
     local_path("folder", folder)
+    if isinstance(env, (str, dict)):
+        raise TypeError('env takes a list of names, such as ["HF_TOKEN"]; their values come from os.environ')
     keys = {
         "objective.metric": metric,
         "objective.direction": _direction(direction),
@@ -131,6 +135,8 @@ def run(
     def prepare(model: Model) -> Start:
         plan = Plan(name, space or {}, keys, _is_code(model), callable(model))
         plan.set_model(model, is_sent=cluster is not None)
+        if cluster and env and plan.code:
+            plan.code.require_without(env)
         plan.set_data(data, target)
         plan.set_holdouts()
         plan.set_prior_results()
@@ -139,6 +145,8 @@ def run(
     start = prepare(model)
     start.prepare(accept_changes)
     study, arguments = Study(start.path, cluster or None), start.arguments
+    if cluster and env:
+        arguments = [*arguments, *(f"--env={name}" for name in env)]
     study._attach(start)
     study._model, study._prepare, forked = model, prepare, study._forked
     progress = Progress(str(study.path), start.notes)

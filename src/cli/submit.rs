@@ -40,6 +40,10 @@ pub(super) struct SubmitArgs {
     /// match
     #[arg(long, value_name = "STUDY")]
     data_of: Option<String>,
+    /// Pass this environment variable to the trials, such as HF_TOKEN; repeatable. The cluster stores
+    /// its value encrypted
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    env: Vec<String>,
     /// For `wallaby.run`: submit or extend the study at --name, which identifies its code
     #[arg(long, hide = true, requires_all = ["name", "json"])]
     ensure: bool,
@@ -63,6 +67,7 @@ fn study_name(text: &str) -> Result<String, String> {
 pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
     let service = connect(&args.cluster, registry)?.accepting_changes(args.changes.accept_changes);
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
+    let service = service.with_variables(&args.env)?;
     let mut name = args.name.clone();
     let mut restores = false;
     let study = StudyRef::Cluster(name.clone().unwrap_or_else(|| file.name.clone()));
@@ -76,6 +81,7 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
         Some(Ensured::Start(study)) => name = Some(study.name()),
         Some(Ensured::Restore(study)) => (name, restores) = (Some(study.name()), true),
         Some(Ensured::Exists(study, _)) => {
+            service.warn_of_kept_variables(&study.name())?;
             if args.json {
                 show(&json::text(serde_json::json!({"study": study.name()})));
             }
@@ -88,6 +94,7 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
     update_line("");
     let submitted = submitted?;
     let name = &submitted.study;
+    service.warn_of_kept_variables(name)?;
     match (submitted.existed, submitted.finished) {
         _ if restores => {}
         (false, _) => report(&format!("new study {name} in the cluster")),

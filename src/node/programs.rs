@@ -7,7 +7,7 @@ use crate::run::launch::{Execution, ExecutionHost};
 use crate::run::recorded::{StudyMetadata, metadata_of};
 use rustix::process::geteuid;
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -15,6 +15,7 @@ use wallaby_actors::executor::RestoreBlob;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::Creation;
+use wallaby_links::secret::Secret;
 use wallaby_train::Registry;
 use wallaby_util::scratch::remove_stale;
 
@@ -32,6 +33,8 @@ pub(super) struct ProgramHost {
     /// The versions of Python and of its ML frameworks.
     pub(super) versions: String,
     variables: Vec<String>,
+    groups: Vec<u32>,
+    secret: Secret,
     cache: Option<PathBuf>,
     /// Clears the projects that an earlier release has left, which have no lock file.
     cleared: Once,
@@ -42,9 +45,23 @@ pub(super) struct ProgramHost {
 const DEFAULT_BASE_UID: u32 = 60_000;
 const UID_COUNT: u32 = 1_000;
 
+/// The groups without which a GPU cannot be opened, such as `render`.
+fn device_groups() -> Vec<u32> {
+    let files =
+        ["/dev", "/dev/dri", "/dev/accel"].into_iter().flat_map(fs::read_dir).flatten().flatten();
+    let gpus = files.filter(|file| {
+        let name = file.file_name();
+        ["kfd", "nvidia", "renderD", "accel"]
+            .iter()
+            .any(|it| name.to_string_lossy().starts_with(it))
+    });
+    let closed = gpus.flat_map(|file| file.metadata()).filter(|it| it.mode() & 0o066 == 0o060);
+    closed.map(|it| it.gid()).filter(|group| *group != 0).collect()
+}
+
 impl ProgramHost {
     /// `None` if this node does not run user code.
-    pub(super) fn from_config(config: &NodeConfig) -> Result<Option<Self>, Error> {
+    pub(super) fn from_config(config: &NodeConfig, secret: Secret) -> Result<Option<Self>, Error> {
         let Some(python) = config.python.clone() else { return Ok(None) };
         let own = geteuid().as_raw();
         let is_root = geteuid().is_root();
@@ -67,6 +84,8 @@ impl ProgramHost {
             user,
             versions,
             variables: config.env.clone(),
+            groups: [device_groups(), config.groups.clone()].concat(),
+            secret,
             cache: config.cache.clone(),
             cleared: Once::new(),
         }))
@@ -102,6 +121,16 @@ impl ProgramHost {
         hosting.folders = trials;
         hosting.interpreter = Some(self.python.clone());
         hosting.passed_variables.clone_from(&self.variables);
+        hosting.groups.clone_from(&self.groups);
+        for (name, value) in facts.variables {
+            let value = self.secret.decrypt(&value).ok_or_else(|| {
+                Error::Unfit(format!(
+                    "{name} was encrypted with another cluster's secret: submit the study again with `--env \
+                     {name} --accept-changes`"
+                ))
+            })?;
+            hosting.variables.0.insert(name, value);
+        }
         Ok(execution)
     }
 

@@ -38,7 +38,7 @@ const SAVE_HANDOVER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Marks the line that a node prints once it is ready. Released Python packages wait for it, so it is
 /// never reworded.
-const READY_MARKER: &str = "takes part";
+pub(super) const READY_MARKER: &str = "takes part";
 /// Marks the line after which the Python package lets a node finish its handover.
 const SAVES_MARKER: &str = "waits for the saves";
 
@@ -226,7 +226,7 @@ fn node_args(
     let slots =
         config.slots.unwrap_or(device_slots.max(capacity.map_or(0, |capacity| capacity.gpus)));
     let memory = Memory::new(config.memory.unwrap_or_else(granted), slots.max(1));
-    let programs = ProgramHost::from_config(config)?;
+    let programs = ProgramHost::from_config(config, secret.clone())?;
     crate::system::scratch::remove_stale_temporary_folders();
     if let Some(programs) = &programs {
         programs.remove_leftovers(&config.data);

@@ -156,6 +156,7 @@ fn data() -> StudyMetadata {
         epochs: None,
         origin: None,
         baseline: None,
+        variables: Default::default(),
         partitions_per_epoch: None,
         table: None,
         sources: Default::default(),

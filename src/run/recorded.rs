@@ -13,6 +13,7 @@ use crate::system::scratch::ScratchDir;
 use crate::system::stderr::report;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -61,6 +62,9 @@ pub(crate) struct StudyMetadata {
     /// The scores of a predictor that uses no feature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) baseline: Option<BaselineScores>,
+    /// The variables of `submit --env`, with encrypted values.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) variables: BTreeMap<String, String>,
 }
 
 impl StudyMetadata {
@@ -77,6 +81,7 @@ impl StudyMetadata {
             partitions_per_epoch: None,
             origin: None,
             baseline: None,
+            variables: BTreeMap::new(),
         }
     }
 

@@ -64,6 +64,12 @@ impl Differences {
                 _ => differences.others.push(change),
             }
         }
+        let [then, now] =
+            [stored, new].map(|it| metadata_of(it).map(|it| it.variables).unwrap_or_default());
+        if !now.is_empty() && now != then {
+            let [then, now] = [then, now].map(|it| Some(it.into_keys().collect()));
+            differences.revisable.push(("--env".to_owned(), then, now));
+        }
         // These keys change the partitions, whatever the data is.
         let has_data_keys =
             differences.others.iter().any(|change| is_under(&change.0, &["data", "study.seed"]));
@@ -172,8 +178,11 @@ impl Differences {
         spec.search.policy = stored.spec.search.policy;
         study.rules().store(&mut spec);
 
-        let StudyMetadata { sources, owner, origin, .. } = metadata_of(new)?;
-        let facts = StudyMetadata { sources, owner, origin, ..stored_facts };
+        let StudyMetadata { sources, owner, origin, mut variables, .. } = metadata_of(new)?;
+        if variables.is_empty() {
+            variables.clone_from(&stored_facts.variables);
+        }
+        let facts = StudyMetadata { sources, owner, origin, variables, ..stored_facts };
         let manifest = Manifest {
             code: new.manifest.code,
             problem: facts.to_json(),

@@ -80,7 +80,8 @@ impl Service {
         handle: &dyn StudyHandle,
         inspection: InspectedStudy,
     ) -> Result<PreparedStudy, Error> {
-        handle.with_code(inspection.check_models(&self.registry)?)?.prepare(&std::env::temp_dir())
+        let inspection = handle.with_code(inspection.check_models(&self.registry)?)?;
+        self.add_variables(inspection.prepare(&std::env::temp_dir())?)
     }
 
     /// Turns `prepared` into the study's next revision, and applies that to `recorded` only. Returns

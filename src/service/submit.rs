@@ -97,7 +97,7 @@ impl Service {
         for warning in study_warnings(&inspection).iter() {
             self.warn(warning);
         }
-        let mut prepared = inspection.prepare(&std::env::temp_dir())?;
+        let mut prepared = self.add_variables(inspection.prepare(&std::env::temp_dir())?)?;
         if let Some(device) = device {
             prepared.creation.spec.scheduling.get_or_insert_default().device =
                 Some(device.to_string());
@@ -343,7 +343,10 @@ async fn nodes_after_startup(client: &Client) -> Result<Vec<NodeInfo>, ClusterEr
 }
 
 /// The records of the study with this name. Usually there is none.
-async fn stored_records(client: &Client, name: &str) -> Result<Vec<JournalEntry>, ClusterError> {
+pub(super) async fn stored_records(
+    client: &Client,
+    name: &str,
+) -> Result<Vec<JournalEntry>, ClusterError> {
     let mut stored = Vec::new();
     loop {
         match client.records(name, stored.len() as u64, Duration::ZERO).await {

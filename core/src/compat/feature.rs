@@ -61,6 +61,7 @@ features! {
     CompleteState: 11, V9, "saving all that training changes in a class";
     HoppingFunction: 11, V9, "a function with [data]";
     Companions: 11, V9, "data.companions";
+    Variables: 12, V3, "--env";
 }
 
 impl Feature {

@@ -1,12 +1,15 @@
 //! The cluster's secret: 32 bytes from which all its keys are derived. Holding it is the only way
 //! to join the cluster. It is never displayed, logged or sent.
 
+use chacha20poly1305::{KeyInit, XChaCha20Poly1305, aead::Aead};
 use std::fmt;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 /// The length of a secret in bytes.
 pub const SECRET_BYTES: usize = 32;
+
+const NONCE_BYTES: usize = 24;
 
 /// How much of a secret file is read: enough for the digits and plenty of white space.
 const FILE_BYTES_MAX: u64 = 4096;
@@ -99,6 +102,30 @@ impl Secret {
     #[must_use]
     pub fn derive(&self, purpose: &str) -> [u8; 32] {
         blake3::derive_key(&format!("wallaby 2026 {purpose}"), &self.0)
+    }
+
+    /// Encrypts a text, as hex digits. The nonce is a keyed hash of the text, so equal texts can be
+    /// recognised. Stored studies hold the result.
+    #[must_use]
+    pub fn encrypt(&self, text: &str) -> String {
+        let hash = blake3::keyed_hash(&self.derive("variable nonces"), text.as_bytes());
+        let nonce = &hash.as_bytes()[..NONCE_BYTES];
+        let sealed = self.cipher().encrypt(nonce.into(), text.as_bytes());
+        let sealed = sealed.expect("a text is below the cipher's limit");
+        nonce.iter().chain(&sealed).map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// `None` unless this secret has encrypted `digits`.
+    #[must_use]
+    pub fn decrypt(&self, digits: &str) -> Option<String> {
+        let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+        let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
+        let (nonce, sealed) = bytes.split_at_checked(NONCE_BYTES)?;
+        String::from_utf8(self.cipher().decrypt(nonce.into(), sealed).ok()?).ok()
+    }
+
+    fn cipher(&self) -> XChaCha20Poly1305 {
+        XChaCha20Poly1305::new(&self.derive("variables").into())
     }
 
     /// A public identifier derived from the secret: 16 hex digits.

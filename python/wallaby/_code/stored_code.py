@@ -105,6 +105,17 @@ class StoredCode:
             text = f"{PLACEHOLDER_HEADER}\n{_PLACEHOLDER_BODY.format(name=entry)}\n\n{self._tracking()}"
             return {SCRIPT: text.encode()}
 
+    def require_without(self, variables: list[str]) -> None:
+        """A global is sent with its value, which may have come from a secret variable."""
+        files = self.files("entry").values()
+        for name in variables:
+            value = os.environ.get(name, "").encode()
+            if len(value) >= 8 and any(value in content for content in files):
+                raise ValueError(
+                    f"the {self.kind} holds the value of {name}, as in a global, and would be stored unencrypted: "
+                    f'read os.environ["{name}"] inside it, or, if that is no secret, leave it out of env'
+                )
+
     def _tracking(self) -> str:
         """The binary tracks the files that a script names, and notices a new identity as changed code."""
         files = [] if self._is_sent else sorted(self.identity.code.lazy_files)

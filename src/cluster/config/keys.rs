@@ -90,6 +90,7 @@ pub(super) const SECTIONS: Sections = &[
                 "The first of 1000 UIDs that run user code, one per submitter; default: 60000 if \
                  the node runs as root, else the node's own user",
             ),
+            ("groups", "Group ids that user code gets under node.user, besides those of the GPUs"),
             (
                 "env",
                 "Environment variables that user code inherits from the node, such as \

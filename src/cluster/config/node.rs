@@ -67,6 +67,8 @@ pub(crate) struct NodeConfig {
     pub(crate) cache: Option<PathBuf>,
     /// Where studies may find shards.
     pub(crate) data_roots: Vec<String>,
+    /// Supplementary groups of user code, besides those of the GPUs.
+    pub(crate) groups: Vec<u32>,
     /// The cores that its trials share; `None` for all.
     pub(crate) cpus: Option<u32>,
     /// Whether this is an archive node, whose folder outlasts those of all other nodes.
@@ -191,6 +193,12 @@ impl NodeConfig {
                 .iter()
                 .flat_map(Field::items)
                 .filter_map(|item| variable_name(&item, &mut report))
+                .collect(),
+            groups: section
+                .get("groups")
+                .iter()
+                .flat_map(Field::items)
+                .filter_map(|item| item.integer(0..=USER_MAX, &mut report))
                 .collect(),
             cpus: section.get("cpus").and_then(|field| field.integer(1..=SLOTS_MAX, &mut report)),
             archive: section.get("archive").and_then(|field| field.boolean(&mut report))

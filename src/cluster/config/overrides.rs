@@ -99,6 +99,9 @@ fn node(key: &str, origin: Origin, text: &str) -> TreeNode {
             NodeValue::Bool(text.trim() == "true")
         }
         ("cpus" | "replicas" | "slots" | "user" | "voters", Ok(number)) => NodeValue::Int(number),
+        ("groups", _) => {
+            NodeValue::List(text.split(',').map(|id| node("user", origin, id)).collect())
+        }
         ("voters", _) if text.trim() == "auto" => return part(text),
         ("data_roots" | "env" | "seeds" | "voters", _) => {
             NodeValue::List(text.split(',').map(part).collect())

@@ -16,6 +16,7 @@ use wallaby_core::cluster::leaderless::{KnownLeader, LocalView};
 use wallaby_core::ids::NodeId;
 use wallaby_journal::{Journal, Leadership};
 use wallaby_links::peers::Peers;
+use wallaby_links::secret::Secret;
 
 /// The polling interval while waiting for a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -37,6 +38,7 @@ struct Inner {
     directory: Directory,
     blobs: Arc<BlobStore>,
     roots: DataRoots,
+    secret: Secret,
     voter: OnceLock<VoterState>,
     mirror: watch::Sender<Option<Mirroring>>,
     /// The cluster whose leader has tried to replicate to this node, which has no journal yet.
@@ -54,6 +56,7 @@ impl ApiContext {
         (name, boot, version): (String, u64, String),
         (peers, directory, blobs): (Peers, Directory, Arc<BlobStore>),
         roots: DataRoots,
+        secret: Secret,
     ) -> Self {
         let started_at = Instant::now();
         let voter = OnceLock::new();
@@ -68,6 +71,7 @@ impl ApiContext {
             directory,
             blobs,
             roots,
+            secret,
             voter,
             invited,
             mirror: watch::Sender::new(None),
@@ -99,6 +103,10 @@ impl ApiContext {
     /// The mirror, while this node writes it.
     pub(crate) fn mirror(&self) -> &watch::Sender<Option<Mirroring>> {
         &self.0.mirror
+    }
+
+    pub(super) fn secret(&self) -> &Secret {
+        &self.0.secret
     }
 
     pub(crate) fn name(&self) -> &str {

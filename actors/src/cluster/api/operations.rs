@@ -120,6 +120,8 @@ operations! {
         fn register_shards(name; Json<ShardsRequest>) -> Json<ShardsResponse>
             = POST "/v1/nodes/{name}/shards"
             => any_node(shards::register).body_limit(CREATION_BYTES_MAX);
+        fn encrypt_variables(; Json<BTreeMap<String, String>>) -> Json<BTreeMap<String, String>>
+            = POST "/v1/variables" => any_node(submission::encrypt).body_limit(CREATION_BYTES_MAX);
         fn plan_study(; Json<PlanRequest>) -> Json<PlanResponse>
             = POST "/v1/studies/plan" => leader(submission::plan).body_limit(CREATION_BYTES_MAX);
         fn submit_study(; Encoded<Creation>) -> Json<Created>

@@ -15,6 +15,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::Json;
 use bytes::Bytes;
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use wallaby_blobs::exchange::STAMP;
@@ -26,6 +27,17 @@ use wallaby_core::record::Creation;
 
 /// The timeout for asking a node whether it has a blob.
 const BLOB_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A submitter with a token does not have the secret.
+pub(super) async fn encrypt(
+    State(context): State<ApiContext>,
+    JsonBody(mut variables): JsonBody<BTreeMap<String, String>>,
+) -> Json<BTreeMap<String, String>> {
+    for value in variables.values_mut() {
+        *value = context.secret().encrypt(value);
+    }
+    Json(variables)
+}
 
 pub(super) async fn plan(
     State(context): State<ApiContext>,

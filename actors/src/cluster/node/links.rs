@@ -82,6 +82,7 @@ impl Links {
             (name.clone(), boot, args.version.clone()),
             (peers.clone(), directory.clone(), Arc::clone(&blobs)),
             DataRoots::new(args.data_roots.clone()),
+            args.secret.clone(),
         );
         // Bind before starting gossip, because the OS may choose the port that must be advertised.
         let (streams, streamed) = mpsc::channel(STREAMS_MAX);
