@@ -2,7 +2,7 @@
 
 use super::{CommandResult, show};
 use crate::cluster::config::{ConfigFlags, NodeConfig};
-use crate::node::serve;
+use crate::node::{address, serve};
 use clap::Args;
 use std::path::PathBuf;
 use wallaby_train::Registry;
@@ -43,6 +43,9 @@ pub(super) struct NodeArgs {
 }
 
 pub(super) fn node(args: &NodeArgs, registry: &Registry) -> CommandResult {
-    let config = NodeConfig::from_command_line(args.config.as_deref(), &args.settings)?;
+    let mut config = NodeConfig::from_command_line(args.config.as_deref(), &args.settings)?;
+    if let Some(remark) = address::correct(&mut config) {
+        tracing::warn!("{remark}");
+    }
     serve::serve(&config, registry, show)
 }
