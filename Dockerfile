@@ -91,6 +91,8 @@ COPY --from=build /image/data /data
 LABEL org.opencontainers.image.title="Wallaby with Python" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0"
 ENV WALLABY_NODE_PYTHON=/usr/bin/python3
+# Where GKE mounts the GPU driver.
+ENV PATH=$PATH:/usr/local/nvidia/bin LD_LIBRARY_PATH=/usr/local/nvidia/lib64
 WORKDIR /wallaby
 ENTRYPOINT ["wallaby"]
 CMD ["--help"]

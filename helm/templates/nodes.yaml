@@ -127,7 +127,8 @@ spec:
             failureThreshold: 6
           readinessProbe:
             exec: { command: [wallaby, status] }
-            timeoutSeconds: 10
+            periodSeconds: {{ $.Values.readinessSeconds | default 10 }}
+            timeoutSeconds: {{ $.Values.readinessSeconds | default 10 }}
           resources: {{ toJson $pool.resources }}
           securityContext:
             allowPrivilegeEscalation: false
@@ -140,7 +141,8 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
-            - { name: secret, mountPath: /run/secrets, readOnly: true }
+            # One file, so that a token for web identity can be mounted beside it.
+            - { name: secret, mountPath: /run/secrets/cluster_secret, subPath: cluster_secret, readOnly: true }
             {{- if $python }}
             - { name: shm, mountPath: /dev/shm }
             {{- end }}

@@ -151,6 +151,7 @@ class Kubernetes(Engine):
             folder.mkdir(exist_ok=True)
             os.chown(folder, 0, security["fsGroup"])
             folder.chmod(0o2770)
+            folder /= mount.get("subPath", "")
             options += ["--volume", f"{folder}:{mount['mountPath']}{':ro' if mount.get('readOnly') else ''}"]
         self.addCleanup(self.try_, "docker", "rm", "--force", f"{self.tag}-{name}")
         self.run_(
