@@ -96,10 +96,16 @@ class Hosts(Project):
     def test_a_name_that_means_loopback_is_corrected_and_a_loopback_address_is_named(self):
         self.wallaby("cluster", "init", "c")
         own = {"h1": "--listen=0.0.0.0:7701 --advertise=:7701", "h2": "--listen=h2:7701", "h3": "--listen=h3:7701"}
-        for name in HOSTS:
+
+        def start(name):
             flags = f"--config={self.project}/c/cluster.toml --seeds=h1:7701,h2:7701 --name={name}"
             flags += f" --data={self.root}/{name}/n {own.get(name, '')}"
             enter = f"nsenter -n -m -u -t {self.pids[name]}".split()
             self.background(name, *enter, program(), "node", *flags.split())
-        expected = {**{it: f" at {HOSTS[it]}:7701\n" for it in own}, "h4": "set node.listen to 10.212.0.4:7701"}
-        self.wait_for(lambda: all(it in (self.root / f"{name}.log").read_text() for name, it in expected.items()))
+            return self.root / f"{name}.log"
+
+        logs = {HOSTS[name]: start(name) for name in own}
+        self.wait_for(lambda: all(f" at {ip}:7701\n" in log.read_text() for ip, log in logs.items()))
+        # Only now: a new cluster would wait for it as a voter.
+        log = start("h4")
+        self.wait_for(lambda: "set node.listen to 10.212.0.4:7701" in log.read_text())
