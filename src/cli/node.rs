@@ -44,8 +44,8 @@ pub(super) struct NodeArgs {
 
 pub(super) fn node(args: &NodeArgs, registry: &Registry) -> CommandResult {
     let mut config = NodeConfig::from_command_line(args.config.as_deref(), &args.settings)?;
-    if let Some(remark) = address::correct(&mut config) {
-        tracing::warn!("{remark}");
+    if let Some(warning) = address::correct(&mut config) {
+        tracing::warn!("{warning}");
     }
     serve::serve(&config, registry, show)
 }

@@ -188,7 +188,7 @@ impl Cluster {
         let seeds = json!(self.hosts.iter().filter_map(|host| host.address).collect::<Vec<_>>());
         let voters = self.voters.unwrap_or(1);
         format!(
-            "# `wallaby cluster up` writes this file anew.\n[cluster]\nsecret_file = \"{SECRET}\"\n\
+            "# `wallaby cluster up` overwrites this file.\n[cluster]\nsecret_file = \"{SECRET}\"\n\
              seeds = {seeds}\nvoters = {voters}\n"
         )
     }

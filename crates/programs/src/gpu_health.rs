@@ -1,4 +1,4 @@
-//! An error may be the fault of a GPU, such as one that somebody else has filled. So it is confirmed
+//! An error may be the fault of a GPU, such as one that another user has filled. So it is confirmed
 //! on another, and [`Health`] judges a machine's GPUs as it does a cluster's nodes.
 
 use crate::Hosting;
@@ -114,7 +114,7 @@ impl GpuHealth {
         let before = entry.0.len();
         entry.0.extend(gpus);
         let (failed, since) = entry.clone();
-        // Somebody's job fills several GPUs at once, so only a success since the first error counts.
+        // Another job may fill several GPUs at once, so only a success since the first error counts.
         let is_witness = |gpu| {
             self.last_successes.get(gpu).is_some_and(|at| *at > since) && !doubted.contains(gpu)
         };

@@ -52,5 +52,5 @@ def _check_variable(name: str, value: str, say: Callable[[str], None]) -> None:
     if name in _VARIABLES and not allowed.issuperset(it.strip() for it in value.split(",")):
         say(
             f"the program sets {name}={value}, which replaces the GPUs that its trial was given, so trials may "
-            "share a GPU or take somebody else's: remove that line, and set the variable for Wallaby instead"
+            "share a GPU or take another user's: remove that line, and set the variable for Wallaby instead"
         )
