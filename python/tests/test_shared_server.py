@@ -60,6 +60,12 @@ class Gpus(Project):
                 self.assertIn("a bad configuration", failure)
                 self.assertLess((self.root / "attempts").read_text().count("5"), 5)
 
+    def test_a_full_gpu_does_not_hide_the_error_that_it_was_to_confirm(self):
+        for kind in MODELS:
+            with self.subTest(kind):
+                said = self.said(kind, SCRIPT.replace("x != 7", "False"), "--set=budget.trials=1")
+                self.assertRegex(said, "out of memory.*on another GPU.*a bad configuration")
+
     def test_two_gpus_that_fill_at_once_do_not_confirm_each_other(self):
         script = SCRIPT.replace('gpu != "5"', 'gpu == "4" or x < 3').replace("x != 7", "True")
         self.said("command", script, "--set=run.slots=3", gpus="4,5,6")

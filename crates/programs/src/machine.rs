@@ -203,19 +203,29 @@ impl Machine {
     }
 
     /// Runs a unit, and again on other GPUs if its failure may be theirs. Also returns warnings.
+    /// The last GPU may be the faulty one, so the `message` of an error also gets the earlier ones.
     pub(crate) fn confirming<T>(
         &self,
         hosting: &Hosting,
         run: impl Fn() -> T,
         failure: impl Fn(&T) -> Option<Failure>,
+        message: impl Fn(&mut T) -> Option<&mut String>,
     ) -> (T, Vec<String>) {
+        let mut earlier: Vec<String> = Vec::new();
         loop {
-            let result = run();
+            let mut result = run();
             let judge =
                 |it: &mut GpuHealth| it.judge(hosting, failure(&result).as_ref(), &self.gpus.ids);
             match locked(&self.health).get_mut(&hosting.study()).map(judge) {
-                Some(Verdict::Confirm) => {}
-                Some(Verdict::Final(warnings)) => return (result, warnings),
+                Some(Verdict::Confirm) => earlier.extend(message(&mut result).cloned()),
+                Some(Verdict::Final(warnings)) => {
+                    for error in &earlier {
+                        if let Some(last) = message(&mut result).filter(|it| !it.contains(error)) {
+                            *last = format!("{last}; on another GPU: {error}");
+                        }
+                    }
+                    return (result, warnings);
+                }
                 None => return (result, Vec::new()),
             }
         }
@@ -256,6 +266,7 @@ impl Machine {
     /// Waits for the resources of one trial.
     pub(crate) fn lease(&self, job: &Job<'_>) -> Result<Lease, Error> {
         loop {
+            self.check_terminating(Duration::ZERO)?;
             if let Some(mut lease) = self.try_lease(job.hosting) {
                 lease.is_saver = job.resumes_latest();
                 locked(&self.usage).savers += u32::from(lease.is_saver);

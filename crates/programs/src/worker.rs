@@ -74,6 +74,10 @@ fn run(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
         job.hosting,
         || run_once(job, work),
         |result| Some(result.as_ref().err()?.clone().into_failure(None)),
+        |result| match result {
+            Err(Error::Failed(message)) => Some(message),
+            _ => None,
+        },
     );
     if let Some(store) = &job.hosting.checkpoints {
         warnings.into_iter().for_each(|warning| store.warn(warning));

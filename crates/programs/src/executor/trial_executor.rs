@@ -161,6 +161,13 @@ impl Executor for TrialExecutor {
                 Ok(output) => output.program.as_ref()?.failure.clone(),
                 Err(failure) => Some(failure.clone()),
             },
+            |output| {
+                let failure = match output {
+                    Ok(output) => output.program.as_mut()?.failure.as_mut()?,
+                    Err(failure) => failure,
+                };
+                if let Failure::Refused(message) = failure { Some(message) } else { None }
+            },
         );
         if let Ok(UnitOutput { program: Some(program), .. }) = &mut output {
             program.warnings.extend(warnings);
