@@ -104,8 +104,9 @@ class Hosts(Project):
             self.background(name, *enter, program(), "node", *flags.split())
             return self.root / f"{name}.log"
 
-        logs = {HOSTS[name]: start(name) for name in own}
+        # The unreachable node is among the first three, so the new cluster tries it as a voter.
+        log, logs = start("h4"), {HOSTS[name]: start(name) for name in ("h1", "h2")}
+        self.wait_for(lambda: any("bootstrapping" in it.read_text() for it in (log, *logs.values())))
+        logs[HOSTS["h3"]] = start("h3")
         self.wait_for(lambda: all(f" at {ip}:7701\n" in log.read_text() for ip, log in logs.items()))
-        # Only now: a new cluster would wait for it as a voter.
-        log = start("h4")
         self.wait_for(lambda: "set node.listen to 10.212.0.4:7701" in log.read_text())

@@ -26,6 +26,10 @@ const BOOTSTRAP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A node that lacks at most this many log entries counts as caught up.
 const BEHIND_MAX: u64 = 64;
 
+/// A learner that gossips, but has stored nothing after this long, may be unreachable. Another node
+/// is then tried as a voter.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
 pub(super) struct VotersArgs {
     pub(super) cluster: ClusterId,
     pub(super) journal: Journal,
@@ -50,11 +54,13 @@ pub(super) struct VoterManager {
     since: Instant,
     /// When the last change whose failure is logged as a warning was started.
     warned_at: Option<Instant>,
+    /// Since when each learner that has stored nothing has been one.
+    silent_learners: BTreeMap<NodeId, Instant>,
 }
 
 impl VoterManager {
     pub(super) fn new(args: VotersArgs) -> Self {
-        Self { args, since: Instant::now(), warned_at: None }
+        Self { args, since: Instant::now(), warned_at: None, silent_learners: BTreeMap::new() }
     }
 
     /// Runs until the journal ends.
@@ -147,6 +153,9 @@ impl VoterManager {
             true => self.args.replace_after.as_millis() as u64,
             false => forming::REPLACE_AFTER_MILLIS,
         };
+        let silent = now.learners.iter().filter(|it| journal.stored_by(**it).unwrap_or(0) == 0);
+        let since = |node| self.silent_learners.get(node).copied().unwrap_or_else(Instant::now);
+        self.silent_learners = silent.map(|node| (*node, since(node))).collect();
         let seen = self.observations(now, is_established);
         let planner = VoterPlanner {
             me: journal.node(),
@@ -191,9 +200,15 @@ impl VoterManager {
         let seen = all.into_iter().map(|node| {
             let listing = known.get(&node);
             let stored = self.args.journal.stored_by(node).unwrap_or_default();
+            let is_silent =
+                self.silent_learners.get(&node).is_some_and(|it| it.elapsed() > SILENCE_MAX);
             NodeObservation {
                 node,
                 gone_millis: match listing {
+                    // It stays a learner, and is a candidate again once it answers.
+                    Some(listing) if listing.liveness == NodeLiveness::Alive && is_silent => {
+                        Some(0)
+                    }
                     Some(listing) if listing.liveness == NodeLiveness::Alive => None,
                     Some(listing) => Some(listing.time_in_state().as_millis() as u64),
                     // Never seen, so it has been gone at least since this task started.
