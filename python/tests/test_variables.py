@@ -2,6 +2,8 @@
 
 import functools
 import os
+import pathlib
+import tarfile
 import unittest
 from unittest import mock
 
@@ -65,6 +67,15 @@ class Variables(Project):
             node.wait()
         files = [it for it in self.root.rglob("*") if it.is_file()]
         self.assertEqual([it for it in files if TOKEN.encode() in it.read_bytes()], [])
+
+    def test_a_stored_study_still_has_its_value(self):
+        with tarfile.open(pathlib.Path(__file__).parents[2] / "tests/fixtures/format-9-env.tar.gz") as archive:
+            archive.extractall(self.root, filter="tar")
+        self.environment["WALLABY_CLUSTER_SECRET_FILE"] = f"{self.root}/stored/cluster.secret"
+        self.start_cluster(1, lambda _: ["--user", os.geteuid()])
+        self.wallaby("wait", "s")
+        self.wallaby("extend", "s", "--trials=2")
+        self.assertEqual(self.values(), [42, 42])
 
     def test_a_function_that_holds_the_value_is_refused(self):
         with mock.patch.dict(os.environ, TOKEN=TOKEN), self.assertRaisesRegex(ValueError, "the value of TOKEN"):
