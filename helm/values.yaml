@@ -65,9 +65,6 @@ dashboard:
   enabled: true
   type: ClusterIP
 
-# The interval and the timeout of the readiness probe.
-readinessSeconds: 10
-
 # A node hands over for up to 8 s, and user code gets budget.grace_period, by default 10 s.
 # With model.resumes = "latest", add the time to store and send a checkpoint.
 terminationGracePeriodSeconds: 30

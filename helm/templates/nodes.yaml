@@ -127,8 +127,8 @@ spec:
             failureThreshold: 6
           readinessProbe:
             exec: { command: [wallaby, status] }
-            periodSeconds: {{ $.Values.readinessSeconds | default 10 }}
-            timeoutSeconds: {{ $.Values.readinessSeconds | default 10 }}
+            periodSeconds: 10
+            timeoutSeconds: 10
           resources: {{ toJson $pool.resources }}
           securityContext:
             allowPrivilegeEscalation: false
