@@ -77,6 +77,14 @@ class Gpus(Project):
             with self.subTest(kind):
                 self.assertIn("the program sets CUDA_VISIBLE_DEVICES=0", self.said(kind, script))
 
+    def test_a_gpu_that_only_the_framework_sees_is_named(self):
+        cuda = "import argparse; sys.modules['torch.cuda'] = argparse.Namespace(_initialized=True)"
+        script = SCRIPT.replace('gpu = os.environ["CUDA_VISIBLE_DEVICES"]', f"gpu = ''; {cuda}")
+        for kind in MODELS:
+            with self.subTest(kind):
+                said = self.said(kind, script, "--set=budget.trials=2", gpus="")
+                self.assertIn("a GPU that Wallaby does not list", said)
+
     def test_a_share_turns_preallocation_off_unless_the_user_has_chosen(self):
         self.environment["TF_FORCE_GPU_ALLOW_GROWTH"] = "mine"
         script = "import os; print('loss 1'); print(*map(os.getenv, NAMES))"
