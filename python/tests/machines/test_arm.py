@@ -39,9 +39,11 @@ class Arm(Project):
         with on_arm():
             self.start_node("n2")
         self.wait_for(lambda: (self.root / "n2.log").read_text().count("takes part") == 2)
-        study = {"model": {"command": "sleep 1; echo loss={x}"}, "search": {"space": {"x": list(range(1, 13))}}}
+        # The node is the parent of the command's parent.
+        command = f"grep PPid /proc/$PPID/status >>{self.root}/parents; sleep 1; echo loss={{x}}"
+        study = {"model": {"command": command}, "search": {"space": {"x": list(range(1, 13))}}}
         self.write("s.json", json.dumps({**study, "objective": {"metric": "loss"}}))
         self.wallaby("submit", "s.json", "--name=s")
         self.wallaby("wait", "s")
         self.assertEqual([it["objective"] for it in self.json("trials", "s")], list(range(1, 13)))
-        self.assertTrue(list(self.root.glob("n2/**/*.log")))
+        self.assertIn(str(self.nodes["n2"].pid), (self.root / "parents").read_text().split())
