@@ -14,7 +14,14 @@ pub(crate) fn activate<const D: usize>(activation: Activation, input: Tensor<D>)
     let shape = input.dims();
     apply([input.into()], shape, |[input]| {
         let output = input.allocate(input.len());
-        launch!(forward, input.grid(input.len()), input.arg(), output.arg(), activation);
+        launch!(
+            forward,
+            input.grid(input.len()),
+            output.len(),
+            input.arg(),
+            output.arg(),
+            activation
+        );
         (output, move |gradient: Buffer, _| [Some(backpropagate(activation, &input, &gradient))])
     })
 }
@@ -23,7 +30,15 @@ pub(crate) fn activate<const D: usize>(activation: Activation, input: Tensor<D>)
 pub(super) fn backpropagate(activation: Activation, input: &Buffer, gradient: &Buffer) -> Buffer {
     let grad_input = input.allocate(input.len());
     let grid = input.grid(input.len());
-    launch!(backward, grid, input.arg(), gradient.arg(), grad_input.arg(), activation);
+    launch!(
+        backward,
+        grid,
+        grad_input.len(),
+        input.arg(),
+        gradient.arg(),
+        grad_input.arg(),
+        activation
+    );
     grad_input
 }
 
@@ -51,8 +66,8 @@ fn normal_cdf(x: f32) -> f32 {
 }
 
 #[cube(launch)]
-fn forward(input: &[f32], output: &mut [f32], #[comptime] activation: Activation) {
-    if ABSOLUTE_POS < output.len() {
+fn forward(count: usize, input: &[f32], output: &mut [f32], #[comptime] activation: Activation) {
+    if ABSOLUTE_POS < count {
         let x = input[ABSOLUTE_POS];
         output[ABSOLUTE_POS] = match activation {
             Activation::Relu => relu(x),
@@ -68,12 +83,13 @@ fn forward(input: &[f32], output: &mut [f32], #[comptime] activation: Activation
 
 #[cube(launch)]
 fn backward(
+    count: usize,
     input: &[f32],
     gradient: &[f32],
     grad_input: &mut [f32],
     #[comptime] activation: Activation,
 ) {
-    if ABSOLUTE_POS < grad_input.len() {
+    if ABSOLUTE_POS < count {
         let x = input[ABSOLUTE_POS];
         let dy = gradient[ABSOLUTE_POS];
         grad_input[ABSOLUTE_POS] = match activation {

@@ -30,13 +30,14 @@ pub(crate) fn attend(projections: [Tensor<3>; 3], width: usize) -> Tensor<3> {
     apply(projections.map(Into::into), shape, |[queries, keys, values]| {
         let weights = pairs(&keys, &queries);
         let grid = move |on: &Buffer| on.grid(heads * steps).looping(steps);
-        launch!(softmax, grid(&weights), weights.arg(), steps, scale);
+        launch!(softmax, grid(&weights), heads * steps, weights.arg(), steps, scale);
         let context = mix(&weights, by_key.transposed(), &values);
         (context, move |gradient: Buffer, _| {
             let grad_scores = pairs(&values, &gradient);
             launch!(
                 softmax_gradient,
                 grid(&weights),
+                heads * steps,
                 weights.arg(),
                 grad_scores.arg(),
                 steps,
@@ -53,8 +54,8 @@ pub(crate) fn attend(projections: [Tensor<3>; 3], width: usize) -> Tensor<3> {
 
 /// Replaces each column by the softmax of `scale` times it.
 #[cube(launch)]
-fn softmax(scores: &mut [f32], steps: usize, scale: f32) {
-    if ABSOLUTE_POS >= scores.len() / steps {
+fn softmax(columns: usize, scores: &mut [f32], steps: usize, scale: f32) {
+    if ABSOLUTE_POS >= columns {
         terminate!();
     }
     let start = ABSOLUTE_POS / steps * steps * steps + ABSOLUTE_POS % steps;
@@ -75,8 +76,14 @@ fn softmax(scores: &mut [f32], steps: usize, scale: f32) {
 
 /// Backpropagates through [`softmax`], in place.
 #[cube(launch)]
-fn softmax_gradient(weights: &[f32], gradient: &mut [f32], steps: usize, scale: f32) {
-    if ABSOLUTE_POS >= weights.len() / steps {
+fn softmax_gradient(
+    columns: usize,
+    weights: &[f32],
+    gradient: &mut [f32],
+    steps: usize,
+    scale: f32,
+) {
+    if ABSOLUTE_POS >= columns {
         terminate!();
     }
     let start = ABSOLUTE_POS / steps * steps * steps + ABSOLUTE_POS % steps;

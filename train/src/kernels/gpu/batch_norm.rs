@@ -32,6 +32,8 @@ pub(crate) fn batch_norm(
         launch!(
             forward,
             images.grid(images.len()),
+            output.len(),
+            channels,
             images.arg(),
             residual.arg(),
             means.arg(),
@@ -59,6 +61,8 @@ pub(crate) fn batch_norm(
             launch!(
                 backward,
                 gradient.grid(gradient.len()),
+                grad_images.len(),
+                channels,
                 gradient.arg(),
                 normalised.arg(),
                 variances.arg(),
@@ -84,6 +88,8 @@ fn moments(images: &Buffer, channels: usize) -> [Buffer; 2] {
 
 #[cube(launch)]
 fn forward(
+    count: usize,
+    channels: usize,
     images: &[f32],
     residual: &[f32],
     means: &[f32],
@@ -101,10 +107,10 @@ fn forward(
     #[comptime] rectifies: bool,
 ) {
     let at = ABSOLUTE_POS;
-    if at >= output.len() {
+    if at >= count {
         terminate!();
     }
-    let channel = at % gamma.len();
+    let channel = at % channels;
     let x = (images[at] - means[channel]) / (variances[channel] + epsilon).sqrt();
     let mut y = x * gamma[channel] + beta[channel];
     if has_residual {
@@ -126,6 +132,8 @@ fn forward(
 
 #[cube(launch)]
 fn backward(
+    count: usize,
+    channels: usize,
     gradient: &[f32],
     normalised: &[f32],
     variances: &[f32],
@@ -137,8 +145,8 @@ fn backward(
     inverse_pixels: f32,
 ) {
     let at = ABSOLUTE_POS;
-    if at < grad_images.len() {
-        let channel = at % gamma.len();
+    if at < count {
+        let channel = at % channels;
         let shared = (grad_beta[channel] + normalised[at] * grad_gamma[channel]) * inverse_pixels;
         let gain = gamma[channel] / (variances[channel] + epsilon).sqrt();
         grad_images[at] = (gradient[at] - shared) * gain;

@@ -33,7 +33,17 @@ pub(crate) fn dropout<const D: usize>(
         }
         let output = values.allocate(values.len());
         let grid = values.grid((skipped + values.len()).div_ceil(BLOCK)).looping(BLOCK);
-        launch!(mask, grid, values.arg(), output.arg(), words, skipped, threshold, scale);
+        launch!(
+            mask,
+            grid,
+            output.len(),
+            values.arg(),
+            output.arg(),
+            words,
+            skipped,
+            threshold,
+            scale
+        );
         output
     };
     apply([input.into()], shape, |[input]| {
@@ -61,6 +71,7 @@ fn quarter_round(words: &mut Array<u32>, a: usize, b: usize, c: usize, d: usize)
 /// One thread per block. The first `skipped` words of the block of `state` have been used.
 #[cube(launch)]
 fn mask(
+    count: usize,
     values: &[f32],
     output: &mut [f32],
     state: Sequence<u32>,
@@ -97,7 +108,7 @@ fn mask(
     #[unroll]
     for word in 0..BLOCK {
         let position = ABSOLUTE_POS * BLOCK + word;
-        if position >= skipped && position < skipped + output.len() {
+        if position >= skipped && position < skipped + count {
             let factor = select(words[word] + initial[word] < threshold, 0.0f32, scale);
             output[position - skipped] = values[position - skipped] * factor;
         }

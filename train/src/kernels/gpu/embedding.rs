@@ -24,7 +24,17 @@ pub(crate) fn embed(table: Tensor<2>, ids: Tensor<2, Int>, starts: &[i64]) -> Te
     apply([table.into()], [examples, width * dimension], |[table]| {
         let output = table.allocate(ids.len() * dimension);
         let grid = table.grid(output.len());
-        launch!(forward, grid, table.arg(), ids.arg(), starts.arg(), output.arg(), dimension);
+        launch!(
+            forward,
+            grid,
+            output.len(),
+            starts.len(),
+            table.arg(),
+            ids.arg(),
+            starts.arg(),
+            output.arg(),
+            dimension
+        );
         let weights = table.len();
         (output, move |gradient: Buffer, _| {
             let rows = ids.len() / starts.len();
@@ -34,6 +44,9 @@ pub(crate) fn embed(table: Tensor<2>, ids: Tensor<2, Int>, starts: &[i64]) -> Te
             launch!(
                 backward,
                 gradient.grid(partial.len()).looping(chunk_rows.max(starts.len())),
+                partial.len(),
+                starts.len(),
+                rows,
                 gradient.arg(),
                 ids.arg(),
                 starts.arg(),
@@ -48,16 +61,27 @@ pub(crate) fn embed(table: Tensor<2>, ids: Tensor<2, Int>, starts: &[i64]) -> Te
 }
 
 #[cube(launch)]
-fn forward(table: &[f32], ids: &[i32], starts: &[i32], output: &mut [f32], dimension: usize) {
-    if ABSOLUTE_POS < output.len() {
+fn forward(
+    count: usize,
+    columns: usize,
+    table: &[f32],
+    ids: &[i32],
+    starts: &[i32],
+    output: &mut [f32],
+    dimension: usize,
+) {
+    if ABSOLUTE_POS < count {
         let cell = ABSOLUTE_POS / dimension;
-        let row = (ids[cell] + starts[cell % starts.len()]) as usize;
+        let row = (ids[cell] + starts[cell % columns]) as usize;
         output[ABSOLUTE_POS] = table[row * dimension + ABSOLUTE_POS % dimension];
     }
 }
 
 #[cube(launch)]
 fn backward(
+    count: usize,
+    columns: usize,
+    rows: usize,
     gradient: &[f32],
     ids: &[i32],
     starts: &[i32],
@@ -66,10 +90,9 @@ fn backward(
     dimension: usize,
     chunk_rows: usize,
 ) {
-    if ABSOLUTE_POS >= partial.len() {
+    if ABSOLUTE_POS >= count {
         terminate!();
     }
-    let columns = starts.len();
     let table_row = (ABSOLUTE_POS % weights / dimension) as i32;
     let mut column = 0usize;
     for candidate in 1..columns {
@@ -78,7 +101,7 @@ fn backward(
     let id = table_row - starts[column];
     let first = ABSOLUTE_POS / weights * chunk_rows;
     let mut sum = 0.0f32;
-    for row in first..(first + chunk_rows).min(ids.len() / columns) {
+    for row in first..(first + chunk_rows).min(rows) {
         let cell = row * columns + column;
         if ids[cell] == id {
             sum += gradient[cell * dimension + ABSOLUTE_POS % dimension];

@@ -22,6 +22,8 @@ pub(crate) fn layer_norm<const D: usize>(
         launch!(
             forward,
             input.grid(rows).looping(width),
+            rows,
+            width,
             input.arg(),
             gamma.arg(),
             beta.arg(),
@@ -34,6 +36,8 @@ pub(crate) fn layer_norm<const D: usize>(
             launch!(
                 backward,
                 gradient.grid(rows).looping(width),
+                rows,
+                width,
                 gradient.arg(),
                 normalised.arg(),
                 scales.arg(),
@@ -49,6 +53,8 @@ pub(crate) fn layer_norm<const D: usize>(
 /// `scales` gets each row's inverse standard deviation.
 #[cube(launch)]
 fn forward(
+    rows: usize,
+    width: usize,
     input: &[f32],
     gamma: &[f32],
     beta: &[f32],
@@ -56,10 +62,9 @@ fn forward(
     normalised: &mut [f32],
     scales: &mut [f32],
 ) {
-    if ABSOLUTE_POS >= scales.len() {
+    if ABSOLUTE_POS >= rows {
         terminate!();
     }
-    let width = gamma.len();
     let start = ABSOLUTE_POS * width;
     let mut sum = 0.0f32;
     for at in 0..width {
@@ -82,16 +87,17 @@ fn forward(
 
 #[cube(launch)]
 fn backward(
+    rows: usize,
+    width: usize,
     gradient: &[f32],
     normalised: &[f32],
     scales: &[f32],
     gamma: &[f32],
     grad_input: &mut [f32],
 ) {
-    if ABSOLUTE_POS >= scales.len() {
+    if ABSOLUTE_POS >= rows {
         terminate!();
     }
-    let width = gamma.len();
     let start = ABSOLUTE_POS * width;
     let mut sum = 0.0f32;
     let mut products = 0.0f32;

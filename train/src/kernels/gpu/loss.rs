@@ -34,6 +34,8 @@ pub(crate) fn backward(
                 launch!(
                     cross_entropy,
                     grid,
+                    width,
+                    count,
                     outputs.arg(),
                     Buffer::of_ints(classes).arg(),
                     weights.as_ref().unwrap_or(&outputs).arg(),
@@ -47,6 +49,7 @@ pub(crate) fn backward(
             Target::Values(all) => launch!(
                 huber,
                 grid,
+                count,
                 outputs.arg(),
                 floats(rows.iter().map(|row| all[*row]).collect()).arg(),
                 gradient.arg(),
@@ -63,6 +66,8 @@ pub(crate) fn backward(
 
 #[cube(launch)]
 fn cross_entropy(
+    width: usize,
+    rows: usize,
     logits: &[f32],
     classes: &[i32],
     weights: &[f32],
@@ -73,10 +78,9 @@ fn cross_entropy(
     #[comptime] has_weights: bool,
 ) {
     let row = ABSOLUTE_POS;
-    if row >= classes.len() {
+    if row >= rows {
         terminate!();
     }
-    let width = logits.len() / classes.len();
     let start = row * width;
     let class = classes[row] as usize;
     let mut largest = logits[start];
@@ -106,6 +110,7 @@ fn cross_entropy(
 /// The squared error, which grows linearly beyond `bound`.
 #[cube(launch)]
 fn huber(
+    rows: usize,
     outputs: &[f32],
     values: &[f32],
     gradient: &mut [f32],
@@ -114,7 +119,7 @@ fn huber(
     scale: f32,
 ) {
     let row = ABSOLUTE_POS;
-    if row < values.len() {
+    if row < rows {
         let error = outputs[row] - values[row];
         let bounded = error.max(-bound).min(bound);
         totals[row] += bounded * (2.0f32 * error - bounded);

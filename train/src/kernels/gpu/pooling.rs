@@ -23,13 +23,22 @@ pub(crate) fn pool(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
     let is_max = pooling == Pooling::Max;
     apply([images.into()], shape, |[images]| {
         let output = images.allocate(shape.iter().product());
-        launch!(forward, images.grid(output.len()), images.arg(), output.arg(), sizes(), is_max);
+        launch!(
+            forward,
+            images.grid(output.len()),
+            output.len(),
+            images.arg(),
+            output.arg(),
+            sizes(),
+            is_max
+        );
         (output, move |gradient: Buffer, _| {
             let grad_images = images.allocate(images.len());
             let grid = images.grid(images.len());
             launch!(
                 backward,
                 grid,
+                grad_images.len(),
                 images.arg(),
                 gradient.arg(),
                 grad_images.arg(),
@@ -65,9 +74,15 @@ fn argmax(images: &[f32], sizes: &Sizes, at: usize) -> usize {
 }
 
 #[cube(launch)]
-fn forward(images: &[f32], output: &mut [f32], sizes: &Sizes, #[comptime] is_max: bool) {
+fn forward(
+    count: usize,
+    images: &[f32],
+    output: &mut [f32],
+    sizes: &Sizes,
+    #[comptime] is_max: bool,
+) {
     let at = ABSOLUTE_POS;
-    if at >= output.len() {
+    if at >= count {
         terminate!();
     }
     if is_max {
@@ -84,6 +99,7 @@ fn forward(images: &[f32], output: &mut [f32], sizes: &Sizes, #[comptime] is_max
 
 #[cube(launch)]
 fn backward(
+    count: usize,
     images: &[f32],
     gradient: &[f32],
     grad_images: &mut [f32],
@@ -91,7 +107,7 @@ fn backward(
     #[comptime] is_max: bool,
 ) {
     let at = ABSOLUTE_POS;
-    if at >= grad_images.len() {
+    if at >= count {
         terminate!();
     }
     let row = at / sizes.channels / sizes.width;

@@ -154,6 +154,7 @@ impl<'a> Product<'a> {
         launch!(
             multiply,
             left.grid(tiles * parts * GROUP).looping(part_depth.min(depth)),
+            size,
             left.arg(),
             right.arg(),
             self.bias.unwrap_or(right).arg(),
@@ -283,6 +284,7 @@ fn load_tile(
 /// One workgroup computes one part of one tile. `right_layout` is transposed.
 #[cube(launch)]
 fn multiply(
+    size: usize,
     left: &[f32],
     right: &[f32],
     bias: &[f32],
@@ -370,7 +372,7 @@ fn multiply(
         depth += TILE_DEPTH;
     }
 
-    let start = part * (output.len() / parts);
+    let start = part * size;
     #[unroll]
     for i in 0..SIDE {
         #[unroll]

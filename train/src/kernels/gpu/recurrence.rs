@@ -96,6 +96,8 @@ impl Layer {
             launch!(
                 backward_step,
                 gradient.grid(size),
+                size,
+                gradient.len(),
                 saved.gates.arg(),
                 saved.inner.arg(),
                 saved.hidden.arg(),
@@ -176,6 +178,8 @@ fn forward_step(
 /// state, or of an LSTM's cell state.
 #[cube(launch)]
 fn backward_step(
+    size: usize,
+    total: usize,
     gates: &[f32],
     inner: &[f32],
     hidden: &[f32],
@@ -188,7 +192,6 @@ fn backward_step(
     units: usize,
     #[comptime] is_gru: bool,
 ) {
-    let size = carried.len();
     if ABSOLUTE_POS >= size {
         terminate!();
     }
@@ -197,7 +200,7 @@ fn backward_step(
     let first = (at - at % units) * count + at % units;
     let mut dh = gradient[at];
     let mut bypass = 0.0f32;
-    if at + size < gradient.len() {
+    if at + size < total {
         dh += from_next[ABSOLUTE_POS];
         bypass = carried[ABSOLUTE_POS];
     }

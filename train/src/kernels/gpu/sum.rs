@@ -137,6 +137,7 @@ fn broadcast(
     launch!(
         broadcast_rows,
         rows.grid(output.len()),
+        output.len(),
         rows.arg(),
         base.unwrap_or(rows).arg(),
         output.arg(),
@@ -150,6 +151,7 @@ fn broadcast(
 
 #[cube(launch)]
 fn broadcast_rows(
+    count: usize,
     rows: &[f32],
     base: &[f32],
     output: &mut [f32],
@@ -159,7 +161,7 @@ fn broadcast_rows(
     #[comptime] has_base: bool,
 ) {
     let at = ABSOLUTE_POS;
-    if at < output.len() {
+    if at < count {
         let mut value = rows[at / (length * inner) * inner + at % inner] * scale;
         if has_base {
             value += base[at];

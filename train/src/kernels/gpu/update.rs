@@ -124,19 +124,19 @@ pub(crate) fn squared_norm<'a>(gradients: impl Iterator<Item = &'a Buffer>) -> O
     for gradient in gradients {
         let squares: &Buffer = squares.get_or_insert_with(|| gradient.zeros(NORM_THREADS));
         let grid = gradient.grid(NORM_THREADS).looping(gradient.len().div_ceil(NORM_THREADS));
-        launch!(add_squares, grid, gradient.arg(), squares.arg());
+        launch!(add_squares, grid, gradient.len(), NORM_THREADS, gradient.arg(), squares.arg());
     }
     squares.map(|squares| column_sums(&squares, 1, Term::Value))
 }
 
 #[cube(launch)]
-fn add_squares(values: &[f32], squares: &mut [f32]) {
-    if ABSOLUTE_POS < squares.len() {
+fn add_squares(count: usize, threads: usize, values: &[f32], squares: &mut [f32]) {
+    if ABSOLUTE_POS < threads {
         let mut sum = squares[ABSOLUTE_POS];
         let mut at = ABSOLUTE_POS;
-        while at < values.len() {
+        while at < count {
             sum += values[at] * values[at];
-            at += squares.len();
+            at += threads;
         }
         squares[ABSOLUTE_POS] = sum;
     }
@@ -158,6 +158,7 @@ pub(crate) fn updated(
     launch!(
         step,
         weights.grid(weights.len()),
+        next.len(),
         weights.arg(),
         gradient.arg(),
         squared_norm.unwrap_or(gradient).arg(),
@@ -177,6 +178,7 @@ pub(crate) fn updated(
 
 #[cube(launch)]
 fn step(
+    count: usize,
     weights: &[f32],
     gradients: &[f32],
     squared_norm: &[f32],
@@ -192,7 +194,7 @@ fn step(
     #[comptime] has_average: bool,
 ) {
     let at = ABSOLUTE_POS;
-    if at >= next.len() {
+    if at >= count {
         terminate!();
     }
     let mut weight = weights[at];
