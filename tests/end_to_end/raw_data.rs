@@ -168,12 +168,13 @@ fn pytorch_predicts_the_same_from_the_same_raw_rows() {
     };
     let sandbox = sandbox();
     let scaling = "data.scaling={age = \"quantiles\", others = \"range\"}";
-    sandbox.run("run", &[&QUICK[..], &["--set", scaling]].concat());
+    let more = ["--set", scaling, "--set", "data.folds=3", "--set", "objective.average=2"];
+    sandbox.run("run", &[&QUICK[..], &more].concat());
     let ours = sandbox.wallaby(&["predict", "run", "--data", "people.csv"]).finish().expect(0).out;
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/in_pytorch.py");
     let mut command = Command::new(python);
     let output = command.args([example, "run/best", "people.csv"]).current_dir(sandbox.path(""));
-    let output = output.output().unwrap();
+    let output = output.env("WALLABY_PROGRAM", env!("CARGO_BIN_EXE_wallaby")).output().unwrap();
     let theirs = String::from_utf8(output.stdout).unwrap();
     assert_same(&ours, &theirs, &String::from_utf8_lossy(&output.stderr));
 }
