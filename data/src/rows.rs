@@ -15,6 +15,8 @@ pub(crate) struct ColumnHeader {
     /// Its name, or `column_N` where the file names none.
     pub(crate) name: String,
     pub(crate) storage_type: StorageType,
+    /// Such as a `category` of pandas.
+    pub(crate) is_categorical: bool,
 }
 
 /// The type of a column's cells according to the file format, before any inference.

@@ -66,9 +66,18 @@ pub struct DataSpec {
     /// What a stored study with an earlier transform version fitted, in order to rebuild its
     /// partitions. Version 1 is applied instead of inferring again; later ones keep their rules.
     pub stored: Option<Box<(Problem, Transform)>>,
+    /// Columns that a stored study has not read as categorical, whatever their file declares.
+    #[doc(hidden)]
+    pub not_categorical: Vec<String>,
 }
 
 impl DataSpec {
+    pub(crate) fn is_declared_categorical(&self, head: &crate::rows::ColumnHeader) -> bool {
+        head.is_categorical
+            && !self.scalings.contains_key(&head.name)
+            && !self.not_categorical.contains(&head.name)
+    }
+
     /// The default settings for `source`.
     pub fn of(source: Source) -> Self {
         Self {
@@ -96,6 +105,7 @@ impl DataSpec {
             horizon: 0,
             seed: [0; 32],
             stored: None,
+            not_categorical: Vec::new(),
         }
     }
 

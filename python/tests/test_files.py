@@ -163,6 +163,24 @@ class Files(unittest.TestCase):
         for path in ["merged.xlsx", "table.xlsx"]:
             self.assertEqual(self.inputs(run, path), self.inputs(run, "clean.csv"), path)
 
+    def test_declared_categories_of_numbers_stay_categories(self):
+        rows = numpy.arange(120)
+        frame = pandas.DataFrame({"store": 100 + rows % 7, "code": (rows % 4).astype(str), "y": rows % 3 * 10})
+        frame["day"] = table()["seen"].astype(str)
+        frame.to_csv(self.folder / "plain.csv", index=False)
+        frame.astype("category").to_parquet(self.folder / "typed.parquet")
+        keys = 'target = "y"\ntask = "classification"\nkinds = {store = "category", code = "category"}'
+        stated, declared = self.train("plain.csv", keys)[0], self.train("typed.parquet")[0]
+        self.assertEqual(self.wallaby("hashes", declared).stdout, self.wallaby("hashes", stated).stdout)
+        self.assertEqual(self.inputs(declared, "plain.csv"), self.inputs(stated, "plain.csv"))
+
+    def test_formulas_without_results_are_named(self):
+        as_text(table()).assign(area="=B2*2").to_excel(self.folder / "book.xlsx", index=False, engine="openpyxl")
+        said = " ".join(self.train("book.xlsx")[1].split())
+        self.assertRegex(said, "formulas without a stored result .*120, the first in row 2, column 6")
+        with self.assertRaisesRegex(AssertionError, "formulas"):
+            self.train("book.xlsx", 'target = "area"')
+
     def test_a_far_stray_cell_is_named_and_a_blank_one_ignored(self):
         frame = as_text(table())
         book = openpyxl.Workbook()

@@ -83,7 +83,8 @@ pub(crate) fn match_data(prepared: &mut PreparedStudy, stored: &Creation) -> boo
     }
     let retried = (pinned.data != used).then(|| prepare_quietly(pinned).ok()).flatten();
     let Some(retried) = retried.filter(matches) else { return false };
-    if retried.file.data.spec.stored.is_some()
+    let spec = &retried.file.data.spec;
+    if (spec.stored.is_some() || spec.partitions == used.spec.partitions)
         && !prepared.creation.manifest.data().eq(stored.manifest.data())
     {
         report(

@@ -9,6 +9,7 @@ use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use wallaby_core::spec::PARTITIONS;
+use wallaby_data::transform::ColumnInputs;
 use wallaby_data::{
     ColumnKind, ColumnRef, DataError, DataSpec, Format, Holdout, Problem, ScalingKind, Source,
     TaskKind, Transform, delimiter_named, is_date_form, is_encoding,
@@ -108,6 +109,14 @@ impl DataSection {
             }
         }
         self.spec.source.skips_lists = skips_lists;
+        let numeric = transform
+            .column_inputs()
+            .into_iter()
+            .filter(|(_, inputs)| matches!(inputs, ColumnInputs::Numbers(_)));
+        let target =
+            problem.target.clone().filter(|_| problem.task == wallaby_data::Task::Regression);
+        self.spec.not_categorical =
+            numeric.map(|(name, _)| name.to_owned()).chain(target).collect();
         if transform.version < wallaby_data::transform::VERSION && !self.is_absent() {
             self.spec.stored = Some(Box::new((problem, transform)));
         }

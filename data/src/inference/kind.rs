@@ -87,7 +87,11 @@ pub(crate) fn infer_schema(spec: &DataSpec, scan: &Scan) -> Result<InferredSchem
     }
     let task = task.expect("without a task there is a diagnostic");
     let has_images = kinds.iter().any(|kind| matches!(kind, InferredKind::Image(_)));
-    if spec.task.is_none() && task.task == TaskKind::Classification && !has_images {
+    if spec.task.is_none()
+        && task.task == TaskKind::Classification
+        && !has_images
+        && !target.head.is_categorical
+    {
         warnings.extend(ambiguous_task_warning(target, scan));
     }
     let images =
@@ -191,6 +195,13 @@ fn infer_kind(
             InferredKind::Unused(UnusedReason::RowCounter)
         }
         _ if is_index(&scan.columns, at) => unused("the row index"),
+        _ if spec.is_declared_categorical(&stats.head)
+            && roles.time != Some(at)
+            && share(stats.dates) < NEARLY_ALL
+            && unresolved_dates(stats).is_none() =>
+        {
+            InferredKind::Category
+        }
         _ if stats.holds_codes() => InferredKind::Category,
         _ if stats.is_mostly_numbers() => {
             diagnostics.extend(type_mismatch(

@@ -49,7 +49,8 @@ pub(crate) fn infer_task(
     if target.missing > 0 && is_refused {
         let problem = format!("{rows} no target (column {name}), more than all others");
         let kept = kept.map_or_else(String::new, |kept| format!("; {kept}"));
-        let advice = format!("expected a target in most rows{kept}");
+        let hints: String = scan.rows.data().warnings().map(|it| format!("; {it}")).collect();
+        let advice = format!("expected a target in most rows{kept}{hints}");
         diagnostics.push(Diagnostic::new(problem, &target.first_missing, advice));
         return None;
     }
@@ -86,6 +87,9 @@ pub(crate) fn infer_task(
         }
         None if scan.rows.data().format() == Format::Images && labels.is_some() => {
             inferred(TaskKind::Classification, "each folder is a class")
+        }
+        None if spec.is_declared_categorical(&target.head) && labels.is_some() => {
+            inferred(TaskKind::Classification, "its type is categorical")
         }
         None if is_numeric(target, labels) => {
             diagnostics.extend(type_mismatch(

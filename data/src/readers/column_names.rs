@@ -18,8 +18,10 @@ pub(crate) fn unique_headers<'a>(
     columns: impl Iterator<Item = (&'a str, StorageType)>,
 ) -> Result<Vec<ColumnHeader>, DataError> {
     let named = columns.enumerate().map(|(number, (name, form))| match name.trim() {
-        "" => ColumnHeader { name: default_name(number), storage_type: form },
-        name => ColumnHeader { name: name.to_owned(), storage_type: form },
+        "" => {
+            ColumnHeader { name: default_name(number), storage_type: form, is_categorical: false }
+        }
+        name => ColumnHeader { name: name.to_owned(), storage_type: form, is_categorical: false },
     });
     let mut heads: Vec<ColumnHeader> = named.collect();
     if heads.len() > COLUMNS_MAX {

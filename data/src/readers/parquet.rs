@@ -1,6 +1,6 @@
 //! Apache Parquet.
 
-pub(crate) mod arrow_durations;
+pub(crate) mod arrow_types;
 pub(crate) mod parquet_column;
 pub(crate) mod parquet_images;
 pub(crate) mod parquet_rows;

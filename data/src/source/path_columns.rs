@@ -37,7 +37,11 @@ pub(crate) fn add_to(path: &Path, rows: Box<dyn RowReader>, rules: Rules) -> Box
     let mut values = Vec::new();
     for (name, value) in parse(path, rules) {
         if heads.iter().all(|head| head.name != name) {
-            heads.push(ColumnHeader { name, storage_type: StorageType::Text });
+            heads.push(ColumnHeader {
+                name,
+                storage_type: StorageType::Text,
+                is_categorical: false,
+            });
             values.push(value);
         }
     }

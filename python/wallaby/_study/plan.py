@@ -9,6 +9,7 @@ import numbers
 import os
 import pathlib
 import re
+import warnings
 from collections.abc import Iterator
 from typing import Any, Callable, Optional, Union
 
@@ -307,6 +308,9 @@ def file_of(data: Any, argument: str = "data") -> tuple[str, bytes]:
     try:
         importlib.import_module("pyarrow")
     except ImportError:
+        if names := list(data.select_dtypes("category")):
+            lost = f"the categorical columns {names} are read as numbers if they look like numbers"
+            warnings.warn(f"without pyarrow, {lost}: pip install pyarrow, or set data.kinds", stacklevel=2)
         return "data.csv", data.to_csv(index=False).encode()
     return "data.parquet", data.to_parquet(index=False)
 

@@ -75,6 +75,14 @@ pub(crate) fn to_csv(
     file.warnings.extend(
         total.map(|row| format!("excluded: {path}:{}, the totals row of a table", row + 1)),
     );
+    if let Some((count, (row, column))) = catch_corrupt(&path, || uncomputed(&mut book, sheet))? {
+        file.warnings.push(format!(
+            "{path}: formulas without a stored result count as missing values ({count}, the first in \
+             row {}, column {}); saving the workbook in a spreadsheet program adds their results",
+            row + 1,
+            column + 1
+        ));
+    }
     let [all, visible] = catch_corrupt(&path, || extents(&mut book, sheet))?;
     let extent = if all.is_sparse() { visible } else { all };
     if extent.is_sparse() {
@@ -146,6 +154,24 @@ fn totals_row(book: &mut Workbook, sheet: &str) -> Result<Option<u32>, XlsxError
         }
     }
     Ok(total.filter(|row| *row == last))
+}
+
+type Position = (u32, u32);
+
+/// How many formulas have no result, as a script writes them, and the first one's position.
+fn uncomputed(book: &mut Workbook, sheet: &str) -> Result<Option<(u64, Position)>, XlsxError> {
+    let mut cells = book.worksheet_cells_reader(sheet)?;
+    let mut found = None;
+    while let Some(cell) = cells.next_cell_with_formula_metadata()? {
+        if cell.formula.is_some()
+            && cell.value == DataRef::Empty
+            && cell.pos.0 < ROWS_MAX
+            && cell.pos.1 < COLUMNS_MAX
+        {
+            found.get_or_insert((0, cell.pos)).0 += 1;
+        }
+    }
+    Ok(found)
 }
 
 /// A vertically merged cell is repeated in each of its rows.

@@ -24,11 +24,16 @@ impl ImageRows {
     /// `path` is the folder's name in messages. Unless `pixels` is set, no file is opened.
     pub(crate) fn open(path: Arc<str>, image_folder: Arc<ImageFolder>, pixels: bool) -> Self {
         let mut heads = vec![ColumnHeader {
+            is_categorical: false,
             name: "image".to_owned(),
             storage_type: StorageType::Image(image_folder.image_stats.spec.size),
         }];
         if !image_folder.classes.is_empty() {
-            heads.push(ColumnHeader { name: "label".to_owned(), storage_type: StorageType::Text });
+            heads.push(ColumnHeader {
+                name: "label".to_owned(),
+                storage_type: StorageType::Text,
+                is_categorical: false,
+            });
         }
         Self { path, image_folder, pixels, heads, rows_read: 0 }
     }

@@ -6,7 +6,7 @@ use crate::readers::chunk_rows::chunk_rows;
 use crate::readers::column_names;
 use crate::readers::images::image_stats::ImageStats;
 use crate::readers::list_length::feature_name;
-use crate::readers::parquet::arrow_durations;
+use crate::readers::parquet::arrow_types;
 use crate::readers::parquet::parquet_column::{ColumnData, OpenColumn, ParquetType};
 use crate::readers::parquet::parquet_images::{self, BYTES, is_file_name};
 use crate::readers::parquet::parquet_vectors::{
@@ -74,8 +74,7 @@ impl ParquetRows {
         let path = file.name.clone();
         let file = open_file(file)?;
         let columns = file.metadata().file_metadata().schema_descr().columns();
-        let durations =
-            arrow_durations::ticks_per_second(file.metadata().file_metadata()).unwrap_or_default();
+        let types = arrow_types::read(file.metadata().file_metadata()).unwrap_or_default();
         let mut fields = Vec::new();
         let mut names = Vec::new();
         let mut excluded = Vec::new();
@@ -109,7 +108,7 @@ impl ParquetRows {
                     let kind = if !rules.has(Rule::Durations) {
                         kind
                     } else {
-                        kind.in_seconds(column, durations.get(&name).copied())
+                        kind.in_seconds(column, types.durations.get(&name).copied())
                     };
                     let kind =
                         image.map_or(kind, |(_, image_stats)| ParquetType::Image(image_stats.spec));
@@ -124,10 +123,13 @@ impl ParquetRows {
             let found = "has no column of scalar values";
             return Err(DataError::NoRows { path, found, expected: "a table" });
         }
-        let heads = column_names::unique_headers(
+        let mut heads = column_names::unique_headers(
             &path,
             names.iter().map(|(name, form)| (name.as_str(), *form)),
         )?;
+        for (head, (name, _)) in heads.iter_mut().zip(&names) {
+            head.is_categorical = types.categories.contains(name);
+        }
         let group = Vec::new();
         let left = 0;
         let groups = 0;

@@ -1,39 +1,55 @@
-//! The units of duration columns. Parquet stores them as bare integers; pandas and polars record
-//! the unit only in the `ARROW:schema` metadata, a FlatBuffer (Arrow's `Message.fbs` and `Schema.fbs`).
+//! Durations and categories. Parquet stores them as bare values; pandas and polars record their types
+//! only in the `ARROW:schema` metadata, a FlatBuffer (Arrow's `Message.fbs` and `Schema.fbs`).
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use parquet::file::metadata::FileMetaData;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 const MESSAGE_HEADER: usize = 2;
 const SCHEMA_FIELDS: usize = 1;
 const FIELD_NAME: usize = 0;
 const FIELD_TYPE_TAG: usize = 2;
 const FIELD_TYPE: usize = 3;
+const FIELD_DICTIONARY: usize = 4;
 const DURATION_TAG: u8 = 18;
 const DURATION_UNIT: usize = 0;
 
-/// Ticks per second of each top-level duration column; `None` without a readable schema.
-pub(crate) fn ticks_per_second(metadata: &FileMetaData) -> Option<HashMap<String, i64>> {
+/// The types of top-level columns.
+#[derive(Default)]
+pub(crate) struct ArrowTypes {
+    /// With their ticks per second.
+    pub(crate) durations: HashMap<String, i64>,
+    pub(crate) categories: HashSet<String>,
+}
+
+/// `None` without a readable schema.
+pub(crate) fn read(metadata: &FileMetaData) -> Option<ArrowTypes> {
     let entry = metadata.key_value_metadata()?.iter().find(|entry| entry.key == "ARROW:schema")?;
     let bytes = BASE64_STANDARD.decode(entry.value.as_ref()?).ok()?;
     let buffer = Buffer(bytes.strip_prefix(&[0xff; 4]).unwrap_or(&bytes).get(4..)?);
     let fields = buffer.child(buffer.child(buffer.follow(0)?, MESSAGE_HEADER)?, SCHEMA_FIELDS)?;
-    let mut durations = HashMap::new();
+    let mut types = ArrowTypes::default();
     for number in 1..=buffer.length(fields)? {
         let field = buffer.follow(fields + 4 * number)?;
-        if buffer.read(buffer.slot(field, FIELD_TYPE_TAG)?)? == [DURATION_TAG] {
+        let name = || {
             let name = buffer.child(field, FIELD_NAME)?;
-            let name = buffer.0.get(name + 4..)?.get(..buffer.length(name)?)?;
+            Some(
+                String::from_utf8_lossy(buffer.0.get(name + 4..)?.get(..buffer.length(name)?)?)
+                    .into(),
+            )
+        };
+        if buffer.slot(field, FIELD_DICTIONARY).is_some() {
+            types.categories.insert(name()?);
+        }
+        if buffer.read(buffer.slot(field, FIELD_TYPE_TAG)?)? == [DURATION_TAG] {
             // The default, milliseconds, is not stored.
             let [unit] = buffer
                 .slot(buffer.child(field, FIELD_TYPE)?, DURATION_UNIT)
                 .map_or(Some([1]), |at| buffer.read(at))?;
-            durations
-                .insert(String::from_utf8_lossy(name).into(), 1000i64.checked_pow(unit.into())?);
+            types.durations.insert(name()?, 1000i64.checked_pow(unit.into())?);
         }
     }
-    Some(durations)
+    Some(types)
 }
 
 struct Buffer<'a>(&'a [u8]);
