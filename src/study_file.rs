@@ -59,7 +59,7 @@ use sink::DiagnosticSink;
 use std::collections::BTreeSet;
 use std::path::Path;
 use tree::{NodeValue, Origin, Table};
-use wallaby_core::compat::Rules;
+use wallaby_core::compat::{Feature, Rules};
 use wallaby_core::models::Models;
 use wallaby_core::program::{Dynamic, KEEP};
 use wallaby_core::seed::Seed;
@@ -67,6 +67,7 @@ use wallaby_core::spec::Scheduling;
 use wallaby_core::spec::{Budget, Ranking, Search, Spec};
 use wallaby_core::workload::{ProgramKind, Workload};
 use wallaby_data::{DataError, Problem};
+use wallaby_links::protocol::Protocols;
 use wallaby_train::Declared;
 use wallaby_train::DeviceKind;
 
@@ -237,6 +238,9 @@ impl StudyFile {
             average: self.objective.average.filter(|members| *members > 1),
             partitions_per_epoch: self.data.partitions_per_epoch,
             shuffles_order: None,
+            tunes_kernels: (self.trains_networks()
+                && Protocols::own().newest >= Feature::TunedKernels.protocol())
+            .then_some(true),
             program: program.map(|program| program.spec.clone()),
             scheduling: Some(self.scheduling())
                 .filter(|scheduling| *scheduling != Scheduling::default()),

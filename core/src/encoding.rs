@@ -40,11 +40,13 @@ pub enum Format {
     V8 = 8,
     /// Format 8 with a shuffled order of partitions, complete model state, and functions that hop.
     V9 = 9,
+    /// Format 9 with other arithmetic in the built-in networks.
+    V10 = 10,
 }
 
 impl Format {
     /// The newest format.
-    pub const NEWEST: Self = Self::V9;
+    pub const NEWEST: Self = Self::V10;
 
     /// The newest format that a reader of formats up to `number` understands.
     pub fn at_most(number: u16) -> Self {
@@ -56,7 +58,8 @@ impl Format {
             6 => Self::V6,
             7 => Self::V7,
             8 => Self::V8,
-            _ => Self::V9,
+            9 => Self::V9,
+            _ => Self::V10,
         }
     }
 }

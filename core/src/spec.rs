@@ -78,6 +78,10 @@ pub struct Spec {
     #[n(15)]
     #[serde(skip)]
     pub shuffles_order: Option<bool>,
+    /// See [`Rule::TunedKernels`](crate::compat::Rule::TunedKernels).
+    #[n(16)]
+    #[serde(skip)]
+    pub tunes_kernels: Option<bool>,
 }
 
 /// Which nodes of a cluster a study uses, and how.
@@ -106,6 +110,12 @@ pub enum Ranking {
 }
 
 impl Spec {
+    /// Whether a unit's result depends on its being the last of an epoch.
+    #[doc(hidden)]
+    pub fn trains_by_end_of_epoch(&self) -> bool {
+        self.workload().uses_workers() || self.tunes_kernels.is_some()
+    }
+
     /// The counter on which a program's epochs are marks, if the study names one.
     pub fn progress(&self) -> Option<&crate::program::ProgressAxis> {
         self.program.as_ref()?.progress.as_ref()
@@ -130,6 +140,7 @@ impl Spec {
             average: None,
             partitions_per_epoch: None,
             shuffles_order: None,
+            tunes_kernels: None,
         }
     }
 

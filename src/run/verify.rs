@@ -238,7 +238,6 @@ impl Verifier {
         if let Some(state) = input.filter(|state| !checkpoints.contains(state)) {
             return Err(Error::StateUnknown { unit, state });
         }
-        let uses_workers = study.creation.spec.workload().uses_workers();
         let start = Start {
             attempt: UnitAttempt {
                 slot: SlotId { index: 0, ..commit.slot },
@@ -248,7 +247,7 @@ impl Verifier {
             },
             source: None,
             config: trial.config.clone(),
-            closes_epoch: uses_workers && study.closes_epoch(trial),
+            closes_epoch: study.creation.spec.trains_by_end_of_epoch() && study.closes_epoch(trial),
             epochs: Some(study.epochs_of(trial)),
             history,
             revision: None,
@@ -269,7 +268,9 @@ impl Verifier {
         if state != expected {
             return Ok(Some(format!("{unit}: state {state}, journaled {expected}")));
         }
-        if let (UnitStep::Train(_), Some(found)) = (unit.step, program.filter(|_| !uses_workers)) {
+        if let (UnitStep::Train(_), Some(found)) =
+            (unit.step, program.filter(|_| !study.creation.spec.workload().uses_workers()))
+        {
             // A program's metrics are part of its state; its return value is not.
             let journaled =
                 commit.output.program.as_ref().filter(|recorded| recorded.exit != found.exit);

@@ -62,6 +62,7 @@ features! {
     HoppingFunction: 11, V9, "a function with [data]";
     Companions: 11, V9, "data.companions";
     Variables: 12, V3, "--env";
+    TunedKernels: 13, V10, "training with the tuned kernels";
 }
 
 impl Feature {

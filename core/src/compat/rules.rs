@@ -39,12 +39,15 @@ pub enum Rule {
     /// A class's checkpoint has all that training has changed, instead of its state dicts and plain
     /// attributes, and leaves out frozen weights.
     CompleteState,
+    /// Built-in networks sum in another order and flush subnormals on the CPU, and recompute the
+    /// statistics of batch normalisation after each epoch.
+    TunedKernels,
 }
 
 use Rule::*;
 
 impl Rule {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         LossBreaksTies,
         AdaptiveSampler,
         FrontPruning,
@@ -58,6 +61,7 @@ impl Rule {
         ParallelSearch,
         ShuffledOrder,
         CompleteState,
+        TunedKernels,
     ];
 
     /// What the nodes need for it.
@@ -75,6 +79,7 @@ impl Rule {
             ParallelSearch => Some(Feature::ParallelSearch),
             ShuffledOrder => Some(Feature::ShuffledOrder),
             CompleteState => Some(Feature::CompleteState),
+            TunedKernels => Some(Feature::TunedKernels),
         }
     }
 
@@ -94,6 +99,7 @@ impl Rule {
             }
             ShuffledOrder => Some("this study visits its partitions in a fixed cycle"),
             CompleteState => Some("this study saves only state dicts and plain attributes"),
+            TunedKernels => Some("this study trains with the earlier, slower kernels"),
             LossBreaksTies | FrontPruning | MedianOfBest | ReturnedResult => None,
         }
     }
@@ -141,6 +147,7 @@ impl Rules {
     pub fn of(spec: &Spec) -> Self {
         Self(Self::of_search(&spec.search).0 | Self::of_program(spec.program.as_ref()).0)
             .with(ShuffledOrder, spec.shuffles_order.is_some())
+            .with(TunedKernels, spec.tunes_kernels.is_some())
     }
 
     /// The part that a sampler can know.
@@ -172,6 +179,7 @@ impl Rules {
     pub fn store(self, spec: &mut Spec) {
         let flag = |rule| self.has(rule).then_some(true);
         spec.shuffles_order = flag(ShuffledOrder);
+        spec.tunes_kernels = flag(TunedKernels);
         let search = &mut spec.search;
         search.adaptation = flag(AdaptiveSampler).and(search.adaptation);
         search.prunes_by_front = flag(FrontPruning);

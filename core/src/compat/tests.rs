@@ -26,7 +26,7 @@ fn demanding() -> Spec {
 #[test]
 fn each_protocol_carries_its_released_format() {
     assert_eq!([1, 2, 3, 4, 5, 6, 7, 8].map(Format::of_protocol), [V2, V3, V3, V4, V5, V6, V6, V7]);
-    assert_eq!([9, 10, 11].map(Format::of_protocol), [V7, V8, V9]);
+    assert_eq!([9, 10, 11, 12, 13].map(Format::of_protocol), [V7, V8, V9, V9, V10]);
     assert_eq!(Format::of_protocol(u32::MAX), Format::NEWEST);
 }
 

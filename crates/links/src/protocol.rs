@@ -26,7 +26,7 @@ pub struct Protocols {
 
 impl Protocols {
     /// What this build implements.
-    pub const SUPPORTED: Self = Self { oldest: 1, newest: 12 };
+    pub const SUPPORTED: Self = Self { oldest: 1, newest: 13 };
 
     /// What this process announces.
     pub fn own() -> Self {

@@ -162,7 +162,7 @@ impl<'a> Rehearsal<'a> {
             source: None,
             config: trial.config.clone(),
             closes_epoch: self.is_compared
-                || study.creation.spec.workload().uses_workers() && study.closes_epoch(trial),
+                || study.creation.spec.trains_by_end_of_epoch() && study.closes_epoch(trial),
             epochs: Some(epochs),
             history: study.history(trial),
         };

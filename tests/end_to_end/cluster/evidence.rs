@@ -29,8 +29,8 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(45);
 /// The permitted deviations from a fault-free run.
 #[derive(Debug, Clone)]
 pub(crate) struct Tolerances {
-    /// The studies were submitted to nodes that cannot shuffle partitions.
-    pub(crate) has_fixed_cycle: bool,
+    /// The studies were submitted to nodes without shuffled partitions and tuned kernels.
+    pub(crate) has_old_rules: bool,
     /// Trials that may have failed.
     pub(crate) failing: BTreeSet<u32>,
     /// The maximum number of unreferenced blobs.
@@ -52,7 +52,7 @@ impl Default for Tolerances {
             garbage_max,
             cleanup_timeout: CLEANUP_TIMEOUT,
             copies: None,
-            has_fixed_cycle: false,
+            has_old_rules: false,
         }
     }
 }
@@ -74,7 +74,7 @@ impl Cluster {
         let baselines: BTreeMap<String, Study> = test_studies
             .iter()
             .map(|test_study| {
-                (test_study.name.to_owned(), test_study.baseline(tolerances.has_fixed_cycle))
+                (test_study.name.to_owned(), test_study.baseline(tolerances.has_old_rules))
             })
             .collect();
         // Only the data of an unfinished study gets new replicas, and a study may end before that.

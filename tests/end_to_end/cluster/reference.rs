@@ -46,14 +46,15 @@ impl TestStudy {
     }
 
     /// Runs the study in a single process without faults, and returns its final state.
-    pub(crate) fn baseline(&self, has_fixed_cycle: bool) -> Study {
+    pub(crate) fn baseline(&self, has_old_rules: bool) -> Study {
         let sandbox = Sandbox::new();
         self.write(&sandbox);
         let arguments = self.arguments();
         let mut all = vec!["run", "--run", "undisturbed", "--quiet"];
         all.extend(arguments.iter().map(String::as_str));
-        all.extend(has_fixed_cycle.then_some("--set=data.shuffle_partitions=false"));
-        sandbox.wallaby(&all).finish().expect(0);
+        all.extend(has_old_rules.then_some("--set=data.shuffle_partitions=false"));
+        let run = sandbox.wallaby(&all);
+        if has_old_rules { run.env("WALLABY_PROTOCOLS", "1-12") } else { run }.finish().expect(0);
         RunRecord::read(&sandbox.path("undisturbed")).study
     }
 }

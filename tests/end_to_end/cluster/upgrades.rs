@@ -38,7 +38,7 @@ fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
     client("5-6").expect(14).expect_stderr("protocol 1 to 3");
     cluster.run_ok(&["label", test_study.name, "--note", "upgraded"]);
     let journal = cluster.node(&cluster.leader()).data().join("journal.redb");
-    let tolerances = Tolerances { has_fixed_cycle: true, ..Tolerances::default() };
+    let tolerances = Tolerances { has_old_rules: true, ..Tolerances::default() };
     cluster.finish_and_check_with(&[&test_study], &tolerances);
     assert_eq!(read_journal(&journal).unwrap().0.last().unwrap().1[0], 3);
 }
