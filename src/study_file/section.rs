@@ -273,7 +273,10 @@ pub const SECTIONS: Sections = &[
     (
         "run",
         &[
-            ("slots", "Number of concurrent units; default: one per CPU core or GPU"),
+            (
+                "slots",
+                "Number of concurrent units; default: one per CPU core or GPU, and up to four per GPU for built-in networks",
+            ),
             (
                 "device",
                 "The training device: the CPU, GPUs through WebGPU or CUDA, or `auto` for the \

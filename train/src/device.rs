@@ -9,10 +9,12 @@ mod error;
 #[cfg(feature = "gpu-common")]
 pub(crate) mod gpu;
 mod row_cache;
+mod share;
 mod unused;
 
 pub use error::{CudaProblem, DeviceError};
 
+use crate::executor::Memory;
 use row_cache::GpuRowCache;
 use std::fmt;
 use std::sync::Arc;
@@ -52,18 +54,28 @@ pub struct Device {
     inner: burn::tensor::Device,
     /// For a GPU: the rows cached in its memory.
     rows: Option<Arc<GpuRowCache>>,
+    /// For a GPU: the memory that its units' models share.
+    models: Option<Arc<Memory>>,
+    /// See [`Devices::tuned`].
+    pub(crate) is_tuned: bool,
 }
 
 impl Device {
     /// The CPU, which is always available.
     pub fn cpu() -> Self {
-        Self { kind: DeviceKind::Cpu, inner: burn::tensor::Device::flex(), rows: None }
+        Self {
+            kind: DeviceKind::Cpu,
+            inner: burn::tensor::Device::flex(),
+            rows: None,
+            models: None,
+            is_tuned: false,
+        }
     }
 
     /// A device that keeps up to `cache_bytes` of rows.
     #[cfg(any(feature = "gpu-common", test))]
     pub(crate) fn gpu(kind: DeviceKind, inner: burn::tensor::Device, cache_bytes: u64) -> Self {
-        Self { kind, inner, rows: Some(Arc::new(GpuRowCache::new(cache_bytes))) }
+        Self { kind, inner, rows: Some(Arc::new(GpuRowCache::new(cache_bytes))), ..Self::cpu() }
     }
 
     /// The kind of device.
@@ -168,12 +180,24 @@ impl Devices {
         Self(vec![self.of_slot(slot).clone()])
     }
 
-    /// The recommended number of slots: one per GPU, or one per CPU core.
+    /// The number of GPUs, or 1 for the CPU.
+    pub fn count(&self) -> u32 {
+        self.0.len() as u32
+    }
+
+    /// The recommended number of slots: one per CPU core, but from one to four per GPU.
     pub fn slots(&self) -> u32 {
         match self.kind() {
             DeviceKind::Cpu => cores(),
-            _ => self.0.len() as u32,
+            _ => self.count() * (cores() / self.count()).clamp(1, share::SLOTS),
         }
+    }
+
+    /// The same devices, on which the built-in networks follow
+    /// [`Rule::TunedKernels`](wallaby_core::compat::Rule::TunedKernels) if `is_tuned`.
+    #[must_use]
+    pub fn tuned(self, is_tuned: bool) -> Self {
+        Self(self.0.into_iter().map(|device| Device { is_tuned, ..device }).collect())
     }
 }
 
@@ -213,7 +237,7 @@ pub fn candidates(kind: DeviceKind) -> Result<Vec<Candidate>, DeviceError> {
 #[cfg(feature = "gpu-common")]
 mod accelerator;
 
-#[cfg(all(test, feature = "wgpu"))]
+#[cfg(all(test, feature = "gpu-common"))]
 mod gpu_tests;
 
 #[cfg(test)]
@@ -232,7 +256,8 @@ mod tests {
     fn slots_share_gpus_evenly() {
         let gpu = || Device::gpu(DeviceKind::Wgpu, burn::tensor::Device::flex(), 0);
         let devices = Devices(vec![gpu(), gpu(), gpu()]);
-        assert_eq!(devices.slots(), 3);
+        assert!([3, 6, 9, 12].contains(&devices.slots()));
+        assert_eq!(devices.only(0).slots(), cores().min(4));
         let held = |slot| std::ptr::from_ref(devices.of_slot(slot).rows().unwrap());
         assert!(held(0) != held(1) && held(1) != held(2) && held(0) == held(3));
     }

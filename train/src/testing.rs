@@ -6,10 +6,10 @@ use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
 use wallaby_data::{Category, ImageSize, Partition, Problem, Target, Width};
 
-/// A GPU, or the software Vulkan driver if `WALLABY_SOFTWARE_CARDS` is set.
-#[cfg(feature = "wgpu")]
+/// The best GPU, or the software Vulkan driver if `WALLABY_SOFTWARE_CARDS` is set.
+#[cfg(feature = "gpu-common")]
 pub(crate) fn gpu() -> Device {
-    crate::Devices::open(Some(crate::DeviceKind::Wgpu)).unwrap().first().clone()
+    crate::Devices::open_gpus(None).unwrap().first().clone()
 }
 
 /// The metrics of a family with these settings after `passes` over one partition.
@@ -20,7 +20,14 @@ pub(crate) fn trained(
     all_rows: &Partition,
     passes: usize,
 ) -> Metrics {
-    trained_on(&Device::cpu(), family, overrides, problem, all_rows, passes)
+    trained_on(
+        crate::Devices::cpu().tuned(true).first(),
+        family,
+        overrides,
+        problem,
+        all_rows,
+        passes,
+    )
 }
 
 /// The same on a device.

@@ -2,6 +2,7 @@
 
 pub(crate) mod augmentation;
 pub(crate) mod batch_source;
+mod calibration;
 pub(crate) mod inference;
 pub(crate) mod memory;
 pub(crate) mod metrics;

@@ -43,7 +43,7 @@ pub(super) const SECTIONS: Sections = &[
             ),
             (
                 "slots",
-                "Number of concurrent units, 0 for a node that only coordinates; default: one per CPU core or GPU",
+                "Number of concurrent units, 0 for a node that only coordinates; default: one per CPU core, or up to four per GPU of `device`",
             ),
             (
                 "device",

@@ -11,6 +11,7 @@ use wallaby_train::scoring::of_predictions;
 /// The rows and input values that are predicted in all: a sample once as it is, and once for each column.
 const ROWS_MAX: usize = 20_000;
 const VALUES_MAX: usize = 1 << 23;
+const WINDOWS_MIN: usize = 500;
 /// A table so wide that its sample would be smaller gets no importances.
 const SAMPLE_MIN: usize = 100;
 
@@ -26,8 +27,9 @@ pub(super) fn of_columns(
     let (width, steps) = (validation.width(), validation.steps());
     let variants = columns.len() + 1;
     let values = steps * (width.numbers + width.categories);
-    let sample =
-        (ROWS_MAX.min(VALUES_MAX / values.max(1)) / variants).min(10 * validation.rows().max(10));
+    // A window costs as much as all its rows.
+    let wanted = (ROWS_MAX / variants / steps).max(WINDOWS_MIN).min(10 * validation.rows().max(10));
+    let sample = (ROWS_MAX.min(VALUES_MAX / values.max(1)) / variants).min(wanted);
     if width.pixels > 0 || columns.is_empty() || sample < SAMPLE_MIN {
         return Ok(BTreeMap::new());
     }

@@ -15,6 +15,7 @@ use wallaby_actors::executor::{RestoreBlob, executor_store};
 use wallaby_actors::fault::Faults;
 use wallaby_actors::memory::granted;
 use wallaby_blobs::BlobStore;
+use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::constraint::Constraint;
 use wallaby_core::hop::Shuffle;
 use wallaby_core::record::Creation;
@@ -119,7 +120,7 @@ impl ExecutionHost {
             partitions_per_epoch: spec.partitions_per_epoch,
             shuffle: Shuffle::of(creation),
             registry,
-            devices: self.devices.clone(),
+            devices: self.devices.clone().tuned(Rules::of(spec).has(Rule::TunedKernels)),
             data: Arc::new(data),
             blobs,
             hosting,

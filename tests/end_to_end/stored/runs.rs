@@ -46,6 +46,14 @@ fn folds_ensembles_lag_rules_and_dynamic_spaces_are_read_resumed_and_extended() 
 }
 
 #[test]
+fn a_study_that_read_declared_categories_as_numbers_continues_so() {
+    let sandbox = unpack("9-category");
+    continues(&sandbox, 9, "stores", 6);
+    succeed(&sandbox, "clean runs/stores-1");
+    succeed(&sandbox, "extend runs/stores-1 --trials +1");
+}
+
+#[test]
 fn transform_version_3_and_least_squares_are_read_resumed_and_extended() {
     continues(&unpack("6-tables"), 6, "trips", 6);
 }
@@ -79,9 +87,18 @@ fn a_killed_command_of_release_0_4_resumes_from_its_checkpoint_folder() {
 #[test]
 fn runs_of_the_newest_format_are_read_and_resumed_with_the_same_decisions() {
     let sandbox = unpack(FORMAT);
-    for study in ["function", "line"] {
+    for study in ["mlp", "resnet", "cnn", "recurrent", "transformer"] {
         assert!(record_formats(&sandbox, &format!("runs/{study}-1")).contains(&FORMAT));
         continues(&sandbox, FORMAT, study, 6);
+    }
+}
+
+#[test]
+fn runs_of_format_9_are_read_and_resumed_with_the_same_decisions() {
+    let sandbox = unpack(9);
+    for study in ["function", "line"] {
+        assert!(record_formats(&sandbox, &format!("runs/{study}-1")).contains(&9));
+        continues(&sandbox, 9, study, 6);
     }
 }
 

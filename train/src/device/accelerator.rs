@@ -1,7 +1,7 @@
 //! Finds GPUs, and checks that they work before a trial depends on them. Drivers are not trusted:
 //! their results are verified, and their panics are caught.
 
-use super::{Candidate, Device, DeviceError, DeviceKind, gpu};
+use super::{Candidate, Device, DeviceError, DeviceKind, Memory, gpu, share};
 use burn::tensor::{DeviceType, Tensor};
 use cubecl::ir::{PciVendor, PhysicalDevice};
 use std::panic::catch_unwind;
@@ -65,8 +65,9 @@ fn open(kind: DeviceKind, inner: burn::tensor::Device, name: &str) -> Result<Dev
         return Err(DeviceError::Cuda(problem));
     }
     if catch_unwind(|| passes_smoke_test(&inner)).unwrap_or_default() {
-        let cache_bytes = cache_bytes(&inner);
-        return Ok(Device::gpu(kind, inner, cache_bytes));
+        let [rows, models] = memory_for_rows_and_models(&inner);
+        let models = Some(Memory::new(models, share::SLOTS));
+        return Ok(Device { models, ..Device::gpu(kind, inner, rows) });
     }
     #[cfg(feature = "cuda")]
     if let Some(problem) = (kind == DeviceKind::Cuda).then(super::cuda::old_driver).flatten() {
@@ -75,12 +76,13 @@ fn open(kind: DeviceKind, inner: burn::tensor::Device, name: &str) -> Result<Dev
     Err(DeviceError::Unusable { name: name.to_owned() })
 }
 
-/// A quarter of the GPU's memory, and no more than one allocation can have.
-fn cache_bytes(device: &burn::tensor::Device) -> u64 {
-    gpu::client(device).map_or(0, |client| {
+/// Rows get a quarter of the GPU's memory, and no more than one allocation can have.
+fn memory_for_rows_and_models(device: &burn::tensor::Device) -> [u64; 2] {
+    gpu::client(device).map_or([0, SMALL_GPU_BYTES], |client| {
         let memory = &client.properties().memory;
-        let quarter = memory.max_memory().unwrap_or(SMALL_GPU_BYTES) / 4;
-        quarter.min(memory.max_page_size).min(CACHE_BYTES_MAX)
+        let all = memory.max_memory().unwrap_or(SMALL_GPU_BYTES);
+        let rows = (all / 4).min(memory.max_page_size).min(CACHE_BYTES_MAX);
+        [rows, all - rows]
     })
 }
 

@@ -49,9 +49,9 @@ pub enum CudaProblem {
     OldDriver { driver: [i32; 2], nvrtc: [i32; 2] },
 }
 
-const INSTALL_TOOLKIT: &str = "install the CUDA toolkit, or `pip install \
+const INSTALL_TOOLKIT: &str = "install the CUDA toolkit, or `pip install --target DIR \
     'cuda-toolkit[nvrtc,cudart,crt,cccl]==13.0.*'`; then set CUDA_PATH to its folder (for pip, \
-    nvidia/cu13 in site-packages), and add its libraries to LD_LIBRARY_PATH";
+    DIR/nvidia/cu13), and add its libraries to LD_LIBRARY_PATH";
 
 impl DeviceError {
     /// How far opening the device got.

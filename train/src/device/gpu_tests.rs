@@ -2,7 +2,7 @@
 
 use super::activity;
 use crate::testing::gpu;
-use crate::{Architecture, Device, DeviceKind, Family, Neural, Trained};
+use crate::{Architecture, Device, Family, Hosting, Neural, Trained};
 use crate::{Cnn, Linear, Mlp, Recurrent, Resnet, Transformer};
 use crate::{Progress, Registry, Unit, UnitError, canary, conformance, synthetic};
 use std::sync::Arc;
@@ -24,7 +24,9 @@ fn train(
     let config = complete(&family.parameters(), &config);
     let progress = Progress::default();
     let first = Unit::first(&config, problem, Seed::of_study(1), device, &progress);
-    let unit = Unit { partition: Some(Digest::of(format!("{rows:?}").as_bytes())), ..first };
+    let hosting = &Hosting { closes_epoch: true, ..Hosting::NONE.clone() };
+    let unit =
+        Unit { hosting, partition: Some(Digest::of(format!("{rows:?}").as_bytes())), ..first };
     let state = family.train(&unit, rows)?.state;
     let trained = family.train(&Unit { state: Some(&state), ..unit }, rows)?;
     let loss = family.validate(&Unit { state: Some(&trained.state), ..unit }, rows)?["loss"];
@@ -40,7 +42,9 @@ fn check<A: Architecture>(
 ) {
     let family = Neural(architecture);
     let case = format!("{} {settings:?}", family.name());
-    let on = |device: &Device| train(&family, device, settings, data).unwrap();
+    let on = |device: &Device| {
+        train(&family, &Device { is_tuned: true, ..device.clone() }, settings, data).unwrap()
+    };
     let (cpu_trained, cpu_loss) = on(&Device::cpu());
     let ((trained, loss), activity) = activity::record(|| on(gpu));
     assert!(!activity.launches.is_empty() && activity.has_all_loops(), "{case}: {activity:?}");
@@ -49,7 +53,7 @@ fn check<A: Architecture>(
     {
         assert!((found / expected - 1.0).abs() < 1e-3, "{case}: {found} against {expected}");
     }
-    let (streamed, streamed_loss) = on(&Device::gpu(DeviceKind::Wgpu, gpu.inference(), 0));
+    let (streamed, streamed_loss) = on(&Device::gpu(gpu.kind(), gpu.inference(), 0));
     assert!(streamed.state == trained.state, "{case}");
     assert_eq!((streamed.metrics, streamed_loss), (trained.metrics, loss), "{case}");
 }
@@ -71,6 +75,17 @@ fn every_network_learns_on_a_gpu_what_it_learns_on_the_cpu() {
     check(&gpu, Recurrent, &[], &sequences);
     check(&gpu, Recurrent, &[("cell", "lstm".into()), ("layers", 2.into())], &sequences);
     check(&gpu, Transformer, &[("dropout", 0.1.into())], &sequences);
+    // Sizes that CUDA's allocator pads, and a last batch of one row.
+    let odd = |name, size: i64| {
+        [("batch_size", 13.into()), ("hidden", Value::List(vec![33.into()])), (name, size.into())]
+    };
+    check(&gpu, Mlp, &odd("embedding", 5), &sequences);
+    check(&gpu, Mlp, &odd("batch_size", 20), &synthetic::classification(1, 40, 7, 10));
+    check(&gpu, Mlp, &odd("batch_size", 11), &synthetic::regression(1, 40, 5));
+    check(&gpu, Cnn, &odd("kernel", 2), &images);
+    check(&gpu, Resnet, &odd("width", 3), &images);
+    check(&gpu, Recurrent, &odd("units", 7), &sequences);
+    check(&gpu, Transformer, &odd("units", 24), &sequences);
     let registry = Registry::built_in();
     let is_network =
         |family: &&Arc<dyn Family>| !family.wants_all_rows() && family.program().is_none();

@@ -4,7 +4,7 @@ use super::memory::{Reservation, ReserveError};
 use super::predictor::{PredictError, Predictor};
 use super::study_data::{Input, StudyData};
 use crate::program::{CheckpointStream, UnitData};
-use crate::{Devices, Family, Folded, Hosting, Progress, Registry, UnitError};
+use crate::{DeviceKind, Devices, Family, Folded, Hosting, Progress, Registry, UnitError};
 use std::sync::Arc;
 use wallaby_core::hop::{Shuffle, first_of_epoch};
 use wallaby_core::ids::{Digest, TrialId};
@@ -71,6 +71,15 @@ impl FamilyExecutor {
             ReserveError::Stopped(error) => failure(error, None),
         })?;
 
+        let device = self.devices.of_slot(hosting.slot);
+        // A GPU holds what the host would hold without one.
+        let on_device = || family.memory(&config, problem, DeviceKind::Cpu, input.rows());
+        let uses_device = family.name() != "trees" && family.program().is_none();
+        let _share = uses_device
+            .then(|| device.share(on_device, progress))
+            .transpose()
+            .map_err(|error| failure(error, None))?;
+
         let mut bytes = None;
         if family.program().is_some() && !family.reads_own_data() {
             hosting.checkpoints = Some(stream.clone());
@@ -88,7 +97,7 @@ impl FamilyExecutor {
             state: bytes.as_deref(),
             partition: data.partition(),
             cache: Some(&**memory),
-            device: self.devices.of_slot(hosting.slot),
+            device,
             progress,
             hosting: &hosting,
         };

@@ -54,6 +54,10 @@ impl Architecture for Cnn {
         "cnn"
     }
 
+    fn is_built_in(&self) -> bool {
+        true
+    }
+
     fn about(&self) -> &'static str {
         "convolutional network, for images"
     }
@@ -160,6 +164,10 @@ impl Network for Convolutional {
         let images = self.augmentation.take_from(&mut batch, mode);
         let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
         self.head.forward_head(flatten(images), batch, mode)
+    }
+
+    fn batch_norms(&mut self) -> Vec<&mut BatchNorm> {
+        self.blocks.iter_mut().filter_map(|block| block.norm.as_mut()).collect()
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {

@@ -24,6 +24,10 @@ impl Architecture for Linear {
         "linear"
     }
 
+    fn is_built_in(&self) -> bool {
+        true
+    }
+
     fn about(&self) -> &'static str {
         "logistic or linear regression, for any data"
     }

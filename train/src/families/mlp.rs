@@ -41,6 +41,10 @@ impl Architecture for Mlp {
         "mlp"
     }
 
+    fn is_built_in(&self) -> bool {
+        true
+    }
+
     fn about(&self) -> &'static str {
         "multilayer perceptron (MLP), for any data"
     }

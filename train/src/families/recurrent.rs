@@ -4,6 +4,7 @@
 use crate::families::mlp::Perceptron;
 use crate::families::sequence::{self, sequence_length};
 use crate::kernels::recurrence::RecurrentCell;
+use crate::kernels::sequence::steps_first;
 use crate::settings::Settings;
 use crate::{Architecture, Batch, Initial, InputLayer, Mode, Network, UnitError};
 use burn::module::Module;
@@ -47,6 +48,10 @@ impl Architecture for Recurrent {
 
     fn name(&self) -> &'static str {
         "recurrent"
+    }
+
+    fn is_built_in(&self) -> bool {
+        true
     }
 
     fn about(&self) -> &'static str {
@@ -106,8 +111,7 @@ impl Network for RecurrentNetwork {
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
         let step_inputs = self.inputs.forward(batch.unfolded(self.steps), mode);
         let [all, width] = step_inputs.dims();
-        let mut sequence =
-            step_inputs.reshape([all / self.steps, self.steps, width]).swap_dims(0, 1);
+        let mut sequence = steps_first(step_inputs.reshape([all / self.steps, self.steps, width]));
         for (at, RecurrentLayer { input, recurrent, cell }) in self.layers.iter().enumerate() {
             if at > 0 {
                 sequence = mode.dropout(sequence, self.dropout);

@@ -61,6 +61,10 @@ impl Architecture for Resnet {
         "resnet"
     }
 
+    fn is_built_in(&self) -> bool {
+        true
+    }
+
     fn about(&self) -> &'static str {
         "residual network, for images"
     }
@@ -159,6 +163,13 @@ impl Network for Residual {
         let images = self.entry.forward(images, None, true);
         let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
         self.head.forward_head(mean_pool(images.flatten(1, 2)), batch, mode)
+    }
+
+    fn batch_norms(&mut self) -> Vec<&mut BatchNorm> {
+        let layers = self.blocks.iter_mut().flat_map(|block| {
+            [&mut block.first, &mut block.second].into_iter().chain(&mut block.shortcut)
+        });
+        layers.chain([&mut self.entry]).map(|layer| &mut layer.norm).collect()
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {

@@ -65,6 +65,10 @@ impl Architecture for Transformer {
         "transformer"
     }
 
+    fn is_built_in(&self) -> bool {
+        true
+    }
+
     fn about(&self) -> &'static str {
         "small transformer, for sequences"
     }

@@ -4,10 +4,11 @@
 //! sum across a vector.
 
 use super::dense::dense;
-use super::exponential::exp;
+use super::exponential::{exp, fused_exp};
 use super::operation::{BackwardPass, apply};
 use super::product::{Matrix, multiply};
-use super::vector::{add, vectorized};
+use super::tuning::is_tuned;
+use super::vector::{add, update, vectorized};
 use burn::nn::attention::MultiHeadAttention;
 use burn::tensor::Tensor;
 
@@ -111,18 +112,20 @@ fn softmax_columns(scores: &mut [f32], scale: f32, scratch: &mut [f32]) {
         #[inline(always)]
         || {
             for row in scores.chunks_exact(columns) {
-                for (largest, score) in largest.iter_mut().zip(row) {
-                    *largest = largest.max(*score);
-                }
+                update(largest, [row], |largest, [score]| largest.max(score));
             }
             for row in scores.chunks_exact_mut(columns) {
-                for (score, largest) in row.iter_mut().zip(&*largest) {
-                    *score = (*score - largest) * scale;
-                }
+                update(row, [largest], |score, [largest]| (score - largest) * scale);
             }
-            // Weights below e⁻³⁰ change no sum, and their products would be slow subnormals.
-            for score in scores.iter_mut() {
-                *score = if *score < -30.0 { 0.0 } else { exp(*score) };
+            if is_tuned() {
+                for score in scores.iter_mut() {
+                    *score = fused_exp(*score);
+                }
+            } else {
+                // Weights below e⁻³⁰ change no sum, and their products would be slow subnormals.
+                for score in scores.iter_mut() {
+                    *score = if *score < -30.0 { 0.0 } else { exp(*score) };
+                }
             }
             for row in scores.chunks_exact(columns) {
                 add(sums, row);
@@ -131,9 +134,7 @@ fn softmax_columns(scores: &mut [f32], scale: f32, scratch: &mut [f32]) {
                 *sum = 1.0 / *sum;
             }
             for row in scores.chunks_exact_mut(columns) {
-                for (weight, inverse_sum) in row.iter_mut().zip(&*sums) {
-                    *weight *= inverse_sum;
-                }
+                update(row, [sums], |weight, [inverse_sum]| weight * inverse_sum);
             }
         },
     );
@@ -148,15 +149,11 @@ fn softmax_gradient(gradient: &mut [f32], weights: &[f32], scale: f32, means: &m
         || {
             for (row, weights) in gradient.chunks_exact(columns).zip(weights.chunks_exact(columns))
             {
-                for ((mean, dy), weight) in means.iter_mut().zip(row).zip(weights) {
-                    *mean += dy * weight;
-                }
+                update(means, [row, weights], |mean, [dy, weight]| mean + dy * weight);
             }
             let rows = gradient.chunks_exact_mut(columns);
             for (row, weights) in rows.zip(weights.chunks_exact(columns)) {
-                for ((dy, weight), mean) in row.iter_mut().zip(weights).zip(&*means) {
-                    *dy = (*dy - mean) * weight * scale;
-                }
+                update(row, [weights, means], |dy, [weight, mean]| (dy - mean) * weight * scale);
             }
         },
     );

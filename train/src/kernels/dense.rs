@@ -1,7 +1,7 @@
 //! A linear layer, with its bias and ReLU in the same operation.
 
 use super::operation::{BackwardPass, apply};
-use super::product::{Matrix, multiply};
+use super::product::{Matrix, append_product, multiply};
 use super::vector::{add_rows, mask_inactive, rectify};
 use crate::Activation;
 use burn::nn::Linear;
@@ -45,7 +45,7 @@ fn affine<const D: usize>(
     let rows = (BLOCK / outputs).max(MIN_ROWS);
     let backward = move |pass: BackwardPass<'_, 3>| {
         let BackwardPass { inputs: [input, weight, _], output, mut gradient, needed } = pass;
-        let mut grad_input = vec![0.0; if needed[0] { input.len() } else { 0 }];
+        let mut grad_input = Vec::with_capacity(if needed[0] { input.len() } else { 0 });
         let mut grad_weight = vec![0.0; weight.len()];
         let mut grad_bias = vec![0.0; outputs];
         let blocks = gradient.chunks_mut(rows * outputs).zip(input.chunks(rows * inputs));
@@ -63,8 +63,12 @@ fn affine<const D: usize>(
                 at > 0,
             );
             if needed[0] {
-                let to = &mut grad_input[at * rows * inputs..];
-                multiply(gradient, Matrix::new(weight, outputs).transposed(), to, inputs, false);
+                append_product(
+                    gradient,
+                    Matrix::new(weight, outputs).transposed(),
+                    &[],
+                    &mut grad_input,
+                );
             }
         }
         [grad_input, grad_weight, grad_bias]
@@ -73,19 +77,14 @@ fn affine<const D: usize>(
         let mut output = Vec::with_capacity(input.len() / inputs * outputs);
         for input in input.chunks(rows * inputs) {
             let start = output.len();
-            for _ in 0..input.len() / inputs {
-                output.extend_from_slice(bias);
-            }
-            let block = &mut output[start..];
-            multiply(
+            append_product(
                 Matrix::new(input, inputs),
                 Matrix::new(weight, outputs),
-                block,
-                outputs,
-                true,
+                bias,
+                &mut output,
             );
             if rectifies {
-                rectify(block);
+                rectify(&mut output[start..]);
             }
         }
         (output, backward)

@@ -31,7 +31,7 @@ pub(crate) mod recurrence;
 pub(crate) mod sum;
 pub(crate) mod update;
 
-#[cfg(all(test, feature = "wgpu"))]
+#[cfg(all(test, feature = "gpu-common"))]
 mod gpu_tests;
 
 use burn::tensor::Tensor;

@@ -3,7 +3,7 @@
 //! Source: Ba et al., Layer Normalization (2016), section 3.
 
 use super::operation::{BackwardPass, apply};
-use super::vector::{add, sum_of, vectorized};
+use super::vector::{add, sum_of, update, vectorized};
 use burn::nn::LayerNorm;
 use burn::tensor::Tensor;
 
@@ -41,9 +41,7 @@ fn forward(input: &[f32], gamma: &[f32], beta: &[f32]) -> (Vec<f32>, Vec<[f32; 2
                 let variance = sum_of(row, row, |x, _| (x - mean) * (x - mean)) * inverse_width;
                 let scale = 1.0 / (variance + EPSILON).sqrt();
                 *moments = [mean, scale];
-                for ((x, gamma), beta) in row.iter_mut().zip(gamma).zip(beta) {
-                    *x = (*x - mean) * scale * gamma + beta;
-                }
+                update(row, [gamma, beta], |x, [gamma, beta]| (x - mean) * scale * gamma + beta);
             }
         },
     );
@@ -62,17 +60,14 @@ fn backward(pass: BackwardPass<'_, 3>, moments: &[[f32; 2]]) -> [Vec<f32>; 3] {
             let rows = gradient.chunks_exact_mut(width).zip(input.chunks_exact(width));
             for ((gradient, row), &[mean, scale]) in rows.zip(moments) {
                 add(&mut grad_beta, gradient);
-                let parameters = gamma.iter().zip(&mut grad_gamma);
-                for ((dy, x), (gamma, grad_gamma)) in gradient.iter_mut().zip(row).zip(parameters) {
-                    *grad_gamma += *dy * (x - mean) * scale;
-                    *dy *= gamma * scale;
-                }
+                update(&mut grad_gamma, [gradient, row], |sum, [dy, x]| {
+                    sum + dy * (x - mean) * scale
+                });
+                update(gradient, [gamma], |dy, [gamma]| dy * (gamma * scale));
                 let offset = sum_of(gradient, row, |dy, _| dy) * inverse_width;
                 let coefficient =
                     sum_of(gradient, row, |dy, x| dy * (x - mean)) * inverse_width * scale * scale;
-                for (dy, x) in gradient.iter_mut().zip(row) {
-                    *dy -= offset + (x - mean) * coefficient;
-                }
+                update(gradient, [row], |dy, [x]| dy - (offset + (x - mean) * coefficient));
             }
         },
     );

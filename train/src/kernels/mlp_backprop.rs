@@ -2,7 +2,7 @@
 //! For small networks, building that graph takes several times as long as the computation.
 
 use crate::families::mlp::Perceptron;
-use crate::kernels::product::{Matrix, multiply};
+use crate::kernels::product::{Matrix, append_product, multiply};
 use crate::kernels::vector::column_sums;
 use crate::networks::batch::HostBatch;
 use crate::networks::weights::{self, Tensors};
@@ -134,9 +134,9 @@ impl CpuMlp {
         for (at, layer) in self.layers.iter().enumerate() {
             let input = &values[at];
             let outputs = layer.bias.len();
-            let mut output = layer.bias.repeat(rows);
+            let mut output = Vec::new();
             let input = Matrix::new(input, input.len() / rows);
-            multiply(input, Matrix::new(&layer.weight, outputs), &mut output, outputs, true);
+            append_product(input, Matrix::new(&layer.weight, outputs), &layer.bias, &mut output);
             if at + 1 < self.layers.len() {
                 let mut derivative = self.activation.forward_with_derivative(&mut output);
                 if let Some(factors) = mode.dropout_mask(output.len(), self.dropout) {
@@ -176,8 +176,8 @@ impl CpuMlp {
             bias_gradients.push(column_sums(&gradient, outputs));
             if let Some(derivative) = derivatives.pop() {
                 let weight = Matrix::new(&layer.weight, outputs).transposed();
-                let mut grad_input = vec![0.0; rows * inputs];
-                multiply(grad_output, weight, &mut grad_input, inputs, false);
+                let mut grad_input = Vec::new();
+                append_product(grad_output, weight, &[], &mut grad_input);
                 scale(&mut grad_input, &derivative);
                 gradient = grad_input;
             }
@@ -186,10 +186,10 @@ impl CpuMlp {
             let inputs = embedding.starts.len() * embedding.width;
             let outputs = first.bias.len();
             let weight = &first.weight[embedded.input_offset * outputs..][..inputs * outputs];
-            let mut grad_inputs = vec![0.0; rows * inputs];
+            let mut grad_inputs = Vec::new();
             let gradient = Matrix::new(&gradient, outputs);
             let weight = Matrix::new(weight, outputs).transposed();
-            multiply(gradient, weight, &mut grad_inputs, inputs, false);
+            append_product(gradient, weight, &[], &mut grad_inputs);
             embedding.accumulate_gradient(&embedded, &grad_inputs);
         }
         let mut parameters = Vec::with_capacity(2 * self.layers.len() + 1);

@@ -1,5 +1,8 @@
 //! Matrix multiplication over slices. The only place that calls the GEMM library.
 
+use super::tiles::{Axis, Output, Product, transpose};
+use super::tuning::is_tuned;
+
 /// A strided matrix view of a slice.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Matrix<'a> {
@@ -27,14 +30,25 @@ impl<'a> Matrix<'a> {
         Self { numbers, rows: columns, columns: rows, strides: [column, row] }
     }
 
-    /// A contiguous row-major copy.
+    /// A contiguous row-major copy of a transposed matrix.
     pub(crate) fn to_vec(self) -> Vec<f32> {
-        let mut copy = Vec::with_capacity(self.rows * self.columns);
-        for row in 0..self.rows {
-            let row = self.numbers[row * self.strides[0]..].iter().step_by(self.strides[1]);
-            copy.extend(row.take(self.columns));
+        assert_eq!(self.strides[0], 1);
+        let mut copy = vec![0.0; self.rows * self.columns];
+        if !copy.is_empty() {
+            transpose(
+                self.numbers,
+                self.strides[1],
+                [self.columns, self.rows],
+                &mut copy,
+                self.columns,
+            );
         }
         copy
+    }
+
+    fn axes(self) -> [Axis<'static>; 2] {
+        [(self.rows, self.strides[0]), (self.columns, self.strides[1])]
+            .map(|(length, stride)| Axis::Strided { length, stride })
     }
 
     /// The number of elements from its first to its last.
@@ -45,6 +59,29 @@ impl<'a> Matrix<'a> {
 
 fn span(rows: usize, columns: usize, [row, column]: [usize; 2]) -> usize {
     if rows == 0 || columns == 0 { 0 } else { (rows - 1) * row + (columns - 1) * column + 1 }
+}
+
+/// The tuned product. A value of the left matrix is at the sum of an offset from each axis.
+pub(crate) fn multiply_indirect(
+    left: &[f32],
+    [rows, terms]: [Axis<'_>; 2],
+    right: Matrix<'_>,
+    output: Output<'_>,
+) {
+    assert_eq!(terms.len(), right.rows, "matrices without a product");
+    let Matrix { numbers: right, columns, strides, .. } = right;
+    Product { left, rows, terms, right, strides, columns }.compute(output);
+}
+
+/// Appends `left × right` to `to`, with `bias` added to each row unless it is empty.
+pub(crate) fn append_product(left: Matrix<'_>, right: Matrix<'_>, bias: &[f32], to: &mut Vec<f32>) {
+    if is_tuned() && left.columns > 0 {
+        return multiply_indirect(left.numbers, left.axes(), right, Output::Appended { to, bias });
+    }
+    let start = to.len();
+    (0..left.rows).for_each(|_| to.extend_from_slice(bias));
+    to.resize(start + left.rows * right.columns, 0.0);
+    multiply(left, right, &mut to[start..], right.columns, !bias.is_empty());
 }
 
 /// Writes `left × right` to `to`, whose row stride is `step`. If `accumulate` is set, the product is
@@ -60,6 +97,12 @@ pub(crate) fn multiply(
     accumulate: bool,
 ) {
     assert_eq!(left.columns, right.rows, "matrices without a product");
+    // The library is faster for the gradient of a large layer's weights.
+    let is_large_gradient = left.strides[1] > 1 && left.rows.min(right.columns) > 128;
+    if is_tuned() && left.columns > 0 && !is_large_gradient {
+        let output = Output::Rows { to, step, accumulates: accumulate };
+        return multiply_indirect(left.numbers, left.axes(), right, output);
+    }
     let rows = left.rows;
     let columns = right.columns;
     assert!(left.span() <= left.numbers.len() && right.span() <= right.numbers.len());

@@ -2,8 +2,9 @@
 
 use super::exponential::{sigmoid, tanh};
 use super::operation::{BackwardPass, apply};
-use super::product::{Matrix, multiply};
-use super::vector::{add, add_rows, vectorized};
+use super::product::{Matrix, append_product, multiply};
+use super::tuning::is_tuned;
+use super::vector::{self, add, add_rows, vectorized};
 use burn::nn::Linear;
 use burn::tensor::Tensor;
 
@@ -60,8 +61,14 @@ impl RecurrentCell {
             recurrent_bias.val().into(),
         ];
         apply(operands, [steps, rows, units], |inputs| {
-            let (hidden, saved) = layer.forward(inputs);
-            (hidden, move |pass: BackwardPass<'_, 5>| layer.backward(pass, &saved))
+            let (hidden, saved) = if is_tuned() {
+                layer.forward::<true>(inputs)
+            } else {
+                layer.forward::<false>(inputs)
+            };
+            let backward =
+                if is_tuned() { Layer::backward::<true> } else { Layer::backward::<false> };
+            (hidden, move |pass: BackwardPass<'_, 5>| backward(layer, pass, &saved))
         })
     }
 }
@@ -83,7 +90,7 @@ struct SavedStep {
 }
 
 impl Layer {
-    fn forward(self, operands: [&[f32]; 5]) -> (Vec<f32>, Vec<SavedStep>) {
+    fn forward<const TUNED: bool>(self, operands: [&[f32]; 5]) -> (Vec<f32>, Vec<SavedStep>) {
         let [sequence, input_weight, input_bias, weight, bias] = operands;
         let Self { cell, rows, inputs, units } = self;
         let width = bias.len();
@@ -94,11 +101,18 @@ impl Layer {
         let mut state = vec![0.0; size];
         let mut saved = Vec::<SavedStep>::new();
         let mut recurrent = vec![0.0; rows * width];
+        // An LSTM only adds the two terms of a gate, so the products can.
+        let is_summed = TUNED && cell == RecurrentCell::Lstm;
+        let mut input_bias = input_bias.to_vec();
+        if is_summed {
+            add(&mut input_bias, bias);
+        }
         for input in sequence.chunks_exact(rows * inputs) {
-            let mut gates = input_bias.repeat(rows);
-            multiply(Matrix::new(input, inputs), input_weight, &mut gates, width, true);
+            let mut gates = Vec::new();
+            append_product(Matrix::new(input, inputs), input_weight, &input_bias, &mut gates);
             if !saved.is_empty() {
-                multiply(Matrix::new(&state, units), weight, &mut recurrent, width, false);
+                let to = if is_summed { &mut gates } else { &mut recurrent };
+                multiply(Matrix::new(&state, units), weight, to, width, is_summed);
             }
             let mut inner =
                 saved.last().map_or_else(|| vec![0.0; size], |previous| previous.inner.clone());
@@ -108,10 +122,12 @@ impl Layer {
                 #[inline(always)]
                 || {
                     for ((gates, recurrent), (inner, state)) in gate_rows.zip(unit_rows) {
-                        add(recurrent, bias);
+                        if !is_summed {
+                            add(recurrent, bias);
+                        }
                         match cell {
-                            RecurrentCell::Gru => gru(gates, recurrent, inner, state),
-                            RecurrentCell::Lstm => lstm(gates, recurrent, inner, state),
+                            RecurrentCell::Gru => gru::<TUNED>(gates, recurrent, inner, state),
+                            RecurrentCell::Lstm => lstm::<TUNED>(gates, recurrent, inner, state),
                         }
                     }
                 },
@@ -122,7 +138,11 @@ impl Layer {
         (hidden, saved)
     }
 
-    fn backward(self, pass: BackwardPass<'_, 5>, saved: &[SavedStep]) -> [Vec<f32>; 5] {
+    fn backward<const TUNED: bool>(
+        self,
+        pass: BackwardPass<'_, 5>,
+        saved: &[SavedStep],
+    ) -> [Vec<f32>; 5] {
         let BackwardPass {
             inputs: [sequence, input_weight, _, weight, bias],
             output,
@@ -167,9 +187,14 @@ impl Layer {
                             RecurrentCell::Gru => {
                                 gru_gradient(gates, inner, before, grad_hidden, to)
                             }
-                            RecurrentCell::Lstm => {
-                                lstm_gradient(gates, inner, before, grad_hidden, grad_cell, to)
-                            }
+                            RecurrentCell::Lstm => lstm_gradient::<TUNED>(
+                                gates,
+                                inner,
+                                before,
+                                grad_hidden,
+                                grad_cell,
+                                to,
+                            ),
                         }
                     }
                 },
@@ -224,11 +249,16 @@ fn split<const N: usize>(gates: &[f32], units: usize) -> [&[f32]; N] {
 
 /// One example's step: activates `gates`, which hold the input's term, and updates `hidden`.
 #[inline(always)]
-fn gru(gates: &mut [f32], recurrent: &[f32], term: &mut [f32], hidden: &mut [f32]) {
+fn gru<const TUNED: bool>(
+    gates: &mut [f32],
+    recurrent: &[f32],
+    term: &mut [f32],
+    hidden: &mut [f32],
+) {
     let units = hidden.len();
     let (gates, new) = gates.split_at_mut(2 * units);
     for (gate, term) in gates.iter_mut().zip(recurrent) {
-        *gate = sigmoid(*gate + term);
+        *gate = sigmoid::<TUNED>(*gate + term);
     }
     term.copy_from_slice(&recurrent[2 * units..]);
     let (reset, update) = gates.split_at(units);
@@ -236,7 +266,7 @@ fn gru(gates: &mut [f32], recurrent: &[f32], term: &mut [f32], hidden: &mut [f32
         *new += reset * term;
     }
     for new in new.iter_mut() {
-        *new = tanh(*new);
+        *new = tanh::<TUNED>(*new);
     }
     for ((hidden, new), update) in hidden.iter_mut().zip(&*new).zip(update) {
         *hidden = new + update * (*hidden - new);
@@ -245,18 +275,25 @@ fn gru(gates: &mut [f32], recurrent: &[f32], term: &mut [f32], hidden: &mut [f32
 
 /// As [`gru`]; also updates `cell`.
 #[inline(always)]
-fn lstm(gates: &mut [f32], recurrent: &[f32], cell: &mut [f32], hidden: &mut [f32]) {
+fn lstm<const TUNED: bool>(
+    gates: &mut [f32],
+    recurrent: &[f32],
+    cell: &mut [f32],
+    hidden: &mut [f32],
+) {
     let units = hidden.len();
-    add(gates, recurrent);
+    if !TUNED {
+        add(gates, recurrent);
+    }
     let (gates, new) = gates.split_at_mut(3 * units);
     for forget in gates[2 * units..].iter_mut() {
         *forget += FORGET_BIAS;
     }
     for gate in gates.iter_mut() {
-        *gate = sigmoid(*gate);
+        *gate = sigmoid::<TUNED>(*gate);
     }
     for new in new.iter_mut() {
-        *new = tanh(*new);
+        *new = tanh::<TUNED>(*new);
     }
     let [input, output, forget] = split(gates, units);
     for ((cell, forget), (input, new)) in cell.iter_mut().zip(forget).zip(input.iter().zip(&*new)) {
@@ -264,7 +301,7 @@ fn lstm(gates: &mut [f32], recurrent: &[f32], cell: &mut [f32], hidden: &mut [f3
     }
     hidden.copy_from_slice(cell);
     for (hidden, output) in hidden.iter_mut().zip(output) {
-        *hidden = output * tanh(*hidden);
+        *hidden = output * tanh::<TUNED>(*hidden);
     }
 }
 
@@ -280,27 +317,21 @@ fn gru_gradient(
 ) {
     let units = grad_hidden.len();
     let [reset, update, new] = split(gates, units);
-    let term = &term[..units];
-    let before = &before[..units];
     let (grad_reset, to) = to.split_at_mut(units);
-    let (grad_update, to) = to.split_at_mut(units);
-    let grad_new = &mut to[..units];
-    for at in 0..units {
-        let dh = grad_hidden[at];
-        let reset = reset[at];
-        let update = update[at];
-        let new = new[at];
-        let dn = dh * (1.0 - update) * (1.0 - new * new);
-        grad_new[at] = dn;
-        grad_update[at] = dh * (before[at] - new) * update * (1.0 - update);
-        grad_reset[at] = dn * term[at] * reset * (1.0 - reset);
-        grad_hidden[at] = dh * update;
-    }
+    let (grad_update, grad_new) = to.split_at_mut(units);
+    vector::update(grad_new, [grad_hidden, update, new], |_, [dh, z, n]| {
+        dh * (1.0 - z) * (1.0 - n * n)
+    });
+    vector::update(grad_update, [grad_hidden, before, new, update], |_, [dh, h, n, z]| {
+        dh * (h - n) * z * (1.0 - z)
+    });
+    vector::update(grad_reset, [grad_new, term, reset], |_, [dn, t, r]| dn * t * r * (1.0 - r));
+    vector::update(grad_hidden, [update], |dh, [z]| dh * z);
 }
 
 /// As [`gru_gradient`]. `grad_cell` becomes the gradient of the previous cell state, `before`.
 #[inline(always)]
-fn lstm_gradient(
+fn lstm_gradient<const TUNED: bool>(
     gates: &[f32],
     cell: &[f32],
     before: &[f32],
@@ -310,27 +341,23 @@ fn lstm_gradient(
 ) {
     let units = grad_hidden.len();
     let [input, output, forget, new] = split(gates, units);
-    let cell = &cell[..units];
-    let before = &before[..units];
-    let grad_cell = &mut grad_cell[..units];
     let (grad_input, to) = to.split_at_mut(units);
     let (grad_output, to) = to.split_at_mut(units);
-    let (grad_forget, to) = to.split_at_mut(units);
-    let grad_new = &mut to[..units];
-    for at in 0..units {
-        let input = input[at];
-        let output = output[at];
-        let forget = forget[at];
-        let new = new[at];
-        let dh = grad_hidden[at];
-        let squashed = tanh(cell[at]);
-        let dc = grad_cell[at] + dh * output * (1.0 - squashed * squashed);
-        grad_input[at] = dc * new * input * (1.0 - input);
-        grad_output[at] = dh * squashed * output * (1.0 - output);
-        grad_forget[at] = dc * before[at] * forget * (1.0 - forget);
-        grad_new[at] = dc * input * (1.0 - new * new);
-        grad_cell[at] = flushed(dc * forget);
+    let (grad_forget, grad_new) = to.split_at_mut(units);
+    // It holds the squashed cell state at first.
+    for (squashed, cell) in grad_output.iter_mut().zip(cell) {
+        *squashed = tanh::<TUNED>(*cell);
     }
+    vector::update(grad_cell, [grad_hidden, output, grad_output], |dc, [dh, o, s]| {
+        dc + dh * o * (1.0 - s * s)
+    });
+    vector::update(grad_output, [grad_hidden, output], |s, [dh, o]| dh * s * o * (1.0 - o));
+    vector::update(grad_input, [grad_cell, new, input], |_, [dc, n, i]| dc * n * i * (1.0 - i));
+    vector::update(grad_forget, [grad_cell, before, forget], |_, [dc, c, f]| {
+        dc * c * f * (1.0 - f)
+    });
+    vector::update(grad_new, [grad_cell, input, new], |_, [dc, i, n]| dc * i * (1.0 - n * n));
+    vector::update(grad_cell, [forget], |dc, [f]| flushed(dc * f));
 }
 
 #[cfg(test)]

@@ -18,25 +18,23 @@ pub(crate) struct Sparse {
 }
 
 impl Sparse {
-    /// Empty rows, each of which can be set from up to `values` values.
+    /// Empty rows, each of which takes up to `values` values.
     pub(crate) fn new(rows: usize, values: usize) -> Self {
         // Odd, so that rows do not compete for the same cache sets.
         let capacity = values | 1;
         Self { terms: vec![Term::default(); rows * capacity], lengths: vec![0; rows], capacity }
     }
 
-    /// Replaces a row by the nonzero ones of these values, each with the offset of the dense row that it
-    /// multiplies.
+    pub(crate) fn clear(&mut self) {
+        self.lengths.fill(0);
+    }
+
+    /// Appends a value to a row, with the offset of the dense row that it multiplies.
     #[inline(always)]
-    pub(crate) fn set_row(&mut self, row: usize, values: impl Iterator<Item = (u32, f32)>) {
-        let terms = &mut self.terms[row * self.capacity..][..self.capacity];
-        let mut length = 0;
-        for (offset, value) in values {
-            // No branch: zeros are unpredictable.
-            terms[length] = Term { offset, value };
-            length += usize::from(value.to_bits() << 1 != 0);
-        }
-        self.lengths[row] = length;
+    pub(crate) fn push(&mut self, row: usize, offset: u32, value: f32) {
+        let length = &mut self.lengths[row];
+        self.terms[row.wrapping_mul(self.capacity).wrapping_add(*length)] = Term { offset, value };
+        *length = length.wrapping_add(1);
     }
 
     /// Adds the product with the `width` columns of `dense` to `output`, whose rows start at `starts`
@@ -143,7 +141,8 @@ mod tests {
             let mut sparse = Sparse::new(3, 3);
             let mut expected = vec![1.0; 3 * width];
             for (row, values) in left.into_iter().enumerate() {
-                sparse.set_row(row, (0..).step_by(width).zip(values));
+                let terms = (0..).step_by(width).zip(values).filter(|(_, value)| *value != 0.0);
+                terms.for_each(|(offset, value)| sparse.push(row, offset, value));
             }
             for (row, k) in (0..3).flat_map(|row| (0..3).map(move |k| (row, k))) {
                 for column in 0..width {

@@ -18,12 +18,57 @@ pub(crate) fn at_least(buffer: &mut Vec<f32>, length: usize) -> &mut [f32] {
     &mut buffer[..length]
 }
 
-/// Adds `values` to `sums`.
+/// Calls `work` with the start and length of each block of a row. The compiler's own vector loops
+/// take 64 values at a time, and leave shorter rows to slow code.
+#[inline(always)]
+pub(crate) fn in_blocks(length: usize, mut work: impl FnMut(usize, usize)) {
+    for block in 0..length / LANES {
+        // Opaque, or the compiler may vectorise across blocks.
+        work(std::hint::black_box(block * LANES), LANES);
+    }
+    if !length.is_multiple_of(LANES) {
+        work(length / LANES * LANES, length % LANES);
+    }
+}
+
+/// Replaces each value of a row by `new` of it and the values at its place in `others`.
+#[inline(always)]
+#[allow(clippy::needless_range_loop)]
+pub(crate) fn update<const N: usize>(
+    row: &mut [f32],
+    mut others: [&[f32]; N],
+    new: impl Fn(f32, [f32; N]) -> f32,
+) {
+    for other in &mut others {
+        *other = &other[..row.len()];
+    }
+    let whole = row.len() / LANES * LANES;
+    let (blocks, rest) = row.as_chunks_mut::<LANES>();
+    for (number, block) in blocks.iter_mut().enumerate() {
+        let (mut values, mut from) = (*block, [[0.0; N]; LANES]);
+        for other in 0..N {
+            let block: &[f32; LANES] = &others[other].as_chunks().0[number];
+            for lane in 0..LANES {
+                from[lane][other] = block[lane];
+            }
+        }
+        for lane in 0..LANES {
+            values[lane] = new(values[lane], from[lane]);
+        }
+        *block = values;
+        // As in `in_blocks`.
+        std::hint::black_box(());
+    }
+    for (place, value) in (whole..).zip(rest) {
+        *value = new(*value, others.map(|other| other[place]));
+    }
+}
+
+/// Adds `values` to `sums`, as far as both go.
 #[inline(always)]
 pub(crate) fn add(sums: &mut [f32], values: &[f32]) {
-    for (sum, value) in sums.iter_mut().zip(values) {
-        *sum += value;
-    }
+    let length = sums.len().min(values.len());
+    update(&mut sums[..length], [values], |sum, [value]| sum + value);
 }
 
 /// Adds each row of a row-major matrix to `sums`.

@@ -59,8 +59,11 @@ impl Mode {
     /// inactive.
     pub(crate) fn dropout_mask(&mut self, count: usize, probability: f64) -> Option<Vec<f32>> {
         let (rng, threshold, scale) = self.dropout_rule(probability)?;
-        let mut draw = || if rng.next_u32() < threshold { 0.0 } else { scale };
-        Some((0..count).map(|_| draw()).collect())
+        let mut draws = vec![[0; 4]; count];
+        rng.fill_bytes(draws.as_flattened_mut());
+        let factor =
+            |draw: &[u8; 4]| if u32::from_le_bytes(*draw) < threshold { 0.0 } else { scale };
+        Some(draws.iter().map(factor).collect())
     }
 
     /// The RNG, the draw below which an element is dropped, and the factor of the others.

@@ -4,6 +4,7 @@
 use crate::families::mlp::Perceptron;
 use crate::{Batch, Initial, Mode, UnitError};
 use burn::module::Module;
+use burn::nn::BatchNorm;
 use burn::tensor::{Device, Tensor};
 use wallaby_core::parameter::Parameter;
 use wallaby_core::value::Config;
@@ -20,6 +21,12 @@ pub trait Network: Module {
     /// several times as fast for small ones.
     fn as_perceptron(&self) -> Option<&Perceptron> {
         None
+    }
+
+    /// The layers whose statistics are recomputed after each epoch.
+    #[doc(hidden)]
+    fn batch_norms(&mut self) -> Vec<&mut BatchNorm> {
+        Vec::new()
     }
 
     /// The initialiser of the parameter at `path` (field names joined by dots) with shape `shape`.
@@ -42,6 +49,12 @@ pub trait Architecture: Send + Sync {
     /// A one-line description, shown by `wallaby models`.
     fn about(&self) -> &'static str {
         ""
+    }
+
+    /// Whether it has the tuned kernels. A user's network always computes as burn does.
+    #[doc(hidden)]
+    fn is_built_in(&self) -> bool {
+        false
     }
 
     /// Its own hyperparameters; [`crate::Neural`] adds those of training (optimizer, batch size …).

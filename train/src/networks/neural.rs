@@ -1,6 +1,7 @@
 //! Turns an architecture into a family: the training and validation that all networks share.
 
 use crate::family::{Family, Metrics, Trained, Unit};
+use crate::kernels::tuning;
 use crate::networks::weights;
 use crate::optimization::loss;
 use crate::optimization::recipe::Recipe;
@@ -18,6 +19,13 @@ use wallaby_data::{PartitionRows, Problem};
 /// checkpoints of it.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Neural<A>(pub A);
+
+impl<A: Architecture> Neural<A> {
+    fn compute<T>(&self, unit: &Unit<'_>, work: impl FnOnce() -> T) -> T {
+        let is_cpu = unit.device.kind() == DeviceKind::Cpu;
+        tuning::tuned(unit.device.is_tuned && is_cpu && self.0.is_built_in(), work)
+    }
+}
 
 impl<A: Architecture> Family for Neural<A> {
     fn name(&self) -> &'static str {
@@ -68,7 +76,7 @@ impl<A: Architecture> Family for Neural<A> {
             Ok(Trained { state: session.save()?, metrics })
         };
         // Otherwise this slot's pool would keep all memory of a model that was too large.
-        train().inspect_err(|_| unit.device.release_memory())
+        self.compute(unit, train).inspect_err(|_| unit.device.release_memory())
     }
 
     fn validate(
@@ -77,7 +85,8 @@ impl<A: Architecture> Family for Neural<A> {
         partition: &dyn PartitionRows,
     ) -> Result<Metrics, UnitError> {
         partition_check::check(unit.problem, partition)?;
-        let (outputs, steps) = inference::outputs(&self.0, unit, partition)?;
+        let (outputs, steps) =
+            self.compute(unit, || inference::outputs(&self.0, unit, partition))?;
         let metrics = metrics::compute_metrics(&outputs, unit.problem, partition.target());
         if metrics.values().all(|value| value.is_finite()) {
             Ok(metrics)
@@ -96,7 +105,8 @@ impl<A: Architecture> Family for Neural<A> {
             let reason = "is of a problem without classes, expected some".to_owned();
             return Err(UnitError::BadPartition { reason });
         }
-        let (mut outputs, _) = inference::outputs(&self.0, unit, partition)?;
+        let (mut outputs, _) =
+            self.compute(unit, || inference::outputs(&self.0, unit, partition))?;
         loss::to_predictions(&mut outputs, &unit.problem.task);
         Ok(outputs)
     }

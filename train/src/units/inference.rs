@@ -3,6 +3,7 @@
 
 use crate::checkpoint::restore;
 use crate::device::activity::download;
+use crate::kernels::tuning::is_tuned;
 use crate::networks::weights;
 use crate::units::batch_source::BatchSource;
 use crate::units::memory;
@@ -16,6 +17,10 @@ const BATCH_ROWS: usize = 1024;
 /// The most inputs or activations in a batch, unless one row has more: 64 MiB. It is not derived
 /// from the machine's memory, since the predictions would then depend on that.
 const BATCH_VALUES: usize = 1 << 24;
+
+/// With the tuned kernels, a batch's activations stay in the CPU's caches.
+const CACHED_VALUES: usize = 1 << 20;
+const CACHED_ROWS_MIN: usize = 16;
 
 /// The row-major outputs of the unit's network for a partition, and its optimizer step count.
 pub(crate) fn outputs<A: Architecture>(
@@ -35,7 +40,10 @@ pub(crate) fn outputs<A: Architecture>(
         memory::activations_per_example(&weights::param_infos(&network), inner, unit.problem);
     let values_per_row =
         example_values(&unit.problem.inputs).max(activations.try_into().unwrap_or(usize::MAX));
-    let batch_rows = batch_rows(values_per_row);
+    let mut batch_rows = batch_rows(values_per_row);
+    if is_tuned() {
+        batch_rows = batch_rows.min((CACHED_VALUES / values_per_row.max(1)).max(CACHED_ROWS_MIN));
+    }
     let examples = BatchSource::new(partition, unit, &device)?;
     for start in (0..rows).step_by(batch_rows) {
         let rows_here: Vec<usize> = (start..rows.min(start + batch_rows)).collect();

@@ -11,6 +11,7 @@ use crate::optimization::loss::{HostLosses, Losses};
 use crate::optimization::optimizer::Optimizer;
 use crate::optimization::recipe::Recipe;
 use crate::units::batch_source::BatchSource;
+use crate::units::calibration::calibrated;
 use crate::units::{inference, shuffle};
 use crate::{Architecture, Mode, Network, Unit, UnitError};
 use burn::tensor::{Device, Tensor};
@@ -92,7 +93,7 @@ impl<N: Network> TrainingSession<N> {
         if layers.is_some() {
             free_autodiff_leaves(&device);
         }
-        for (done, rows) in batches.enumerate() {
+        for (done, rows) in batches.clone().enumerate() {
             let lr_factor =
                 schedule.lr_factor(from + (to - from) * (done + 1) as f64 / expected as f64);
             match &mut layers {
@@ -114,6 +115,10 @@ impl<N: Network> TrainingSession<N> {
         total += losses.finish()?;
         if !total.is_finite() {
             return Err(self.diverged("loss"));
+        }
+        if unit.device.is_tuned && unit.hosting.closes_epoch {
+            self.network =
+                calibrated(self.network, &self.optimizer, &examples, batches, unit.progress)?;
         }
         Ok((self, total / order.len() as f64))
     }

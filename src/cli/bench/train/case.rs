@@ -74,11 +74,18 @@ impl Case {
         (self.generate)(batches * self.batch_size)
     }
 
-    /// The same with sizes that a GPU's allocator pads: recurrent and attention layers of 24 units,
-    /// and data whose last mini-batch has 20 rows.
+    /// The same with sizes that a GPU's allocator pads, and data whose last mini-batch has 20 rows.
     pub(super) fn with_odd_sizes(mut self, batches: usize) -> (Self, Rows) {
-        if let Some(units) = self.config.get_mut("units") {
-            *units = 24.into();
+        let widths = |widths: [i64; 2]| Value::List(widths.map(Value::Int).into());
+        let sizes = [
+            ("units", 24.into()),
+            ("width", 6.into()),
+            ("embedding", 5.into()),
+            ("hidden", widths([97, 33])),
+            ("channels", widths([7, 24])),
+        ];
+        for (name, size) in sizes {
+            self.config.entry(name.to_owned()).and_modify(|setting| *setting = size);
         }
         let rows = (self.generate)((batches - 1) * self.batch_size + 20);
         (self, rows)

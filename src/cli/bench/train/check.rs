@@ -22,7 +22,7 @@ struct Comparison {
     cpu_loss: f64,
     gpu_loss: f64,
     repeats: bool,
-    /// Samples per second on one CPU core.
+    /// Samples per second with a search's default slots.
     cpu_speed: f64,
     gpu_speed: f64,
 }
@@ -51,13 +51,15 @@ impl Comparison {
 /// Prints a row as each case ends, and returns whether all have passed.
 pub(super) fn run(cases: &[Case], gpus: &Devices, time: Duration) -> bool {
     show(&format!(
-        "Wallaby {} ({}) on {} {}: {} through {}, beside one CPU core\n\n{HEADER}",
+        "Wallaby {} ({}) on {} {}: {} through {} with {} slots, beside {} CPU cores\n\n{HEADER}",
         version::VERSION,
         version::COMMIT,
         std::env::consts::OS,
         std::env::consts::ARCH,
         gpus.first().name().unwrap_or_default(),
         gpus.kind(),
+        gpus.slots(),
+        Devices::cpu().slots(),
     ));
     let mut failed = Vec::new();
     let mut errors = String::new();
@@ -86,17 +88,18 @@ pub(super) fn run(cases: &[Case], gpus: &Devices, time: Duration) -> bool {
 fn compare(case: &Case, gpus: &Devices, time: Duration) -> Result<Comparison, UnitError> {
     let (augmented, rows) = case.augmented().with_odd_sizes(BATCHES);
     let train = |device: &Device| augmented.train(device, &rows, 0, None);
-    let cpu = Devices::cpu();
+    let cpu = Devices::cpu().tuned(true);
     let on_cpu = train(cpu.first())?;
     let on_gpu = train(gpus.first())?;
     // On each GPU, since a trial's units may run on any of them.
     let mut repeats = true;
-    for slot in 0..gpus.slots() {
+    for slot in 0..gpus.count() {
         let again = train(gpus.of_slot(slot))?;
         repeats &= again.state == on_gpu.state && again.metrics == on_gpu.metrics;
     }
     let speed = |devices: &Devices| {
-        measure(case, 1, time, devices).map(|measured| measured.per_second(measured.wall))
+        measure(case, devices.slots(), time, devices)
+            .map(|measured| measured.per_second(measured.wall))
     };
     Ok(Comparison {
         cpu_loss: augmented.loss(cpu.first(), &rows, &on_cpu.state)?,

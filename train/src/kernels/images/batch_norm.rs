@@ -3,7 +3,8 @@
 //! Source: Ioffe and Szegedy, Batch Normalization (ICML 2015), section 3.
 
 use crate::kernels::operation::{BackwardPass, Operand, apply};
-use crate::kernels::vector::{add, mask_inactive, relu, vectorized};
+use crate::kernels::tuning::is_tuned;
+use crate::kernels::vector::{add, column_sums, mask_inactive, relu, update, vectorized};
 use burn::nn::BatchNorm;
 use burn::tensor::Tensor;
 
@@ -100,10 +101,15 @@ impl Normalization {
 
     fn backward(&self, pass: BackwardPass<'_, 4>) -> [Vec<f32>; 4] {
         let BackwardPass { inputs: [images, gamma, ..], output, mut gradient, needed } = pass;
-        if self.rectifies {
-            mask_inactive(&mut gradient, output);
+        let mut grad_residual = Vec::with_capacity(usize::from(needed[3]) * gradient.len());
+        for (gradient, output) in gradient.chunks_mut(STRIPE).zip(output.chunks(STRIPE)) {
+            if self.rectifies {
+                mask_inactive(gradient, output);
+            }
+            if needed[3] {
+                grad_residual.extend_from_slice(gradient);
+            }
         }
-        let grad_residual = if needed[3] { gradient.clone() } else { Vec::new() };
         let inverse_count = gamma.len() as f32 / images.len() as f32;
         let [grad_beta, products] = sums(&gradient, images, &self.means, |dy, x| [dy, dy * x]);
         let grad_gamma: Vec<f32> = products.iter().zip(&self.scales).map(|(a, b)| a * b).collect();
@@ -117,13 +123,13 @@ impl Normalization {
             #[inline(always)]
             || {
                 for (dy, x) in gradient.chunks_mut(means.len()).zip(images.chunks(means.len())) {
-                    let [x, means, offsets, coefficients, gains] =
-                        [x, &means, &offsets, &coefficients, &gains]
-                            .map(|values| &values[..dy.len()]);
-                    for at in 0..dy.len() {
-                        dy[at] = (dy[at] - offsets[at] - (x[at] - means[at]) * coefficients[at])
-                            * gains[at];
-                    }
+                    update(
+                        dy,
+                        [x, &means, &offsets, &coefficients, &gains],
+                        |dy, [x, mean, offset, coefficient, gain]| {
+                            (dy - offset - (x - mean) * coefficient) * gain
+                        },
+                    );
                 }
             },
         );
@@ -139,6 +145,20 @@ fn striped(values: &[f32]) -> Vec<f32> {
 /// The mean and the variance of each channel.
 fn moments(images: &[f32], channels: usize) -> [Vec<f32>; 2] {
     let inverse_count = channels as f32 / images.len() as f32;
+    if is_tuned() {
+        // One pass, around the first pixels' mean so that little cancels.
+        let first = &images[..images.len().min(SUMMED * STRIPE.next_multiple_of(channels))];
+        let share = channels as f32 / first.len() as f32;
+        let mut means: Vec<f32> =
+            column_sums(first, channels).iter().map(|sum| sum * share).collect();
+        let [offsets, mut variances] = sums(images, images, &means, |_, x| [x, x * x]);
+        for ((mean, variance), offset) in means.iter_mut().zip(&mut variances).zip(offsets) {
+            let offset = offset * inverse_count;
+            (*mean, *variance) =
+                (*mean + offset, relu(*variance * inverse_count - offset * offset));
+        }
+        return [means, variances];
+    }
     let [mut means, _] = sums(images, images, &vec![0.0; channels], |x, _| [x, 0.0]);
     for sum in means.iter_mut() {
         *sum *= inverse_count;

@@ -1,5 +1,5 @@
-//! Convolution as im2col and a matrix product, a cached band of patches at a time, with its bias, max
-//! pooling and ReLU in the same operation.
+//! Convolution as a matrix product, a cached band of patches at a time, with its bias, max pooling and
+//! ReLU in the same operation. The tuned product reads patches in place; the other needs im2col.
 //!
 //! Behind a max pooling, at most a quarter of the gradient is nonzero, and the backward products are
 //! sparse.
@@ -8,8 +8,10 @@ use super::patches::Patches;
 use super::{channels_last, pooling};
 use crate::Activation;
 use crate::kernels::operation::{BackwardPass, apply};
-use crate::kernels::product::{Matrix, multiply};
+use crate::kernels::product::{Matrix, append_product, multiply, multiply_indirect};
 use crate::kernels::sparse::Sparse;
+use crate::kernels::tiles::{Axis, Output};
+use crate::kernels::tuning::is_tuned;
 use crate::kernels::vector::{add, at_least, column_sums, mask_inactive, rectify, vectorized};
 use burn::nn::conv::Conv2d;
 use burn::tensor::Tensor;
@@ -110,26 +112,30 @@ impl Convolution {
             .sum();
         let mut output = Vec::with_capacity(length);
         let mut argmax = vec![0; usize::from(pools) * length];
+        let taps = patches.taps();
         let mut buffer = Vec::new();
         let mut unpooled = Vec::new();
         let bias = bias.repeat(self.values(self.band().min(starts.len())) / outputs);
         for (group, starts) in patches.groups(images, &starts) {
             patches.pad(group, &mut padded);
             for band in starts.chunks(self.band()) {
-                let rows = Matrix::new(patches.gather(&padded, band, &mut buffer), size);
                 let first = output.len();
+                unpooled.clear();
+                let to = if pools { &mut unpooled } else { &mut output };
+                let weight = Matrix::new(&weight, outputs);
+                if is_tuned() {
+                    let to = Output::Appended { to, bias: &[] };
+                    multiply_indirect(&padded, [band, &taps].map(Axis::Listed), weight, to);
+                } else {
+                    let rows = Matrix::new(patches.gather(&padded, band, &mut buffer), size);
+                    append_product(rows, weight, &[], to);
+                }
                 output.resize(first + self.values(band.len()), 0.0);
                 let output = &mut output[first..];
-                let to = if pools {
-                    at_least(&mut unpooled, band.len() * outputs)
-                } else {
-                    &mut *output
-                };
-                multiply(rows, Matrix::new(&weight, outputs), to, outputs, false);
                 vectorized(
                     #[inline(always)]
                     || {
-                        let windows = unpooled.chunks_exact(4 * outputs).take(band.len() / 4);
+                        let windows = unpooled.chunks_exact(4 * outputs);
                         for (at, window) in windows.enumerate() {
                             let pixels = [0, 1, 2, 3].map(|pixel| &window[pixel * outputs..]);
                             let largest = &mut output[at * outputs..][..outputs];
@@ -210,9 +216,18 @@ impl Convolution {
             vectorized(
                 #[inline(always)]
                 || {
-                    for (patch, to) in unpooled.chunks_exact_mut(outputs).enumerate() {
-                        let window = patch / 4 * outputs;
-                        pooling::route(&gradient[window..], &argmax[window..], patch % 4, to);
+                    let windows = gradient.chunks_exact(outputs).zip(argmax.chunks_exact(outputs));
+                    for (window, (gradient, argmax)) in
+                        unpooled.chunks_exact_mut(4 * outputs).zip(windows)
+                    {
+                        for pixel in 0..4 {
+                            pooling::route(
+                                gradient,
+                                argmax,
+                                pixel,
+                                &mut window[pixel * outputs..][..outputs],
+                            );
+                        }
                     }
                 },
             );
@@ -220,9 +235,15 @@ impl Convolution {
         }
         let gradient = Matrix::new(gradient, outputs);
         let size = patches.size();
-        let rows = Matrix::new(patches.gather(padded, starts, buffer), size);
-        multiply(rows.transposed(), gradient, grad_weight, outputs, true);
+        if is_tuned() {
+            let to = Output::Rows { to: grad_weight, step: outputs, accumulates: true };
+            multiply_indirect(padded, [&patches.taps(), starts].map(Axis::Listed), gradient, to);
+        } else {
+            let rows = Matrix::new(patches.gather(padded, starts, buffer), size);
+            multiply(rows.transposed(), gradient, grad_weight, outputs, true);
+        }
         if !grad_padded.is_empty() {
+            let buffer = at_least(buffer, starts.len() * size);
             multiply(gradient, Matrix::new(weight, size), buffer, size, false);
             patches.scatter(buffer, starts, grad_padded);
         }
@@ -240,20 +261,21 @@ impl Convolution {
         };
         let patch_offsets = narrow(starts);
         let filter_offsets = narrow(&filters);
-        let windows = || gradient.chunks_exact(outputs).zip(argmax.chunks_exact(outputs));
-        for output in 0..outputs {
-            let values = patch_offsets.as_chunks::<4>().0.iter().zip(windows());
-            let term = |(window, (gradient, argmax)): (&[u32; 4], (&[f32], &[u8]))| {
-                (window[usize::from(argmax[output] & 3)], gradient[output])
-            };
-            by_filter.set_row(output, values.map(term));
-        }
-        let mut unpooled = vec![0.0; outputs];
-        for (at, (gradient, argmax)) in windows().enumerate() {
-            for pixel in 0..4 {
-                pooling::route(gradient, argmax, pixel, &mut unpooled);
-                let values = filter_offsets.iter().copied().zip(unpooled.iter().copied());
-                by_patch.set_row(4 * at + pixel, values);
+        by_filter.clear();
+        by_patch.clear();
+        let windows = gradient.chunks_exact(outputs).zip(argmax.chunks_exact(outputs));
+        let mut active = vec![0; outputs];
+        for (window, (gradient, argmax)) in windows.enumerate() {
+            let mut count = 0;
+            for (output, value) in gradient.iter().enumerate() {
+                // No branch: zeros are unpredictable.
+                active[count] = output;
+                count += usize::from(value.to_bits() << 1 != 0);
+            }
+            for &output in &active[..count] {
+                let patch = 4 * window + usize::from(argmax[output] & 3);
+                by_filter.push(output, patch_offsets[patch], gradient[output]);
+                by_patch.push(patch, filter_offsets[output], gradient[output]);
             }
         }
         for row in 0..patches.side {

@@ -2,6 +2,7 @@
 
 use super::channels_first;
 use crate::kernels::operation::{BackwardPass, apply, is_on_cpu};
+use crate::kernels::tiles::transpose;
 use burn::tensor::Tensor;
 
 /// To `[examples, channels × height × width]`.
@@ -20,11 +21,9 @@ pub(crate) fn flatten(images: Tensor<4>) -> Tensor<2> {
 
 /// Transposes each of the consecutive row-major matrices in `matrices`.
 fn transpose_each(matrices: &[f32], rows: usize, columns: usize) -> Vec<f32> {
-    let mut transposed = Vec::with_capacity(matrices.len());
-    for matrix in matrices.chunks_exact(rows * columns) {
-        for column in 0..columns {
-            transposed.extend(matrix.chunks_exact(columns).map(|row| row[column]));
-        }
+    let mut transposed = vec![0.0; matrices.len()];
+    for (matrix, to) in matrices.chunks(rows * columns).zip(transposed.chunks_mut(rows * columns)) {
+        transpose(matrix, columns, [rows, columns], to, rows);
     }
     transposed
 }

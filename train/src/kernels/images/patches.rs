@@ -113,6 +113,11 @@ impl Patches {
         (0..self.group()).flat_map(example_starts).collect()
     }
 
+    /// Where each value of a patch lies, from its start.
+    pub(super) fn taps(self) -> Vec<usize> {
+        (0..self.side).flat_map(|row| (row * self.line()..).take(self.run())).collect()
+    }
+
     /// Copies the patches at `starts` to the rows of a matrix, which lives in `buffer`.
     pub(super) fn gather<'a>(
         self,

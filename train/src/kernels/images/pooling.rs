@@ -1,7 +1,7 @@
 //! Pooling of 2 × 2 windows. An odd last row or column is dropped, unless it is the only one.
 
 use crate::kernels::operation::{BackwardPass, apply};
-use crate::kernels::vector::vectorized;
+use crate::kernels::vector::{in_blocks, vectorized};
 use burn::tensor::Tensor;
 
 /// What a window is reduced to.
@@ -32,8 +32,28 @@ pub(super) fn windows(height: usize, width: usize) -> impl Iterator<Item = [(usi
 /// so that divergence is noticed.
 #[inline(always)]
 pub(super) fn maximum(pixels: [&[f32]; 4], largest: &mut [f32], argmax: &mut [u8]) {
+    let [a, b, c, d] = pixels;
+    in_blocks(
+        largest.len(),
+        #[inline(always)]
+        |at, length| {
+            maximum_of(
+                &a[at..],
+                &b[at..],
+                &c[at..],
+                &d[at..],
+                &mut largest[at..][..length],
+                &mut argmax[at..],
+            );
+        },
+    );
+}
+
+#[inline(always)]
+fn maximum_of(a: &[f32], b: &[f32], c: &[f32], d: &[f32], largest: &mut [f32], argmax: &mut [u8]) {
     let channels = largest.len();
-    let [first, second, third, fourth] = pixels.map(|pixel| &pixel[..channels]);
+    let [first, second, third, fourth] =
+        [&a[..channels], &b[..channels], &c[..channels], &d[..channels]];
     let argmax = &mut argmax[..channels];
     let larger = |one: (f32, u8), other: (f32, u8)| {
         if (other.0 > one.0) | other.0.is_nan() { other } else { one }
@@ -47,8 +67,25 @@ pub(super) fn maximum(pixels: [&[f32]; 4], largest: &mut [f32], argmax: &mut [u8
 /// Writes the gradient of pixel number `pixel` of a window, from that of its [`maximum`].
 #[inline(always)]
 pub(super) fn route(gradient: &[f32], argmax: &[u8], pixel: usize, to: &mut [f32]) {
-    for ((to, gradient), argmax) in to.iter_mut().zip(gradient).zip(argmax) {
-        *to = if *argmax == pixel as u8 { *gradient } else { 0.0 };
+    in_blocks(
+        to.len(),
+        #[inline(always)]
+        |at, length| {
+            route_block(
+                &gradient[at..][..length],
+                &argmax[at..][..length],
+                pixel as u8,
+                &mut to[at..][..length],
+            )
+        },
+    );
+}
+
+#[inline(always)]
+fn route_block(gradient: &[f32], argmax: &[u8], pixel: u8, to: &mut [f32]) {
+    for at in 0..to.len() {
+        to[at] =
+            f32::from_bits(gradient[at].to_bits() & u32::from(argmax[at] == pixel).wrapping_neg());
     }
 }
 
