@@ -1,4 +1,4 @@
-/* A stand-in for NVIDIA's libcuda.so. It runs no kernel: it saves the PTX that it is given, checks each
+/* A stand-in for NVIDIA's libcuda.so. It saves the PTX that it is given, checks each
  * launch against the hardware's limits, and logs what a program asks of it.
  *
  *   STAND_IN_FOLDER      gets N.ptx for each module, and the file `calls`
@@ -6,8 +6,12 @@
  *   STAND_IN_VERSION     the driver's CUDA version; below 13000 it refuses all PTX, as one older than NVRTC does
  *   STAND_IN_GPUS        how many there are
  *   STAND_IN_MIB         the memory of each
+ *   STAND_IN_COMPILER    set by `computing`; without it, there is no device memory and no kernel runs
  */
+#define _GNU_SOURCE
+#include <dlfcn.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -28,6 +32,8 @@ static int open_in_folder(const char *name) {
     snprintf(path, sizeof path, "%s/%s", getenv("STAND_IN_FOLDER"), name);
     return open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
 }
+
+static int computes(void) { return getenv("STAND_IN_COMPILER") != NULL; }
 
 static int calls;
 __attribute__((constructor)) static void open_log(void) { calls = open_in_folder("calls"); }
@@ -82,37 +88,55 @@ int cuEventRecord(void *event, void *stream) { return SUCCESS; }
 int cuEventDestroy_v2(void *event) { return SUCCESS; }
 int cuEventSynchronize(void *event) { return dprintf(calls, "wait event\n"), SUCCESS; }
 
-/* Device addresses are never dereferenced, so each has its size in its upper bits. */
+/* An allocation follows its size. Fresh memory holds NaN, or -1. */
 static atomic_size_t allocated;
 int cuMemAlloc_v2(uint64_t *address, size_t bytes) {
-    size_t blocks = (bytes + ALIGNMENT - 1) / ALIGNMENT;
-    if (allocated + blocks * ALIGNMENT > total_bytes() * setting("STAND_IN_GPUS", 1)) return OUT_OF_MEMORY;
-    dprintf(calls, "allocate %zu %zu\n", bytes, allocated += blocks * ALIGNMENT);
-    return *address = (uint64_t)blocks << 36, SUCCESS;
+    size_t size = (bytes + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT, backed = computes() ? size : 0;
+    if (allocated + size > total_bytes() * setting("STAND_IN_GPUS", 1))
+        return dprintf(calls, "refuse %zu\n", bytes), OUT_OF_MEMORY;
+    dprintf(calls, "allocate %zu %zu\n", bytes, allocated += size);
+    size_t *header = aligned_alloc(ALIGNMENT, ALIGNMENT + backed);
+    *header = size;
+    return *address = (uint64_t)memset((char *)header + ALIGNMENT, 0xff, backed), SUCCESS;
 }
-int cuMemFree_v2(uint64_t address) { return allocated -= (address >> 36) * ALIGNMENT, SUCCESS; }
+int cuMemFree_v2(uint64_t address) {
+    size_t *header = (size_t *)(address - ALIGNMENT);
+    return allocated -= *header, free(header), SUCCESS;
+}
 int cuMemAllocAsync(uint64_t *address, size_t bytes, void *stream) { return cuMemAlloc_v2(address, bytes); }
 int cuMemFreeAsync(uint64_t address, void *stream) { return cuMemFree_v2(address); }
 int cuMemAllocHost_v2(void **memory, size_t bytes) { return posix_memalign(memory, 4096, bytes) ? OUT_OF_MEMORY : SUCCESS; }
 int cuMemFreeHost(void *memory) { return free(memory), SUCCESS; }
 
-int cuMemcpyHtoDAsync_v2(uint64_t to, const void *from, size_t bytes, void *stream) {
-    return dprintf(calls, "upload %zu\n", bytes), SUCCESS;
+int cuMemcpyDtoDAsync_v2(void *to, const void *from, size_t bytes, void *stream) {
+    if (computes()) memmove(to, from, bytes);
+    return SUCCESS;
 }
-int cuMemcpyDtoDAsync_v2(uint64_t to, uint64_t from, size_t bytes, void *stream) { return SUCCESS; }
+int cuMemcpyHtoDAsync_v2(void *to, const void *from, size_t bytes, void *stream) {
+    return dprintf(calls, "upload %zu\n", bytes), cuMemcpyDtoDAsync_v2(to, from, bytes, stream);
+}
 
-/* Every value that is read back is 4, which is finite and passes the test on opening a GPU. */
-int cuMemcpyDtoHAsync_v2(float *to, uint64_t from, size_t bytes, void *stream) {
+/* Without kernels every value is 4, which is finite and passes the test on opening a GPU. */
+static int read_back(float *to, const void *from, size_t bytes) {
     for (size_t at = 0; at < bytes / sizeof *to; at++) to[at] = 4;
-    return dprintf(calls, "read %zu\n", bytes), SUCCESS;
+    return cuMemcpyDtoDAsync_v2(to, from, bytes, NULL);
+}
+int cuMemcpyDtoHAsync_v2(void *to, const void *from, size_t bytes, void *stream) {
+    return dprintf(calls, "read %zu\n", bytes), read_back(to, from, bytes);
 }
 
-struct side { size_t x, y; int memory; void *host; uint64_t device; void *array; size_t pitch; };
+struct side { size_t x, y; int memory; char *host, *device; void *array; size_t pitch; };
 struct copy { struct side from, to; size_t width, height; };
+static void *row_of(const struct side *side, size_t row) {
+    return (side->memory == HOST_MEMORY ? side->host : side->device) + (side->y + row) * side->pitch + side->x;
+}
 int cuMemcpy2DAsync_v2(const struct copy *copy, void *stream) {
-    size_t bytes = copy->width * copy->height;
-    if (copy->to.memory == HOST_MEMORY) return cuMemcpyDtoHAsync_v2(copy->to.host, 0, bytes, stream);
-    return cuMemcpyHtoDAsync_v2(0, copy->from.host, bytes, stream);
+    int reads = copy->to.memory == HOST_MEMORY;
+    for (size_t row = 0; row < copy->height; row++) {
+        void *to = row_of(&copy->to, row), *from = row_of(&copy->from, row);
+        reads ? read_back(to, from, copy->width) : cuMemcpyDtoDAsync_v2(to, from, copy->width, stream);
+    }
+    return dprintf(calls, "%s %zu\n", reads ? "read" : "upload", copy->width * copy->height), SUCCESS;
 }
 
 int cuModuleLoadData(intptr_t *module, const char *ptx) {
@@ -125,10 +149,20 @@ int cuModuleLoadData(intptr_t *module, const char *ptx) {
     return close(file), SUCCESS;
 }
 
-struct function { char *name; int shared_bytes; };
+/* The kernel in the source that this thread has just given to NVRTC. */
+static void *compiled(const char *name) {
+    char command[1024], library[4096] = "";
+    snprintf(command, sizeof command, "\"$STAND_IN_COMPILER\" %d %s", gettid(), name);
+    FILE *output = popen(command, "re");
+    void *loaded = fgets(library, sizeof library, output) ? dlopen(library, RTLD_NOW) : NULL;
+    if (pclose(output) || !loaded) dprintf(1, "the stand-in cannot compile %s\n", name), abort();
+    return dlsym(loaded, "stand_in_launch");
+}
+
+struct function { char *name; int shared_bytes; void (*launch)(unsigned *, unsigned, void **); };
 int cuModuleGetFunction(struct function **function, void *module, const char *name) {
     *function = malloc(sizeof **function);
-    **function = (struct function){strdup(name), DEFAULT_SHARED_BYTES};
+    **function = (struct function){strdup(name), DEFAULT_SHARED_BYTES, computes() ? compiled(name) : NULL};
     return SUCCESS;
 }
 
@@ -143,5 +177,9 @@ int cuLaunchKernel(struct function *function, unsigned grid_x, unsigned grid_y, 
     if (!threads || x * y * z > 1024 || z > 64 || grid_y > 65535 || grid_z > 65535 ||
         shared_bytes > (unsigned)function->shared_bytes)
         return dprintf(calls, "invalid %s\n", function->name), INVALID_VALUE;
+    static pthread_mutex_t running = PTHREAD_MUTEX_INITIALIZER;
+    pthread_mutex_lock(&running);
+    if (function->launch) function->launch((unsigned[]){grid_x, grid_y, grid_z, x, y, z}, shared_bytes, arguments);
+    pthread_mutex_unlock(&running);
     return dprintf(calls, "launch %s %zu %ld\n", function->name, threads, (long)context - 1), SUCCESS;
 }

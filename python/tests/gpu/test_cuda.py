@@ -1,6 +1,6 @@
 """The CUDA build against a stand-in driver, with NVIDIA's real NVRTC and ptxas. `.ci/full gpu` runs this.
 
-No kernel is executed, so this shows that kernels compile and launch within the limits, not what they compute.
+Kernels are executed only under `tests/gpu/computing`. Without it they are compiled, and their launches checked.
 """
 
 import json
@@ -43,7 +43,7 @@ VARIANTS = [
 
 class StandIn:
     def __init__(self, folder, driver):
-        self.folder = folder
+        self.folder, self.wrapper = folder, []
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(folder),
@@ -58,7 +58,7 @@ class StandIn:
         (folder / "study.toml").write_text(TABLE)
 
     def start(self, *arguments):
-        command = [os.environ["WALLABY_PROGRAM"], *arguments]
+        command = [*self.wrapper, os.environ["WALLABY_PROGRAM"], *arguments]
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         return subprocess.Popen(command, cwd=self.folder, env=self.environment, text=True, **pipes)
 
@@ -122,6 +122,24 @@ def test_every_kernel_compiles_and_launches(gpu, capability):
     for ptx, module in modules.items():
         assert not re.search(r"\b(atom|red)\.[\w.]*f(16|32|64)", ptx), f"{module} adds floats atomically"
         subprocess.run([TOOLKIT / "bin/ptxas", "-arch", architecture, "-o", os.devnull, module], check=True)
+
+
+def test_a_study_computes_the_losses_of_the_cpu_and_repeats_on_shared_slots(gpu):
+    gpu.wrapper, gpu.environment["STAND_IN_MIB"] = [ROOT / "tests/gpu/computing"], "256"
+
+    def losses(name, setting):
+        space = "search.space.batch_size=[7,20,100]"
+        gpu.wallaby("run", "study.toml", "--run", name, "--set", setting, "--set", space)
+        return {it["trial"]: it["objective"] for it in json.loads(gpu.wallaby("trials", name, "--json"))}
+
+    alone = losses("alone", "run.slots=1")
+    assert alone == losses("shared", "run.slots=3") == pytest.approx(losses("cpu", "run.device=cpu"), rel=1e-5)
+
+
+def test_models_that_do_not_fit_together_take_turns(gpu):
+    gpu.environment["STAND_IN_MIB"] = "128"
+    gpu.run("model.hidden=[1000,1000,1000,1000]", "search.space.batch_size=[61,62,63,64]", "run.slots=4")
+    assert [call for call in gpu.take_calls() if call[0] == "refuse"] == []
 
 
 def test_more_steps_need_no_more_reads(gpu):
