@@ -1,6 +1,9 @@
 # The image of a Wallaby node. `docker/build` builds it, also where there is no registry: then the
 # stage that begins at `FROM scratch` is fed with a binary that was built outside.
 
+# For the stage `cuda`; no newer than the driver supports.
+ARG CUDA=12.9.1
+
 FROM rust:1.95.0-slim-bookworm AS build
 WORKDIR /source
 ENV CARGO_TARGET_DIR=/target
@@ -52,9 +55,10 @@ CMD ["--help"]
 
 # With CUDA (FEATURES=cuda): the driver comes from the host, the compiler of kernels and its headers
 # from here.
-FROM nvidia/cuda:12.9.1-runtime-ubuntu24.04 AS cuda
-RUN apt-get update \
-    && apt-get install -y --no-install-recommends cuda-crt-12-9 cuda-cudart-dev-12-9 cuda-nvrtc-12-9 \
+FROM nvidia/cuda:${CUDA}-runtime-ubuntu24.04 AS cuda
+ARG CUDA
+RUN series=$(echo "${CUDA%.*}" | tr . -) && apt-get update \
+    && apt-get install -y --no-install-recommends cuda-crt-$series cuda-cudart-dev-$series cuda-nvrtc-$series \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=build /image/wallaby/ /
 COPY --from=build --chown=10001:10001 /image/data /data
