@@ -22,7 +22,13 @@ impl Buffer {
     pub(super) fn new(tensor: CubeTensor) -> Self {
         let length = tensor.shape().num_elements();
         assert!(u32::try_from(length).is_ok(), "a GPU tensor has {length} values, expected < 2³²");
-        Self(Self(into_contiguous(tensor)).shaped([length].into()))
+        let mut flat = Self(into_contiguous(tensor)).shaped([length].into());
+        // In a kernel, `len()` is the length of the handle, and CUDA pads even a vector.
+        let padding = flat.handle.size_in_used() - (length * flat.dtype.size()) as u64;
+        if padding > 0 {
+            flat.handle = flat.handle.clone().offset_end(padding);
+        }
+        Self(flat)
     }
 
     /// The values of a GPU tensor, without their gradients.
@@ -67,8 +73,9 @@ impl Buffer {
         Self::new(zeros(self.0.device.clone(), [length].into(), DType::F32))
     }
 
-    /// In a kernel, its `len()` includes the padding of CUDA's allocator, so pass sizes separately.
     pub(super) fn arg(&self) -> BufferArg {
+        let bytes = (self.len() * self.0.dtype.size()) as u64;
+        assert_eq!(self.0.handle.size_in_used(), bytes, "a kernel would read padding as values");
         self.0.clone().into_buffer_arg()
     }
 
