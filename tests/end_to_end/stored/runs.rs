@@ -210,7 +210,9 @@ fn record_formats(sandbox: &Sandbox, run: &str) -> BTreeSet<u16> {
 #[test]
 fn only_a_revised_run_has_records_of_format_4() {
     let sandbox = unpack(4);
-    sandbox.run("new", &["--set", "data.shuffle_partitions=false"]);
+    let run = ["run", "study.toml", "--run=new", "--set=data.shuffle_partitions=false"];
+    // Without the tuned kernels, which need format 10.
+    sandbox.wallaby(&run).env("WALLABY_PROTOCOLS", "1-12").finish().expect(0);
     assert_eq!(record_formats(&sandbox, "new"), [3].into());
     assert_eq!(record_formats(&sandbox, "runs/revised-1"), [3, 4].into());
 }
