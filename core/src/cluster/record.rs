@@ -253,7 +253,8 @@ mod tests {
             assert!(ClusterRecord::decode(&bytes[..bytes.len() - 1]).is_err());
             assert!(ClusterRecord::decode(&[bytes.as_slice(), &[0]].concat()).is_err());
         }
-        assert_eq!(ClusterRecord::decode(&[10, 0, 1]), Err(DecodeError::Newer { found: 10 }));
+        let found = crate::record::FORMAT + 1;
+        assert_eq!(ClusterRecord::decode(&[found as u8, 0, 1]), Err(DecodeError::Newer { found }));
         assert!(ClusterRecord::decode(&[1]).is_err());
     }
 }
