@@ -181,6 +181,16 @@ class Files(unittest.TestCase):
         with self.assertRaisesRegex(AssertionError, "formulas"):
             self.train("book.xlsx", 'target = "area"')
 
+    def test_formulas_with_a_placeholder_of_zero_are_named(self):
+        frame = as_text(table()).assign(area="=B2*2")
+        frame.to_excel(self.folder / "book.xlsx", index=False, engine="xlsxwriter")
+        said = " ".join(self.train("book.xlsx")[1].split())
+        self.assertRegex(said, "stored result 0, .*120, the first in row 2, column 6")
+        with pandas.ExcelWriter(self.folder / "computed.xlsx", engine="xlsxwriter") as book:
+            frame.to_excel(book, index=False)
+            book.sheets["Sheet1"].write_formula("F9", "=B2*2", value=2.25)
+        self.assertNotIn("formulas", self.train("computed.xlsx")[1])
+
     def test_a_far_stray_cell_is_named_and_a_blank_one_ignored(self):
         frame = as_text(table())
         book = openpyxl.Workbook()

@@ -75,14 +75,8 @@ pub(crate) fn to_csv(
     file.warnings.extend(
         total.map(|row| format!("excluded: {path}:{}, the totals row of a table", row + 1)),
     );
-    if let Some((count, (row, column))) = catch_corrupt(&path, || uncomputed(&mut book, sheet))? {
-        file.warnings.push(format!(
-            "{path}: formulas without a stored result count as missing values ({count}, the first in \
-             row {}, column {}); saving the workbook in a spreadsheet program adds their results",
-            row + 1,
-            column + 1
-        ));
-    }
+    let warnings = catch_corrupt(&path, || uncomputed(&mut book, sheet))?;
+    file.warnings.extend(warnings.iter().map(|warning| format!("{path}: {warning}")));
     let [all, visible] = catch_corrupt(&path, || extents(&mut book, sheet))?;
     let extent = if all.is_sparse() { visible } else { all };
     if extent.is_sparse() {
@@ -156,22 +150,40 @@ fn totals_row(book: &mut Workbook, sheet: &str) -> Result<Option<u32>, XlsxError
     Ok(total.filter(|row| *row == last))
 }
 
-type Position = (u32, u32);
-
-/// How many formulas have no result, as a script writes them, and the first one's position.
-fn uncomputed(book: &mut Workbook, sheet: &str) -> Result<Option<(u64, Position)>, XlsxError> {
+/// Warns of formulas that a script wrote: openpyxl stores no result, and XlsxWriter stores 0.
+fn uncomputed(book: &mut Workbook, sheet: &str) -> Result<Vec<String>, XlsxError> {
     let mut cells = book.worksheet_cells_reader(sheet)?;
-    let mut found = None;
+    // Each is a count, and the first one's position.
+    let (mut empty, mut zeros) = (None, HashMap::new());
+    let mut computed_columns = HashSet::new();
     while let Some(cell) = cells.next_cell_with_formula_metadata()? {
-        if cell.formula.is_some()
-            && cell.value == DataRef::Empty
-            && cell.pos.0 < ROWS_MAX
-            && cell.pos.1 < COLUMNS_MAX
-        {
-            found.get_or_insert((0, cell.pos)).0 += 1;
+        let (row, column) = cell.pos;
+        if cell.formula.is_some() && row < ROWS_MAX && column < COLUMNS_MAX {
+            match cell.value {
+                DataRef::Empty => empty.get_or_insert((0_u64, cell.pos)).0 += 1,
+                value if text_of(&value) == "0" => {
+                    zeros.entry(column).or_insert((0, cell.pos)).0 += 1;
+                }
+                _ => _ = computed_columns.insert(column),
+            }
         }
     }
-    Ok(found)
+    zeros.retain(|column, _| !computed_columns.contains(column));
+    let zeros = zeros.into_values().reduce(|a, b| (a.0 + b.0, a.1.min(b.1)));
+    let findings = [
+        (empty, "formulas without a stored result count as missing values"),
+        (zeros, "a column's formulas all have the stored result 0, which may be a placeholder"),
+    ];
+    let warnings = findings.into_iter().filter_map(|(found, what)| {
+        let (count, (row, column)) = found?;
+        Some(format!(
+            "{what} ({count}, the first in row {}, column {}); recalculate all cells in a \
+             spreadsheet program and save the workbook",
+            row + 1,
+            column + 1
+        ))
+    });
+    Ok(warnings.collect())
 }
 
 /// A vertically merged cell is repeated in each of its rows.
