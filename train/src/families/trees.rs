@@ -3,11 +3,11 @@
 //!
 //! Each unit fits a model of the crate `hessboost` to the margins of the units before it.
 
+mod categorical;
 mod ensemble;
 mod recording;
 mod rows;
 mod screening;
-mod wide_splits;
 mod xgboost;
 
 use crate::checkpoint::CheckpointError;

@@ -2,7 +2,7 @@
 //! neither bins the features nor evaluates the trees of earlier units again.
 
 use super::ensemble::{Prefix, Segment};
-use super::{hessboost_error, wide_splits};
+use super::{categorical, hessboost_error};
 use crate::checkpoint::CheckpointError;
 use crate::family::Unit;
 use crate::units::inference::example_values;
@@ -21,7 +21,13 @@ pub(super) const FEATURE_BYTES: u64 = 8;
 /// The rows of a unit.
 pub(super) struct BinnedRows<'a> {
     unit: &'a Unit<'a>,
-    features: Arc<DMatrix>,
+    features: Arc<Features>,
+}
+
+/// A feature matrix, and the row-major buffer that it reads.
+pub(super) struct Features {
+    pub(super) matrix: DMatrix,
+    values: Arc<Vec<f32>>,
 }
 
 /// The summed outputs of some segments, `[rows, outputs]`.
@@ -60,9 +66,9 @@ impl<'a> BinnedRows<'a> {
         if let Some(features) = entry.and_then(CacheEntry::get) {
             return Ok(Self { unit, features });
         }
-        let features = Arc::new(matrix(partition, &unit.problem.inputs, unused)?);
+        let features = Arc::new(features(partition, &unit.problem.inputs, unused)?);
         if let Some(CacheEntry { cache, key }) = entry {
-            let values = (features.n_rows() * features.n_cols()) as u64;
+            let values = features.values.len() as u64;
             cache.put(key, Arc::clone(&features) as _, FEATURE_BYTES * values);
         }
         Ok(Self { unit, features })
@@ -71,7 +77,7 @@ impl<'a> BinnedRows<'a> {
     /// The features, with `margins` as the base margin instead of an intercept. Copies share their
     /// bins.
     pub(super) fn with_base_margin(&self, margins: Option<&[f32]>) -> Result<DMatrix, UnitError> {
-        let features = DMatrix::clone(&self.features);
+        let features = self.features.matrix.clone();
         match margins {
             Some(margins) => features.with_base_margin(margins).map_err(hessboost_error),
             None => Ok(features),
@@ -119,7 +125,7 @@ impl<'a> BinnedRows<'a> {
                 return Err(CheckpointError::Mismatch { kind, found, expected }.into());
             }
         }
-        let values = match wide_splits::margins(model, round, &self.features, before) {
+        let values = match categorical::margins(model, round, &self.features.values, before) {
             Some(values) => values,
             None => model
                 .predict_margin(&self.with_base_margin(before)?, round..)
@@ -158,11 +164,11 @@ impl<'a> CacheEntry<'a> {
 }
 
 /// The feature matrix: each row has an example's numbers, then categories, then pixels.
-pub(super) fn matrix(
+pub(super) fn features(
     partition: &dyn PartitionRows,
     inputs: &Inputs,
     unused: &[usize],
-) -> Result<DMatrix, UnitError> {
+) -> Result<Features, UnitError> {
     let width = partition.width();
     let steps = partition.steps();
     let rows = partition.rows();
@@ -195,8 +201,10 @@ pub(super) fn matrix(
         false => FeatureType::Numerical,
     };
     let kinds: Vec<FeatureType> = (0..columns).map(kind).collect();
-    let matrix = DMatrix::from_dense_vec(features, rows, columns).map_err(hessboost_error)?;
-    matrix.with_feature_types(&kinds).map_err(hessboost_error)
+    let values = Arc::new(features);
+    let matrix = DMatrix::from_dense_shared(Arc::clone(&values) as _, rows, columns, f32::NAN)
+        .and_then(|matrix| matrix.with_feature_types(&kinds));
+    Ok(Features { matrix: matrix.map_err(hessboost_error)?, values })
 }
 
 /// Copies `width` values of each row into the columns from `start` on.

@@ -151,7 +151,8 @@ mod tests {
             *intercept =
                 format!("[{}]", intercept.as_str().unwrap().parse::<f32>().unwrap()).into();
             let json = model.to_string().into_bytes();
-            let rows = super::super::rows::matrix(&all_rows, &problem.inputs, &[]).unwrap();
+            let rows =
+                super::super::rows::features(&all_rows, &problem.inputs, &[]).unwrap().matrix;
             let exported = BoostedModel::decode(&json, ModelFormat::XgboostJson).unwrap();
             assert_eq!(exported.num_boost_rounds(), 40);
             let margins = exported.predict_margin(&rows, Iterations::Best).unwrap().into_vec();
