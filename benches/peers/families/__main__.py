@@ -7,6 +7,7 @@ DATA holds mnist/ with the four gzipped IDX files, raw/diamonds.csv.gz (ggplot2)
 raw/daily-min-temperatures.csv.gz (Melbourne). Wallaby's time is that of its whole process: it includes reading
 the files, the journal and the checkpoints. A peer's starts with its libraries imported and its arrays in memory.
 Each run has another seed. The table has the median CPU time, and the metric's mean and standard deviation.
+"Fixed" is the part of Wallaby's time before its trial starts and after it ends.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ os.environ.update(dict.fromkeys(["OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS
 import functions  # noqa: E402
 from workloads import BATCH, WORKLOADS, Data, Workload, load  # noqa: E402
 
-System = Callable[[Workload, Data, int, Path], tuple[float, float]]
+System = Callable[[Workload, Data, int, Path], tuple[float, ...]]
 
 # Twelve independent chains of fused multiply-adds on the widest vectors; prints GFLOP/s.
 PEAK = """
@@ -55,7 +56,13 @@ def peak_flops(folder: Path) -> float:
     return 1e9 * max(float(subprocess.check_output([program]).split()[0]) for _ in range(3))
 
 
-def in_wallaby(binary: Path, workload: Workload, data: Data, seed: int, folder: Path) -> tuple[float, float]:
+def cpu_seconds(pid: int) -> float:
+    user, system = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+
+def in_wallaby(binary: Path, workload: Workload, data: Data, seed: int, folder: Path) -> tuple[float, ...]:
+    """The CPU time, the metric, and the fixed part of that time."""
     batch = {} if workload.family == "trees" else {"batch_size": BATCH}
     study: dict[str, dict[str, Any]] = {
         "study": {"seed": seed},
@@ -71,14 +78,16 @@ def in_wallaby(binary: Path, workload: Workload, data: Data, seed: int, folder: 
             print(f"[{name}]", *(f"{key} = {json.dumps(it)}" for key, it in section.items()), sep="\n", file=file)
     shutil.rmtree(folder / "run", ignore_errors=True)
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    done = subprocess.run(
-        [binary, "run", "study.toml", "--run", "run"], cwd=folder, capture_output=True, text=True
-    )
+    command = [str(binary), "run", "study.toml", "--run", "run", "--json"]
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as run:
+        lines = {line: cpu_seconds(run.pid) for line in run.stdout or ()}
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    if done.returncode:
-        raise SystemExit(done.stderr)
+    if run.returncode:
+        raise SystemExit("".join(lines))
+    events = {json.loads(line)["event"]: seconds for line, seconds in lines.items() if line.startswith("{")}
+    seconds = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
     trials = json.loads(subprocess.check_output([binary, "trials", "run", "--json"], cwd=folder))
-    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime, trials[0]["objective"]
+    return seconds, trials[0]["objective"], seconds - (events["trial_ended"] - events["trial_proposed"])
 
 
 def peers(family: str) -> dict[str, System]:
@@ -106,7 +115,9 @@ def measure(name: str, args: argparse.Namespace, folder: Path, peak: float) -> N
         ratio = f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
         share = f"{flops / seconds / peak:.0%}" if flops else ""
         score = f"{statistics.fmean(scores):.4f} ± {statistics.stdev(scores) if args.runs > 1 else 0:.4f}"
-        print(f"{name:<12}{system:<24}{seconds:>8.2f}{ratio:>24}{share:>9}  {data.metric} {score}", flush=True)
+        fixed = "" if at else f"{statistics.median(run[0][2] for run in runs):.2f}"
+        times = f"{seconds:>8.2f}{fixed:>8}{ratio:>24}{share:>9}"
+        print(f"{name:<12}{system:<24}{times}  {data.metric} {score}", flush=True)
 
 
 def measure_functions(args: argparse.Namespace) -> None:
@@ -135,7 +146,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         peak = peak_flops(Path(folder))
         print(f"Peak of one core: {peak / 1e9:.0f} GFLOP/s")
-        print(f"{'':<36}{'CPU s':>8}{'× Wallaby':>24}{'of peak':>9}  validation")
+        print(f"{'':<36}{'CPU s':>8}{'fixed':>8}{'× Wallaby':>24}{'of peak':>9}  validation")
         for name in args.only:
             if name == "function":
                 measure_functions(args)
