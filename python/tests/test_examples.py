@@ -20,7 +20,6 @@ def block(page, marker):
     "page, markers",
     [
         ("README.md", ["wallaby.run"]),
-        ("docs/optuna.md", ["parabola"]),
         ("docs/python.md", ["class Digits", "load_digits"]),
         ("docs/migration.md", ["wallaby.report"]),
         ("docs/migration.md", ["wallaby.folder"]),

@@ -17,7 +17,8 @@ use wallaby::wallaby_train::Declared;
 const MARK: &str = "<!-- written by a test, see tests/end_to_end/pages.rs -->\n";
 
 /// Keys whose values no single error message describes.
-const VALUES: [(&str, &str); 3] = [
+const VALUES: [(&str, &str); 4] = [
+    ("objective.metric", "a [built-in metric](#metrics) or any that your code reports; or a list"),
     ("data.decimal", "`\".\"` or `\",\"`"),
     ("search.first", "a list of tables of hyperparameters"),
     ("model.family", "`auto`, or one or more of FAMILIES"),

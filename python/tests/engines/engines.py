@@ -34,7 +34,7 @@ def objective(config):
 
 def block(page, language, at=0):
     """A code block of a page of the manual."""
-    return re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL)[at]
+    return re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs/guides" / page).read_text(), re.DOTALL)[at]
 
 
 def processes():
