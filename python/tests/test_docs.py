@@ -1,10 +1,13 @@
 """Every link and example path in the documentation leads to a file that a clone has."""
 
+import inspect
 import pathlib
 import posixpath
 import re
 import subprocess
 import unittest
+
+import wallaby
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
@@ -52,6 +55,23 @@ class Docs(unittest.TestCase):
         text = "# A `b.c`\n[1](#a-bc) [2](#d) [3](../examples) [4](e.md)\n```\nwallaby run examples/f.toml\n```"
         found = broken_references({"docs/a.md": text}, ["docs/a.md", "examples/g.toml"])
         self.assertEqual(list(found), ["docs/a.md: #d", "docs/a.md: e.md", "docs/a.md: examples/f.toml"])
+
+    def test_the_api_reference_names_every_function_argument_and_result(self):
+        sections = re.findall(
+            r"^## ([^\n]+)(.*?)(?=^## |\Z)", (ROOT / "docs/python-api.md").read_text(), re.M | re.S
+        )
+        words = {name: set(re.findall(r"\w+", text)) for title, text in sections for name in title.split(", ")}
+        missing = []
+        for name in wallaby.__all__:
+            item = getattr(wallaby, name)
+            expected, members = [], [item]
+            if item in (wallaby.Study, wallaby.Best, wallaby.Loop, wallaby.Trial):
+                expected = [member for member in vars(item) if not member.startswith("_")]
+                members = [getattr(item, member) for member in expected]
+            for function in filter(inspect.isfunction, members):
+                expected += inspect.signature(function).parameters
+            missing += [f"{name}: {word}" for word in set(expected) - words[name] - {"self"}]
+        self.assertEqual(missing, [])
 
     def test_the_crates_the_chart_and_the_changelog_have_one_version(self):
         version = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.M)[1]

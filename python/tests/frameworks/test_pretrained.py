@@ -8,6 +8,7 @@ import subprocess
 import sys
 import unittest
 
+from manual import follow
 from projects import Project
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[3] / "examples"
@@ -53,6 +54,11 @@ class Pretrained(Project):
 
     def test_images(self):
         self.check("images", 400, classes=10)
+
+
+def test_the_guide_to_spot_machines(tmp_path):
+    assert "from the mirror" in follow("guides/spot.md", tmp_path)
+    assert list(tmp_path.glob("project/runs/study-1/best/files/checkpoint-*/model.safetensors"))
 
 
 if __name__ == "__main__":
