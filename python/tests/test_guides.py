@@ -11,7 +11,7 @@ OUTCOMES = {
     "tutorials/table.md": "customer,class,probability_no,probability_yes C2000,no",
     "tutorials/cluster.md": " identical ",
     "guides/checkpoints.md": "the resumed run has the same results(.* completed){2}",
-    "guides/cluster.md": "best: trial .*sweep in runs/sweep",
+    "guides/cluster.md": "rank trial loss .* completed .*sweep in runs/sweep",
     "guides/gpus.md": "GPU [23]",
     "guides/metrics.md": r"(val loss = \S+ <- epoch 3.*){2}",
     "guides/optuna.md": r"runs/parabola-1.*\{'x': ",
