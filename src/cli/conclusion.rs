@@ -73,8 +73,8 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
         Some((id, best)) => {
             let test = saved_test_scores(folder).and_then(|test| test.get(metric)?.as_f64());
             let test =
-                test.map_or(String::new(), |score| format!(", {} on the test rows", fixed(score)));
-            format!("best: {id}, {metric} {} at {}{test}", fixed(best.value), best.epoch)
+                test.map_or(String::new(), |score| format!(", {} on the test rows", number(score)));
+            format!("best: {id}, {metric} {} at {}{test}", number(best.value), best.epoch)
         }
         None => no_best_reason(study),
     };
@@ -119,11 +119,6 @@ fn ensemble(study: &Study, folder: &RunFolder) -> String {
     };
     let members = model_quality::ensemble(study, Some(folder));
     members.map_or(String::new(), |members| format!("{users} {members}\n"))
-}
-
-/// Formats with four decimals, except for very large values.
-fn fixed(value: f64) -> String {
-    if value.abs() < 1e6 { format!("{value:.4}") } else { number(value) }
 }
 
 /// With several objectives, points the user to the Pareto front.

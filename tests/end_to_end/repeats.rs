@@ -82,6 +82,14 @@ fn a_lead_within_the_noise_is_said_to_be_so() {
 }
 
 #[test]
+fn the_summary_keeps_the_digits_of_a_small_value() {
+    let sandbox = lucky_script();
+    sandbox.write("train.sh", "echo 'loss: 0.00003969'\n");
+    let out = sandbox.run("run", &[]).out;
+    assert!(out.contains("best: trial 0, loss 3.969e-5 at epoch 1"), "{out}");
+}
+
+#[test]
 fn the_winner_of_built_in_models_is_a_stored_held_out_repeat() {
     let sandbox = Sandbox::new();
     let finished = sandbox.run("run", &["--set", "budget.trials=14", "--set", "budget.repeats=8"]);
