@@ -10,6 +10,7 @@ pub(crate) fn report(text: &str) {
     for line in text.lines() {
         // A line for the study file can be copied whole.
         let prefix = if line.trim_start().starts_with("pattern = ") { "" } else { PREFIX };
-        let _ = writeln!(out, "{prefix}{line}");
+        // Standard error has no buffer: one write keeps other output from splitting the line.
+        let _ = out.write_all(format!("{prefix}{line}\n").as_bytes());
     }
 }
