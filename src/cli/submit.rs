@@ -14,6 +14,7 @@ use clap::Args;
 use console::Term;
 use std::path::PathBuf;
 use wallaby_core::spec::{NAME_MAX, is_name};
+use wallaby_data::diagnostic::counted;
 use wallaby_train::Registry;
 
 /// Submit a study and its data to a cluster
@@ -105,7 +106,8 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
         show(&json::text(&submitted));
     } else {
         let bytes = bytes_text(submitted.bytes);
-        show(&format!("{name}: {} blobs, {bytes} sent\n", submitted.blobs));
+        let blobs = counted(submitted.blobs as u64, "blob", "blobs");
+        show(&format!("{name}: {blobs}, {bytes} sent\n"));
         report(&format!("`wallaby watch {name}` shows it, `wallaby fetch {name} DIR` fetches it"));
     }
     Ok(Code::Done)
