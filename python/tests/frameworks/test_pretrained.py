@@ -3,6 +3,7 @@
 import math
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -57,7 +58,8 @@ class Pretrained(Project):
 
 
 def test_the_guide_to_spot_machines(tmp_path):
-    assert "from the mirror" in follow("guides/spot.md", tmp_path)
+    output = follow("guides/spot.md", tmp_path)
+    assert re.search(r"(best: trial \d, eval_loss \S+ ).*restored it as of .*is already finished.*\1", output)
     assert list(tmp_path.glob("project/runs/study-1/best/files/checkpoint-*/model.safetensors"))
 
 
