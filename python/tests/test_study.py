@@ -158,6 +158,20 @@ class Studies(unittest.TestCase):
         with self.assertRaisesRegex(TypeError, "no class of yours"):
             found.best.model()
 
+    @unittest.skipUnless(importlib.util.find_spec("pandas"), "there is no pandas")
+    def test_categories_of_intervals_and_periods_are_read_as_their_text(self):
+        import pandas
+
+        ages = pandas.Series([37 * row % 100 for row in range(200)])
+        months = pandas.period_range("2020-01", periods=4, freq="M").repeat(50)
+        frame = pandas.DataFrame({"band": pandas.cut(ages, [0, 30, 60, 99]), "month": months.astype("category")})
+        # It depends on both columns, since one that predicts it alone is left out as a leak.
+        frame["label"] = pandas.cut((ages > 30) * 1 + (months.month > 2), [-1, 1, 2])
+        found = wallaby.run("trees", data=frame, target="label", trials=1, epochs=3, name="bands")
+        answers = found.best.predict(frame.drop(columns="label"))
+        self.assertEqual(list(answers["class"]), list(frame.label.astype(str)))
+        self.assertEqual(frame.band.cat.categories.inferred_type, "interval")
+
 
 class Sources(unittest.TestCase):
     def test_code_of_a_script_becomes_a_script_with_all_that_it_uses(self):

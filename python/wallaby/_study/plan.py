@@ -312,6 +312,10 @@ def file_of(data: Any, argument: str = "data") -> tuple[str, bytes]:
             lost = f"the categorical columns {names} are read as numbers if they look like numbers"
             warnings.warn(f"without pyarrow, {lost}: pip install pyarrow, or set data.kinds", stacklevel=2)
         return "data.csv", data.to_csv(index=False).encode()
+    # Parquet cannot hold categories of these types. `pandas.cut` makes intervals.
+    for name, column in data.select_dtypes("category").items():
+        if column.cat.categories.inferred_type in ("interval", "period"):
+            data[name] = column.cat.rename_categories(str)
     return "data.parquet", data.to_parquet(index=False)
 
 
