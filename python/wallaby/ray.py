@@ -32,7 +32,7 @@ def cluster(
     """A Wallaby cluster on Ray, for a `with` block. The driver must run on a host of the Ray cluster.
 
     Args:
-        nodes: The number of nodes, which Ray spreads over its hosts.
+        nodes: The number of nodes, which Ray tries to spread over its hosts.
         cpus: CPUs per node. A node runs one trial per CPU, or per GPU if the trials use GPUs.
         gpus: Whole GPUs per node.
         memory: Bytes per node.

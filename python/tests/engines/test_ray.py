@@ -73,11 +73,17 @@ with wallaby.ray.cluster(nodes=4) as cluster:
         self.assertIn("which Ray may delete", self.finish(self.script(self.prelude + script)))
 
     def kill_a_worker(self):
-        """A Ray node with one CPU, with all that runs on it."""
+        """A Ray node with one CPU, with all that runs on it.
+
+        Ray's SPREAD skips a host that is busy. The third host has only two CPUs, so one of the others has a node.
+        """
         table = subprocess.check_output(["ps", "-eo", "pid=,ppid="], text=True)
-        pairs, doomed = [tuple(map(int, line.split())) for line in table.splitlines()], [self.workers[0].pid]
-        for parent in doomed:
-            doomed += [pid for pid, above in pairs if above == parent]
-        self.assertTrue({pid for pid, _ in self.of_wallaby()} & set(doomed))
-        for pid in doomed:
+        pairs = [tuple(map(int, line.split())) for line in table.splitlines()]
+        trees, ours = [[worker.pid] for worker in self.workers[:2]], {pid for pid, _ in self.of_wallaby()}
+        for tree in trees:
+            for parent in tree:
+                tree += [pid for pid, above in pairs if above == parent]
+        hosting = [tree for tree in trees if ours.intersection(tree)]
+        self.assertTrue(hosting, "neither host with one CPU runs a node")
+        for pid in hosting[0]:
             os.kill(pid, signal.SIGKILL)
