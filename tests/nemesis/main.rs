@@ -11,7 +11,7 @@
 //! it prints a skip notice, or fails if `WALLABY_NEMESIS_REQUIRED` is set. Each run writes a page
 //! with its timeline and measurements to `target/tmp/nemesis` or `WALLABY_NEMESIS_REPORTS`.
 //! `WALLABY_NEMESIS_SEED` seeds the random schedules, `WALLABY_NEMESIS_ONLY` selects runs by name,
-//! and `WALLABY_NEMESIS_SOAK` sets the soak test's duration in seconds.
+//! and `WALLABY_NEMESIS_SOAK` sets the duration of the soak test's faults in seconds.
 
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
@@ -135,7 +135,7 @@ fn random_schedules_change_no_result() {
 }
 
 #[test]
-#[ignore = "takes twenty minutes, or the seconds of WALLABY_NEMESIS_SOAK"]
+#[ignore = "takes half an hour; WALLABY_NEMESIS_SOAK shortens it"]
 fn soak_keeps_goodput_above_90_percent_without_memory_growth() {
     if !docker::is_available() || !is_selected("soak") {
         return;
@@ -147,12 +147,16 @@ fn soak_keeps_goodput_above_90_percent_without_memory_growth() {
     let length = Duration::from_secs(seconds);
     let mut plan = plan::random(seed(7), length, Duration::from_secs(20));
     (plan.name, plan.trials) = ("soak".to_owned(), 64);
+    // The faults may restart every process too soon, so the study continues without them.
+    plan.study += report::MEMORY_LIFETIME_MIN;
     let outcome = run(&plan);
     println!("{:#}", report::figures(&outcome));
     outcome.assert_passed();
     let goodput = measure::goodput(&outcome.observed, &outcome.faults).ratio();
     assert!(goodput >= 0.9, "goodput {goodput:.3}, expected at least 0.9");
-    for usage in report::memory(&outcome) {
+    let memory = report::memory(&outcome);
+    assert!(!memory.is_empty(), "no process lived long enough to measure its memory");
+    for usage in memory {
         let size = |key: &str| usage[key].as_f64().unwrap();
         let early = size("second_quarter_mib");
         let late = size("last_quarter_mib");

@@ -6,6 +6,7 @@ use crate::measure::{FaultCost, FaultRecord, cost, duration, goodput, lost};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::time::Duration;
 
 /// Writes the run's timeline page and JSON to the reports folder.
 pub(crate) fn write(outcome: &NemesisResult, page: &str) {
@@ -85,8 +86,11 @@ pub(crate) fn figures(outcome: &NemesisResult) -> Json {
         "wrong": violations, "memory": memory(outcome)})
 }
 
-/// The mean memory, in MiB, of each process that lived at least five minutes, over the second and
-/// the last quarter of its lifetime.
+/// The shortest lifetime in which a process's memory can show a trend.
+pub(crate) const MEMORY_LIFETIME_MIN: Duration = Duration::from_secs(300);
+
+/// The mean memory, in MiB, of each process that lived at least [`MEMORY_LIFETIME_MIN`], over the
+/// second and the last quarter of its lifetime.
 pub(crate) fn memory(outcome: &NemesisResult) -> Vec<Json> {
     let mut samples: BTreeMap<(&str, u32), Vec<(u64, u64)>> = BTreeMap::new();
     for (at, node, process, size) in &outcome.observed.memory {
@@ -95,7 +99,7 @@ pub(crate) fn memory(outcome: &NemesisResult) -> Vec<Json> {
     let summaries = samples.into_iter().filter_map(|((node, _), sizes)| {
         let seconds = (sizes.last()?.0 - sizes.first()?.0) / 1000;
         let quarter = sizes.len() / 4;
-        if quarter == 0 || seconds < 300 {
+        if quarter == 0 || seconds < MEMORY_LIFETIME_MIN.as_secs() {
             return None;
         }
         let mean = |part: &[(u64, u64)]| {
