@@ -61,9 +61,6 @@ pub enum FolderError {
         /// That process's pid.
         process: String,
     },
-    /// Its mirror has another writer, or cannot be restored.
-    #[error("run.mirror: {location}: {why}")]
-    Mirror { location: String, why: String },
     /// It belongs to another study.
     #[error("{path} holds another study ({found}): the study file, the seed or the data differs", path = path.display())]
     OtherStudy {
@@ -95,6 +92,9 @@ pub enum FolderError {
         /// What cannot be done, and what to do instead.
         message: String,
     },
+    /// Its mirror has another writer, or cannot be restored.
+    #[error("run.mirror: {location}: {why}")]
+    Mirror { location: String, why: String },
 }
 
 impl FolderError {
