@@ -16,7 +16,9 @@ import time
 import traceback
 import warnings
 from collections.abc import Iterator
-from typing import NamedTuple, Optional
+from typing import Optional
+
+from . import native_threads
 
 # Packages whose threads serve only the parent: notebook kernels, debuggers, test runners and progress bars.
 _SAFE_PACKAGES = (
@@ -30,9 +32,6 @@ _SAFE_THREAD_NAMES = ("jemalloc_bg_thd", "ZMQbg/")
 # Libraries that replace their idle thread pool in a fork.
 _SAFE_POOLS = ("libarrow.so", "libomp", "libiomp5")
 
-# These are on the stack of every thread.
-_RUNTIME = re.compile(r"(libc|libpthread|libstdc\+\+|libgcc_s|ld)[.-]")
-
 _SAFE_DEVICES = re.compile(r"/dev/(null|zero|full|u?random|tty\w*|console|ptmx|pts/\w+)( \(deleted\))?")
 
 # A resource tracker is made to be shared with forks.
@@ -43,7 +42,6 @@ _SETTLE_SECONDS = 0.5
 
 _OMP_PAUSE_SOFT = 1
 _TCP_ESTABLISHED, _TCP_LISTEN = "01", "0A"
-_WAITING_FRAMES_BYTES = 1024
 
 _SELF = pathlib.Path("/proc/self")
 
@@ -127,37 +125,22 @@ def _port(address: str) -> int:
     return int(address.rpartition(":")[2], 16)
 
 
-class _Mapping(NamedTuple):
-    start: int
-    end: int
-    is_code: bool
-    path: str
-
-
-def _mappings() -> list[_Mapping]:
-    found = []
-    for line in os.fsdecode((_SELF / "maps").read_bytes()).splitlines():
-        addresses, permissions, _, _, _, *path = line.split(maxsplit=5)
-        start, end = (int(address, 16) for address in addresses.split("-"))
-        found.append(_Mapping(start, end, "x" in permissions, "".join(path)))
-    return found
-
-
 def _native_thread() -> Optional[str]:
     if not _native_threads():
         return None
-    mappings = _mappings()
+    mappings = native_threads.mappings()
     _stop_pools(mappings)
     # Threads of `_thread.start_new_thread` were judged with the Python threads, but their ids are not known.
     unlisted = len(sys._current_frames().keys() - {thread.ident for thread in threading.enumerate()})
     deadline = time.monotonic() + _SETTLE_SECONDS
     while True:
-        owners = {task: _waits_in(task, mappings) for task in _native_threads()}
+        is_last = time.monotonic() > deadline
+        owners = {task: native_threads.started_by(int(task.name), mappings) for task in _native_threads()}
         unknown = [(task, owner) for task, owner in owners.items() if not _is_safe_pool(task, owner)]
         if len(unknown) <= unlisted:
             return None
-        task, owner = unknown[-1]
-        if all(owners.values()) or time.monotonic() > deadline:
+        if is_last:
+            task, owner = unknown[-1]
             name = _read(task / "comm").decode(errors="replace").strip()
             return f"the native thread {name!r} of {owner or 'an unknown library'} is running"
         time.sleep(0.01)
@@ -166,7 +149,8 @@ def _native_thread() -> Optional[str]:
 def _is_safe_pool(task: pathlib.Path, library: str) -> bool:
     # PyTorch replaces the pool of `set_num_threads` too. It gives names to its other threads.
     is_unnamed = _read(task / "comm") == _read(_SELF / "comm")
-    return library.startswith(_SAFE_POOLS) or library == "libtorch_cpu.so" and is_unnamed
+    is_pool = library.startswith(_SAFE_POOLS) or library == "libtorch_cpu.so" and is_unnamed
+    return is_pool and native_threads.is_idle(int(task.name))
 
 
 def _native_threads() -> list[pathlib.Path]:
@@ -176,7 +160,7 @@ def _native_threads() -> list[pathlib.Path]:
     return [it for it in tasks if not _read(it / "comm").decode(errors="replace").startswith(_SAFE_THREAD_NAMES)]
 
 
-def _stop_pools(mappings: list[_Mapping]) -> None:
+def _stop_pools(mappings: list[native_threads.Mapping]) -> None:
     """GNU OpenMP would wait forever for its threads in a fork. OpenBLAS stops its own before each fork."""
     for path in {mapping.path for mapping in mappings if os.path.basename(mapping.path).startswith("libgomp")}:
         with contextlib.suppress(OSError, AttributeError):
@@ -185,25 +169,6 @@ def _stop_pools(mappings: list[_Mapping]) -> None:
     if probe == 0:
         os._exit(0)
     os.waitpid(probe, 0)
-
-
-def _waits_in(task: pathlib.Path, mappings: list[_Mapping]) -> str:
-    """The library in which a thread sleeps, by the return addresses on its stack; empty if it does not sleep."""
-    call = _read(task / "syscall").split()
-    if len(call) < 9:
-        return ""
-    try:
-        with open(_SELF / "mem", "rb", buffering=0) as memory:
-            memory.seek(int(call[-2], 16))
-            stack = memory.read(_WAITING_FRAMES_BYTES)
-    except OSError:
-        return ""
-    code = [mapping for mapping in mappings if mapping.is_code]
-    for address in memoryview(stack[: len(stack) // 8 * 8]).cast("Q"):
-        library = next((os.path.basename(it.path) for it in code if it.start <= address < it.end), "")
-        if library and not _RUNTIME.match(library):
-            return library
-    return ""
 
 
 def _cuda() -> Optional[str]:

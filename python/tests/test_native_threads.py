@@ -1,0 +1,74 @@
+"""A native thread is judged by the library that started it, whatever earlier calls have left on its stack."""
+
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+LIBRARY = """
+#include <pthread.h>
+#include <unistd.h>
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t never = PTHREAD_COND_INITIALIZER;
+
+static void fill_stack(void *address) {
+    void *volatile words[512];
+    for (int i = 0; i < 512; i++) words[i] = address;
+}
+
+void *idle(void *stale) {
+    pthread_mutex_lock(&mutex);
+    fill_stack(stale);
+    for (;;) pthread_cond_wait(&never, &mutex);
+}
+
+void *reading(void *stale) {
+    int ends[2];
+    char data[64];
+    pipe(ends);
+    for (;;) read(ends[0], data, sizeof data);
+}
+
+void *computing(void *stale) {
+    for (;;) fill_stack(stale);
+}
+"""
+
+SCRIPT = """
+import ctypes, sys
+from wallaby.process import why_not_fork
+
+owner, routine, stale = sys.argv[1:]
+routine, stale = ctypes.CDLL(f"./{owner}")[routine], ctypes.CDLL(f"./{stale}").idle
+assert ctypes.CDLL(None).pthread_create(ctypes.byref(ctypes.c_ulong()), None, routine, stale) == 0
+print(why_not_fork())
+"""
+
+
+@pytest.fixture(scope="module")
+def why_not_fork(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("libraries")
+    (folder / "pool.c").write_text(LIBRARY)
+    subprocess.run(["cc", "-shared", "-fPIC", "-pthread", "pool.c", "-o", "libomp.so"], cwd=folder, check=True)
+    shutil.copy(folder / "libomp.so", folder / "libother.so")
+
+    def run(owner, routine, stale):
+        command = [sys.executable, "-c", SCRIPT, owner, routine, stale]
+        return subprocess.check_output(command, cwd=folder, text=True).strip()
+
+    return run
+
+
+def test_a_stale_address_does_not_make_a_known_pool_unsafe(why_not_fork):
+    assert why_not_fork("libomp.so", "idle", stale="libother.so") == "None"
+
+
+def test_a_stale_address_does_not_make_an_unknown_thread_safe(why_not_fork):
+    assert why_not_fork("libother.so", "idle", stale="libomp.so").endswith("of libother.so is running")
+
+
+@pytest.mark.parametrize("task", ["reading", "computing"])
+def test_a_known_pool_is_unsafe_during_a_task(why_not_fork, task):
+    assert why_not_fork("libomp.so", task, stale="libomp.so").endswith("of libomp.so is running")
