@@ -31,19 +31,28 @@ void *reading(void *stale) {
     for (;;) read(ends[0], data, sizeof data);
 }
 
+void (*callback)(void);
+
+void *calling(void *stale) {
+    for (;;) callback();
+}
+
 void *computing(void *stale) {
     for (;;) fill_stack(stale);
 }
 """
 
 SCRIPT = """
-import ctypes, sys
+import ctypes, os, queue, sys
 from wallaby.process import why_not_fork
 
 owner, routine, stale = sys.argv[1:]
+callback = ctypes.CFUNCTYPE(None)(queue.SimpleQueue().get)
+ctypes.c_void_p.in_dll(ctypes.CDLL(f"./{owner}"), "callback").value = ctypes.cast(callback, ctypes.c_void_p).value
 routine, stale = ctypes.CDLL(f"./{owner}")[routine], ctypes.CDLL(f"./{stale}").idle
 assert ctypes.CDLL(None).pthread_create(ctypes.byref(ctypes.c_ulong()), None, routine, stale) == 0
-print(why_not_fork())
+print(why_not_fork(), flush=True)
+os._exit(0)  # Finalisation would free the queue while the thread waits on it.
 """
 
 
@@ -67,6 +76,10 @@ def test_a_stale_address_does_not_make_a_known_pool_unsafe(why_not_fork):
 
 def test_a_stale_address_does_not_make_an_unknown_thread_safe(why_not_fork):
     assert why_not_fork("libother.so", "idle", stale="libomp.so").endswith("of libother.so is running")
+
+
+def test_a_known_pool_is_unsafe_while_it_waits_in_a_builtin(why_not_fork):
+    assert why_not_fork("libomp.so", "calling", stale="libomp.so").endswith("of libomp.so is running")
 
 
 @pytest.mark.parametrize("task", ["reading", "computing"])

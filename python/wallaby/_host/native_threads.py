@@ -63,10 +63,17 @@ def is_idle(thread: int) -> bool:
         call = pathlib.Path(f"/proc/self/task/{thread}/syscall").read_text().split()
     except OSError:
         return False
-    if _SYSCALLS is None or len(call) < 9:
+    if _SYSCALLS is None or len(call) < 9 or _calls_python(thread):
         return False
     number, size = int(call[0]), int(call[3], 16)
     return number in _SYSCALLS.futex_and_epoll or (number, size) == (_SYSCALLS.read, _WORD)
+
+
+def _calls_python(thread: int) -> bool:
+    """A call of a builtin has no frame, but it has a thread state. Python 3.9 does not list those."""
+    descriptors = getattr(sys, "_current_exceptions", sys._current_frames)()
+    robust_list = _robust_list(thread)
+    return any(0 <= robust_list - descriptor < _DESCRIPTOR_BYTES for descriptor in descriptors)
 
 
 def _robust_list(thread: int) -> int:
