@@ -1,5 +1,6 @@
 """A native thread is judged by the library that started it, whatever earlier calls have left on its stack."""
 
+import os
 import shutil
 import subprocess
 import sys
@@ -63,9 +64,10 @@ def why_not_fork(tmp_path_factory):
     subprocess.run(["cc", "-shared", "-fPIC", "-pthread", "pool.c", "-o", "libomp.so"], cwd=folder, check=True)
     shutil.copy(folder / "libomp.so", folder / "libother.so")
 
-    def run(owner, routine, stale):
+    def run(owner, routine, stale, **variables):
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("KMP_")}
         command = [sys.executable, "-c", SCRIPT, owner, routine, stale]
-        return subprocess.check_output(command, cwd=folder, text=True).strip()
+        return subprocess.check_output(command, cwd=folder, env=environment | variables, text=True).strip()
 
     return run
 
@@ -85,3 +87,8 @@ def test_a_known_pool_is_unsafe_while_it_waits_in_a_builtin(why_not_fork):
 @pytest.mark.parametrize("task", ["reading", "computing"])
 def test_a_known_pool_is_unsafe_during_a_task(why_not_fork, task):
     assert why_not_fork("libomp.so", task, stale="libomp.so").endswith("of libomp.so is running")
+
+
+def test_openmp_is_unsafe_without_its_fork_handler(why_not_fork):
+    reason = why_not_fork("libomp.so", "idle", stale="libomp.so", KMP_INIT_AT_FORK="FALSE")
+    assert reason.endswith("of libomp.so is running")

@@ -29,9 +29,6 @@ _SAFE_PACKAGES = (
 # The allocator's thread, and those behind a kernel's sockets.
 _SAFE_THREAD_NAMES = ("jemalloc_bg_thd", "ZMQbg/")
 
-# Libraries that replace their idle thread pool in a fork.
-_SAFE_POOLS = ("libarrow.so", "libomp", "libiomp5")
-
 _SAFE_DEVICES = re.compile(r"/dev/(null|zero|full|u?random|tty\w*|console|ptmx|pts/\w+)( \(deleted\))?")
 
 # A resource tracker is made to be shared with forks.
@@ -57,7 +54,9 @@ def why_not_fork() -> Optional[str]:
     if sys.platform != "linux":
         return "only Linux shows the native threads of a process"
     try:
-        return _python_thread() or _device() or _child() or _connection() or _native_thread() or _cuda()
+        return (
+            _python_thread() or _device() or _child() or _connection() or _numba() or _native_thread() or _cuda()
+        )
     except OSError as error:
         return f"the state of this process cannot be read ({error})"
 
@@ -147,10 +146,17 @@ def _native_thread() -> Optional[str]:
 
 
 def _is_safe_pool(task: pathlib.Path, library: str) -> bool:
-    # PyTorch replaces the pool of `set_num_threads` too. It gives names to its other threads.
-    is_unnamed = _read(task / "comm") == _read(_SELF / "comm")
-    is_pool = library.startswith(_SAFE_POOLS) or library == "libtorch_cpu.so" and is_unnamed
-    return is_pool and native_threads.is_idle(int(task.name))
+    return _is_replaced_in_fork(task, library) and native_threads.is_idle(int(task.name))
+
+
+def _is_replaced_in_fork(task: pathlib.Path, library: str) -> bool:
+    if library.startswith(("libomp", "libiomp5")):
+        # Importing scikit-learn turns this off.
+        return os.environ.get("KMP_INIT_AT_FORK", "true").lower() in ("true", "1")
+    if library == "libtorch_cpu.so":
+        # The pool of `set_num_threads`. PyTorch gives names to its other threads.
+        return _read(task / "comm") == _read(_SELF / "comm")
+    return library.startswith("libarrow.so")
 
 
 def _native_threads() -> list[pathlib.Path]:
@@ -169,6 +175,15 @@ def _stop_pools(mappings: list[native_threads.Mapping]) -> None:
     if probe == 0:
         os._exit(0)
     os.waitpid(probe, 0)
+
+
+def _numba() -> Optional[str]:
+    """Numba kills a fork that uses its parent's OpenMP layer, even if the pool was shut down."""
+    # It raises ValueError until it has chosen a layer.
+    with contextlib.suppress(KeyError, AttributeError, ValueError):
+        if sys.modules["numba"].threading_layer() == "omp":
+            return "Numba's OpenMP threading layer is initialised"
+    return None
 
 
 def _cuda() -> Optional[str]:
