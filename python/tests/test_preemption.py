@@ -1,6 +1,8 @@
 """A script that counts steps, ended at chosen points: where it resumes, and that its values stay the same."""
 
 import csv
+import json
+import os
 import signal
 import subprocess
 import sys
@@ -92,9 +94,21 @@ class Script(Project):
             run = subprocess.Popen(command, cwd=self.project, env=self.environment, stdout=events)
         self.addCleanup(run.kill)
         self.wait_for(lambda: (self.notes / "halted").exists() and after in log.read_text())
+        if number == signal.SIGKILL:
+            self.wait_for(lambda: self.freeze_between_saves(run))
         run.send_signal(number)
         run.wait(120)
         return self.said()
+
+    def freeze_between_saves(self, run):
+        """Freezes the run unless its last poll saw an open file, which would count as a torn save."""
+        run.send_signal(signal.SIGSTOP)
+        os.waitpid(run.pid, os.WUNTRACED)
+        (notes,) = self.project.glob("run/folders/*/notes.json")
+        open_files = json.loads(notes.read_text())["unfinished"]["open"]
+        if open_files:
+            run.send_signal(signal.SIGCONT)
+        return not open_files
 
     def starts(self, column=0):
         return [int(line.split()[column]) for line in (self.notes / "starts").read_text().splitlines()]
