@@ -64,9 +64,9 @@ def why_not_fork(tmp_path_factory):
     subprocess.run(["cc", "-shared", "-fPIC", "-pthread", "pool.c", "-o", "libomp.so"], cwd=folder, check=True)
     shutil.copy(folder / "libomp.so", folder / "libother.so")
 
-    def run(owner, routine, stale, **variables):
+    def run(owner, routine, stale, setup="", **variables):
         environment = {name: value for name, value in os.environ.items() if not name.startswith("KMP_")}
-        command = [sys.executable, "-c", SCRIPT, owner, routine, stale]
+        command = [sys.executable, "-c", setup + SCRIPT, owner, routine, stale]
         return subprocess.check_output(command, cwd=folder, env=environment | variables, text=True).strip()
 
     return run
@@ -82,6 +82,12 @@ def test_a_stale_address_does_not_make_an_unknown_thread_safe(why_not_fork):
 
 def test_a_known_pool_is_unsafe_while_it_waits_in_a_builtin(why_not_fork):
     assert why_not_fork("libomp.so", "calling", stale="libomp.so").endswith("of libomp.so is running")
+
+
+def test_that_also_holds_with_the_api_of_python_3_9(why_not_fork):
+    setup = "import sys; vars(sys).pop('_current_exceptions', None)"
+    assert why_not_fork("libomp.so", "calling", "libomp.so", setup).endswith("of libomp.so is running")
+    assert why_not_fork("libomp.so", "idle", "libomp.so", setup) == "None"
 
 
 @pytest.mark.parametrize("task", ["reading", "computing"])

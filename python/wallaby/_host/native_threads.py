@@ -5,11 +5,14 @@ slots of a frame hold stale addresses of any library.
 """
 
 import ctypes
+import faulthandler
 import functools
 import os
 import pathlib
+import re
 import struct
 import sys
+import tempfile
 from typing import NamedTuple, Optional
 
 
@@ -70,8 +73,18 @@ def is_idle(thread: int) -> bool:
 
 
 def _calls_python(thread: int) -> bool:
-    """A call of a builtin has no frame, but it has a thread state. Python 3.9 does not list those."""
-    descriptors = getattr(sys, "_current_exceptions", sys._current_frames)()
+    """A call of a builtin has no frame, but it has a thread state."""
+    if hasattr(sys, "_current_exceptions"):
+        descriptors = list(sys._current_exceptions())
+    else:
+        # Python 3.9 lists thread states only in this dump, which ends with an ellipsis if there are too many.
+        with tempfile.TemporaryFile() as file:
+            faulthandler.dump_traceback(file)
+            file.seek(0)
+            dump = file.read()
+        if dump.endswith(b"\n...\n"):
+            return True
+        descriptors = [int(it, 16) for it in re.findall(rb"(?m)^Thread (0x\w+)", dump)]
     robust_list = _robust_list(thread)
     return any(0 <= robust_list - descriptor < _DESCRIPTOR_BYTES for descriptor in descriptors)
 
