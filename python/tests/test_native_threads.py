@@ -62,7 +62,8 @@ def why_not_fork(tmp_path_factory):
     folder = tmp_path_factory.mktemp("libraries")
     (folder / "pool.c").write_text(LIBRARY)
     subprocess.run(["cc", "-shared", "-fPIC", "-pthread", "pool.c", "-o", "libomp.so"], cwd=folder, check=True)
-    shutil.copy(folder / "libomp.so", folder / "libother.so")
+    for name in ["libother.so", "libomptarget.so", "libomp-a34b3233.so.5"]:
+        shutil.copy(folder / "libomp.so", folder / name)
 
     def run(owner, routine, stale, setup="", **variables):
         environment = {name: value for name, value in os.environ.items() if not name.startswith("KMP_")}
@@ -98,3 +99,8 @@ def test_a_known_pool_is_unsafe_during_a_task(why_not_fork, task):
 def test_openmp_is_unsafe_without_its_fork_handler(why_not_fork):
     reason = why_not_fork("libomp.so", "idle", stale="libomp.so", KMP_INIT_AT_FORK="FALSE")
     assert reason.endswith("of libomp.so is running")
+
+
+def test_a_wheels_copy_of_openmp_is_known_and_a_similar_name_is_not(why_not_fork):
+    assert why_not_fork("libomp-a34b3233.so.5", "idle", stale="libomp.so") == "None"
+    assert why_not_fork("libomptarget.so", "idle", stale="libomp.so").endswith("of libomptarget.so is running")

@@ -150,7 +150,7 @@ def _is_safe_pool(task: pathlib.Path, library: str) -> bool:
 
 
 def _is_replaced_in_fork(task: pathlib.Path, library: str) -> bool:
-    if library.startswith(("libomp", "libiomp5")):
+    if re.match(r"lib(omp|iomp5)[.-]", library):
         # Importing scikit-learn turns this off.
         return os.environ.get("KMP_INIT_AT_FORK", "true").lower() in ("true", "1")
     if library == "libtorch_cpu.so":
