@@ -2,6 +2,7 @@
 
 mod clusters;
 mod migration;
+mod programs;
 mod runs;
 
 use crate::process::Finished;
@@ -16,7 +17,8 @@ const FORMATS: std::ops::RangeInclusive<u16> = 1..=3;
 /// Every fixture with all kinds of runs and a cluster, and the format of its records.
 fn fixtures() -> impl Iterator<Item = (String, u16)> {
     let of_formats = FORMATS.map(|format| (format!("format-{format}"), format));
-    of_formats.chain(["release-0.3", "release-0.4"].map(|name| (name.to_owned(), 3)))
+    let of_releases = [("release-0.3", 3), ("release-0.4", 3), ("release-0.5", 10)];
+    of_formats.chain(of_releases.map(|(name, format)| (name.to_owned(), format)))
 }
 
 fn unpack(format: impl std::fmt::Display) -> Sandbox {

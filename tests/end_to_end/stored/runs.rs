@@ -69,8 +69,27 @@ fn every_run_of_release_0_4_is_read_resumed_and_extended() {
 }
 
 #[test]
+fn every_run_of_release_0_5_is_read_resumed_and_extended() {
+    every_run_continues("release-0.5");
+}
+
+#[test]
+fn a_hopping_function_of_release_0_5_is_read_resumed_and_extended() {
+    continues(&unpack_fixture("release-0.5"), 9, "hopping", 6);
+}
+
+#[test]
 fn a_killed_command_of_release_0_4_resumes_from_its_checkpoint_folder() {
-    let sandbox = unpack_fixture("release-0.4");
+    resumes_from_its_checkpoint_folder("release-0.4");
+}
+
+#[test]
+fn a_killed_command_of_release_0_5_resumes_from_its_checkpoint_folder() {
+    resumes_from_its_checkpoint_folder("release-0.5");
+}
+
+fn resumes_from_its_checkpoint_folder(fixture: &str) {
+    let sandbox = unpack_fixture(fixture);
     for run in ["resuming-1", "resuming-2"] {
         sandbox.copy(&format!("runs/{run}"), run);
         assert_matches_fixture(&sandbox, run, run);

@@ -1,0 +1,99 @@
+//! Commands of release 0.5, from `tests/fixtures/record_programs.py`. `NAME-1` has finished.
+//! `NAME-2` was interrupted in its second trial, which had reported step 4 of 8 and saved step 5.
+
+use super::{assert_continued, assert_matches_fixture, json, succeed, unpack_fixture};
+use crate::sandbox::Sandbox;
+use serde_json::Value as Json;
+
+const FIXTURE: &str = "release-0.5";
+
+/// Unpacks the fixture, and checks copies of both runs of `study`: reading repairs a journal.
+fn unpack_and_read(study: &str) -> Sandbox {
+    let sandbox = unpack_fixture(FIXTURE);
+    for run in [format!("{study}-1"), format!("{study}-2")] {
+        sandbox.copy(&format!("runs/{run}"), &run);
+        assert_matches_fixture(&sandbox, &run, &run);
+    }
+    sandbox
+}
+
+/// The lines that the second trial logs and saves for the steps from `first` on.
+fn steps_from(first: u32) -> String {
+    (first..=8).map(|step| format!("2 {step}\n")).collect()
+}
+
+/// The trial, epoch and loss of each row of an exported table of epochs.
+fn losses(sandbox: &Sandbox, path: &str) -> Vec<[Json; 3]> {
+    let rows = json(&sandbox.read(path));
+    let cells = |row: &Json| ["trial", "epoch", "loss"].map(|column| row[column].clone());
+    rows.as_array().unwrap().iter().map(cells).collect()
+}
+
+/// Repeats the command. Asserts that the interrupted run trains from step `first` on, and ends with
+/// the metrics and weights of the finished one.
+fn assert_resumes_at(sandbox: &Sandbox, study: &str, first: u32) {
+    succeed(sandbox, &format!("run {study}.json"));
+    assert_eq!(sandbox.read("trained.log"), steps_from(first));
+    let run = format!("runs/{study}-2");
+    assert_continued(sandbox, &format!("{study}-2"), &run, 2);
+    succeed(sandbox, &format!("export {run} --format json --out tables"));
+    let finished = losses(sandbox, &format!("expected/{study}-1/epochs.json"));
+    assert_eq!(losses(sandbox, "tables/epochs.json"), finished);
+    assert_eq!(sandbox.read(&format!("{run}/best/final/weights")), steps_from(1));
+}
+
+fn assert_has_the_hashes_of_the_finished_run(sandbox: &Sandbox, study: &str) {
+    let finished = sandbox.read(&format!("expected/{study}-1/hashes"));
+    assert_eq!(sandbox.hashes(&format!("runs/{study}-2")), finished);
+}
+
+#[test]
+fn a_killed_command_with_default_keys_starts_over_and_ranks_by_its_last_value() {
+    let sandbox = unpack_and_read("default");
+    assert_resumes_at(&sandbox, "default", 1);
+    assert_has_the_hashes_of_the_finished_run(&sandbox, "default");
+    let best = json(&succeed(&sandbox, "best runs/default-2 --json").out);
+    assert_eq!((best["epoch"].as_u64(), best["objective"].as_f64()), (Some(1), Some(1.5)));
+}
+
+#[test]
+fn a_killed_command_resumes_from_the_latest_save_in_the_folder_that_it_left() {
+    let sandbox = unpack_and_read("latest");
+    assert_resumes_at(&sandbox, "latest", 6);
+    assert_has_the_hashes_of_the_finished_run(&sandbox, "latest");
+}
+
+/// A row does not wait for the capture of the folder, so the hashes depend on timing.
+#[test]
+fn a_killed_command_with_a_metrics_file_resumes_from_its_last_row() {
+    assert_resumes_at(&unpack_and_read("logged"), "logged", 5);
+}
+
+#[test]
+fn a_run_continues_beside_its_mirror_and_updates_it() {
+    let sandbox = unpack_and_read("mirrored");
+    assert_resumes_at(&sandbox, "mirrored", 5);
+    std::fs::remove_dir_all(sandbox.path("runs")).unwrap();
+    succeed(&sandbox, "run mirrored.json");
+    assert_eq!(sandbox.read("trained.log"), steps_from(5));
+    assert_has_the_hashes_of_the_finished_run(&sandbox, "mirrored");
+}
+
+#[test]
+fn a_lost_run_continues_from_its_mirror() {
+    let sandbox = unpack_fixture(FIXTURE);
+    std::fs::remove_dir_all(sandbox.path("runs")).unwrap();
+    assert_resumes_at(&sandbox, "mirrored", 5);
+    assert_has_the_hashes_of_the_finished_run(&sandbox, "mirrored");
+}
+
+#[test]
+fn a_failed_trial_is_read_and_retried() {
+    let sandbox = unpack_fixture(FIXTURE);
+    assert_matches_fixture(&sandbox, "failing-1", "runs/failing-1");
+    assert!(succeed(&sandbox, "logs runs/failing-1 1").out.contains("the upload failed"));
+    succeed(&sandbox, "retry runs/failing-1");
+    assert_eq!(sandbox.read("trained.log"), steps_from(5));
+    assert_continued(&sandbox, "failing-1", "runs/failing-1", 2);
+    assert_eq!(sandbox.read("runs/failing-1/best/final/weights"), steps_from(1));
+}
