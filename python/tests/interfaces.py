@@ -32,7 +32,7 @@ fetch data fetched"""
 INTEGRATIONS = ["ray.cluster", "spark.cluster", "lightning.WallabyCallback", "transformers.WallabyCallback"]
 INTEGRATIONS += ["ray.transform", "spark.transform"]
 # How a class is copied, pickled or printed may change.
-INTERNAL = re.compile(r"__(deepcopy|getattr|reduce|repr|str)__")
+INTERNAL = re.compile(r"__(deepcopy|getattr|getstate|reduce|repr|str)__")
 FILES = ["run.json", "best/config.json", "best/test.json", "export/trials.json", "export/epochs.json"]
 
 

@@ -22,7 +22,7 @@ class Released(unittest.TestCase):
 
     def test_nothing_is_removed_from_a_released_interface(self):
         current, snapshots = interfaces(), sorted(TESTS.glob("released/interfaces-*.txt"))
-        self.assertGreaterEqual(len(snapshots), 4)
+        self.assertGreaterEqual(len(snapshots), 5)
         for snapshot in snapshots:
             with self.subTest(snapshot.name):
                 self.assertEqual(
@@ -51,9 +51,20 @@ class Released(unittest.TestCase):
         # A function's study names its project's folder, so in another one it is found but not extended.
         self.repeat_the_call_of("release-0.4", "call_function.py", "called_function", budgets=["2"])
 
+    @unittest.skipUnless(sys.platform == "linux", "the fixture refers to /proc")
+    def test_the_same_calls_resume_and_extend_the_studies_of_release_0_5(self):
+        self.repeat_the_call_of("release-0.5")
+        self.repeat_the_call_of("release-0.5", "call_function.py", "called_function", budgets=["2"])
+
     def test_optuna_studies_of_release_0_4_open_whole_and_continue_in_every_storage(self):
+        self.continue_the_optuna_studies_of("release-0.4")
+
+    def test_optuna_studies_of_release_0_5_open_whole_and_continue_in_every_storage(self):
+        self.continue_the_optuna_studies_of("release-0.5")
+
+    def continue_the_optuna_studies_of(self, fixture):
         with tempfile.TemporaryDirectory() as folder:
-            subprocess.run(["tar", "-xzf", TESTS / "fixtures/release-0.4.tar.gz"], cwd=folder, check=True)
+            subprocess.run(["tar", "-xzf", TESTS / f"fixtures/{fixture}.tar.gz"], cwd=folder, check=True)
             before = pathlib.Path(folder, "expected/call_optuna.txt").read_text().splitlines()
             printed = subprocess.check_output([sys.executable, "call_optuna.py", "1"], cwd=folder, text=True)
             self.assertEqual([line for line in plain_enums(printed).splitlines() if line in before], before)
