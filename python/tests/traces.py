@@ -24,7 +24,7 @@ Trace = dict[str, list[Any]]
 TRAIN = """
 import os, pathlib, signal, sys, time
 
-channel, epoch_steps = sys.argv[1], int(sys.argv[2])
+channel, report_steps, epoch_steps, rows = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), []
 folder, notes, stopping = pathlib.Path(os.environ["WALLABY_FOLDER"]), pathlib.Path("../notes"), []
 signal.signal(signal.SIGTERM, lambda *_: stopping.append(1))
 
@@ -33,6 +33,9 @@ def wait_for(condition):
     while not condition():
         assert time.monotonic() < deadline, f"waited in vain at step {step}"
         time.sleep(0.01)
+
+def is_recorded():
+    return (notes / "events").read_text().count('"epoch_finished"') >= step // epoch_steps
 
 def save():
     # No file of the folder is ever open, so no save can be taken for a torn one.
@@ -46,8 +49,12 @@ def report(loss):
     elif channel == "print":
         os.write(1, f"step {step}/24 | loss: {loss}\\n".encode())
     else:
-        with open(folder / "log.csv", "a") as rows:
-            rows.write("step,loss\\n" * (rows.tell() == 0) + f"{step},{loss}\\n")
+        rows.append(f"{step},{loss}\\n")
+        # Nothing shows that a repeated epoch has been read, so its row always comes together with the next.
+        if step % epoch_steps or not is_recorded():
+            with open(folder / "log.csv", "a") as file:
+                file.write("step,loss\\n" * (file.tell() == 0) + "".join(rows))
+            rows.clear()
 
 step, weight = map(int, (folder / "model").read_text().split()) if (folder / "model").exists() else (0, 0)
 with open(notes / "starts", "a") as starts:
@@ -62,12 +69,12 @@ while step < 24:
         sys.exit(0)
     if step % 2 == 0:
         save()
-    if step % 4 == 0:
+    if step % report_steps == 0:
         # The best value is at step 16.
         report(abs(weight - 136) + 0.5)
         # A print or a row would race with the next save. The last epoch is recorded only after the exit.
         if step < 24:
-            wait_for(lambda: (notes / "events").read_text().count('"epoch_finished"') >= step // epoch_steps)
+            wait_for(is_recorded)
 """
 
 CHANNELS = {"report": "", "print": "", "file": 'objective.file = "log.csv"'}
@@ -115,8 +122,10 @@ class Scenario(NamedTuple):
 
     def study(self) -> str:
         budget, epoch_steps = BUDGETS[self.budget]
+        # Whether two rows are read at once changes a checkpoint, and a row between two marks cannot be awaited.
+        report_steps = epoch_steps if (self.channel, self.budget) == ("file", "progress") else 4
         lines = [
-            f'model.command = "{sys.executable} train.py {self.channel} {epoch_steps}"',
+            f'model.command = "{sys.executable} train.py {self.channel} {report_steps} {epoch_steps}"',
             f"model.resumes = {RESUMES[self.resumes]}",
             'objective.metric = "loss"',
             CHANNELS[self.channel],
