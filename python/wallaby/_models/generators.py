@@ -6,7 +6,7 @@ import pickle
 import random
 import sys
 from collections.abc import Iterable, Iterator
-from typing import Any, Callable
+from typing import Any, Callable, Optional
 
 
 def seed(value: int) -> None:
@@ -57,40 +57,94 @@ def seeded(value: int) -> Iterator[None]:
 
 
 class Generators:
-    """Those of Python, NumPy, PyTorch and its device, and those that were passed to data loaders."""
+    """The global ones of Python, NumPy, PyTorch and its device, and those that `loaders` and `owners` hold."""
 
-    def __init__(self, device: Any, loaders: Iterable[Any]):
+    def __init__(self, device: Any, loaders: Iterable[Any], owners: Iterable[Any] = ()):
         torch = sys.modules["torch"]
-        self._all: dict[str, tuple[Callable[[], Any], Callable[[Any], Any]]] = {
-            "python": (random.getstate, random.setstate)
-        }
+        self._all: dict[str, _Accessors] = {"python": (random.getstate, random.setstate)}
         if numpy := sys.modules.get("numpy"):
             self._all["numpy"] = (numpy.random.get_state, numpy.random.set_state)
-        self._add_torch("torch", torch.get_rng_state, torch.set_rng_state)
+        self._all["torch"] = (torch.get_rng_state, torch.set_rng_state)
         backend: Any = getattr(torch, device.type, None)
         if hasattr(backend, "get_rng_state"):
-            accessors = (backend.get_rng_state, backend.set_rng_state)
-            self._add_torch(device.type, *(functools.partial(it, device=device) for it in accessors))
-        owners = (it for loader in loaders for it in (loader, getattr(loader, "sampler", None)))
-        for index, owner in enumerate(owners):
-            generator: Any = getattr(owner, "generator", None)
-            if isinstance(generator, torch.Generator):
-                self._add_torch(f"loader {index}", generator.get_state, generator.set_state)
-        self._initial = self._states()
+            get, set_ = backend.get_rng_state, backend.set_rng_state
+            self._all[device.type] = functools.partial(get, device=device), functools.partial(set_, device=device)
+        loaders = list(loaders)
+        # Released checkpoints have these names.
+        for index, owner in enumerate(it for each in loaders for it in (each, getattr(each, "sampler", None))):
+            if accessors := _accessors(getattr(owner, "generator", None)):
+                self._all[f"loader {index}"] = accessors
+        seen: set[int] = set()
+        for index, owner in enumerate([*owners, *loaders]):
+            self._all.update(_held(str(index), owner, seen))
+        self._initial = _pickled(self.capture())
 
-    def _add_torch(self, name: str, get: Callable[[], Any], set_: Callable[[Any], Any]) -> None:
-        # The pickle of a tensor holds its address.
-        self._all[name] = (lambda: get().tolist(), lambda state: set_(get().new_tensor(state)))
+    def capture(self) -> dict[str, Any]:
+        """The states for a later `dumps`. This is fast enough for every step."""
+        return {name: get() for name, (get, _) in self._all.items()}
 
-    def _states(self) -> dict[str, bytes]:
-        return {name: pickle.dumps(get(), 4) for name, (get, _) in self._all.items()}
-
-    def dumps(self) -> bytes:
+    def dumps(self, captured: Optional[dict[str, Any]] = None) -> bytes:
         """Leaves out the unused ones: one that is not seeded would give equal runs different checkpoints."""
-        used = {name: state for name, state in self._states().items() if state != self._initial[name]}
-        return pickle.dumps(used, 4)
+        found = _pickled(captured or self.capture())
+        return pickle.dumps({name: state for name, state in found.items() if state != self._initial[name]}, 4)
 
     def loads(self, saved: bytes) -> None:
-        for name, state in pickle.loads(saved).items():
+        for name, pickled in pickle.loads(saved).items():
             if name in self._all:
-                self._all[name][1](pickle.loads(state))
+                (get, set_), state = self._all[name], pickle.loads(pickled)
+                set_(get().new_tensor(state) if isinstance(state, list) else state)
+
+    def changed_since(self, captured: dict[str, Any]) -> set[str]:
+        before = _pickled(captured)
+        return {name for name, state in _pickled(self.capture()).items() if state != before[name]}
+
+    @contextlib.contextmanager
+    def isolated(self) -> Iterator[None]:
+        """Afterwards, the generators continue as if nothing had been drawn."""
+        before = self.capture()
+        try:
+            yield
+        finally:
+            for name, state in before.items():
+                self._all[name][1](state)
+
+
+_Accessors = tuple[Callable[[], Any], Callable[[Any], Any]]
+
+#: The attributes through which loaders, data sets and transforms usually hold each other.
+_PARTS = "base_dataloader dataset datasets sampler batch_sampler collate_fn data_collator transform transforms"
+_PARTS_MAX = 64
+
+
+def _pickled(states: dict[str, Any]) -> dict[str, bytes]:
+    # The pickle of a tensor holds its address.
+    return {name: pickle.dumps(it.tolist() if hasattr(it, "tolist") else it, 4) for name, it in states.items()}
+
+
+def _accessors(value: Any) -> Optional[_Accessors]:
+    """None unless `value` is a generator. Its type is not asked for `__class__`, which a proxy would compute."""
+    kind, numpy = type(value), sys.modules.get("numpy")
+    if issubclass(kind, random.Random) and not issubclass(kind, random.SystemRandom):
+        return value.getstate, value.setstate
+    if kind is sys.modules["torch"].Generator or numpy and kind is numpy.random.RandomState:
+        return value.get_state, value.set_state
+    if numpy and kind is numpy.random.Generator:
+        bits = value.bit_generator
+        return functools.partial(getattr, bits, "state"), functools.partial(setattr, bits, "state")
+    return None
+
+
+def _held(path: str, owner: Any, seen: set[int]) -> Iterator[tuple[str, _Accessors]]:
+    """The generators among the attributes of `owner`, of its parts, and of the module that defines it."""
+    if id(owner) in seen:
+        return
+    seen.add(id(owner))
+    for name, value in list(getattr(owner, "__dict__", {}).items()):
+        if accessors := _accessors(value):
+            yield f"{path}.{name}", accessors
+        elif name in _PARTS.split():
+            is_sequence = isinstance(value, (list, tuple))
+            for index, part in enumerate(value[:_PARTS_MAX] if is_sequence else [value]):
+                yield from _held(f"{path}.{name}.{index}", part, seen)
+    if module := sys.modules.get(getattr(owner, "__module__", None) or ""):
+        yield from _held(f"{path}.module", module, seen)

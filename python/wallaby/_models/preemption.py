@@ -1,4 +1,4 @@
-"""Turns SIGTERM into a request that a training loop answers at its next step."""
+"""Turns SIGTERM into a request that all ranks of a training loop answer at the same step."""
 
 import os
 import signal
@@ -30,11 +30,39 @@ def stop_listening(replaced: Any) -> None:
 
 def is_requested(device: Any) -> bool:
     """The same on all ranks, each of which must call it."""
-    if not _counts() or not (group := distributed()):
-        return _received
-    flag = sys.modules["torch"].tensor(int(_received), device=device)
+    return on_any_rank(_received, device) if _counts() else _received
+
+
+def resumes() -> bool:
+    """Whether the study restores the folder of a restarted trial."""
+    return os.environ.get("WALLABY_RESUMES", "false") != "false"
+
+
+def on_any_rank(condition: bool, device: Any) -> bool:
+    if not (group := distributed()):
+        return condition
+    flag = sys.modules["torch"].tensor(int(condition), device=device)
     group.all_reduce(flag)
     return bool(flag.item())
+
+
+def from_all_ranks(value: Any) -> list[Any]:
+    values = [value]
+    if group := distributed():
+        values *= group.get_world_size()
+        group.all_gather_object(values, value)
+    return values
+
+
+def of_this_rank(values: list[Any]) -> Any:
+    """Picks from what `from_all_ranks` returned, perhaps in a process group of another size."""
+    group = distributed()
+    return values[group.get_rank() % len(values) if group else 0]
+
+
+def await_ranks() -> None:
+    if group := distributed():
+        group.barrier()
 
 
 def distributed() -> Any:
