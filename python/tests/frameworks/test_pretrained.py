@@ -60,7 +60,7 @@ class Pretrained(Project):
 def test_the_guide_to_spot_machines(tmp_path):
     output = follow("guides/spot.md", tmp_path)
     assert re.search(r"(best: trial \d, eval_loss \S+ ).*restored it as of .*is already finished.*\1", output)
-    assert list(tmp_path.glob("project/runs/study-1/best/files/checkpoint-*/model.safetensors"))
+    assert list(tmp_path.glob("project/runs/study-1/best/files/**/checkpoint-*/model.safetensors"))
 
 
 if __name__ == "__main__":

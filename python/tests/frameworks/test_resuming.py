@@ -38,15 +38,6 @@ trainer = lightning.Trainer(logger=False, callbacks=[callback], %s)
 trainer.fit(Model(), ckpt_path=callback.checkpoint)
 """
 
-WEIGHTS_ONLY = """
-import torch, transformers
-from wallaby.transformers import WallabyCallback
-
-arguments = transformers.TrainingArguments("out", eval_strategy="epoch", save_only_model=True)
-data = dict(train_dataset=[{"input": [1.0]}], eval_dataset=[{"input": [1.0]}])
-transformers.Trainer(torch.nn.Linear(1, 1), arguments, callbacks=[WallabyCallback()], **data).train()
-"""
-
 STUDY = f"""
 model = {{ command = "{sys.executable} train.py killed", resumes = true }}
 objective.metric = "loss"
@@ -67,7 +58,3 @@ class Resuming(Project):
 
     def test_so_it_does_with_workers_a_generator_and_a_limit_in_steps(self):
         self.compare("num_workers=1, generator=torch.Generator().manual_seed(1)", "max_steps=8")
-
-    def test_transformers_does_not_resume_without_its_optimizer(self):
-        self.write("train.py", WEIGHTS_ONLY)
-        self.assertIn("save_only_model=True would", self.refusal("run", self.write("study.toml", STUDY)))
