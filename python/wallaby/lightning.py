@@ -82,6 +82,8 @@ class WallabyCallback(_callbacks.Callback):  # type: ignore[misc]
             self._session.fit.is_validated = True
 
     def teardown(self, trainer: Any, pl_module: Any, stage: str) -> None:
+        if stage != "fit":
+            return
         trainer.callbacks = [it for it in trainer.callbacks if not isinstance(it, _Reporter)]
         if self._session:
             self._session.close()

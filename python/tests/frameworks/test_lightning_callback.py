@@ -1,5 +1,6 @@
 """A Lightning script has the weights, checkpoints and logs of its plain run, however the trial is interrupted."""
 
+import copy
 import os
 import pathlib
 
@@ -46,6 +47,16 @@ class Model(lightning.LightningModule):
         return torch.optim.Adam(self.parameters(), self.lr)
 
 
+class Average(lightning.Callback):
+    """Keeps a copy of the model, and does not save it."""
+
+    def setup(self, trainer, pl_module, stage):
+        self.shadow = copy.deepcopy(pl_module.net)
+
+    def on_train_batch_end(self, trainer, pl_module, *batch):
+        self.shadow[0].weight.data.lerp_(pl_module.net[0].weight.data, 0.1)
+
+
 def weights(model):
     return [it.tolist() for it in model.parameters()]
 
@@ -56,6 +67,7 @@ def fit(fold=0, data="rows", val_data="rows", loader=None, best=None, extra=None
         None: lambda: [],
         "stop": lambda: [callbacks.EarlyStopping("val_loss", patience=1)],
         "average": lambda: [callbacks.StochasticWeightAveraging(0.05, swa_epoch_start=2)],
+        "shadow": lambda: [Average()],
         "finder": lambda: [callbacks.LearningRateFinder(num_training_steps=13, early_stop_threshold=None)],
     }[extra]()
     if in_trial():
@@ -134,6 +146,29 @@ def test_a_script_that_skips_its_finished_folds_gets_no_other_folds_model(tmp_pa
     assert (trial.result, trial.steps) == (plain.result, plain.steps)
 
 
+def script_with_a_checkpoint_of_release_0_5():
+    path = wallaby.folder() / "lightning.ckpt"
+    if path.exists():
+        checkpoint = torch.load(path, weights_only=False)
+        state = checkpoint["wallaby"]
+        del state["files"]
+        ranks = [{"now": it["now"], "at_epoch_start": it["epoch_start"]["now"]} for it in state["generators"]]
+        state.update(fit=1, generators=ranks)
+        torch.save(checkpoint, path)
+        (wallaby.folder() / "wallaby.jsonl").unlink()
+    # That release did not save attributes.
+    Model.batches = property(lambda self: 1, lambda self, value: None)
+    Model.on_train_epoch_start = lambda self: None
+    (result,), _ = script()
+    return result["weights"], result["checkpoints"]
+
+
+def test_a_folder_of_release_0_5_resumes(tmp_path):
+    plain = Run(tmp_path / "plain", script_with_a_checkpoint_of_release_0_5, {}).plain()
+    trial = Run(tmp_path / "trial", script_with_a_checkpoint_of_release_0_5, {}).trial([10])
+    assert (trial.result, trial.steps, trial.warnings) == (plain.result, plain.steps, [])
+
+
 def continued_script():
     from wallaby.lightning import WallabyCallback
 
@@ -155,6 +190,7 @@ def test_a_second_fit_of_one_trainer_resumes(tmp_path):
     "options, setting",
     [
         (dict(val_data="noisy", loader=PERSISTENT), "persistent_workers=True"),
+        (dict(extra="shadow"), "Average.shadow"),
         (dict(data="shared"), "the iterable data set NoisyStream"),
         (dict(reload_dataloaders_every_n_epochs=2), "reload_dataloaders_every_n_epochs=2"),
     ],

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import shutil
 
 import pytest
 import safetensors.torch
@@ -98,6 +99,28 @@ def test_folds_equal_the_plain_run_in_a_study_that_does_not_resume(tmp_path):
     outcome = trial.trial(resumes="false")
     assert outcome.result == plain.plain().result
     assert [it.get("training") for it in outcome.reports] == [None] * 7 + ["2.0"] * 7
+
+
+def test_a_folder_of_release_0_5_resumes(tmp_path):
+    """It has the trainer's checkpoint at its top, and nothing else."""
+    options = dict(LOADS_BEST, save_steps=2)
+    plain, trial = Run(tmp_path / "plain", script, options), Run(tmp_path / "trial", script, options)
+    (expected,) = plain.plain().result
+    shutil.copytree(plain.directory / "out-0/checkpoint-6", trial.folder / "checkpoint-6")
+    outcome = trial.trial()
+    assert (outcome.result[0]["weights"], outcome.steps, outcome.warnings) == (expected["weights"], 8, [])
+
+
+@pytest.mark.parametrize("first", [6, 8])
+def test_a_finished_trial_trains_longer(tmp_path, first):
+    options = dict(data="noisy", lr_scheduler_type="constant")
+    (expected,) = Run(tmp_path / "plain", script, options).plain().result
+    short = Run(tmp_path / "short", script, dict(options, max_steps=first))
+    short.trial()
+    longer = Run(tmp_path / "longer", script, options)
+    shutil.copytree(short.folder, longer.folder, dirs_exist_ok=True)
+    outcome = longer.trial()
+    assert (outcome.result[0]["weights"], outcome.steps) == (expected["weights"], 14 - first)
 
 
 @pytest.mark.parametrize(

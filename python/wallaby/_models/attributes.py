@@ -3,15 +3,20 @@
 That is counters, histories and best scores in ordinary attributes, frozen parameters and evaluation modes.
 """
 
+import collections
+import contextlib
+import itertools
 import pickle
 import sys
 from collections.abc import Iterable
 from typing import Any
 
 from .. import programs
+from . import digests
 
 #: An attribute with more numbers than this is not saved.
 _VALUES_MAX = 20_000
+_SAMPLE_SIZE = 64
 
 _LIBRARIES = {"accelerate", "datasets", "lightning", "pytorch_lightning", "torch", "transformers", "wallaby"}
 
@@ -117,11 +122,28 @@ _CONTAINERS = {it.__name__: it for it in (list, tuple, dict)}
 
 
 def encode(value: Any) -> tuple[Any, ...]:
-    """A form that compares by value. What is large or of another type has only its type and size."""
+    """A form that compares by value. What is large or of another type has only its type and a sample."""
     try:
         return _Encoder().encode(value)
     except (_Unsaved, RuntimeError):
-        return "unsaved", type(value).__name__, len(value) if isinstance(value, (list, dict, set)) else None
+        return "unsaved", type(value).__name__, digests.digest(_sample(value, depth=4))
+
+
+def _sample(value: Any, depth: int) -> Any:
+    """Enough of a large value to notice that training has changed it."""
+    torch = sys.modules["torch"]
+    if isinstance(value, torch.nn.Module):
+        value = list(value.parameters())
+    if isinstance(value, (list, tuple, dict, set, collections.deque)) and depth:
+        parts = () if isinstance(value, set) else value.values() if isinstance(value, dict) else value
+        with contextlib.suppress(TypeError):
+            ends = (*itertools.islice(parts, 1), *itertools.islice(reversed(parts), 1))
+            return len(value), [_sample(it, depth - 1) for it in ends]
+    if isinstance(value, torch.Tensor) or type(value).__name__ == "ndarray":
+        with contextlib.suppress(RuntimeError, ValueError):
+            flat = value.flat if hasattr(value, "flat") else value.detach().reshape(-1)
+            return flat[:: len(flat) // _SAMPLE_SIZE + 1].tolist()
+    return None
 
 
 def decode(encoded: tuple[Any, ...]) -> Any:

@@ -340,5 +340,5 @@ def _is_lazy(tensor: Any) -> bool:
 
 
 def _widened(tensor: Any) -> Any:
-    tensor = tensor.cpu()
-    return tensor if tensor.is_complex() else (tensor.dequantize() if tensor.is_quantized else tensor).double()
+    tensor = tensor.dequantize() if tensor.is_quantized else tensor
+    return tensor if tensor.element_size() >= 4 else tensor.float()

@@ -5,29 +5,45 @@ import csv
 import os
 import pathlib
 import shutil
-from typing import Any
+from typing import Any, Optional
 
 from .. import programs
 from . import places
 
 #: Names the training in a version's folder. On another machine, the same number may be another trial's.
 _OWNER = ".wallaby"
+#: Trials that start together may find the same version free.
+_ATTEMPTS_MAX = 100
 
 
 def reuse_versions(trainer: Any, place: places.Place) -> None:
     """Call this before the loggers create their folders. A version that is set or was read already stays."""
     for index, logger in enumerate(trainer.loggers):
-        if not _is_numbered(logger) or logger._version is not None:
+        if not _is_numbered(logger):
             continue
-        if trainer.is_global_zero:
-            saved = place.record.get("versions", {}).get(_key(index, logger))
-            logger._version = None if place.was_cloned else saved
-            if logger._version is not None and os.path.exists(logger.log_dir) and not _owns(place, logger):
-                logger._version = None
-            if not os.path.exists(folder := logger.log_dir) and _is_local(folder):
-                os.makedirs(folder, exist_ok=True)
-                pathlib.Path(folder, _OWNER).write_text(place.token())
-        logger._version = trainer.strategy.broadcast(logger._version)
+        if trainer.is_global_zero and logger._version is None:
+            _take_version(logger, _saved_versions(place).get(_key(index, logger)), place)
+        version = trainer.strategy.broadcast(logger._version)
+        if logger._version is None:
+            logger._version = version
+
+
+def _take_version(logger: Any, saved: Optional[int], place: places.Place) -> None:
+    """Takes the saved version unless another trial has it, and else the next free one."""
+    logger._version = saved
+    if not _is_local(logger.log_dir) or saved is not None and _owns(place, logger):
+        return
+    for _ in range(_ATTEMPTS_MAX):
+        try:
+            os.makedirs(logger.log_dir)
+        except FileExistsError:
+            logger._version = None
+            continue
+        # This one would warn of a folder that is not empty.
+        if type(logger).__name__ == "CSVLogger":
+            logger.experiment.save()
+        pathlib.Path(logger.log_dir, _OWNER).write_text(place.token())
+        return
 
 
 def record_versions(trainer: Any, place: places.Place) -> None:
@@ -36,7 +52,7 @@ def record_versions(trainer: Any, place: places.Place) -> None:
         _keep_saved_config(trainer)
     if not trainer.is_global_zero:
         return
-    before = {} if place.was_cloned else place.record.get("versions", {})
+    before = _saved_versions(place)
     versions = {_key(index, it): _version(it) for index, it in enumerate(trainer.loggers)}
     for key, logger in zip(versions, trainer.loggers):
         if before.get(key, versions[key]) != versions[key]:
@@ -83,6 +99,10 @@ def _keep_saved_config(trainer: Any) -> None:
         if hasattr(callback, "already_saved") and hasattr(callback, "config_filename"):
             exists = os.path.isfile(os.path.join(trainer.log_dir or "", callback.config_filename))
             callback.already_saved |= trainer.strategy.broadcast(exists)
+
+
+def _saved_versions(place: places.Place) -> dict[str, Any]:
+    return {} if place.was_cloned else dict(place.record.get("versions", {}))
 
 
 def _key(index: int, logger: Any) -> str:
