@@ -47,6 +47,23 @@ class Model(lightning.LightningModule):
         return torch.optim.Adam(self.parameters(), self.lr)
 
 
+class Manual(Model):
+    def __init__(self):
+        super().__init__()
+        self.automatic_optimization = False
+
+    def training_step(self, batch, index):
+        self.manual_backward(super().training_step(batch))
+        if index % 2:
+            self.optimizers().step()
+            self.optimizers().zero_grad()
+
+
+class Shrink(lightning.Callback):
+    def on_train_epoch_start(self, trainer, pl_module):
+        pl_module.net[0].weight.data *= 0.9
+
+
 class Average(lightning.Callback):
     """Keeps a copy of the model, and does not save it."""
 
@@ -67,6 +84,8 @@ def fit(fold=0, data="rows", val_data="rows", loader=None, best=None, extra=None
         None: lambda: [],
         "stop": lambda: [callbacks.EarlyStopping("val_loss", patience=1)],
         "average": lambda: [callbacks.StochasticWeightAveraging(0.05, swa_epoch_start=2)],
+        "shrink": lambda: [Shrink()],
+        "manual": lambda: [],
         "shadow": lambda: [Average()],
         "finder": lambda: [callbacks.LearningRateFinder(num_training_steps=13, early_stop_threshold=None)],
     }[extra]()
@@ -77,7 +96,7 @@ def fit(fold=0, data="rows", val_data="rows", loader=None, best=None, extra=None
     logger = (loggers.TensorBoardLogger if tensorboard else loggers.CSVLogger)(".")
     quiet = dict(enable_progress_bar=False, enable_model_summary=False, accelerator="cpu")
     trainer = lightning.Trainer(callbacks=chosen, logger=logger, **{"max_epochs": 4, **quiet, **settings})
-    model, options = Model(), {"batch_size": 2, **(loader or {})}
+    model, options = Manual() if extra == "manual" else Model(), {"batch_size": 2, **(loader or {})}
     train = DataLoader(training_data(data, fold), shuffle=data in ("rows", "noisy"), **options)
     trainer.fit(model, train, DataLoader(training_data(val_data), **options))
     folder, table = pathlib.Path(chosen[0].dirpath), pathlib.Path(logger.log_dir, "metrics.csv")
@@ -105,6 +124,7 @@ CASES = {
     "by_steps": (dict(best=dict(monitor=None, every_n_train_steps=3), val_check_interval=2, max_steps=14), [7]),
     "folds": (dict(folds=3, extra="stop"), [12, 18, 25]),
     "averaged_folds": (dict(folds=2, extra="average"), [22]),
+    "manual": (dict(extra="manual"), [7]),
     "augmented": (dict(data="noisy"), [3, 8]),
     "persistent": (dict(data="noisy", loader=PERSISTENT), [2, 8, 11]),
     "stream": (dict(data="stream"), [3, 8, 10]),
@@ -190,6 +210,7 @@ def test_a_second_fit_of_one_trainer_resumes(tmp_path):
     "options, setting",
     [
         (dict(val_data="noisy", loader=PERSISTENT), "persistent_workers=True"),
+        (dict(extra="shrink"), "on_train_epoch_start"),
         (dict(extra="shadow"), "Average.shadow"),
         (dict(data="shared"), "the iterable data set NoisyStream"),
         (dict(reload_dataloaders_every_n_epochs=2), "reload_dataloaders_every_n_epochs=2"),

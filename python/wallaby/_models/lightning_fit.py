@@ -114,6 +114,9 @@ class Fit:
         self._generators.loads(snapshot["now"])
         if "attributes" in snapshot:
             self._attributes.loads(snapshot["attributes"], warns)
+        for name, parameter in self._trainer.lightning_module.named_parameters():
+            if name in snapshot.get("gradients", {}):
+                parameter.grad = snapshot["gradients"][name].to(parameter.device)
         if "running" in snapshot:
             lightning_metrics.restore_running(self._trainer, snapshot["running"])
 
@@ -167,7 +170,13 @@ class Fit:
         owners = [self._loop.epoch_progress, *(it.scheduler for it in self._trainer.lr_scheduler_configs)]
         states = [copy.deepcopy(it.state_dict()) for it in owners]
         groups = [(group, dict(group)) for it in self._trainer.optimizers for group in it.param_groups]
+        weights = _checksums(self._trainer.lightning_module)
         yield
+        if _checksums(self._trainer.lightning_module) != weights:
+            programs.warn(
+                "on_train_epoch_start changes the model, and runs twice in an epoch that a trial resumes within: "
+                "make that change in on_train_epoch_end"
+            )
         for owner, state in zip(owners, states):
             owner.load_state_dict(state)
         for group, settings in groups:
@@ -272,6 +281,10 @@ class Fit:
             "reloaded": self._loop._last_train_dl_reload_epoch,
             "val_reloaded": self._batches.val_loop._last_val_dl_reload_epoch,
         }
+        # With manual optimization, any step may leave gradients for the next.
+        if not self._trainer.lightning_module.automatic_optimization:
+            parameters = self._trainer.lightning_module.named_parameters()
+            state.update(gradients={name: it.grad.cpu() for name, it in parameters if it.grad is not None})
         if is_within_epoch:
             state.update(epoch_start=self._epoch_start, pass_start=self._pass_start)
             state.update(before_fetch=self._generators.dumps(self._before_fetch))
