@@ -89,6 +89,7 @@ CMD ["--help"]
 FROM debian:13-slim AS python
 RUN apt-get update \
     && apt-get install -y --no-install-recommends libopenblas0-pthread python3-torch python3-sklearn python3-pandas \
+        python3-cloudpickle \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=build /image/wallaby/ /
 COPY --from=build /image/data /data

@@ -66,7 +66,7 @@ class StoredCode(Scripts):
     def test_what_differs_from_its_source_is_stored_by_value_or_not_at_all(self) -> None:
         script = "class Config:\n    k = 1\nConfig.k = 2\ndef f(config): return Config.k" + CALL
         error = self.error_of(WITHOUT_CLOUDPICKLE + script, forks=False)
-        self.assertRegex(error, "Config differs from its source.*pip install cloudpickle.*\n.*cannot be forks")
+        self.assertRegex(error, "Config differs from its source.*\n.*cannot be forks")
         self.assertEqual(self.values_after_extending(self.run_script(script).path), [2, 2])
 
     def test_a_patched_library_is_named_until_the_patch_moves_into_the_function(self) -> None:

@@ -9,7 +9,6 @@ import contextlib
 import dis
 import functools
 import importlib
-import importlib.util
 import inspect
 import io
 import os
@@ -66,8 +65,6 @@ def script_of(
     except TooLarge:
         raise
     except NotMovable as error:
-        if not importlib.util.find_spec("cloudpickle"):
-            raise NotMovable(f"{error}; or `pip install cloudpickle`") from None
         file = _BoundedFile(limit)
         try:
             importlib.import_module("cloudpickle").dump((thing, choices), file, protocol=5)
