@@ -70,26 +70,48 @@ class ForkSafety(UserProject):
             with self.subTest(named):
                 self.assertRegex(self.script(state, WHY), f"WHY .*{named}")
 
-    def test_a_script_that_has_used_the_usual_pools_forks_and_its_trials_may_use_threads(self) -> None:
+    def test_a_script_that_has_used_openblas_and_openmp_forks_and_its_trials_may_use_threads(self) -> None:
         script = """
-        import io, numpy, pandas, torch, wallaby
+        import numpy, pandas, torch, wallaby
         from sklearn.ensemble import HistGradientBoostingClassifier
 
         def work():
-            torch.set_num_threads(2)
             (torch.ones(500, 500) + 1).sum()
             x = numpy.ones((300, 300)) @ numpy.eye(300)
             HistGradientBoostingClassifier(max_iter=1).fit(x, numpy.arange(300) % 2)
-            return len(pandas.read_parquet(io.BytesIO(pandas.DataFrame({"a": [1], "b": [2]}).to_parquet())))
 
         def objective(config):
-            return {"loss": work(), "is_fork": hasattr(torch, "marked")}
+            torch.set_num_threads(2)
+            work()
+            return int(torch.marked)
 
         work()
         torch.marked = True
-        print(wallaby.run(objective, space={"x": [1]}, metric="loss").best.metrics)
+        print(wallaby.run(objective, space={"x": [1]}, metric="loss").best)
         """
-        self.assertIn("'is_fork': 1", self.script(script))
+        self.assertRegex(self.script(script, WHY), "loss 1 .*\nWHY None")
+
+    def test_the_pools_of_arrow_and_pytorch_work_in_a_new_process_and_in_a_fork(self) -> None:
+        script = """
+        import io, os, pandas, threading, torch, wallaby
+
+        def work():
+            (torch.ones(500, 500) + 1).sum()
+            return len(pandas.read_parquet(io.BytesIO(pandas.DataFrame({"a": [1], "b": [2]}).to_parquet())))
+
+        torch.set_num_threads(2)
+        work()
+        caller = os.getpid()
+        for name, lock in [("picklable", None), ("locked", threading.Lock())]:
+            objective = lambda config: {"loss": work() + bool(lock), "is_fork": int(os.getppid() == caller)}
+            best = wallaby.run(objective, space={"x": [1]}, metric="loss", name=name).best
+            print(name, best.metrics["is_fork"], flush=True)
+        """
+        self.assertRegex(self.script(script), "(?s)picklable 0.*warning: trials are forks.*locked 1")
+
+    def test_jax_is_never_forked(self) -> None:
+        script = "import jax.numpy, wallaby.process\njax.numpy.ones(3).sum()\nprint(wallaby.process.can_copy())"
+        self.assertIn("False", self.script(script))
 
     def test_a_baseline_with_joblib_precedes_trials_with_joblib(self) -> None:
         self.assertRegex(self.script(BASELINE, SEARCH, WHY), "WHY the thread")

@@ -19,6 +19,7 @@ from ._host import fork_safety
 from ._host.open_writers import OpenWriters
 from ._host.scratch import ScratchFolder
 from ._spawn.export import Export
+from ._spawn.fork_server import ForkServer
 
 # What ends the program when this process is gone: then the pipe ends that it reads.
 # After SIGTERM to the whole job, it first leaves the trials their default grace period.
@@ -30,6 +31,11 @@ kill -KILL "$0"
 _RETRY_ADVICE = (
     "`study.retry()` runs failed trials again; after a fix, use `study.retry(accept_changes=True)`, "
     "or repeat the call with `accept_changes=True` before `study.retry()`"
+)
+
+_FORK_WARNING = (
+    "warning: trials are forks of this process although {}, because {}; "
+    "if one hangs or crashes, move that into the function or class, so that trials can run in a new process"
 )
 
 _PRINTED = (1, 2)
@@ -82,8 +88,9 @@ def why_not_fork() -> Optional[str]:
 
 
 def can_copy() -> bool:
-    """Whether this process is known to be safe to fork."""
-    return why_not_fork() is None
+    """Whether trials can get the code and values of this process, in forks or through cloudpickle."""
+    obstacle = why_not_fork()
+    return obstacle is None or isinstance(obstacle, fork_safety.UnknownThreads)
 
 
 class Program(subprocess.Popen):
@@ -218,7 +225,17 @@ class _Copies:
         # A path of a socket must be short.
         self.place = ScratchFolder("/tmp")
         self.export = Export(code, self.place.name)
-        self.obstacle = why_not_fork()
+        self.path = os.path.join(self.place.name, "caller")
+        main = sys.modules["__main__"]
+        origin = [getattr(main.__spec__, "name", None), getattr(main, "__file__", None)]
+        self.rank_variables = {worker.CALLER: self.path, worker.CALLER_MAIN: json.dumps(origin)}
+        self.obstacle, self.server = why_not_fork(), None
+        if isinstance(self.obstacle, fork_safety.UnknownThreads):
+            try:
+                self.server = ForkServer(code, self.place.name, self.rank_variables, self.obstacle)
+            except source.NotMovable as error:
+                print(_FORK_WARNING.format(self.obstacle, error), file=sys.stderr)
+            self.obstacle = None
         if self.obstacle:
             try:
                 self.export.place(self.obstacle)
@@ -227,7 +244,6 @@ class _Copies:
                 raise StudyFailed(f"trials need new processes, because {self.obstacle}; but {error}") from None
             for warning in self.export.warnings:
                 print(warning, file=sys.stderr)
-        self.path = os.path.join(self.place.name, "caller")
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind(self.path)
         self.listener.listen()
@@ -241,6 +257,8 @@ class _Copies:
     def __exit__(self, *_):
         for wire in [self.listener, *self.wires]:
             wire.close()
+        if self.server:
+            self.server.close()
         self.place.cleanup()
 
     def go_on(self) -> bool:
@@ -263,10 +281,8 @@ class _Copies:
             _SigtermRelay.remove()
             sys.stdin = open(os.devnull)
             sys.stdout, sys.stderr = (open(printed, "w", buffering=1, closefd=False) for printed in _PRINTED)
-            main = sys.modules["__main__"]
-            origin = [getattr(main.__spec__, "name", None), getattr(main, "__file__", None)]
             os.environ.pop(worker.CODE, None)
-            os.environ.update({worker.CALLER: self.path, worker.CALLER_MAIN: json.dumps(origin)})
+            os.environ.update(self.rank_variables)
             worker.enter_trial()
             worker.use_one_thread()
             worker.run(self.code)
@@ -298,7 +314,10 @@ class _Wire:
         if "export" in order:
             self.export()
             return False
-        answer = worker.ended(order) if "ended" in order else self.copy(order, files)
+        if self.copies.server:
+            answer = self.copies.server.answer(order, files)
+        else:
+            answer = worker.ended(order) if "ended" in order else self.copy(order, files)
         self.wire.sendall((json.dumps(answer) + "\n").encode())
         return True
 

@@ -155,7 +155,7 @@ def _work(model):
 # ---- copies of a process that has everything ------------------------------------------------
 
 
-def receive(wire):
+def receive(wire: socket.socket) -> tuple[Any, list[int]]:
     """The next request and its file descriptors; the request is None once the socket closes."""
     text, files, _, _ = socket.recv_fds(wire, _MUCH, len(_PRINTED))
     while text and not text.endswith(b"\n"):
@@ -219,7 +219,7 @@ def enter_trial():
     _hooks.install()
 
 
-def use_one_thread():
+def use_one_thread() -> None:
     """Limits numeric libraries to one thread, since they were loaded with one for every core."""
     os.environ.update(ONE_THREAD)
     if "torch" in sys.modules:

@@ -88,6 +88,8 @@ class CallerState:
         for tree in trees:
             self.lost += _module_changes(tree, imported, identity.function_names)
         self.lost = list(dict.fromkeys([*self.lost, *_unreproducible_modules(identity)]))
+        origins = (it if it in sys.modules else it.rpartition(".")[0] for it in imported.values())
+        self.imported_modules = [it for it in dict.fromkeys(origins) if it in sys.modules]
         # An import whose name is never used is there for its effect.
         used = {node.id for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Name)}
         unused = [it for name, it in imported.items() if name not in used and it in sys.modules]

@@ -8,6 +8,7 @@ import sys
 import sysconfig
 from typing import Any, Callable, Optional
 
+from .._host.fork_safety import UnknownThreads
 from .._host.project_code import is_in_site_packages
 from .._identity import Identity, LoadedModules
 from ..source import NotMovable, name_of
@@ -35,7 +36,7 @@ class StoredCode:
     """A function or class of this process, and where its trials run.
 
     Attributes:
-        forked: What the forks of this process call; None if trials run in new processes.
+        forked: What trials call if this process starts them; None if they load the script.
         entry: The name that the script gives it.
         not_stored: Why `files` returned a placeholder, if it did.
     """
@@ -52,7 +53,7 @@ class StoredCode:
         self.state = CallerState(self.identity)
         self._why_not_fork = why_not_fork
         self.forked: Optional[Callable[..., Any]] = None
-        if self._why_not_fork is None:
+        if why_not_fork is None or isinstance(why_not_fork, UnknownThreads):
             self.forked = script_support.with_choices(model, choices) if choices else model
         self.kind = "class" if isinstance(model, type) else "function"
         self.entry = name_of(model)

@@ -18,8 +18,6 @@ import warnings
 from collections.abc import Iterator
 from typing import Optional
 
-from . import native_threads
-
 # Packages whose threads serve only the parent: notebook kernels, debuggers, test runners and progress bars.
 _SAFE_PACKAGES = (
     "ipykernel", "IPython", "google.colab", "spyder_kernels", "debugpy", "pydevd", "_pydevd_bundle",
@@ -34,6 +32,9 @@ _SAFE_DEVICES = re.compile(r"/dev/(null|zero|full|u?random|tty\w*|console|ptmx|p
 # A resource tracker is made to be shared with forks.
 _SAFE_CHILDREN = re.compile(rb"resource_tracker import main")
 
+# Libraries whose idle threads are anonymous, and are started again in a fork.
+_RESTARTING_POOLS = re.compile(r"lib(arrow|torch_cpu|omp|iomp5)[.-]")
+
 # How long a pool's threads may take to exit or to fall asleep.
 _SETTLE_SECONDS = 0.5
 
@@ -46,6 +47,15 @@ _SELF = pathlib.Path("/proc/self")
 own_children: set[int] = set()
 
 
+class UnknownThreads(str):
+    """The answer of `why_not_fork` if the only obstacle is idle threads of which nothing is known.
+
+    A fork may work. It probably does if `may_restart`: a library is loaded whose pools restart in a fork.
+    """
+
+    may_restart = False
+
+
 def why_not_fork() -> Optional[str]:
     """What makes this process unsafe to fork, as a clause; None if it is known to be safe.
 
@@ -55,7 +65,7 @@ def why_not_fork() -> Optional[str]:
         return "only Linux shows the native threads of a process"
     try:
         return (
-            _python_thread() or _device() or _child() or _connection() or _numba() or _native_thread() or _cuda()
+            _python_thread() or _device() or _child() or _connection() or _numba() or _cuda() or _native_thread()
         )
     except OSError as error:
         return f"the state of this process cannot be read ({error})"
@@ -125,50 +135,60 @@ def _port(address: str) -> int:
 
 
 def _native_thread() -> Optional[str]:
+    """Linux does not say which library has started a thread, so any that outlives `_stop_pools` is an obstacle."""
     if not _native_threads():
         return None
-    mappings = native_threads.mappings()
-    _stop_pools(mappings)
-    # Threads of `_thread.start_new_thread` were judged with the Python threads, but their ids are not known.
-    unlisted = len(sys._current_frames().keys() - {thread.ident for thread in threading.enumerate()})
+    paths = {os.fsdecode(line.split(maxsplit=5)[-1]) for line in _read(_SELF / "maps").splitlines()}
+    libraries = {path: os.path.basename(path) for path in paths}
+    _stop_pools(libraries)
     deadline = time.monotonic() + _SETTLE_SECONDS
-    while True:
-        is_last = time.monotonic() > deadline
-        owners = {task: native_threads.started_by(int(task.name), mappings) for task in _native_threads()}
-        unknown = [(task, owner) for task, owner in owners.items() if not _is_safe_pool(task, owner)]
-        if len(unknown) <= unlisted:
-            return None
-        if is_last:
-            task, owner = unknown[-1]
-            name = _read(task / "comm").decode(errors="replace").strip()
-            return f"the native thread {name!r} of {owner or 'an unknown library'} is running"
+    while not all(map(_is_asleep, _native_threads())) and time.monotonic() < deadline:
         time.sleep(0.01)
-
-
-def _is_safe_pool(task: pathlib.Path, library: str) -> bool:
-    return _is_replaced_in_fork(task, library) and native_threads.is_idle(int(task.name))
-
-
-def _is_replaced_in_fork(task: pathlib.Path, library: str) -> bool:
-    if re.match(r"lib(omp|iomp5)[.-]", library):
-        # Importing scikit-learn turns this off.
-        return os.environ.get("KMP_INIT_AT_FORK", "true").lower() in ("true", "1")
-    if library == "libtorch_cpu.so":
-        # The pool of `set_num_threads`. PyTorch gives names to its other threads.
-        return _read(task / "comm") == _read(_SELF / "comm")
-    return library.startswith("libarrow.so")
+    threads = _native_threads()
+    # Threads of `_thread.start_new_thread` were judged with the Python threads, but their ids are not known.
+    if len(threads) <= len(sys._current_frames().keys() - {thread.ident for thread in threading.enumerate()}):
+        return None
+    for thread in threads:
+        # The runtimes of JAX and Polars name their threads, and hang in a fork.
+        if _name(thread) not in (_name(_SELF), "openmp_worker", "") or not _is_asleep(thread):
+            return f"the native thread {_name(thread)!r} is running"
+    for path, name in libraries.items():
+        if _openmp_would_hang(path, name):
+            return f"the OpenMP runtime {name} cannot restart its threads in a fork"
+    found = UnknownThreads("a native thread of an unknown library is running")
+    found.may_restart = any(map(_RESTARTING_POOLS.match, libraries.values()))
+    return found
 
 
 def _native_threads() -> list[pathlib.Path]:
     """The threads that neither Python nor their name accounts for."""
     python = {threading.get_native_id(), *(thread.native_id for thread in threading.enumerate())}
     tasks = (task for task in (_SELF / "task").iterdir() if int(task.name) not in python)
-    return [it for it in tasks if not _read(it / "comm").decode(errors="replace").startswith(_SAFE_THREAD_NAMES)]
+    return [task for task in tasks if not _name(task).startswith(_SAFE_THREAD_NAMES)]
 
 
-def _stop_pools(mappings: list[native_threads.Mapping]) -> None:
+def _name(task: pathlib.Path) -> str:
+    return _read(task / "comm").decode(errors="replace").strip()
+
+
+def _is_asleep(task: pathlib.Path) -> bool:
+    return _read(task / "stat").rpartition(b")")[2].startswith(b" S")
+
+
+def _openmp_would_hang(path: str, name: str) -> bool:
+    if name.startswith("libgomp"):
+        # Before GCC 9, its pool cannot be shut down.
+        return not hasattr(ctypes.CDLL(path), "omp_pause_resource_all")
+    # Importing scikit-learn turns off the fork handler of LLVM's and Intel's runtimes.
+    if re.match(r"lib(omp|iomp5)[.-]", name) and os.getenv("KMP_INIT_AT_FORK", "1").lower() not in ("true", "1"):
+        count_threads = getattr(ctypes.CDLL(path), "__kmpc_global_num_threads", None)
+        return count_threads is None or count_threads(None) > 1
+    return False
+
+
+def _stop_pools(libraries: dict[str, str]) -> None:
     """GNU OpenMP would wait forever for its threads in a fork. OpenBLAS stops its own before each fork."""
-    for path in {mapping.path for mapping in mappings if os.path.basename(mapping.path).startswith("libgomp")}:
+    for path in (path for path, name in libraries.items() if name.startswith("libgomp")):
         with contextlib.suppress(OSError, AttributeError):
             ctypes.CDLL(path).omp_pause_resource_all(_OMP_PAUSE_SOFT)
     probe = fork()
