@@ -55,7 +55,7 @@ WARNING = "trials are forks of this process although a native thread"
 
 # Each entry of `digits` is 1 only if that part of the script has reached the trial.
 FAITHFUL = """
-import dataclasses, functools, logging, pickle, signal, sys, warnings, settings
+import dataclasses, functools, inspect, logging, pickle, signal, sys, warnings, settings
 from os import environ
 from settings import SHARED
 
@@ -92,6 +92,7 @@ def make(k):
         (wallaby.folder() / "model").write_bytes(pickle.dumps(Config(1)))
         digits = [library().work() + 1, k, cached(), settings.read(), config["f"](), raises(), signals]
         digits += [int(environ["MODE"]), int("WALLABY_TRIAL" in environ), int(open("one.txt").read())]
+        digits += [int("def make(k)" in inspect.getsource(make))]
         return int("".join(map(str, [*digits, sys.argv[1]])))
     return objective
 
@@ -138,7 +139,7 @@ class NativeThreads(UserProject):
         self.write("settings.py", "SHARED = {'k': 0}\ndef read(): return SHARED['k']\n")
         self.write("one.txt", "1")
         said = self.script(PRELUDE, START, FAITHFUL, arguments=("search.py", "1"))
-        self.assertIn("VALUES 11111111111.0\nConfig(depth=1)", said)
+        self.assertIn("VALUES 111111111111.0\nConfig(depth=1)", said)
         self.assertNotIn("new process", said)
         self.assertEqual((self.project / "search.log").read_text(), "said hello\n")
 

@@ -7,7 +7,9 @@ this package without its dependencies, so cloudpickle is imported only on use.
 import dis
 import functools
 import importlib
+import linecache
 import logging
+import marshal
 import os
 import pickle
 import signal
@@ -59,7 +61,8 @@ class Copy:
         # Trials seed these libraries only if they are loaded.
         imports = [*self.state.imported_modules, *filter(sys.modules.__contains__, ("numpy", "torch"))]
         main_file = getattr(sys.modules["__main__"], "__file__", None)
-        process = (list(map(os.path.abspath, sys.path)), sys.argv, main_file, imports, self.state.settings)
+        cells = {name: it for name, it in linecache.cache.items() if len(it) == 4 and it[1] is None}
+        process = (list(map(os.path.abspath, sys.path)), sys.argv, main_file, imports, self.state.settings, cells)
         try:
             with open(path, "wb") as file:
                 pickle.dump(process, file)
@@ -99,7 +102,8 @@ def _restore(path: str) -> tuple[Any, list[types.ModuleType], dict[str, str]]:
     del os.environ[worker.CODE]
     main = sys.modules["__main__"] = types.ModuleType("__main__")
     with open(path, "rb") as file:
-        sys.path[:], sys.argv, main_file, imports, settings = pickle.load(file)
+        sys.path[:], sys.argv, main_file, imports, settings, cells = pickle.load(file)
+        linecache.cache.update(cells)
         vars(main).update({"__file__": main_file} if main_file else {})
         for name in imports:
             importlib.import_module(name)
@@ -190,6 +194,9 @@ def _pickler(file: _LimitedFile) -> Any:
 
         def reducer_override(self, value: Any) -> Any:
             _require_unshared(value)
+            if isinstance(value, types.CodeType):
+                # cloudpickle may drop the file name, which tracebacks and `torch.jit.script` need.
+                return marshal.loads, (marshal.dumps(value),)
             if isinstance(value, logging.Handler) and (target := _target(value)):
                 return _handler, (target,), {it: vars(value)[it] for it in ("level", "formatter", "filters")}
             if isinstance(value, (type, types.FunctionType, _CACHED)):
