@@ -1,5 +1,6 @@
 //! Views of a study: rankings, summaries, live progress and the HTML report. Never changes a study.
 
+pub(crate) mod curve;
 pub(crate) mod data_table;
 pub(crate) mod description;
 pub(crate) mod files;

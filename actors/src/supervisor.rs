@@ -165,6 +165,12 @@ impl Actor for Supervisor {
                 }
             }
             SupervisorMsg::Tick => {
+                let due = |(slot, progress): (&SlotId, &Arc<Progress>)| {
+                    Some(NodeEvent::Reported(*slot, progress.take_points()?))
+                };
+                for reported in state.progress.iter().filter_map(due).collect::<Vec<_>>() {
+                    state.handle_event(reported);
+                }
                 let done = state.progress.iter();
                 let done = done.map(|(slot, progress)| (*slot, progress.pulse() as u64)).collect();
                 state.handle_event(NodeEvent::Beat(done));

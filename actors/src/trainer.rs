@@ -111,6 +111,11 @@ fn run_units(args: &TrainerArgs, jobs: &mpsc::Receiver<TrainerMsg>) {
             Ok(output) => Event::UnitFinished(start.attempt, output),
             Err(failure) => Event::UnitFailed(start.attempt, failure),
         };
+        if let Some(points) = progress.take_last_points() {
+            let reported = NodeEvent::Reported(start.attempt.slot, points);
+            // If the Supervisor is gone, the next message says so.
+            let _ = args.supervisor.cast(SupervisorMsg::Event(reported));
+        }
         let stamp = event.output_checkpoint().and_then(|state| executor.blobs.stamp(&state));
         let ended = SupervisorMsg::Event(NodeEvent::Ended(study, event, stamp));
         if args.supervisor.cast(ended).is_err() {

@@ -42,11 +42,13 @@ pub enum Format {
     V9 = 9,
     /// Format 9 with other arithmetic in the built-in networks.
     V10 = 10,
+    /// Format 10 with programs' curves, the files of their failures, and trials of open length.
+    V11 = 11,
 }
 
 impl Format {
     /// The newest format.
-    pub const NEWEST: Self = Self::V10;
+    pub const NEWEST: Self = Self::V11;
 
     /// The newest format that a reader of formats up to `number` understands.
     pub fn at_most(number: u16) -> Self {
@@ -59,7 +61,8 @@ impl Format {
             7 => Self::V7,
             8 => Self::V8,
             9 => Self::V9,
-            _ => Self::V10,
+            10 => Self::V10,
+            _ => Self::V11,
         }
     }
 }

@@ -103,10 +103,10 @@ fn only_auto_and_scaled_hyperband_need_format_6() {
 
 #[test]
 fn a_newer_format_is_reported_as_newer_behind_every_prefix() {
-    let newer = Some(DecodeError::Newer { found: 11 });
-    assert_eq!(decode::<JournalEntry>(&[11, 0, 1]).err(), newer);
-    assert_eq!(decode::<Message>(&[12, 1]).err(), newer);
-    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 11, 0, 1]).err(), newer);
+    let newer = Some(DecodeError::Newer { found: 12 });
+    assert_eq!(decode::<JournalEntry>(&[12, 0, 1]).err(), newer);
+    assert_eq!(decode::<Message>(&[13, 1]).err(), newer);
+    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 12, 0, 1]).err(), newer);
 }
 
 #[test]

@@ -252,6 +252,7 @@ impl Engine {
             Event::SlotLost(slot) => self.slot_lost(slot),
             Event::StateStored { node, state } => self.state_stored(node, state),
             Event::UnitRunning(attempt) => self.unit_running(attempt),
+            Event::UnitReported(attempt, part) => self.unit_reported(attempt, part),
             Event::UnitFinished(attempt, output) => self.unit_finished(attempt, output),
             Event::UnitFailed(attempt, failure) => self.unit_failed(attempt, failure),
             Event::Appended(through) => self.appended(through),
@@ -335,6 +336,7 @@ impl Engine {
         let (trial, rolled_back) = match &entry.record {
             Record::UnitCommitted(commit) => (Some(commit.unit.trial), false),
             Record::TrialEnded { trial, .. }
+            | Record::FilesLeft { trial, .. }
             | Record::TrialSteered {
                 trial, steering: Steering::Exclude | Steering::Include, ..
             }

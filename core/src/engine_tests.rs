@@ -23,6 +23,8 @@ mod processes;
 mod programs;
 #[path = "engine_tests/repeats.rs"]
 mod repeats;
+#[path = "engine_tests/reports.rs"]
+mod reports;
 #[path = "engine_tests/restarts.rs"]
 mod restarts;
 #[path = "engine_tests/results.rs"]

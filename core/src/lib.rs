@@ -8,6 +8,7 @@ pub mod cluster;
 #[doc(hidden)]
 pub mod compat;
 pub mod constraint;
+pub mod curve;
 mod deadlines;
 mod deprecated;
 pub mod encoding;

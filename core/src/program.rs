@@ -1,5 +1,6 @@
 //! The engine's view of users' programs: their settings, and what their units report.
 
+use crate::curve::Position;
 use crate::record::TrialEnd;
 use crate::resources::Request;
 use crate::space::Domain;
@@ -72,6 +73,9 @@ pub struct ProgramSpec {
     /// The function trains on the study's partitions.
     #[n(13)]
     pub function_hops: Option<bool>,
+    /// See [`Rule::TrialContract`](crate::compat::Rule::TrialContract).
+    #[n(14)]
+    pub trial_contract: Option<bool>,
 }
 
 /// A program's own measure of its progress, such as steps or tokens.
@@ -247,6 +251,34 @@ pub struct ProgramOutput {
     /// The checkpoint's files were not saved together with its metrics.
     #[n(10)]
     pub is_unscored: Option<bool>,
+    /// The metrics of the epoch that this unit ends. The engine records them as its validation, so
+    /// they are never stored here.
+    #[n(11)]
+    pub reported: Option<Metrics>,
+    /// The program's own counters at that report.
+    #[n(12)]
+    pub position: Option<Position>,
+    /// The trial's reports are no learning curve, so its last one ranks it. Format 11, as are the rest.
+    #[n(13)]
+    pub ranks_last: Option<bool>,
+    /// This is the last epoch, but the program has not succeeded: one more unit says how it ends.
+    #[n(14)]
+    pub awaits_exit: Option<bool>,
+    /// With `failure`: the checkpoint is the folder as the program has left it.
+    #[n(15)]
+    pub has_left_files: Option<bool>,
+    /// The checkpoint has files other than logs.
+    #[n(16)]
+    pub has_saves: Option<bool>,
+    /// A save of the previous epoch came too late for that epoch's checkpoint.
+    #[n(17)]
+    pub has_late_save: Option<bool>,
+    /// This snapshot or exit has the files of the last epoch, and replaces its checkpoint.
+    #[n(18)]
+    pub completes_epoch: Option<bool>,
+    /// Set once after a restart: whether the program was seen to continue, instead of starting over.
+    #[n(19)]
+    pub has_resumed: Option<bool>,
 }
 
 /// How a program finished.

@@ -9,8 +9,9 @@ pub use caller::CallerSearch;
 pub use manifest::{Blob, Manifest, Shard, Shards};
 pub use steering::{Origin, Steering};
 
+use crate::curve::CurvePart;
 use crate::encoding::{self, Format};
-use crate::ids::{Digest, Epoch, Fence, SlotId, Term, Timestamp, TrialId};
+use crate::ids::{Digest, Epoch, Fence, NodeId, SlotId, Term, Timestamp, TrialId};
 use crate::program::Annotations;
 use crate::spec::{Budget, Spec};
 use crate::trouble::Others;
@@ -218,6 +219,31 @@ pub enum Record {
     /// to core. Format 6.
     #[n(19)]
     CallerNoted(#[n(0)] String),
+    /// A running program made reports that end no epoch. Format 11.
+    #[n(20)]
+    CurveExtended {
+        #[n(0)]
+        trial: TrialId,
+        /// Identifies the attempt.
+        #[n(1)]
+        fence: Fence,
+        #[n(2)]
+        part: CurvePart,
+    },
+    /// A program failed, and its folder was stored as it was then. Format 11.
+    #[n(21)]
+    FilesLeft {
+        #[n(0)]
+        trial: TrialId,
+        /// The checkpoint that has the files.
+        #[n(1)]
+        state: Digest,
+        #[n(2)]
+        bytes: u64,
+        /// The node that stored it.
+        #[n(3)]
+        node: NodeId,
+    },
 }
 
 /// The definition of a study.

@@ -169,9 +169,10 @@ impl Spec {
         self.program.as_ref()?.dynamic.as_ref()
     }
 
-    /// The epochs of a trial; `None` if each function reports as often as it likes.
+    /// The epochs of a trial; `None` if each program reports as often as it likes.
     pub fn epochs(&self) -> Option<u32> {
-        Some(self.budget.epochs).filter(|epochs| self.dynamic().is_none() || epochs < EPOCHS.end())
+        let may_be_open = || self.dynamic().is_some() || self.workload().keeps_slots();
+        Some(self.budget.epochs).filter(|epochs| epochs < EPOCHS.end() || !may_be_open())
     }
 
     /// Whether it runs on nodes of every numerics class. Users' programs bring their own numerics.

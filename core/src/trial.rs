@@ -3,6 +3,7 @@
 
 mod annotations;
 mod checkpoints;
+mod files;
 mod ranking;
 mod steering;
 
@@ -11,6 +12,7 @@ pub use checkpoints::Checkpoint;
 pub(crate) use checkpoints::Position;
 pub use ranking::Best;
 
+use crate::curve::Curve;
 use crate::ids::{Digest, Epoch, Fence, NodeId, PartitionId, TrialId};
 use crate::program::Exit;
 use crate::record::{Commit, Decision, Origin, TrialEnd};
@@ -103,6 +105,16 @@ pub struct Trial {
     /// The revision that it started with: lower than `revision` if it continued from a checkpoint
     /// of earlier code.
     pub first_revision: u32,
+    /// Its program's counters, and its reports between epochs.
+    pub curve: Curve,
+    /// See [`crate::program::ProgramOutput::awaits_exit`].
+    pub awaits_exit: bool,
+    /// Its reports are no learning curve, so its last one ranks it.
+    pub ranks_last: bool,
+    /// Its program's folder at its last failure, until it completes.
+    pub(crate) left_files: Option<Checkpoint>,
+    /// The first epoch whose checkpoint has a save.
+    first_save: Option<Epoch>,
     /// The [`EpochResult::source_line`] of the epoch that is to be validated.
     source_line: Option<String>,
     /// Set in a dynamic space.
@@ -171,6 +183,11 @@ impl Trial {
             attributes: BTreeMap::new(),
             revision: 1,
             first_revision: 1,
+            curve: Curve::default(),
+            awaits_exit: false,
+            ranks_last: false,
+            left_files: None,
+            first_save: None,
             source_line: None,
             definition: None,
             peak: None,
@@ -223,11 +240,6 @@ impl Trial {
     pub fn best_result(&self) -> Option<&EpochResult> {
         let best = self.best?;
         self.best_override.iter().chain(&self.results).find(|result| result.epoch == best.epoch)
-    }
-
-    /// Whether the files of its best checkpoint may hold another model than the one that was scored.
-    pub fn has_unscored_best(&self) -> bool {
-        self.best.is_some_and(|best| self.unscored.contains(&best.state))
     }
 
     /// The checkpoint that the next unit starts from; `None` for an untrained model.
@@ -288,7 +300,10 @@ impl Trial {
         self.has_fallen_back = false;
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
         match commit.unit.step {
-            UnitStep::Train(partition) => self.commit_training(partition, commit),
+            UnitStep::Train(partition) => {
+                self.commit_training(partition, commit);
+                self.rank_later_files(commit, spec);
+            }
             UnitStep::Validate => self.commit_validation(commit, spec, loss_breaks_ties),
         }
     }
@@ -300,7 +315,10 @@ impl Trial {
             self.source_line.clone_from(&program.source_line);
             self.file_orders
                 .extend(program.file_order.clone().map(|order| (commit.output.state, order)));
-            self.unscored.extend(program.is_unscored.map(|_| commit.output.state));
+            self.awaits_exit = program.awaits_exit.is_some();
+            self.ranks_last |= program.ranks_last.is_some();
+            self.curve.end_epoch(self.epoch, program.position);
+            self.note_files(commit.output.state, program);
         }
         let mut snapshot = 0;
         if commit.output.is_snapshot() {
@@ -352,13 +370,15 @@ impl Trial {
     pub(crate) fn resumes_on_retry(&self) -> bool {
         let has_failed = matches!(self.end, Some(TrialEnd::Failed(_)));
         let has_progress = !self.results.is_empty() || self.is_at_snapshot();
-        has_failed && self.from.is_none() && self.resumable && has_progress
+        let resumes = self.resumable && has_progress || self.resumes_from_left_files();
+        has_failed && self.from.is_none() && resumes
     }
 
     /// Runs a failed trial again.
     pub(crate) fn retry(&mut self) {
         if self.resumes_on_retry() {
             self.compute_millis = 0;
+            self.resume_from_left_files();
             self.reopen();
         } else {
             self.restart();
@@ -370,6 +390,7 @@ impl Trial {
         let config = std::mem::take(&mut self.config);
         *self = Self {
             failed: self.failed,
+            left_files: self.left_files,
             origin: self.origin,
             own_epochs: self.own_epochs,
             definition: self.definition.take(),
@@ -426,6 +447,7 @@ impl Trial {
     /// Ends the trial and drops its rollback data.
     pub(crate) fn finish(&mut self, end: TrialEnd) {
         let cut_short = end == TrialEnd::OutOfBudget || self.is_stopped_by_user;
+        self.left_files.take_if(|_| end == TrialEnd::Completed);
         self.end = Some(end);
         self.undecided = false;
         self.checkpoints = self.newest().copied().into_iter().collect();

@@ -9,7 +9,7 @@ use crate::run::recorded::StudyMetadata;
 use wallaby_core::record::JournalEntry;
 use wallaby_core::study::Study;
 
-/// Writes `trials.csv` and `metrics.csv`.
+/// Writes `trials.csv` and `metrics.csv`, and for a command or function `curves.csv`.
 pub(crate) fn write_tables(
     folder: &RunFolder,
     study: &Study,
@@ -17,6 +17,9 @@ pub(crate) fn write_tables(
 ) -> Result<(), Error> {
     let metrics = &facts.metrics(study);
     folder.write("trials.csv", &trials(study, metrics).to_csv())?;
+    if study.creation.spec.workload().keeps_slots() {
+        folder.write(super::curve::FILE, &super::curve::table(study).to_csv())?;
+    }
     Ok(folder.write("metrics.csv", metrics_csv(study, metrics).as_bytes())?)
 }
 

@@ -57,7 +57,7 @@ impl Summary {
             NodeEvent::Listed(_, blobs, free_bytes) => {
                 summary.detail(format_args!("{} blobs, {free_bytes} bytes free", blobs.len()))
             }
-            NodeEvent::Beat(_) => summary.periodic(),
+            NodeEvent::Beat(_) | NodeEvent::Reported(..) => summary.periodic(),
             NodeEvent::DrainRequested => summary,
         }
     }
@@ -160,7 +160,9 @@ impl Summary {
     fn of_study_event(study: StudyId, event: &Event) -> Self {
         let summary = Self::of_variant(event).study(study);
         match event {
-            Event::UnitRunning(attempt) => summary.attempt(attempt),
+            Event::UnitRunning(attempt) | Event::UnitReported(attempt, _) => {
+                summary.attempt(attempt)
+            }
             Event::UnitFinished(attempt, output) => summary.attempt(attempt).blob(output.state),
             Event::UnitFailed(attempt, failure) => summary.attempt(attempt).failure(failure),
             Event::Once(_, event) => Self::of_study_event(study, event),

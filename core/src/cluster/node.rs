@@ -12,6 +12,7 @@ use super::message::{
     Incarnation, LeaderMessage, Message, NodeMessage, NodeReport, Origin, checksum_of,
 };
 use super::record::StudyId;
+use crate::curve::CurvePart;
 use crate::engine::{Event, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, SlotId, Stamp, Term, Timestamp};
 use crate::resources::Capacity;
@@ -76,6 +77,8 @@ pub enum NodeEvent {
     DrainRequested,
     /// The heartbeat tick, sent every second, with the batches completed by each slot's unit.
     Beat(BTreeMap<SlotId, u64>),
+    /// The newest points of the curve of a slot's running unit.
+    Reported(SlotId, CurvePart),
 }
 
 /// An output of a node. Commands are executed in order.
@@ -199,6 +202,12 @@ impl Node {
                 self.send(NodeMessage::WantsToDrain);
             }
             NodeEvent::Beat(batches) => self.heartbeat(now, &batches),
+            NodeEvent::Reported(id, part) => {
+                if let Some((study, attempt, _)) = self.slot(id).and_then(|slot| slot.elapsed(now))
+                {
+                    self.send(NodeMessage::Told(study, Event::UnitReported(attempt, part), None));
+                }
+            }
         }
     }
 

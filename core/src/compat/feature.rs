@@ -63,6 +63,8 @@ features! {
     Companions: 11, V9, "data.companions";
     Variables: 12, V3, "--env";
     TunedKernels: 13, V10, "training with the tuned kernels";
+    TrialContract: 14, V11, "recording a program's curve and the files of its failure";
+    OpenLength: 14, V11, "budget.epochs = \"any\"";
 }
 
 impl Feature {
@@ -96,6 +98,7 @@ impl Feature {
                 spec.workload().keeps_slots()
                     && spec.models.0.iter().any(|it| Resume::of(it) == Resume::Latest),
             ),
+            (Self::OpenLength, spec.dynamic().is_none() && spec.epochs().is_none()),
             (Self::ProgressAxis, spec.progress().is_some()),
             (Self::MetricsFile, spec.program.as_ref().is_some_and(|it| it.metrics_file.is_some())),
             (Self::HoppingFunction, spec.workload().is_hopping_function()),
@@ -140,6 +143,7 @@ impl Feature {
             Event::BudgetWanted(budget) => Self::of_budget(budget),
             Event::RetryWanted(_) => vec![Self::Retry],
             Event::SteeringWanted(..) => vec![Self::Steering],
+            Event::UnitReported(..) => vec![Self::TrialContract],
             _ => Vec::new(),
         }
     }
@@ -159,6 +163,7 @@ impl Feature {
             Record::SearchChanged(_) | Record::TrialAnnotated { .. } | Record::CallerNoted(_) => {
                 vec![Self::AskAndTell]
             }
+            Record::CurveExtended { .. } | Record::FilesLeft { .. } => vec![Self::TrialContract],
             _ => Vec::new(),
         }
     }

@@ -42,12 +42,15 @@ pub enum Rule {
     /// Built-in networks sum in another order and flush subnormals on the CPU, and recompute the
     /// statistics of batch normalisation after each epoch.
     TunedKernels,
+    /// A program's curve and the folder of its failure are recorded, and its length may be left open.
+    /// An epoch's checkpoint includes a save that follows its print, also after an earlier one.
+    TrialContract,
 }
 
 use Rule::*;
 
 impl Rule {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         LossBreaksTies,
         AdaptiveSampler,
         FrontPruning,
@@ -62,6 +65,7 @@ impl Rule {
         ShuffledOrder,
         CompleteState,
         TunedKernels,
+        TrialContract,
     ];
 
     /// What the nodes need for it.
@@ -80,6 +84,7 @@ impl Rule {
             ShuffledOrder => Some(Feature::ShuffledOrder),
             CompleteState => Some(Feature::CompleteState),
             TunedKernels => Some(Feature::TunedKernels),
+            TrialContract => Some(Feature::TrialContract),
         }
     }
 
@@ -100,6 +105,9 @@ impl Rule {
             ShuffledOrder => Some("this study visits its partitions in a fixed cycle"),
             CompleteState => Some("this study saves only state dicts and plain attributes"),
             TunedKernels => Some("this study trains with the earlier, slower kernels"),
+            TrialContract => {
+                Some("this study records no curve between epochs, and no files of failed trials")
+            }
             LossBreaksTies | FrontPruning | MedianOfBest | ReturnedResult => None,
         }
     }
@@ -133,6 +141,7 @@ impl Rules {
             .with(SingleSource, is_command && spec.program.is_some())
             .with(ExactResume, spec.workload().keeps_slots())
             .with(Snapshots, spec.workload().keeps_slots())
+            .with(TrialContract, spec.workload().keeps_slots())
             .with(CompleteState, spec.workload() == Workload::Program(ProgramKind::Class))
     }
 
@@ -172,6 +181,7 @@ impl Rules {
             .with(SingleSource, program.is_some_and(|it| it.single_source == Some(true)))
             .with(ExactResume, program.is_some_and(|it| it.exact_resume == Some(true)))
             .with(Snapshots, program.is_some_and(|it| it.snapshots == Some(true)))
+            .with(TrialContract, program.is_some_and(|it| it.trial_contract == Some(true)))
             .with(CompleteState, program.is_some_and(|it| it.complete_state == Some(true)))
     }
 
@@ -194,6 +204,7 @@ impl Rules {
             program.exact_resume = flag(ExactResume);
             program.snapshots = flag(Snapshots);
             program.complete_state = flag(CompleteState);
+            program.trial_contract = flag(TrialContract);
         }
     }
 

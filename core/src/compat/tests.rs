@@ -26,7 +26,7 @@ fn demanding() -> Spec {
 #[test]
 fn each_protocol_carries_its_released_format() {
     assert_eq!([1, 2, 3, 4, 5, 6, 7, 8].map(Format::of_protocol), [V2, V3, V3, V4, V5, V6, V6, V7]);
-    assert_eq!([9, 10, 11, 12, 13].map(Format::of_protocol), [V7, V8, V9, V9, V10]);
+    assert_eq!([9, 10, 11, 12, 13, 14].map(Format::of_protocol), [V7, V8, V9, V9, V10, V11]);
     assert_eq!(Format::of_protocol(u32::MAX), Format::NEWEST);
 }
 
@@ -50,6 +50,7 @@ fn a_new_study_stores_the_rules_that_affect_it() {
         ExactResume,
         Snapshots,
         ParallelSearch,
+        TrialContract,
     ];
     assert_eq!(Feature::of_spec(&demanding()), expected);
 
@@ -61,7 +62,7 @@ fn a_new_study_stores_the_rules_that_affect_it() {
     Rules::for_new(&spec).store(&mut spec);
     assert_eq!(
         Feature::of_spec(&spec),
-        [DynamicSpace, MedianOfBest, ExactResume, Snapshots, ParallelSearch]
+        [DynamicSpace, MedianOfBest, ExactResume, Snapshots, ParallelSearch, TrialContract]
     );
 }
 
@@ -69,7 +70,7 @@ fn a_new_study_stores_the_rules_that_affect_it() {
 fn a_fallback_removes_its_rule_and_no_other() {
     let rules = Rules::of(&demanding());
     let optional: Vec<Rule> = rules.iter().filter(|rule| rule.fallback().is_some()).collect();
-    assert_eq!(optional.len(), 7);
+    assert_eq!(optional.len(), 8);
     for rule in optional {
         let mut spec = demanding();
         rules.with(rule, false).store(&mut spec);

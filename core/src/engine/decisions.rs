@@ -80,7 +80,7 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
             Record::EpochDecided { trial: id, epoch, decision } => {
                 let trial = study.trial(*id).ok_or(DecisionMismatch::Record(index))?;
                 // The policy is not consulted again for an epoch that is repeated after a rollback.
-                if *epoch > trial.decided {
+                if *epoch > trial.decided && !trial.awaits_exit {
                     decisions += 1;
                     let proposed = study.trials.len();
                     let is_exhausted = proposed

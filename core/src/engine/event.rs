@@ -1,5 +1,6 @@
 //! The engine's inputs.
 
+use crate::curve::CurvePart;
 use crate::ids::{Digest, Fence, NodeId, Seq, SlotId, TrialId};
 use crate::membership::Offer;
 use crate::record::{Creation, Steering};
@@ -112,6 +113,9 @@ pub enum Event {
     /// A user steers one trial.
     #[n(20)]
     SteeringWanted(#[n(0)] TrialId, #[n(1)] Steering),
+    /// The program of a unit has made reports that end no epoch.
+    #[n(21)]
+    UnitReported(#[n(0)] UnitAttempt, #[n(1)] CurvePart),
 }
 
 impl Event {
@@ -156,6 +160,7 @@ impl Event {
     pub fn may_be_sent_by(&self, node: NodeId) -> bool {
         match self {
             Event::UnitRunning(attempt)
+            | Event::UnitReported(attempt, _)
             | Event::UnitFinished(attempt, _)
             | Event::UnitFailed(attempt, _) => attempt.slot.node == node,
             _ => false,

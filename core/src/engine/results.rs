@@ -4,9 +4,10 @@
 use super::costs::UnitKind;
 use super::running::Assignment;
 use super::{Command, Engine, UnitAttempt};
+use crate::curve::CurvePart;
 use crate::ids::{SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
-use crate::program::{Annotations, Exit};
+use crate::program::{Annotations, Exit, ProgramOutput};
 use crate::record::{Commit, Decision, Pause, Record, TrialEnd};
 use crate::trouble::Others;
 use crate::unit::{Failure, Unit, UnitOutput, UnitStep};
@@ -94,7 +95,44 @@ impl Engine {
         self.view.has_slot(slot) && !self.holds(slot)
     }
 
-    pub(super) fn unit_finished(&mut self, attempt: UnitAttempt, output: UnitOutput) {
+    /// Records the new points of a curve. Those of a backup attempt would repeat the original's.
+    pub(super) fn unit_reported(&mut self, attempt: UnitAttempt, part: CurvePart) {
+        let (trial, fence) = (attempt.unit.trial, attempt.fence);
+        let is_tracked = self.running_on(attempt.slot) == Some(&attempt);
+        let is_finite =
+            part.points.iter().flat_map(|it| it.metrics.values()).all(|it| it.is_finite());
+        if is_finite
+            && !self.is_backup(&attempt)
+            && (is_tracked || self.may_adopt(&attempt))
+            && let Some(active) = self.study.trial(trial).filter(|it| it.end.is_none())
+            && let Some(part) = active.curve.unknown_part(fence, part)
+        {
+            self.record(Record::CurveExtended { trial, fence, part });
+        }
+    }
+
+    /// Takes the metrics out of a program's result. They stand for the validation of its epoch, which
+    /// then needs no unit.
+    fn take_validation(&self, attempt: &UnitAttempt, output: &mut UnitOutput) -> Option<Commit> {
+        let metrics = output.program.as_mut()?.reported.take()?;
+        let holding = ProgramOutput { holds_slot: true, ..ProgramOutput::default() };
+        let program = output.holds_slot().then(|| Box::new(holding));
+        let (state, bytes) = (output.state, output.bytes);
+        let output = UnitOutput { state, bytes, metrics, millis: 0, program };
+        let unit = Unit { step: UnitStep::Validate, ..attempt.unit };
+        let UnitAttempt { fence, slot, .. } = *attempt;
+        let numerics = self.other_classes.get(&slot.node).copied();
+        self.failure_in(&UnitAttempt { unit, ..*attempt }, &output).is_none().then_some(Commit {
+            unit,
+            fence,
+            slot,
+            started: self.now,
+            output,
+            numerics,
+        })
+    }
+
+    pub(super) fn unit_finished(&mut self, attempt: UnitAttempt, mut output: UnitOutput) {
         if self.is_backup(&attempt) && !self.backup_finished(&attempt, &output) {
             return;
         }
@@ -116,6 +154,12 @@ impl Engine {
             return;
         };
         if let Some(failure) = self.failure_in(&attempt, &output) {
+            if output.program.as_ref().is_some_and(|program| program.has_left_files.is_some()) {
+                let (trial, node) = (attempt.unit.trial, attempt.slot.node);
+                let UnitOutput { state, bytes, .. } = output;
+                self.checkpoints.add_copy(node, state);
+                self.record(Record::FilesLeft { trial, state, bytes, node });
+            }
             return self.fail_with(
                 &attempt,
                 failure,
@@ -136,6 +180,7 @@ impl Engine {
         if output.holds_slot() {
             self.reserve(attempt);
         }
+        let validation = self.take_validation(&attempt, &mut output);
         let exit = output.program.as_ref().and_then(|program| program.exit.as_ref());
         let early_end = exit.filter(|exit| exit.early).map(Exit::end);
         let numerics = self.other_classes.get(&slot.node).copied();
@@ -145,12 +190,20 @@ impl Engine {
             self.record(Record::TrialEnded { trial: unit.trial, end });
         } else if unit.step == UnitStep::Validate {
             self.decide(unit.trial);
+        } else if let Some(validation) = validation.filter(|it| self.is_due(&it.unit)) {
+            self.record(Record::UnitCommitted(validation));
+            self.decide(unit.trial);
         } else {
             self.keep_loaded(unit.trial, slot);
         }
         self.stalls.unreadable.remove(&unit.step);
         self.reschedule(unit.trial);
         self.retry(&self.study.health.wrongly_failed());
+    }
+
+    fn is_due(&self, unit: &Unit) -> bool {
+        let trial = self.study.trial(unit.trial);
+        trial.is_some_and(|trial| self.study.rejection_reason(trial, unit).is_none())
     }
 
     /// Checks a result for a reported failure, non-finite metrics and a missing objective.
@@ -284,14 +337,14 @@ impl Engine {
     pub(super) fn decide(&mut self, id: TrialId) {
         let trial = self.study.trial(id).expect("only a known trial is validated");
         let epoch = trial.epoch;
-        if epoch.0 >= self.study.epochs_of(trial) || trial.exit.is_some() {
+        if epoch.0 >= self.study.epochs_of(trial) && !trial.awaits_exit || trial.exit.is_some() {
             let end = trial.exit.as_ref().map_or(TrialEnd::Completed, Exit::end);
             return self.record(Record::TrialEnded { trial: id, end });
         }
         if let Some(failure) = self.timeout(id, self.now) {
             return self.record(Record::TrialEnded { trial: id, end: TrialEnd::Failed(failure) });
         }
-        let decision = if epoch <= trial.decided {
+        let decision = if epoch <= trial.decided || trial.awaits_exit {
             Some(Decision::Continue)
         } else {
             self.searcher.decide(&self.study, id, epoch)

@@ -164,6 +164,13 @@ impl Study {
                 self.annotate(unit, Some(annotations));
             }
             Record::CallerNoted(_) => {}
+            Record::CurveExtended { trial, fence, part } => {
+                let trial = self.active_trial_mut(*trial, record)?;
+                trial.curve.extend(trial.epoch, *fence, part);
+            }
+            Record::FilesLeft { trial, state, bytes, node } => {
+                self.active_trial_mut(*trial, record)?.leave_files(*state, *bytes, *node);
+            }
             Record::StudyPaused { cause } => self.phase = Phase::Paused(cause.clone()),
             Record::StudyResumed => self.phase = Phase::Running,
             Record::StudyEnded { cause } => {

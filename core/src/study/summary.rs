@@ -14,10 +14,13 @@ impl Study {
     pub fn progress_units(&self) -> (f64, f64) {
         let units = f64::from(self.visits_per_epoch()) + 1.0;
         let ended = self.trials.iter().filter(|trial| trial.end.is_some());
-        let longest = || ended.map(|trial| trial.last_epoch().0).max().unwrap_or(0).max(1);
-        let trial_units = units * f64::from(self.creation.spec.epochs().unwrap_or_else(longest));
+        let longest = || ended.map(|trial| trial.last_epoch().0).max();
+        let epochs = self.creation.spec.epochs().or_else(longest);
+        let trial_units = units * f64::from(epochs.unwrap_or(0).max(1));
         let done = self.trials.iter().map(|trial| match trial.end {
             Some(_) => trial_units,
+            // Nothing says yet how long a trial is.
+            None if epochs.is_none() => 0.0,
             None => (f64::from(trial.epoch.0 - 1) * units + trial.visited.len() as f64)
                 .min(trial_units - 1.0),
         });

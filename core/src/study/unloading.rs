@@ -21,7 +21,7 @@ impl Study {
                 |last| EpochResult { metrics: Default::default(), source_line: None, ..last };
             trial.results = trial.results.pop().map(bare).as_slice().to_vec();
             (trial.config, trial.attributes, trial.file_orders) = Default::default();
-            (trial.earlier_epochs, trial.earlier_units) = Default::default();
+            (trial.earlier_epochs, trial.earlier_units, trial.curve) = Default::default();
         }
         // Fresh allocations, so that the allocator can return whole pages.
         self.trials = self.trials.clone();

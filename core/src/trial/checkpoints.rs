@@ -99,10 +99,11 @@ impl Trial {
     }
 
     /// The checkpoints that outlive the trial: those that successors may start from, and its last
-    /// one in case it gets more epochs or is retried. A top trial also keeps its best one.
+    /// one in case it gets more epochs or is retried. A top trial also keeps its best one, and a failed
+    /// program its folder.
     pub fn lasting(&self) -> impl Iterator<Item = &Checkpoint> {
         let newest = self.newest().filter(|_| self.keeps_newest());
-        self.pinned.iter().chain(&self.kept_best).chain(newest)
+        self.pinned.iter().chain(&self.kept_best).chain(&self.left_files).chain(newest)
     }
 
     /// The digests of [`Trial::lasting`], and the one that undoing its exclusion needs.

@@ -2,6 +2,7 @@
 
 use super::{EpochResult, Trial};
 use crate::ids::{Digest, Epoch};
+use crate::record::Commit;
 use crate::spec::{Direction, Ranking, Spec};
 use crate::unit::Metrics;
 use std::cmp::Ordering;
@@ -58,8 +59,24 @@ impl Trial {
         if improves {
             self.peak = new;
         }
-        if improves || spec.ranking == Some(Ranking::Last) {
+        if improves || spec.ranking == Some(Ranking::Last) || self.ranks_last {
             self.set_best(new, None, spec);
+        }
+    }
+
+    /// A snapshot or exit may have the last epoch's files, or show that only this epoch counts.
+    pub(super) fn rank_later_files(&mut self, commit: &Commit, spec: &Spec) {
+        let (Some(program), Some(last)) = (&commit.output.program, self.results.last()) else {
+            return;
+        };
+        let is_exit = program.exit.as_ref().is_some_and(|exit| exit.early);
+        let replaces = match self.best.is_some_and(|best| best.epoch == last.epoch) {
+            true => program.completes_epoch.is_some(),
+            false => is_exit && self.ranks_last,
+        };
+        if replaces {
+            let result = EpochResult { state: commit.output.state, ..last.clone() };
+            self.set_best(candidate(&result, spec, true), Some(result), spec);
         }
     }
 
@@ -100,5 +117,6 @@ impl Trial {
         (self.best, self.peak, self.best_override, self.kept_best) = (None, None, None, None);
         (self.excluded_best, self.kept_for_undo) = (None, None);
         self.results.clear();
+        self.curve = Default::default();
     }
 }

@@ -26,7 +26,7 @@ pub struct Protocols {
 
 impl Protocols {
     /// What this build implements.
-    pub const SUPPORTED: Self = Self { oldest: 1, newest: 13 };
+    pub const SUPPORTED: Self = Self { oldest: 1, newest: 14 };
 
     /// What this process announces.
     pub fn own() -> Self {

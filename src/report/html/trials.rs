@@ -4,6 +4,7 @@ use super::numbers::{delta_encode, round_significant};
 use super::timeline::Timeline;
 use super::viewport::Viewport;
 use crate::format::text::end_name;
+use crate::report::curve::{self, Counter};
 use crate::report::ranking::{mixed_revisions, revisions_of};
 use crate::run::results::{attributes, best_result};
 use schemars::JsonSchema;
@@ -49,6 +50,9 @@ pub(super) struct Trials {
     at_best: BTreeMap<String, Vec<Option<f64>>>,
     /// Values by epoch, for each metric.
     curves: BTreeMap<String, BTreeMap<u32, Vec<Option<f64>>>>,
+    /// For programs whose epochs are not declared: all their reports, which are drawn instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reports: Option<Reports>,
     /// Running time in milliseconds at which each of these epochs was validated, delta-encoded.
     validated: BTreeMap<u32, Vec<i64>>,
     /// Running time in milliseconds, and the best objective value from then on.
@@ -97,12 +101,51 @@ impl Trials {
                 .iter()
                 .map(|name| ((*name).clone(), curves(&with_curves, name)))
                 .collect(),
+            reports: Reports::of(study, &with_curves),
             validated: with_curves
                 .iter()
                 .map(|trial| (trial.id.0, validated(trial, timeline)))
                 .collect(),
             best_so_far: best_so_far(study, timeline),
         }
+    }
+}
+
+/// Curves on the programs' own counter.
+#[derive(Debug, Serialize, JsonSchema)]
+struct Reports {
+    /// `epoch`, `step` or `report`.
+    counter: &'static str,
+    /// Its value at each report of each trial.
+    places: BTreeMap<u32, Vec<f64>>,
+    /// Values by report, for each metric.
+    curves: BTreeMap<String, BTreeMap<u32, Vec<Option<f64>>>>,
+}
+
+impl Reports {
+    fn of(study: &Study, trials: &[&Trial]) -> Option<Self> {
+        let spec = &study.creation.spec;
+        let is_open =
+            spec.epochs().is_none() && spec.dynamic().is_none() && spec.progress().is_none();
+        if !is_open && !curve::has_one_epoch(study) {
+            return None;
+        }
+        let all: Vec<_> = trials.iter().map(|trial| curve::reports(study, trial)).collect();
+        let drawn: Vec<_> = all.iter().filter(|reports| reports.len() > 1).cloned().collect();
+        let counter = (!drawn.is_empty()).then(|| Counter::of(&drawn))?;
+        let mut own =
+            Self { counter: counter.name(), places: BTreeMap::new(), curves: BTreeMap::new() };
+        for (trial, reports) in trials.iter().zip(&all) {
+            let places = reports.iter().enumerate().map(|(index, it)| counter.place(index, it.0));
+            own.places.insert(trial.id.0, places.collect());
+            let names: BTreeSet<&String> = reports.iter().flat_map(|it| it.1.keys()).collect();
+            for name in names {
+                let values =
+                    reports.iter().map(|it| it.1.get(name).copied().and_then(round_significant));
+                own.curves.entry(name.clone()).or_default().insert(trial.id.0, values.collect());
+            }
+        }
+        Some(own)
     }
 }
 

@@ -69,6 +69,11 @@ async function fill(view) {
   readUnits(more.units);
   Object.assign(trials.validated, more.trials.validated);
   for (const [name, curves] of Object.entries(more.trials.curves)) Object.assign(trials.curves[name] ??= {}, curves);
+  if (trials.reports && more.trials.reports) {
+    const { places, curves } = more.trials.reports;
+    Object.assign(trials.reports.places, places);
+    for (const [name, added] of Object.entries(curves)) Object.assign(trials.reports.curves[name] ??= {}, added);
+  }
   return true;
 }
 

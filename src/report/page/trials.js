@@ -1,6 +1,10 @@
 // Learning curves and the optimisation history.
 
-let metric = trials.curves[chosen.get("metric")] ? chosen.get("metric") : objective.metric;
+// A program whose epochs are not declared is drawn on its own counter.
+const own = trials.reports;
+const drawnCurves = (own ?? trials).curves;
+
+let metric = drawnCurves[chosen.get("metric")] ? chosen.get("metric") : objective.metric;
 
 // More trials could not be told apart, and take long to draw: the best half of these are drawn, and of all
 // others some, at even distances.
@@ -39,11 +43,12 @@ function lineOf(trial) {
 const SCALES = { "": "auto", linear: "linear", log: "log" };
 
 function curves() {
-  const known = trials.curves[metric] || [];
+  const known = drawnCurves[metric] || [];
   // Some trials may be so bad that the others cannot be told apart.
   const isShown = trial => chosen.get("only") !== "best" || ranks[trial] < trialCount / 4 || marked.has(trial);
   const order = drawingOrder().filter(isShown).filter(trial => (known[trial] || []).some(value => value !== null));
-  const place = (trial, at) => (content.axis && trials.curves[axisName]?.[trial]?.[at]) ?? axisMark(born(trial) + at + 1);
+  const place = (trial, at) => own?.places[trial][at]
+    ?? (content.axis && trials.curves[axisName]?.[trial]?.[at]) ?? axisMark(born(trial) + at + 1);
   const points = trial => known[trial].map((value, at) => [place(trial, at), scale.place(value)]).filter(point => point[1] !== null);
   const epochs = order.reduce((most, trial) => Math.max(most, born(trial) + known[trial].length), 1);
   const values = order.flatMap(trial => known[trial]);
@@ -55,7 +60,8 @@ function curves() {
   const item = trial => ({ trial, coords: points(trial), lineStyle: lineOf(trial) });
   const extremes = trial => {
     const values = points(trial).map(point => point[1]);
-    return [[axisMark(1), Math.min(...values)], [axisMark(1), Math.max(...values)]];
+    const start = own ? place(trial, 0) : axisMark(1);
+    return [[start, Math.min(...values)], [start, Math.max(...values)]];
   };
   const last = trial => ({
     trial,
@@ -64,7 +70,7 @@ function curves() {
   });
   return {
     grid: { left: 70, right: 24, top: 16, bottom: 46 },
-    xAxis: numberAxis(axisName, content.axis ? { min: 0, nameGap: 28 } : {
+    xAxis: own ? numberAxis(own.counter, { min: "dataMin", max: "dataMax", nameGap: 28 }) : numberAxis(axisName, content.axis ? { min: 0, nameGap: 28 } : {
       min: epochs === 1 ? 0 : 1, max: epochs === 1 ? 2 : epochs, minInterval: 1, nameGap: 28,
     }),
     yAxis: metricAxis(metric, scale, { nameGap: 52 }),
@@ -83,20 +89,20 @@ function curves() {
 
 function curveInWords(trial, values) {
   const list = values.length > 12 ? ["…", ...values.slice(-12).map(number)] : values.map(number);
-  return `${trialInWords(trial)}<br>${escaped(metric)} by epoch: ${list.join(", ")}`;
+  return `${trialInWords(trial)}<br>${escaped(metric)} by ${own?.counter ?? "epoch"}: ${list.join(", ")}`;
 }
 
 function showCurves() {
-  if (!trials.epochs.some((epochs, trial) => born(trial) + epochs > 1)) return;
+  if (!own && !trials.epochs.some((epochs, trial) => born(trial) + epochs > 1)) return;
   const { frame, controls } = section("Learning curves",
-    "One line per trial, up to its last validated epoch." + ofSome, { isHalf: true });
+    `One line per trial, up to its last ${own ? "report" : "validated epoch"}.` + ofSome, { isHalf: true });
   const choose = name => value => {
     chosen.set(name, value);
     if (name === "metric") metric = value;
     chart.draw();
   };
   controls.append(
-    choice("Metric ", Object.fromEntries(Object.keys(trials.curves).map(name => [name, name])), metric, choose("metric")),
+    choice("Metric ", Object.fromEntries(Object.keys(drawnCurves).map(name => [name, name])), metric, choose("metric")),
     choice("Scale ", SCALES, chosen.get("curves"), choose("curves")),
     choice("Trials ", { "": "all", best: "best 25%" }, chosen.get("only"), choose("only")));
   ramp(controls);

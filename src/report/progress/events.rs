@@ -121,7 +121,12 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
             };
             json!({"event": "study_ended", "cause": cause})
         }
+        Record::CurveExtended { trial, part, .. } => {
+            let point = |it: &wallaby_core::curve::Point| json!({"epoch": it.position.epoch, "step": it.position.step, "metrics": json::metrics(&it.metrics)});
+            json!({"event": "curve_extended", "trial": trial.0, "points": part.points.iter().map(point).collect::<Vec<_>>()})
+        }
         Record::StudyCreated(_)
+        | Record::FilesLeft { .. }
         | Record::SearchChanged(_)
         | Record::TrialAnnotated { .. }
         | Record::CallerNoted(_) => return None,

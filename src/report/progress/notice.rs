@@ -9,16 +9,35 @@ use wallaby_core::unit::{Failure, Unit};
 pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
     // A command or function has no partitions.
     let place = |unit: &Unit| match study.creation.spec.workload().keeps_slots() {
-        true => format!("{} {}", unit.trial, unit.epoch),
+        true if study.creation.spec.epochs().is_none() && unit.epoch.0 > 1 => {
+            format!("{} after {}", unit.trial, Epoch(unit.epoch.0 - 1))
+        }
+        true => {
+            // The unit after the last epoch only says how the program has ended.
+            let last = study.trial(unit.trial).map_or(unit.epoch.0, |trial| study.epochs_of(trial));
+            format!("{} {}", unit.trial, Epoch(unit.epoch.0.min(last)))
+        }
         false => unit.to_string(),
     };
     match &entry.record {
         Record::UnitCommitted(commit) => {
-            let mut warnings = commit.output.program.as_ref()?.warnings.iter();
-            let first = warnings.find(|warning| {
+            let (trial, program) = (commit.unit.trial, commit.output.program.as_ref()?);
+            let is_new = |warning: &&String| {
                 study.warnings.get(*warning).is_some_and(|trials| trials.len() == 1)
-            })?;
-            Some(format!("{}: warning: {first}", commit.unit.trial))
+            };
+            let warning = program
+                .warnings
+                .iter()
+                .find(is_new)
+                .map(|first| format!("{trial}: warning: {first}"));
+            let restart = program.has_resumed.map(|has_resumed| match has_resumed {
+                true => format!("{trial} has resumed from its own save"),
+                false => format!("{trial} has started over, and is past its recorded epochs again"),
+            });
+            match (warning, restart) {
+                (Some(warning), Some(restart)) => Some(format!("{restart}; {warning}")),
+                (warning, restart) => warning.or(restart),
+            }
         }
         // The closing lines quote it in full.
         Record::UnitFailed { unit, failure: Failure::Misread(_), .. } => {

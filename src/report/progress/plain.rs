@@ -6,6 +6,8 @@ use super::notice::notice;
 use crate::format::text::{duration, epoch_limit_suffix, number};
 use crate::report::ranking::is_key_metric;
 use std::io::Write;
+use wallaby_core::curve::Point;
+use wallaby_core::ids::TrialId;
 use wallaby_core::record::{JournalEntry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
@@ -54,6 +56,20 @@ impl<W: Write + Send> PlainReporter<W> {
     }
 }
 
+/// A heartbeat's line shows at most this many new points.
+const POINTS_SHOWN_MAX: usize = 4;
+
+fn point_line(study: &Study, trial: TrialId, point: &Point) -> String {
+    let shown = point.metrics.iter().filter(|(name, _)| is_key_metric(&study.creation.spec, name));
+    let metrics = shown.map(|(name, value)| format!("{name} {}", number(*value)));
+    let position = Some(point.position.to_string()).filter(|it| !it.is_empty());
+    format!(
+        "      {:<9}  {}",
+        trial.to_string(),
+        position.into_iter().chain(metrics).collect::<Vec<_>>().join("  ")
+    )
+}
+
 fn best_text(study: &Study) -> Option<String> {
     study.best().map(|(id, best)| format!("best {} ({id})", number(best.value)))
 }
@@ -67,6 +83,11 @@ impl<W: Write + Send> ProgressReporter for PlainReporter<W> {
             Record::UnitCommitted(commit) if commit.unit.step == UnitStep::Validate => {
                 if let Some(trial) = study.trial(commit.unit.trial) {
                     self.epoch(study, trial);
+                }
+            }
+            Record::CurveExtended { trial, part, .. } => {
+                for point in &part.points[part.points.len().saturating_sub(POINTS_SHOWN_MAX)..] {
+                    self.line(&point_line(study, *trial, point));
                 }
             }
             _ => {

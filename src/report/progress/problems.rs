@@ -60,6 +60,7 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
         return Vec::new();
     }
     let mut lines = failure_lines_for(&FailureGroup::all_of(study), title, host);
+    lines.extend(files_of_failures(study, title));
     if study.gave_up() {
         lines.push(format!(
             "the study ended after {} of {} trials, as all failed with the same error",
@@ -69,6 +70,8 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
     }
     lines.extend(ambiguous_ranking(study));
     lines.extend(unequal_progress(study));
+    lines.extend(crate::report::curve::other_winner(study));
+    lines.extend(released_files(study));
     lines.extend(crate::run::results::files_note(study).map(|note| format!("note: {note}")));
     lines.extend(exhausted_space(study));
     lines.extend(crate::report::winner::repeat_warnings(study, title));
@@ -89,6 +92,31 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
         ));
     }
     lines
+}
+
+/// Says how to get the folders that failed programs have left.
+fn files_of_failures(study: &Study, title: &str) -> Option<String> {
+    let mut failed = study.trials.iter().filter(|trial| trial.files_at_failure().is_some());
+    let (trial, others) = (failed.next()?.id.0, failed.count());
+    let whose = if others == 0 {
+        format!("trial {trial}'s folder is")
+    } else {
+        "their folders are".to_owned()
+    };
+    Some(format!(
+        "  {whose} kept: `wallaby weights {} {trial} --last --files DIR` copies it",
+        quoted(title)
+    ))
+}
+
+/// Names the rule by which the files of pruned trials have been deleted.
+fn released_files(study: &Study) -> Option<String> {
+    let count = study.trials.iter().filter(|trial| trial.has_released_files()).count();
+    let keep = study.creation.spec.keep.filter(|_| count > 0)?;
+    let trials = counted(count as u64, "pruned trial", "pruned trials");
+    Some(format!(
+        "the files of {trials} were deleted; objective.keep = {keep} keeps those of the top trials"
+    ))
 }
 
 /// Output that is ambiguous in some trials may have passed in the others only by coincidence.

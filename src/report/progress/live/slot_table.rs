@@ -97,7 +97,13 @@ impl<'a> SlotTable<'a> {
         };
         let time = duration(now.millis_since(running.since) as f64 / 1000.0);
         if self.board.is_script {
-            return vec![self.slot_name(slot), trial, epoch, time];
+            let last = self.board.last_reports.get(&unit.trial);
+            let own = last.map(|(position, _)| position.to_string()).filter(|it| !it.is_empty());
+            let value = last.map(|(_, value)| format!("{} {}", self.board.metric, number(*value)));
+            return [self.slot_name(slot), trial, own.unwrap_or(epoch), time]
+                .into_iter()
+                .chain(value)
+                .collect();
         }
         vec![self.slot_name(slot), trial, epoch, step, loss, rate, time]
     }

@@ -5,6 +5,7 @@ use crate::report::progress::RunningUnit;
 use crate::report::progress::estimate::{ProgressEstimate, ProgressEstimator};
 use crate::report::progress::notice::notice;
 use std::collections::BTreeMap;
+use wallaby_core::curve::Position;
 use wallaby_core::ids::{Timestamp, TrialId};
 use wallaby_core::record::{Commit, JournalEntry, Record, TrialEnd};
 use wallaby_core::study::Study;
@@ -46,6 +47,8 @@ pub(crate) struct ViewState {
     pub(crate) estimated_at: Timestamp,
     pub(crate) best: Option<(TrialId, Best)>,
     pub(crate) last_units: BTreeMap<TrialId, LastUnit>,
+    /// The last report of each script that runs: its counters, and its objective.
+    pub(crate) last_reports: BTreeMap<TrialId, (Position, f64)>,
     pub(crate) running: Vec<RunningUnit>,
     /// Whether a pause has been requested.
     pub(crate) pausing: bool,
@@ -75,8 +78,16 @@ impl ViewState {
     pub(crate) fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
         match &entry.record {
             Record::UnitCommitted(commit) => self.on_commit(commit),
+            Record::CurveExtended { trial, part, .. } => {
+                let last = part
+                    .points
+                    .last()
+                    .and_then(|it| Some((it.position, *it.metrics.get(&self.metric)?)));
+                self.last_reports.extend(last.map(|last| (*trial, last)));
+            }
             Record::TrialEnded { trial, end } => {
                 self.last_units.remove(trial);
+                self.last_reports.remove(trial);
                 self.count_end(end);
             }
             Record::TrialSteered { .. } => {
@@ -101,6 +112,9 @@ impl ViewState {
 
     fn on_commit(&mut self, commit: &Commit) {
         let metrics = &commit.output.metrics;
+        if let Some(value) = metrics.get(&self.metric).filter(|_| self.is_script) {
+            self.last_reports.insert(commit.unit.trial, (Position::default(), *value));
+        }
         if let (UnitStep::Train(_), Some(loss)) = (commit.unit.step, metrics.get("loss")) {
             let seconds = commit.output.millis.max(1) as f64 / 1000.0;
             let rows_per_second = metrics.get("rows").unwrap_or(&0.0) / seconds;

@@ -1,0 +1,97 @@
+//! What the engine records of a program's reports, and of the files that it leaves at a failure.
+
+use super::processes::program_study;
+use super::*;
+use crate::curve::{CurvePart, Point, Position};
+use crate::ids::Epoch;
+use crate::program::{ProgramOutput, RESUMES};
+use crate::record::TrialEnd;
+use crate::spec::PolicyKind;
+use crate::trial::Trial;
+
+/// A study of one trial, and the unit that it runs.
+struct Run(Leader, Option<Start>);
+
+impl Run {
+    fn new(epochs: u32) -> Self {
+        let mut study = program_study(1, epochs, PolicyKind::None);
+        study.spec.models.0 = vec![[(RESUMES.to_owned(), "latest".into())].into()];
+        let mut run = Self(Leader::start(study).0, None);
+        run.send(joined(1, 1, offer(1, [0])));
+        run
+    }
+
+    fn send(&mut self, event: Event) {
+        for command in [self.0.send(event), self.0.persist(), self.0.persist()].concat() {
+            if let Command::StartUnit(start) = command {
+                self.1 = Some(start);
+            }
+        }
+    }
+
+    fn finish(&mut self, number: u8, program: ProgramOutput) {
+        let (state, program) = (Digest([number; 32]), Some(program.into()));
+        let output =
+            UnitOutput { state, bytes: 1, metrics: Default::default(), millis: 1, program };
+        let attempt = self.1.take().unwrap().attempt;
+        self.send(Event::UnitFinished(attempt, output));
+    }
+
+    fn report(&self, value: f64) -> ProgramOutput {
+        let metric = self.0.engine.study().creation.spec.objective.metric.clone();
+        let reported = Some([(metric, value)].into());
+        ProgramOutput { holds_slot: true, reported, ..Default::default() }
+    }
+
+    fn trial(&self) -> &Trial {
+        &self.0.engine.study().trials[0]
+    }
+}
+
+#[test]
+fn a_report_is_one_unit() {
+    let mut run = Run::new(3);
+    for epoch in 1..=3 {
+        let unit = run.1.clone().unwrap().attempt.unit;
+        assert!(unit.epoch == Epoch(epoch) && matches!(unit.step, UnitStep::Train(_)));
+        run.finish(epoch as u8, run.report(0.5));
+        assert_eq!(run.trial().results.len(), epoch as usize);
+    }
+    assert_eq!(run.trial().end, Some(TrialEnd::Completed));
+}
+
+#[test]
+fn a_failure_after_the_last_report_keeps_its_value_and_files() {
+    let mut run = Run::new(1);
+    run.finish(1, ProgramOutput { awaits_exit: Some(true), ..run.report(0.5) });
+    assert_eq!(run.trial().end, None);
+    let failure = Some(Failure::Refused("the upload failed".to_owned()));
+    run.finish(2, ProgramOutput { failure, has_left_files: Some(true), ..Default::default() });
+    assert!(matches!(run.trial().end, Some(TrialEnd::Failed(_))));
+    assert_eq!(run.trial().results.len(), 1);
+    assert_eq!(run.trial().files_at_failure(), Some(Digest([2; 32])));
+    assert!(run.trial().lasting().any(|it| it.state == Digest([2; 32])));
+}
+
+#[test]
+fn points_are_recorded_once_and_only_if_they_are_finite() {
+    let mut run = Run::new(1);
+    for (first, value) in [(0, 0.5), (0, 0.5), (1, f64::NAN), (1, 0.25)] {
+        let position = Position { epoch: Some(f64::from(first)), step: None };
+        let point =
+            Point { position, metrics: [("loss".to_owned(), value)].into(), is_restart: false };
+        let attempt = run.1.clone().unwrap().attempt;
+        run.send(Event::UnitReported(attempt, CurvePart { first, points: vec![point] }));
+    }
+    let values: Vec<f64> =
+        run.trial().curve.points().iter().map(|it| it.1.metrics["loss"]).collect();
+    assert_eq!(values, [0.5, 0.25]);
+    assert!(run.trial().results.is_empty());
+}
+
+#[test]
+fn a_first_trial_of_open_length_shows_no_progress() {
+    let mut run = Run::new(*crate::spec::EPOCHS.end());
+    run.finish(1, run.report(0.5));
+    assert_eq!(run.0.engine.study().progress_units().0, 0.0);
+}
