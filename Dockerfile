@@ -18,6 +18,7 @@ COPY core/Cargo.toml core/
 COPY data/Cargo.toml data/
 COPY crates/http/Cargo.toml crates/http/
 COPY crates/executor/Cargo.toml crates/executor/
+COPY crates/contract/Cargo.toml crates/contract/
 COPY crates/printed/Cargo.toml crates/printed/
 COPY crates/programs/Cargo.toml crates/programs/
 COPY train/Cargo.toml train/

@@ -7,6 +7,15 @@ use std::collections::{BTreeSet, VecDeque};
 /// Bounds the journal's records.
 const METRICS_MAX: usize = 1000;
 
+/// How far the program had come when it printed its objective, by that line or those above it.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct Counters {
+    pub epoch: Option<f64>,
+    pub step: Option<f64>,
+    /// The values so far may be folds, instead of a curve.
+    pub may_be_folds: bool,
+}
+
 #[derive(Debug, Default)]
 pub struct Epochs {
     required: Vec<String>,
@@ -22,6 +31,9 @@ pub struct Epochs {
     /// The printed line that gave the objective of `current`, and of each of `ready`.
     pub line: Option<String>,
     pub lines: VecDeque<Option<String>>,
+    /// The counters of `current`, and of each of `ready`.
+    pub counters: Counters,
+    pub ready_counters: VecDeque<Counters>,
     pub count: u32,
     /// The first metric that came between two epochs, and may belong to either.
     pub dropped: Option<String>,
@@ -34,6 +46,14 @@ impl Epochs {
             is_single: options.single_epoch,
             ..Self::default()
         }
+    }
+
+    /// Removes the first of the epochs that are ready.
+    pub fn discard_first(&mut self) {
+        self.ready.pop_front();
+        self.numbers.pop_front();
+        self.lines.pop_front();
+        self.ready_counters.pop_front();
     }
 
     /// Adds the values of one line or report.
@@ -57,6 +77,7 @@ impl Epochs {
             self.count += 1;
             let number = self.number.take().or(self.current.get("epoch").copied());
             self.numbers.push_back(number);
+            self.ready_counters.push_back(std::mem::take(&mut self.counters));
             self.lines.push_back(self.line.take());
             self.ready.push_back(std::mem::take(&mut self.current));
         }

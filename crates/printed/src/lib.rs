@@ -12,7 +12,7 @@ mod number;
 mod pattern;
 mod single_source;
 
-pub use epochs::Epochs;
+pub use epochs::{Counters, Epochs};
 pub use line::without_escapes;
 pub use pattern::Pattern;
 
@@ -30,6 +30,8 @@ pub struct Options {
     pub epochs: u32,
     pub single_epoch: bool,
     pub resumes: bool,
+    /// The number of epochs is not declared, so a restart need not be lined up with them.
+    pub is_open: bool,
     /// Only the frozen rule ever tells names apart by their case.
     pub ignore_case: bool,
     /// Text that differs between trials, which a suggested pattern must not rely on.

@@ -217,7 +217,8 @@ impl MetricReader {
         self.check_wording(at, reading.doubt_in_series().cloned());
         self.tracked[at].accepted += 1;
         let name = &self.tracked[at].name;
-        if reading.is_provisional() && self.options.resumes && !self.options.single_epoch {
+        let Options { resumes, single_epoch, is_open, .. } = self.options;
+        if reading.is_provisional() && resumes && !single_epoch && !is_open {
             return Err(format!(
                 "{name:?} appears only in progress bars or per-batch lines, such as {:?}, so checkpoints \
                  cannot be matched to epochs; with model.resumes, print it once per epoch or call `wallaby.report`",
@@ -225,6 +226,11 @@ impl MetricReader {
             ));
         }
         let value = reading.value.number;
+        if at == 0 {
+            let may_be_folds =
+                self.tracked[at].source.main_series().is_some_and(Series::may_be_folds);
+            self.findings.epochs.counters = reading.progress.counters(may_be_folds);
+        }
         self.findings.accept(name, value, reading.kind, reading.progress.own_epoch, &reading.text);
         Ok((name.clone(), value))
     }

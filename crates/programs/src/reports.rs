@@ -60,6 +60,7 @@ impl Reports {
     pub(crate) fn new(job: &Job<'_>, reads_output: bool, epochs: u32) -> Result<Self, Error> {
         let hosting = job.hosting;
         let options = Options {
+            is_open: false,
             metrics: hosting.metrics.clone(),
             patterns: hosting.spec.iter().flat_map(|spec| spec.patterns.clone()).collect(),
             epochs,

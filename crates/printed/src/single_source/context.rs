@@ -50,6 +50,10 @@ impl Progress {
         self.epoch.is_none() && self.step.is_some_and(|step| step <= FOLDS_MAX)
     }
 
+    pub(super) fn counters(&self, may_be_folds: bool) -> crate::Counters {
+        crate::Counters { epoch: self.epoch, step: self.step, may_be_folds }
+    }
+
     /// `None` if no counter tells.
     pub(super) fn since(&self, earlier: &Self) -> Option<Ordering> {
         self.epoch.or(self.step)?;

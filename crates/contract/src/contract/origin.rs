@@ -1,0 +1,137 @@
+//! What is known about the files that a process has started from, and what follows when it cannot
+//! continue from them. A save may be torn, or lie after an evaluation that was never reported.
+
+use super::Contract;
+use crate::folder::Listing;
+use crate::{Fault, Occasion, Start, Terms, Unit};
+use wallaby_core::compat::Rule;
+use wallaby_core::unit::Discard;
+
+const MISSED: &str = "the program was interrupted after a save whose report was not recorded yet, and continues from an earlier save";
+
+#[derive(Debug, Default)]
+pub(super) struct Origin {
+    /// The process has got the files of its checkpoint.
+    pub(super) is_restored: bool,
+    /// They include a save.
+    pub(super) has_saves: bool,
+    /// They were found on the disk, and are not in the store.
+    pub(super) is_leftover: bool,
+    may_be_torn: bool,
+    /// They are recorded for an epoch that the program had already left behind.
+    is_late: bool,
+    pub(super) may_be_ahead: bool,
+    /// The process has given a result of its own.
+    pub(super) has_reported: bool,
+    /// The last report was an earlier process's, so its checkpoint has no new save.
+    pub(super) is_recovering: bool,
+    /// The epochs that were recorded when it started, until it is known whether it has resumed.
+    unobserved: Option<u32>,
+    /// How many of them it has trained again.
+    repeated: u32,
+    /// Its first report was at the trial's first position.
+    pub(super) has_started_over: bool,
+}
+
+impl Origin {
+    pub(super) fn new(terms: &Terms, unit: &Unit, start: &Start, folder: &Listing) -> Self {
+        let (before, is_leftover) = (&unit.before, start.has_unstored_save);
+        let is_ahead = before.is_inexact && terms.resumes_latest();
+        let is_unvouched =
+            before.occasion.map_or(before.is_unannounced, |it| it == Occasion::Change) || is_ahead;
+        let is_late = unit.is_own() && !is_leftover && is_ahead;
+        Self {
+            is_restored: start.is_restored,
+            has_saves: folder.has_saves(),
+            is_leftover,
+            is_late,
+            may_be_torn: is_leftover || unit.is_own() && is_unvouched,
+            may_be_ahead: is_leftover
+                || is_late
+                || before.occasion.is_some_and(|it| it != Occasion::Report),
+            unobserved: Some(before.reports).filter(|reports| *reports > 0 && unit.is_own()),
+            ..Self::default()
+        }
+    }
+
+    /// For a program that has skipped an epoch.
+    pub(super) fn missed_report(&self) -> Fault {
+        let discard = if self.is_late { Discard::Newest } else { Discard::Epoch };
+        Fault::Discarded(discard, MISSED.to_owned())
+    }
+}
+
+impl Contract {
+    pub(super) fn count_repeat(&mut self) {
+        self.output.repeated_epochs += 1;
+        self.origin.repeated += 1;
+    }
+
+    /// Says whether a restarted program has resumed, once it is beyond what was recorded.
+    pub(super) fn observe_restart(&mut self) {
+        let is_known = self.origin.has_reported && self.follows(Rule::TrialContract);
+        let Some(recorded) = self.origin.unobserved.take_if(|_| is_known) else { return };
+        let has_started_over = self.origin.has_started_over || self.origin.repeated >= recorded;
+        self.output.has_resumed = Some(!has_started_over);
+        // A program that saves after its report has nothing to resume from until its second epoch.
+        if !has_started_over || !self.terms.resumes() || recorded == 1 {
+            return;
+        }
+        self.warn(match self.origin.has_saves {
+            true => "after a restart the program started over, although $WALLABY_FOLDER had its files; if it \
+                     needs to be told where they are, pass {checkpoint} or {checkpoint:PATTERN}",
+            false => "after a restart the program started over, since it had saved nothing in $WALLABY_FOLDER; \
+                      save checkpoints there, and load the newest at the start",
+        });
+    }
+
+    /// At most one stored save is given up in a row, since the cause may be another.
+    fn one_back(&self) -> Option<Discard> {
+        match self.origin.is_leftover {
+            _ if self.stored.is_own || self.origin.has_reported => None,
+            true => Some(Discard::Unstored),
+            false => (!self.unit.is_fallback).then_some(Discard::Newest),
+        }
+    }
+
+    /// The fault of a program that has failed, perhaps while it loaded its save.
+    pub(super) fn blame_save(&self, reason: String) -> Fault {
+        // After its last epoch, it fails again where it has failed before.
+        let has_trained = self.unit.before.reports >= self.unit.epochs;
+        let has_save = self.origin.has_saves || !self.follows(Rule::TrialContract);
+        match self.one_back().filter(|_| self.origin.may_be_torn && has_save && !has_trained) {
+            Some(discard) => Fault::Discarded(
+                discard,
+                format!(
+                    "the program failed on its newest save, which may be torn, and continues from the one before: {reason}"
+                ),
+            ),
+            None => Fault::Failed(reason),
+        }
+    }
+
+    /// A program that exits without any report may have skipped its last evaluation.
+    pub(super) fn check_silent_exit(&mut self) -> Result<(), Fault> {
+        let before = &self.unit.before;
+        if !self.origin.may_be_ahead
+            || self.origin.has_reported
+            || before.reports >= self.unit.epochs
+        {
+            return Ok(());
+        }
+        // Without a declared length, nothing says that an epoch is missing.
+        if !(self.is_open() && before.reports > 0) {
+            if let Some(discard) = self.one_back() {
+                return Err(Fault::Discarded(discard, MISSED.to_owned()));
+            }
+            if before.pending.is_empty() {
+                return Err(self.origin.missed_report());
+            }
+        }
+        self.warn(
+            "after a restart the program exited without a report, so its result is from before, \
+            and a later evaluation may be missing",
+        );
+        Ok(())
+    }
+}

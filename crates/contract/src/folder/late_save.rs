@@ -1,0 +1,148 @@
+//! Which save belongs to a printed report. `wallaby.report` waits until its files are captured; a
+//! print or a row does not, and scripts often save right after it.
+
+use super::Listing;
+use crate::Terms;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use wallaby_core::compat::Rule;
+
+/// A save belongs to the print before it if it starts within a quarter of an epoch, and within this.
+const DELAY_MAX: Duration = Duration::from_secs(2);
+/// Without a policy, waiting costs nothing. The limit is then half an epoch, and this.
+const UNPRUNED_DELAY_MAX: Duration = Duration::from_secs(30);
+
+/// The timing and saves of a process's earlier printed epochs, which predict the next.
+#[derive(Debug, Default)]
+pub struct PrintHistory {
+    /// Running time since the last print.
+    pub running: Duration,
+    shortest_epoch: Option<Duration>,
+    /// The saves that the last epoch's checkpoint has.
+    saves: Listing,
+    /// The files that were open at the last print.
+    open: BTreeSet<String>,
+    /// Those that were open at the one before too, which makes them logs.
+    pub logs: BTreeSet<String>,
+    /// The first epoch had no save, and a later one has.
+    pub has_begun_late: bool,
+}
+
+/// Which files an epoch gets, once its wait is over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Attribution {
+    AtPrint,
+    /// Those in the folder now. They may be incomplete, or of the next epoch, unless it `is_exact`.
+    Later {
+        is_exact: bool,
+    },
+}
+
+/// The wait for a save after one print.
+#[derive(Debug)]
+pub struct SaveWait {
+    /// The saves of the epoch before.
+    pub before: Listing,
+    pub at_print: Listing,
+    /// A save had ended before the print.
+    has_saved: bool,
+    /// Its files are not written again until the next epoch.
+    is_saved_once: bool,
+    seen: (Listing, Instant),
+    /// How long to wait for a save to start, and then for another.
+    pub delay: Duration,
+    gap: Duration,
+}
+
+/// `step-9.pt` and `step-10.pt` are versions of one file.
+fn without_digits(path: &str) -> String {
+    path.replace(|it: char| it.is_ascii_digit(), "")
+}
+
+impl PrintHistory {
+    pub fn new(folder: Listing) -> Self {
+        Self { saves: folder.likely_saves(), ..Self::default() }
+    }
+
+    /// The saves among the files.
+    pub fn saves_in(&self, folder: Listing) -> Listing {
+        folder.likely_saves().without(&self.logs)
+    }
+
+    /// The program has printed with these files open. Call it before [`Self::saves_in`].
+    pub fn note_open(&mut self, open: &BTreeSet<String>) {
+        self.logs = self.open.intersection(open).cloned().collect();
+        self.open.clone_from(open);
+        self.saves.0.retain(|path, _| !self.logs.contains(path));
+    }
+
+    /// The files at a print count as they are, since the program has run on or saves nothing.
+    pub fn skip(&mut self, at_print: Listing) {
+        (self.saves, self.running) = (at_print, Duration::ZERO);
+    }
+
+    /// `None` if the files at the print are known to be the epoch's.
+    pub fn wait_after(
+        &mut self,
+        now: Instant,
+        terms: &Terms,
+        at_print: Listing,
+    ) -> Option<SaveWait> {
+        let before = std::mem::replace(&mut self.saves, at_print.clone());
+        let duration = std::mem::take(&mut self.running);
+        let is_first = self.shortest_epoch.is_none();
+        let shortest = self.shortest_epoch.unwrap_or(duration).min(duration);
+        self.shortest_epoch = Some(shortest);
+        self.has_begun_late = !is_first && before.0.is_empty() && !at_print.0.is_empty();
+        let is_writing = self.open.iter().any(|path| at_print.0.contains_key(path));
+        let has_saved = at_print != before && !at_print.has_truncated(&before) && !is_writing;
+        // The first epoch's duration includes the start-up, and says little about the second.
+        let is_saved_once = has_saved && (is_first || terms.resumes());
+        let awaits_more = terms.rules.has(Rule::TrialContract);
+        if is_saved_once && !awaits_more {
+            return None;
+        }
+        let delay = match awaits_more && terms.never_prunes {
+            true => (shortest / 2).min(UNPRUNED_DELAY_MAX),
+            false => (shortest / 4).min(DELAY_MAX),
+        };
+        let gap = if is_first { delay / 8 } else { delay };
+        let seen = (at_print.clone(), now);
+        Some(SaveWait { before, at_print, has_saved, is_saved_once, seen, delay, gap })
+    }
+
+    /// Ends a wait. `is_at_rest` is false if the program has printed again, or is writing a save.
+    pub fn attribute(&mut self, wait: &SaveWait, after: Listing, is_at_rest: bool) -> Attribution {
+        if after == wait.at_print || wait.has_saved && !is_at_rest || wait.is_next_epoch(&after) {
+            return Attribution::AtPrint;
+        }
+        self.saves = after;
+        Attribution::Later { is_exact: is_at_rest }
+    }
+}
+
+impl SaveWait {
+    pub fn observe(&mut self, now: Instant, saves: Listing) {
+        if saves != self.seen.0 {
+            (self.seen, self.delay) = ((saves, now), self.delay.min(self.gap));
+        }
+    }
+
+    /// The saves as they were last seen.
+    pub fn saves(&self) -> &Listing {
+        &self.seen.0
+    }
+
+    /// For how long no save has changed.
+    pub fn quiet(&self, now: Instant) -> Duration {
+        now - self.seen.1
+    }
+
+    /// Whether the files that have changed since the print are only those that were saved before it.
+    fn is_next_epoch(&self, after: &Listing) -> bool {
+        let saved = self.at_print.since(&self.before).map(|(path, _)| without_digits(path));
+        let saved: BTreeSet<String> = saved.collect();
+        self.is_saved_once
+            && after.since(&self.at_print).all(|(path, _)| saved.contains(&without_digits(path)))
+    }
+}

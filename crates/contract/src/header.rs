@@ -1,0 +1,80 @@
+//! What a program's checkpoint holds besides the contents of its files. Stored hashes cover its JSON,
+//! so the fields keep their names and their order.
+
+use crate::Layout;
+use serde::{Deserialize, Serialize};
+use wallaby_core::curve::Position;
+use wallaby_core::unit::Metrics;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Header {
+    /// Epochs reported so far.
+    pub reports: u32,
+    /// Whether the program has exited.
+    pub has_ended: bool,
+    /// The last report.
+    pub metrics: Metrics,
+    /// What the program calls its first epoch, 0 or 1, as long as it numbers them consecutively.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) first_number: Option<u32>,
+    /// The files may not be those of the last report.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_inexact: bool,
+    /// The program resumes from its latest save, and has not said that these files are complete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unannounced: bool,
+    /// The step counters that every report so far has raised.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) counters: Vec<Counter>,
+    #[serde(default, skip_serializing_if = "Layout::is_empty")]
+    pub layout: Layout,
+    /// Set in a snapshot, which is taken between two epochs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub occasion: Option<Occasion>,
+    /// In a snapshot, the last report that has not ended an epoch.
+    #[serde(default, skip_serializing_if = "Metrics::is_empty")]
+    pub pending: Metrics,
+    /// The number of reports, if not each is an epoch and the program may resume by it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) evaluations: Option<u32>,
+    /// In a trial of open length: its first and its latest epochs, by which a repeat is recognised.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) trail: Vec<Recorded>,
+    /// This is the last epoch, and the program has failed after it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_exit: bool,
+}
+
+impl Header {
+    /// Whether the program had reported or saved anything.
+    pub fn has_progress(&self) -> bool {
+        self.reports > 0 || self.occasion.is_some()
+    }
+}
+
+/// Why a snapshot was taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Occasion {
+    Report,
+    /// `wallaby.checkpoint()`.
+    Request,
+    /// The folder had changed. The program has not said that its save is complete.
+    Change,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Counter {
+    pub(crate) name: String,
+    /// The step and the objective of the first report.
+    pub(crate) first: (f64, f64),
+    pub(crate) last: f64,
+}
+
+/// An epoch that has been recorded.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Recorded {
+    pub(crate) epoch: u32,
+    pub(crate) position: Position,
+    pub(crate) objective: f64,
+}

@@ -1,0 +1,120 @@
+//! The contract in virtual time, over generated programs that are killed, signalled or fail between any
+//! two of their steps. The oracle is the plain run: what its log has, and which save it would load.
+
+mod program;
+mod world;
+
+use crate::{Source, Terms};
+use program::{FINAL, Script, epoch_of, scripts};
+use proptest::prelude::*;
+use wallaby_core::compat::Rules;
+use wallaby_core::program::{ProgramSpec, Resume};
+use wallaby_core::spec::{Direction, EPOCHS};
+use world::{Accident, World};
+
+fn terms(resume: Resume, never_prunes: bool) -> Terms {
+    let on = Some(true);
+    let spec =
+        ProgramSpec { exact_resume: on, snapshots: on, trial_contract: on, ..Default::default() };
+    Terms {
+        resume,
+        metrics: vec!["loss".to_owned()],
+        direction: Direction::Minimize,
+        progress: None,
+        rules: Rules::of_program(Some(&spec)),
+        is_dynamic: false,
+        never_prunes,
+        is_durable: true,
+    }
+}
+
+fn accidents(has_errors: bool) -> impl Strategy<Value = Vec<(u32, Accident)>> {
+    let accident = prop_oneof![
+        any::<bool>().prop_map(|loses_result| Accident::Crash { loses_result }),
+        Just(Accident::Kill),
+        Just(Accident::Sigterm),
+        Just(if has_errors { Accident::Error } else { Accident::Kill }),
+    ];
+    // Most steps only train, so half of the accidents are aimed at the end of an epoch.
+    let steps =
+        prop_oneof![0..60u32, (0..4u32, 9..15u32).prop_map(|(epochs, rest)| 12 * epochs + rest)];
+    prop::collection::vec((steps, accident), 0..4)
+}
+
+/// The recorded epochs: the program's own number, and the value.
+fn curve(world: &World) -> Vec<(u32, f64)> {
+    let epochs = world.journal.iter().filter(|it| it.output.reported.is_some());
+    epochs
+        .map(|it| (it.output.position.unwrap().epoch.unwrap() as u32, it.header.metrics["loss"]))
+        .collect()
+}
+
+fn run(script: &Script, terms: Terms, epochs: u32, accidents: Vec<(u32, Accident)>) -> World {
+    let mut world = World::new(script.clone(), terms, epochs, accidents);
+    assert_eq!(world.run(), Ok(()));
+    assert_eq!(world.deleted, [], "files were deleted");
+    world
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(4000))]
+
+    #[test]
+    fn the_defaults_repeat_no_more_than_the_plain_run_and_lose_nothing(
+        script in scripts(),
+        accidents in accidents(true),
+    ) {
+        let world = run(&script, terms(Resume::Latest, true), *EPOCHS.end(), accidents);
+        let has_torn = world.restarts.iter().any(|(plain, _)| plain.is_none());
+        // With a torn save, the plain run fails.
+        if script.loads && !has_torn {
+            prop_assert!(world.restarts.iter().all(|(plain, ours)| ours >= plain), "{:?}", world.restarts);
+        }
+        let curve = curve(&world);
+        let mut log: Vec<(u32, f64)> = Vec::new();
+        for report in &world.log {
+            let value = (report.number.unwrap() as u32, report.metrics["loss"]);
+            log.extend((!log.contains(&value)).then_some(value));
+        }
+        if has_torn {
+            prop_assert!(curve.iter().all(|value| log.contains(value)));
+        } else {
+            let sorted = |mut values: Vec<(u32, f64)>| {
+                values.sort_by(|a, b| a.partial_cmp(b).unwrap());
+                values
+            };
+            prop_assert_eq!(sorted(curve), sorted(log));
+        }
+        prop_assert!(world.journal.last().unwrap().files.0.contains_key(FINAL));
+    }
+
+    #[test]
+    fn a_declared_length_records_each_epoch_once(
+        script in scripts(),
+        accidents in accidents(false),
+        resume in prop_oneof![Just(Resume::Never), Just(Resume::Reported), Just(Resume::Latest)],
+    ) {
+        let script = Script { is_noisy: false, epochs: script.epochs + 1, ..script };
+        let world = run(&script, terms(resume, false), script.epochs, accidents);
+        let numbers: Vec<u32> = curve(&world).iter().map(|(number, _)| *number).collect();
+        prop_assert_eq!(numbers, (1..=script.epochs).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn under_a_policy_no_epoch_counts_twice(script in scripts(), accidents in accidents(false)) {
+        let world = run(&script, terms(Resume::Latest, false), *EPOCHS.end(), accidents);
+        prop_assert!(curve(&world).is_sorted_by(|a, b| a.0 < b.0), "{:?}", curve(&world));
+    }
+
+    #[test]
+    fn an_undisturbed_epoch_has_its_own_save(script in scripts(), never_prunes: bool) {
+        // A call says that the files are ready.
+        let saves_first = script.saves_first || script.source == Source::Call;
+        let script = Script { saves_every: 1, saves_first, ..script };
+        let world = run(&script, terms(Resume::Latest, never_prunes), *EPOCHS.end(), Vec::new());
+        for epoch in world.journal.iter().filter(|it| it.output.reported.is_some()) {
+            let newest = epoch.files.0.values().filter_map(epoch_of).max();
+            prop_assert_eq!(newest, Some(epoch.header.reports));
+        }
+    }
+}
