@@ -19,6 +19,7 @@ pub(crate) mod mirror;
 pub(crate) mod open;
 pub(crate) mod overview;
 pub(crate) mod predict;
+pub(crate) mod program_files;
 pub(crate) mod recorded;
 pub(crate) mod results;
 pub(crate) mod revision;

@@ -43,6 +43,14 @@ fn write() {
     ] {
         seeds.push(("printed", log.into()));
     }
+    for file in [
+        &b"\0,epoch,fold,loss\n0,1,0,0.5\n1,2,0,nan\n"[..],
+        b"\x02{\"epoch\":[1,2],\"loss\":[NaN,0.5],\"all\":[{\"a\":1}]}",
+        b"\x03{\"step\":1,\"loss\":0.5}\n",
+        b"\x05\x10\x01\x2a\x0d\x0a\x0b\x0a\x04loss\x15\0\0\0\x3f",
+    ] {
+        seeds.push(("metrics_file", file.to_vec()));
+    }
     let digits = include_bytes!("../../examples/digits.toml");
     seeds.push(("study_file", digits.to_vec()));
     let text = |words: &str| words.as_bytes().to_vec();

@@ -1,8 +1,6 @@
 """A script that counts steps, ended at chosen points: where it resumes, and that its values stay the same."""
 
 import csv
-import json
-import os
 import signal
 import subprocess
 import sys
@@ -87,28 +85,17 @@ class Script(Project):
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
-    def interrupt(self, number, after=""):
+    def interrupt(self, number, after="", is_ready=lambda: True):
         """Signals a run at its halt, once its events have `after`. Returns what the next run says."""
         command, log = [program(), "run", "study.toml", "--run", "run", "--json"], self.root / "events.log"
         with log.open("w") as events:
             run = subprocess.Popen(command, cwd=self.project, env=self.environment, stdout=events)
         self.addCleanup(run.kill)
-        self.wait_for(lambda: (self.notes / "halted").exists() and after in log.read_text())
-        if number == signal.SIGKILL:
-            self.wait_for(lambda: self.freeze_between_saves(run))
+        self.run_process = run
+        self.wait_for(lambda: (self.notes / "halted").exists() and after in log.read_text() and is_ready())
         run.send_signal(number)
         run.wait(120)
         return self.said()
-
-    def freeze_between_saves(self, run):
-        """Freezes the run unless its last poll saw an open file, which would count as a torn save."""
-        run.send_signal(signal.SIGSTOP)
-        os.waitpid(run.pid, os.WUNTRACED)
-        (notes,) = self.project.glob("run/folders/*/notes.json")
-        open_files = json.loads(notes.read_text())["unfinished"]["open"]
-        if open_files:
-            run.send_signal(signal.SIGCONT)
-        return not open_files
 
     def starts(self, column=0):
         return [int(line.split()[column]) for line in (self.notes / "starts").read_text().splitlines()]
@@ -147,6 +134,33 @@ class Latest(Script):
     def test_a_save_survives_a_kill(self):
         self.study(halt="step 27")
         self.interrupt(signal.SIGKILL)
+        self.check([0, 25])
+
+    def test_a_save_that_a_kill_tears_is_not_loaded(self):
+        self.study(halt="writing 25")
+        notes = self.project / "run/folders/trial-0/notes.json"
+        self.interrupt(signal.SIGKILL, is_ready=lambda: '"open":["model"]' in notes.read_text())
+        self.check([0, 20])
+
+    def test_a_save_that_has_ended_since_the_last_poll_is_not_torn(self):
+        self.study(halt="writing 25")
+        self.write(
+            "train.py",
+            TRAIN.replace('or point == "writing"', 'and not (notes / "go").exists()').replace(
+                'reach("saved")',
+                'step == 25 and (notes / "go").exists() and ((notes / "saved").touch(), time.sleep(99))',
+            ),
+        )
+        notes = self.project / "run/folders/trial-0/notes.json"
+
+        def has_finished_unseen():
+            if '"open":["model"]' not in notes.read_text():
+                return False
+            self.run_process.send_signal(signal.SIGSTOP)
+            (self.notes / "go").touch()
+            return self.wait_for((self.notes / "saved").exists)
+
+        self.interrupt(signal.SIGKILL, is_ready=has_finished_unseen)
         self.check([0, 25])
 
     def test_a_save_that_outlasts_the_grace_period_is_not_loaded(self):
@@ -271,7 +285,7 @@ class Progress(Script):
 
     def test_the_last_report_counts_short_of_its_mark(self):
         self.study("false", MARKS, steps=30)
-        self.assertIn("exited before step 40", self.said())
+        self.assertNotIn("warning", self.said())
         self.check([0], [20, 30])
 
     def test_a_wrong_key_is_explained(self):

@@ -33,6 +33,32 @@ def main():
     torch.multiprocessing.start_processes(train, sys.argv[1:], 2, start_method="fork")
 """
 
+# The first trial's other rank gives up at the rung, and the second trial gets there only after that.
+IMPATIENT = """
+import datetime, os, sys, time, torch, torch.distributed as distributed, wallaby
+
+x = float(sys.argv[1])
+distributed.init_process_group("gloo")
+is_first_start = x == 1 and not os.path.exists("timed-out")
+group = distributed.new_group(timeout=datetime.timedelta(seconds=5 if is_first_start else 600))
+while x == 2 and not os.path.exists("timed-out"):
+    time.sleep(0.05)
+for epoch in range(3):
+    distributed.barrier()
+    wallaby.report(loss=x + epoch)
+    try:
+        distributed.all_reduce(torch.ones(1), group=group)
+    except RuntimeError:
+        open("timed-out", "w").close()
+        raise
+"""
+
+LAUNCHER_WAITS = """
+from torch.distributed.launcher.api import LaunchConfig
+
+print("loss:", LaunchConfig(min_nodes=1, max_nodes=1, nproc_per_node=2).shutdown_timeout)
+"""
+
 MAIN = "if __name__ == '__main__': main()"
 
 TORCHRUN = f"{sys.executable} -m torch.distributed.run --nproc-per-node 2 --master-port 29500"
@@ -63,6 +89,17 @@ class Ranks(UserProject):
         processes = [file.name.partition("-")[2] for file in self.project.glob("process-*")]
         self.assertEqual(len(processes), 4)
         self.assertEqual([it for it in processes if pathlib.Path("/proc", it, "exe").exists()], [])
+
+    def test_ranks_that_time_out_at_a_rung_start_again(self) -> None:
+        self.write("train.py", IMPATIENT)
+        command, search = f"{TORCHRUN} train.py {{x}}", {"policy": "halving"}
+        said = self.study({"command": command}, budget={"epochs": 3}, search=search)
+        self.assertEqual((self.column("objective"), self.column("epochs")), ([1, 2], [3, 1]), said)
+
+    def test_torchrun_waits_for_the_whole_grace_period(self) -> None:
+        self.write("train.py", LAUNCHER_WAITS)
+        self.study({"command": f"{sys.executable} train.py"}, trials=1, budget={"grace_period": "2m"})
+        self.assertGreaterEqual(self.column("objective")[0], 120)
 
     def test_spawned_ranks_do_not_run_the_search_again(self) -> None:
         search = """

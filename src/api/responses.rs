@@ -252,6 +252,12 @@ pub(crate) struct BestTrial {
     /// The printed line that `objective` was read from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source_line: Option<String>,
+    /// For a command or function: the local folder with the files that it has saved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) files: Option<String>,
+    /// For a command: the command with its values filled in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) command: Option<String>,
     /// Set if its files may hold another model than the one that was scored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) files_note: Option<String>,

@@ -11,9 +11,11 @@ use crate::run::best_model::saved_test_scores;
 use crate::run::code::python_host::{PythonHost, resume_advice};
 use crate::run::folder::RunFolder;
 use crate::run::open::OpenRun;
-use crate::run::results;
+use crate::run::{program_files, results};
+use std::path::Path;
 use wallaby_core::record::{Conclusion, Pause, TrialEnd};
 use wallaby_core::study::{Phase, Study};
+use wallaby_core::trial::Trial;
 use wallaby_core::unit::Failure;
 
 /// Prints the run's result and problems, and returns its exit code.
@@ -21,14 +23,16 @@ pub(super) fn conclude(run: &OpenRun, study: &Study, output_mode: OutputMode) ->
     present(&run.folder, study, output_mode);
     let host = PythonHost::for_study(&study.creation, &run.folder.blobs());
     let resume = resume_advice(host.as_ref(), run.folder.path());
-    report(&problem_lines(study, &run.folder.path().to_string_lossy(), host.as_ref()).join("\n"));
+    let mut problems = problem_lines(study, &run.folder.path().to_string_lossy(), host.as_ref());
+    problems.extend(program_files::kept_folders(&run.folder, study));
+    report(&problems.join("\n"));
     match &study.phase {
         Phase::Ended(Conclusion::Cancelled) => {
             report(&format!("{} was cancelled", run.folder.path().display()));
             Ok(Code::Cancelled)
         }
         Phase::Ended(_) if study.best().is_none() => Err(no_result(&run.folder, study)),
-        Phase::Ended(_) => Ok(Code::Done),
+        Phase::Ended(_) => Ok(code_with_result(study)),
         Phase::Paused(Pause::StorageBroken(reason)) => {
             Err(Error::StoodStill { why: reason.clone(), code: Code::Unexpected })
         }
@@ -46,6 +50,18 @@ pub(super) fn conclude(run: &OpenRun, study: &Study, output_mode: OutputMode) ->
             Ok(Code::Paused)
         }
         Phase::Running => Ok(Code::Paused),
+    }
+}
+
+/// A study whose trials have all failed has values only because it did not declare their length. It
+/// fails, as it does with one epoch.
+pub(super) fn code_with_result(study: &Study) -> Code {
+    let spec = &study.creation.spec;
+    let has_failed = |trial: &Trial| matches!(trial.end, Some(TrialEnd::Failed(_)));
+    match spec.epochs().is_none() && spec.dynamic().is_none() && study.trials.iter().all(has_failed)
+    {
+        true => Code::NoResult,
+        false => Code::Done,
     }
 }
 
@@ -74,7 +90,14 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
             let test = saved_test_scores(folder).and_then(|test| test.get(metric)?.as_f64());
             let test =
                 test.map_or(String::new(), |score| format!(", {} on the test rows", number(score)));
-            format!("best: {id}, {metric} {} at {}{test}", number(best.value), best.epoch)
+            let end = study.trial(id).and_then(|trial| trial.end.as_ref());
+            let failed =
+                if matches!(end, Some(TrialEnd::Failed(_))) { ", before it failed" } else { "" };
+            format!(
+                "best: {id}, {metric} {} at {}{failed}{test}",
+                number(best.value),
+                best_place(study)
+            )
         }
         None => no_best_reason(study),
     };
@@ -91,13 +114,43 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
     let best_result = study.best().and_then(|(id, _)| results::best_result(study.trial(id)?));
     let source = best_result.and_then(|result| result.source_line.as_ref());
     let source = source.map_or(String::new(), |line| format!("read from the line: {line}\n"));
+    let command = program_files::best_command(folder, study, None);
+    let files = program_files::best_files(folder, study);
+    let source = source
+        + &command.map_or(String::new(), |shown| format!("command: {}\n", shown.command))
+        + &files.map_or(String::new(), |files| files_line(folder, &files));
+    let curves = if study.creation.spec.workload().keeps_slots() { ", curves.csv" } else { "" };
+    // The user of a command or function sees no units.
+    let work = match (study.creation.spec.workload().keeps_slots(), study.trials.len()) {
+        (true, 1) => "1 trial".to_owned(),
+        (true, trials) => format!("{trials} trials"),
+        (false, _) => format!("{} units", study.commits),
+    };
     let model = if study.best().is_some() { "best/, " } else { "" };
     let parameters = ranking::best_parameters(study).map(|pairs| format!("with {pairs}\n"));
     let parameters = parameters.unwrap_or_default();
     format!(
-        "{best}; {} units in {took}\n{parameters}{source}{front}results in {path}: {model}report.html, trials.csv, metrics.csv\n",
-        study.commits
+        "{best}; {work} in {took}\n{parameters}{source}{front}results in {path}: {model}report.html, trials.csv, metrics.csv{curves}\n"
     )
+}
+
+fn files_line(folder: &RunFolder, files: &Path) -> String {
+    let last = folder.join(results::FINAL);
+    match last != files && last.exists() {
+        true => format!("its files: {}, and as of its end {}\n", files.display(), last.display()),
+        false => format!("its files: {}\n", files.display()),
+    }
+}
+
+/// The best epoch, with the program's own counters if it numbers its epochs differently.
+fn best_place(study: &Study) -> String {
+    let Some((id, best)) = study.best() else { return String::new() };
+    let position =
+        study.trial(id).map(|trial| trial.curve.position_of(best.epoch)).unwrap_or_default();
+    match position.is_known() && position.epoch != Some(best.epoch.0.into()) {
+        true => format!("{} (the program's {position})", best.epoch),
+        false => best.epoch.to_string(),
+    }
 }
 
 /// Warns that the best of several validation scores overstates the model, unless there are test rows.

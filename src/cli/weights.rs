@@ -2,8 +2,8 @@
 
 use super::{CommandResult, RunPath, report, show, show_stream};
 use crate::error::Code;
-use crate::run::results;
-use crate::system::atomic_file::stream_out;
+use crate::run::program_files;
+use crate::system::atomic_file::{stream_out, sync_tree};
 use clap::Args;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ pub(super) struct WeightsArgs {
     /// Use stored weights only; do not retrain
     #[arg(long)]
     stored: bool,
-    /// Use the latest checkpoint instead of the best epoch; implies --stored
+    /// Use the latest checkpoint, or the files that a failed program left, instead of the best epoch; implies --stored
     #[arg(long)]
     last: bool,
     /// With --out, print a JSON object: trial, epoch, config, python
@@ -56,6 +56,11 @@ pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> CommandResult 
             args.trial
         ));
     }
+    if args.files.is_some() && !args.last && service.has_unscored_best(&study, args.trial)? {
+        report(
+            "note: these files were not saved together with the report that ranks the trial, so they may hold another model",
+        );
+    }
     match (&args.files, &args.out) {
         (Some(folder), _) => return write_files(folder, weights.files(args.last)?, args.last),
         (_, Some(path)) => stream_out(path, weights.export()?.content)?,
@@ -72,5 +77,10 @@ fn write_files(folder: &Path, archive: Archive<impl Read>, is_last: bool) -> Com
         let hint = if is_last { "" } else { "; --last gives the files that it ended with" };
         report(&format!("its $WALLABY_FOLDER was empty then{hint}"));
     }
-    results::write_files(archive, folder).map(|()| Code::Done)
+    let has_files = !archive.files.is_empty();
+    program_files::write_files(archive, folder)?;
+    if has_files {
+        sync_tree(folder)?;
+    }
+    Ok(Code::Done)
 }

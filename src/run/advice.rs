@@ -4,6 +4,7 @@ mod pruning;
 
 use crate::run::launch::InspectedStudy;
 use crate::study_file::usual_direction;
+use wallaby_core::program::Resume;
 use wallaby_core::space::Domain;
 use wallaby_core::spec::Direction;
 use wallaby_core::value::Value;
@@ -26,6 +27,7 @@ pub(crate) fn study_warnings(inspection: &InspectedStudy) -> Vec<String> {
         .chain(empty_flag(inspection))
         .chain(misread_placeholder(inspection))
         .chain(single_epoch(inspection))
+        .chain(deepspeed_launcher(inspection))
         .chain(repeats_after_a_limit(inspection))
         .chain(unseen_partitions(inspection))
         .chain(window_without_horizon(inspection))
@@ -113,10 +115,28 @@ fn unused_parameters(inspection: &InspectedStudy) -> Option<String> {
         model.contains_key(name)
             || names.clone().any(|parameter| parameter == name)
             || template::BUILTINS.contains(&name)
+            || template::is_save(name)
+            || template::template_path(name).is_some()
     };
-    let used = template::names(command, &is_known);
+    let mut used = template::names(command, &is_known);
     if let Some(name) = used.iter().find(|name| !is_known(name)) {
         return Some(format!("{{{name}}} in model.command is not a parameter, and stays as it is"));
+    }
+    let folder = crate::run::code::folder_of(&inspection.spec.models)?;
+    let templates = used.iter().filter_map(|name| template::template_path(name));
+    let templates: Vec<String> =
+        templates.flat_map(|it| std::fs::read_to_string(folder.join(it))).collect();
+    used.extend(templates.iter().flat_map(|text| template::names(text, &is_known)));
+    let is_parameter =
+        |name: &String| model.contains_key(name) || names.clone().any(|it| it == name);
+    if Resume::of(model) == Resume::Never
+        && used.iter().any(|it| template::is_save(it) && !is_parameter(it))
+    {
+        return Some(
+            "{checkpoint} never has a value, since a restarted program gets an empty folder; add \
+             `edition = 2027`, or set model.resumes = \"latest\""
+                .to_owned(),
+        );
     }
     let unread = names.filter(|name| !used.contains(name));
     let unread: Vec<String> = unread.map(|name| format!("{{{name}}}")).collect();
@@ -186,12 +206,28 @@ fn misread_placeholder(inspection: &InspectedStudy) -> Option<String> {
     })
 }
 
+/// DeepSpeed's launcher reads neither the trial's port nor its grace period.
+fn deepspeed_launcher(inspection: &InspectedStudy) -> Option<String> {
+    let command = ProgramKind::Command.code(inspection.spec.models.0.first()?)?;
+    let mut statements = command.split([';', '&', '|', '\n']);
+    let is_launcher = |statement: &str| {
+        let program = statement.split_whitespace().find(|word| !word.contains('='));
+        program.and_then(|it| it.rsplit('/').next()) == Some("deepspeed")
+    };
+    let launch = statements.find(|statement| is_launcher(statement))?;
+    (!launch.contains("MASTER_PORT") || launch.contains("--num_gpus")).then(|| {
+        "the deepspeed launcher uses one port for all trials, and with --num_gpus ignores the trial's GPUs; \
+         start the script with torchrun, or pass `--master_port $MASTER_PORT` and no --num_gpus"
+            .to_owned()
+    })
+}
+
 fn single_epoch(inspection: &InspectedStudy) -> Option<String> {
     let spec = &inspection.spec;
     let wants_best = inspection.file.objective.epoch == Some(None);
     (wants_best && spec.workload().keeps_slots() && spec.budget.epochs == 1).then(|| {
         "objective.epoch = \"best\" has no effect with one epoch, where the last value counts; set \
-         budget.epochs to the number of reports"
+         budget.epochs to the number of reports, or to \"any\""
             .to_owned()
     })
 }

@@ -3,8 +3,10 @@
 
 use crate::error::Error;
 use crate::run::code::{ORIGINALS, REVISIONS};
+use crate::run::folder::TRIAL_FOLDERS;
 use crate::run::folder::{LABEL, LOGS, Lock, RunFolder, TENSORBOARD, disk_usage};
 use crate::run::inbox::{self, is_request_file};
+use crate::run::program_files::COMMAND_FILES;
 use crate::run::recorded::RecordedStudy;
 use crate::run::results;
 use std::fs;
@@ -18,12 +20,13 @@ use wallaby_journal::format1::ORIGINAL;
 use wallaby_util::atomic_file::temporary_path;
 
 /// The subfolders that Wallaby creates in a run folder. They may also hold the user's files.
-const FOLDERS: [&str; 10] = [
+const FOLDERS: [&str; 11] = [
     "blobs",
     "running",
     inbox::FOLDER,
     "best",
     "export",
+    TRIAL_FOLDERS,
     TENSORBOARD,
     LOGS,
     ORIGINAL,
@@ -33,7 +36,7 @@ const FOLDERS: [&str; 10] = [
 
 /// The files that Wallaby writes, apart from `blobs/` and `running/`. `run.json` is deleted last,
 /// just before the lock, so that an interrupted removal can be repeated.
-pub(super) const FILES: [&str; 26] = [
+pub(super) const FILES: [&str; 27] = [
     "best/model.safetensors",
     "best/model.json",
     "best/model.state",
@@ -52,6 +55,7 @@ pub(super) const FILES: [&str; 26] = [
     "journal.redb",
     super::tail::FILE,
     "metrics.csv",
+    "curves.csv",
     "trials.csv",
     "report.html",
     LABEL,
@@ -210,9 +214,17 @@ fn wallaby_files(folder: &RunFolder) -> Vec<PathBuf> {
         .map(|name| folder.join(name))
         .into_iter()
         .flat_map(|path| [temporary_path(&path), path]);
-    let model_files = [results::FILES, results::FINAL, results::CODE, ORIGINALS, REVISIONS]
-        .into_iter()
-        .flat_map(|name| walk(&folder.join(name)));
+    let model_files = [
+        results::FILES,
+        results::FINAL,
+        results::CODE,
+        COMMAND_FILES,
+        TRIAL_FOLDERS,
+        ORIGINALS,
+        REVISIONS,
+    ]
+    .into_iter()
+    .flat_map(|name| walk(&folder.join(name)));
     let events = walk(&folder.join(TENSORBOARD))
         .into_iter()
         .filter(|path| name_of(path).ends_with(".wallaby"));

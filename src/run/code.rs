@@ -106,13 +106,26 @@ pub(crate) fn require_project_folder(
     Err(FolderError::Changed { choices }.into())
 }
 
-/// Fails if a command has a conditional hyperparameter where it cannot be left out.
+/// Fails if a command has a conditional hyperparameter or a save where it cannot be left out,
+/// or a template that does not exist.
 pub(crate) fn check_conditional_placeholders(spec: &Spec) -> Result<(), Error> {
     let command = spec.models.0.first().and_then(|model| ProgramKind::Command.code(model));
     let Some(command) = command else { return Ok(()) };
     let names: Vec<&str> = spec.search.space.conditions.keys().map(|name| own_name(name)).collect();
-    template::check_conditional(command, &names)
-        .map_err(|why| Error::Unfit(format!("model.command: {why}")))
+    let is_fixed = |name: &str| spec.models.0.iter().any(|model| model.contains_key(name));
+    let is_parameter = |name: &str| is_fixed(name) || spec.search.space.domains.contains_key(name);
+    template::check_conditional(command, &names, &is_parameter)
+        .map_err(|why| Error::Unfit(format!("model.command: {why}")))?;
+    let placeholders = template::names(command, &|name| template::template_path(name).is_some());
+    let mut paths = placeholders.iter().filter_map(|name| template::template_path(name));
+    // On a node, the submitter's folder does not exist.
+    let folder = folder_of(&spec.models).filter(|folder| folder.is_dir());
+    match paths.find(|path| folder.is_some_and(|folder| !folder.join(path).is_file())) {
+        Some(path) => Err(Error::Unfit(format!(
+            "model.command: {{file:{path}}} names no file, expected a path relative to model.folder"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// The files that a study's program depends on.

@@ -28,7 +28,7 @@ pub(crate) const FILE: &str = "mirror.json";
 const LAG_MAX: Duration = Duration::from_secs(120);
 
 /// What a run folder has besides its files: what is mirrored otherwise, written again, or of one process.
-const NOT_MIRRORED: [&str; 13] = [
+const NOT_MIRRORED: [&str; 14] = [
     "blobs",
     "best",
     "running",
@@ -37,6 +37,7 @@ const NOT_MIRRORED: [&str; 13] = [
     "process.json",
     "report.html",
     "metrics.csv",
+    "curves.csv",
     "trials.csv",
     super::inbox::FOLDER,
     TENSORBOARD,

@@ -7,13 +7,13 @@ use crate::run::baseline;
 use crate::run::best_model::{Validation, members, saved_standard_error, saved_test_scores};
 use crate::run::class_winner::{is_partial, reloaded_objective};
 use crate::run::folder::RunFolder;
+use crate::run::program_files;
 use crate::run::recorded::{StudyMetadata, metadata_of};
-use crate::system::atomic_file::write_to;
 use crate::system::stderr::report;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::models::family_of;
@@ -24,7 +24,6 @@ use wallaby_programs::checkpoint::{Archive, Moment};
 use wallaby_programs::project::archive;
 use wallaby_programs::{FOLDER, hyperparameters};
 use wallaby_train::{described_with, exported};
-use wallaby_util::atomic_file::create_folder;
 
 /// The possible names of the best model's file, one per format.
 pub(crate) const MODEL_FILES: [&str; 4] =
@@ -80,7 +79,7 @@ pub(crate) fn remove_outdated_best(folder: &RunFolder, study: &Study) -> Result<
     let files =
         super::clean::FILES.into_iter().filter(|name| name.starts_with("best/") && *name != CONFIG);
     for path in files
-        .chain([FILES, FINAL, CODE, CONFIG])
+        .chain([FILES, FINAL, CODE, program_files::COMMAND_FILES, CONFIG])
         .map(|name| folder.join(name))
         .filter(|it| it.exists())
     {
@@ -127,16 +126,18 @@ pub(crate) fn write_best(
         *state == checkpoint
             || verify().map_err(|error| report(&format!("{FINAL} is not written: {error}"))).is_ok()
     });
-    for (name, state, moment) in
-        [(FILES, Some(checkpoint), Moment::Report), (FINAL, last, Moment::End)]
-    {
-        let target = folder.join(name);
-        let _ = std::fs::remove_dir_all(&target);
-        // Other models have no files.
-        if let Some(state) = state
-            && let Ok(archive) = Archive::open(blobs.reader(&state, 0)?.0, moment)
+    let [files, at_end] = [FILES, FINAL].map(|name| folder.join(name));
+    for target in [&files, &at_end] {
+        let _ = std::fs::remove_dir_all(target);
+    }
+    // Other models have no files.
+    if let Ok(archive) = Archive::open(blobs.reader(&checkpoint, 0)?.0, Moment::Report) {
+        let known = Some(archive.files.clone()).filter(|_| last == Some(checkpoint));
+        program_files::write_files(archive, &files)?;
+        if let Some(last) = last
+            && let Ok(archive) = Archive::open(blobs.reader(&last, 0)?.0, Moment::End)
         {
-            write_files(archive, &target)?;
+            program_files::write_files_beside(archive, &at_end, (&files, known.as_deref()))?;
         }
     }
     let code = folder.join(CODE);
@@ -146,21 +147,11 @@ pub(crate) fn write_best(
         None => facts.code.unpack(&code),
     };
     unpacked.map_err(|source| Error::file(&code, source))?;
+    program_files::write_command_files(folder, study)?;
     if let Some(description) = model_description(folder, study, weights, facts) {
         folder.write(CONFIG, json::text(description).as_bytes())?;
     }
     Ok(())
-}
-
-/// Copies the regular files that a program has saved to a folder.
-pub(crate) fn write_files(archive: Archive<impl Read>, folder: &Path) -> Result<(), Error> {
-    let mut path = folder.to_owned();
-    let written = archive.unpack(|name, content| {
-        path = folder.join(name);
-        create_folder(path.parent().unwrap_or(folder))?;
-        write_to(&path, content)
-    });
-    written.map_err(|source| Error::file(&path, source))
 }
 
 /// The last checkpoint of the best trial, if that is a command or function.
@@ -219,6 +210,8 @@ pub(crate) fn best_trial(
         revision: (study.revision() > 1).then_some(study.best_definition().revision_number()),
         source_line: best_result(trial).and_then(|result| result.source_line.clone()),
         reloaded_objective: reloaded_objective(folder, best.state),
+        files: program_files::best_files(folder, study).map(|path| path.display().to_string()),
+        command: program_files::best_command(folder, study, None).map(|shown| shown.command),
         files_note: files_note(study).map(str::to_owned),
         state_blake3: best.state.to_string(),
     })
@@ -226,7 +219,14 @@ pub(crate) fn best_trial(
 
 /// Says if the best trial's files may hold another model than the one that was scored.
 pub(crate) fn files_note(study: &Study) -> Option<&'static str> {
-    study.trial(study.best()?.0)?.has_unscored_best().then_some(
+    let trial = study.trial(study.best()?.0)?;
+    if trial.has_saved_only_after_best() {
+        return Some(
+            "the best trial had saved nothing by the epoch that ranks it, so its files are from its end and may \
+             hold another model; save before each report, or set objective.epoch = \"last\"",
+        );
+    }
+    trial.has_unscored_best().then_some(
         "it is not known whether the best trial's files hold the model that was scored, since they were \
          not saved together with that report; save right before each report",
     )
@@ -302,7 +302,11 @@ fn model_description(
 ) -> Option<Json> {
     let config = &study.trial(study.best()?.0)?.config;
     let name = model_file(folder).and_then(|path| Some(path.file_name()?.to_str()?.to_owned()));
-    let mut best = json!(BestTrial { weights: name, ..best_trial(folder, study, Some(weights))? });
+    let mut best = json!(BestTrial {
+        weights: name,
+        files: None,
+        ..best_trial(folder, study, Some(weights))?
+    });
     best["problem"] = json!(facts.problem);
     best["transform"] = json!(facts.transform);
     if let (Some(class), Some(folder)) = (ProgramKind::Class.code(config), config.get(FOLDER)) {

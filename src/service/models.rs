@@ -73,8 +73,10 @@ impl Service {
         while tried.len() < ATTEMPTS_MAX {
             let (digest, is_opaque) = self.view(Operation::DownloadWeights, study, |snapshot| {
                 let study = &snapshot.recorded.study;
-                let state =
-                    |trial: &Trial| if last { trial.last_state } else { Some(trial.best?.state) };
+                let state = |trial: &Trial| match last {
+                    true => trial.files_at_failure().or(trial.last_state),
+                    false => Some(trial.best?.state),
+                };
                 Ok((study.trial(TrialId(trial)).and_then(state), is_opaque(study)))
             })?;
             let Some(digest) = digest.filter(|digest| !tried.contains(digest)) else { break };
@@ -86,6 +88,14 @@ impl Service {
         }
         let hint = format!("`wallaby weights {study} {trial}` retrains it if it has a result");
         Err(Error::Usage(format!("these weights of trial {trial} are not stored: {hint}")))
+    }
+
+    /// Whether the files of a trial's best epoch may hold another model than the one that was scored.
+    pub(crate) fn has_unscored_best(&self, study: &StudyRef, trial: u32) -> Result<bool, Error> {
+        self.view(Operation::DownloadWeights, study, |snapshot| {
+            let trial = snapshot.recorded.study.trial(TrialId(trial));
+            Ok(trial.is_some_and(Trial::has_unscored_best))
+        })
     }
 
     /// The checkpoint of a trial's best epoch, retrained if it is gone.

@@ -253,8 +253,7 @@ pub(super) async fn finalize(run: &OpenRun, study: &Study) -> Result<(), Error> 
         written => written?,
     }
     if ended {
-        // An interrupted trial may have ended without another process.
-        let _ = std::fs::remove_dir_all(run.folder.join(crate::run::folder::TRIAL_FOLDERS));
+        crate::run::program_files::remove_superseded_folders(&run.folder, study);
         let mut metadata = run.folder.require()?;
         metadata.ended = true;
         run.folder.set_metadata(&metadata)?;

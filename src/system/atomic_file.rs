@@ -48,12 +48,13 @@ pub(crate) fn sync_tree(root: &Path) -> Result<(), Error> {
                 .map(|it| it.path()),
         );
         listed += 1;
-    }
-    #[cfg(target_os = "linux")]
-    if all.len() > SINGLE_SYNCS_MAX
-        && File::open(root).is_ok_and(|it| rustix::fs::syncfs(it).is_ok())
-    {
-        return Ok(());
+        // One call for the file system makes the rest of the listing unnecessary.
+        #[cfg(target_os = "linux")]
+        if all.len() > SINGLE_SYNCS_MAX
+            && File::open(root).is_ok_and(|it| rustix::fs::syncfs(it).is_ok())
+        {
+            return Ok(());
+        }
     }
     all.push(root.join(".."));
     for path in all {

@@ -3,20 +3,18 @@
 
 mod archive;
 mod content;
-mod layout;
 mod stream;
 
 pub use archive::{Archive, Moment, SavedFile};
-pub(crate) use content::{Content, IN_PLACE_BYTES_MIN, Spool, Stamp};
-pub(crate) use layout::{Layout, Link};
+pub(crate) use content::{Content, Spool, Stamp};
 pub(crate) use stream::Stream;
 
 use crate::{Error, interrupted};
 use safetensors::tensor::{Dtype, Metadata, TensorInfo};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::io::Read;
-use wallaby_core::unit::Metrics;
+use wallaby_contract::Header;
+use wallaby_contract::folder::LARGE_BYTES_MIN;
 
 /// The one metadata key.
 const KEY: &str = "wallaby program 1";
@@ -32,68 +30,17 @@ const HEADER_ALIGNMENT: usize = 64 << 10;
 pub(crate) type Files = BTreeMap<String, Content>;
 
 /// The files and last report of a command or function.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default)]
 pub struct Checkpoint {
-    /// Epochs reported so far.
-    pub reports: u32,
-    /// Whether the program has exited.
-    pub has_ended: bool,
-    /// The last report.
-    pub metrics: Metrics,
-    /// What the program calls its first epoch, 0 or 1, as long as it numbers them consecutively.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) first_number: Option<u32>,
-    /// The files may not be those of the last report, so nothing resumes from them.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_inexact: bool,
-    /// The program resumes from its latest save, and has not said that these files are complete.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_unannounced: bool,
-    /// The step counters that every report so far has raised.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) counters: Vec<Counter>,
-    #[serde(default, skip_serializing_if = "Layout::is_empty")]
-    pub(crate) layout: Layout,
-    /// Set in a snapshot, which is taken between two epochs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) occasion: Option<Occasion>,
-    /// In a snapshot, the last report that has not ended an epoch.
-    #[serde(default, skip_serializing_if = "Metrics::is_empty")]
-    pub(crate) pending: Metrics,
-    /// The number of reports, if not each is an epoch and the program may resume by it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) evaluations: Option<u32>,
+    pub(crate) header: Header,
     /// Large files are laid out so that they tend to keep their position, and their hashes with it.
-    #[serde(skip)]
     pub(crate) has_stable_layout: bool,
     /// See [`wallaby_core::program::ProgramOutput::file_order`].
-    #[serde(skip)]
     pub(crate) file_order: Vec<u32>,
     /// The files at that report, or at the exit.
-    #[serde(skip)]
     pub(crate) files: Files,
     /// The versions at the last report of files that changed between it and the exit.
-    #[serde(skip)]
     pub(crate) overwritten: Files,
-}
-
-/// Why a snapshot was taken.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Occasion {
-    Report,
-    /// `wallaby.checkpoint()`.
-    Request,
-    /// The folder had changed. The program has not said that its save is complete.
-    Change,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Counter {
-    pub(crate) name: String,
-    /// The step and the objective of the first report.
-    pub(crate) first: (f64, f64),
-    pub(crate) last: f64,
 }
 
 fn unreadable(error: impl ToString) -> Error {
@@ -110,7 +57,7 @@ fn sort_stably(files: &mut [(String, Content)]) {
     }
     files.sort_by_cached_key(|(path, content)| {
         let top = top(path);
-        (content.len() < IN_PLACE_BYTES_MIN, sizes[&top].leading_zeros(), top.len())
+        (content.len() < LARGE_BYTES_MIN, sizes[&top].leading_zeros(), top.len())
     });
 }
 
@@ -122,7 +69,7 @@ impl Checkpoint {
             files.insert(format!("{OVERWRITTEN}{path}"), content.clone());
         }
         let mut files: Vec<_> = files.into_iter().collect();
-        let has_large = files.iter().any(|(_, content)| content.len() >= IN_PLACE_BYTES_MIN);
+        let has_large = files.iter().any(|(_, content)| content.len() >= LARGE_BYTES_MIN);
         let mut alignment = 8;
         if self.has_stable_layout && has_large {
             sort_stably(&mut files);
@@ -140,8 +87,10 @@ impl Checkpoint {
             tensors.push((name.clone(), info));
             end += bytes;
         }
-        let own =
-            HashMap::from([(KEY.to_owned(), serde_json::to_string(self).map_err(interrupted)?)]);
+        let own = HashMap::from([(
+            KEY.to_owned(),
+            serde_json::to_string(&self.header).map_err(interrupted)?,
+        )]);
         let metadata = Metadata::new(Some(own), tensors).map_err(interrupted)?;
         let mut json = serde_json::to_vec(&metadata).map_err(interrupted)?;
         json.resize(json.len().next_multiple_of(alignment), b' ');
@@ -162,12 +111,14 @@ impl Checkpoint {
         Ok(bytes)
     }
 
-    pub(crate) fn without_files(&self) -> Self {
-        Self { files: Files::new(), overwritten: Files::new(), ..self.clone() }
+    /// These files with another header, apart from its layout.
+    pub(crate) fn with_header(self, mut header: Header) -> Self {
+        header.layout = self.header.layout;
+        Self { header, ..self }
     }
 
     /// Reads all but the files.
-    pub fn header(state: impl Read) -> Result<Self, Error> {
+    pub fn header(state: impl Read) -> Result<Header, Error> {
         Ok(Archive::open(state, Moment::End)?.header)
     }
 }

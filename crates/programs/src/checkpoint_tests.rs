@@ -21,7 +21,8 @@ proptest! {
     #[test]
     fn the_stream_has_the_bytes_of_safetensors(last in files(), earlier in files()) {
         let (files, overwritten) = (in_memory(&last), in_memory(&earlier));
-        let checkpoint = Checkpoint { reports: 3, files, overwritten, ..Checkpoint::default() };
+        let mut checkpoint = Checkpoint { files, overwritten, ..Checkpoint::default() };
+        checkpoint.header.reports = 3;
         let mut all = last.clone();
         all.extend(earlier.iter().map(|(path, bytes)| (format!("/{path}"), bytes.clone())));
         let view = |bytes| TensorView::new(Dtype::U8, vec![<[u8]>::len(bytes)], bytes).unwrap();

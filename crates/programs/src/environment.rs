@@ -59,6 +59,10 @@ const TORCH_RANK: [&str; 7] = [
 const FOR_A_SHARE: [(&str, &str); 2] =
     [("TF_FORCE_GPU_ALLOW_GROWTH", "true"), ("XLA_PYTHON_CLIENT_PREALLOCATE", "false")];
 
+/// How long `torchrun` waits for its ranks after SIGTERM, and its default.
+const LAUNCHER_SHUTDOWN: &str = "TORCH_ELASTIC_SHUTDOWN_TIMEOUT";
+const LAUNCHER_SHUTDOWN_SECONDS: u64 = 30;
+
 /// Shorter values, such as `1` or `offline`, are no secrets, and occur by chance.
 const SECRET_BYTES_MIN: usize = 8;
 
@@ -106,13 +110,18 @@ pub(crate) fn withheld() -> Vec<&'static str> {
     SLURM_TASK.into_iter().chain(TORCH_RANK.into_iter().filter(|_| is_rank)).collect()
 }
 
-/// A free port for the ranks of one trial, as PyTorch and `torchrun` read it.
-pub(crate) fn rendezvous_port() -> Variables {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let Ok(address) = listener.and_then(|it| it.local_addr()) else { return Variables::new() };
-    ["MASTER_PORT", "PET_MASTER_PORT"]
-        .map(|name| (name.into(), address.port().to_string().into()))
-        .into()
+/// A port for the ranks of one trial.
+pub(crate) fn free_port() -> Option<u16> {
+    Some(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?.local_addr().ok()?.port())
+}
+
+pub(crate) fn is_free(port: u16) -> bool {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+}
+
+/// That port, as PyTorch and `torchrun` read it.
+pub(crate) fn rendezvous_variables(port: u16) -> [(OsString, OsString); 2] {
+    ["MASTER_PORT", "PET_MASTER_PORT"].map(|name| (name.into(), port.to_string().into()))
 }
 
 /// What does not depend on the trial. `threads` overrides the trial's share of the cores.
@@ -218,6 +227,10 @@ pub(crate) fn of_trial(job: &Job<'_>, workspace: &Workspace, lease: &Lease) -> V
     let defaults = FOR_A_SHARE.into_iter().filter(|it| lease.is_share() && !is_set(it.0));
     let gpus = given.map(|it| ("WALLABY_GPU_IDS", it.1.as_str())).chain(defaults);
     let texts = texts.chain(gpus.map(|(name, text)| (name, OsString::from(text))));
+    // The launcher gets SIGTERM too, and would kill its ranks before their grace period is over.
+    let shutdown = hosting.grace().as_secs().max(LAUNCHER_SHUTDOWN_SECONDS).to_string();
+    let texts =
+        texts.chain((!is_set(LAUNCHER_SHUTDOWN)).then(|| (LAUNCHER_SHUTDOWN, shutdown.into())));
     let paths = [(MARK, workspace.path().into()), ("WALLABY_FOLDER", workspace.files().into())];
     texts.chain(paths).map(|(name, value)| (name.into(), value)).collect()
 }

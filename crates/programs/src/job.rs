@@ -7,6 +7,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use wallaby_contract::{Header, Terms, Unit};
 use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::ids::Digest;
 use wallaby_core::models::FAMILY;
@@ -15,6 +16,7 @@ use wallaby_core::program::{
 };
 use wallaby_core::resources::Request;
 use wallaby_core::seed::Seed;
+use wallaby_core::spec::Direction;
 use wallaby_core::value::{Config, Value};
 use wallaby_core::workload::ProgramKind;
 
@@ -48,6 +50,8 @@ pub fn own_name(name: &str) -> &str {
 pub struct Hosting {
     /// The metrics that make an epoch; the first one ranks.
     pub metrics: Vec<String>,
+    /// The direction of the first; default: to minimise.
+    pub direction: Option<Direction>,
     /// The names of the searched hyperparameters, including those that are inactive in this trial.
     pub parameters: Vec<String>,
     /// Where output is appended.
@@ -92,7 +96,7 @@ pub struct Hosting {
     pub trace: Option<fn(&str)>,
     /// Where a worker's checkpoints are staged; default: the temporary folder.
     pub scratch: Option<PathBuf>,
-    /// The start of the path of each resuming trial's folder; default: a temporary folder.
+    /// The start of the path of each trial's folder; default: a temporary folder.
     pub folders: Option<PathBuf>,
     /// A file in the run folder that identifies what its trials have written elsewhere.
     pub outputs: Option<PathBuf>,
@@ -142,6 +146,7 @@ impl Hosting {
     /// The defaults.
     pub const NONE: &'static Self = &Self {
         metrics: Vec::new(),
+        direction: None,
         parameters: Vec::new(),
         log: None,
         slots: 0,
@@ -265,6 +270,29 @@ impl Job<'_> {
 
     pub(crate) fn resumes_latest(&self) -> bool {
         Resume::of(self.config) == Resume::Latest
+    }
+
+    /// The settings of the trial contract. A later process may resume from a store that `is_durable`.
+    pub(crate) fn terms(&self, is_durable: bool) -> Terms {
+        let hosting = self.hosting;
+        Terms {
+            resume: Resume::of(self.config),
+            metrics: hosting.metrics.clone(),
+            direction: hosting.direction.unwrap_or(Direction::Minimize),
+            progress: hosting.progress().cloned(),
+            rules: Rules::of_program(hosting.spec.as_ref()),
+            is_dynamic: hosting.is_dynamic(),
+            never_prunes: hosting.never_prunes,
+            is_durable,
+        }
+    }
+
+    /// This unit, in a trial of `epochs`, after the checkpoint with the header `before`.
+    pub(crate) fn unit(&self, mut before: Header, epochs: u32) -> Unit {
+        let (is_clone, is_extended) = (self.donor().is_some(), self.has(|it| it.is_extended));
+        before.has_ended &= !is_clone && !is_extended;
+        let (is_fallback, is_redone) = (self.has(|it| it.is_fallback), self.has(|it| it.is_redone));
+        Unit { before, epochs, is_clone, is_extended, is_fallback, is_redone }
     }
 
     /// Whether the unit's history has this flag.

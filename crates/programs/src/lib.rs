@@ -21,7 +21,6 @@ mod private_directory;
 mod process;
 pub mod project;
 mod reports;
-mod saves;
 mod shared_files;
 pub mod template;
 pub mod trial;
@@ -31,12 +30,13 @@ mod workspace;
 pub use job::{Checkpoints, Hosting, Job, NESTED};
 pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of_json};
 pub use machine::Machine;
-pub use metrics_file::check_metrics_file;
+pub use metrics_file::{check_metrics_file, read_metrics_file};
 pub use trial::annotations::{ATTRIBUTE_BYTES_MAX, SuggestRequest};
 pub use wallaby_core::program::{FOLDER, RESUMES};
-pub use workspace::{is_inside, sweep_folders, workspace_parent};
+pub use workspace::{SET_ASIDE, is_inside, sweep_folders, workspace_parent};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use wallaby_contract::Fault;
 use wallaby_core::ids::Digest;
 use wallaby_core::unit::Failure;
 use wallaby_executor::rejected;
@@ -103,6 +103,37 @@ impl Error {
             (Self::BadCheckpoint(_) | Self::BadResult { .. }, _) => rejected(detail),
             (Self::Stopped, _) => Failure::Stopped,
             (Self::Storage(failure), _) => failure,
+        }
+    }
+}
+
+impl Error {
+    /// `None` for an error of the node or the project, which the trial contract does not cover.
+    fn fault(&self) -> Option<Fault> {
+        Some(match self.clone() {
+            Self::Interrupted(why) => Fault::Interrupted(why),
+            Self::Failed(why) => Fault::Failed(why),
+            Self::Misread(why) => Fault::Misread(why),
+            Self::Diverged(why) => Fault::Diverged(why),
+            Self::Storage(Failure::SaveDiscarded(discard, why)) => Fault::Discarded(discard, why),
+            Self::Stopped => Fault::Stopped,
+            _ => return None,
+        })
+    }
+}
+
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Interrupted(why) => Self::Interrupted(why),
+            Fault::Failed(why) => Self::Failed(why),
+            Fault::Misread(why) => Self::Misread(why),
+            Fault::Diverged(why) => Self::Diverged(why),
+            Fault::Missing(metric) => {
+                Self::Failed(format!("the program exited without reporting {metric:?}"))
+            }
+            Fault::Discarded(discard, why) => Self::Storage(Failure::SaveDiscarded(discard, why)),
+            Fault::Stopped => Self::Stopped,
         }
     }
 }

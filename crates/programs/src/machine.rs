@@ -31,6 +31,10 @@ const WORKER_IDLE_MAX: Duration = Duration::from_secs(120);
 /// two studies with fragmented GPU shares could wait for each other.
 const RESIDENT_IDLE: Duration = Duration::from_secs(30);
 
+/// A trial with several ranks is parked after waiting this long for a policy. NCCL aborts the other
+/// ranks' collective after ten minutes, and they keep their GPUs busy meanwhile.
+const RANKS_IDLE: Duration = Duration::from_secs(240);
+
 /// The study, the code and its folder: processes with the same key are interchangeable.
 pub(crate) type CodeKey = (u64, String, String);
 
@@ -339,6 +343,12 @@ fn reap_idle(machine: &Weak<Machine>) {
             .retain(|(since, _, worker)| since.elapsed() < idle_limit(worker.startup));
         locked(&machine.fork_servers)
             .retain(|_, server| server.mark_used(Arc::strong_count(server) > 1));
+        let is_overdue = |_: &u32, (since, trial): &mut (Instant, TrialProcess)| {
+            since.elapsed() > RANKS_IDLE && trial.has_ranks()
+        };
+        for parked in locked(&machine.residents).extract_if(.., is_overdue) {
+            std::thread::spawn(move || drop(parked));
+        }
         machine.watched.forget_idle(WORKER_IDLE_MIN);
     }
 }

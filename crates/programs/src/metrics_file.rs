@@ -5,11 +5,11 @@ mod events;
 mod json;
 mod rows;
 
-use crate::checkpoint::Checkpoint;
-use crate::listing::Listing;
+use crate::listing::list;
 use crate::workspace::{Workspace, open_no_follow};
 use crate::{Error, Job, is_inside};
 use glob::Pattern;
+pub(crate) use rows::counters;
 use rows::{Format, Rows, position};
 use rustix::fs::CWD;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +17,7 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
+use wallaby_contract::Header;
 use wallaby_core::compat::Rule;
 use wallaby_core::unit::Metrics;
 
@@ -41,7 +42,7 @@ pub fn check_metrics_file(path: &str) -> Result<(), String> {
 }
 
 /// A node reads only what the program's own user has written.
-fn open(path: &Path, user: Option<u32>) -> Option<(File, (u64, SystemTime))> {
+pub(crate) fn open(path: &Path, user: Option<u32>) -> Option<(File, (u64, SystemTime))> {
     let file = File::from(open_no_follow(CWD, path).ok()?);
     let about = file
         .metadata()
@@ -68,6 +69,10 @@ pub(crate) struct MetricsFile {
     is_resumed: bool,
     /// Each row is the next of several epochs.
     counts_rows: bool,
+    /// The last row is the trial's result.
+    is_single: bool,
+    /// Rows need a rising step or epoch to be a curve.
+    is_open: bool,
     required: Vec<String>,
     user: Option<u32>,
     files: BTreeMap<PathBuf, Followed>,
@@ -75,6 +80,8 @@ pub(crate) struct MetricsFile {
     source: Option<PathBuf>,
     /// Rows that an earlier process has written after the last recorded one, and the last one's step.
     backlog: (Vec<Metrics>, Option<f64>),
+    /// The step of the last row from TensorBoard, and the file that had it.
+    last_event: Option<(f64, PathBuf)>,
     names: BTreeSet<String>,
     next_read: Instant,
     /// Rows have come in a batch, so the program may be ahead of them.
@@ -87,7 +94,7 @@ impl MetricsFile {
         job: &Job<'_>,
         workspace: &Workspace,
         directory: &Path,
-        resumed: Option<&Checkpoint>,
+        resumed: Option<&Header>,
     ) -> Option<Self> {
         let hosting = job.hosting;
         let path = hosting.spec.as_ref()?.metrics_file.as_ref()?;
@@ -101,6 +108,9 @@ impl MetricsFile {
             is_shared: hosting.slots > 1 && workspace.private.is_none() && !path.contains(TRIAL),
             is_resumed: resumed.is_some(),
             counts_rows: hosting.progress().is_none() && hosting.epochs != Some(1),
+            is_single: hosting.progress().is_none() && hosting.epochs == Some(1),
+            is_open: hosting.epochs.is_some_and(|epochs| job.terms(false).is_open(epochs)),
+            last_event: None,
             required: hosting.metrics.clone(),
             user: hosting.user,
             files: BTreeMap::new(),
@@ -125,9 +135,9 @@ impl MetricsFile {
         Some(file)
     }
 
-    fn catch_up(&mut self, before: &Checkpoint) {
+    fn catch_up(&mut self, before: &Header) {
         let mut last = position(&before.pending).or(position(&before.metrics));
-        let own = Listing::of(&self.roots[0])
+        let own = list(&self.roots[0])
             .0
             .into_keys()
             .filter_map(|path| self.files.get(&self.roots[0].join(path)));
@@ -138,6 +148,11 @@ impl MetricsFile {
                 self.backlog.1 = last;
             }
         }
+    }
+
+    /// The rows that an earlier process has written after the last recorded one.
+    pub(crate) fn take_backlog(&mut self) -> Vec<Metrics> {
+        std::mem::take(&mut self.backlog).0
     }
 
     fn paths(&self) -> Vec<PathBuf> {
@@ -184,9 +199,12 @@ impl MetricsFile {
         }
         for path in self.paths() {
             let name = self.name(&path);
-            let rows = self
+            let mut rows = self
                 .read_one(&path, is_final, warnings)
                 .map_err(|why| Error::Misread(format!("objective.file: {name}: {why}")))?;
+            if Format::of(&path) == Some(Format::Events) {
+                rows.retain(|row| self.is_new_event(&path, row));
+            }
             new.extend(
                 rows.into_iter()
                     .filter(|row| self.backlog.1.is_none() || position(row) > self.backlog.1),
@@ -201,6 +219,19 @@ impl MetricsFile {
         Ok(new)
     }
 
+    /// Each rank may write the same steps to a file of its own. The first file to have a step counts.
+    fn is_new_event(&mut self, path: &Path, row: &Metrics) -> bool {
+        let step = position(row).unwrap_or_default();
+        let is_new = self
+            .last_event
+            .as_ref()
+            .is_none_or(|(last, file)| step > *last || file == path && self.files.len() == 1);
+        if is_new {
+            self.last_event = Some((step, path.to_owned()));
+        }
+        is_new
+    }
+
     fn read_one(
         &mut self,
         path: &Path,
@@ -212,7 +243,7 @@ impl MetricsFile {
         if file.inherited == Some(stamp) || file.stamp.replace(stamp) == Some(stamp) && !is_final {
             return Ok(Vec::new());
         }
-        let Rows { complete: rows, names, is_unordered, .. } =
+        let Rows { complete: rows, names, is_unordered, fold_column, .. } =
             match Rows::read(path, opened, &self.required, is_final) {
                 // It may be half written.
                 Err(_) if !is_final && Format::of(path) == Some(Format::Json) => {
@@ -257,11 +288,24 @@ impl MetricsFile {
         if new.is_empty() {
             return Ok(new);
         }
-        if self.counts_rows && rows.len() == 1 && !file.rows.is_empty() {
+        // With budget.epochs, the user has said that the rows are epochs.
+        let needs_counter = self.is_single || self.is_open;
+        if let Some(name) = fold_column.filter(|_| needs_counter) {
+            return Err(format!(
+                "it has a row for each {name}, expected one result or rows with a rising step or epoch; write \
+                 only their mean"
+            ));
+        }
+        if self.is_single && rows.len() > 1 && rows.iter().all(|row| position(row).is_none()) {
+            warnings.insert("objective.file has several rows without a step or epoch, which may be folds or splits, and the \
+                last one counts; if they are epochs, number them or set budget.epochs".to_owned());
+        }
+        let is_numbered = self.is_open && rows.iter().all(|row| position(row).is_some());
+        if self.counts_rows && !is_numbered && rows.len() == 1 && !file.rows.is_empty() {
             warnings.insert("objective.file is overwritten with each value, so one that is repeated or soon replaced goes unnoticed \
                 and shifts the later epochs; append rows, or write a step and set budget.progress".to_owned());
         }
-        if is_unordered && !self.is_resumed {
+        if is_unordered && !self.is_resumed && !self.is_open {
             warnings.insert("the step or epoch in objective.file does not rise with each row, so its rows may be folds or splits".to_owned());
         }
         (file.rows, file.inherited) = (rows, None);
@@ -309,7 +353,7 @@ pub(crate) fn suggestion(
 ) -> Option<String> {
     let hosting = job.hosting;
     let folder = workspace.files();
-    let own = Listing::of(&folder).0.into_keys().map(|name| (name.clone(), folder.join(name)));
+    let own = list(&folder).0.into_keys().map(|name| (name.clone(), folder.join(name)));
     let trial = hosting.trial.to_string();
     let general = |name: &str| {
         name.split('/')
@@ -323,11 +367,45 @@ pub(crate) fn suggestion(
             .and_then(|(file, _)| Rows::read(path, file, &hosting.metrics, true).ok());
         rows.is_some_and(|rows| !rows.complete.is_empty())
     };
-    let mut candidates = all
+    let candidates = all
         .filter(|(_, path)| hosting.follows(Rule::Snapshots) && Format::of(path).is_some())
         .take(CANDIDATES_MAX);
-    let (name, _) = candidates.find(|(_, path)| has_metric(path))?;
-    let pattern =
-        name.split_once("tfevents").map_or(name.clone(), |(start, _)| format!("{start}tfevents*"));
-    Some(format!("the metric is only in {name}: set objective.file = {pattern:?}"))
+    let pattern = |name: String| match name.split_once("tfevents") {
+        Some((start, _)) => format!("{start}tfevents*"),
+        None => name,
+    };
+    let mut found: Vec<String> =
+        candidates.filter(|it| has_metric(&it.1)).map(|it| pattern(it.0)).collect();
+    // Keras writes the same tags to `train` and `validation`.
+    found.sort_by_key(|name| (!is_validation(name), name.clone()));
+    found.dedup();
+    Some(match found.as_slice() {
+        [] => return None,
+        [only] => format!("the metric is only in {only}: set objective.file = {only:?}"),
+        [first, ..] if is_validation(first) => {
+            format!("the metric is in {}: set objective.file = {first:?}", found.join(" and "))
+        }
+        _ => format!(
+            "the metric is in {}: set objective.file to the one from validation",
+            found.join(" and ")
+        ),
+    })
+}
+
+fn is_validation(path: &str) -> bool {
+    let mut words = path.split(['/', '_', '-', '.']);
+    words.any(|word| ["val", "valid", "validation", "eval", "dev"].contains(&word))
+}
+
+/// Reads `bytes` as a file of metrics of this name, for fuzzing. Returns the rows that have `metric`.
+///
+/// # Errors
+/// It cannot be read unambiguously.
+#[doc(hidden)]
+pub fn read_metrics_file(name: &str, bytes: &[u8], metric: &str) -> Result<Vec<Metrics>, String> {
+    let mut rows = Rows::new(&[metric.to_owned()]);
+    if let Some(format) = Format::of(Path::new(name)) {
+        rows.parse(format, std::io::Cursor::new(bytes), bytes.len() as u64, true)?;
+    }
+    Ok(rows.complete)
 }

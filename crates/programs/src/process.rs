@@ -11,7 +11,6 @@ mod tree;
 
 use crate::environment::{self, Variables};
 use crate::fork_server::ForkServer;
-use crate::saves::Saves;
 use crate::workspace::Workspace;
 use crate::{Error, Job, interrupted, package};
 use output::ProcessOutput;
@@ -28,8 +27,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tree::Tree;
-
-pub(crate) const POLL: Duration = Duration::from_millis(100);
+use wallaby_contract::folder::Listing;
+pub(crate) use wallaby_contract::folder::POLL;
 
 /// The interval between two looks at its CPU time grows with its age, up to a twentieth of `budget.stall`.
 const CPU_POLL_MIN: Duration = Duration::from_millis(500);
@@ -42,9 +41,14 @@ const DRAIN: Duration = Duration::from_millis(200);
 const KILL_WAIT: Duration = Duration::from_secs(30);
 
 /// Runs when its stdin closes, that is, when Wallaby dies. `$0` is the group, the rest its folders.
+/// The files that are open then go to `$OPEN_FILES`: only those can be torn.
 const WATCHDOG: &str = r#"trap "" HUP INT TERM
 read -r _
 below() { for child in $(cat /proc/"$1"/task/*/children); do echo "$child"; below "$child"; done; }
+if [ -n "$OPEN_FILES" ]; then
+  kill -s STOP -- "-$0" $(below "$0")
+  for process in "$0" $(below "$0"); do ls -l "/proc/$process/fd"; done >"$OPEN_FILES"
+fi
 kill -s KILL -- "-$0" $(below "$0")
 grep -lsa "WALLABY_PROCESS=$1" /proc/[0-9]*/environ | while IFS=/ read -r _ _ process _; do
   kill -s KILL "$process"
@@ -144,6 +148,10 @@ impl Process {
         let _ = std::fs::write(format!("/proc/{id}/oom_score_adj"), "1000");
         let mut watchdog = Command::new("sh");
         watchdog.args(["-c", WATCHDOG, &id.to_string()]).args(workspace.folders()).process_group(0);
+        watchdog.env(
+            "OPEN_FILES",
+            workspace.durable.as_ref().map(|it| it.open_files_path()).unwrap_or_default(),
+        );
         let watchdog =
             watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
         output.secrets = job.hosting.variables.secrets(&job.hosting.metrics);
@@ -299,8 +307,18 @@ impl Process {
     }
 
     /// Whether one of these files is open for writing.
-    pub(crate) fn is_writing(&mut self, saves: &Saves) -> bool {
-        !saves.is_empty() && self.tree.written_files().any(|path| saves.contains(&path))
+    pub(crate) fn is_writing(&mut self, saves: &Listing) -> bool {
+        !saves.0.is_empty() && self.open_files(false).iter().any(|path| saves.0.contains_key(path))
+    }
+
+    /// Whether a launcher has started ranks, or one of them listens on the trial's rendezvous `port`.
+    pub(crate) fn has_ranks(&mut self, port: Option<u16>) -> bool {
+        let is_rank = |id: u32| {
+            let variables = std::fs::read(format!("/proc/{id}/environ")).unwrap_or_default();
+            variables.split(|byte| *byte == 0).any(|it| it == b"LOCAL_RANK=1")
+        };
+        port.is_some_and(|port| !environment::is_free(port))
+            || self.tree.members().iter().any(|member| is_rank(member.id))
     }
 
     /// The files in its folder that are open for writing, and with `mapped` also those that are mapped.

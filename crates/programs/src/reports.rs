@@ -1,16 +1,18 @@
-//! Decides which source of metrics counts: `objective.file` if it is set, else `wallaby.report` if it
-//! is used, else printed lines.
+//! Turns a program's metrics into reports. One source counts: `objective.file` if it is set, else
+//! `wallaby.report` if it is used, else printed lines.
 
 mod returned;
 
 use crate::channel::{Numbers, ProgramMessage};
-use crate::checkpoint::{Checkpoint, Occasion};
-use crate::metrics_file::MetricsFile;
+use crate::metrics_file::{MetricsFile, counters};
 use crate::{Error, Job};
 use returned::ReportedValues;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::SystemTime;
+use wallaby_contract::{Header, Occasion, Readings, Report, Source};
 use wallaby_core::compat::Rule;
+use wallaby_core::curve::Position;
+use wallaby_core::spec::EPOCHS;
 use wallaby_core::unit::Metrics;
 use wallaby_printed::{Epochs, Options, Reader, frozen, single_source};
 
@@ -38,6 +40,14 @@ pub(crate) struct Reports {
     printed: Option<Box<dyn Reader>>,
     /// Under the frozen rule: the same, ignoring case. It counts only if the exact name never appears.
     caseless: Option<Box<dyn Reader>>,
+    /// In a study of one epoch: the same as if it had many, only for the curve.
+    curve: Option<Box<dyn Reader>>,
+    /// In a study of one epoch: the values so far, which are only points of the curve.
+    points: Vec<Report>,
+    /// Reports of an earlier process, which come first.
+    recovered: VecDeque<Report>,
+    /// How many of the queued reports [`Self::take_unnoted`] has returned.
+    noted: usize,
     /// Prints count only if the program exits without having used `wallaby.report`.
     expects_channel: bool,
     has_printed_epochs: bool,
@@ -45,13 +55,10 @@ pub(crate) struct Reports {
     /// left.
     returns_as_epoch: bool,
     epochs_left: u32,
-    /// The program's own number for the epoch that was taken last.
-    pub(crate) number: Option<f64>,
-    pub(crate) source_line: Option<String>,
     returned: Option<Metrics>,
     /// `None` for define-by-run functions, whose reports need not be the quantity that they return.
     reported: Option<ReportedValues>,
-    pub(crate) is_pruned: bool,
+    is_pruned: bool,
     warnings: BTreeSet<String>,
     warned: BTreeSet<String>,
 }
@@ -60,12 +67,12 @@ impl Reports {
     pub(crate) fn new(job: &Job<'_>, reads_output: bool, epochs: u32) -> Result<Self, Error> {
         let hosting = job.hosting;
         let options = Options {
-            is_open: false,
             metrics: hosting.metrics.clone(),
             patterns: hosting.spec.iter().flat_map(|spec| spec.patterns.clone()).collect(),
             epochs,
             single_epoch: epochs <= 1 && hosting.progress().is_none(),
             resumes: job.resumes(),
+            is_open: job.terms(false).is_open(epochs),
             ignore_case: false,
             searched_words: searched_words(job),
             trace: hosting.trace,
@@ -79,6 +86,16 @@ impl Reports {
             printed = Some(reader(options.clone())?);
             caseless = Some(reader(Options { ignore_case: true, ..options.clone() })?);
         }
+        let has_curve =
+            reads_output && options.single_epoch && hosting.follows(Rule::TrialContract);
+        let as_epochs = || Options {
+            epochs: *EPOCHS.end(),
+            single_epoch: false,
+            is_open: true,
+            trace: None,
+            ..options.clone()
+        };
+        let curve = has_curve.then(as_epochs).and_then(|options| single_source(options).ok());
         let has_snapshots = hosting.follows(Rule::Snapshots);
         Ok(Self {
             file: None,
@@ -97,8 +114,10 @@ impl Reports {
             has_printed_epochs: false,
             returns_as_epoch: !hosting.follows(Rule::ReturnedResult),
             epochs_left: epochs,
-            number: None,
-            source_line: None,
+            curve,
+            points: Vec::new(),
+            recovered: VecDeque::new(),
+            noted: 0,
             returned: None,
             reported: (!hosting.is_dynamic()).then(ReportedValues::default),
             is_pruned: false,
@@ -108,9 +127,9 @@ impl Reports {
     }
 
     /// Called before the process starts, with the checkpoint that it resumes from.
-    pub(crate) fn prepare(&mut self, resumed: Option<&Checkpoint>, file: Option<MetricsFile>) {
+    pub(crate) fn prepare(&mut self, resumed: Option<&Header>, file: Option<MetricsFile>) {
         if file.is_some() {
-            (self.printed, self.caseless, self.file) = (None, None, file);
+            (self.printed, self.caseless, self.curve, self.file) = (None, None, None, file);
             self.nans_left = u32::MAX;
         }
         if let Some(before) = resumed.filter(|it| it.reports > 0 || !it.pending.is_empty()) {
@@ -120,6 +139,14 @@ impl Reports {
         }
     }
 
+    /// Queues the reports that an earlier process has left unrecorded, and then such rows of `objective.file`.
+    pub(crate) fn recover(&mut self, noted: impl Iterator<Item = Report>) {
+        let rows = self.file.iter_mut().flat_map(MetricsFile::take_backlog);
+        let rows = rows.map(|row| Report { is_recovered: true, ..report_of(row, Source::File) });
+        self.recovered =
+            noted.chain(rows).filter(|it| is_finite(&it.metrics, &self.options)).collect();
+    }
+
     /// Reads the new rows of `objective.file`. `exit` is whether the program has succeeded, once it has exited.
     pub(crate) fn read_file(&mut self, exit: Option<bool>) -> Result<(), Error> {
         let Some(file) = &mut self.file else { return Ok(()) };
@@ -127,10 +154,11 @@ impl Reports {
             self.options
                 .trace
                 .inspect(|trace| trace(&format!("objective.file: {}", serde_json::json!(row))));
-            self.channel.add(row);
             if self.options.single_epoch {
                 self.note_value();
+                self.points.push(report_of(row.clone(), Source::File));
             }
+            self.channel.add(row);
         }
         Ok(())
     }
@@ -144,35 +172,35 @@ impl Reports {
         (self.count > u32::from(self.options.single_epoch)).then_some(self.times)
     }
 
-    /// Whether this process has given a result.
-    pub(crate) fn has_any(&self) -> bool {
-        self.count > 0
-            || self.returned.is_some()
-            || self.is_pruned
-            || self.printed_objective().is_some()
+    /// What the process has given besides complete reports.
+    pub(crate) fn readings(&mut self) -> Readings {
+        let mut last = self.skipped.clone().unwrap_or_else(|| self.inherited.clone());
+        last.extend(self.source().current.clone());
+        Readings {
+            last,
+            line: self.source().line.clone(),
+            calls: if self.options.single_epoch && self.uses_channel() { self.count } else { 0 },
+            has_any: self.count > 0
+                || self.returned.is_some()
+                || self.is_pruned
+                || self.printed_objective().is_some(),
+            returned: self.returned.clone(),
+            is_pruned: self.is_pruned,
+        }
     }
 
-    /// In a study of one epoch, how often this process has reported the objective.
-    pub(crate) fn single_epoch_count(&self) -> u32 {
-        if self.options.single_epoch && self.uses_channel() { self.count } else { 0 }
-    }
-
-    /// In a study of one epoch, what the result would be if the program exited now.
-    pub(crate) fn last_values(&mut self) -> Metrics {
-        let mut values = self.inherited.clone();
-        values.extend(self.source().current.clone());
-        values.retain(|_, value| value.is_finite());
-        let is_complete = self.options.metrics.iter().all(|name| values.contains_key(name));
-        if is_complete && self.options.single_epoch { values } else { Metrics::new() }
+    /// The new points of a study of one epoch.
+    pub(crate) fn take_points(&mut self) -> Vec<Report> {
+        if let Some(reader) = self.curve.as_mut().filter(|_| !self.expects_channel) {
+            let epochs = &mut reader.findings_mut().epochs;
+            self.points.extend(std::iter::from_fn(|| pop(epochs, Source::Print)));
+        }
+        std::mem::take(&mut self.points)
     }
 
     fn printed_objective(&self) -> Option<u64> {
         let current = &self.printed.as_ref()?.findings().epochs.current;
         current.get(self.options.metrics.first()?).map(|value| value.to_bits())
-    }
-
-    pub(crate) fn whole_number(&self) -> Option<u32> {
-        self.number.filter(|it| it.fract() == 0.0 && *it >= 0.0).map(|it| it as u32)
     }
 
     pub(crate) fn uses_channel(&self) -> bool {
@@ -181,10 +209,8 @@ impl Reports {
 
     pub(crate) fn add_line(&mut self, line: &str) -> Result<(), Error> {
         let before = self.printed_objective();
-        if let Some(reader) = &mut self.printed {
-            reader.add_line(line);
-        }
-        if let Some(reader) = &mut self.caseless {
+        for reader in [&mut self.printed, &mut self.caseless, &mut self.curve].into_iter().flatten()
+        {
             reader.add_line(line);
         }
         if self.printed.as_ref().is_some_and(|reader| reader.has_found_all()) {
@@ -236,13 +262,15 @@ impl Reports {
             }
             ProgramMessage::Report(Numbers(metrics)) => {
                 if !self.uses_channel() {
-                    (self.printed, self.caseless, self.count) = (None, None, 0);
+                    (self.printed, self.caseless, self.curve) = (None, None, None);
+                    (self.count, self.noted) = (0, 0);
                 }
                 if self.options.single_epoch
                     && self.options.metrics.first().is_some_and(|name| metrics.contains_key(name))
                 {
                     self.note_value();
                     self.occasion = Some(Occasion::Report);
+                    self.points.push(report_of(metrics.clone(), Source::Call));
                 }
                 let is_repeated = self.options.metrics.iter().any(|name| {
                     metrics.contains_key(name) && self.channel.current.contains_key(name)
@@ -278,10 +306,8 @@ impl Reports {
 
     /// The program has exited successfully.
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
-        if let Some(reader) = &mut self.printed {
-            reader.finish();
-        }
-        if let Some(reader) = &mut self.caseless {
+        for reader in [&mut self.printed, &mut self.caseless, &mut self.curve].into_iter().flatten()
+        {
             reader.finish();
         }
         let mut is_late = std::mem::take(&mut self.expects_channel);
@@ -318,20 +344,48 @@ impl Reports {
             || self.file.as_ref().is_some_and(|file| file.lags)
     }
 
-    pub(crate) fn has_next(&mut self) -> bool {
-        !self.source().ready.is_empty()
+    fn kind(&self) -> Source {
+        match (&self.file, &self.printed) {
+            (Some(_), _) => Source::File,
+            (None, Some(_)) => Source::Print,
+            (None, None) => Source::Call,
+        }
     }
 
-    /// The next complete epoch. A study of one epoch has only [`Reports::only_result`].
-    pub(crate) fn next(&mut self) -> Option<Metrics> {
-        let metrics = loop {
-            let metrics = self.source().ready.pop_front()?;
-            self.number = self.source().numbers.pop_front().flatten();
-            self.source_line = self.source().lines.pop_front().flatten();
-            if self.nans_left == 0 || self.finite(metrics.clone()).is_ok() {
-                break metrics;
+    /// How many reports have not been taken yet.
+    pub(crate) fn queued(&mut self) -> usize {
+        self.recovered.len() + self.source().ready.len()
+    }
+
+    pub(crate) fn has_next(&mut self) -> bool {
+        self.queued() > 0
+    }
+
+    /// Copies of the reports that have been queued since the last call.
+    pub(crate) fn take_unnoted(&mut self) -> Vec<Report> {
+        let (kind, noted) = (self.kind(), self.noted);
+        let epochs = self.source();
+        let count = epochs.ready.len();
+        let new: Vec<Report> =
+            (noted..count).filter_map(|at| queued_report(epochs, at, kind)).collect();
+        self.noted = count;
+        new
+    }
+
+    /// The next report. A study of one epoch has only [`Reports::readings`].
+    pub(crate) fn next(&mut self) -> Option<Report> {
+        if let Some(report) = self.recovered.pop_front() {
+            self.nans_left = 0;
+            return Some(report);
+        }
+        let kind = self.kind();
+        let report = loop {
+            let report = pop(self.source(), kind)?;
+            self.noted = self.noted.saturating_sub(1);
+            if self.nans_left == 0 || is_finite(&report.metrics, &self.options) {
+                break report;
             }
-            (self.nans_left, self.skipped) = (self.nans_left - 1, Some(metrics));
+            (self.nans_left, self.skipped) = (self.nans_left - 1, Some(report.metrics));
         };
         if self.skipped.take().is_some() {
             self.warn("reports of NaN or infinity before the first value were skipped, and count as no epoch".to_owned());
@@ -340,51 +394,22 @@ impl Reports {
         self.note_value();
         self.has_printed_epochs |= !self.uses_channel();
         self.epochs_left = self.epochs_left.saturating_sub(1);
-        Some(metrics)
+        Some(report)
     }
 
-    /// The last value of each metric, for a program that has exited without an epoch.
-    pub(crate) fn only_result(&mut self) -> Result<Metrics, Error> {
-        let mut metrics = self.skipped.take().unwrap_or_else(|| self.inherited.clone());
-        metrics.extend(self.source().current.clone());
-        self.source_line = self.source().line.take();
-        metrics.extend(self.returned.clone().unwrap_or_default());
-        let Some(missing) = self.options.metrics.iter().find(|name| !metrics.contains_key(*name))
-        else {
-            return self.finite(metrics);
-        };
-        let found = metrics.into_keys().take(20).collect::<Vec<_>>().join(", ");
+    /// The error for a program that has exited without this metric.
+    pub(crate) fn explain_absence(&mut self, missing: &str) -> Error {
+        if let Some(file) = &self.file {
+            return Error::Misread(file.explain_absence(missing));
+        }
+        let Readings { mut last, returned, .. } = self.readings();
+        last.extend(returned.unwrap_or_default());
+        let found = last.into_keys().take(20).collect::<Vec<_>>().join(", ");
         let found = if found.is_empty() { "none" } else { &found };
         let hint = self.printed.as_ref().map(|reader| reader.hint(missing)).unwrap_or_default();
-        if let Some(file) = &self.file {
-            return Err(Error::Misread(file.explain_absence(missing)));
-        }
-        Err(Error::Failed(format!(
+        Error::Failed(format!(
             "the program exited without reporting {missing:?}; metrics found: {found}{hint}"
-        )))
-    }
-
-    /// The printed line that gave the objective of the last epoch or only result.
-    pub(crate) fn take_source_line(&mut self) -> Option<String> {
-        self.source_line.take()
-    }
-
-    /// A function's return value, if it has the objective.
-    pub(crate) fn returned(&mut self) -> Result<Option<Metrics>, Error> {
-        let has_objective = |metrics: &Metrics| {
-            self.options.metrics.first().is_some_and(|name| metrics.contains_key(name))
-        };
-        self.returned.take().filter(has_objective).map(|metrics| self.finite(metrics)).transpose()
-    }
-
-    /// Drops NaN and infinity, which fail the trial only in a metric that the study needs.
-    pub(crate) fn finite(&self, mut metrics: Metrics) -> Result<Metrics, Error> {
-        for (name, value) in metrics.extract_if(.., |_, value| !value.is_finite()) {
-            if self.options.metrics.contains(&name) {
-                return Err(Error::Diverged(format!("{name} is {value}")));
-            }
-        }
-        Ok(metrics)
+        ))
     }
 
     pub(crate) fn warn(&mut self, warning: String) {
@@ -407,6 +432,38 @@ impl Reports {
             .cloned()
             .collect()
     }
+}
+
+fn is_finite(metrics: &Metrics, options: &Options) -> bool {
+    options.metrics.iter().all(|name| metrics.get(name).is_some_and(|value| value.is_finite()))
+}
+
+fn report_of(metrics: Metrics, source: Source) -> Report {
+    let (position, time) = (counters(&metrics), Some(SystemTime::now()));
+    Report { number: position.epoch, position, metrics, source, time, ..Report::default() }
+}
+
+fn queued_report(epochs: &Epochs, at: usize, source: Source) -> Option<Report> {
+    let report = report_of(epochs.ready.get(at)?.clone(), source);
+    let printed = *epochs.ready_counters.get(at)?;
+    let Position { epoch, step } = report.position;
+    let finite = |counter: Option<f64>| counter.filter(|it| it.is_finite());
+    Some(Report {
+        position: Position {
+            epoch: finite(printed.epoch).or(epoch),
+            step: finite(printed.step).or(step),
+        },
+        number: *epochs.numbers.get(at)?,
+        line: epochs.lines.get(at)?.clone(),
+        may_be_fold: printed.may_be_folds,
+        ..report
+    })
+}
+
+fn pop(epochs: &mut Epochs, source: Source) -> Option<Report> {
+    let report = queued_report(epochs, 0, source)?;
+    epochs.discard_first();
+    Some(report)
 }
 
 /// The searched values that are text. A line that shows one reads differently in the next trial.
@@ -451,7 +508,7 @@ mod tests {
     #[test]
     fn a_stored_study_keeps_its_rule() {
         let log = "all: loss: 2\ndog: loss: 1";
-        assert_eq!(reports_after(log, None, 1).unwrap().only_result().unwrap()["loss"], 1.0);
+        assert_eq!(reports_after(log, None, 1).unwrap().readings().last["loss"], 1.0);
         assert!(matches!(reports_after(log, Some(true), 1), Err(Error::Misread(_))));
     }
 
@@ -461,18 +518,16 @@ mod tests {
         for single_source in [None, Some(true)] {
             let mut reports = reports_after(log, single_source, 2).unwrap();
             for line in log.lines().take(2) {
-                reports.next().unwrap();
-                assert_eq!(reports.take_source_line().unwrap(), line);
+                assert_eq!(reports.next().unwrap().line.unwrap(), line);
             }
             let mut reports = reports_after(log, single_source, 1).unwrap();
-            reports.only_result().unwrap();
-            assert_eq!(reports.take_source_line().unwrap(), "epoch 2 loss: 1");
+            assert_eq!(reports.readings().line.unwrap(), "epoch 2 loss: 1");
 
             let mut reports = reports_after(log, single_source, 1).unwrap();
             let report = Numbers([("loss".to_owned(), 3.0)].into());
             reports.add_message(ProgramMessage::Report(report)).unwrap();
-            assert_eq!(reports.only_result().unwrap()["loss"], 3.0);
-            assert_eq!(reports.take_source_line(), None);
+            let readings = reports.readings();
+            assert_eq!((readings.last["loss"], readings.line), (3.0, None));
         }
     }
 }

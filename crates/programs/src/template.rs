@@ -2,19 +2,42 @@
 //! variable, so the shell never parses it as code.
 
 mod context;
+mod file;
 mod inactive;
 
 pub use inactive::check_conditional;
 
-use crate::Job;
 use crate::job::seed_number;
+use crate::workspace::Workspace;
+use crate::{Job, metrics_file};
 use context::{Quote, QuotingContext};
 use std::ops::Range;
+use std::path::Path;
+use wallaby_contract::folder::{Listing, newest_save};
+use wallaby_core::compat::Rule;
+use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
 use wallaby_core::workload::ProgramKind;
 
 /// Placeholders that every command may use, unless a hyperparameter has the same name.
 pub const BUILTINS: [&str; 3] = ["trial", "slot", "seed"];
+
+/// The placeholder for the newest save in the trial's folder.
+const CHECKPOINT: &str = "checkpoint";
+/// The start of the placeholder for a filled copy of a file.
+const FILE: &str = "file:";
+
+/// Whether a name is `checkpoint` or `checkpoint:PATTERN`.
+pub fn is_save(name: &str) -> bool {
+    let is_pattern = |rest: &str| !["json", "py", ""].contains(&rest) && !rest.starts_with('-');
+    name.strip_prefix(CHECKPOINT)
+        .is_some_and(|rest| rest.is_empty() || rest.strip_prefix(':').is_some_and(is_pattern))
+}
+
+/// The path in `file:PATH`.
+pub fn template_path(name: &str) -> Option<&str> {
+    name.strip_prefix(FILE).filter(|path| path.contains('.'))
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form<'a> {
@@ -33,6 +56,10 @@ pub(crate) struct FilledCommand {
     pub(crate) command: String,
     pub(crate) variables: Vec<(String, String)>,
     pub(crate) has_pipe: bool,
+    /// The placeholders for a save that have a value, with it.
+    pub(crate) saves: Vec<(String, String)>,
+    /// It is for a person to read, so values are quoted in place where that is safe.
+    is_shown: bool,
 }
 
 fn is_word(text: &str, others: &str) -> bool {
@@ -76,32 +103,162 @@ pub fn names(command: &str, is_known: &dyn Fn(&str) -> bool) -> Vec<String> {
     placeholders(command, is_known).into_iter().map(|(_, name, _)| name).collect()
 }
 
-/// The command of a trial.
-pub(crate) fn fill_for(job: &Job<'_>) -> Result<FilledCommand, String> {
-    let mut config = with_builtins(job);
-    let inactive = job.hosting.parameters.iter().filter(|name| !job.config.contains_key(*name));
-    let inactive: Vec<&str> = inactive.map(|name| crate::own_name(name)).collect();
-    // The name of an inactive hyperparameter does not stand for a built-in or a setting.
-    config.retain(|name, _| !inactive.contains(&name.as_str()));
-    let is_known = |name: &str| config.contains_key(name) || inactive.contains(&name);
-    Ok(fill(&inactive::without(job.code(ProgramKind::Command), &inactive, &is_known)?, &config))
+/// What the placeholders of one trial stand for.
+struct Values {
+    config: Config,
+    /// The names that have no value in this trial or process.
+    absent: Vec<String>,
+    /// `$WALLABY_FOLDER` and its files; `None` in a study from before its placeholders.
+    folder: Option<(String, Listing)>,
+    saves: Vec<(String, String)>,
 }
 
-fn with_builtins(job: &Job<'_>) -> Config {
-    // NumPy and scikit-learn reject larger seeds.
-    let values = [job.hosting.trial, job.hosting.slot, (seed_number(job.seed) % (1 << 31)) as u32];
-    let builtins = BUILTINS
+impl Values {
+    fn new(config: &Config, parameters: &[String], (trial, slot, seed): (u32, u32, Seed)) -> Self {
+        // NumPy and scikit-learn reject larger seeds.
+        let numbers = [trial, slot, (seed_number(seed) % (1 << 31)) as u32];
+        let builtins = BUILTINS
+            .iter()
+            .zip(numbers)
+            .map(|(name, number)| ((*name).to_owned(), i64::from(number).into()));
+        let own = config.iter().filter(|(name, _)| crate::own_name(name) != *name);
+        let own = own.map(|(name, value)| (crate::own_name(name).to_owned(), value.clone()));
+        let inactive = parameters.iter().filter(|name| !config.contains_key(*name));
+        let absent: Vec<String> = inactive.map(|name| crate::own_name(name).to_owned()).collect();
+        let mut config: Config = builtins.chain(config.clone()).chain(own).collect();
+        // The name of an inactive hyperparameter does not stand for a built-in or a setting.
+        config.retain(|name, _| !absent.contains(name));
+        Self { config, absent, folder: None, saves: Vec::new() }
+    }
+
+    fn is_known(&self, name: &str) -> bool {
+        self.config.contains_key(name) || self.absent.iter().any(|it| it == name)
+    }
+
+    /// Finds the saves that `text` asks for.
+    fn add_saves(&mut self, text: &str) -> Result<(), String> {
+        let Some((folder, listing)) = &self.folder else { return Ok(()) };
+        let names = names(text, &|name| self.is_known(name) || is_save(name));
+        let names: Vec<String> =
+            names.into_iter().filter(|it| is_save(it) && !self.is_known(it)).collect();
+        for name in names {
+            let pattern = name.split_once(':').map(|(_, it)| glob::Pattern::new(it)).transpose();
+            let pattern = pattern
+                .map_err(|error| format!("{{{name}}} has no valid pattern: {}", error.msg))?;
+            let options =
+                glob::MatchOptions { require_literal_separator: true, ..glob::MatchOptions::new() };
+            let matches = pattern.map(|it| move |path: &str| it.matches_with(path, options));
+            match newest_save(listing, matches.as_ref().map(|it| it as _)) {
+                Some(path) => {
+                    self.config.insert(name.clone(), Value::Text(format!("{folder}/{path}")));
+                    self.saves.push((name, path));
+                }
+                None => self.absent.push(name),
+            }
+        }
+        Ok(())
+    }
+
+    /// `read` gives the text of a template, and `write` the path of its filled copy.
+    fn fill_command(
+        mut self,
+        command: &str,
+        read: impl Fn(&str) -> Result<String, String>,
+        mut write: impl FnMut(&str, &str) -> Result<String, String>,
+        is_shown: bool,
+    ) -> Result<FilledCommand, String> {
+        self.add_saves(command)?;
+        let has_files = self.folder.is_some();
+        for name in names(command, &|name| has_files && template_path(name).is_some()) {
+            let Some(path) = template_path(&name).filter(|_| !self.is_known(&name)) else {
+                continue;
+            };
+            let template = read(path).map_err(|why| format!("{{{name}}} cannot be read: {why}"))?;
+            self.add_saves(&template)?;
+            let copy = write(path, &file::fill(path, &template, &self))?;
+            self.config.insert(name, Value::Text(copy));
+        }
+        let absent: Vec<&str> = self.absent.iter().map(String::as_str).collect();
+        let command = inactive::without(command, &absent, &|name| self.is_known(name))?;
+        Ok(FilledCommand { saves: self.saves, ..fill(&command, &self.config, is_shown) })
+    }
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// The command of a process whose folder has these files.
+pub(crate) fn fill_for(
+    job: &Job<'_>,
+    workspace: &Workspace,
+    folder: &Listing,
+) -> Result<FilledCommand, String> {
+    let hosting = job.hosting;
+    let mut values =
+        Values::new(job.config, &hosting.parameters, (hosting.trial, hosting.slot, job.seed));
+    let folder = || (workspace.files().display().to_string(), folder.clone());
+    values.folder = hosting.follows(Rule::TrialContract).then(folder);
+    let read = |path: &str| {
+        let path = job.folder().map_err(|error| error.to_string())?.join(path);
+        let path = path.canonicalize().map_err(|error| error.to_string())?;
+        let (file, _) =
+            metrics_file::open(&path, hosting.user).ok_or("it is no file of the project")?;
+        std::io::read_to_string(file).map_err(|error| error.to_string())
+    };
+    let mut count = 0;
+    let write = |path: &str, text: &str| {
+        count += 1;
+        let write =
+            |folder: &Path| crate::workspace::write(&folder.join(file_name(path)), text.as_bytes());
+        let folder =
+            workspace.stage_input(&format!("file-{count}"), write).map_err(|it| it.to_string())?;
+        Ok(folder.join(file_name(path)).display().to_string())
+    };
+    values.fill_command(job.code(ProgramKind::Command), read, write, false)
+}
+
+/// A trial's command as a person would type it for a first start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShownCommand {
+    pub command: String,
+    /// The name and the text of each filled file that it refers to.
+    pub files: Vec<(String, String)>,
+}
+
+/// The command of the trial with this configuration, if it has one. Its templates are read from `project`,
+/// if that is given, and their copies are said to be in `copies`. In those, `$WALLABY_FOLDER` becomes `output`.
+pub fn shown(
+    (config, parameters): (&Config, &[String]),
+    (trial, seed): (u32, Seed),
+    project: Option<&Path>,
+    copies: &Path,
+) -> Option<ShownCommand> {
+    let mut values = Values::new(config, parameters, (trial, 0, seed));
+    values.folder = Some(("output".to_owned(), Listing::default()));
+    let read = |path: &str| {
+        let Some(project) = project else { return Ok(String::new()) };
+        std::fs::read_to_string(project.join(path)).map_err(|error| error.to_string())
+    };
+    let mut files = Vec::new();
+    let write = |path: &str, text: &str| {
+        files.push((file_name(path).to_owned(), text.to_owned()));
+        Ok(copies.join(file_name(path)).display().to_string())
+    };
+    let filled = values.fill_command(ProgramKind::Command.code(config)?, read, write, true).ok()?;
+    let folder = ("WALLABY_FOLDER".to_owned(), "output".to_owned());
+    let folder = filled.command.contains(&folder.0).then_some(folder);
+    let exports = folder
         .iter()
-        .zip(values)
-        .map(|(name, number)| ((*name).to_owned(), i64::from(number).into()));
-    let own = job.config.iter().filter(|(name, _)| crate::own_name(name) != *name);
-    let own = own.map(|(name, value)| (crate::own_name(name).to_owned(), value.clone()));
-    builtins.chain(job.config.clone()).chain(own).collect()
+        .chain(&filled.variables)
+        .map(|(name, value)| format!("export {name}={}; ", quoted(value)));
+    Some(ShownCommand { command: exports.chain([filled.command.clone()]).collect(), files })
 }
 
-fn fill(command: &str, config: &Config) -> FilledCommand {
+fn fill(command: &str, config: &Config, is_shown: bool) -> FilledCommand {
     let mut filled = FilledCommand {
         has_pipe: QuotingContext::at_end_of(command).has_pipe,
+        is_shown,
         ..FilledCommand::default()
     };
     let mut done = 0;
@@ -142,6 +299,7 @@ impl FilledCommand {
             Some(Quote::Document { expands: false, .. }) => return text.replace('\n', "\\n"),
             Some(Quote::Double | Quote::Document { .. }) => format!("${{{name}}}"),
             Some(Quote::Single) => format!("'\"${{{name}}}\"'"),
+            None if self.is_shown => return quoted(&text),
             _ => format!("\"${{{name}}}\""),
         };
         self.variables.push((name, text));
@@ -210,7 +368,7 @@ mod tests {
     use super::*;
 
     fn output(command: &str, value: impl Into<Value>) -> String {
-        let filled = fill(command, &[("x_y".to_owned(), value.into())].into());
+        let filled = fill(command, &[("x_y".to_owned(), value.into())].into(), false);
         let mut shell = std::process::Command::new("sh");
         String::from_utf8(
             shell.args(["-c", &filled.command]).envs(filled.variables).output().unwrap().stdout,
@@ -247,6 +405,39 @@ mod tests {
                 assert_eq!(output(command, value).trim_end(), format!("a{value}b"), "{command}");
             }
         }
+    }
+
+    fn with_files(command: &str, files: &[&str]) -> Result<String, String> {
+        let entry = wallaby_contract::folder::Entry { bytes: 1, modified: std::time::UNIX_EPOCH };
+        let listing = Listing(files.iter().map(|path| ((*path).to_owned(), entry)).collect());
+        let mut values = Values::new(&Config::new(), &[], (0, 0, Seed::of_study(0)));
+        values.folder = Some(("/f".to_owned(), listing));
+        let filled = values.fill_command(
+            command,
+            |_| Err(String::new()),
+            |_, _| Err(String::new()),
+            true,
+        )?;
+        Ok(filled.command.split_whitespace().collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn the_newest_save_vanishes_with_its_option_on_a_first_start() {
+        for (command, resumed) in [
+            (
+                "t --resume_from_checkpoint {checkpoint} -v",
+                "t --resume_from_checkpoint /f/last.pt -v",
+            ),
+            ("t --ckpt_path={checkpoint} -v", "t --ckpt_path=/f/last.pt -v"),
+            ("t resume={checkpoint} -v", "t resume=/f/last.pt -v"),
+            ("t {checkpoint:-r} -v", "t -r /f/last.pt -v"),
+            ("t --load {checkpoint:**/b*.pt} -v", "t --load /f/best.pt -v"),
+        ] {
+            assert_eq!(with_files(command, &["config.yaml"]).unwrap(), "t -v", "{command}");
+            assert_eq!(with_files(command, &["best.pt", "last.pt"]).unwrap(), resumed);
+        }
+        let error = with_files("t --verbose {checkpoint}", &[]).unwrap_err();
+        assert!(error.contains("{checkpoint:--option}"), "{error}");
     }
 
     #[test]

@@ -1,39 +1,31 @@
-//! A command or function: one process per trial. A unit ends with its next epoch, or with a snapshot
-//! of its folder. Between units the process keeps its slot, usually blocked in `wallaby.report` or
-//! stopped by SIGSTOP.
+//! A command or function: one process per trial. This module observes the process and acts on it;
+//! its [`Contract`] decides. A unit ends with the next epoch, or with a snapshot of the folder. Between
+//! units the process keeps its slot, usually blocked in `wallaby.report` or stopped by SIGSTOP.
 
 pub(crate) mod annotations;
 mod capture;
-mod epoch;
+mod ending;
 mod events;
-mod fallback;
-mod marks;
-mod notice;
-mod restart;
-mod scored;
-mod snapshot;
 mod start;
 mod storage;
-mod watch;
 
 pub(crate) use storage::Storage;
 
 use crate::channel::Sender;
 use crate::checkpoint::Checkpoint;
-use crate::listing::Listing;
 use crate::machine::Lease;
 use crate::process::Process;
 use crate::reports::Reports;
 use crate::shared_files::TrialWrites;
-use crate::workspace::Leftover;
 use crate::{Error, Hosting, Job, locked};
 use annotations::Annotator;
-use capture::SaveHistory;
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 use storage::InMemory;
+use wallaby_contract::folder::{Grace, Leftover, Listing, PrintHistory, SaveDetector, Scoring};
+use wallaby_contract::{Action, Contract, Event, Header, Unit};
 use wallaby_core::program::{Exit, ProgramOutput};
 use wallaby_core::workload::ProgramKind;
 
@@ -60,70 +52,83 @@ pub fn run_epoch(
 pub(crate) fn run_epoch_after(
     job: &Job<'_>,
     kind: ProgramKind,
-    mut before: Checkpoint,
+    before: Header,
     epochs: u32,
     storage: &mut dyn Storage,
 ) -> Result<ProgramOutput, Error> {
     let hosting = job.hosting;
     let machine = hosting.machine();
-    before.has_ended &= job.donor().is_none() && !job.has(|it| it.is_extended);
-    let mut output =
-        ProgramOutput { holds_slot: true, resumable: job.resumes(), ..ProgramOutput::default() };
-    if before.has_ended {
-        output.exit = Some(Exit { early: true, ..Exit::default() });
+    let unit = job.unit(before, epochs);
+    if let Some(output) = known_result(job, &unit) {
         return storage.keep_previous().map(|()| output);
     }
-    // One report has passed several marks.
-    if hosting.progress().is_some() && (1..=before.reports).contains(&hosting.epoch) {
-        output.holds_slot = hosting.holds_slot();
-        return storage.keep_previous().map(|()| output);
-    }
-    let resident = locked(&machine.residents).remove(&hosting.slot).map(|(_, it)| it);
-    let resident =
-        resident.filter(|it| it.belongs_to(hosting) && it.stored.epochs == before.reports);
+    let resident = locked(&machine.residents).remove(&hosting.slot);
+    let resident = resident
+        .filter(|(_, it)| it.belongs_to(hosting) && it.stored_epochs == unit.before.reports);
     let mut trial = match resident {
-        Some(resident) => resident,
+        Some((since, mut resident)) => {
+            resident.continue_with(unit, since.elapsed());
+            resident
+        }
         None if job.must_stop() => return Err(Error::Stopped),
         None => {
             hosting.check_code()?;
             machine.await_gpu(job)?;
-            let (workspace, leftover) = start::workspace(job, kind, storage)?;
-            if let Leftover::Checkpoint(header) = leftover {
-                return storage::recover(job, storage, workspace, *header);
+            let prepared = start::prepare(job, kind, unit, storage)?;
+            if let Leftover::Checkpoint(header) = prepared.leftover {
+                return storage::recover(job, storage, prepared.workspace, *header);
             }
-            match TrialProcess::start(job, kind, (workspace, leftover), &before, storage, epochs) {
+            match TrialProcess::start(job, kind, prepared, storage) {
                 Ok(started) => started,
                 Err(error) => {
                     machine.check_terminating(SIGNAL_DELAY)?;
-                    return fail(job, storage, error, output);
+                    return fail(job, storage, error, ProgramOutput::default());
                 }
             }
         }
     };
     machine.note_use(hosting, &trial.lease);
-    let stored =
-        trial.run(job, &before, storage, epochs, &mut output).and_then(|mut checkpoint| {
-            trial.store(job, storage, &mut checkpoint, epochs).map(|()| checkpoint)
-        });
-    let checkpoint = match stored {
-        Ok(checkpoint) => checkpoint,
+    let stored = trial.run(job, storage).and_then(|result| trial.store(job, storage, result));
+    trial.send_points(storage);
+    let mut annotations = trial.annotator.take();
+    let has_ended = |it: &UnitResult| it.output.exit.is_some() || it.output.failure.is_some();
+    if hosting.is_dynamic() && stored.as_ref().ok().is_none_or(has_ended) {
+        // It may have asked for nothing.
+        annotations.get_or_insert_default();
+    }
+    let UnitResult { checkpoint, mut output } = match stored {
+        Ok(result) => result,
         Err(error) => {
-            trial.leave_files_after(&error);
-            return fail(job, storage, error, output);
+            let error = trial.leave_files_after(error);
+            return fail(job, storage, error, ProgramOutput { annotations, ..Default::default() });
         }
     };
     storage::describe(job, &checkpoint, &mut output);
-    if let Some(warning) = hosting.edit_warning() {
-        trial.reports.warn(warning);
-    }
-    output.warnings = trial.reports.take_warnings();
-    for warning in &output.warnings {
-        trial.process.output.log(format!("wallaby: {warning}\n").as_bytes());
-    }
-    if output.holds_slot && !checkpoint.has_ended && checkpoint.reports < epochs {
+    (output.annotations, output.warnings) = (annotations, trial.take_warnings(hosting));
+    let Header { has_ended, reports, awaits_exit, .. } = checkpoint.header;
+    if output.holds_slot && !has_ended && (reports < epochs || awaits_exit) {
         locked(&machine.residents).insert(hosting.slot, (Instant::now(), trial));
     }
     Ok(output)
+}
+
+/// The result of a unit that has nothing left to run.
+fn known_result(job: &Job<'_>, unit: &Unit) -> Option<ProgramOutput> {
+    let (hosting, before) = (job.hosting, &unit.before);
+    let output = ProgramOutput { resumable: job.resumes(), ..ProgramOutput::default() };
+    if before.has_ended {
+        let exit = Some(Exit { early: true, ..Exit::default() });
+        return Some(ProgramOutput { holds_slot: true, exit, ..output });
+    }
+    // One report has passed several marks.
+    (hosting.progress().is_some() && (1..=before.reports).contains(&hosting.epoch)).then(|| {
+        ProgramOutput {
+            holds_slot: hosting.holds_slot(),
+            reported: Some(before.metrics.clone()),
+            awaits_exit: before.awaits_exit.then_some(true),
+            ..output
+        }
+    })
 }
 
 /// An `Error` cannot carry the hyperparameters that a define-by-run function has asked for, so its
@@ -144,29 +149,41 @@ fn fail(
         return Err(error);
     }
     storage::store(storage, &Checkpoint::default(), || {})?;
-    Ok(ProgramOutput { holds_slot: false, failure: Some(error.into_failure(None)), ..output })
+    Ok(ProgramOutput { failure: Some(error.into_failure(None)), ..output })
+}
+
+/// What a unit has captured, and what it tells the scheduler.
+#[derive(Debug)]
+struct UnitResult {
+    checkpoint: Checkpoint,
+    output: ProgramOutput,
 }
 
 #[derive(Debug)]
 pub(crate) struct TrialProcess {
     /// The study and the trial.
     owner: (u64, u32),
-    /// Epochs that this process has done, or has resumed after.
-    epoch: u32,
+    contract: Contract,
     started: Instant,
-    restart: restart::Restart,
-    origin: fallback::Origin,
-    marks: Option<marks::Marks>,
+    /// The epochs of the checkpoint that it has stored last, or has started from.
+    stored_epochs: u32,
+    /// It has stored a large file.
+    has_stored_large: bool,
 
     /// The folder at its last capture.
-    captured: Listing,
-    stored: snapshot::Stored,
-    history: SaveHistory,
-    scoring: scored::Scoring,
+    listing: Listing,
+    /// The files of the report that is being recorded.
+    at_report: Option<capture::AtReport>,
+    prints: PrintHistory,
+    /// Whether its code mentions the folder, once that is known.
+    may_save: Option<bool>,
+    scoring: Scoring,
     /// Set if it resumes from its latest save.
-    watch: Option<watch::Watch>,
-    notice: Option<notice::Notice>,
-    /// The machine's flag, if the folder is to outlive a shutdown.
+    detector: Option<SaveDetector>,
+    grace: Option<Grace>,
+    /// The folder when it got SIGTERM.
+    at_signal: Listing,
+    /// The machine's flag: the folder outlives a shutdown.
     terminating: Option<Arc<AtomicBool>>,
 
     reports: Reports,
@@ -176,72 +193,102 @@ pub(crate) struct TrialProcess {
     listener: UnixListener,
     blocked: Option<Sender>,
     writes: TrialWrites,
+    /// The rendezvous port of its ranks, and whether it has several, once that is known.
+    ranks: (Option<u16>, Option<bool>),
     process: Process,
     /// Dropped after the process.
     lease: Lease,
 }
 
 impl TrialProcess {
+    pub(crate) fn belongs_to(&self, hosting: &Hosting) -> bool {
+        self.owner == (hosting.study(), hosting.trial)
+    }
+
+    /// Whether it runs several ranks, whose collectives time out while rank 0 is held.
+    pub(crate) fn has_ranks(&mut self) -> bool {
+        let (port, known) = &mut self.ranks;
+        *known.get_or_insert_with(|| self.process.has_ranks(*port))
+    }
+
+    fn continue_with(&mut self, unit: Unit, held: Duration) {
+        // Most waits are only for the journal.
+        let is_long = held >= Duration::from_secs(1);
+        let has_ranks = is_long && self.has_ranks();
+        let has_died = is_long && self.blocked.is_some() && !self.process.has_members();
+        self.contract.continue_with(unit, held, has_ranks, has_died);
+    }
+
+    /// Runs until the unit's result is captured.
+    fn run(&mut self, job: &Job<'_>, storage: &dyn Storage) -> Result<UnitResult, Error> {
+        if let Some(fault) = self.contract.pending_fault() {
+            return self.end_with(job, fault.into());
+        }
+        let followed = self.follow(job, storage);
+        let followed = self.note_shared_files(followed);
+        let is_announced = |it: &Exit| !it.early || it.returned.is_some() || it.pruned.is_some();
+        let is_expected = match followed.as_ref().map(|result| &result.output.exit) {
+            Ok(None) if self.detector.is_some() => return followed,
+            Ok(exit) => exit.as_ref().is_none_or(is_announced),
+            Err(error) => *error == Error::Stopped,
+        };
+        let delay = (self.started.elapsed() / 5).clamp(SIGNAL_DELAY, SIGNAL_DELAY_MAX);
+        let wait = if is_expected { Duration::ZERO } else { delay };
+        let followed = job.hosting.machine().check_terminating(wait).and(followed);
+        followed.or_else(|error| self.end_with(job, error))
+    }
+
+    /// Passes the program's events to the contract, and does what that answers.
+    fn follow(&mut self, job: &Job<'_>, storage: &dyn Storage) -> Result<UnitResult, Error> {
+        loop {
+            let event = self.next_event(job, storage)?;
+            let report =
+                if let Event::Reported(report) = &event { Some(report.clone()) } else { None };
+            let mut action = self.contract.handle(event);
+            match (&action, &report) {
+                (Action::Capture, Some(report)) => {
+                    let is_exact = self.capture_report(job, storage, report)?;
+                    action = self.contract.handle(Event::Captured { is_exact });
+                }
+                (_, Some(_)) => self.prints.running = Duration::ZERO,
+                _ => {}
+            }
+            match action {
+                Action::Continue | Action::Capture => {}
+                Action::Hold => self.hold(job, storage)?,
+                Action::Snapshot(header) => {
+                    if let Some(result) = self.snapshot(job, storage, *header)? {
+                        return Ok(result);
+                    }
+                }
+                Action::Store(outcome) => return self.complete(job, *outcome),
+                Action::Fail(fault) => return Err(self.explain(job, fault)),
+            }
+        }
+    }
+
     /// A file that another trial has overwritten may be why this one has failed.
-    fn note_shared_files(
-        &mut self,
-        trained: Result<Checkpoint, Error>,
-    ) -> Result<Checkpoint, Error> {
+    fn note_shared_files<T>(&mut self, followed: Result<T, Error>) -> Result<T, Error> {
         let warnings = self.writes.take_warnings();
-        if let (Err(Error::Failed(reason)), Some(warning)) = (&trained, warnings.first()) {
+        if let (Err(Error::Failed(reason)), Some(warning)) = (&followed, warnings.first()) {
             return Err(Error::Failed(format!("{reason}; {warning}")));
         }
         for warning in warnings {
             self.reports.warn(warning);
         }
-        trained
+        followed
     }
 
-    pub(crate) fn belongs_to(&self, hosting: &Hosting) -> bool {
-        self.owner == (hosting.study(), hosting.trial)
-    }
-
-    /// Runs until the unit's result is captured.
-    fn run(
-        &mut self,
-        job: &Job<'_>,
-        before: &Checkpoint,
-        storage: &dyn Storage,
-        epochs: u32,
-        output: &mut ProgramOutput,
-    ) -> Result<Checkpoint, Error> {
-        let hosting = job.hosting;
-        let trained = self.train(job, before, storage, epochs, output);
-        let trained = self.note_shared_files(trained);
-        output.annotations = self.annotator.take();
-        if hosting.is_dynamic() && (trained.is_err() || output.exit.is_some()) {
-            // It may have asked for nothing.
-            output.annotations.get_or_insert_default();
+    /// The warnings that no unit has returned yet. They also go to the trial's log.
+    fn take_warnings(&mut self, hosting: &Hosting) -> Vec<String> {
+        for warning in self.contract.take_warnings().into_iter().chain(hosting.edit_warning()) {
+            self.reports.warn(warning);
         }
-        if self.watch.is_some() && trained.is_ok() && output.exit.is_none() {
-            return trained;
+        let warnings = self.reports.take_warnings();
+        for warning in &warnings {
+            self.process.output.log(format!("wallaby: {warning}\n").as_bytes());
         }
-        let is_announced = |it: &Exit| !it.early || it.returned.is_some() || it.pruned.is_some();
-        let is_expected = match &trained {
-            Ok(_) => output.exit.as_ref().is_none_or(is_announced),
-            Err(error) => *error == Error::Stopped,
-        };
-        let delay = (self.started.elapsed() / 5).clamp(SIGNAL_DELAY, SIGNAL_DELAY_MAX);
-        match hosting
-            .machine()
-            .check_terminating(if is_expected { Duration::ZERO } else { delay })
-            .and(trained)
-        {
-            Err(Error::Stopped) => {
-                (output.holds_slot, output.exit, output.is_unscored) = (false, None, None);
-                self.last_save(job, before)
-            }
-            Err(Error::Failed(reason)) => {
-                hosting.check_code()?;
-                Err(self.blame_save(job, reason))
-            }
-            trained => trained,
-        }
+        warnings
     }
 
     fn terminate(&mut self) {

@@ -48,7 +48,7 @@ impl Trial {
     }
 
     /// It is cancelled once the file `stop` exists.
-    fn epoch(&mut self) -> Result<(Checkpoint, ProgramOutput), Error> {
+    fn epoch(&mut self) -> Result<(Header, ProgramOutput), Error> {
         let heartbeat = &|_| !self.folder.path().join("stop").exists();
         let job = Job {
             config: &self.config,

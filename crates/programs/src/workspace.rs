@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A worker's `given` and `made` are in [`Hosting::scratch`]: the temporary folder may be in memory.
-//! The `files` of a program that resumes are in its [`DurableFolder`].
+//! The `files` of a trial are in its [`DurableFolder`].
 //!
 //! A process that runs as another user may write only in `files`, `made` and `home`. Their contents
 //! are untrusted: no link is followed, and only regular files are read.
@@ -19,8 +19,8 @@ mod durable;
 mod folder;
 mod times;
 
-pub use durable::sweep_folders;
-pub(crate) use durable::{DurableFolder, Leftover};
+pub(crate) use durable::DurableFolder;
+pub use durable::{SET_ASIDE, sweep_folders};
 
 use crate::checkpoint::SavedFile;
 use crate::private_directory::PrivateDirectory;

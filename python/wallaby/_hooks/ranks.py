@@ -73,6 +73,18 @@ def _divert_once_ranked() -> None:
         check_streams()
 
 
+def _await_ranks_longer() -> None:
+    """An older launcher does not read this variable, and kills its ranks 30 seconds after SIGTERM."""
+    seconds = os.environ.get("TORCH_ELASTIC_SHUTDOWN_TIMEOUT", "")
+    context = sys.modules["torch.distributed.elastic.multiprocessing.api"].PContext
+    close = context.close
+
+    def close_later(self: Any, death_sig: Any = None, timeout: int = 30) -> Any:
+        return close(self, death_sig, max(timeout, int(seconds) if seconds.isdigit() else 0))
+
+    context.close = close_later
+
+
 def _on_trial_port(launch: Any) -> Any:
     """`torchrun`, `accelerate launch` and `notebook_launcher` all default to one fixed port."""
     port = os.environ.get("MASTER_PORT")
@@ -82,6 +94,8 @@ def _on_trial_port(launch: Any) -> Any:
             is_fixed = config.rdzv_backend in ("static", "c10d") and not config.rdzv_endpoint.endswith(":0")
             if config.max_nodes == 1 and is_fixed:
                 config.rdzv_endpoint = f"127.0.0.1:{port}"
+            if not hasattr(config, "shutdown_timeout"):
+                _await_ranks_longer()
         except AttributeError as error:
             warn(f"PyTorch's launcher has changed ({error}), so {_SHARED_PORT}")
         return launch(config, *arguments, **options)

@@ -181,7 +181,7 @@ impl<'a> Rehearsal<'a> {
             show(&format!("  {}: {}\n", unit.epoch, assignments(result.metrics.iter())));
         }
         if trial.exit.as_ref().is_some_and(|exit| exit.early || trial.undecided)
-            || trial.last_epoch().0 >= epochs
+            || trial.last_epoch().0 >= epochs && !trial.awaits_exit
         {
             let end = trial.exit.as_ref().map_or(TrialEnd::Completed, Exit::end);
             record(study, Record::TrialEnded { trial: TRIAL, end });

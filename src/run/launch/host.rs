@@ -88,6 +88,7 @@ impl ExecutionHost {
         };
         let hosting = Hosting {
             metrics: required_metrics(spec),
+            direction: Some(spec.objective.direction),
             parameters: spec.search.space.domains.keys().cloned().collect(),
             slots: self.slots,
             project: code::project(creation, facts, &blobs, &source, self.projects.clone())

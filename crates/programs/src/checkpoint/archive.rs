@@ -1,10 +1,11 @@
 //! Reads a stored checkpoint from front to back. The caller has verified its digest.
 
-use super::{Checkpoint, HEADER_BYTES_MAX, KEY, OVERWRITTEN, unreadable};
+use super::{HEADER_BYTES_MAX, KEY, OVERWRITTEN, unreadable};
 use crate::{Error, is_inside};
 use safetensors::tensor::Metadata;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, ErrorKind, Read};
+use wallaby_contract::Header;
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -28,7 +29,7 @@ pub struct SavedFile {
 
 /// A checkpoint whose header has been read.
 pub struct Archive<R> {
-    pub header: Checkpoint,
+    pub header: Header,
     /// By path.
     pub files: Vec<SavedFile>,
     source: R,

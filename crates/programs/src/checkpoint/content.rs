@@ -2,17 +2,15 @@
 //! its program waits, and is copied only if the program runs on before that.
 
 use super::Files;
-use crate::saves::is_log;
 use crate::workspace::open_no_follow;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind, Read, Seek};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wallaby_contract::folder::{LARGE_BYTES_MIN, is_log};
 use wallaby_core::ids::Digest;
 
-/// Smaller files are copied at once.
-pub(crate) const IN_PLACE_BYTES_MIN: u64 = 1 << 20;
 /// For one capture. Other files go to its spool file.
 const MEMORY_BYTES_MAX: u64 = 8 << 20;
 
@@ -71,7 +69,9 @@ impl LargeFile {
     fn is_intact(&self, file: &File) -> io::Result<bool> {
         let now = Stamp::of(&file.metadata()?);
         Ok(now == self.stamp
-            || is_log(&self.path) && now.inode == self.stamp.inode && now.bytes > self.stamp.bytes)
+            || is_log(&self.path.to_string_lossy())
+                && now.inode == self.stamp.inode
+                && now.bytes > self.stamp.bytes)
     }
 }
 
@@ -129,7 +129,7 @@ impl Content {
 
     /// False also if either cannot be read.
     pub(crate) fn equals(&self, other: &Self) -> bool {
-        let step = self.len().clamp(1, IN_PLACE_BYTES_MIN) as usize;
+        let step = self.len().clamp(1, LARGE_BYTES_MIN) as usize;
         let [mut ours, mut theirs] = [vec![0; step], vec![0; step]];
         self.len() == other.len()
             && (0..self.len()).step_by(step).all(|at| {
@@ -154,7 +154,7 @@ impl Spool {
     /// `file` is at `path` in the folder `root`.
     pub(crate) fn add(&mut self, file: &File, root: &Arc<File>, path: &str) -> io::Result<Content> {
         let stamp = Stamp::of(&file.metadata()?);
-        if stamp.bytes < IN_PLACE_BYTES_MIN {
+        if stamp.bytes < LARGE_BYTES_MIN {
             return self.copy(file, stamp.bytes);
         }
         let (root, path) = (Arc::clone(root), path.into());

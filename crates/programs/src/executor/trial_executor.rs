@@ -1,7 +1,8 @@
 //! Runs the units of a command or function.
 //!
-//! A training unit takes one epoch or snapshot from the trial's process, and stores the metrics in
-//! the checkpoint's header. The validation unit only returns those metrics.
+//! A unit takes one epoch or snapshot from the trial's process, and returns the epoch's metrics. They
+//! are also in the checkpoint's header, from which a validation unit reads them after a crash, or for
+//! an older leader.
 
 use super::with_job;
 use crate::checkpoint::Checkpoint;
@@ -11,6 +12,8 @@ use std::collections::VecDeque;
 use std::io::Read;
 use std::ops::Range;
 use std::sync::Mutex;
+use wallaby_contract::Header;
+use wallaby_core::curve::Point;
 use wallaby_core::ids::Digest;
 use wallaby_core::program::{ProgramOutput, SCHEDULE_EPOCHS};
 use wallaby_core::unit::{Failure, Metrics, UnitOutput, UnitStep};
@@ -29,7 +32,7 @@ pub struct TrialExecutor {
     hosting: Hosting,
     /// The headers of recent checkpoints, oldest first. A digest determines its header, so an entry
     /// never becomes stale.
-    headers: Mutex<VecDeque<(Digest, Checkpoint)>>,
+    headers: Mutex<VecDeque<(Digest, Header)>>,
 }
 
 impl TrialExecutor {
@@ -71,7 +74,7 @@ impl TrialExecutor {
     /// The header of a checkpoint. It is usually cached from the unit that wrote it. After a restart,
     /// or on another node, only the digest of the whole checkpoint can vouch for the header, so the
     /// checkpoint is streamed through the hash once and its files are discarded.
-    fn header(&self, store: &dyn Store, state: Digest) -> Result<Checkpoint, Error> {
+    fn header(&self, store: &dyn Store, state: Digest) -> Result<Header, Error> {
         if let Some((_, header)) = locked(&self.headers).iter().rfind(|entry| entry.0 == state) {
             return Ok(header.clone());
         }
@@ -80,7 +83,7 @@ impl TrialExecutor {
         Ok(header)
     }
 
-    fn remember(&self, state: Digest, header: Checkpoint) {
+    fn remember(&self, state: Digest, header: Header) {
         let mut headers = locked(&self.headers);
         if headers.len() == HEADERS_MAX {
             headers.pop_front();
@@ -96,7 +99,7 @@ fn open(store: &dyn Store, state: Digest) -> Result<Box<dyn Read>, Error> {
 struct InStore<'a> {
     context: &'a UnitContext<'a>,
     /// The digest and length of the unit's result, and its header if that is new.
-    kept: Option<(Digest, u64, Option<Checkpoint>)>,
+    kept: Option<(Digest, u64, Option<Header>)>,
 }
 
 impl Storage for InStore<'_> {
@@ -114,7 +117,7 @@ impl Storage for InStore<'_> {
         let stored = self.context.checkpoints.put_parts(source, parts, self.is_durable());
         let state = stored.map_err(|error| Error::Storage(error.into()))?;
         self.kept =
-            Some((state, parts.iter().map(|part| part.0).sum(), Some(checkpoint.without_files())));
+            Some((state, parts.iter().map(|part| part.0).sum(), Some(checkpoint.header.clone())));
         Ok(())
     }
 
@@ -137,6 +140,10 @@ impl Storage for InStore<'_> {
 
     fn has_part(&self, version: Digest) -> bool {
         self.context.checkpoints.has_part(version)
+    }
+
+    fn add_point(&self, point: Point) {
+        self.context.progress.add_point(point);
     }
 
     fn name_part(&self, range: Range<u64>, version: Digest) {

@@ -7,7 +7,18 @@ use std::io::{BufReader, Read, Seek};
 const EVENT_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads up to the first frame that is not yet complete.
-pub(super) fn read(mut source: BufReader<impl Read + Seek>, rows: &mut Rows) -> Result<(), String> {
+///
+/// Lightning logs placeholders for metrics before it trains, right before the hyperparameters. Such
+/// scalars count only in a file that has no other row.
+pub(super) fn read(
+    mut source: BufReader<impl Read + Seek>,
+    rows: &mut Rows,
+    is_final: bool,
+) -> Result<(), String> {
+    rows.merges_steps = true;
+    // The scalars of step 0, while nothing else has come.
+    let mut leading = Some(Vec::new());
+    let mut placeholders = Vec::new();
     let mut head = [0; 12];
     while source.read_exact(&mut head).is_ok() {
         let length = u64::from_le_bytes(checked(&head)?.try_into().unwrap_or_default());
@@ -22,17 +33,38 @@ pub(super) fn read(mut source: BufReader<impl Read + Seek>, rows: &mut Rows) -> 
             break;
         }
         let event = checked(&frame)?;
+        let values = || field(event, 5).flat_map(|summary| field(summary, 1));
+        if values().any(|value| field(value, 1).any(|tag| tag.starts_with(b"_hparams_/"))) {
+            placeholders.extend(leading.iter_mut().flat_map(std::mem::take));
+        }
         let mut record = Record::default();
-        record
-            .numbers
-            .extend(field(event, 5).flat_map(|summary| field(summary, 1)).filter_map(scalar));
-        if !record.numbers.is_empty() {
-            let step = field(event, 2).next().and_then(|mut bytes| varint(&mut bytes));
-            record.numbers.insert("step".to_owned(), step.unwrap_or(0) as i64 as f64);
-            rows.add(record)?;
+        record.numbers.extend(values().filter_map(scalar));
+        if record.numbers.is_empty() {
+            continue;
+        }
+        let step = field(event, 2).next().and_then(|mut bytes| varint(&mut bytes)).unwrap_or(0);
+        record.numbers.insert("step".to_owned(), step as i64 as f64);
+        match leading.as_mut().filter(|_| step == 0) {
+            Some(leading) => leading.push(record),
+            None => leading
+                .take()
+                .into_iter()
+                .flatten()
+                .chain([record])
+                .try_for_each(|it| rows.add(it))?,
         }
     }
-    Ok(())
+    let objective = rows.objective().to_owned();
+    let is_real =
+        |record: &Record| ![Some(&-1.0), Some(&0.0)].contains(&record.numbers.get(&objective));
+    // The hyperparameters may not be written yet.
+    leading
+        .into_iter()
+        .flatten()
+        .filter(|it| is_final || is_real(it))
+        .try_for_each(|it| rows.add(it))?;
+    let are_results = is_final && rows.complete.is_empty();
+    placeholders.into_iter().filter(|it| are_results && is_real(it)).try_for_each(|it| rows.add(it))
 }
 
 /// The bytes before their masked CRC-32C.

@@ -3,9 +3,10 @@
 use super::{events, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Seek};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use wallaby_core::curve::Position;
 use wallaby_core::unit::Metrics;
 
 /// The longest JSON document, and the longest line that may be unfinished.
@@ -13,6 +14,10 @@ const DOCUMENT_BYTES_MAX: u64 = 64 << 20;
 const LINE_BYTES_MAX: u64 = 1 << 20;
 /// The columns that order rows, the finest first.
 const POSITIONS: [&str; 4] = ["global_step", "step", "_step", "epoch"];
+/// Columns that tell rows of one training apart from those of another.
+const FOLD_COLUMNS: [&str; 6] = ["fold", "split", "seed", "run", "repeat", "class"];
+/// What messages call a column without a name, such as the index of a DataFrame.
+const UNNAMED: &str = "the first column";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
@@ -37,6 +42,12 @@ impl Format {
 
 pub(super) fn position(row: &Metrics) -> Option<f64> {
     POSITIONS.iter().find_map(|name| row.get(*name)).copied()
+}
+
+/// The epoch and the step among the values of a report or row.
+pub(crate) fn counters(row: &Metrics) -> Position {
+    let finite = |name: &&str| row.get(*name).copied().filter(|value| value.is_finite());
+    Position { epoch: finite(&"epoch"), step: POSITIONS[..3].iter().find_map(finite) }
 }
 
 /// One line, object or event.
@@ -67,9 +78,19 @@ pub(super) struct Rows {
     /// All numeric columns.
     pub(super) names: BTreeSet<String>,
     pub(super) is_unordered: bool,
+    /// A column such as `fold`, in which two rows without a rising step differ.
+    pub(super) fold_column: Option<String>,
+    /// Each record has one value, as in TensorBoard's files.
+    pub(super) merges_steps: bool,
+    /// The last complete row is of the current step, and gets its other values too.
+    is_merging: bool,
 }
 
 impl Rows {
+    pub(super) fn new(required: &[String]) -> Self {
+        Self { required: required.to_vec(), ..Self::default() }
+    }
+
     /// Unless the file `is_final`, a last line without its line break is left out.
     pub(super) fn read(
         path: &Path,
@@ -77,31 +98,42 @@ impl Rows {
         required: &[String],
         is_final: bool,
     ) -> Result<Self, String> {
-        let mut rows = Self { required: required.to_vec(), ..Self::default() };
+        let mut rows = Self::new(required);
+        let Some(format) = Format::of(path) else { return Ok(rows) };
         let bytes = file.metadata().map_err(|error| error.to_string())?.len();
-        let lines = || (&file).take(if is_final { bytes } else { whole_lines(&file, bytes) });
-        match Format::of(path) {
-            Some(Format::Table(delimiter)) => rows.read_table(lines(), delimiter)?,
-            Some(Format::JsonLines) => {
-                for (index, line) in BufReader::new(lines()).lines().enumerate() {
+        let has_lines = matches!(format, Format::Table(_) | Format::JsonLines);
+        let bytes = if has_lines && !is_final { whole_lines(&file, bytes) } else { bytes };
+        rows.parse(format, &file, bytes, is_final).map(|()| rows)
+    }
+
+    /// Reads the first `bytes` of `source`.
+    pub(super) fn parse(
+        &mut self,
+        format: Format,
+        source: impl Read + Seek,
+        bytes: u64,
+        is_final: bool,
+    ) -> Result<(), String> {
+        match format {
+            Format::Table(delimiter) => self.read_table(source.take(bytes), delimiter),
+            Format::JsonLines => {
+                for (index, line) in BufReader::new(source.take(bytes)).lines().enumerate() {
                     let read = line
                         .map_err(|error| error.to_string())
-                        .and_then(|line| json::read(&line, false, &mut rows));
+                        .and_then(|line| json::read(&line, false, self));
                     read.map_err(|why| format!("line {}: {why}", index + 1))?;
                 }
+                Ok(())
             }
-            Some(Format::Json) if bytes > DOCUMENT_BYTES_MAX => {
-                return Err("it exceeds 64 MiB; write JSON Lines instead".to_owned());
+            Format::Json if bytes > DOCUMENT_BYTES_MAX => {
+                Err("it exceeds 64 MiB; write JSON Lines instead".to_owned())
             }
-            Some(Format::Json) => json::read(
-                &std::io::read_to_string(&file).map_err(|error| error.to_string())?,
-                true,
-                &mut rows,
-            )?,
-            Some(Format::Events) => events::read(BufReader::new(&file), &mut rows)?,
-            None => {}
+            Format::Json => {
+                let text = std::io::read_to_string(source).map_err(|error| error.to_string())?;
+                json::read(&text, true, self)
+            }
+            Format::Events => events::read(BufReader::new(source), self, is_final),
         }
-        Ok(rows)
     }
 
     fn read_table(&mut self, source: impl Read, delimiter: u8) -> Result<(), String> {
@@ -128,10 +160,16 @@ impl Rows {
             }
             let mut record = Record::default();
             // A restarted logger may write its header again.
-            for (name, cell) in
-                header.iter().zip(&cells).filter(|(name, _)| !name.is_empty() && cells != header)
+            for (index, (name, cell)) in
+                header.iter().zip(&cells).enumerate().filter(|_| cells != header)
             {
-                record.add_cell(name, cell);
+                if !name.is_empty() {
+                    record.add_cell(name, cell);
+                } else if index == 0 {
+                    // Its numbers only count the rows, but `mean` after them is another label.
+                    let label = if cell.parse::<f64>().is_ok() { "a number" } else { cell };
+                    record.add_cell(UNNAMED, label);
+                }
             }
             self.add(record).map_err(|why| format!("line {line}: {why}"))?;
         }
@@ -147,6 +185,21 @@ impl Rows {
             return Err(format!("{name} is {text:?}, expected a number"));
         }
         self.names.extend(numbers.keys().cloned());
+        let has_required = self.required.iter().any(|name| numbers.contains_key(name));
+        let is_same_step =
+            |last: &&mut Metrics| position(last).is_some() && position(last) == position(&numbers);
+        if let Some(last) = self
+            .complete
+            .last_mut()
+            .filter(is_same_step)
+            .filter(|_| self.is_merging && !has_required)
+        {
+            for (name, value) in numbers {
+                last.entry(name).or_insert(value);
+            }
+            return Ok(());
+        }
+        self.is_merging = false;
         if position(&numbers) != position(&self.current) {
             self.current.clear();
         }
@@ -159,7 +212,11 @@ impl Rows {
             !text.contains(|it: char| it.is_ascii_digit())
                 && text.to_lowercase().parse::<bool>().is_err()
         });
-        if self.complete.last().is_some_and(|last| position(last) >= position(&row)) {
+        if let Some(last) = self.complete.last().filter(|last| position(last) >= position(&row)) {
+            let differs = |name: &&String| {
+                FOLD_COLUMNS.contains(&&*name.to_lowercase()) && last.get(*name) != row.get(*name)
+            };
+            self.fold_column = self.fold_column.take().or(row.keys().find(differs).cloned());
             self.is_unordered |= position(&row).is_some();
             if let Some((name, text)) = texts
                 .iter()
@@ -172,7 +229,7 @@ impl Rows {
                 ));
             }
         }
-        self.labels = texts;
+        (self.labels, self.is_merging) = (texts, self.merges_steps);
         self.complete.push(row);
         Ok(())
     }
@@ -227,6 +284,24 @@ mod tests {
         assert_eq!(values("a.csv", "val.loss\n0.25\n0.1", false).unwrap(), "0.25@0 ");
     }
 
+    proptest::proptest! {
+        #[test]
+        fn a_mutated_file_gives_an_error_or_rows_with_the_metric(
+            edits in proptest::collection::vec((0usize..200, proptest::prelude::any::<u8>()), 0..6),
+        ) {
+            for (name, text) in [
+                ("a.csv", ",epoch,fold,loss\n0,1,0,0.5\n1,2,0,\"0.25\"\n"),
+                ("a.jsonl", "{\"step\":1,\"loss\":NaN}\n{\"step\":2,\"loss\":0.5}\n"),
+                ("a.json", r#"{"epoch":[1,2],"loss":[-Infinity,0.5],"all":[{"a":"é"}]}"#),
+            ] {
+                let mut bytes = text.as_bytes().to_vec();
+                edits.iter().for_each(|(at, byte)| bytes[at % text.len()] = *byte);
+                let rows = crate::read_metrics_file(name, &bytes, "loss").unwrap_or_default();
+                proptest::prop_assert!(rows.iter().all(|row| row.contains_key("loss")));
+            }
+        }
+    }
+
     #[test]
     fn what_could_be_misread_is_an_error() {
         for (name, text, error) in [
@@ -235,6 +310,8 @@ mod tests {
                 "epoch,split,val.loss\n1,a,3\n1,b,4\n",
                 "line 3: val.loss is there for split",
             ),
+            ("a.csv", ",val.loss\n0,3\n1,4\nmean,3.5\n", "line 4: val.loss is there for the first"),
+            ("a.csv", ",val.loss\nvalidation,3\ntrain,1\n", "\"validation\" and \"train\""),
             ("a.csv", "epoch,val.loss\n1,0,75\n", "line 2 has 3 cells"),
             ("a.csv", "val.loss\ntensor(0.3)\n", "expected a number"),
             ("a.csv", "val.loss,val.loss\n1,2\n", "two columns"),

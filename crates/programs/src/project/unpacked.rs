@@ -2,10 +2,11 @@
 //! may damage it, so it is checked before each process.
 
 use super::{PREFIX, Unpack};
-use crate::listing::Listing;
+use crate::listing::list;
 use crate::{Error, interrupted, workspace};
 use std::fs;
 use std::path::{Path, PathBuf};
+use wallaby_contract::folder::Listing;
 use wallaby_util::scratch::{Naming, ScratchFolder};
 
 /// Trials may write other files of the project, as they do in a plain run.
@@ -32,7 +33,7 @@ impl Unpacked {
         let code = copy.path();
         fs::create_dir(&code).map_err(interrupted)?;
         unpack(&code).map_err(|reason| interrupted(format!("cannot unpack the code: {reason}")))?;
-        copy.files = Listing::of(&code);
+        copy.files = list(&code);
         if let Some(user) = user {
             workspace::share(&code, Some(user), user).map_err(interrupted)?;
         }

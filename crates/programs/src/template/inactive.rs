@@ -2,17 +2,30 @@
 //! passes the value is left out, so that the program uses its default. Any other use is an error.
 
 use super::context::{Quote, QuotingContext};
-use super::{Form, is_word, placeholders, starts_shell};
+use super::{Form, is_save, is_word, names, placeholders, starts_shell};
 use std::ops::Range;
 
 const OPERATORS: &str = ";&|()<>`\n";
 
-/// Checks that a command can do without each of the `conditional` hyperparameters.
+/// Words in the name of an option that takes a save.
+const RESUMING: [&str; 9] =
+    ["resum", "ckpt", "checkpoint", "load", "restor", "init", "weight", "continu", "from"];
+
+/// Checks that a command can do without each of the `conditional` hyperparameters, and without a save.
+/// `is_parameter` is true for the names of all hyperparameters.
 ///
 /// # Errors
 /// One of them stands where leaving it out could change the meaning of the command.
-pub fn check_conditional(command: &str, conditional: &[&str]) -> Result<(), String> {
-    without(command, conditional, &|name| conditional.contains(&name)).map(drop)
+pub fn check_conditional(
+    command: &str,
+    conditional: &[&str],
+    is_parameter: &dyn Fn(&str) -> bool,
+) -> Result<(), String> {
+    let names = names(command, &is_save);
+    let saves =
+        names.iter().map(String::as_str).filter(|name| is_save(name) && !is_parameter(name));
+    let absent: Vec<&str> = conditional.iter().copied().chain(saves).collect();
+    without(command, &absent, &|name| absent.contains(&name)).map(drop)
 }
 
 /// The command without the `inactive` names. `is_known` is true for those and the active ones.
@@ -34,6 +47,12 @@ pub(super) fn without(
             (_, Some(argument)) => (argument, ""),
             (Form::Json, None) => (range, "null"),
             (Form::Python, None) => (range, "None"),
+            (Form::Plain, None) if is_save(&name) => {
+                return Err(format!(
+                    "{{{name}}} has no value on a first start, and cannot be left out here; write \
+                     `--option={{{name}}}`, `key={{{name}}}` or {{checkpoint:--option}}, which vanish then"
+                ));
+            }
             (Form::Plain, None) => {
                 return Err(format!(
                     "{{{name}}} in model.command has no value in trials where {name} is inactive; write \
@@ -125,6 +144,9 @@ fn is_named_after(option: &str, name: &str) -> bool {
                 && short.chars().all(|wanted| letters.any(|letter| letter == wanted))
         })
     };
+    if is_save(name) {
+        return is_word(option, "-_.") && RESUMING.iter().any(|word| option.contains(word));
+    }
     let last_part = name.rsplit('.').next().unwrap_or(name);
     is_word(option, "-_.") && (abbreviates(option, name) || abbreviates(last_part, option))
 }
@@ -186,8 +208,8 @@ mod tests {
             "cat <<END\nmomentum={momentum}\nEND",
         ] {
             assert!(rewritten(command).unwrap_err().contains("{--momentum}"), "{command}");
-            assert!(check_conditional(command, &["momentum"]).is_err());
-            assert_eq!(check_conditional(command, &["other"]), Ok(()));
+            assert!(check_conditional(command, &["momentum"], &|_| true).is_err());
+            assert_eq!(check_conditional(command, &["other"], &|_| true), Ok(()));
         }
     }
 }

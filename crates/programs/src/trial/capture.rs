@@ -1,38 +1,29 @@
-//! Captures an epoch's files. `wallaby.report` waits for the capture; a print does not, and scripts
-//! often save right after it.
+//! Captures a program's files: at a report, between two reports, and when it is gone.
 
-use super::{Storage, TrialProcess};
+use super::{Storage, TrialProcess, UnitResult};
 use crate::checkpoint::{Checkpoint, Content};
-use crate::listing::{CLOCK_TICK, Listing};
-use crate::process::POLL;
+use crate::listing::list;
 use crate::project::Rules;
 use crate::project::sources::Sources;
-use crate::saves::Saves;
 use crate::{Error, Job};
 use rustix::process::Signal;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
+use wallaby_contract::folder::{
+    Attribution, CLOCK_TICK, CapturedEpoch, Listing, POLL, SaveWait, Scored,
+};
+use wallaby_contract::{Files, Header, Occasion, Outcome, Report, Source};
 use wallaby_core::compat::Rule;
-use wallaby_core::unit::Metrics;
+use wallaby_core::ids::Digest;
+use wallaby_core::program::ProgramOutput;
 use wallaby_core::workload::ProgramKind;
 
-/// A save belongs to the print before it if it starts within a quarter of an epoch, and within this.
-const SAVE_DELAY_MAX: Duration = Duration::from_secs(2);
-
-/// The timing and saves of a process's earlier printed epochs, which predict the next.
+/// The files of a report that is being recorded.
 #[derive(Debug, Default)]
-pub(super) struct SaveHistory {
-    /// Running time since the last print.
-    pub(super) running: Duration,
-    shortest_epoch: Option<Duration>,
-    pub(super) saves: Saves,
-    may_save: Option<bool>,
-}
-
-impl SaveHistory {
-    pub(super) fn new(saves: Saves) -> Self {
-        Self { saves, ..Self::default() }
-    }
+pub(super) struct AtReport {
+    checkpoint: Checkpoint,
+    listing: Listing,
+    scored: Scored,
 }
 
 /// Whether the command or its sources mention the checkpoint folder.
@@ -41,8 +32,7 @@ fn may_save(job: &Job<'_>) -> bool {
         text.contains("WALLABY_FOLDER") || text.contains("wallaby") && text.contains("folder")
     };
     let (command, Ok(folder)) = (job.code(ProgramKind::Command), job.folder()) else { return true };
-    job.resumes()
-        || mentions(command)
+    mentions(command)
         || Sources::find(&folder, &[command], &Rules::default()).paths().any(|path| {
             std::fs::read_to_string(folder.join(path)).is_ok_and(|text| mentions(&text))
         })
@@ -55,15 +45,11 @@ fn has_reliable_times(folder: &Path) -> bool {
 }
 
 impl TrialProcess {
-    /// Replaces the files of `checkpoint` by those in the folder.
-    pub(super) fn capture_files(
-        &mut self,
-        job: &Job<'_>,
-        checkpoint: &mut Checkpoint,
-    ) -> Result<(), Error> {
-        let folder = self.process.workspace.files();
-        self.captured = Listing::of(&folder);
-        if let Some(path) = self.process.workspace.capture(job.hosting, checkpoint)? {
+    /// The files in the folder.
+    fn capture_files(&mut self, job: &Job<'_>) -> Result<Checkpoint, Error> {
+        let (folder, mut checkpoint) = (self.process.workspace.files(), Checkpoint::default());
+        self.listing = list(&folder);
+        if let Some(path) = self.process.workspace.capture(job.hosting, &mut checkpoint)? {
             self.reports.warn(format!(
                 "{path} in $WALLABY_FOLDER is not kept: it must be readable, and named in UTF-8"
             ));
@@ -80,122 +66,255 @@ impl TrialProcess {
                 content.trust_stamp();
             }
         }
-        Ok(())
-    }
-
-    pub(super) fn capture(
-        &mut self,
-        job: &Job<'_>,
-        storage: &dyn Storage,
-        metrics: Metrics,
-    ) -> Result<Checkpoint, Error> {
-        self.epoch += 1;
-        let metrics = self.reports.finite(metrics)?;
-        let mut checkpoint = Checkpoint { reports: self.epoch, metrics, ..Checkpoint::default() };
-        if self.reports.uses_channel() {
-            self.capture_files(job, &mut checkpoint)?;
-            return Ok(checkpoint);
-        }
-        checkpoint.is_unannounced = job.resumes_latest();
-        checkpoint.is_inexact = !self.capture_printed(job, storage, &mut checkpoint)?;
-        if checkpoint.is_inexact {
-            self.reports.warn(
-                "the program was past an epoch when its metric was read, so the kept files may \
-                 be incomplete or from a later one; `wallaby.report` waits until they are \
-                 captured"
-                    .to_owned(),
-            );
-        }
         Ok(checkpoint)
     }
 
-    /// Leaves the process stopped. Returns whether the files are known to be this epoch's.
+    /// Returns whether the files are known to be this report's.
+    pub(super) fn capture_report(
+        &mut self,
+        job: &Job<'_>,
+        storage: &dyn Storage,
+        report: &Report,
+    ) -> Result<bool, Error> {
+        // Until it is stored, the report counts as unrecorded.
+        self.at_report = Some(AtReport::default());
+        let is_printed = report.source != Source::Call && !report.is_recovered;
+        let (checkpoint, is_exact) = match is_printed {
+            true => self.capture_printed(job, storage)?,
+            false => (self.capture_files(job)?, true),
+        };
+        // A save that follows a print may be the one for SIGTERM, or one that an error has cut off.
+        let is_ending = self.grace.is_some() || self.process.status.is_some_and(|it| !it.success());
+        let is_doubtful =
+            !is_exact || is_printed && is_ending || report.is_recovered && self.reports.has_next();
+        let interval = match report.time.filter(|_| report.is_recovered) {
+            Some(time) => Some([time - Duration::from_secs(1), time]),
+            None => self.reports.last_interval(),
+        };
+        let number = self.stored_epochs + 1;
+        let scored = self.judge(job, &checkpoint, (number, interval), is_doubtful, is_printed);
+        self.at_report = Some(AtReport { checkpoint, listing: self.listing.clone(), scored });
+        Ok(is_exact)
+    }
+
+    fn judge(
+        &mut self,
+        job: &Job<'_>,
+        checkpoint: &Checkpoint,
+        (number, interval): (u32, Option<[SystemTime; 2]>),
+        is_doubtful: bool,
+        is_printed: bool,
+    ) -> Scored {
+        let may_save_late = is_printed && job.hosting.follows(Rule::TrialContract);
+        let epoch =
+            CapturedEpoch { number, folder: &self.listing, interval, is_doubtful, may_save_late };
+        let scored = self.scoring.judge_epoch(&epoch, |path| match checkpoint.files.get(path)? {
+            Content::Memory(bytes) => Some(Digest::of(bytes)),
+            _ => None,
+        });
+        if job.hosting.follows(Rule::Snapshots) { scored } else { Scored::default() }
+    }
+
+    /// Leaves the process stopped. Also returns whether the files are known to be this epoch's.
     fn capture_printed(
         &mut self,
         job: &Job<'_>,
         storage: &dyn Storage,
-        checkpoint: &mut Checkpoint,
-    ) -> Result<bool, Error> {
-        let at_print = self.stop()?;
-        self.capture_files(job, checkpoint)?;
-        let before = std::mem::replace(&mut self.history.saves, at_print.clone());
-        let duration = std::mem::take(&mut self.history.running);
-        if self.reports.has_next() || self.reports.lags() {
-            return Ok(at_print.is_empty());
-        }
+    ) -> Result<(Checkpoint, bool), Error> {
+        self.freeze()?;
+        let mut checkpoint = self.capture_files(job)?;
+        let open = if self.listing.has_saves() {
+            self.process.open_files(false)
+        } else {
+            Default::default()
+        };
+        self.prints.note_open(&open);
+        let at_print = self.prints.saves_in(self.listing.clone());
+        let is_empty = at_print.0.is_empty();
         // Waiting lets it run ahead, which is wasted if the trial is then pruned.
-        if at_print.is_empty() && !*self.history.may_save.get_or_insert_with(|| may_save(job)) {
-            return Ok(true);
+        if self.reports.has_next()
+            || self.reports.lags()
+            || is_empty && !*self.may_save.get_or_insert_with(|| job.resumes() || may_save(job))
+        {
+            self.prints.skip(at_print);
+            return Ok((checkpoint, is_empty));
         }
-        let is_first = self.history.shortest_epoch.is_none();
-        let shortest = self.history.shortest_epoch.unwrap_or(duration).min(duration);
-        self.history.shortest_epoch = Some(shortest);
-        if !is_first && before.is_empty() && !at_print.is_empty() {
+        let wait = self.prints.wait_after(Instant::now(), self.contract.terms(), at_print);
+        if self.prints.has_begun_late && !job.hosting.follows(Rule::TrialContract) {
             self.reports.warn(
                 "the first epoch saved no files and a later one did: a save long after the printed \
                  metric counts for the next epoch; save before printing".to_owned(),
             );
         }
-        let has_saved = at_print != before
-            && !at_print.has_truncated(&before)
-            && !self.process.is_writing(&at_print);
-        // The first epoch's duration includes the start-up, and says little about the second.
-        if has_saved && (is_first || job.resumes()) {
-            return Ok(true);
-        }
-        let delay = (shortest / 4).min(SAVE_DELAY_MAX);
-        let gap = if is_first { delay / 8 } else { delay };
-        self.process.workspace.detach(job.hosting, checkpoint, |it| storage.has_part(it))?;
-        self.await_saves(job, at_print.clone(), delay, gap)?;
-        let after = self.stop()?;
-        if let Some(status) =
-            self.process.status.filter(|it| !it.success() && after.has_truncated(&before))
-        {
-            return Err(self.process.failure(status));
-        }
-        let is_exact = !self.reports.has_next() && !self.process.is_writing(&after);
-        if after == at_print || has_saved && !is_exact {
-            return Ok(true);
-        }
-        self.capture_files(job, checkpoint)?;
-        self.history.saves = after;
-        Ok(is_exact)
-    }
-
-    fn stop(&mut self) -> Result<Saves, Error> {
-        self.process.signal(Signal::STOP);
-        self.read_output(Duration::ZERO)?;
-        Ok(Saves::of(&self.process.workspace.files()))
-    }
-
-    /// Lets it run until it has started no save for `delay`, or no further one for `gap`; or until
-    /// it prints the next epoch or exits.
-    fn await_saves(
-        &mut self,
-        job: &Job<'_>,
-        mut saves: Saves,
-        mut delay: Duration,
-        gap: Duration,
-    ) -> Result<(), Error> {
-        self.process.signal(Signal::CONT);
-        let at_print = saves.clone();
-        let mut changed = Instant::now();
-        while self.process.status.is_none()
-            && !self.reports.has_next()
-            && job.hosting.stall.is_none_or(|stall| changed.elapsed() < stall)
-            && (changed.elapsed() < delay || self.process.is_writing(&saves))
-        {
-            self.check_stop(job)?;
-            self.read_output((delay / 8).clamp(Duration::from_micros(200), POLL))?;
-            let now = Saves::of(&self.process.workspace.files());
-            if now != saves {
-                (saves, changed, delay) = (now, Instant::now(), delay.min(gap));
+        let Some(mut wait) = wait else { return Ok((checkpoint, true)) };
+        self.process.workspace.detach(job.hosting, &mut checkpoint, |it| storage.has_part(it))?;
+        self.await_saves(job, &mut wait)?;
+        self.freeze()?;
+        let after = self.prints.saves_in(list(&self.process.workspace.files()));
+        if let Some(status) = self.process.status.filter(|it| !it.success()) {
+            // It may have died in the middle of a save. After an error of its own, its value still counts.
+            let error = self.process.failure(status);
+            let is_own =
+                matches!(error, Error::Failed(_)) && job.hosting.follows(Rule::TrialContract);
+            if after.has_truncated(&wait.before)
+                || after != wait.at_print && !is_own && self.grace.is_none()
+            {
+                return Err(error);
             }
         }
-        // It may have died in the middle of a save.
-        let death = self.process.status.filter(|status| !status.success() && saves != at_print);
-        death
-            .filter(|_| self.notice.is_none())
-            .map_or(Ok(()), |status| Err(self.process.failure(status)))
+        let is_at_rest = !self.reports.has_next() && !self.process.is_writing(&after);
+        match self.prints.attribute(&wait, after, is_at_rest) {
+            Attribution::AtPrint => Ok((checkpoint, true)),
+            Attribution::Later { is_exact } => Ok((self.capture_files(job)?, is_exact)),
+        }
+    }
+
+    fn freeze(&mut self) -> Result<(), Error> {
+        self.process.signal(Signal::STOP);
+        self.read_output(Duration::ZERO).map(drop)
+    }
+
+    /// Lets it run until it has started no save for a while, or until it prints the next epoch or exits.
+    fn await_saves(&mut self, job: &Job<'_>, wait: &mut SaveWait) -> Result<(), Error> {
+        self.process.signal(Signal::CONT);
+        let mut pause = Duration::ZERO;
+        while self.process.status.is_none()
+            && !self.reports.has_next()
+            && job.hosting.stall.is_none_or(|stall| wait.quiet(Instant::now()) < stall)
+            && (wait.quiet(Instant::now()) < wait.delay || self.process.is_writing(wait.saves()))
+        {
+            self.check_stop(job)?;
+            let timeout = (wait.delay / 8).clamp(Duration::from_micros(200), POLL).max(pause);
+            let polled = Instant::now();
+            self.read_output(timeout)?;
+            // Output comes at any rate, and listing a large folder takes long.
+            if polled.elapsed() >= timeout || wait.quiet(Instant::now()) >= wait.delay {
+                let began = Instant::now();
+                wait.observe(began, self.prints.saves_in(list(&self.process.workspace.files())));
+                pause = began.elapsed() * 10;
+                self.poll_folder(false);
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the files of the last epoch, since the program runs on to its exit.
+    pub(super) fn hold(&mut self, job: &Job<'_>, storage: &dyn Storage) -> Result<(), Error> {
+        let Some(mut at_report) = self.at_report.take() else { return Ok(()) };
+        let detached = self.detach(job, storage, &mut at_report.checkpoint);
+        self.at_report = Some(at_report);
+        detached
+    }
+
+    /// `None` if there is nothing to store, or no consistent state.
+    pub(super) fn snapshot(
+        &mut self,
+        job: &Job<'_>,
+        storage: &dyn Storage,
+        header: Header,
+    ) -> Result<Option<UnitResult>, Error> {
+        let (folder, occasion) = (self.process.workspace.files(), header.occasion);
+        if occasion == Some(Occasion::Report) && self.contract.has_stored(&list(&folder)) {
+            return Ok(None);
+        }
+        if occasion == Some(Occasion::Change) {
+            self.freeze()?;
+            self.poll_folder(true);
+            let is_saving = self.detector.as_ref().is_none_or(|it| !it.unfinished.open.is_empty());
+            if self.reports.has_next() || self.process.status.is_some() || is_saving {
+                return Ok(None);
+            }
+        }
+        let mut checkpoint = self.capture_files(job)?.with_header(header);
+        let changed = self
+            .process
+            .workspace
+            .detach(job.hosting, &mut checkpoint, |it| storage.has_part(it))?;
+        if occasion == Some(Occasion::Change) {
+            // SIGSTOP takes effect a little later, and misses a process that has just left the group.
+            if changed.is_some() || list(&folder).digest() != self.listing.digest() {
+                return Ok(None);
+            }
+        } else if let Some(path) = changed {
+            self.reports.warn(format!("{path} was still being written, so that save was not stored; finish each save first"));
+            return Ok(None);
+        }
+        let output = ProgramOutput { holds_slot: true, ..self.contract.take_output() };
+        Ok(Some(UnitResult { checkpoint, output }))
+    }
+
+    /// Gives a unit's result its files, and says what is known about them.
+    pub(super) fn complete(
+        &mut self,
+        job: &Job<'_>,
+        outcome: Outcome,
+    ) -> Result<UnitResult, Error> {
+        let Outcome { mut header, files, mut output, fault } = outcome;
+        let has_contract = job.hosting.follows(Rule::TrialContract);
+        let at_report = self.at_report.take_if(|_| files == Files::Captured || header.has_ended);
+        header.is_inexact |= at_report.as_ref().is_some_and(|it| it.checkpoint.header.is_inexact);
+        let (checkpoint, scored) = match (files, at_report) {
+            (Files::Captured, Some(AtReport { checkpoint, listing, scored })) => {
+                self.listing = listing;
+                (checkpoint, scored)
+            }
+            (_, Some(at_report)) => {
+                let mut checkpoint = self.capture_files(job)?;
+                self.keep_overwritten(
+                    job,
+                    (&header, &output),
+                    at_report.checkpoint,
+                    &mut checkpoint,
+                );
+                (checkpoint, at_report.scored)
+            }
+            (_, None) => {
+                let checkpoint = self.capture_files(job)?;
+                let scored = if output.reported.is_some() {
+                    let epoch = (header.reports, self.reports.last_interval());
+                    self.judge(job, &checkpoint, epoch, false, false)
+                } else {
+                    let at_exit = self
+                        .scoring
+                        .judge_exit(&self.listing)
+                        .filter(|_| header.has_ended && has_contract);
+                    output.completes_epoch = at_exit.map(|_| true);
+                    at_exit.unwrap_or_default()
+                };
+                (checkpoint, scored)
+            }
+        };
+        output.is_unscored = output.is_unscored.or(scored.is_unscored.then_some(true));
+        output.has_late_save = (scored.has_late_save && output.reported.is_some()).then_some(true);
+        output.has_saves =
+            (has_contract && fault.is_none() && self.listing.has_saves()).then_some(true);
+        output.failure = fault.map(|fault| Error::from(fault).into_failure(None));
+        output.holds_slot = true;
+        Ok(UnitResult { checkpoint: checkpoint.with_header(header), output })
+    }
+
+    /// Keeps both versions of the files that have changed between the last report and the exit.
+    fn keep_overwritten(
+        &self,
+        job: &Job<'_>,
+        (header, output): (&Header, &ProgramOutput),
+        mut at_report: Checkpoint,
+        at_exit: &mut Checkpoint,
+    ) {
+        // A different return value describes the final files, and a print is not synchronised with
+        // any files.
+        let mut returned = output.exit.iter().flat_map(|exit| &exit.returned).flatten();
+        if returned.all(|(name, value)| header.metrics.get(name) == Some(value))
+            && self.reports.uses_channel()
+        {
+            at_report.files.retain(|path, then| {
+                !at_exit.files.get(path).is_some_and(|now| {
+                    let by_stamp =
+                        job.hosting.follows(Rule::Snapshots).then(|| then.is_untouched(now));
+                    by_stamp.flatten().unwrap_or_else(|| now.equals(then))
+                })
+            });
+            at_exit.overwritten = at_report.files;
+        }
     }
 }

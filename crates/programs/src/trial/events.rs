@@ -1,14 +1,14 @@
 //! Lets a process run until it reports, saves or exits.
 
-use super::TrialProcess;
+use super::{Storage, TrialProcess};
 use crate::channel::{self, Note, ProgramMessage, Sender};
-use crate::checkpoint::Occasion;
-use crate::process::POLL;
+use crate::listing::list;
 use crate::{Error, Job, interrupted};
 use rustix::process::Signal;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
-use wallaby_core::unit::Metrics;
+use wallaby_contract::folder::POLL;
+use wallaby_contract::{Ending, Event, Occasion, Report};
 
 /// How late a long trial may notice a request to stop, which bounds the wake-ups of a node. Output
 /// and reports are noticed at once.
@@ -17,19 +17,15 @@ const STOP_DELAY_MAX: Duration = Duration::from_secs(2);
 /// The same for one whose save on SIGTERM counts.
 const SAVING_STOP_DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// The interval between two looks at a process that has been asked to stop.
+/// The interval between two polls of a process that has been asked to stop.
 pub(super) const NOTICE_POLL: Duration = Duration::from_millis(10);
 
-#[derive(Debug)]
-pub(super) enum Event {
-    Report(Metrics),
-    Save(Occasion),
-    /// With success.
-    Exit,
-}
-
 impl TrialProcess {
-    pub(super) fn next_event(&mut self, job: &Job<'_>) -> Result<Event, Error> {
+    pub(super) fn next_event(
+        &mut self,
+        job: &Job<'_>,
+        storage: &dyn Storage,
+    ) -> Result<Event, Error> {
         let mut last_active = Instant::now();
         self.check_stop(job)?;
         if !self.reports.has_next() {
@@ -37,40 +33,49 @@ impl TrialProcess {
         }
         loop {
             self.check_stop(job)?;
+            self.send_points(storage);
             let status = self.process.status;
             let failure = status
                 .filter(|status| !status.success())
                 .map(|status| self.process.failure(status));
-            match (self.reports.next(), failure) {
-                (Some(report), _) if self.notice.is_some() => return Ok(Event::Report(report)),
-                (None, _) if self.notice.is_some() && status.is_some() => {
+            match (self.reports.has_next(), failure) {
+                (false, _) if self.grace.is_some() && status.is_some() => {
                     return Err(Error::Stopped);
                 }
                 // What it printed last may come from a signal handler.
-                (_, Some(error @ Error::Interrupted(_))) | (None, Some(error)) => {
+                (_, Some(error @ Error::Interrupted(_))) if self.grace.is_none() => {
                     return Err(error);
                 }
-                (Some(report), _) => return Ok(Event::Report(report)),
-                (None, None) if status.is_some() => return Ok(Event::Exit),
-                (None, None) => {}
+                (false, Some(error)) => return Err(error),
+                (false, None) if status.is_some() => {
+                    return Ok(Event::Exited(Ending::Success, self.reports.readings()));
+                }
+                (false, None) => {}
+                (true, _) => {
+                    let Some(report) = self.reports.next() else { continue };
+                    return Ok(Event::Reported(Report {
+                        is_blocking: self.blocked.is_some(),
+                        follows_notice: self.grace.is_some() || self.process.has_got_sigterm(),
+                        ..report
+                    }));
+                }
             }
             if let Some(occasion) = self.reports.occasion.take() {
-                return Ok(Event::Save(occasion));
+                return Ok(Event::Saved(occasion, self.reports.readings()));
             }
             self.release();
-            if let Some(watch) = &mut self.watch {
-                watch.look(&mut self.process, self.notice.is_some());
-                if self.notice.is_none() && watch.take_due() {
-                    return Ok(Event::Save(Occasion::Change));
-                }
+            self.poll_folder(self.grace.is_some());
+            let detector = self.detector.as_mut().filter(|_| self.grace.is_none());
+            if detector.is_some_and(|it| it.take_due(Instant::now())) {
+                return Ok(Event::Saved(Occasion::Change, self.reports.readings()));
             }
             let timeout =
                 (STOP_DELAY_PER_SLOT * job.hosting.slots).min(self.started.elapsed() / 20);
-            let timeout = if self.notice.is_some() {
+            let timeout = if self.grace.is_some() {
                 NOTICE_POLL
             } else {
                 let most =
-                    if self.watch.is_some() { SAVING_STOP_DELAY_MAX } else { STOP_DELAY_MAX };
+                    if self.detector.is_some() { SAVING_STOP_DELAY_MAX } else { STOP_DELAY_MAX };
                 timeout.clamp(POLL, most)
             };
             let mut is_active = self.read_output(timeout)?;
@@ -143,6 +148,7 @@ impl TrialProcess {
         };
         self.blocked = sender;
         self.process.output.log(line?.as_bytes());
+        self.note_reports();
         Ok(())
     }
 
@@ -152,7 +158,7 @@ impl TrialProcess {
         }
         let start = Instant::now();
         let is_active = self.process.poll(Some(self.listener.as_fd()), timeout);
-        self.history.running += start.elapsed();
+        self.prints.running += start.elapsed();
         self.writes.read_journal();
         for line in &self.process.output.lines {
             self.reports.add_line(line)?;
@@ -161,7 +167,49 @@ impl TrialProcess {
         if self.process.status.is_some_and(|status| status.success()) {
             self.reports.finish()?;
         }
+        self.note_reports();
         Ok(is_active)
+    }
+
+    /// Notes new reports beside the folder, so that a crash before they are recorded loses none.
+    fn note_reports(&mut self) {
+        let (terms, epochs) = (self.contract.terms(), self.contract.unit().epochs);
+        if let Some(folder) = &mut self.process.workspace.durable
+            && terms.resumes_latest()
+            && terms.is_open(epochs)
+        {
+            folder.note_reports(&self.reports.take_unnoted());
+        }
+    }
+
+    /// Passes on the reports of a trial of one epoch, which are only shown, and other new points.
+    pub(super) fn send_points(&mut self, storage: &dyn Storage) {
+        for report in self.reports.take_points() {
+            self.contract.handle(Event::Reported(report));
+        }
+        for point in self.contract.take_points() {
+            storage.add_point(point);
+        }
+    }
+
+    /// Shows the folder to the detector of saves. Unless it `is_urgent`, that takes little of the time.
+    pub(super) fn poll_folder(&mut self, is_urgent: bool) {
+        let now = Instant::now();
+        let Some(detector) = self.detector.as_mut().filter(|it| is_urgent || it.is_poll_due(now))
+        else {
+            return;
+        };
+        if let Some(saves) = detector.changed(list(&self.process.workspace.files())) {
+            let open = self.process.open_files(false);
+            // Dying closes files too.
+            if !open.is_empty() || self.process.has_members() {
+                detector.observe(now, saves, open);
+            }
+            if let Some(folder) = &mut self.process.workspace.durable {
+                folder.note_unfinished(&detector.unfinished);
+            }
+        }
+        detector.note_poll(now, Instant::now());
     }
 
     /// Lets a blocked call of the program return.

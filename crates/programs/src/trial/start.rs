@@ -2,29 +2,25 @@
 
 use super::TrialProcess;
 use super::annotations::Annotator;
-use super::capture::SaveHistory;
-use super::fallback::Origin;
-use super::marks::Marks;
-use super::notice::{LATER_SAVE, TORN_SAVE};
-use super::restart::Restart;
-use super::snapshot::{Stored, takes_snapshots};
 use super::storage::{Storage, Ticking};
-use super::watch::Watch;
-use crate::checkpoint::{Archive, Checkpoint, Moment};
+use crate::checkpoint::{Archive, Moment};
 use crate::environment::{self, Variables};
 use crate::fork_server::{self, start_python};
-use crate::listing::Listing;
+use crate::listing::list;
 use crate::metrics_file::MetricsFile;
 use crate::private_directory::PrivateDirectory;
 use crate::process::Process;
 use crate::reports::Reports;
-use crate::saves::Saves;
 use crate::shared_files::TrialWrites;
-use crate::workspace::{DurableFolder, Leftover, Workspace};
+use crate::workspace::{DurableFolder, Workspace};
 use crate::{Error, Job, interrupted, template};
+use rustix::process::Signal;
 use std::path::PathBuf;
 use std::time::Instant;
+use wallaby_contract::folder::{Leftover, Listing, PrintHistory, SaveDetector};
+use wallaby_contract::{Contract, Start, StartFolder, Terms, Unit};
 use wallaby_core::compat::Rule;
+use wallaby_core::spec::EPOCHS;
 use wallaby_core::workload::ProgramKind;
 
 const DONOR_STATE: &str = "the command starts from the files of a trial with other hyperparameters; it must set its own \
@@ -42,13 +38,24 @@ fi
 [ -z "$term" ] || code=143
 exit $code"#;
 
-/// The workspace of a new process, and what an earlier one has left in it.
-pub(super) fn workspace(
+/// The workspace of a new process, and what it is to start with.
+pub(super) struct Prepared {
+    pub(super) workspace: Workspace,
+    pub(super) leftover: Leftover,
+    terms: Terms,
+    unit: Unit,
+    start: Start,
+    /// Says where the files are that it does not get.
+    set_aside: Option<String>,
+}
+
+pub(super) fn prepare(
     job: &Job<'_>,
     kind: ProgramKind,
+    unit: Unit,
     storage: &dyn Storage,
-) -> Result<(Workspace, Leftover), Error> {
-    let hosting = job.hosting;
+) -> Result<Prepared, Error> {
+    let (hosting, terms) = (job.hosting, job.terms(storage.is_durable()));
     let mut workspace = Workspace::new(hosting)?;
     // An overlay would keep the writes to a folder within the project to itself.
     let is_overlaid = hosting.has_private_directory() && {
@@ -59,18 +66,23 @@ pub(super) fn workspace(
             .find_map(|it| it.canonicalize().ok());
         existing.unwrap_or_default().starts_with(working_directory(job, kind)?)
     };
-    let is_durable = takes_snapshots(job, storage) && !is_overlaid;
-    let Some(mut folder) = is_durable.then(|| DurableFolder::open(job)).flatten() else {
-        return Ok((workspace, Leftover::Nothing));
-    };
-    let leftover = folder.leftover(storage.newest());
-    let keeps_files = match leftover {
-        Leftover::Checkpoint(_) => true,
-        Leftover::Save => job.resumes_latest(),
-        Leftover::Nothing | Leftover::Torn => false,
-    };
-    workspace.attach(folder, keeps_files).map_err(interrupted)?;
-    Ok((workspace, leftover))
+    let is_durable = terms.is_durable && !is_overlaid;
+    let mut folder = is_durable.then(|| DurableFolder::open(job)).flatten();
+    let may_skip_epoch = terms.resumes_latest() && terms.is_open(unit.epochs);
+    let leftover = folder
+        .as_mut()
+        .map_or(Leftover::Nothing, |it| it.leftover(storage.newest(), may_skip_epoch));
+    let start = Start::plan(&terms, &unit, &leftover);
+    let mut set_aside = None;
+    if let Some(mut folder) = folder {
+        let keeps_files =
+            matches!(leftover, Leftover::Checkpoint(_)) || start.folder == StartFolder::AsLeft;
+        if start.sets_aside && !keeps_files {
+            set_aside = folder.set_aside(false);
+        }
+        workspace.attach(folder, keeps_files).map_err(interrupted)?;
+    }
+    Ok(Prepared { workspace, leftover, terms, unit, start, set_aside })
 }
 
 /// What tells a program, and its framework's callback, how it is to report and resume.
@@ -85,7 +97,10 @@ fn resuming_variables(job: &Job<'_>, epochs: u32) -> Variables {
         let resumes =
             if job.resumes_latest() { "latest".to_owned() } else { job.resumes().to_string() };
         let budget = hosting.progress().map_or(epochs.into(), |axis| axis.mark(epochs));
-        all.extend([("WALLABY_RESUMES", resumes), ("WALLABY_BUDGET", budget.to_string())]);
+        let has_budget =
+            epochs < *EPOCHS.end() || !hosting.follows(Rule::TrialContract) || hosting.is_dynamic();
+        all.push(("WALLABY_RESUMES", resumes));
+        all.extend(has_budget.then(|| ("WALLABY_BUDGET", budget.to_string())));
         all.extend(hosting.progress().map(|axis| ("WALLABY_PROGRESS", axis.name.clone())));
     }
     all.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
@@ -95,53 +110,44 @@ impl TrialProcess {
     pub(super) fn start(
         job: &Job<'_>,
         kind: ProgramKind,
-        (mut workspace, leftover): (Workspace, Leftover),
-        before: &Checkpoint,
+        prepared: Prepared,
         storage: &dyn Storage,
-        epochs: u32,
     ) -> Result<Self, Error> {
+        let Prepared { mut workspace, terms, unit, start, set_aside, .. } = prepared;
         let hosting = job.hosting;
         let lease = hosting.machine().lease(job)?;
-        let is_leftover = job.resumes_latest() && matches!(leftover, Leftover::Save);
-        let is_restored = job.resumes_latest() || job.resumes() && !before.is_inexact;
-        if is_restored && !is_leftover && (before.reports > 0 || before.occasion.is_some()) {
+        if start.folder == StartFolder::Restored {
             let source = Ticking(storage.open_previous()?, || job.show_activity());
             let order = hosting.history.as_ref().and_then(|it| it.file_order.as_deref());
             workspace.restore(Archive::open(source, Moment::End)?, order.unwrap_or_default())?;
         }
-        let listing = Listing::of(&workspace.files());
-        match &mut workspace.durable {
-            Some(folder) if is_leftover => folder.write(),
-            Some(folder) => folder.note_stored(storage.newest(), &listing),
-            None => {}
-        }
-        let restart = Restart::new(before, is_restored);
-        let (epoch, evaluations) =
-            if is_restored { (before.reports, restart.evaluations) } else { (0, 0) };
-        let history = SaveHistory::new(Saves::of(&workspace.files()));
+        let listing = list(&workspace.files());
         let (listener, path) = workspace.socket()?;
+        let port = environment::free_port();
         let mut variables = environment::of_trial(job, &workspace, &lease);
         variables.insert("WALLABY_REPORT".into(), path.into());
-        variables.insert("WALLABY_EPOCH".into(), evaluations.to_string().into());
-        variables.extend(resuming_variables(job, epochs));
-        variables.extend(environment::rendezvous_port());
-        let mut reports = Reports::new(job, kind == ProgramKind::Command, epochs)?;
+        variables.insert("WALLABY_EPOCH".into(), start.evaluations.to_string().into());
+        variables.extend(resuming_variables(job, unit.epochs));
+        variables.extend(port.into_iter().flat_map(environment::rendezvous_variables));
+        let mut reports = Reports::new(job, kind == ProgramKind::Command, unit.epochs)?;
+        set_aside.into_iter().for_each(|place| reports.warn(place));
 
         let directory = working_directory(job, kind)?;
         if hosting.has_private_directory() {
             let (private, warning) = PrivateDirectory::new(job, &directory, &workspace)?;
             workspace.private = Some(private);
-            if let Some(warning) = warning {
-                reports.warn(warning);
-            }
+            warning.into_iter().for_each(|warning| reports.warn(warning));
         }
-        let resumed = Some(before)
-            .filter(|it| is_restored && (is_leftover || it.reports > 0 || it.occasion.is_some()));
+        let is_resumed = start.is_resumed(&unit) || start.folder == StartFolder::AsLeft;
+        let resumed = Some(&unit.before).filter(|_| is_resumed);
         reports.prepare(resumed, MetricsFile::new(job, &workspace, &directory, resumed));
-        match leftover {
-            Leftover::Save if !is_leftover => reports.warn(LATER_SAVE.to_owned()),
-            Leftover::Torn => reports.warn(TORN_SAVE.to_owned()),
-            _ => {}
+        if terms.resumes_latest() && terms.is_open(unit.epochs) {
+            reports
+                .recover(workspace.durable.iter().flat_map(|it| it.unrecorded(storage.newest())));
+        }
+        if let Some(folder) = &mut workspace.durable {
+            let stored = Some(&listing).filter(|_| !start.has_unstored_save);
+            folder.note_stored(storage.newest(), stored, usize::MAX);
         }
         if kind == ProgramKind::Command
             && job.donor().is_some_and(|donor| donor != job.hyperparameters())
@@ -150,10 +156,14 @@ impl TrialProcess {
         }
         let writes = TrialWrites::begin(job, &directory, &workspace, &mut variables)?;
         let mut process = if kind == ProgramKind::Command {
-            start_command(job, workspace, variables)?
+            start_command(job, workspace, &listing, variables)?
         } else {
             start_python(job.code(kind), job, workspace, None, variables)?
         };
+        if reports.has_next() {
+            // The reports that a crash has left unrecorded get the files as it has left them.
+            process.signal(Signal::STOP);
+        }
         for (file, version) in &process.workspace.restored {
             if let Some(version) = version.get() {
                 storage.name_part(file.offset..file.offset + file.bytes, version);
@@ -162,31 +172,30 @@ impl TrialProcess {
         writes.set_process(process.id());
         process.grace = hosting.grace();
         process.workspace.keep_files(false);
-        let is_watched = job.resumes_latest() && takes_snapshots(job, storage);
-        process.awaits_descendants = is_watched;
+        process.awaits_descendants = terms.resumes_latest() && terms.takes_snapshots();
+        let started = Instant::now();
         Ok(Self {
             owner: (hosting.study(), hosting.trial),
-            epoch,
-            restart,
-            origin: Origin::new(job, before, is_leftover),
-            marks: hosting.progress().map(|axis| Marks::new(axis, before)),
-            watch: is_watched.then(|| Watch::new(&listing)),
-            terminating: is_watched.then(|| hosting.machine().termination_flag()),
-            notice: None,
+            started,
+            stored_epochs: unit.before.reports,
+            has_stored_large: false,
+            contract: Contract::new(terms, unit, &start, listing.clone()),
+            at_report: None,
+            prints: PrintHistory::new(listing.clone()),
+            may_save: None,
             scoring: Default::default(),
-            stored: Stored::new(
-                before.reports,
-                if is_leftover { Listing::default() } else { listing.clone() },
-            ),
-            captured: listing,
-            started: Instant::now(),
-            history,
+            detector: process.awaits_descendants.then(|| SaveDetector::new(started, &listing)),
+            listing,
+            grace: None,
+            at_signal: Listing::default(),
+            terminating: Some(hosting.machine().termination_flag()),
             reports,
             annotator: Annotator::default(),
             unusable_result: None,
             listener,
             blocked: None,
             writes,
+            ranks: (port, None),
             process,
             lease,
         })
@@ -206,14 +215,18 @@ fn working_directory(job: &Job<'_>, kind: ProgramKind) -> Result<PathBuf, Error>
 fn start_command(
     job: &Job<'_>,
     workspace: Workspace,
+    folder: &Listing,
     mut variables: Variables,
 ) -> Result<Process, Error> {
-    let filled = template::fill_for(job).map_err(Error::Failed)?;
+    let filled = template::fill_for(job, &workspace, folder).map_err(Error::Failed)?;
     variables.extend(filled.variables.into_iter().map(|(name, value)| (name.into(), value.into())));
     let (other_ranks, path) = workspace.append_file("ranks")?;
     variables.insert("WALLABY_RANK_OUTPUT".into(), path.into());
     let arguments = ["sh", "-c", WRAPPER, &filled.command, &filled.has_pipe.to_string()];
     let mut process = Process::spawn(&arguments.map(Into::into), job, workspace, None, variables)?;
+    for (name, path) in &filled.saves {
+        process.output.log(format!("wallaby: {{{name}}} is {path}\n").as_bytes());
+    }
     process.output.add_other_ranks(other_ranks);
     Ok(process)
 }

@@ -1,17 +1,19 @@
 //! Streams a checkpoint to where it is kept. Its program waits for a small one. Of a large one, the
 //! changed files are copied, and the program runs on meanwhile.
 
-use super::{SIGNAL_DELAY, TrialProcess};
-use crate::checkpoint::{Checkpoint, Content, Occasion};
-use crate::saves::is_log;
+use super::{SIGNAL_DELAY, TrialProcess, UnitResult};
+use crate::checkpoint::{Checkpoint, Content};
 use crate::workspace::Workspace;
 use crate::{Error, Hosting, Job, interrupted};
 use rustix::process::Signal;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use wallaby_contract::folder::{CLOCK_TICK, LARGE_BYTES_MIN, is_log};
+use wallaby_contract::{Header, Occasion};
 use wallaby_core::compat::Rule;
+use wallaby_core::curve::Point;
 use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
 use wallaby_executor::{Part, Source};
@@ -53,6 +55,9 @@ pub(crate) trait Storage {
 
     /// Notes that a file of this version has a range of the previous checkpoint.
     fn name_part(&self, _range: Range<u64>, _version: Digest) {}
+
+    /// Adds a point to the trial's curve, while the unit runs.
+    fn add_point(&self, _point: Point) {}
 }
 
 pub(super) struct InMemory<'a> {
@@ -111,7 +116,8 @@ fn require_unchanged(changed: Option<String>) -> Result<(), Error> {
 }
 
 pub(super) fn describe(job: &Job<'_>, checkpoint: &Checkpoint, output: &mut ProgramOutput) {
-    output.is_snapshot = checkpoint.occasion.map(|_| true);
+    output.resumable = job.resumes();
+    output.is_snapshot = checkpoint.header.occasion.map(|_| true);
     output.file_order =
         Some(checkpoint.file_order.clone()).filter(|order| job.resumes() && order.len() > 1);
 }
@@ -121,12 +127,13 @@ pub(super) fn recover(
     job: &Job<'_>,
     storage: &mut dyn Storage,
     mut workspace: Workspace,
-    mut checkpoint: Checkpoint,
+    header: Header,
 ) -> Result<ProgramOutput, Error> {
+    let mut checkpoint = Checkpoint { header, ..Checkpoint::default() };
     workspace.capture(job.hosting, &mut checkpoint)?;
     require_unchanged(store(storage, &checkpoint, || job.show_activity())?)?;
     workspace.keep_files(false);
-    let mut output = ProgramOutput { resumable: true, ..ProgramOutput::default() };
+    let mut output = ProgramOutput::default();
     describe(job, &checkpoint, &mut output);
     Ok(output)
 }
@@ -157,7 +164,7 @@ impl TrialProcess {
             "{path} changed while it was being stored, so the kept copy may be incomplete{effect}; \
              finish each save before its report"
         ));
-        checkpoint.is_inexact = true;
+        checkpoint.header.is_inexact = true;
         Ok(())
     }
 
@@ -165,9 +172,10 @@ impl TrialProcess {
     fn runs_ahead(&self, job: &Job<'_>, checkpoint: &Checkpoint) -> bool {
         let bytes: u64 = checkpoint.files.values().map(Content::len).sum();
         // Otherwise `wallaby.report` must not return before the policy has decided.
-        let may_return =
-            checkpoint.occasion.is_some() || job.hosting.never_prunes || job.resumes_latest();
-        checkpoint.occasion == Some(Occasion::Change)
+        let may_return = checkpoint.header.occasion.is_some()
+            || job.hosting.never_prunes
+            || job.resumes_latest();
+        checkpoint.header.occasion == Some(Occasion::Change)
             || job.hosting.follows(Rule::Snapshots)
                 && self.blocked.is_some()
                 && may_return
@@ -178,23 +186,51 @@ impl TrialProcess {
         &mut self,
         job: &Job<'_>,
         storage: &mut dyn Storage,
+        mut result: UnitResult,
+    ) -> Result<UnitResult, Error> {
+        let stored = self.store_checkpoint(job, storage, &mut result.checkpoint);
+        match (stored, result.output.failure.take()) {
+            // The files of the failure stay on the disk instead.
+            (Err(_), Some(failure)) => Err(Error::Storage(failure)),
+            (stored, failure) => {
+                result.output.failure = failure;
+                stored.map(|()| result)
+            }
+        }
+    }
+
+    fn store_checkpoint(
+        &mut self,
+        job: &Job<'_>,
+        storage: &mut dyn Storage,
         checkpoint: &mut Checkpoint,
-        epochs: u32,
     ) -> Result<(), Error> {
         self.warn_of_files(job, checkpoint);
-        let continues = !checkpoint.has_ended && checkpoint.reports < epochs;
+        let header = &checkpoint.header;
+        let continues = !header.has_ended && header.reports < self.contract.unit().epochs;
         let runs_ahead =
             continues && self.process.status.is_none() && self.runs_ahead(job, checkpoint);
-        if let Some(watch) = &mut self.watch {
-            watch.note_captured(&mut self.process, &self.captured, self.blocked.is_some());
+        self.poll_folder(true);
+        if let Some(detector) = &mut self.detector {
+            let has_asked = self.blocked.is_some();
+            detector.note_captured(Instant::now(), &self.listing, has_asked, &self.prints.logs);
         }
-        if let Some(folder) = &mut self.process.workspace.durable
-            && continues
-            && (runs_ahead || self.watch.is_some())
-        {
-            folder.note_storing(storage.newest(), &self.captured, checkpoint.without_files());
+        if let Some(folder) = &mut self.process.workspace.durable {
+            self.detector.iter().for_each(|it| folder.note_unfinished(&it.unfinished));
+            if continues && (runs_ahead || self.detector.is_some()) {
+                folder.note_storing(storage.newest(), &self.listing, header.clone());
+            }
         }
-        self.stored.note(checkpoint, &self.captured);
+        let is_settled =
+            |time: std::time::SystemTime| time.elapsed().is_ok_and(|age| age > CLOCK_TICK);
+        self.contract.note_stored(
+            header,
+            &self.listing,
+            self.listing.newest().is_none_or(is_settled),
+        );
+        self.stored_epochs = header.reports;
+        self.has_stored_large |=
+            self.listing.0.values().any(|entry| entry.bytes >= LARGE_BYTES_MIN);
         if runs_ahead {
             self.detach(job, storage, checkpoint)?;
             self.store_in_background(job, storage, checkpoint)?;
@@ -203,8 +239,9 @@ impl TrialProcess {
             self.process.workspace.detach(job.hosting, checkpoint, |_| false)?;
             require_unchanged(store(storage, checkpoint, || job.show_activity())?)?;
         }
+        let queued = self.reports.queued() + usize::from(self.at_report.is_some());
         if let Some(folder) = &mut self.process.workspace.durable {
-            folder.note_stored(storage.newest(), &self.captured);
+            folder.note_stored(storage.newest(), Some(&self.listing), queued);
         }
         Ok(())
     }
@@ -229,9 +266,7 @@ impl TrialProcess {
             if followed.is_ok() {
                 followed = self.read_output(Duration::ZERO);
             }
-            if let Some(watch) = &mut self.watch {
-                watch.look(&mut self.process, false);
-            }
+            self.poll_folder(false);
         })?;
         if !self.reports.uses_channel() {
             self.process.signal(Signal::STOP);
@@ -240,7 +275,7 @@ impl TrialProcess {
     }
 
     fn warn_of_files(&mut self, job: &Job<'_>, checkpoint: &Checkpoint) {
-        if !self.stored.has_large
+        if !self.has_stored_large
             && let Some(warning) = disk_warning(job.hosting, checkpoint)
         {
             self.reports.warn(warning);
@@ -248,6 +283,7 @@ impl TrialProcess {
         let workspace = &self.process.workspace;
         let may_move = job.hosting.is_foreign || !workspace.has_stable_path();
         if job.resumes()
+            && !checkpoint.header.has_ended
             && may_move
             && let Some(name) = pointer_file(checkpoint, &workspace.files())
         {
@@ -263,7 +299,7 @@ impl TrialProcess {
 fn pointer_file<'a>(checkpoint: &'a Checkpoint, folder: &Path) -> Option<&'a str> {
     let prefix = format!("{}/", folder.display());
     let points = |(path, content): &(&String, &Content)| match content {
-        Content::Memory(bytes) if bytes.len() <= POINTER_BYTES_MAX && !is_log(Path::new(path)) => {
+        Content::Memory(bytes) if bytes.len() <= POINTER_BYTES_MAX && !is_log(path) => {
             str::from_utf8(bytes).is_ok_and(|text| text.contains(&prefix))
         }
         _ => false,

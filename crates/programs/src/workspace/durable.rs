@@ -1,60 +1,35 @@
-//! The checkpoint folder of a program that resumes. It has the same path in each process on a node,
-//! and outlives a crash. Notes beside it say which checkpoints it descends from. It is only a
-//! shortcut: if it or its notes are lost, the trial continues from the store.
+//! A trial's folder. It has the same path in each process on a node, and outlives a crash. [`Notes`]
+//! beside it say which checkpoints it descends from. Files that are neither stored nor resumed from are
+//! moved to a folder beside it.
 
-use crate::checkpoint::Checkpoint;
-use crate::listing::{Listing, UnfinishedSave};
-use crate::process::POLL;
+use crate::listing::list;
 use crate::{Hosting, Job};
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use wallaby_contract::folder::{Leftover, Listing, Notes, POLL, UnfinishedSave};
+use wallaby_contract::{Header, Report};
 use wallaby_core::ids::Digest;
 
+const FILES: &str = "files";
 const NOTES: &str = "notes.json";
 const LOCK: &str = "lock";
+/// The open files of a program that was killed because Wallaby had died, as `ls -l` lists them.
+const OPEN_FILES: &str = "open";
+/// The end of the name of the folder that has a trial's unused files.
+pub const SET_ASIDE: &str = "-interrupted";
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct Notes {
-    /// Tells apart the nodes that share a cache.
-    node: String,
-    /// Files that were never synced are reliable only until the system restarts.
-    boot: Option<String>,
-    /// The last two checkpoints, `None` for the start, each with the digest of its listing.
-    stored: Vec<(Option<Digest>, Digest)>,
-    /// The checkpoint that was last being stored: its input, its listing and its header.
-    storing: Option<(Option<Digest>, Digest, Checkpoint)>,
-    unfinished: UnfinishedSave,
+fn new_notes(hosting: &Hosting) -> Notes {
+    let node = hosting.scratch.as_ref().filter(|_| hosting.is_foreign);
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
+    Notes::new(node.map(|it| it.display().to_string()).unwrap_or_default(), boot)
 }
 
-impl Notes {
-    fn new(hosting: &Hosting) -> Self {
-        let node = hosting.scratch.as_ref().filter(|_| hosting.is_foreign);
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
-        Self {
-            node: node.map(|it| it.display().to_string()).unwrap_or_default(),
-            boot,
-            ..Self::default()
-        }
-    }
-
-    fn read(folder: &Path) -> Option<Self> {
-        serde_json::from_slice(&fs::read(folder.join(NOTES)).ok()?).ok()
-    }
-}
-
-/// What an earlier process has left beyond the checkpoint that a unit starts from.
-#[derive(Debug)]
-pub(crate) enum Leftover {
-    Nothing,
-    /// The files of this checkpoint, which was never recorded.
-    Checkpoint(Box<Checkpoint>),
-    /// A newer save, as far as is known complete.
-    Save,
-    Torn,
+fn read_notes(folder: &Path) -> Option<Notes> {
+    serde_json::from_slice(&fs::read(folder.join(NOTES)).ok()?).ok()
 }
 
 #[derive(Debug)]
@@ -72,7 +47,7 @@ impl DurableFolder {
         let hosting = job.hosting;
         let mut path = std::path::absolute(hosting.folders.as_ref()?).ok()?;
         path.as_mut_os_string().push(format!("-{}", hosting.trial));
-        let notes = Notes::new(hosting);
+        let notes = new_notes(hosting);
         // The trial's last process may still be in its grace period.
         let deadline = Instant::now() + hosting.grace() + Duration::from_secs(2);
         loop {
@@ -83,7 +58,7 @@ impl DurableFolder {
                 return Some(Self { path, lock, notes, is_kept: true });
             }
             if Instant::now() > deadline
-                || Notes::read(&path).is_some_and(|it| it.node != notes.node)
+                || read_notes(&path).is_some_and(|it| it.node != notes.node)
             {
                 return None;
             }
@@ -92,67 +67,130 @@ impl DurableFolder {
         }
     }
 
-    /// Removes the files of a torn save where that leaves the save before it.
-    pub(crate) fn leftover(&mut self, input: Option<Digest>) -> Leftover {
-        let Some(old) = Notes::read(&self.path).filter(|old| old.node == self.notes.node) else {
-            return Leftover::Nothing;
-        };
-        let Some(&(_, stored)) = old.stored.iter().rfind(|(state, _)| *state == input) else {
-            return Leftover::Nothing;
-        };
-        let files = self.path.join("files");
-        if !files.is_dir() || old.unfinished.is_torn(&files) && !old.unfinished.undo(&files) {
-            return Leftover::Torn;
+    /// Where the watchdog of its process lists the open files.
+    pub(crate) fn open_files_path(&self) -> PathBuf {
+        self.path.join(OPEN_FILES)
+    }
+
+    /// The files that were open for writing when the watchdog killed the last process, if it did.
+    fn take_open_files(&self) -> Option<BTreeSet<String>> {
+        let listed = fs::read(self.open_files_path()).ok()?;
+        let _ = fs::remove_file(self.open_files_path());
+        let listed = String::from_utf8_lossy(&listed);
+        let prefix = format!(" -> {}/", self.path.join(FILES).display());
+        let written = listed.lines().filter(|line| line.get(2..3) == Some("w"));
+        let paths = written.filter_map(|line| Some(line.split_once(&prefix)?.1.to_owned()));
+        listed.contains(" -> ").then(|| paths.collect())
+    }
+
+    /// What the last process has left beyond the checkpoint `input`. Undoes a torn save where that
+    /// leaves the save before it.
+    pub(crate) fn leftover(&mut self, input: Option<Digest>, may_skip_epoch: bool) -> Leftover {
+        let old = read_notes(&self.path).unwrap_or_default();
+        let (mut listing, mut open) = (list(&self.path.join(FILES)), self.take_open_files());
+        if open.as_ref().is_some_and(|open| old.unfinished.is_torn(&listing, open))
+            && self.undo(&old.unfinished, &listing)
+        {
+            (listing, open) = (list(&self.path.join(FILES)), Some(BTreeSet::new()));
         }
-        let listing = Listing::of(&files).digest();
-        let is_same_boot = old.boot.is_some() && old.boot == self.notes.boot;
-        match old.storing.filter(|(after, ..)| *after == input) {
-            Some((_, then, header)) if then == listing && is_same_boot => {
-                Leftover::Checkpoint(header.into())
+        self.notes.take_over(old, input, (&listing, open.as_ref()), may_skip_epoch)
+    }
+
+    /// Returns an empty place for files that are set aside. Unless it `is_lasting`, that is the one
+    /// which the last interruption has used.
+    fn aside(&self, is_lasting: bool) -> io::Result<PathBuf> {
+        let named = |infix: String| {
+            let mut folder = self.path.clone();
+            folder.as_mut_os_string().push(infix + SET_ASIDE);
+            folder
+        };
+        let unused = || (1..u32::MAX).map(|it| named(format!("-{it}"))).find(|it| !it.exists());
+        let folder = is_lasting.then(unused).flatten().unwrap_or_else(|| named(String::new()));
+        fs::remove_dir_all(&folder).or_else(super::ignore_not_found)?;
+        fs::create_dir(&folder)?;
+        fs::set_permissions(&folder, Permissions::from_mode(0o700))?;
+        Ok(folder.join(FILES))
+    }
+
+    /// Moves all files away. Returns a sentence on where they are, which is the same for all trials.
+    pub(crate) fn set_aside(&mut self, is_lasting: bool) -> Option<String> {
+        fs::rename(self.path.join(FILES), self.aside(is_lasting).ok()?).ok()?;
+        let parent = self.path.parent()?.display();
+        Some(format!(
+            "the unused files of a trial's last interruption are kept in {parent}/*{SET_ASIDE}"
+        ))
+    }
+
+    /// Moves away the files that a torn save has added. Returns false if it has also touched earlier ones.
+    pub(crate) fn undo(&self, save: &UnfinishedSave, listing: &Listing) -> bool {
+        let Some((added, aside)) =
+            save.added(listing).and_then(|it| Some((it, self.aside(false).ok()?)))
+        else {
+            return false;
+        };
+        let root = self.path.join(FILES);
+        added.iter().all(|path| {
+            let target = aside.join(path);
+            let moved = fs::create_dir_all(target.parent().unwrap_or(&aside))
+                .and_then(|()| fs::rename(root.join(path), &target));
+            for (end, _) in path.rmatch_indices('/') {
+                // This fails for a folder that has other files.
+                let _ = fs::remove_dir(root.join(&path[..end]));
             }
-            // Continuing from later files would leave out that epoch.
-            Some((.., header)) if header.occasion.is_none() => Leftover::Nothing,
-            _ if listing == stored => Leftover::Nothing,
-            _ => {
-                self.notes.stored = vec![(input, stored)];
-                Leftover::Save
-            }
-        }
+            moved.is_ok()
+        })
     }
 
     pub(super) fn clear(&mut self) -> io::Result<()> {
-        self.notes.stored.clear();
+        self.notes.forget_files();
         fs::remove_file(self.path.join(NOTES)).or_else(super::ignore_not_found)?;
-        fs::remove_dir_all(self.path.join("files")).or_else(super::ignore_not_found)?;
-        fs::create_dir(self.path.join("files"))
+        fs::remove_dir_all(self.path.join(FILES)).or_else(super::ignore_not_found)?;
+        fs::create_dir(self.path.join(FILES))
+    }
+
+    /// See [`Notes::unrecorded`].
+    pub(crate) fn unrecorded(&self, input: Option<Digest>) -> Vec<Report> {
+        self.notes.unrecorded(input)
+    }
+
+    pub(crate) fn note_reports(&mut self, reports: &[Report]) {
+        reports.iter().for_each(|report| self.notes.note_report(report));
+        if !reports.is_empty() {
+            self.write();
+        }
     }
 
     pub(crate) fn note_storing(
         &mut self,
         input: Option<Digest>,
         listing: &Listing,
-        header: Checkpoint,
+        header: Header,
     ) {
-        self.notes.storing = Some((input, listing.digest(), header));
+        self.notes.note_storing(input, listing, header);
         self.write();
     }
 
-    pub(crate) fn note_stored(&mut self, state: Option<Digest>, listing: &Listing) {
-        self.notes.storing.take_if(|(input, ..)| *input == state);
-        let stored = &mut self.notes.stored;
-        *stored = stored.pop().into_iter().chain([(state, listing.digest())]).collect();
+    /// See [`Notes::note_stored`].
+    pub(crate) fn note_stored(
+        &mut self,
+        state: Option<Digest>,
+        listing: Option<&Listing>,
+        queued: usize,
+    ) {
+        self.notes.note_stored(state, listing, queued);
         self.write();
     }
 
     pub(crate) fn note_unfinished(&mut self, save: &UnfinishedSave) {
         if self.notes.unfinished.open != save.open {
-            self.notes.unfinished = save.clone();
+            self.notes.unfinished =
+                if save.open.is_empty() { Default::default() } else { save.clone() };
             self.write();
         }
     }
 
     /// No notes are safer than outdated ones.
-    pub(crate) fn write(&self) {
+    fn write(&self) {
         let (next, path) = (self.path.join("next"), self.path.join(NOTES));
         let text = serde_json::to_vec(&self.notes).unwrap_or_default();
         if fs::write(&next, text).and_then(|()| fs::rename(next, &path)).is_err() {
@@ -183,7 +221,7 @@ fn try_lock(folder: &Path) -> io::Result<Option<File>> {
 
 /// The notes go first, so that half a folder is never resumed from, and the lock goes last.
 fn remove(folder: &Path) {
-    for name in [NOTES, "next", "files", LOCK] {
+    for name in [NOTES, "next", OPEN_FILES, FILES, LOCK] {
         let path = folder.join(name);
         let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
     }

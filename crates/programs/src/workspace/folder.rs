@@ -2,18 +2,17 @@
 
 use super::times::{self, Times};
 use super::{Workspace, open_no_follow, save_failed};
-use crate::checkpoint::{
-    Archive, Checkpoint, Files, IN_PLACE_BYTES_MIN, Layout, Link, Spool, Stamp,
-};
-use crate::listing::CLOCK_TICK;
+use crate::checkpoint::{Archive, Checkpoint, Files, Spool, Stamp};
 use crate::{Error, Hosting, interrupted, is_inside};
-use rustix::fs::{CWD, Dir, readlinkat};
+use rustix::fs::{CWD, Dir, FileType, readlinkat};
 use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
 use std::path::Path;
 use std::sync::Arc;
+use wallaby_contract::folder::{CLOCK_TICK, LARGE_BYTES_MIN};
+use wallaby_contract::{Layout, Link};
 use wallaby_core::compat::Rule;
 use wallaby_core::ids::Digest;
 use wallaby_core::unit::Failure;
@@ -42,10 +41,10 @@ impl Workspace {
         checkpoint.files = walk.files;
         checkpoint.has_stable_layout = hosting.follows(Rule::Snapshots);
         if hosting.follows(Rule::ExactResume) {
-            checkpoint.layout = walk.layout;
+            checkpoint.header.layout = walk.layout;
         }
         checkpoint.file_order =
-            times::order(&root, &checkpoint.layout.paths(checkpoint.files.keys()));
+            times::order(&root, &checkpoint.header.layout.paths(checkpoint.files.keys()));
         Ok(walk.skipped)
     }
 
@@ -76,7 +75,7 @@ impl Workspace {
         }
         let root = self.files();
         self.times = Times::new(&root, &paths, order);
-        let large = archive.files.iter().filter(|file| file.bytes >= IN_PLACE_BYTES_MIN);
+        let large = archive.files.iter().filter(|file| file.bytes >= LARGE_BYTES_MIN);
         self.restored = large.map(|file| (file.clone(), None.into())).collect();
         unpack(archive, &root).and_then(|()| self.times.apply()).map_err(interrupted)
     }
@@ -153,7 +152,9 @@ impl Walk<'_> {
                 continue;
             }
             let path = format!("{prefix}{name}");
-            if let Some(link) = self.link(folder, name) {
+            if entry.file_type() != FileType::RegularFile
+                && let Some(link) = self.link(folder, name)
+            {
                 self.layout.links.insert(path, link);
                 continue;
             }
