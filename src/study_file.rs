@@ -16,6 +16,7 @@ mod data_section;
 mod diagnostic;
 mod domains;
 mod dynamic;
+mod edition;
 mod excerpt;
 pub(crate) mod field;
 #[doc(hidden)]
@@ -96,7 +97,9 @@ pub struct StudyFile {
     pub run: RunSection,
     /// `None` for built-in models.
     pub(crate) program: Option<ProgramSections>,
-    /// The dotted keys that the file or an override sets.
+    /// What its edition has set, as a sentence.
+    pub(crate) edition: Option<String>,
+    /// The dotted keys that the file, its edition or an override sets.
     pub(crate) stated: BTreeSet<String>,
     /// `None` unless it was read from a file.
     pub(crate) origin: Option<FileOrigin>,
@@ -138,6 +141,7 @@ impl StudyFile {
             return Err(report.into_diagnostics());
         };
         overrides::apply(&mut root, overrides, &mut report);
+        let edition = edition::apply(&mut root, &mut report);
         let mut stated = explicit_keys(&root);
         if stated.contains("budget.progress") {
             // Its `total` states the epochs.
@@ -149,7 +153,7 @@ impl StudyFile {
         }
         let auto = auto::PendingAuto::take(&mut root, families);
         let study = check(&root, name, families, &mut report);
-        report.finish(Self { stated, auto, ..study })
+        report.finish(Self { edition, stated, auto, ..study })
     }
 
     /// Errors that are found after the data is read will show their line of `text`.
@@ -325,6 +329,7 @@ fn check(
         budget,
         run: run_section::check(root, folder, report),
         program,
+        edition: None,
         stated: BTreeSet::new(),
         auto: None,
         file: file.to_owned(),

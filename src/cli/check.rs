@@ -67,6 +67,9 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> CommandResult {
     let table = data_table(&analysis);
     let search = search_line(&analysis);
     show(&format!("{table}{search}\n"));
+    if let Some(edition) = &analysis.file.edition {
+        show(&format!("{edition}\n"));
+    }
     if let Some(hint) = pruning_hint(&analysis) {
         show(&format!("hint: {hint}\n"));
     }

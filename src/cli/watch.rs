@@ -77,7 +77,7 @@ pub(super) fn exit_code(name: &str, study: &Study) -> CommandResult {
         return Ok(Code::Cancelled);
     }
     match study.best() {
-        Some(_) => Ok(Code::Done),
+        Some(_) => Ok(super::conclusion::code_with_result(study)),
         None => Err(Error::NoResult { run: name.into(), why: no_result_reason(study) }),
     }
 }

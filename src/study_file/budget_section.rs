@@ -9,6 +9,9 @@ use wallaby_core::spec::{Budget, EPOCHS, REPEATS, SamplerKind};
 const DEFAULT_TRIALS: u32 = 20;
 const DEFAULT_EPOCHS: u32 = 10;
 
+/// The value of `budget.epochs` that leaves a trial's length open.
+const ANY: &str = "any";
+
 /// The default time that a unit may go without progress.
 const DEFAULT_STALL_SECONDS: u32 = 600;
 
@@ -25,7 +28,7 @@ pub(super) fn check(
     let section = Section::of(root, "budget", report);
     section.reject_unknown_keys(report);
     let trials = section.get("trials").and_then(|field| field.integer(1..=u32::MAX, report));
-    let epochs = section.get("epochs").and_then(|field| field.integer(EPOCHS, report));
+    let epochs = section.get("epochs").and_then(|field| epochs(&field, is_program, report));
     let wall_clock = section.get("wall_clock");
     let compute = section.get("compute");
     let target = section.get("target");
@@ -49,6 +52,22 @@ pub(super) fn check(
         stall_seconds: stall
             .map_or(DEFAULT_STALL_SECONDS, |seconds| seconds.min(STALL_SECONDS_MAX) as u32),
     }
+}
+
+/// A command or function may report as often as it likes.
+fn epochs(field: &Field<'_>, is_program: bool, report: &mut DiagnosticSink) -> Option<u32> {
+    match &field.node.content {
+        NodeValue::Text(text) if is_program && text == ANY => return Some(*EPOCHS.end()),
+        NodeValue::Text(text) if text == ANY => {
+            field.reject("expected a number; \"any\" is for model.command or function", report);
+        }
+        NodeValue::Text(_) if is_program => field.reject(
+            "expected a number, or \"any\" if trials differ in length, as when their epochs are searched",
+            report,
+        ),
+        _ => return field.integer(EPOCHS, report),
+    }
+    None
 }
 
 fn repeats(field: &Field<'_>, trials: Option<u32>, report: &mut DiagnosticSink) -> Option<u32> {

@@ -89,6 +89,16 @@ pub(super) fn check(
              from each other, and cannot be repeated";
         field.reject(problem, report);
     }
+    let needs_length =
+        matches!(policy, PolicyKind::Hyperband { .. } | PolicyKind::Population { .. });
+    if needs_length
+        && !is_dynamic
+        && budget.epochs == *wallaby_core::spec::EPOCHS.end()
+        && model.self_loading_program().is_some()
+    {
+        let problem = "needs budget.epochs, the number of reports of a whole trial";
+        section.get("policy").inspect(|field| field.reject(problem, report));
+    }
     let waits = sampler.is_some_and(|kind| kind.learns() || kind == SamplerKind::Grid);
     if let (PolicyKind::Population { .. }, true, Some(field)) =
         (policy, waits, section.get("sampler"))

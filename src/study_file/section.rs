@@ -224,7 +224,7 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "epochs",
-                "Epochs per trial, unless it is stopped early; default: 10, or 1 for a command or function",
+                "Epochs per trial, unless it is stopped early; default: 10, or 1 for a command or function. These also take `\"any\"`, the default of the edition",
             ),
             (
                 "progress",
@@ -409,6 +409,8 @@ pub(crate) fn report_unknown_key(
         name.split_once('.')
             .is_none_or(|(section, _)| report.sections.iter().any(|(name, _)| *name == section))
     };
+    let is_top_level = !field.key.contains('.') && report.sections == SECTIONS;
+    let known = &[known, if is_top_level { &["edition"] } else { &[] }].concat();
     let synonym = synonyms::lookup(key, known.iter().copied()).filter(is_in_file);
     let near = synonym.or_else(|| nearest(key, known.iter().copied())).map(str::to_owned);
     let hint = near.or_else(|| qualified_key(key, report.sections)).map(|key| format!("`{key}`"));
