@@ -1,0 +1,275 @@
+"""Scripts with a command, a space and a metric: their curves, their folders and what ranks them."""
+
+import csv
+import signal
+import subprocess
+import sys
+
+from accounts import python_for_other_accounts
+from projects import Project
+
+from wallaby.process import program
+
+# It saves after or before each print, and waits once at the point `halt` for the test to end it.
+TRAIN = """
+import argparse, json, os, pathlib, time
+
+parser = argparse.ArgumentParser()
+parser.add_argument("--resume")
+config, folder = json.loads(os.environ["WALLABY_CONFIG"]), pathlib.Path(os.environ["WALLABY_FOLDER"])
+resume, losses = parser.parse_args().resume, config["losses"]
+
+def reach(point):
+    if config.get("halt") == point and not os.path.exists("halted"):
+        open("halted", "w").close()
+        time.sleep(100)
+    if config.get("fail") == point and not os.path.exists("fixed"):
+        raise ConnectionError("the upload failed")
+
+def save(epoch):
+    (folder / "last.tmp").write_text(str(epoch))
+    (folder / "last.tmp").replace(folder / "last.pt")
+
+done = int(open(resume).read()) if resume else 0
+print(done, file=open("starts.log", "a"))
+for epoch in range(done + 1, len(losses) + 1):
+    time.sleep(0.4)
+    save(epoch)
+    reach(f"saved {epoch}")
+    print(f"epoch {epoch} val_loss: {losses[epoch - 1]}", flush=True)
+    reach(f"printed {epoch}")
+(folder / "model.bin").write_text("final")
+reach("end")
+"""
+# It reports as the callbacks do, and is killed before its second fold.
+FOLDS = """
+import os, wallaby
+
+done = wallaby.folder() / "first.pt"
+if not done.exists():
+    wallaby.report(val_loss=0.1, epoch=1)
+    done.write_text("1")
+    wallaby.report(val_loss=0.2, epoch=2)
+    os.kill(os.getpid(), 9)
+wallaby.report(val_loss=0.3, epoch=1, training=2)
+wallaby.report(val_loss=0.4, epoch=2, training=2)
+"""
+EDITION = "edition = 2027\n"
+LOSSES = [0.9, 0.3, 0.5, 0.7]
+
+
+class Script(Project):
+    def study(self, first=EDITION, script=TRAIN, arguments="--resume {checkpoint}", rest="", **settings):
+        self.write("train.py", script)
+        settings = settings if "losses" in rest else {"losses": LOSSES, **settings}
+        model = "".join(f"{name} = {value!r}\n" for name, value in settings.items())
+        trials = "" if "search" in rest else "[budget]\ntrials = 1\n"
+        command = f"command = '{sys.executable} train.py {arguments}'\n"
+        self.write(
+            "study.toml", f"{first}[model]\n{command}{model}[objective]\nmetric = 'val_loss'\n{rest}{trials}"
+        )
+
+    def said(self, *more):
+        done = self.call("run", "study.toml", "--run", "run", "--plain", "--slots", 1, *more)
+        return done.stdout + done.stderr
+
+    def interrupt(self, number):
+        """Signals a run at its halt. Returns what it has said."""
+        log = self.root / "first.log"
+        with log.open("w") as output:
+            command = [program(), "run", "study.toml", "--run", "run", "--plain"]
+            run = subprocess.Popen(command, cwd=self.project, env=self.environment, stdout=output, stderr=output)
+        self.addCleanup(run.kill)
+        self.wait_for((self.project / "halted").exists)
+        self.wait_for(lambda: self.has_read_all(log))
+        run.send_signal(number)
+        run.wait(120)
+        return log.read_text()
+
+    def has_read_all(self, log):
+        """A value that is still in the pipe when Wallaby is killed is in no log either."""
+        halt = next(line for line in self.text("study.toml").splitlines() if line.startswith("halt"))
+        kind, epoch = halt.split("'")[1].split()
+        line = f"epoch {int(epoch) - (kind == 'saved')} val_loss"
+        notes = self.text("run/folders/trial-0/notes.json")
+        return line in notes or line.replace(" val", "  val") in log.read_text()
+
+    def text(self, path):
+        return (self.project / path).read_text()
+
+    def curve(self):
+        rows = csv.DictReader(self.text("run/curves.csv").splitlines())
+        return [(int(row["epoch"]), float(row["val_loss"])) for row in rows]
+
+    def starts(self):
+        return [int(line) for line in self.text("starts.log").split()]
+
+
+class Edition(Script):
+    def test_the_best_epoch_ranks_and_its_files_are_named(self):
+        self.study()
+        self.assertIn('sets model.resumes = "latest", budget.epochs = "any"', self.wallaby("check", "study.toml"))
+        self.assertNotIn("warning", self.said())
+        best = self.json("best", "run")
+        self.assertEqual((best["objective"], best["epoch"], self.curve()), (0.3, 2, list(enumerate(LOSSES, 1))))
+        self.assertEqual(best["command"].split(), [sys.executable, "train.py"])
+        self.assertEqual(
+            (self.text(f"{best['files']}/last.pt"), self.text("run/best/final/model.bin")), ("2", "final")
+        )
+        self.assertFalse((self.project / "run/folders").exists())
+
+    def test_a_signal_repeats_nothing(self):
+        for number in (signal.SIGTERM, signal.SIGKILL):
+            with self.subTest(number):
+                self.setUp()
+                self.study(halt="printed 3")
+                self.interrupt(number)
+                self.assertIn("has resumed", self.said())
+                self.assertEqual((self.starts(), self.curve()), ([0, 3], list(enumerate(LOSSES, 1))))
+
+    def test_a_save_without_its_report_is_not_given_up(self):
+        self.study(halt="saved 3")
+        self.interrupt(signal.SIGKILL)
+        self.said()
+        self.assertEqual((self.starts(), self.curve()), ([0, 3], [(1, 0.9), (2, 0.3), (4, 0.7)]))
+
+    def test_a_program_that_starts_over_is_said_to(self):
+        self.study(arguments="", halt="printed 3")
+        self.interrupt(signal.SIGKILL)
+        self.assertIn("started over, although $WALLABY_FOLDER had its files", self.said())
+        self.assertEqual((self.starts(), self.curve()), ([0, 0], list(enumerate(LOSSES, 1))))
+
+    def test_a_retry_finds_the_folder_of_the_failure(self):
+        self.study(fail="end")
+        self.assertIn("the upload failed", self.said())
+        self.write("fixed", "")
+        self.wallaby("retry", "run")
+        self.assertEqual((self.starts(), self.json("best", "run")["end"]), ([0, 4], "completed"))
+
+    def test_what_is_saved_after_the_only_value_is_kept_with_it(self):
+        script = "import os, time\nprint('val_loss: 0.5', flush=True)\ntime.sleep(1)\n"
+        self.study(
+            script=script + "open(os.environ['WALLABY_FOLDER'] + '/model.pt', 'w').write('m')", arguments=""
+        )
+        self.assertNotIn("note:", self.said())
+        self.assertEqual(self.text("run/best/files/model.pt"), "m")
+        self.assertTrue(
+            (self.project / "run/best/files/model.pt").samefile(self.project / "run/best/final/model.pt")
+        )
+
+    def test_a_model_from_after_the_best_epoch_is_said_to_be(self):
+        self.study(script=TRAIN.replace("    save(epoch)\n", ""))
+        self.assertIn("had saved nothing by the epoch that ranks it", self.said())
+        self.assertEqual(self.json("best", "run")["files"], "run/best/final")
+
+    def test_values_that_may_be_folds_are_no_curve(self):
+        for line, warning in [
+            ("print(f'val_loss: {loss}')", "without a rising epoch or step"),
+            ("print(f'iteration {at} val_loss: {loss}')", "may be folds"),
+            ("report(val_loss=loss, step=at % 2)", "starts over within a trial"),
+        ]:
+            with self.subTest(line):
+                self.setUp()
+                first = "from wallaby import report\n" if "report" in line else ""
+                self.study(script=f"{first}for at, loss in enumerate({LOSSES}):\n    {line}", arguments="")
+                self.assertIn(warning, self.said())
+                self.assertEqual(self.json("best", "run")["objective"], 0.7)
+
+    def test_a_restart_between_two_folds_changes_no_result(self):
+        self.study(script=FOLDS, arguments="")
+        self.assertNotIn("other values", self.said())
+        self.assertEqual(self.curve(), [(1, 0.1), (2, 0.2), (1, 0.3), (2, 0.4)])
+        self.assertEqual(self.json("best", "run")["objective"], 0.4)
+
+    def test_a_program_that_prints_every_step_keeps_its_best_value(self):
+        script = "for step in range(1, 5001):\n    print(f'step {step} val_loss: {abs(step - 4321) + 0.5}')"
+        self.study(script=script, arguments="")
+        self.said()
+        self.assertEqual(self.json("best", "run")["objective"], 0.5)
+        self.assertLess(len(self.text("run/curves.csv").splitlines()), 2000)
+
+    def test_a_configuration_file_is_filled(self):
+        self.write("config.yaml", "rate: {rate}\nout: $WALLABY_FOLDER\nresume: {checkpoint}\n")
+        script = "import sys\nw = open(sys.argv[1]).read().split()\nprint('val_loss:', float(w[1]) + len(w))"
+        self.study(script=script, arguments="{file:config.yaml}", rest="[search.space]\nrate = [0.5, 0.25]\n")
+        self.assertNotIn("warning", self.said())
+        best = self.json("best", "run")
+        again = subprocess.check_output(best["command"], shell=True, cwd=self.project, text=True)
+        self.assertEqual((best["objective"], again), (4.25, "val_loss: 4.25\n"))
+
+    def test_a_save_right_after_the_print_counts_also_after_another_file(self):
+        script = TRAIN.replace("    save(epoch)\n", "    (folder / 'history.json').write_text(str(epoch))\n")
+        script = script.replace('reach(f"printed {epoch}")', "time.sleep(0.05); save(epoch)")
+        self.study(script=script.replace("sleep(0.4)", "sleep(2)"), losses=[0.3, 0.9])
+        self.said()
+        self.assertEqual(self.text("run/best/files/last.pt"), "1")
+
+
+class WithoutTheLine(Script):
+    def test_the_last_value_ranks_and_the_curve_is_recorded(self):
+        self.study("", arguments="", rest=f"[search.space]\nlosses = [{LOSSES}, [0.6, 0.55]]\n")
+        said = self.said()
+        self.assertIn("epoch 2  val_loss 0.3000", said)
+        self.assertIn("had reached val_loss 0.3000; with `edition = 2027`", said)
+        self.assertEqual(self.json("best", "run")["objective"], 0.55)
+        self.assertEqual(sorted(self.curve()), sorted([*enumerate(LOSSES, 1), (1, 0.6), (2, 0.55)]))
+        self.assertEqual(len(self.text("run/metrics.csv").splitlines()), 3)
+
+    def test_an_interrupted_folder_is_set_aside_and_that_is_said(self):
+        self.study("", arguments="", halt="printed 3")
+        self.assertIn("run/folders/trial-0/files; such a trial starts again", self.interrupt(signal.SIGTERM))
+        self.assertIn("run/folders/trial-0-interrupted/files", self.said())
+        self.assertEqual((self.starts(), self.curve()), ([0, 0], list(enumerate(LOSSES, 1))))
+        self.assertEqual(self.text("run/folders/trial-0-interrupted/files/last.pt"), "3")
+
+
+class LateError(Script):
+    def test_retries_that_fail_on_the_save_lose_no_file(self):
+        refuses = "import sys\nassert len(sys.argv) == 1, 'nothing to resume'\n"
+        self.study(script=refuses + TRAIN, fail="end")
+        codes = [self.call("run", "study.toml", "--run", "run").returncode]
+        codes += [self.call("retry", "run").returncode for _ in range(3)]
+        self.assertEqual(codes, [9] * 4)
+        self.call("weights", "run", 0, "--last", "--files", "run/left")
+        self.assertIn("final", [it.read_text() for it in (self.project / "run").rglob("model.bin")])
+
+    def test_the_folder_and_all_values_are_kept(self):
+        for first, more in [("", ()), (EDITION, ()), ("", ("--set", "budget.epochs=4"))]:
+            with self.subTest(first + str(more)):
+                self.setUp()
+                self.study(first, arguments="", fail="end")
+                self.assertIn("`wallaby weights run 0 --last --files DIR`", self.said(*more))
+                self.wallaby("weights", "run", 0, "--last", "--files", "left")
+                self.assertEqual(
+                    (self.text("left/model.bin"), self.curve()), ("final", list(enumerate(LOSSES, 1)))
+                )
+                self.assertEqual(self.json("trials", "run")[0]["end"], "failed")
+
+
+class OnACluster(Script):
+    def test_a_curve_and_the_folder_of_a_failure_reach_the_client(self):
+        python = python_for_other_accounts() or sys.executable
+        self.study("", script=TRAIN.replace('"starts.log"', "os.devnull"), arguments="", fail="end")
+        self.write("study.toml", self.text("study.toml").replace(sys.executable, python))
+        self.start_cluster(3, lambda name: [], python=python)
+        self.wallaby("submit", "study.toml")
+        self.end_of("study")
+        self.wallaby("weights", "study", 0, "--last", "--files", "left")
+        self.call("fetch", "study", "run")
+        self.assertEqual((self.text("left/model.bin"), self.curve()), ("final", list(enumerate(LOSSES, 1))))
+
+
+class Rows(Script):
+    def rows(self, text, first=""):
+        script = f"import os\nopen(os.environ['WALLABY_FOLDER'] + '/m.csv', 'w').write({text!r})"
+        self.setUp()
+        self.study(first, script=script, arguments="", rest="file = 'm.csv'\n")
+        return self.said()
+
+    def test_rows_without_a_rising_step_are_no_curve(self):
+        for first in ("", EDITION):
+            self.assertIn("a row for each fold", self.rows("fold,val_loss\n0,0.1\n1,0.9\n", first))
+            self.assertIn("may be folds", self.rows("val_loss\n0.1\n0.9\n", first))
+            self.assertEqual(self.json("best", "run")["objective"], 0.9)
+        self.rows("epoch,val_loss\n0,0.1\n1,0.9\n", EDITION)
+        self.assertEqual((self.json("best", "run")["objective"], self.curve()), (0.1, [(0, 0.1), (1, 0.9)]))
