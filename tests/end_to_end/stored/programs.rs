@@ -1,5 +1,6 @@
-//! Commands of release 0.5, from `tests/fixtures/record_programs.py`. `NAME-1` has finished.
-//! `NAME-2` was interrupted in its second trial, which had reported step 4 of 8 and saved step 5.
+//! Commands of release 0.5 and of format 11, from `tests/fixtures/record_programs.py`. `NAME-1` has
+//! finished. `NAME-2` was interrupted in its second trial, which had reported step 4 of 8 and saved
+//! step 5.
 
 use super::{assert_continued, assert_matches_fixture, json, succeed, unpack_fixture};
 use crate::sandbox::Sandbox;
@@ -8,8 +9,8 @@ use serde_json::Value as Json;
 const FIXTURE: &str = "release-0.5";
 
 /// Unpacks the fixture, and checks copies of both runs of `study`: reading repairs a journal.
-fn unpack_and_read(study: &str) -> Sandbox {
-    let sandbox = unpack_fixture(FIXTURE);
+fn unpack_and_read(fixture: &str, study: &str) -> Sandbox {
+    let sandbox = unpack_fixture(fixture);
     for run in [format!("{study}-1"), format!("{study}-2")] {
         sandbox.copy(&format!("runs/{run}"), &run);
         assert_matches_fixture(&sandbox, &run, &run);
@@ -49,7 +50,7 @@ fn assert_has_the_hashes_of_the_finished_run(sandbox: &Sandbox, study: &str) {
 
 #[test]
 fn a_killed_command_with_default_keys_starts_over_and_ranks_by_its_last_value() {
-    let sandbox = unpack_and_read("default");
+    let sandbox = unpack_and_read(FIXTURE, "default");
     assert_resumes_at(&sandbox, "default", 1);
     assert_has_the_hashes_of_the_finished_run(&sandbox, "default");
     let best = json(&succeed(&sandbox, "best runs/default-2 --json").out);
@@ -58,7 +59,7 @@ fn a_killed_command_with_default_keys_starts_over_and_ranks_by_its_last_value() 
 
 #[test]
 fn a_killed_command_resumes_from_the_latest_save_in_the_folder_that_it_left() {
-    let sandbox = unpack_and_read("latest");
+    let sandbox = unpack_and_read(FIXTURE, "latest");
     assert_resumes_at(&sandbox, "latest", 6);
     assert_has_the_hashes_of_the_finished_run(&sandbox, "latest");
 }
@@ -66,12 +67,12 @@ fn a_killed_command_resumes_from_the_latest_save_in_the_folder_that_it_left() {
 /// A row does not wait for the capture of the folder, so the hashes depend on timing.
 #[test]
 fn a_killed_command_with_a_metrics_file_resumes_from_its_last_row() {
-    assert_resumes_at(&unpack_and_read("logged"), "logged", 5);
+    assert_resumes_at(&unpack_and_read(FIXTURE, "logged"), "logged", 5);
 }
 
 #[test]
 fn a_run_continues_beside_its_mirror_and_updates_it() {
-    let sandbox = unpack_and_read("mirrored");
+    let sandbox = unpack_and_read(FIXTURE, "mirrored");
     assert_resumes_at(&sandbox, "mirrored", 5);
     std::fs::remove_dir_all(sandbox.path("runs")).unwrap();
     succeed(&sandbox, "run mirrored.json");
@@ -96,4 +97,32 @@ fn a_failed_trial_is_read_and_retried() {
     assert_eq!(sandbox.read("trained.log"), steps_from(5));
     assert_continued(&sandbox, "failing-1", "runs/failing-1", 2);
     assert_eq!(sandbox.read("runs/failing-1/best/final/weights"), steps_from(1));
+}
+
+#[test]
+fn a_killed_command_of_open_length_resumes_and_ranks_by_its_best_epoch() {
+    let sandbox = unpack_and_read("format-11", "open");
+    assert_resumes_at(&sandbox, "open", 6);
+    let best = json(&succeed(&sandbox, "best runs/open-2 --json").out);
+    assert_eq!((best["epoch"].as_u64(), best["objective"].as_f64()), (Some(3), Some(0.5)));
+}
+
+#[test]
+fn a_stored_curve_is_read_and_continued() {
+    let sandbox = unpack_and_read("format-11", "default");
+    assert_resumes_at(&sandbox, "default", 1);
+    let curves = sandbox.read("runs/default-1/curves.csv");
+    assert_eq!(curves.lines().count(), 1 + 2 * 4);
+    assert_eq!(sandbox.read("runs/default-2/curves.csv"), curves);
+}
+
+#[test]
+fn the_stored_files_of_a_failure_are_read_and_resumed_from() {
+    let sandbox = unpack_fixture("format-11");
+    assert_matches_fixture(&sandbox, "failing-1", "runs/failing-1");
+    succeed(&sandbox, "weights runs/failing-1 1 --last --files left");
+    assert_eq!(sandbox.read("left/weights").lines().last(), Some("2 5"));
+    succeed(&sandbox, "retry runs/failing-1");
+    assert_eq!(sandbox.read("trained.log"), steps_from(6));
+    assert_continued(&sandbox, "failing-1", "runs/failing-1", 2);
 }
