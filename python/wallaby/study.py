@@ -13,7 +13,7 @@ import pathlib
 import re
 import shlex
 import sys
-from typing import TYPE_CHECKING, Any, Callable, Optional, Union
+from typing import TYPE_CHECKING, Any, Callable, Literal, Optional, Union
 
 from . import dynamic, source
 from ._code import recorded_class
@@ -47,7 +47,7 @@ def run(
     metric: Union[str, list[str], None] = None,
     direction: Union[str, list[str], None] = None,
     trials: Optional[int] = None,
-    epochs: Optional[int] = None,
+    epochs: Union[int, Literal["any"], None] = None,
     sampler: Optional[str] = None,
     policy: Union[str, dict[str, Any], None] = None,
     slots: Optional[int] = None,
@@ -63,6 +63,7 @@ def run(
     repeats: Optional[int] = None,
     timeout: Optional[float] = None,
     env: Optional[list[str]] = None,
+    edition: Optional[int] = None,
 ) -> "Study":
     """Runs a hyperparameter search to its end and returns the study.
 
@@ -83,7 +84,8 @@ def run(
             functions with a `space`.
         direction: "maximize" or "minimize", or one per metric. Default: inferred for well-known metrics.
         trials: The number of trials. Default: 20.
-        epochs: Epochs per trial; for a function or command, its number of reports. Default: 1 for those, else 10.
+        epochs: Epochs per trial; for a function or command, its number of reports, or "any" to leave that open.
+            Default: 10 for built-in models and classes; otherwise 1, unless the edition has another.
         sampler: "auto" (default), "gp", "tpe", "cma-es", "nsga2", "random", "sobol" or "grid".
         policy: The pruner or scheduler: "none" (default), "auto" (recommended), "median", "halving",
             "hyperband", "asha", "pbt" or "pb2", or a dict with `name` and its options.
@@ -102,6 +104,8 @@ def run(
             its mean, and `best.repeats` has an interval.
         timeout: The study ends after this many seconds of running time, if `trials` has not ended it before.
         env: Names of environment variables that trials on a cluster get from this process, such as "HF_TOKEN".
+        edition: A set of defaults, such as 2027, which is recommended for a new study. Other arguments and
+            `settings` override them.
 
     Raises:
         StudyFailed: The study is invalid or cannot run, or no trial has a result.
@@ -110,6 +114,7 @@ def run(
     if isinstance(env, (str, dict)):
         raise TypeError('env takes a list of names, such as ["HF_TOKEN"]; their values come from os.environ')
     keys = {
+        "edition": edition,
         "objective.metric": metric,
         "objective.direction": _direction(direction),
         "budget.trials": trials,
@@ -525,6 +530,8 @@ class Best:
         column_importances: For a table, by what share the validation loss grows if a column is shuffled.
         revision: The revision of the code and space that it ran with, or None if the study was never revised.
         source_line: The printed line that `value` was read from, or None.
+        files: The folder with the files that its function or command has saved, or None.
+        command: For a study of a command, that command with this trial's values filled in; otherwise None.
     """
 
     def __init__(self, study: Study, about: dict[str, Any]):
@@ -547,6 +554,8 @@ class Best:
         self.column_importances: dict[str, float] = about.get("column_importances", {})
         self.revision: Optional[int] = about.get("revision")
         self.source_line: Optional[str] = about.get("source_line")
+        self.files: Optional[pathlib.Path] = pathlib.Path(about["files"]) if about.get("files") else None
+        self.command: Optional[str] = about.get("command")
 
     if not TYPE_CHECKING:
 

@@ -9,7 +9,7 @@ import re
 from typing import TYPE_CHECKING, Any, Optional
 
 from .._host.project_code import is_project_file, source_digest
-from .manifest import EPOCH_MODE, Manifest, differences, document_parts, is_revisable
+from .manifest import EPOCH_MODE, Manifest, differences, document_parts, has_epochs, is_revisable
 
 if TYPE_CHECKING:
     from .plan import Plan
@@ -71,8 +71,7 @@ class Entry:
             return found or ["the code or space of an interrupted revision"]
         document = self.document()
         found = differences(document_parts(document), document_parts(plan.document))
-        has_epochs = document.get("budget", {}).get("epochs", 1) > 1
-        if "function" in document.get("model", {}) and plan.has_epochs() != has_epochs:
+        if "function" in document.get("model", {}) and has_epochs(plan.document) != has_epochs(document):
             found.append(EPOCH_MODE)
         return [label for label in found if label not in _PATH_KEYS] or ["the code or data"]
 

@@ -3,11 +3,18 @@
 import dataclasses
 import hashlib
 import json
+import numbers
 import os
 import pathlib
 from typing import Any, Optional
 
 from .choices import plain
+
+# The one key of a study file that is in no section.
+EDITION = "edition"
+
+# The value of `budget.epochs` that declares no length.
+ANY_EPOCHS = "any"
 
 # The label of whether a function has several epochs.
 EPOCH_MODE = "epochs (with 1 a trial is ranked by its last report, with more each report is an epoch)"
@@ -62,11 +69,17 @@ def write_atomically(path: pathlib.Path, content: bytes, mode: int = 0o666) -> N
     unfinished.replace(path)
 
 
+def has_epochs(document: dict[str, Any]) -> bool:
+    """Whether a study file itself allows more than one epoch. Only the binary knows an edition's default."""
+    epochs = document.get("budget", {}).get("epochs", 1)
+    return epochs == ANY_EPOCHS or isinstance(epochs, numbers.Real) and float(epochs) > 1
+
+
 def document_parts(document: dict[str, Any]) -> dict[str, str]:
     """Hashes the keys of a study file, except for budgets and the places of code."""
-    values: dict[str, Any] = {}
+    values: dict[str, Any] = {EDITION: document[EDITION]} if EDITION in document else {}
     for section, table in document.items():
-        for key, value in table.items() if section not in ("budget", "run") else ():
+        for key, value in table.items() if section not in (EDITION, "budget", "run") else ():
             if (section, key) == ("search", "space") and isinstance(value, dict):
                 values.update({f"space.{name}": domain for name, domain in value.items()})
             elif section == "model" and key not in PLACE_KEYS:

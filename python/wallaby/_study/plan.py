@@ -20,7 +20,7 @@ from .._host.scratch import ScratchFolder
 from .._identity import legacy_digest
 from ..process import output_of
 from .choices import Choices, plain
-from .manifest import EPOCH_MODE, document_parts
+from .manifest import ANY_EPOCHS, EDITION, EPOCH_MODE, document_parts, has_epochs
 from .prior_results import table_of
 
 Space = dict[str, Any]
@@ -56,7 +56,9 @@ class Plan:
         self._places: dict[str, str] = {}
         encode = self.choices.encode_space if is_python else plain
         for key, value in keys.items():
-            if value is not None:
+            if value is not None and key == EDITION:
+                self.document[key] = value
+            elif value is not None:
                 is_space = key == "search.space" and isinstance(value, dict)
                 section, _, key = key.partition(".")
                 self._table(section)[key] = encode(value) if is_space else value
@@ -73,8 +75,12 @@ class Plan:
     def _table(self, section: str) -> Any:
         return self.document.setdefault(section, {})
 
-    def has_epochs(self) -> bool:
-        return bool(self.document.get("budget", {}).get("epochs", 1) > 1)
+    def _mark_undeclared_length(self) -> None:
+        """A number of epochs may grow, but a study without one cannot be given one, nor the reverse."""
+        epochs = self.document.get("budget", {}).get("epochs")
+        if epochs == ANY_EPOCHS or epochs is None and EDITION in self.document:
+            self._parts["budget.epochs"] = epochs or "the edition's default"
+            self._marks.append(self._parts["budget.epochs"])
 
     def set_script(self, function: str, text: str) -> None:
         """Sets a fixed script that defines the study's function."""
@@ -93,6 +99,7 @@ class Plan:
     def _set_command(self, command: str) -> None:
         self._table("model")["command"] = command
         self._places["folder"] = os.getcwd()
+        self._mark_undeclared_length()
         self._set_sources(self._sources_of_command())
 
     def with_sources(self, paths: list[str]) -> "Plan":
@@ -132,8 +139,9 @@ class Plan:
         self._code_marks = [code.identity.hexdigest(), is_sent]
         self._marks.append(code.kind)
         if code.kind == "function":
-            self._marks.append(self.has_epochs())
-            self._parts[EPOCH_MODE] = str(self.has_epochs())
+            self._marks.append(has_epochs(self.document))
+            self._parts[EPOCH_MODE] = str(has_epochs(self.document))
+            self._mark_undeclared_length()
         self._places[code.kind] = f"{SCRIPT}:{code.entry}"
         if is_sent:
             self._add_project_files(code)
