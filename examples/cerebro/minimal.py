@@ -31,6 +31,8 @@ if __name__ == "__main__":
     )
     space = {"rate": dict(low=1e-4, high=1e-2, scale="log"), "batch_size": [16, 64]}
     with wallaby.spark.cluster(spark) as cluster:
-        study = wallaby.run(Net, data=train, target="label", space=space, trials=3, epochs=2, cluster=cluster)
+        study = wallaby.run(
+            Net, data=train, target="label", space=space, trials=3, epochs=2, cluster=cluster, edition=2027
+        )
     print(study.best)
     study.best.predict(test, output_columns=["predicted"]).select("label", "predicted").show(5)

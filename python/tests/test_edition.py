@@ -1,11 +1,15 @@
 """`wallaby.run` with an edition, or without a declared number of epochs."""
 
 import json
+import pathlib
+import re
 from typing import Any
 
 from scripts import Scripts
 
 import wallaby
+
+ROOT = pathlib.Path(__file__).parents[2]
 
 # The best of the three epochs is the second.
 TRAIN = """
@@ -76,3 +80,10 @@ class Edition(Scripts):
 
     def test_an_unknown_edition_is_rejected(self) -> None:
         self.assertRegex(self.error_of(call("edition=2999")), "(?s)StudyFailed.*edition")
+
+
+def test_every_example_has_the_edition() -> None:
+    for study in [*ROOT.glob("examples/*.toml"), *ROOT.glob("examples/*/*.toml")]:
+        assert "\nedition = 2027\n" in study.read_text().partition("\n[")[0], study
+    for script in ROOT.glob("examples/cerebro/*.py"):
+        assert re.search(r'edition=2027|"edition": 2027', script.read_text()), script

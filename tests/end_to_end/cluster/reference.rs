@@ -26,7 +26,8 @@ impl TestStudy {
     pub(crate) fn write(&self, sandbox: &Sandbox) {
         let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples");
         let text = std::fs::read_to_string(examples.join("digits.toml")).unwrap();
-        sandbox.write(&format!("{}.toml", self.name), text);
+        // Earlier releases run it too, and know no editions.
+        sandbox.write(&format!("{}.toml", self.name), text.replace("edition = 2027\n", ""));
         let data = std::fs::read(examples.join("digits/digits.csv.gz")).unwrap();
         sandbox.write("digits/digits.csv.gz", data);
     }
