@@ -61,8 +61,9 @@ with SummaryWriter(folder) as writer:
 class Writers(UserProject):
     def tune(self, script, metric="loss", file="**/*tfevents*", trials=1):
         self.write("train.py", FOLDER + script)
-        model, objective = {"command": f"{sys.executable} train.py {{x}}"}, {"metric": metric, "file": file}
-        return self.study(model, trials, edition=2027, objective={**objective, "direction": "minimize"})
+        model = {"command": f"{sys.executable} train.py {{x}}"}
+        objective = {"metric": metric, "direction": "minimize", **({"file": file} if file else {})}
+        return self.study(model, trials, edition=2027, objective=objective)
 
     def results(self):
         return list(zip(self.column("objective"), self.column("epochs"), strict=True))
@@ -83,6 +84,6 @@ class Writers(UserProject):
         self.assertEqual(self.results(), [(1, 3)], said)
 
     def test_the_validation_folder_of_keras_is_advised(self):
-        self.assertIn('"validation/', self.tune(KERAS, "epoch_loss"))
+        self.assertIn('set objective.file = "validation/', self.tune(KERAS, "epoch_loss", None))
         said = self.tune(KERAS, "epoch_loss", "validation/*tfevents*")
         self.assertEqual(self.results(), [(1, 2)], said)
