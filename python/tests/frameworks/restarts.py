@@ -145,6 +145,8 @@ def compare(root, train, options, stops):
     assert_same(whole._asdict(), expected, "uninterrupted")
     for event in EVENTS:
         resumed = Run(root / event, train, options).trial(stops, event)
+        # A script that skips no training is matched rightly by its order.
+        resumed = resumed._replace(warnings=[it for it in resumed.warnings if "by its order" not in it])
         # Only a kill repeats steps.
         assert_same(
             (resumed._replace(steps=plain.steps) if event == "kill" else resumed)._asdict(), expected, event

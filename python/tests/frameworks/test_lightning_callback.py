@@ -166,6 +166,16 @@ def test_a_script_that_skips_its_finished_folds_gets_no_other_folds_model(tmp_pa
     assert (trial.result, trial.steps) == (plain.result, plain.steps)
 
 
+def script_with_equal_fits():
+    return [fit(0)["weights"] for _ in range(2)]
+
+
+def test_a_finished_fit_that_only_its_order_identifies_is_warned_of(tmp_path):
+    steps = Run(tmp_path / "plain", script_with_equal_fits, {}).plain().steps
+    (warning,) = Run(tmp_path / "trial", script_with_equal_fits, {}).trial([steps - 2]).warnings
+    assert "by its order" in warning
+
+
 def script_with_a_checkpoint_of_release_0_5():
     path = wallaby.folder() / "lightning.ckpt"
     if path.exists():

@@ -21,6 +21,10 @@ from . import preemption
 
 # With this ending, the study stores the file but does not take a change of it for a save.
 _RECORD = "wallaby.jsonl"
+_BY_ORDER = (
+    "after a restart, a training was taken for a finished one by its order, and returned that one's model; "
+    "if your script skips finished trainings by itself, give each its own output_dir or dirpath"
+)
 
 
 class Identity(NamedTuple):
@@ -121,7 +125,10 @@ def _choose(identity: Identity) -> tuple[int, Optional[str]]:
     same = [number for number, it in free.items() if None in (identity.data, it.get("data"))]
     same += [number for number, it in free.items() if it.get("data") == identity.data]
     if same:
-        return max(same, key=lambda it: (_similarity(free[it], identity), -it)), None
+        chosen = max(same, key=lambda it: (_similarity(free[it], identity), -it))
+        others = [_similarity(it, identity) for number, it in records.items() if number != chosen]
+        is_told_apart = bool(others) and max(others) < _similarity(free[chosen], identity)
+        return chosen, _BY_ORDER if free[chosen].get("has_ended") and not is_told_apart else None
     if last == 1 and "WALLABY_DONOR" in os.environ:
         return 1, None
     advice = "if it is the same training, seed the code that makes or splits the data"
