@@ -1,34 +1,14 @@
 //! What the engine records of a program's reports, and of the files that it leaves at a failure.
 
-use super::processes::program_study;
+use super::snapshots::Run;
 use super::*;
 use crate::curve::{CurvePart, Point, Position};
 use crate::ids::Epoch;
-use crate::program::{ProgramOutput, RESUMES};
+use crate::program::ProgramOutput;
 use crate::record::TrialEnd;
-use crate::spec::PolicyKind;
 use crate::trial::Trial;
 
-/// A study of one trial, and the unit that it runs.
-struct Run(Leader, Option<Start>);
-
 impl Run {
-    fn new(epochs: u32) -> Self {
-        let mut study = program_study(1, epochs, PolicyKind::None);
-        study.spec.models.0 = vec![[(RESUMES.to_owned(), "latest".into())].into()];
-        let mut run = Self(Leader::start(study).0, None);
-        run.send(joined(1, 1, offer(1, [0])));
-        run
-    }
-
-    fn send(&mut self, event: Event) {
-        for command in [self.0.send(event), self.0.persist(), self.0.persist()].concat() {
-            if let Command::StartUnit(start) = command {
-                self.1 = Some(start);
-            }
-        }
-    }
-
     fn finish(&mut self, number: u8, program: ProgramOutput) {
         let (state, program) = (Digest([number; 32]), Some(program.into()));
         let output =
@@ -50,7 +30,7 @@ impl Run {
 
 #[test]
 fn a_report_is_one_unit() {
-    let mut run = Run::new(3);
+    let mut run = Run::with_epochs(3);
     for epoch in 1..=3 {
         let unit = run.1.clone().unwrap().attempt.unit;
         assert!(unit.epoch == Epoch(epoch) && matches!(unit.step, UnitStep::Train(_)));
@@ -62,7 +42,7 @@ fn a_report_is_one_unit() {
 
 #[test]
 fn a_failure_after_the_last_report_keeps_its_value_and_files() {
-    let mut run = Run::new(1);
+    let mut run = Run::with_epochs(1);
     run.finish(1, ProgramOutput { awaits_exit: Some(true), ..run.report(0.5) });
     assert_eq!(run.trial().end, None);
     let failure = Some(Failure::Refused("the upload failed".to_owned()));
@@ -75,7 +55,7 @@ fn a_failure_after_the_last_report_keeps_its_value_and_files() {
 
 #[test]
 fn points_are_recorded_once_and_only_if_they_are_finite() {
-    let mut run = Run::new(1);
+    let mut run = Run::with_epochs(1);
     for (first, value) in [(0, 0.5), (0, 0.5), (1, f64::NAN), (1, 0.25)] {
         let position = Position { epoch: Some(f64::from(first)), step: None };
         let point =
@@ -91,7 +71,7 @@ fn points_are_recorded_once_and_only_if_they_are_finite() {
 
 #[test]
 fn a_first_trial_of_open_length_shows_no_progress() {
-    let mut run = Run::new(*crate::spec::EPOCHS.end());
+    let mut run = Run::with_epochs(*crate::spec::EPOCHS.end());
     run.finish(1, run.report(0.5));
     assert_eq!(run.0.engine.study().progress_units().0, 0.0);
 }

@@ -7,11 +7,16 @@ use crate::record::TrialEnd;
 use crate::spec::PolicyKind;
 use crate::unit::Discard;
 
-struct Run(Leader, Option<Start>);
+/// A study of one trial, and the unit that it runs.
+pub(super) struct Run(pub(super) Leader, pub(super) Option<Start>);
 
 impl Run {
     fn new() -> Self {
-        let mut study = program_study(1, 2, PolicyKind::None);
+        Self::with_epochs(2)
+    }
+
+    pub(super) fn with_epochs(epochs: u32) -> Self {
+        let mut study = program_study(1, epochs, PolicyKind::None);
         study.spec.models.0 = vec![[(RESUMES.to_owned(), "latest".into())].into()];
         study.spec.budget.trial_timeout_seconds = Some(1000);
         let mut run = Self(Leader::start(study).0, None);
@@ -19,7 +24,7 @@ impl Run {
         run
     }
 
-    fn send(&mut self, event: Event) {
+    pub(super) fn send(&mut self, event: Event) {
         for command in [self.0.send(event), self.0.persist(), self.0.persist()].concat() {
             if let Command::StartUnit(start) = command {
                 self.1 = Some(start);
