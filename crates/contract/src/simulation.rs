@@ -4,7 +4,8 @@
 mod program;
 mod world;
 
-use crate::{Source, Terms};
+use crate::folder::Leftover;
+use crate::{Action, Contract, Event, Report, Source, Start, Terms, Unit};
 use program::{FINAL, Script, epoch_of, scripts};
 use proptest::prelude::*;
 use wallaby_core::compat::Rules;
@@ -97,7 +98,12 @@ proptest! {
         let script = Script { is_noisy: false, epochs: script.epochs + 1, ..script };
         let world = run(&script, terms(resume, false), script.epochs, accidents);
         let numbers: Vec<u32> = curve(&world).iter().map(|(number, _)| *number).collect();
-        prop_assert_eq!(numbers, (1..=script.epochs).collect::<Vec<_>>());
+        // A gap that comes again after its epoch was redone is taken for the program's own, and said.
+        if world.warnings.iter().any(|it| it.contains("may be missing")) {
+            prop_assert!(numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
+        } else {
+            prop_assert_eq!(numbers, (1..=script.epochs).collect::<Vec<_>>());
+        }
     }
 
     #[test]
@@ -116,5 +122,29 @@ proptest! {
             let newest = epoch.files.0.values().filter_map(epoch_of).max();
             prop_assert_eq!(newest, Some(epoch.header.reports));
         }
+    }
+}
+
+#[test]
+fn only_a_change_of_the_metric_training_starts_another_training() {
+    for (first, ranks_last) in [(Some(2.0), None), (None, Some(true))] {
+        let mut unit = Unit { epochs: *EPOCHS.end(), ..Unit::default() };
+        let terms = terms(Resume::Latest, true);
+        let start = Start::plan(&terms, &unit, &Leftover::Nothing);
+        let mut contract = Contract::new(terms, unit.clone(), &start, Default::default());
+        let mut outputs = Vec::new();
+        for training in [first, Some(2.0)] {
+            let mut report = Report { source: Source::Call, ..Report::default() };
+            report.metrics.insert("loss".to_owned(), 1.0);
+            report.metrics.extend(training.map(|it| ("training".to_owned(), it)));
+            assert_eq!(contract.handle(Event::Reported(report)), Action::Capture);
+            let Action::Store(outcome) = contract.handle(Event::Captured { is_exact: true }) else {
+                panic!("the epoch was not stored");
+            };
+            outputs.push(outcome.output.ranks_last);
+            unit.before = outcome.header;
+            contract.continue_with(unit.clone(), Default::default(), false, false);
+        }
+        assert_eq!(outputs, [None, ranks_last]);
     }
 }

@@ -6,7 +6,7 @@ use wallaby_core::program::{ProgressAxis, Resume};
 use wallaby_core::spec::{Direction, EPOCHS};
 use wallaby_core::unit::Metrics;
 
-/// The settings that hold for the whole life of a process.
+/// The settings that do not change while a process runs.
 #[derive(Debug, Clone)]
 pub struct Terms {
     pub resume: Resume,

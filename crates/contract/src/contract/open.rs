@@ -76,7 +76,11 @@ impl Contract {
         // The recorded counters may be those of an earlier training, so only its value shows a repeat.
         let is_later_training = report.metrics.get(TRAINING).is_some_and(|it| is_later(*it));
         if is_later_training {
-            self.rank_by_last(STARTS_OVER);
+            // A constant of this name is the user's own metric.
+            let before = &self.unit.before;
+            if before.reports > 0 && before.metrics.get(TRAINING) != report.metrics.get(TRAINING) {
+                self.rank_by_last(STARTS_OVER);
+            }
             self.open.catching_up.take_if(|_| !is_recorded);
         }
         if report.is_recovered {

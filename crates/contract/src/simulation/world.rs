@@ -62,6 +62,7 @@ pub(super) struct World {
     pub(super) restarts: Vec<(Option<u32>, Option<u32>)>,
     /// Files that have left the folder without being stored or set aside.
     pub(super) deleted: Vec<Listing>,
+    pub(super) warnings: BTreeSet<String>,
     processes: usize,
 }
 
@@ -98,6 +99,7 @@ impl World {
             log: Vec::new(),
             restarts: Vec::new(),
             deleted: Vec::new(),
+            warnings: BTreeSet::new(),
             processes: 0,
         }
     }
@@ -330,6 +332,7 @@ impl World {
         files: Listing,
         output: ProgramOutput,
     ) {
+        self.warnings.extend(process.contract.take_warnings());
         let state = Digest::of(format!("{header:?}{files:?}").as_bytes());
         process.detector.note_captured(self.now(), &files, false, &BTreeSet::new());
         process.contract.note_stored(&header, &files, true);
