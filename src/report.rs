@@ -4,6 +4,7 @@ pub(crate) mod curve;
 pub(crate) mod data_table;
 pub(crate) mod description;
 pub(crate) mod files;
+pub(crate) mod hopping;
 pub(crate) mod html;
 pub(crate) mod idle_slots;
 pub(crate) mod model_quality;

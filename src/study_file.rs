@@ -242,6 +242,7 @@ impl StudyFile {
             average: self.objective.average.filter(|members| *members > 1),
             partitions_per_epoch: self.data.partitions_per_epoch,
             shuffles_order: None,
+            trains_in_visits: None,
             tunes_kernels: (self.trains_networks()
                 && Protocols::own().newest >= Feature::TunedKernels.protocol())
             .then_some(true),
@@ -296,7 +297,13 @@ fn check(
     let model = model_section::check(root, folder, families, report);
     let program = model.self_loading_program();
     let own_metrics = (program.is_some(), model.program().is_some());
-    let mut data = data_section::check(root, folder, program, model.program().is_some(), report);
+    let mut data = data_section::check(
+        root,
+        folder,
+        program,
+        (model.program().is_some(), model.program_kind()),
+        report,
+    );
     let default_name = if program.is_some() { file } else { &data.spec.source.path };
     let (name, seed) = study_section::check(root, default_name, report);
     data.spec.seed = Seed::of_study(seed).child("split").0;

@@ -5,7 +5,7 @@ use crate::cluster::api_types::{ShardsRequest, ShardsResponse};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use wallaby_blobs::BlobStore;
+use wallaby_blobs::{BlobStore, Evictable};
 use wallaby_core::cluster::Origin;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Creation, Shard};
@@ -13,7 +13,8 @@ use wallaby_core::record::{Creation, Shard};
 const S3_SCHEME: &str = "s3://";
 
 /// Reads users' shards from the folders and S3 prefixes in `node.data_roots`, and from nowhere else.
-pub trait ShardReader: Send + Sync {
+/// What it can evict is its cache of S3 objects.
+pub trait ShardReader: Evictable {
     /// Whether `pattern` is under one of the roots.
     fn allows(&self, pattern: &str) -> bool;
 

@@ -290,6 +290,9 @@ impl SupervisorState {
                 NodeCommand::Stop(slot) => {
                     self.progress.get(&slot).inspect(|progress| progress.stop());
                 }
+                NodeCommand::Shorten(slot) => {
+                    self.progress.get(&slot).inspect(|progress| progress.shorten());
+                }
                 NodeCommand::Vacate(slot) => {
                     self.trainers.get(&slot).map(|trainer| trainer.cast(TrainerMsg::Vacate));
                 }
@@ -462,7 +465,7 @@ impl SupervisorState {
             });
             let stamped = |blob| (blob, blobs.stamp(&blob).unwrap_or_default());
             let held = listed.into_iter().map(stamped).collect();
-            let event = NodeEvent::Listed(term, held, blobs.free_space());
+            let event = NodeEvent::Listed(term, held, blobs.room());
             let _ = myself.cast(SupervisorMsg::Event(event));
         });
     }

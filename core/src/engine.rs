@@ -43,6 +43,7 @@ mod stalls;
 mod steering;
 mod suggestions;
 mod timeouts;
+mod visits;
 mod wall_clock;
 
 pub use ask_tell::{AskTell, Outcome};
@@ -247,7 +248,10 @@ impl Engine {
             Event::NodeJoined { node, boot, offer } => self.node_joined(node, boot, offer),
             Event::NodeSuspected(node) => self.change_node(node, |view| view.suspect(node)),
             Event::NodeTrusted(node) => self.change_node(node, |view| view.trust(node)),
-            Event::NodeDraining(node) => self.change_node(node, |view| view.drain(node)),
+            Event::NodeDraining(node) => {
+                self.change_node(node, |view| view.drain(node));
+                self.shorten_units(Some(node));
+            }
             Event::NodeLeft { node, boot } => self.node_left(node, boot),
             Event::SlotLost(slot) => self.slot_lost(slot),
             Event::StateStored { node, state } => self.state_stored(node, state),

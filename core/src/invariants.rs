@@ -182,7 +182,10 @@ impl Auditor {
         match command {
             Command::StartUnit(start) => self.check_start(start),
             Command::ReleaseState(state) => self.check_release(state),
-            Command::Append { .. } | Command::StopUnit(_) | Command::Rest => Ok(()),
+            Command::Append { .. }
+            | Command::StopUnit(_)
+            | Command::ShortenUnit(_)
+            | Command::Rest => Ok(()),
         }
     }
 

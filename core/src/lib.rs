@@ -39,4 +39,5 @@ pub mod trial;
 pub mod trouble;
 pub mod unit;
 pub mod value;
+pub mod visit;
 pub mod workload;

@@ -7,6 +7,7 @@ use crate::space::Domain;
 use crate::spec::Direction;
 use crate::unit::{Failure, Metrics};
 use crate::value::{Config, Value};
+use crate::visit::{Route, VisitOutput};
 use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 
@@ -70,7 +71,7 @@ pub struct ProgramSpec {
     /// The suffixes of files that belong to the shard before them, such as an index.
     #[n(12)]
     pub companions: Option<Vec<String>>,
-    /// The function trains on the study's partitions.
+    /// The function or command trains on the study's partitions.
     #[n(13)]
     pub function_hops: Option<bool>,
     /// See [`Rule::TrialContract`](crate::compat::Rule::TrialContract).
@@ -184,6 +185,9 @@ pub struct History {
     /// For a trial that runs its own pruner.
     #[n(7)]
     pub peers: Option<Box<Peers>>,
+    /// Set for every training unit of a study with [`Rule::Visits`](crate::compat::Rule::Visits).
+    #[n(8)]
+    pub route: Option<Route>,
 }
 
 /// The other trials of a study, at one step.
@@ -279,6 +283,9 @@ pub struct ProgramOutput {
     /// Set once after a restart: whether the program was seen to continue, instead of starting over.
     #[n(19)]
     pub has_resumed: Option<bool>,
+    /// The answer to [`History::route`].
+    #[n(20)]
+    pub visit: Option<VisitOutput>,
 }
 
 /// How a program finished.

@@ -6,7 +6,8 @@ mod manifest;
 mod steering;
 
 pub use caller::CallerSearch;
-pub use manifest::{Blob, Manifest, Shard, Shards};
+pub(crate) use manifest::parts_of;
+pub use manifest::{Blob, Manifest, Shard, Shards, StorePrefixes};
 pub use steering::{Origin, Steering};
 
 use crate::curve::CurvePart;

@@ -186,6 +186,7 @@ impl World<'_> {
             }
             Command::StartUnit(start) => self.start(&start),
             Command::StopUnit(attempt) => self.stop(attempt),
+            Command::ShortenUnit(_) => {}
             Command::ReleaseState(_) | Command::Rest => {}
         }
     }

@@ -82,6 +82,10 @@ pub struct Spec {
     #[n(16)]
     #[serde(skip)]
     pub tunes_kernels: Option<bool>,
+    /// See [`Rule::Visits`](crate::compat::Rule::Visits).
+    #[n(17)]
+    #[serde(skip)]
+    pub trains_in_visits: Option<bool>,
 }
 
 /// Which nodes of a cluster a study uses, and how.
@@ -141,6 +145,7 @@ impl Spec {
             partitions_per_epoch: None,
             shuffles_order: None,
             tunes_kernels: None,
+            trains_in_visits: None,
         }
     }
 

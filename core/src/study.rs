@@ -11,19 +11,22 @@ mod noise;
 mod outcomes;
 mod repeats;
 mod revisions;
+mod slot_time;
 pub mod standings;
 mod steering;
 mod summary;
 mod unloading;
+mod visits;
 
 pub use apply::Contradiction;
 pub use health::Health;
 pub use noise::{Lead, NoiseSource};
 pub use repeats::{Estimate, Group};
+pub use slot_time::SlotTime;
 
 use crate::compat::{Rule, Rules};
 use crate::hop;
-use crate::ids::{Digest, Epoch, NodeId, PartitionId, Term, Timestamp, TrialId};
+use crate::ids::{Digest, Epoch, NodeId, Term, Timestamp, TrialId};
 use crate::policy::Auto;
 use crate::program::History;
 use crate::record::{Blob, CallerSearch, Conclusion, Creation, JournalEntry, Pause, Record};
@@ -104,6 +107,10 @@ pub struct Study {
     pub warnings: BTreeMap<String, BTreeSet<TrialId>>,
     /// Set in an ask-and-tell study, once its caller has asked for a trial.
     pub caller: Option<CallerSearch>,
+    /// Where the time of its slots went, if it has [`Rule::Visits`].
+    pub slot_time: SlotTime,
+    /// Its code was seen to take all shards of a visit at once.
+    pub(crate) takes_whole_visits: bool,
     /// Derived once, from its first records. No revision changes them.
     pub(crate) rules: Rules,
     /// The ended trials whose best checkpoints are kept, best first.
@@ -141,11 +148,11 @@ pub struct Study {
 impl Study {
     /// A study that has just been created.
     pub fn new(creation: Creation) -> Self {
-        let shards = creation.manifest.shards.as_ref();
         Self {
             shuffle: hop::Shuffle::of(&creation),
-            starts: shards
-                .map_or(Vec::new(), |shards| hop::spread_starts(shards.partitions.len() as u32)),
+            starts: visits::starts(&creation.manifest),
+            slot_time: SlotTime::default(),
+            takes_whole_visits: false,
             enqueued: creation.spec.search.first.iter().cloned().collect(),
             rules: Rules::of(&creation.spec),
             idempotency_keys: BTreeSet::new(),
@@ -276,26 +283,26 @@ impl Study {
             let next = shuffle.order(trial.id, trial.epoch).nth(trial.visited.len());
             return vec![next.map_or(UnitStep::Validate, UnitStep::Train)];
         }
-        let start = self.starts.get(trial.id.0 as usize % self.starts.len().max(1));
-        let start = start.map_or(trial.id, |partition| TrialId(*partition));
         let order = self.creation.spec.order;
         let (partitions, visits) = (self.partitions(), self.visits_per_epoch());
         if visits == partitions {
-            return hop::open_steps(order, start, &trial.visited, partitions);
+            return hop::open_steps(order, self.start_of(trial), &trial.visited, partitions);
         }
         if trial.is_at_boundary(visits) {
             return vec![UnitStep::Validate];
         }
-        let first = hop::first_of_epoch(start, trial.epoch, visits, partitions);
-        let due = (first.0..first.0 + visits).map(|position| PartitionId(position % partitions));
-        let open = due.filter(|partition| !trial.visited.contains(partition)).map(UnitStep::Train);
+        let open = self.rest_of_epoch(trial).into_iter().map(UnitStep::Train);
         open.take(if order == PartitionOrder::Rotation { 1 } else { usize::MAX }).collect()
     }
 
     /// The context that a class or function receives before a trial's next unit.
     pub fn history(&self, trial: &Trial) -> Option<History> {
-        if !self.creation.spec.workload().is_scheduled_as_program() || !trial.visited.is_empty() {
+        if !self.creation.spec.workload().is_scheduled_as_program() {
             return None;
+        }
+        if !trial.visited.is_empty() {
+            let order = trial.file_orders.get(&trial.newest()?.state)?;
+            return Some(History { file_order: Some(order.clone()), ..History::default() });
         }
         let donor = trial
             .from
@@ -312,6 +319,7 @@ impl Study {
                 .and_then(|newest| donor.unwrap_or(trial).file_orders.get(&newest.state).cloned()),
             is_leaving: None,
             peers: None,
+            route: None,
             is_extended: trial
                 .extended_from
                 .filter(|state| trial.last_state == Some(*state))

@@ -282,8 +282,14 @@ impl Trial {
         &self.previous_epoch.0
     }
 
-    /// Applies a result that [`Trial::rejection_reason`] accepts.
-    pub(crate) fn commit(&mut self, commit: &Commit, spec: &Spec, loss_breaks_ties: bool) {
+    /// Applies a result that [`Trial::rejection_reason`] accepts. The `skipped` partitions count as visited.
+    pub(crate) fn commit(
+        &mut self,
+        commit: &Commit,
+        skipped: &[PartitionId],
+        spec: &Spec,
+        loss_breaks_ties: bool,
+    ) {
         if !commit.output.is_snapshot() {
             self.recoveries = 0;
             self.troubles.remove(&commit.unit);
@@ -300,16 +306,15 @@ impl Trial {
         self.has_fallen_back = false;
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
         match commit.unit.step {
-            UnitStep::Train(partition) => {
-                self.commit_training(partition, commit);
+            UnitStep::Train(_) => {
+                self.commit_training(commit, skipped);
                 self.rank_later_files(commit, spec);
             }
             UnitStep::Validate => self.commit_validation(commit, spec, loss_breaks_ties),
         }
     }
 
-    fn commit_training(&mut self, partition: PartitionId, commit: &Commit) {
-        let metric = |name: &str| commit.output.metrics.get(name).copied().unwrap_or(0.0);
+    fn commit_training(&mut self, commit: &Commit, skipped: &[PartitionId]) {
         if let Some(program) = &commit.output.program {
             (self.exit, self.resumable) = (program.exit.clone(), program.resumable);
             self.source_line.clone_from(&program.source_line);
@@ -324,8 +329,13 @@ impl Trial {
         if commit.output.is_snapshot() {
             snapshot = self.newest().map_or(0, |newest| newest.snapshot) + 1;
         } else {
-            self.visited.push(partition);
-            self.losses.push((metric("loss"), metric("rows")));
+            self.visited.extend(commit.partitions().chain(skipped.iter().copied()));
+            let onward = commit.output.onward().iter().map(|pass| &pass.metrics);
+            for metrics in std::iter::once(&commit.output.metrics).chain(onward) {
+                let metric = |name: &str| metrics.get(name).copied().unwrap_or(0.0);
+                self.losses.push((metric("loss"), metric("rows")));
+            }
+            self.losses.resize(self.visited.len(), (0.0, 0.0));
         }
         self.last_state = Some(commit.output.state);
         self.checkpoints.push(Checkpoint {

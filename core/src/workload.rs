@@ -40,6 +40,9 @@ impl Workload {
             (Some(ProgramKind::Function), Some(program)) if program.function_hops.is_some() => {
                 Self::Program(ProgramKind::HoppingFunction)
             }
+            (Some(ProgramKind::Command), Some(program)) if program.function_hops.is_some() => {
+                Self::Program(ProgramKind::HoppingCommand)
+            }
             (Some(kind), Some(program)) if kind.is_process_per_trial() == program.keeps_slots => {
                 Self::Program(kind)
             }
@@ -82,6 +85,16 @@ impl Workload {
     /// Whether it is a function that trains on the study's partitions.
     pub fn is_hopping_function(self) -> bool {
         self == Self::Program(ProgramKind::HoppingFunction)
+    }
+
+    /// See [`ProgramKind::hops_with_folder`].
+    pub fn hops_with_folder(self) -> bool {
+        self.program_kind().is_some_and(ProgramKind::hops_with_folder)
+    }
+
+    /// Whether it is a command that trains on the study's shards.
+    pub fn is_hopping_command(self) -> bool {
+        self == Self::Program(ProgramKind::HoppingCommand)
     }
 }
 

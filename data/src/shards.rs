@@ -1,14 +1,17 @@
 //! Users' own files as partitions: found by pattern and identified by their hash, but never parsed.
 
 mod arrange;
+pub mod cache;
 mod hashes;
 mod listing;
 mod pattern;
+mod visits;
 
 pub use arrange::Arranged;
 pub use hashes::hash;
 pub use listing::{Listing, find_object, is_allowed, list};
 pub use pattern::{SHARDS_MAX, full_name, natural_order, unmatched};
+pub use visits::{Placed, Visits, plan_visits, source_of};
 
 use crate::source::download::{CachedDownload, S3, cache_folder};
 use std::io;
@@ -49,6 +52,12 @@ impl Shard {
             Location::File(path) => hashes::cached_hash(path),
             Location::Object { .. } => hashes::cache_get(&self.object_key()?),
         }
+    }
+
+    /// Its ETag, if it is an object that has one.
+    pub fn e_tag(&self) -> Option<&str> {
+        let Location::Object { version, .. } = &self.location else { return None };
+        Some(version.trim_matches('"')).filter(|it| !it.is_empty())
     }
 
     fn object_key(&self) -> Option<String> {

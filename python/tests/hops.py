@@ -1,6 +1,7 @@
 """Runs a class's units in this process, as a worker does."""
 
 import pathlib
+from unittest import mock
 
 from wallaby._models import determinism
 from wallaby._trial import instances, units
@@ -16,7 +17,7 @@ class Hops:
         self.cls, self.config, self.stays, self.order = cls, config or {}, stays, order
         self.folder = pathlib.Path(folder)
         self.folder.mkdir(exist_ok=True)
-        self.worker = units.Units(cls, lambda done, of: None)
+        self.worker = units.Units(cls, mock.Mock())
         self.state, self.loaded, self.checkpoints, self.metrics = None, False, [], []
 
     def unit(self, action, epoch, shard, **more):

@@ -104,16 +104,15 @@ class WithoutFramework(Function):
         self.wallaby("verify", "r")
 
     def test_a_loop_that_would_miss_data_or_state_is_told(self):
-        body = "random.random()])\n"
         loop = "path in wallaby.shards(save=lambda: file.write_text(json.dumps([epoch, seen])))"
         for old, new, expected in [
-            (body, f"{body}            break\n", "has not ended"),
+            ("range(start, 3):", "range(start, 3):\n        next(wallaby.shards())", "has not ended"),
             ("wallaby.shards(save", "sorted(wallaby.shards()) or dict(save", "cannot be listed"),
             ("range(start, 3)", "()", "before it had trained on all"),
             ("file.write_text(", "len(", "wallaby.folder() is empty"),
             ("[epoch, seen]", "[epoch, []]", "seen[0][0] differs once the function has resumed"),
             ("[epoch, seen]", "[epoch + 1, seen]", "is one ahead"),
-            (loop, f"_, path in enumerate({loop[8:]})", "starts again with each partition"),
+            (loop, f"_, path in enumerate({loop[8:]})", "starts again whenever the function resumes"),
             ("wallaby.report", "dict", "an epoch has no metrics"),
             ("range(start, 3)", "range(start, 2)", "has returned before budget.epochs"),
             ('config["rate"]', 'float("nan")', "loss is NaN"),
@@ -123,7 +122,7 @@ class WithoutFramework(Function):
 
     def test_a_variable_that_changes_only_within_a_late_epoch_is_named(self):
         script = COUNTING.replace("random.seed(1)", "late = 0")
-        script = script.replace("seen.append", "late += len(seen) == 13; seen.append")
+        script = script.replace("seen.append", "late += len(seen) == 7; seen.append")
         self.assertIn("late differs once the function has resumed", self.said(script))
 
     def test_a_companion_is_beside_its_shard(self):

@@ -1,7 +1,8 @@
 """Fault-tolerant hyperparameter optimisation.
 
 `run` starts or resumes a study from a script or notebook, and `Loop` is the ask-and-tell interface. Trial code
-uses `report`, `checkpoint`, `folder`, `context`, `shards`, `TorchModel`, `KerasModel` and `LightningModel`.
+uses `report`, `checkpoint`, `folder`, `context`, `shards`, `visits`, `TorchModel`, `KerasModel` and
+`LightningModel`.
 """
 
 import importlib
@@ -9,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._study.foreign_names import PACKAGE, no_attribute
 from .dynamic import ObjectiveTrial
-from .hopping import shards, validation_shards
+from .hopping import shards, validation_shards, visits
 from .keras_model import KerasModel
 from .lightning_model import LightningModel
 from .loop import Loop, Trial
@@ -40,6 +41,7 @@ __all__ = [
     "run",
     "shards",
     "validation_shards",
+    "visits",
 ]
 
 

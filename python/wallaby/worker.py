@@ -32,8 +32,7 @@ from wallaby._host.open_writers import OpenWriters  # noqa: E402
 from wallaby._models import determinism, generators, inherit  # noqa: E402
 from wallaby._trial import hopping_function, shared_state, units  # noqa: E402
 from wallaby._trial.units import StateLost  # noqa: E402, F401
-
-_PROTOCOL = 1
+from wallaby._trial.wire import Wire  # noqa: E402
 
 # More than fits in a socket.
 _MUCH = 1 << 20
@@ -57,14 +56,18 @@ def run(code):
         import torch  # noqa: F401  seeded from the first unit on
     # A rank or a loader process that runs the main module again must not start the study again.
     sys.modules["__main__"].__spec__ = importlib.machinery.ModuleSpec("wallaby._spawn.rank", None)
-    if "WALLABY_HOPS" in os.environ:
-        # Their generators are seeded and saved.
-        for name in ["numpy", *["torch"] * ("torch" in sys.modules or _may_import_torch())]:
-            importlib.import_module(name)
+    _import_generators()
     if "WALLABY_SOCKET" in os.environ:
         _work(code)
     else:
         _call(code)
+
+
+def _import_generators() -> None:
+    """A function that hops has the generators of these libraries seeded and saved."""
+    if "WALLABY_HOPS" in os.environ:
+        for name in ["numpy", *["torch"] * ("torch" in sys.modules or _may_import_torch())]:
+            importlib.import_module(name)
 
 
 def _may_import_torch() -> bool:
@@ -119,37 +122,23 @@ def _ignore(function, result):
 # ---- units ----------------------------------------------------------------------------------
 
 
-def _server(code: Any, progress: Callable[[int, int], None]) -> Callable[[units.Order], dict[str, Any]]:
+def _server(code: Any, wire: Wire) -> Callable[[units.Order], dict[str, Any]]:
     if "WALLABY_HOPS" in os.environ:
-        return lambda order: hopping_function.Hop(code, order, progress).run()
+        return lambda order: hopping_function.Hop(code, order, wire).run()
     determinism.require()
-    return units.Units(code, progress).run
+    return units.Units(code, wire).run
 
 
 def _work(model):
     """Serves units until the socket closes."""
-    wire = socket.socket(socket.AF_UNIX)
-    wire.connect(os.environ["WALLABY_SOCKET"])
     if "torch" in sys.modules:
         torch = sys.modules["torch"]
         torch.set_num_threads(int(os.environ.get("OMP_NUM_THREADS", "1")))
-
-    def tell(**answer):
-        wire.sendall((json.dumps(answer) + "\n").encode())
-
-    tell(protocol=_PROTOCOL)
-    serve = _server(model, lambda done, of: tell(done=done, of=of))
-    for line in wire.makefile():
-        order = json.loads(line)
-        os.environ.update(
-            WALLABY_TRIAL=str(order["trial"]),
-            WALLABY_SLOT=str(order["slot"]),
-            WALLABY_SEED=str(order["trial_seed"]),
-        )
+    wire = Wire(os.environ["WALLABY_SOCKET"])
+    serve = _server(model, wire)
+    while order := wire.next_order():
         with units.explaining_companions(order):
-            response = determinism.run(serve, order)
-        source.refuse_stale(os.environ.get("WALLABY_STALE", "").split(os.pathsep))
-        tell(**{**response, "metrics": {name: repr(float(it)) for name, it in response["metrics"].items()}})
+            wire.respond(determinism.run(serve, order, wire.again))
 
 
 # ---- copies of a process that has everything ------------------------------------------------
@@ -238,6 +227,7 @@ def _fork(place):
         code = source.load(place)
         if isinstance(code, type) and issubclass(code, models.TorchModel):
             import torch  # noqa: F401
+        _import_generators()
         if "torch" in sys.modules:
             torch = sys.modules["torch"]
             # The first optimizer imports as much as PyTorch itself.

@@ -171,6 +171,27 @@ pub(crate) struct Study {
     /// Its running time.
     pub(crate) seconds: f64,
     pub(crate) sizes: Option<Sizes>,
+    /// Set if user code trains on the study's partitions.
+    pub(crate) slot_time: Option<SlotTime>,
+}
+
+/// Where the time of a study's slots went, in seconds.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct SlotTime {
+    /// The running time, times the slots that the study could use. The other fields add up to it.
+    pub(crate) total: f64,
+    pub(crate) training: f64,
+    pub(crate) validating: f64,
+    /// Starting a process, building the model and loading its checkpoint.
+    pub(crate) loading: f64,
+    /// Writing, checking and storing checkpoints.
+    pub(crate) saving: f64,
+    /// Moving checkpoints between nodes, and recording results.
+    pub(crate) hopping: f64,
+    /// Waiting for shards to be downloaded or verified.
+    pub(crate) awaiting_data: f64,
+    /// Without work, or on attempts whose result was lost.
+    pub(crate) idle: f64,
 }
 
 /// The data of a study.
@@ -354,6 +375,10 @@ pub(crate) struct Checked {
     pub(crate) search: String,
     /// What was skipped or guessed, and what may be unintended.
     pub(crate) warnings: Vec<String>,
+    /// With shards: the most hops of a trial in an epoch, on four nodes.
+    pub(crate) hops_per_epoch: Option<u64>,
+    /// With shards: the checkpoint size above which copying them to all four nodes is quicker.
+    pub(crate) break_even_bytes: Option<u64>,
 }
 
 /// A column of the data.

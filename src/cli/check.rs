@@ -9,6 +9,7 @@ use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::json;
 use crate::report::data_table::{check_response, data_table, search_line};
+use crate::report::hopping::Forecast;
 use crate::report::idle_slots::forecast;
 use crate::run::advice::pruning_hint;
 use crate::run::launch::{ExecutionHost, read_study};
@@ -67,6 +68,9 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> CommandResult {
     let table = data_table(&analysis);
     let search = search_line(&analysis);
     show(&format!("{table}{search}\n"));
+    if let Some(forecast) = Forecast::of(&analysis, None) {
+        show(&format!("{}\n", forecast.text()));
+    }
     if let Some(edition) = &analysis.file.edition {
         show(&format!("{edition}\n"));
     }

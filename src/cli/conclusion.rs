@@ -110,7 +110,8 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
         + &certainty
         + &selection(study, folder).unwrap_or_default()
         + &ensemble(study, folder)
-        + &front(study, folder);
+        + &front(study, folder)
+        + &crate::report::hopping::slot_time_line(study);
     let best_result = study.best().and_then(|(id, _)| results::best_result(study.trial(id)?));
     let source = best_result.and_then(|result| result.source_line.as_ref());
     let source = source.map_or(String::new(), |line| format!("read from the line: {line}\n"));

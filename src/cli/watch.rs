@@ -64,6 +64,7 @@ fn conclude(name: &str, study: &Study, output_mode: OutputMode) -> CommandResult
         for line in crate::report::winner::certainty(study, None, name) {
             show(&format!("{line}\n"));
         }
+        show(&crate::report::hopping::slot_time_line(study));
         show(&format!("`wallaby fetch {name} DIR` fetches it with its best model\n"));
     }
     exit_code(name, study)

@@ -5,13 +5,25 @@ use std::sync::Arc;
 use thiserror::Error;
 use wallaby_actors::cluster::api_types::{ShardInfo, ShardsRequest, ShardsResponse};
 use wallaby_actors::origins::ShardReader;
-use wallaby_blobs::{BlobError, BlobStore};
+use wallaby_blobs::{BlobError, BlobStore, Evictable};
 use wallaby_core::cluster::Origin;
 use wallaby_core::ids::Digest;
+use wallaby_data::shards::cache::ShardCache;
 use wallaby_data::shards::{self, Location, Shard, full_name, is_s3};
 
-/// The folders and S3 prefixes of `node.data_roots`.
-pub(super) struct DataRoots(pub(super) Vec<String>);
+/// The folders and S3 prefixes of `node.data_roots`, and the cache of the latter.
+#[derive(Debug)]
+pub(super) struct DataRoots(pub(super) Vec<String>, pub(super) Arc<ShardCache>);
+
+impl Evictable for DataRoots {
+    fn bytes(&self) -> u64 {
+        self.1.bytes()
+    }
+
+    fn evict(&self) -> bool {
+        self.1.give_way()
+    }
+}
 
 impl ShardReader for DataRoots {
     fn allows(&self, pattern: &str) -> bool {
@@ -23,7 +35,8 @@ impl ShardReader for DataRoots {
         request: &ShardsRequest,
         blobs: &Arc<BlobStore>,
     ) -> Result<ShardsResponse, String> {
-        list_and_register(request, &self.0, blobs)
+        let response = list_and_register(request, &self.0, blobs)?;
+        Ok(ShardsResponse { cache_bytes: Some(self.1.capacity()), ..response })
     }
 
     fn download(
@@ -55,6 +68,7 @@ fn list_and_register(
             name: shard.name.clone(),
             bytes: shard.bytes,
             digest: digest.map(|digest| digest.to_string()),
+            e_tag: shard.e_tag().map(str::to_owned),
         }
     };
     let shards = listing.shards.values().map(info).collect();
@@ -63,6 +77,7 @@ fn list_and_register(
         done: true,
         shards,
         matched: listing.matched.into_iter().collect(),
+        cache_bytes: None,
     })
 }
 

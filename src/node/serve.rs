@@ -23,6 +23,7 @@ use wallaby_actors::cluster::api_types::NodeState;
 use wallaby_actors::cluster::node::{ClusterNode, ClusterNodeArgs, ClusterNodeError};
 use wallaby_actors::memory::granted;
 use wallaby_actors::trainer::quiet_panics_of_trainers;
+use wallaby_data::shards::cache::ShardCache;
 use wallaby_links::gossip::GossipError;
 use wallaby_links::port::PortError;
 use wallaby_links::secret::Secret;
@@ -232,7 +233,9 @@ fn node_args(
         programs.remove_leftovers(&config.data);
     }
     let versions = programs.as_ref().map(|programs| programs.versions.clone());
+    let shards = ShardCache::new(config.data.join("shard-cache"), Some(config.data_roots.clone()));
     let site = ExecutionHost {
+        shards: Arc::clone(&shards),
         devices,
         memory: Arc::clone(&memory),
         slots: slots.max(1),
@@ -263,7 +266,7 @@ fn node_args(
         version: version::VERSION.to_owned(),
         commit: version::COMMIT.to_owned(),
         make_executor: executor_factory(site, registry.clone(), programs),
-        data_roots: Arc::new(DataRoots(config.data_roots.clone())),
+        data_roots: Arc::new(DataRoots(config.data_roots.clone(), shards)),
         capacity,
         programs: versions,
         web: config.web_advertise.clone(),

@@ -76,8 +76,11 @@ pub(crate) fn check_response(inspection: &InspectedStudy) -> Checked {
     let Some(TableSummary { source, columns, task_reason: why, rows }) =
         TableSummary::of(inspection)
     else {
+        let forecast = super::hopping::Forecast::of(inspection, None);
         return Checked {
             source: program_summary(inspection),
+            hops_per_epoch: forecast.as_ref().map(|it| it.hops),
+            break_even_bytes: forecast.as_ref().map(|it| it.break_even),
             search,
             code,
             warnings,
@@ -101,6 +104,7 @@ pub(crate) fn check_response(inspection: &InspectedStudy) -> Checked {
         search,
         code,
         warnings,
+        ..Checked::default()
     }
 }
 

@@ -10,7 +10,7 @@ use crate::format::text::{
 use crate::format::{json, timestamp};
 use crate::report::progress::problem_lines;
 use crate::report::ranking::{best_parameters, no_best_reason};
-use crate::report::winner;
+use crate::report::{hopping, winner};
 use crate::run::code::python_host::PythonHost;
 use crate::run::folder::disk_usage;
 use crate::run::overview::{RunProgress, RunState};
@@ -89,6 +89,7 @@ impl<'a> Description<'a> {
         let classes = study.numerics.len() + study.other_numerics.len();
         facts.extend((classes > 1).then(|| ("numerics", numerics_text(study))));
         facts.push(("time", self.time_text()));
+        facts.extend(hopping::slot_time_text(study).map(|text| ("slot time", text)));
         if let Some(sizes) = self.sizes {
             facts.push(("size", Self::size_text(sizes)));
         }
@@ -290,6 +291,7 @@ impl<'a> Description<'a> {
             last: timestamp::iso(self.progress.updated_at),
             seconds: self.progress.seconds,
             sizes: self.sizes,
+            slot_time: hopping::slot_time(study),
         }
     }
 }

@@ -115,6 +115,8 @@ fn unused_parameters(inspection: &InspectedStudy) -> Option<String> {
         model.contains_key(name)
             || names.clone().any(|parameter| parameter == name)
             || template::BUILTINS.contains(&name)
+            || inspection.spec.workload().is_hopping_command()
+                && template::SHARD_LISTS.contains(&name)
             || template::is_save(name)
             || template::template_path(name).is_some()
     };
@@ -130,6 +132,7 @@ fn unused_parameters(inspection: &InspectedStudy) -> Option<String> {
     let is_parameter =
         |name: &String| model.contains_key(name) || names.clone().any(|it| it == name);
     if Resume::of(model) == Resume::Never
+        && !inspection.spec.workload().is_hopping_command()
         && used.iter().any(|it| template::is_save(it) && !is_parameter(it))
     {
         return Some(

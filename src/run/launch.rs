@@ -176,7 +176,7 @@ impl InspectedStudy {
         }
         code::check_conditional_placeholders(&self.spec)?;
         if self.file.data.layout != DataLayout::Preprocessed
-            || self.spec.workload().is_hopping_function()
+            || self.spec.workload().hops_with_folder()
         {
             return Ok(self);
         }
@@ -347,7 +347,7 @@ impl InspectedStudy {
         if !facts.sources.is_empty() {
             hash_input.extend(facts.sources.digest().0);
         }
-        for blob in manifest.blobs() {
+        for blob in manifest.data_identity().iter().chain(&manifest.code) {
             hash_input.extend(blob.digest.0);
         }
         if !spec.search.known.is_empty() {
@@ -413,8 +413,8 @@ fn as_shards(parts: PartitionFiles, replicas: Option<u32>) -> (Vec<PartitionFile
         partitions: parts.partitions.iter().map(shard).collect(),
         validation: shard(&parts.validation),
         test: parts.test.iter().flat_map(shard).collect(),
-        in_place: false,
         replicas,
+        ..Shards::default()
     };
     (manifest_of(parts).0, Manifest::of_shards(shards))
 }
@@ -483,7 +483,7 @@ pub(crate) fn restore_data(
         return Ok(());
     }
     match prepare_quietly(file.clone()) {
-        Ok(prepared) if prepared.creation.manifest.data().eq(manifest.data()) => {
+        Ok(prepared) if prepared.creation.manifest.data_identity() == manifest.data_identity() => {
             prepared.store(blobs)
         }
         _ => Ok(()),

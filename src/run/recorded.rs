@@ -458,7 +458,7 @@ pub(crate) fn study_file(study: &Study, registry: &Registry) -> Result<StudyFile
     let families = registry.declared();
     let file = StudyFile::parse(&study.creation.document, "study.json", &[], &families);
     let mut file = file.map_err(Error::Mistakes)?;
-    file.data.pin_defaults(study.partitions());
+    file.data.pin_defaults(&study.creation.manifest);
     if let Ok(StudyMetadata { problem, transform, .. }) = metadata_of(&study.creation) {
         file.data.pin_transform(problem, transform);
     }

@@ -68,7 +68,7 @@ pub(crate) fn match_data(prepared: &mut PreparedStudy, stored: &Creation) -> boo
                 .ok()
                 .map(|facts| (facts.problem, facts.transform.without_reasons()))
         };
-        candidate.creation.manifest.data().eq(stored.manifest.data())
+        candidate.creation.manifest.data_identity() == stored.manifest.data_identity()
             && (candidate.file.data.is_absent() || fitted(&candidate.creation) == fitted(stored))
     };
     if matches(prepared) {
@@ -77,7 +77,7 @@ pub(crate) fn match_data(prepared: &mut PreparedStudy, stored: &Creation) -> boo
     let mut used = prepared.file.data.clone();
     let mut pinned = prepared.file.clone();
     used.spec.partitions = Some(prepared.creation.manifest.partitions.len() as u32);
-    pinned.data.pin_defaults(stored.manifest.partitions.len() as u32);
+    pinned.data.pin_defaults(&stored.manifest);
     if let Ok(facts) = metadata_of(stored) {
         pinned.data.pin_transform(facts.problem, facts.transform);
     }
@@ -85,7 +85,7 @@ pub(crate) fn match_data(prepared: &mut PreparedStudy, stored: &Creation) -> boo
     let Some(retried) = retried.filter(matches) else { return false };
     let spec = &retried.file.data.spec;
     if (spec.stored.is_some() || spec.partitions == used.spec.partitions)
-        && !prepared.creation.manifest.data().eq(stored.manifest.data())
+        && prepared.creation.manifest.data_identity() != stored.manifest.data_identity()
     {
         report(
             "this study keeps an earlier release's reading of its data, which differs from today's; a new study (--new) reads it as `wallaby check` shows",

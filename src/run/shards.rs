@@ -2,6 +2,10 @@
 //! validation and test.
 
 mod companions;
+mod objects;
+pub(crate) mod visits;
+
+pub(crate) use objects::Objects;
 
 use crate::error::Error;
 use crate::format::text::truncated_list;
@@ -10,14 +14,13 @@ use crate::study_file::StudyFile;
 use companions::Companions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use visits::Trainer;
 use wallaby_core::ids::Digest;
-use wallaby_core::record::{self, Blob, Manifest, Shards};
+use wallaby_core::record::{self, Blob, Manifest, Shards, StorePrefixes};
 use wallaby_data::diagnostic::counted;
+use wallaby_data::shards::cache::ShardCache;
 use wallaby_data::shards::{self, Arranged, full_name, natural_order, unmatched};
 use wallaby_data::{DataError, Holdout, PartitionFile};
-
-/// Above this, checkpoints are likely to cost more than the training between them.
-const MANY_PARTITIONS: usize = 256;
 
 /// A file that one of a study's patterns matches.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,11 +42,13 @@ impl MatchedFile {
 /// The sizes of a pattern's files by name, and the brace alternatives that match.
 pub(crate) type Matches = (BTreeMap<String, u64>, BTreeSet<u32>);
 
-/// A shard with its content hash.
+/// A shard with its content hash, or the identity of its object.
 pub(crate) struct HashedShard {
     pub(crate) matched: MatchedFile,
     pub(crate) digest: Digest,
-    /// `None` if it is on a cluster's nodes.
+    /// Equal for shards that are known to be identical.
+    pub(crate) content: Digest,
+    /// `None` if it is on a cluster's nodes, or stays in its store.
     pub(crate) path: Option<PathBuf>,
 }
 
@@ -53,6 +58,9 @@ pub(crate) struct StudyShards {
     /// Whether they stay on the nodes that have them.
     pub(crate) in_place: bool,
     pub(crate) replicas: Option<u32>,
+    /// As in [`Shards`].
+    pub(crate) visits: Option<Vec<Vec<u32>>>,
+    pub(crate) store: Option<StorePrefixes>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -120,16 +128,13 @@ pub(crate) fn arrange(
     }
     let mut arranged = Arranged::new(spec, training, validation, test)
         .map_err(|error| locate_data_error(file, error))?;
+    if let Some(bytes_max) = file.data.validation_max {
+        arranged.cap_validation(bytes_max, spec.seed, |shard| shard.bytes);
+    }
     if !file.stated.contains("data.validation") {
         let names = truncated_list(arranged.validation.iter().map(|shard| &shard.name));
         warnings.push(format!(
             "data.validation is not set, so these shards are held out for it: {names}"
-        ));
-    }
-    if arranged.partitions.len() > MANY_PARTITIONS && spec.partitions.is_none() {
-        warnings.push(format!(
-            "each of the {} training shards is a partition, with a checkpoint after it; data.partitions groups them",
-            arranged.partitions.len()
         ));
     }
     let held_out = [&mut arranged.validation, &mut arranged.test];
@@ -189,12 +194,32 @@ impl LocalShards {
         let opened = self.0[&found.pattern].shards[&found.name].open(None);
         let (path, digest) = opened
             .map_err(|why| data_key_error(file, found.key, format!("{}: {why}", found.path())))?;
-        Ok(HashedShard { matched: found.clone(), digest: Digest(digest), path: Some(path) })
+        Ok(HashedShard {
+            matched: found.clone(),
+            digest: Digest(digest),
+            content: Digest(digest),
+            path: Some(path),
+        })
+    }
+
+    fn objects(&self) -> Objects {
+        let listed = self
+            .0
+            .iter()
+            .flat_map(|(pattern, listing)| listing.shards.values().map(move |it| (pattern, it)));
+        Objects(
+            listed
+                .filter_map(|(pattern, it)| {
+                    Some((full_name(pattern, &it.name), it.e_tag()?.to_owned()))
+                })
+                .collect(),
+        )
     }
 }
 
 impl StudyShards {
-    /// Finds and hashes the shards on this machine. S3 objects are downloaded to the user's cache.
+    /// Finds and hashes the shards on this machine. S3 objects are downloaded to the user's cache: with
+    /// `data.visits` when a trial needs them, and otherwise now.
     pub(crate) fn find_local(file: &StudyFile) -> Result<Self, Error> {
         let mut local = LocalShards::default();
         let mut warnings = Vec::new();
@@ -203,22 +228,37 @@ impl StudyShards {
                 .list(pattern)
                 .map_err(|why| data_key_error(file, key, format!("{pattern}: {why}")))
         };
+        let mut arranged = arrange(file, &mut warnings, list)?;
+        let objects = local.objects();
+        let store = objects
+            .prefixes(&arranged)
+            .filter(|_| file.data.visits.is_some() || file.data.is_cached);
+        let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
+        let here = [Trainer {
+            name: "the cache on this machine".to_owned(),
+            slots: file.run.slots.unwrap_or(cores),
+            cache_bytes: store.is_some().then(|| ShardCache::of_user().capacity()),
+        }];
+        let visits = visits::plan(file, &mut arranged, &here, |_| None, &mut warnings);
+        // The cache of this machine says nothing about a stored study's nodes.
+        if !file.data.is_cached {
+            visits::require_room(file, (&arranged, visits.as_ref()), &here, &mut warnings)?;
+        }
         let shards =
-            arrange(file, &mut warnings, list)?.try_map(|found| local.hash(file, found))?;
-        Ok(Self::new(shards, false, file.data.replicas, warnings))
+            objects.identify(&arranged, store.as_ref(), |found| local.hash(file, found))?;
+        let (in_place, replicas) =
+            (store.is_some(), file.data.replicas.or(store.is_some().then_some(1)));
+        Ok(Self { shards, in_place, replicas, visits, store, warnings }.noting_duplicates())
     }
 
-    pub(crate) fn new(
-        shards: Arranged<HashedShard>,
-        in_place: bool,
-        replicas: Option<u32>,
-        mut warnings: Vec<String>,
-    ) -> Self {
+    /// Adds a warning of shards that are identical.
+    pub(crate) fn noting_duplicates(mut self) -> Self {
+        let Self { shards, warnings, .. } = &mut self;
         let mut first = BTreeMap::new();
         let pairs = shards
             .all()
             .filter(|shard| !shard.matched.is_companion)
-            .map(|shard| (*first.entry(shard.digest).or_insert(&shard.matched), &shard.matched));
+            .map(|shard| (*first.entry(shard.content).or_insert(&shard.matched), &shard.matched));
         let duplicates: Vec<_> = pairs.filter(|(a, b)| !std::ptr::eq(*a, *b)).collect();
         let duplicates = duplicates
             .iter()
@@ -230,7 +270,7 @@ impl StudyShards {
                 truncated_list(&duplicates)
             )
         }));
-        Self { shards, in_place, replicas, warnings }
+        self
     }
 
     /// The local files, and the manifest of all shards.
@@ -255,6 +295,8 @@ impl StudyShards {
             test: all(test),
             in_place: self.in_place,
             replicas: self.replicas,
+            visits: self.visits.clone(),
+            store: self.store.clone(),
         };
         (self.shards.all().filter_map(part).collect(), Manifest::of_shards(shards))
     }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use wallaby_actors::executor::StudyExecutor;
 use wallaby_blobs::BlobStore;
+use wallaby_core::compat::Rule;
 use wallaby_core::engine::{Start, UnitAttempt, check_decisions};
 use wallaby_core::ids::{Digest, SlotId, TrialId};
 use wallaby_core::program::History;
@@ -170,18 +171,24 @@ impl Verifier {
         let mut starts: BTreeMap<Digest, Option<Digest>> = BTreeMap::new();
         let mut history = None;
         let mut told_epochs = None;
+        // Release 0.5 wrote other bytes for the same folder, so only the metrics of such a study compare.
+        let has_own_format = study.creation.spec.workload().is_hopping_function()
+            && !study.rules().has(Rule::Visits);
         for entry in self.entries.iter().skip(1) {
             let newest = study.trial(id).and_then(Trial::newest).map(|checkpoint| checkpoint.state);
             let input = newest.and_then(|state| starts.get(&state).copied().unwrap_or(newest));
-            if input == newest {
+            if input == newest || has_own_format {
                 history = study.trial(id).and_then(|trial| study.history(trial));
             }
             if let Some(commit) = commit_of(entry, id).filter(|commit| commit.output.is_snapshot())
             {
                 starts.insert(commit.output.state, input);
             } else if let Some(commit) = commit_of(entry, id) {
-                let rerun =
-                    || self.rerun_unit(&study, commit, (input, history.clone()), checkpoints);
+                let mut reached = commit.output.state;
+                let mut rerun = || {
+                    let reached = has_own_format.then_some(&mut reached);
+                    self.rerun_unit(&study, commit, (input, history.clone()), checkpoints, reached)
+                };
                 let epochs = study.trial(id).map(|trial| study.epochs_of(trial));
                 told_epochs = told_epochs.or(epochs);
                 let mut difference = rerun()?;
@@ -196,7 +203,9 @@ impl Verifier {
                     return Ok(ReplayOutcome::Different { what, equal: units, unit, class });
                 }
                 units += 1;
-                if target == Some(commit.output.state) {
+                if reached != commit.output.state {
+                    starts.insert(commit.output.state, Some(reached));
+                } else if target == Some(reached) {
                     return Ok(ReplayOutcome::ReachedTarget);
                 }
             }
@@ -225,18 +234,23 @@ impl Verifier {
         Ok(ReplayOutcome::Completed(units))
     }
 
-    /// Reruns one unit, and describes the first difference, if any.
+    /// Reruns one unit, and describes the first difference, if any. With `reached`, the checkpoint is
+    /// returned there instead of compared.
     fn rerun_unit(
         &self,
         study: &Study,
         commit: &Commit,
-        (input, history): (Option<Digest>, Option<History>),
+        (input, mut history): (Option<Digest>, Option<History>),
         checkpoints: &Arc<BlobStore>,
+        reached: Option<&mut Digest>,
     ) -> Result<Option<String>, Error> {
         let unit = commit.unit;
         let trial = study.trial(unit.trial).ok_or_else(|| unknown(unit.trial))?;
         if let Some(state) = input.filter(|state| !checkpoints.contains(state)) {
             return Err(Error::StateUnknown { unit, state });
+        }
+        if let Some(route) = study.local_route(trial, unit.step, Some(commit)) {
+            history.get_or_insert_default().route = Some(route);
         }
         let start = Start {
             attempt: UnitAttempt {
@@ -265,7 +279,9 @@ impl Verifier {
             return Ok(Some(format!("{unit}: {failure}")));
         }
         let expected = commit.output.state;
-        if state != expected {
+        if let Some(reached) = reached {
+            *reached = state;
+        } else if state != expected {
             return Ok(Some(format!("{unit}: state {state}, journaled {expected}")));
         }
         if let (UnitStep::Train(_), Some(found)) =

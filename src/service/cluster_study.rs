@@ -152,7 +152,7 @@ impl StudyHandle for ClusterStudy {
     }
 
     fn find_shards(&self, service: &Service, file: &StudyFile) -> Result<StudyShards, Error> {
-        service.find_shards(file, false)
+        service.find_shards(file, Some(&self.read()?.study.creation.manifest))
     }
 
     fn python_host(&self) -> Option<PythonHost> {

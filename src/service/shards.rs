@@ -1,4 +1,4 @@
-//! Finds a study's shards on a cluster's nodes, which hash them where they are or download them from
+//! Finds a study's shards on a cluster's nodes, which hash them where they are or list them in
 //! S3. Files that only the submitter has are uploaded like other data.
 
 use super::Service;
@@ -6,16 +6,19 @@ use crate::api::roles::Operation;
 use crate::cluster::{Client, block_on};
 use crate::error::Error;
 use crate::format::text::truncated_list;
+use crate::run::shards::visits::{self, Trainer};
 use crate::run::shards::{
-    HashedShard, LocalShards, MatchedFile, Matches, StudyShards, arrange, data_key_error,
+    HashedShard, LocalShards, MatchedFile, Matches, Objects, StudyShards, arrange, data_key_error,
 };
 use crate::study_file::StudyFile;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, ShardsRequest, ShardsResponse};
+use wallaby_core::compat::Feature;
 use wallaby_core::ids::Digest;
-use wallaby_data::shards::{Arranged, is_s3};
+use wallaby_core::record::{Manifest, StorePrefixes};
+use wallaby_data::shards::{Arranged, full_name, is_s3};
 
 /// A node's name and a pattern.
 type NodePattern = (String, String);
@@ -24,12 +27,12 @@ type NodePattern = (String, String);
 type Readers = BTreeMap<(String, String), Vec<(String, bool)>>;
 
 impl Service {
-    /// If `is_known`, the study already exists, so an unreachable shard will be detected as a
+    /// With a `stored` manifest the study already exists, so an unreachable shard will be detected as a
     /// change.
     pub(super) fn find_shards(
         &self,
         file: &StudyFile,
-        is_known: bool,
+        stored: Option<&Manifest>,
     ) -> Result<StudyShards, Error> {
         let client = self.client(Operation::BeginStudy)?;
         let (down, nodes): (Vec<NodeInfo>, _) =
@@ -38,7 +41,9 @@ impl Service {
         let mut readers = Readers::new();
         let mut warnings = Vec::new();
         let mut notes = Vec::new();
-        let arranged = arrange(file, &mut warnings, |key, pattern| {
+        let mut objects = Objects::default();
+        let mut cache_bytes = BTreeMap::new();
+        let mut arranged = arrange(file, &mut warnings, |key, pattern| {
             let failed = |why: String| data_key_error(file, key, format!("{pattern}: {why}"));
             let requests =
                 nodes.iter().map(|node| ((node.name.clone(), pattern.to_owned()), Vec::new()));
@@ -47,7 +52,9 @@ impl Service {
             let is_allowed = responses.values().any(|response| response.allowed);
             for ((node, _), response) in responses {
                 matched.extend(response.matched);
+                cache_bytes.extend(response.cache_bytes.map(|bytes| (node.clone(), bytes)));
                 for shard in response.shards {
+                    objects.0.extend(shard.e_tag.map(|it| (full_name(pattern, &shard.name), it)));
                     let others =
                         readers.entry((pattern.to_owned(), shard.name.clone())).or_default();
                     if sizes
@@ -64,7 +71,7 @@ impl Service {
             }
             if !sizes.is_empty()
                 && !down.is_empty()
-                && !is_known
+                && stored.is_none()
                 && pattern.contains(['*', '?', '[']) | !pattern.contains('{')
             {
                 return Err(failed(format!(
@@ -93,7 +100,44 @@ impl Service {
             Ok((sizes, &matched | &local_matched))
         })?;
         warnings.extend(notes);
-        let responses = query_nodes(client, assign(&arranged, &readers, &nodes))
+        let nodes_of =
+            |shard: &MatchedFile| readers.get(&(shard.pattern.clone(), shard.name.clone()));
+        let trainers: Vec<&NodeInfo> = nodes.iter().filter(trains).collect();
+        let holders = |shard: &MatchedFile| -> Option<Vec<usize>> {
+            let readers = nodes_of(shard)?;
+            let reads = |at: &usize| readers.iter().any(|(node, _)| *node == trainers[*at].name);
+            Some((0..trainers.len()).filter(reads).collect())
+        };
+        // A node without access to the store can train only on copies from the others.
+        let all_read =
+            |shard: &MatchedFile| holders(shard).is_some_and(|it| it.len() == trainers.len());
+        let is_cached = match stored {
+            Some(manifest) => manifest.is_cached(),
+            None => {
+                !trainers.is_empty()
+                    && all_read(&arranged.partitions[0][0])
+                    && block_on(client.missing_upgrade(Feature::CachedShards))?.is_none()
+            }
+        };
+        let mut store = objects.prefixes(&arranged).filter(|_| is_cached);
+        if let Some(store) = &mut store {
+            let stored = stored.and_then(|it| it.shards.as_ref()?.store.as_ref());
+            let stays = stored
+                .map_or_else(|| all_read(&arranged.validation[0]), |it| it.validation.is_some());
+            store.validation.take_if(|_| !stays);
+        }
+        let trainer = |node: &&NodeInfo| Trainer {
+            name: node.name.clone(),
+            slots: node.slots,
+            cache_bytes: cache_bytes.get(&node.name).copied().filter(|_| store.is_some()),
+        };
+        let planned: Vec<Trainer> = trainers.iter().map(trainer).collect();
+        let on_disk = |shard: &MatchedFile| holders(shard).filter(|_| !is_s3(&shard.pattern));
+        let visits = visits::plan(file, &mut arranged, &planned, on_disk, &mut warnings);
+        if stored.is_none() {
+            visits::require_room(file, (&arranged, visits.as_ref()), &planned, &mut warnings)?;
+        }
+        let responses = query_nodes(client, assign(&arranged, store.as_ref(), &readers, &nodes))
             .map_err(|why| data_key_error(file, "path", why))?;
         let mut digests: BTreeMap<(&str, &str), (&str, Digest)> = BTreeMap::new();
         for ((node, pattern), response) in &responses {
@@ -112,22 +156,27 @@ impl Service {
                 }
             }
         }
-        let shards =
-            arranged.try_map(|found| match digests.get(&(&*found.pattern, &*found.name)) {
-                Some((_, digest)) => {
-                    Ok(HashedShard { matched: found.clone(), digest: *digest, path: None })
-                }
+        let shards = objects.identify(&arranged, store.as_ref(), |found| {
+            match digests.get(&(&*found.pattern, &*found.name)) {
+                Some((_, digest)) => Ok(HashedShard {
+                    matched: found.clone(),
+                    digest: *digest,
+                    content: *digest,
+                    path: None,
+                }),
                 None => local.hash(file, found),
-            })?;
+            }
+        })?;
         let in_place = shards.partitions.iter().flatten().any(|shard| shard.path.is_none());
-        let stays_on_disk = in_place && !is_s3(&file.data.spec.source.path);
-        Ok(StudyShards::new(
-            shards,
-            in_place,
-            file.data.replicas.or(stays_on_disk.then_some(1)),
-            warnings,
-        ))
+        // The store counts as a copy.
+        let needs_no_copy = store.is_some() || in_place && !is_s3(&file.data.spec.source.path);
+        let replicas = file.data.replicas.or(needs_no_copy.then_some(1));
+        Ok(StudyShards { shards, in_place, replicas, visits, store, warnings }.noting_duplicates())
     }
+}
+
+pub(super) fn trains(node: &&NodeInfo) -> bool {
+    node.programs.is_some() && node.slots > 0 && node.state != NodeState::Draining
 }
 
 fn mismatch_message(name: &str, one: &str, other: &str) -> String {
@@ -138,13 +187,13 @@ fn mismatch_message(name: &str, one: &str, other: &str) -> String {
 
 /// Decides which shards each node registers. A file goes to every node that has it. An S3 object
 /// goes to a node that already holds it, or else partitions are spread in proportion to the nodes'
-/// slots.
+/// slots. What stays in the `store` is not registered.
 fn assign(
     arranged: &Arranged<MatchedFile>,
+    store: Option<&StorePrefixes>,
     readers: &Readers,
     nodes: &[NodeInfo],
 ) -> BTreeMap<NodePattern, Vec<String>> {
-    let trains = |node: &&NodeInfo| node.programs.is_some() && node.state != NodeState::Draining;
     let slots = nodes
         .iter()
         .filter(trains)
@@ -152,7 +201,9 @@ fn assign(
     let slots: Vec<&String> = slots.collect();
     let held_out = [&arranged.validation, &arranged.test];
     let mut requests: BTreeMap<NodePattern, Vec<String>> = BTreeMap::new();
-    for (index, shards) in arranged.partitions.iter().chain(held_out).enumerate() {
+    let staying =
+        store.map_or(0, |it| arranged.partitions.len() + usize::from(it.validation.is_some()));
+    for (index, shards) in arranged.partitions.iter().chain(held_out).enumerate().skip(staying) {
         for MatchedFile { pattern, name, .. } in shards {
             let Some(all) = readers.get(&(pattern.clone(), name.clone())) else { continue };
             let mut chosen: BTreeSet<&String> = all.iter().map(|(node, _)| node).collect();

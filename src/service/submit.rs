@@ -2,12 +2,14 @@
 
 use super::cluster_study::{require, with_snapshot};
 use super::eligibility::{check_nodes, idle_slots, live_slots};
+use super::shards::trains;
 use super::submission::SubmissionOutcome;
 use super::{Service, Submission, UploadProgress};
 use crate::api::responses::Submitted;
 use crate::api::roles::Operation;
 use crate::cluster::{Client, ClusterError, block_on};
 use crate::error::Error;
+use crate::report::hopping::Forecast;
 use crate::report::idle_slots::forecast;
 use crate::run::advice::study_warnings;
 use crate::run::code::resources;
@@ -72,13 +74,14 @@ impl Service {
             // Outdated nodes cannot look for shards.
             require(client, Feature::of_workload(file.workload(), file.search.policy))?;
         }
-        let find_shards = |file: &StudyFile| self.find_shards(file, !stored.is_empty());
+        let current = Study::replay(&stored).ok();
+        let manifest = current.as_ref().map(|study| &study.creation.manifest);
+        let find_shards = |file: &StudyFile| self.find_shards(file, manifest);
         let inspection = self.analyse(file, options.data_of.as_deref(), on_rows, &find_shards)?;
         if stored.is_empty() {
             require(client, required_features(&inspection))?;
         }
         let mut inspection = with_snapshot(inspection, client)?;
-        let current = Study::replay(&stored).ok();
         if let Some(study) = current.as_ref()
             && !options.restores
         {
@@ -96,6 +99,13 @@ impl Service {
         }
         for warning in study_warnings(&inspection).iter() {
             self.warn(warning);
+        }
+        let trainers =
+            nodes.iter().filter(|node| node.state != NodeState::Left).filter(trains).count();
+        if let Some(forecast) = Forecast::of(&inspection, Some(trainers as u64))
+            .filter(|_| stored.is_empty() && inspection.file.data.replicas.is_none())
+        {
+            self.warn(&forecast.text());
         }
         let mut prepared = self.add_variables(inspection.prepare(&std::env::temp_dir())?)?;
         if let Some(device) = device {
@@ -270,6 +280,7 @@ fn required_features(inspection: &InspectedStudy) -> Vec<Feature> {
     let mut features = Feature::of_spec(spec);
     features.retain(|feature| optional().all(|rule| rule.feature() != Some(*feature)));
     features.extend(inspection.problem.folds.is_some().then_some(Feature::Folds));
+    features.extend(inspection.file.data.visits.map(|_| Feature::RecordedVisits));
     features.extend((is_nested || is_renamed).then_some(Feature::NestedSpace));
     features
 }

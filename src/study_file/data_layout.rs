@@ -2,14 +2,21 @@
 
 use super::data_section::column;
 use super::field::Field;
+use super::memory_size::parse_size;
+use super::overrides::table_at;
 use super::section::Section;
 use super::sink::DiagnosticSink;
-use super::tree::NodeValue;
+use super::tree::{NodeValue, Table};
+use wallaby_core::spec::PARTITIONS;
+use wallaby_core::workload::ProgramKind;
 use wallaby_data::raw::RawSpec;
+use wallaby_data::shards::Visits;
 
 /// The keys that apply to the user's own files.
-const FILES_KEYS: [&str; 10] = [
+const FILES_KEYS: [&str; 12] = [
     "shuffle_partitions",
+    "visits",
+    "validation_max",
     "companions",
     "path",
     "folder",
@@ -69,7 +76,7 @@ pub(super) fn check(
     if let Some(field) = files.as_ref().or(raw.as_ref())
         && !is_class
     {
-        field.reject("expected it only with model.class, function or worker", report);
+        field.reject("expected it only with model.class, function, command or worker", report);
     }
     let mut reject = |is_rejected: &dyn Fn(&str) -> bool, problem: &str| {
         for (_, field) in section.fields().filter(|(key, _)| is_rejected(key)) {
@@ -83,7 +90,10 @@ pub(super) fn check(
         );
         return DataLayout::Files;
     }
-    reject(&|key| key == "companions" && is_class, "needs data.format = \"files\"");
+    reject(
+        &|key| key == "companions" && is_class || matches!(key, "visits" | "validation_max"),
+        "needs data.format = \"files\"",
+    );
     if raw.is_none() {
         reject(
             &|key| key == "weight" && weight.is_some() || key == "target" && multi_target.is_some(),
@@ -103,4 +113,59 @@ pub(super) fn check(
     let targets =
         targets.iter().flat_map(|field| field.items()).filter_map(|item| column(&item, report));
     DataLayout::Raw(RawSpec { targets: targets.collect(), weight })
+}
+
+/// Whether the study's data is the user's own files.
+pub(super) fn has_files(root: &Table) -> bool {
+    let format = table_at(root, &["data"]).and_then(|data| data.get("format"));
+    format.is_some_and(|it| matches!(&it.content, NodeValue::Text(text) if text == "files"))
+}
+
+/// A command starts again for each visit, and no released study has one, so it needs no edition.
+pub(super) fn visits(
+    section: &Section<'_>,
+    kind: Option<ProgramKind>,
+    report: &mut DiagnosticSink,
+) -> Option<Visits> {
+    let partitions = section.get("partitions");
+    let Some(field) = section.get("visits") else {
+        return (kind == Some(ProgramKind::HoppingCommand) && partitions.is_none())
+            .then_some(Visits::Auto);
+    };
+    if let Some(other) = partitions {
+        other.reject_key(
+            "conflicts with data.visits, which groups the shards too; expected only one of the two",
+            report,
+        );
+    }
+    match &field.node.content {
+        NodeValue::Text(text) if text == "auto" => Some(Visits::Auto),
+        NodeValue::Int(_) => field.integer(PARTITIONS, report).map(Visits::Count),
+        _ => {
+            field.reject("expected \"auto\", or the number of visits in an epoch", report);
+            None
+        }
+    }
+}
+
+pub(super) fn validation_max(section: &Section<'_>, report: &mut DiagnosticSink) -> Option<u64> {
+    let field = section.get("validation_max")?;
+    let is_files = |other: &Field<'_>| matches!(other.node.content, NodeValue::Text(_));
+    if section.get("validation").is_some_and(|it| is_files(&it))
+        || section.get("partitions").is_some()
+    {
+        field.reject_key(
+            "expected it only without data.partitions, and without files in data.validation",
+            report,
+        );
+    }
+    let bytes = match &field.node.content {
+        NodeValue::Int(number) => u64::try_from(*number).ok(),
+        NodeValue::Text(text) => parse_size(text),
+        _ => None,
+    };
+    if bytes.is_none() {
+        field.reject("expected a size such as \"500MB\"", report);
+    }
+    bytes
 }

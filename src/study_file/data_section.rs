@@ -8,7 +8,10 @@ use super::tree::{NodeValue, Origin, Table};
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use wallaby_core::record::Manifest;
 use wallaby_core::spec::PARTITIONS;
+use wallaby_core::workload::ProgramKind;
+use wallaby_data::shards::Visits;
 use wallaby_data::transform::ColumnInputs;
 use wallaby_data::{
     ColumnKind, ColumnRef, DataError, DataSpec, Format, Holdout, Problem, ScalingKind, Source,
@@ -53,6 +56,12 @@ pub struct DataSection {
     pub(crate) partitions_per_epoch: Option<u32>,
     /// Whether each pass visits the partitions in a new order.
     pub(crate) shuffles: bool,
+    /// How shards are grouped by where they are; `None` keeps the order of their names.
+    pub(crate) visits: Option<Visits>,
+    /// The most bytes of shards that a fraction holds out for validation.
+    pub(crate) validation_max: Option<u64>,
+    /// It belongs to a stored study whose shards stay in their object store.
+    pub(crate) is_cached: bool,
     /// The keys that the user set, as written.
     explicit: Map<String, Json>,
 }
@@ -85,10 +94,14 @@ impl DataSection {
 
     /// Restores the defaults of a stored study, whose document has only the keys that were set. A
     /// release that changes one of these values must write the new one into the document.
-    pub(crate) fn pin_defaults(&mut self, partitions: u32) {
+    pub(crate) fn pin_defaults(&mut self, stored: &Manifest) {
+        self.is_cached = stored.is_cached();
         let spec = &mut self.spec;
         let is_default = |key| !self.explicit.contains_key(key);
-        spec.partitions = Some(partitions);
+        // The cap on validation adds partitions.
+        spec.partitions = Some(stored.partitions.len() as u32)
+            .filter(|_| self.visits.is_none() && self.validation_max.is_none())
+            .or(spec.partitions);
         if is_default("validation") {
             spec.validation = Holdout::Share(0.2);
         }
@@ -168,13 +181,19 @@ pub(super) fn check(
     root: &Table,
     folder: &str,
     program: Option<&str>,
-    is_class: bool,
+    (is_class, kind): (bool, Option<ProgramKind>),
     report: &mut DiagnosticSink,
 ) -> DataSection {
     let section = Section::of(root, "data", report);
     if let Some(program) = program {
         if let Some(node) = root.get("data") {
-            let problem = format!("has no effect because model.{program} loads its own data");
+            let hint = match kind {
+                Some(ProgramKind::Command) => {
+                    "; with data.format = \"files\", it is run for each visit to their shards"
+                }
+                _ => "",
+            };
+            let problem = format!("has no effect because model.{program} loads its own data{hint}");
             report.add(node.origin, "data", None, problem, None);
         }
         let empty_source = Source { folder: PathBuf::from(folder), ..Source::default() };
@@ -186,6 +205,9 @@ pub(super) fn check(
             replicas: None,
             partitions_per_epoch: None,
             shuffles: false,
+            visits: None,
+            validation_max: None,
+            is_cached: false,
             explicit: Map::new(),
         };
     }
@@ -256,6 +278,9 @@ pub(super) fn check(
         partitions_per_epoch,
         shuffles: section.get("shuffle_partitions").and_then(|it| it.boolean(report))
             != Some(false),
+        visits: data_layout::visits(&section, kind, report),
+        validation_max: data_layout::validation_max(&section, report),
+        is_cached: false,
         explicit: explicit_settings(&section),
     }
 }

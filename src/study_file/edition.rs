@@ -1,6 +1,7 @@
 //! `edition = 2027`: a table of defaults for ordinary keys. It is applied to the tree before anything
 //! is validated, and no other code asks for it.
 
+use super::data_layout::has_files;
 use super::field::Field;
 use super::overrides::{SPACE, set_default, table_at};
 use super::sink::DiagnosticSink;
@@ -13,16 +14,27 @@ const NEWEST: i128 = 2027;
 /// A default: its dotted key, its value, and the studies that get it.
 type Default = (&'static str, &'static str, fn(&Table) -> bool);
 
-const DEFAULTS: [Default; 2] = [
+const DEFAULTS: [Default; 4] = [
     ("model.resumes", r#""latest""#, is_process_per_trial),
     ("budget.epochs", r#""any""#, is_process_per_trial),
+    ("data.visits", r#""auto""#, |root| has_files_without(root, &["partitions"])),
+    ("data.validation_max", r#""1GB""#, |root| {
+        has_files_without(root, &["partitions", "validation"])
+    }),
 ];
+
+fn has_files_without(root: &Table, keys: &[&str]) -> bool {
+    has_files(root)
+        && table_at(root, &["data"])
+            .is_some_and(|data| !keys.iter().any(|key| data.contains_key(*key)))
+}
 
 fn is_process_per_trial(root: &Table) -> bool {
     let has = |kind: ProgramKind| {
         table_at(root, &["model"]).is_some_and(|it| it.contains_key(kind.setting()))
     };
-    has(ProgramKind::Command) || has(ProgramKind::Function) && !root.contains_key("data")
+    has(ProgramKind::Command) && !has_files(root)
+        || has(ProgramKind::Function) && !root.contains_key("data")
 }
 
 /// Sets the defaults of the file's edition, and removes its line. Returns what it has set, for `check`.

@@ -28,7 +28,7 @@ pub(crate) fn memory_bytes(field: &Field<'_>, report: &mut DiagnosticSink) -> Op
     enough
 }
 
-fn parse_size(text: &str) -> Option<u64> {
+pub(super) fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim();
     let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
     let (_, bytes) = UNITS.iter().find(|(name, _)| *name == unit)?;

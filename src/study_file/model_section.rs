@@ -28,6 +28,7 @@ pub(super) struct ModelSection<'a> {
     /// The parameters that the file fixes.
     pub(super) fixed: Config,
     has_data: bool,
+    has_files: bool,
 }
 
 impl ModelSection<'_> {
@@ -50,13 +51,14 @@ impl ModelSection<'_> {
     pub(super) fn program_kind(&self) -> Option<ProgramKind> {
         match self.program().and_then(ProgramKind::of_setting) {
             Some(ProgramKind::Function) if self.has_data => Some(ProgramKind::HoppingFunction),
+            Some(ProgramKind::Command) if self.has_files => Some(ProgramKind::HoppingCommand),
             kind => kind,
         }
     }
 
     /// Like [`ModelSection::program`], but only for a program that loads its own data.
     pub(super) fn self_loading_program(&self) -> Option<&'static str> {
-        let hops = self.program_kind() == Some(ProgramKind::HoppingFunction);
+        let hops = self.program_kind().is_some_and(ProgramKind::hops_with_folder);
         self.program().filter(|_| !hops && self.families.iter().any(|family| family.reads_own_data))
     }
 
@@ -110,9 +112,9 @@ pub(super) fn check<'a>(
 ) -> ModelSection<'a> {
     let section = Section::of(root, "model", report);
     let mut fixed = Config::new();
-    let has_data = root.get("data").is_some();
+    let (has_data, has_files) = (root.get("data").is_some(), super::data_layout::has_files(root));
     let Some(families) = selected_families(&section, root, families, report) else {
-        return ModelSection { families: Vec::new(), parameters: None, fixed, has_data };
+        return ModelSection { families: Vec::new(), parameters: None, fixed, has_data, has_files };
     };
     let named = section.get(FAMILY).or_else(|| searched_family(root));
     let parameters = parameters(&families, named.as_ref(), report);
@@ -127,7 +129,7 @@ pub(super) fn check<'a>(
     if let ([family], None) = (families.as_slice(), searched_family(root)) {
         fixed.insert(FAMILY.to_owned(), family.name.into());
     }
-    let model = ModelSection { families, parameters: Some(parameters), fixed, has_data };
+    let model = ModelSection { families, parameters: Some(parameters), fixed, has_data, has_files };
     match model.program() {
         Some(program) => check_program(model, program, folder, named.as_ref(), &section, report),
         None => model,

@@ -42,13 +42,17 @@ pub(super) fn check(
         Section::of(root, name, report).reject_unknown_keys(report);
     }
     let (setting, kind) = (model.program(), model.program_kind());
-    let function_hops = kind == Some(ProgramKind::HoppingFunction);
+    let function_hops = kind.is_some_and(ProgramKind::hops_with_folder);
     if function_hops && let Some(field) = Section::of(root, "data", report).get("test") {
         field.reject_key(
-            "a function is not tested: evaluate the files in best/files yourself",
+            format!(
+                "a {} is not tested: evaluate the files in best/files yourself",
+                setting.unwrap_or_default()
+            ),
             report,
         );
     }
+    let is_command = matches!(kind, Some(ProgramKind::Command | ProgramKind::HoppingCommand));
     let keeps_slots = kind.is_some_and(ProgramKind::is_process_per_trial);
     let for_user_code = (setting.is_some(), "model.command, function, class or worker");
     let mut keys = KeyReader { root, report };
@@ -68,34 +72,43 @@ pub(super) fn check(
     let snapshot = keys
         .read("code.snapshot", for_user_code, |field, report| field.boolean(report))
         .unwrap_or(false);
-    let patterns = keys.read(
-        "objective.pattern",
-        (kind == Some(ProgramKind::Command), "model.command"),
-        |field, report| {
+    let patterns =
+        keys.read("objective.pattern", (is_command, "model.command"), |field, report| {
             texts(field, "a regular expression", |text| Pattern::new(text).map(drop), report)
-        },
-    );
+        });
     let companions = keys.read("data.companions", for_user_code, |field, report| {
         texts(field, "a suffix, such as \".idx\"", check_suffix, report)
     });
     let for_processes = match function_hops {
-        true => (false, "a function that has no [data]"),
+        true => (
+            false,
+            if is_command {
+                "a command that has no [data]"
+            } else {
+                "a function that has no [data]"
+            },
+        ),
         false => (keeps_slots, "model.command or function"),
     };
     let grace_seconds = keys.read("budget.grace_period", for_processes, grace_seconds);
     let private_directory = keys.read("code.working_directory", for_processes, |field, report| {
         field.enum_value(DIRECTORIES, report)
     });
-    let metrics_file = keys.read("objective.file", for_processes, |field, report| {
-        let path = field.text("the path of a file with metrics", report)?.trim_start_matches("./");
-        if patterns.is_some() {
-            field.reject("expected either this or objective.pattern", report);
-        }
-        wallaby_programs::check_metrics_file(path)
-            .map_err(|problem| field.reject(problem, report))
-            .ok()?;
-        Some(path.to_owned())
-    });
+    let metrics_file = keys.read(
+        "objective.file",
+        (for_processes.0 || is_command, for_processes.1),
+        |field, report| {
+            let path =
+                field.text("the path of a file with metrics", report)?.trim_start_matches("./");
+            if patterns.is_some() {
+                field.reject("expected either this or objective.pattern", report);
+            }
+            wallaby_programs::check_metrics_file(path)
+                .map_err(|problem| field.reject(problem, report))
+                .ok()?;
+            Some(path.to_owned())
+        },
+    );
     let spec = ProgramSpec {
         progress,
         metrics_file,

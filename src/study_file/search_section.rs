@@ -168,7 +168,7 @@ fn immutable(
     report: &mut DiagnosticSink,
 ) -> BTreeSet<String> {
     match model.program_kind() {
-        Some(ProgramKind::Command | ProgramKind::Worker) => policy.reject(
+        Some(ProgramKind::Command | ProgramKind::HoppingCommand | ProgramKind::Worker) => policy.reject(
             "expected another policy: a population needs a built-in model, model.class or model.function",
             report,
         ),

@@ -104,13 +104,23 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "format",
-                "The file format, or `files` to pass the files to a class unopened, as shards; \
+                "The file format, or `files` to pass the files to your code unopened, as shards; \
                  default: detected from the name or content",
             ),
             (
                 "replicas",
                 "With `files` or `raw`: the copies of each partition on a cluster; default: 1 for \
-                 shards that are on its nodes already, else `cluster.replicas`",
+                 shards that are on its nodes already or in S3, else `cluster.replicas`",
+            ),
+            (
+                "visits",
+                "With `files`: `auto` groups the shards by node, so that a trial hops once for each node; a \
+                 number sets the visits in an epoch. Default: `auto` with the edition or a command",
+            ),
+            (
+                "validation_max",
+                "With `files`: the most bytes that a fraction holds out for validation, in whole shards and at \
+                 least one; default with the edition, unless `validation` is set: `1GB`",
             ),
             (
                 "companions",

@@ -67,9 +67,10 @@ impl Summary {
         match command {
             NodeCommand::Prepare { study, attempt, .. } => summary.study(*study).attempt(attempt),
             NodeCommand::Run(study, start) => summary.study(*study).attempt(&start.attempt),
-            NodeCommand::Stop(slot) | NodeCommand::Vacate(slot) | NodeCommand::Abandon(slot) => {
-                summary.slot(*slot)
-            }
+            NodeCommand::Stop(slot)
+            | NodeCommand::Shorten(slot)
+            | NodeCommand::Vacate(slot)
+            | NodeCommand::Abandon(slot) => summary.slot(*slot),
             NodeCommand::Copy { blob, .. }
             | NodeCommand::Download(blob, _)
             | NodeCommand::Remove(blob, _) => summary.blob(*blob),
@@ -149,7 +150,9 @@ impl Summary {
             LeaderMessage::Start { study, start, .. } => {
                 summary.study(*study).attempt(&start.attempt)
             }
-            LeaderMessage::Stop(study, attempt) => summary.study(*study).attempt(attempt),
+            LeaderMessage::Stop(study, attempt) | LeaderMessage::Shorten(study, attempt) => {
+                summary.study(*study).attempt(attempt)
+            }
             LeaderMessage::Copy { blob, .. } | LeaderMessage::Release(blob, _) => {
                 summary.blob(*blob)
             }

@@ -1,6 +1,7 @@
 //! The leader's state machine: one engine per study, and the state that the studies share.
 
 mod batches;
+mod cached;
 mod causes;
 mod classes;
 mod downloads;
@@ -12,6 +13,7 @@ mod exclusions;
 mod fetch_backoff;
 mod full_disks;
 mod garbage;
+mod groups;
 mod health;
 mod host;
 mod in_place;
@@ -221,6 +223,7 @@ impl Coordinator {
             self.copies.next_deadline(),
             self.downloads.next_deadline(),
             self.fetch_backoff.next_deadline(),
+            self.studies.live().filter_map(|(_, study)| study.bars.next_deadline()).min(),
             self.garbage.next_deadline(),
             self.event_recorder.next_deadline(),
         ];

@@ -341,6 +341,9 @@ impl Leader {
                         },
                     );
                 }
+                ClusterCommand::Shorten { study, attempt } => {
+                    self.send(attempt.slot.node, LeaderMessage::Shorten(study, attempt));
+                }
                 ClusterCommand::Stop { study, attempt } => {
                     self.send(attempt.slot.node, LeaderMessage::Stop(study, attempt));
                 }

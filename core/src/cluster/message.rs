@@ -106,6 +106,9 @@ pub enum LeaderMessage {
     /// The drain is complete: exit.
     #[n(6)]
     Leave,
+    /// Let a unit save and end after its current partition. Only for a study whose units have routes.
+    #[n(7)]
+    Shorten(#[n(0)] StudyId, #[n(1)] UnitAttempt),
 }
 
 /// The S3 object that a shard was downloaded from.

@@ -121,6 +121,8 @@ pub enum NodeCommand {
     Send(Incarnation, Message),
     /// The drain is complete: exit.
     Leave,
+    /// Let a slot's running unit save and end after its current partition.
+    Shorten(SlotId),
 }
 
 /// The state machine of a node.
@@ -258,6 +260,14 @@ impl Node {
                 }
             }
             LeaderMessage::Stop(study, attempt) => self.stop(now, study, attempt),
+            LeaderMessage::Shorten(study, attempt) => {
+                let Some(slot) = self.slot(attempt.slot) else { return };
+                if slot.is_running(study, &attempt) {
+                    self.commands.push_back(NodeCommand::Shorten(attempt.slot));
+                } else if slot.is_queued(study, &attempt) {
+                    self.stop(now, study, attempt);
+                }
+            }
             LeaderMessage::Copy { blob, origin: Some(origin), .. } => {
                 if self.downloading.insert(blob) {
                     self.commands.push_back(NodeCommand::Download(blob, origin));

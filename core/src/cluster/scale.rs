@@ -164,7 +164,9 @@ impl World {
                     let arrived = self.store(node, blob);
                     self.schedule(self.copy_millis, ScheduledEvent::Deliver(arrived));
                 }
-                ClusterCommand::Stop { .. } | ClusterCommand::Download { .. } => {}
+                ClusterCommand::Stop { .. }
+                | ClusterCommand::Shorten { .. }
+                | ClusterCommand::Download { .. } => {}
                 ClusterCommand::Ask { node } => {
                     let report = self.report(node);
                     self.schedule(1, ScheduledEvent::Deliver(report));

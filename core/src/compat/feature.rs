@@ -65,6 +65,10 @@ features! {
     TunedKernels: 13, V10, "training with the tuned kernels";
     TrialContract: 14, V11, "recording a program's curve and the files of its failure";
     OpenLength: 14, V11, "budget.epochs = \"any\"";
+    Visits: 14, V11, "training on several partitions between two saves";
+    RecordedVisits: 14, V11, "data.visits";
+    CachedShards: 14, V11, "downloading shards while training";
+    HoppingCommand: 14, V11, "a command with [data]";
 }
 
 impl Feature {
@@ -102,6 +106,7 @@ impl Feature {
             (Self::ProgressAxis, spec.progress().is_some()),
             (Self::MetricsFile, spec.program.as_ref().is_some_and(|it| it.metrics_file.is_some())),
             (Self::HoppingFunction, spec.workload().is_hopping_function()),
+            (Self::HoppingCommand, spec.workload().is_hopping_command()),
             (Self::Companions, !spec.companions().is_empty()),
             (Self::AutoPolicy, matches!(search.policy, PolicyKind::Auto { .. })),
             (Self::Guess, search.guess.is_some()),
@@ -134,6 +139,12 @@ impl Feature {
     pub fn of_creation(creation: &Creation) -> Vec<Self> {
         let mut features = Self::of_spec(&creation.spec);
         features.extend(creation.revision.is_some().then_some(Self::Revisions));
+        if let Some(shards) = &creation.manifest.shards {
+            features.extend(used([
+                (Self::RecordedVisits, shards.visits.is_some()),
+                (Self::CachedShards, shards.store.is_some()),
+            ]));
+        }
         features
     }
 

@@ -45,12 +45,14 @@ pub enum Rule {
     /// A program's curve and the folder of its failure are recorded, and its length may be left open.
     /// An epoch's checkpoint includes a save that follows its print, also after an earlier one.
     TrialContract,
+    /// A unit trains on consecutive partitions of one node, instead of saving after each.
+    Visits,
 }
 
 use Rule::*;
 
 impl Rule {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 16] = [
         LossBreaksTies,
         AdaptiveSampler,
         FrontPruning,
@@ -66,6 +68,7 @@ impl Rule {
         CompleteState,
         TunedKernels,
         TrialContract,
+        Visits,
     ];
 
     /// What the nodes need for it.
@@ -85,6 +88,7 @@ impl Rule {
             CompleteState => Some(Feature::CompleteState),
             TunedKernels => Some(Feature::TunedKernels),
             TrialContract => Some(Feature::TrialContract),
+            Visits => Some(Feature::Visits),
         }
     }
 
@@ -108,6 +112,7 @@ impl Rule {
             TrialContract => {
                 Some("this study records no curve between epochs, and no files of failed trials")
             }
+            Visits => Some("this study saves after every partition"),
             LossBreaksTies | FrontPruning | MedianOfBest | ReturnedResult => None,
         }
     }
@@ -142,6 +147,10 @@ impl Rules {
             .with(ExactResume, spec.workload().keeps_slots())
             .with(Snapshots, spec.workload().keeps_slots())
             .with(TrialContract, spec.workload().keeps_slots())
+            .with(
+                Visits,
+                spec.workload().program_kind().is_some() && spec.workload().uses_workers(),
+            )
             .with(CompleteState, spec.workload() == Workload::Program(ProgramKind::Class))
     }
 
@@ -157,6 +166,7 @@ impl Rules {
         Self(Self::of_search(&spec.search).0 | Self::of_program(spec.program.as_ref()).0)
             .with(ShuffledOrder, spec.shuffles_order.is_some())
             .with(TunedKernels, spec.tunes_kernels.is_some())
+            .with(Visits, spec.trains_in_visits.is_some())
     }
 
     /// The part that a sampler can know.
@@ -190,6 +200,7 @@ impl Rules {
         let flag = |rule| self.has(rule).then_some(true);
         spec.shuffles_order = flag(ShuffledOrder);
         spec.tunes_kernels = flag(TunedKernels);
+        spec.trains_in_visits = flag(Visits);
         let search = &mut spec.search;
         search.adaptation = flag(AdaptiveSampler).and(search.adaptation);
         search.prunes_by_front = flag(FrontPruning);

@@ -36,6 +36,7 @@ impl Engine {
                 self.evict_all(None);
             }
             self.stop_units();
+            self.shorten_units(None);
         }
         let running = self.study.phase == Phase::Running;
         let cancelled = self.control.is_cancelled() && !matches!(self.study.phase, Phase::Ended(_));

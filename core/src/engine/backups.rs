@@ -69,6 +69,7 @@ impl Engine {
             self.backups.unwatched.insert(slot);
             return;
         };
+        let expected = expected * f64::from(unit.length);
         let lost_races = self.backups.lost_races.get(&slot.node).copied().unwrap_or(0);
         // A backup that replays earlier epochs costs more.
         let expected = if self.replays(&unit.attempt) { 2.0 * expected } else { expected };
@@ -208,7 +209,12 @@ impl Engine {
         let usual = self.costs.expected_elsewhere(&original.attempt, original.kind).unwrap_or(0.0);
         let delay = self.costs.delay();
         let backup_millis = (output.millis as f64).max(usual) + delay;
-        self.costs.observe_race(origin.node, replay_millis + 2.0 * elapsed, backup_millis, elapsed);
+        self.costs.observe_race(
+            origin.node,
+            replay_millis + 2.0 * elapsed,
+            backup_millis,
+            elapsed / f64::from(original.length),
+        );
         self.backups.lost_races.remove(&origin.node);
         self.cancel(original.attempt);
         self.promote_backup(&original.attempt)

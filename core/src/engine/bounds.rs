@@ -2,11 +2,13 @@
 //! demand for slots and checkpoint copies.
 
 use super::{Engine, UnitAttempt};
+use crate::compat::Rule;
 use crate::encoding::Format;
 use crate::ids::{Digest, NodeId, SlotId, Timestamp, TrialId};
 use crate::program::GRACE_SECONDS;
 use crate::study::{Phase, Study};
 use crate::trial::Checkpoint;
+use crate::unit::UnitStep;
 use std::collections::BTreeSet;
 
 /// The limits on a study that shares the cluster with others.
@@ -174,14 +176,23 @@ impl Engine {
             return Vec::new();
         };
         let interval =
-            (UNREPLICATED_MILLIS_MAX / self.costs.trial_millis(id)).ceil().max(1.0) as u32;
+            (UNREPLICATED_MILLIS_MAX / self.costs.partition_millis(id)).ceil().max(1.0) as u32;
+        let is_due = |checkpoint: &Checkpoint| {
+            if !self.study.rules().has(Rule::Visits) {
+                return checkpoint.visited.is_multiple_of(interval);
+            }
+            let earlier = trial.earlier_checkpoints().chain(older);
+            let earlier =
+                earlier.filter(|c| c.epoch == checkpoint.epoch && c.visited < checkpoint.visited);
+            earlier.map(|c| c.visited).max().unwrap_or(0) / interval < checkpoint.visited / interval
+        };
         let to_copy = |checkpoint: &Checkpoint, home| CheckpointToCopy {
             state: checkpoint.state,
             home,
             durable: self.closes_epoch(checkpoint) || checkpoint.snapshot > 0,
             only_hops: checkpoint.bytes >= LARGE_STATE_BYTES
                 && !self.closes_epoch(checkpoint)
-                && !checkpoint.visited.is_multiple_of(interval),
+                && !is_due(checkpoint),
         };
         // Of the older checkpoints: those that close an epoch, and those kept because they are
         // replicated.
@@ -201,6 +212,9 @@ impl Engine {
         // Where the next unit runs, or is predicted to run.
         let runs_on = self.running.slot_of(id).map(|slot| slot.node);
         let home = runs_on.or_else(|| self.planner.home(id));
+        // While a trial is validated, the copy for its next hop can be its replica.
+        let onward = self.study.first_of_next_epoch(trial).filter(|_| home == Some(newest.node));
+        let home = onward.and_then(|it| self.view.holders(UnitStep::Train(it)).next()).or(home);
         std::iter::once(to_copy(newest, home)).chain(lasting).collect()
     }
 

@@ -27,6 +27,8 @@ pub enum Command {
     ReleaseState(Digest),
     /// The study has ended or is paused, its journal is durable, and no unit is running.
     Rest,
+    /// Let this unit save and end after its current partition.
+    ShortenUnit(UnitAttempt),
 }
 
 /// The command to start a unit.

@@ -65,6 +65,9 @@ pub(super) struct Costs {
     /// How much later than their own duration results arrive: the network, and storing checkpoints.
     delay: f64,
     overall: Option<f64>,
+    /// How many partitions a unit trains on, if that can be several. The durations above are then those of
+    /// one partition.
+    length: Option<f64>,
 }
 
 impl Costs {
@@ -84,6 +87,11 @@ impl Costs {
             self.trials.insert(trial, blend(self.trials.get(&trial).copied()));
             self.overall = Some(blend(self.overall));
         }
+    }
+
+    pub(super) fn observe_length(&mut self, partitions: u64) {
+        let new = partitions as f64;
+        self.length = Some(self.length.map_or(new, |old| old + EMA_WEIGHT * (new - old)));
     }
 
     pub(super) fn observe_delay(&mut self, millis: u64) {
@@ -171,7 +179,7 @@ impl Costs {
     }
 
     pub(super) fn slow_unit_millis(&self, node: NodeId) -> u64 {
-        self.slow.get(&node).map_or(0, |millis| *millis as u64)
+        self.slow.get(&node).map_or(0, |millis| (millis * self.length.unwrap_or(1.0)) as u64)
     }
 
     /// How long other nodes would take for an attempt: its trial's time there, or else the upper
@@ -195,12 +203,17 @@ impl Costs {
 
     /// Expected milliseconds of a unit of `trial` on an ordinary node.
     pub(super) fn trial_millis(&self, trial: TrialId) -> f64 {
+        self.partition_millis(trial) * self.length.unwrap_or(1.0)
+    }
+
+    /// The same for one of its partitions.
+    pub(super) fn partition_millis(&self, trial: TrialId) -> f64 {
         self.trials.get(&trial).copied().or(self.overall).unwrap_or(DEFAULT_MILLIS)
     }
 
     /// Expected milliseconds of a unit of an unknown trial.
     pub(super) fn average_millis(&self) -> f64 {
-        self.overall.unwrap_or(DEFAULT_MILLIS)
+        self.overall.unwrap_or(DEFAULT_MILLIS) * self.length.unwrap_or(1.0)
     }
 
     /// Whether any training unit has finished.

@@ -79,7 +79,7 @@ impl Engine {
             since: if self.loaded.awaits(id) { hop::URGENT } else { since },
             chosen: self.searcher.policy.has_chosen(id, trial.last_epoch()),
             cost,
-            remaining: cost * self.units_left(trial),
+            remaining: self.costs.partition_millis(id) * self.units_left(trial),
         };
         self.planner.add(candidate);
     }
@@ -188,6 +188,11 @@ impl Engine {
         let closes_epoch = self.study.closes_epoch(trial);
         let epochs = Some(self.study.epochs_of(trial));
         self.running.insert(attempt, kind, self.is_suspect(planned.trial), self.now);
+        let route = self.route_of(&attempt);
+        self.note_route(planned.slot, route.as_ref());
+        if route.is_some() {
+            history.get_or_insert_default().route = route;
+        }
         self.checkpoints.mark_changed(planned.trial);
         if !self.is_backup(&attempt) {
             self.watch_timeout(&attempt);

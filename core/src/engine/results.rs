@@ -3,6 +3,7 @@
 
 use super::costs::UnitKind;
 use super::running::Assignment;
+use super::visits::working_millis;
 use super::{Command, Engine, UnitAttempt};
 use crate::curve::CurvePart;
 use crate::ids::{SlotId, Timestamp, TrialId};
@@ -81,6 +82,7 @@ impl Engine {
                 UnitKind::Cold
             };
             self.running.insert(attempt, kind, self.is_suspect(trial), self.now);
+            self.note_route(slot, self.route_of(&attempt).as_ref());
             self.backdate(&attempt);
             self.dequeue_trial(trial);
             self.planner.occupy(slot, self.costs.millis_on(trial, slot.node), self.now);
@@ -145,7 +147,9 @@ impl Engine {
         };
         let kind = tracked.map_or(untracked, |assignment| assignment.kind);
         if let Some(loaded) = tracked.and_then(|assignment| assignment.loaded) {
-            self.costs.observe_delay(self.now.millis_since(loaded).saturating_sub(output.millis));
+            self.costs.observe_delay(
+                self.now.millis_since(loaded).saturating_sub(working_millis(&output)),
+            );
         }
         let Some(started) = self.accept(&attempt) else {
             if output.holds_slot() {
@@ -170,7 +174,7 @@ impl Engine {
         let is_snapshot = output.is_snapshot();
         // A part of an epoch says nothing about the speed of a trial or node.
         if !is_snapshot && !self.study.trials[unit.trial.0 as usize].is_at_snapshot() {
-            self.costs.observe(unit.trial, attempt.slot, kind, output.millis);
+            self.observe_cost(&attempt, kind, &output);
         }
         self.watch_unwatched_units();
         self.stalls.last_progress = self.now;
@@ -179,6 +183,9 @@ impl Engine {
         self.checkpoints.add_copy(slot.node, output.state);
         if output.holds_slot() {
             self.reserve(attempt);
+        }
+        if let Some(visit) = output.program.as_mut().and_then(|program| program.visit.as_mut()) {
+            visit.slots = self.view.slots_len().min(self.bounds.units_max).max(1) as u32;
         }
         let validation = self.take_validation(&attempt, &mut output);
         let exit = output.program.as_ref().and_then(|program| program.exit.as_ref());
@@ -211,7 +218,14 @@ impl Engine {
         if let Some(failure) = output.failure() {
             return Some(failure.clone());
         }
-        let non_finite = output.metrics.iter().find(|(_, value)| !value.is_finite());
+        // An adopted attempt may be from before a rollback to an equal checkpoint.
+        let trial = self.study.trial(attempt.unit.trial);
+        if trial.and_then(|it| self.study.onward_rejection(it, attempt.unit.step, output)).is_some()
+        {
+            return Some(Failure::Stopped);
+        }
+        let onward = output.onward().iter().flat_map(|pass| &pass.metrics);
+        let non_finite = output.metrics.iter().chain(onward).find(|(_, value)| !value.is_finite());
         if let Some((name, value)) = non_finite {
             return Some(Failure::Diverged(format!("{name} is {value}")));
         }

@@ -54,7 +54,14 @@ impl Retention {
         let current = study.trial(trial);
         let live = current.filter(|trial| trial.end.is_none());
         let kept = live.map(|trial| {
-            let needed: Vec<Digest> = trial.needed().map(|c| c.state).collect();
+            // Each checkpoint pushes shards out of a cache, so the one before a replicated one goes.
+            let is_lean =
+                study.creation.manifest.is_cached() && trial.newest().is_some_and(&is_safe);
+            let is_spare = |c: &Checkpoint| {
+                is_lean && Some(c) != trial.newest() && c.visited < study.visits_per_epoch()
+            };
+            let needed: Vec<Digest> =
+                trial.needed().filter(|c| !is_spare(c)).map(|c| c.state).collect();
             let newest = trial.newest().map(|c| c.state);
             let all = trial.checkpoints.iter();
             // While none is safe, all are kept.

@@ -22,6 +22,10 @@ pub(super) struct Assignment {
     pub(super) suspect: bool,
     /// A stop command has been issued for it.
     pub(super) stopped: bool,
+    /// The most partitions that it trains on.
+    pub(super) length: u32,
+    /// It has been asked to end after its current partition.
+    is_shortened: bool,
 }
 
 /// All running units, at most one for each slot. A trial has at most one, and a backup.
@@ -51,7 +55,16 @@ impl RunningUnits {
         let trial = attempt.unit.trial;
         self.slots.insert(
             slot,
-            Assignment { attempt, started: now, loaded: None, kind, suspect, stopped: false },
+            Assignment {
+                attempt,
+                started: now,
+                loaded: None,
+                kind,
+                suspect,
+                stopped: false,
+                length: 1,
+                is_shortened: false,
+            },
         );
         let is_backup = self.trials.contains_key(&trial);
         if is_backup { &mut self.backups } else { &mut self.trials }.insert(trial, slot);
@@ -70,6 +83,19 @@ impl RunningUnits {
         self.suspects -= usize::from(assignment.suspect);
         self.changed.insert(slot);
         Some(assignment)
+    }
+
+    pub(super) fn set_length(&mut self, slot: SlotId, length: u32) {
+        self.slots.entry(slot).and_modify(|assignment| assignment.length = length);
+    }
+
+    /// Marks the long units on one node, or on all, as shortened. Returns those that were not before.
+    pub(super) fn shorten(&mut self, node: Option<NodeId>) -> Vec<UnitAttempt> {
+        let long = self.slots.values_mut().filter(|it| {
+            it.length > 1 && !it.stopped && node.is_none_or(|node| node == it.attempt.slot.node)
+        });
+        long.filter_map(|it| (!std::mem::replace(&mut it.is_shortened, true)).then_some(it.attempt))
+            .collect()
     }
 
     pub(super) fn backdate(&mut self, slot: SlotId, started: Timestamp) {

@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 /// then pauses. Also how long a trial waits for a node that has its checkpoint.
 pub const STALL_MILLIS_MAX: u64 = 5_000;
 
+/// How many partitions the cause of a pause names.
+const NAMED_MAX: usize = 16;
+
 /// The state of the downloads that replace a study's lost shards.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct DownloadStatus {
@@ -69,12 +72,18 @@ impl Stalls {
         let lost: Vec<UnitStep> =
             steps.chain([UnitStep::Validate]).filter(|step| view.holders_len(*step) == 0).collect();
         let manifest = &study.creation.manifest;
-        let names: Vec<String> =
-            lost.iter().map(|step| manifest.describe(*step, |_| true)).collect();
+        let describe = |step: &UnitStep| manifest.describe(*step, |_| true);
+        let mut names: Vec<String> = lost.iter().take(NAMED_MAX).map(describe).collect();
+        names.extend(
+            (lost.len() > NAMED_MAX).then(|| format!("and {} more", lost.len() - NAMED_MAX)),
+        );
         let reasons = lost.iter().filter_map(|step| self.unreadable.get(step)).take(3);
         let reasons = reasons.chain(self.downloads.failures.iter().take(3));
         let reasons: String = reasons.map(|reason| format!("; {reason}")).collect();
-        let advice = "; start its node, or restore the file and submit the study again";
+        let advice = match manifest.is_cached() {
+            true => "; the nodes keep trying, and the study resumes once one can read its shards",
+            false => "; start its node, or restore the file and submit the study again",
+        };
         let reasons = reasons + if manifest.is_in_place() { advice } else { "" };
         let no_holder = || format!("no live node holds {}{reasons}", names.join(", "));
         (!lost.is_empty()).then(no_holder).map(Pause::DataLost)

@@ -42,7 +42,10 @@ fn idle_share(trials: u32, epochs: u32, nodes: &[&[(u32, u32)]]) -> f64 {
                         busy += millis;
                         ends.insert((now + millis as u64, start.attempt.slot), start.attempt);
                     }
-                    Command::ReleaseState(_) | Command::StopUnit(_) | Command::Rest => {}
+                    Command::ReleaseState(_)
+                    | Command::StopUnit(_)
+                    | Command::ShortenUnit(_)
+                    | Command::Rest => {}
                 }
             }
         }

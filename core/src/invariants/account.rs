@@ -5,7 +5,7 @@ use crate::ids::{Digest, Epoch, PartitionId, Seq};
 use crate::record::{Commit, Decision};
 use crate::trial::{Position, Trial};
 use crate::unit::{Unit, UnitStep};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// For how many epochs the checkpoints within an epoch are remembered: longer than a trial itself
 /// remembers them.
@@ -104,8 +104,18 @@ impl Account {
                 let number = self.states.last_key_value().map_or(0, |(last, _)| last.2) + 1;
                 self.states.insert((self.epoch, 0, number), commit.output.state);
             }
-            UnitStep::Train(partition) => {
-                self.visited.push(partition);
+            UnitStep::Train(_) => {
+                self.visited.extend(commit.partitions());
+                let count = self.visited.len();
+                let is_distinct = || self.visited.iter().collect::<BTreeSet<_>>().len() == count;
+                let is_fresh = commit.output.onward().is_empty() || is_distinct();
+                require(1, is_fresh && count <= shape.visits as usize, || {
+                    format!("{} has trained on a partition twice, or on too many", commit.unit)
+                })?;
+                if commit.output.visit().is_some_and(|visit| visit.skips_rest) {
+                    // No unit follows in this epoch, so it does not matter which they are.
+                    self.visited.resize(shape.visits as usize, PartitionId(u32::MAX));
+                }
                 let progress = (self.epoch, self.visited.len() as u32, 0);
                 self.states.insert(progress, commit.output.state);
             }

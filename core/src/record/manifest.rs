@@ -4,6 +4,7 @@ use crate::ids::Digest;
 use crate::unit::UnitStep;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 /// The blobs of a data set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
@@ -62,6 +63,36 @@ pub struct Shards {
     /// Overrides the cluster's number of replicas.
     #[n(4)]
     pub replicas: Option<u32>,
+    /// For each node's share of the partitions, in their order: the lengths of its visits. Format 11, as is
+    /// the rest.
+    #[n(5)]
+    pub visits: Option<Vec<Vec<u32>>>,
+    /// Set if the training shards stay in an object store, and nodes only cache them.
+    #[n(6)]
+    pub store: Option<StorePrefixes>,
+}
+
+/// What precedes a shard's name in its address. Such a shard is no blob, and its digest is that of its
+/// address, size and ETag.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct StorePrefixes {
+    #[n(0)]
+    pub training: String,
+    /// `None` if these shards are blobs.
+    #[n(1)]
+    pub validation: Option<String>,
+}
+
+/// A visit has this many parts. They can be placed apart, so that two, three or six nodes can share the
+/// visit of a lost one.
+const PARTS: u32 = 6;
+
+/// Cuts a visit into its parts.
+pub(crate) fn parts_of(visit: Range<u32>) -> impl Iterator<Item = Range<u32>> {
+    let length = visit.len() as u32;
+    let count = length.min(PARTS);
+    let start = move |part: u32| visit.start + part * length / count;
+    (0..count).map(move |part| start(part)..start(part + 1))
 }
 
 /// One file.
@@ -82,6 +113,23 @@ impl Shards {
             UnitStep::Train(id) => self.partitions.get(id.0 as usize).map_or(&[], Vec::as_slice),
             UnitStep::Validate => &self.validation,
         }
+    }
+
+    /// The prefix of a step's shards, if they stay in the store.
+    pub fn prefix_of(&self, step: UnitStep) -> Option<&str> {
+        let store = self.store.as_ref()?;
+        if step == UnitStep::Validate { store.validation.as_deref() } else { Some(&store.training) }
+    }
+
+    /// The partitions of each recorded visit, by node's share. Empty if none are recorded.
+    pub fn shares(&self) -> Vec<Vec<Range<u32>>> {
+        let mut end = 0u32;
+        let mut next = |length: &u32| {
+            let start = end;
+            end = end.saturating_add(*length);
+            start..end
+        };
+        self.visits.iter().flatten().map(|share| share.iter().map(&mut next).collect()).collect()
     }
 
     /// Training, validation and test files, in this order.
@@ -123,12 +171,16 @@ impl Manifest {
     }
 
     /// The blobs that a node must hold to run a step.
-    pub fn blobs_of(&self, step: UnitStep) -> impl Iterator<Item = &Blob> + Clone {
+    pub fn blobs_of<'a>(&'a self, step: UnitStep) -> impl Iterator<Item = &'a Blob> + Clone {
         let whole = match step {
             UnitStep::Train(id) => self.partitions.get(id.0 as usize),
             UnitStep::Validate => Some(&self.validation),
         };
-        stored(whole, self.shards.as_ref().map(|shards| shards.of(step)))
+        let files = |shards: &'a Shards| match shards.prefix_of(step) {
+            Some(_) => &[],
+            None => shards.of(step),
+        };
+        stored(whole, self.shards.as_ref().map(files))
     }
 
     /// The blobs of the partition at an index.
@@ -157,9 +209,30 @@ impl Manifest {
         partitions.chain(self.blobs_of(UnitStep::Validate)).chain(self.test_blobs())
     }
 
+    /// Equal for two manifests of the same data. Recorded visits order it by where it happened to be, so
+    /// their order does not count.
+    pub fn data_identity(&self) -> Vec<Blob> {
+        let Some(shards) = &self.shards else { return self.data().copied().collect() };
+        let mut all: Vec<Blob> = shards.all().map(|shard| shard.blob).collect();
+        if shards.visits.is_some() {
+            all[..shards.partitions.iter().map(Vec::len).sum()].sort_by_key(|blob| blob.digest);
+        }
+        all
+    }
+
     /// Whether the data is files that stay where they were found.
     pub fn is_in_place(&self) -> bool {
         self.shards.as_ref().is_some_and(|shards| shards.in_place)
+    }
+
+    /// Whether the training shards stay in an object store.
+    pub fn is_cached(&self) -> bool {
+        self.shards.as_ref().is_some_and(|shards| shards.store.is_some())
+    }
+
+    /// See [`Shards::shares`].
+    pub fn shares(&self) -> Vec<Vec<Range<u32>>> {
+        self.shards.as_ref().map(Shards::shares).unwrap_or_default()
     }
 
     /// Describes a step's data for messages: `partition 3`, with the names of the shards that

@@ -20,6 +20,7 @@ impl World {
         let violation = match order {
             LeaderMessage::Report
             | LeaderMessage::Stop(..)
+            | LeaderMessage::Shorten(..)
             | LeaderMessage::Drain
             | LeaderMessage::Leave => None,
             LeaderMessage::Start { study, start, sources, .. } => {

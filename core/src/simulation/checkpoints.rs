@@ -9,6 +9,7 @@ use crate::spec::{PartitionOrder, PolicyKind};
 use crate::study::Study;
 use crate::trial::Trial;
 use crate::unit::{Failure, Metrics, Unit, UnitOutput, UnitStep};
+use crate::visit::{Pass, VisitOutput};
 use std::collections::BTreeMap;
 
 /// Marks a snapshot's digest. The byte after it is its number, and the last 16 identify the input of
@@ -56,6 +57,19 @@ pub(crate) fn output(unit: Unit, input: Option<Digest>, millis: u64, diverges: b
     UnitOutput { state, bytes: 1, metrics, millis, program: None }
 }
 
+/// Lets a unit go on to these partitions.
+pub(super) fn train_onward(output: &mut UnitOutput, unit: Unit, onward: &[PartitionId]) {
+    let mut visit = VisitOutput::default();
+    visit.time.training = output.millis;
+    for partition in onward.iter().copied() {
+        let step = UnitStep::Train(partition);
+        let next = self::output(Unit { step, ..unit }, Some(output.state), 0, false);
+        output.state = next.state;
+        visit.onward.push(Pass { partition, metrics: next.metrics });
+    }
+    output.program.get_or_insert_default().visit = Some(visit);
+}
+
 /// Checks that every committed checkpoint follows from the previous one, also across rollbacks. A
 /// trial starts untrained, or from another trial's end-of-epoch checkpoint.
 pub(super) fn check_checkpoint_chain(
@@ -91,16 +105,21 @@ pub(super) fn check_checkpoint_chain(
                 let before = states
                     .range((unit.trial, Epoch(0), 0, 0)..=(unit.trial, Epoch(u32::MAX), 0, 0));
                 let before = before.last().map(|(_, state)| *state);
-                let UnitStep::Train(partition) = unit.step else {
+                if unit.step == UnitStep::Validate {
                     if before != Some(commit.output.state) {
                         return Err(format!("{unit} measured another state than the newest"));
                     }
                     validated.insert((unit.trial, unit.epoch), commit.output.state);
                     continue;
-                };
+                }
+                let train =
+                    |state, partition| Some(trained(state, unit.trial, unit.epoch, partition));
                 let expected = match commit.output.is_snapshot() {
                     true => next_snapshot(before.unwrap_or(plan.untrained()), unit.trial),
-                    false => trained(origin(plan, before), unit.trial, unit.epoch, partition),
+                    false => commit
+                        .partitions()
+                        .fold(origin(plan, before), train)
+                        .expect("it has trained"),
                 };
                 if commit.output.state != expected {
                     return Err(format!("{unit} did not start from the newest state"));
@@ -110,7 +129,8 @@ pub(super) fn check_checkpoint_chain(
                     continue;
                 }
                 let (epoch, visited) = progress.entry(unit.trial).or_insert((unit.epoch, 0));
-                *visited = if *epoch == unit.epoch { *visited + 1 } else { 1 };
+                let before = if *epoch == unit.epoch { *visited } else { 0 };
+                *visited = before + commit.partitions().count() as u32;
                 *epoch = unit.epoch;
                 states.insert((unit.trial, unit.epoch, *visited, 0), commit.output.state);
             }

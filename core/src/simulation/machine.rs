@@ -27,6 +27,8 @@ pub(super) struct Job {
     pub(super) number: u64,
     /// It never finishes.
     pub(super) hangs: bool,
+    /// If it has a route: the partitions that it will train on after its own.
+    pub(super) onward: Option<Vec<crate::ids::PartitionId>>,
 }
 
 #[derive(Debug, Clone)]

@@ -1,6 +1,6 @@
 //! Drives the real node state machine and executes its commands in the simulation.
 
-use super::checkpoints::{next_snapshot, origin, output, snapshot_number};
+use super::checkpoints::{next_snapshot, origin, output, snapshot_number, train_onward};
 use super::heterogeneity::BROKEN;
 use super::machine::Job;
 use super::transfers::Waiter;
@@ -8,7 +8,7 @@ use super::world::{SimulationEvent, World};
 use crate::cluster::StudyId;
 use crate::cluster::node::{NodeCommand, NodeEvent};
 use crate::engine::{Event, Start, UnitAttempt};
-use crate::ids::{Digest, SlotId, Timestamp};
+use crate::ids::{Digest, PartitionId, SlotId, Timestamp};
 use crate::program::ProgramOutput;
 use crate::unit::{Failure, UnitOutput, UnitStep};
 
@@ -80,6 +80,11 @@ impl World {
                     self.send_to_node(machine_index, NodeEvent::Ended(job.study, stopped, None));
                 }
             }
+            NodeCommand::Shorten(slot) => {
+                if let Some(job) = machine.jobs.get_mut(&slot) {
+                    job.onward.iter_mut().for_each(Vec::clear);
+                }
+            }
             NodeCommand::Vacate(slot) => drop(machine.processes.remove(&slot)),
             NodeCommand::Abandon(slot) => {
                 self.stats.abandoned += 1;
@@ -132,17 +137,23 @@ impl World {
         };
         let hangs = plan.hangs;
         let size = plan.size(attempt.unit.trial);
+        let route = start.history.as_ref().and_then(|it| it.route.as_ref());
+        let unit_millis = plan.unit_millis;
+        let is_broken = self.is_broken_for(machine_index, plan);
+        // A node may save after any partition.
+        let onward: Option<Vec<PartitionId>> = route.map(|route| {
+            let length = self.rng.from(1..=2 * u64::from(route.placed)).min(route.placed.into());
+            route.partitions().take(length as usize).skip(1).collect()
+        });
+        let size = size * (1 + onward.as_ref().map_or(0, Vec::len)) as f64;
         let mut millis =
-            (plan.unit_millis as f64 * size * self.machines[machine_index].slowness * jitter)
-                as u64;
-        if self.is_broken_for(machine_index, plan)
-            || self.missing_input(machine_index, study, &attempt).is_some()
-        {
+            (unit_millis as f64 * size * self.machines[machine_index].slowness * jitter) as u64;
+        if is_broken || self.missing_input(machine_index, study, &attempt).is_some() {
             millis = 1;
         }
         let hangs = self.rng.bernoulli(hangs);
         let machine = &mut self.machines[machine_index];
-        machine.jobs.insert(attempt.slot, Job { study, start, started_at, number, hangs });
+        machine.jobs.insert(attempt.slot, Job { study, start, started_at, number, hangs, onward });
         let boot = machine.boot;
         if !hangs {
             let slot = attempt.slot;
@@ -204,8 +215,7 @@ impl World {
         }
         self.count_work(machine_index, &job);
         let millis = self.now.millis_since(job.started_at);
-        let is_leaving = job.start.history.as_ref().is_some_and(|it| it.is_leaving.is_some());
-        let event = match self.unit_result(machine_index, study, &attempt, millis, is_leaving) {
+        let event = match self.unit_result(machine_index, &job, millis) {
             Ok(output) => Event::UnitFinished(attempt, output),
             Err(failure) => Event::UnitFailed(attempt, failure),
         };
@@ -219,11 +229,11 @@ impl World {
     fn unit_result(
         &mut self,
         machine_index: usize,
-        study: StudyId,
-        attempt: &UnitAttempt,
+        job: &Job,
         millis: u64,
-        is_leaving: bool,
     ) -> Result<UnitOutput, Failure> {
+        let (study, attempt) = (job.study, &job.start.attempt);
+        let is_leaving = job.start.history.as_ref().is_some_and(|it| it.is_leaving.is_some());
         if let Some(failure) = self.missing_input(machine_index, study, attempt) {
             if matches!(failure, Failure::DataUnusable(_)) {
                 self.stats.bare += 1;
@@ -238,6 +248,12 @@ impl World {
         }
         let unit = attempt.unit;
         let panics = plan.always_panics(unit.trial) || self.rng.bernoulli(plan.panics);
+        let is_here = |partition: &&PartitionId| {
+            let data = self.data_of(study, UnitStep::Train(**partition));
+            data.is_some_and(|data| self.machines[machine_index].disk.contains(&data))
+        };
+        let onward: Option<Vec<PartitionId>> =
+            job.onward.as_ref().map(|all| all.iter().take_while(is_here).copied().collect());
         let machine = &mut self.machines[machine_index];
         if machine.full_until > self.now && unit.step != UnitStep::Validate {
             return Err(Failure::StorageFull("by chance".to_owned()));
@@ -254,6 +270,9 @@ impl World {
             millis,
             diverges,
         );
+        if let Some(onward) = onward {
+            train_onward(&mut output, unit, &onward);
+        }
         let is_snapshot =
             trains && snapshot_number(input) < plan.snapshots && self.rng.bernoulli(0.9);
         if is_snapshot {

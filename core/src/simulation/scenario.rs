@@ -77,6 +77,9 @@ impl Scenario {
         for study in scenario.studies.iter_mut() {
             study.shuffles = random.bernoulli(0.7);
         }
+        for study in scenario.studies.iter_mut() {
+            study.visits = random.bernoulli(0.4);
+        }
         scenario
     }
 

@@ -59,6 +59,8 @@ pub struct StudyPlan {
     pub parallel: Option<Inputs>,
     /// Whether each pass over its partitions has a new order, where a new study's would.
     pub shuffles: bool,
+    /// Whether a unit trains on several partitions of its node, unless its trials hold their slots.
+    pub visits: bool,
 }
 
 impl StudyPlan {
@@ -104,6 +106,7 @@ impl StudyPlan {
             snapshots: 0,
             parallel: None,
             shuffles: false,
+            visits: false,
         }
     }
 
@@ -219,6 +222,7 @@ impl StudyPlan {
         if self.shuffles {
             Rules::for_partitions(&spec, self.partitions).store(&mut spec);
         }
+        spec.trains_in_visits = (self.visits && self.program.is_none()).then_some(true);
         spec.keep = self.program.map(|_| 2);
         let fingerprint = Digest::of(name.as_bytes());
         let validation = blob("validation");

@@ -139,6 +139,16 @@ impl Creation {
                 shards.partitions.len() as u64,
                 partitions..=partitions,
             )?;
+            if let Some(shares) = &shards.visits {
+                for share in shares {
+                    check_within("visits of a node", share.len() as u64, PARTITIONS)?;
+                    for length in share {
+                        check_within("partitions of a visit", (*length).into(), PARTITIONS)?;
+                    }
+                }
+                let all = shares.iter().flatten().map(|length| u64::from(*length)).sum();
+                check_within("partitions of all visits", all, partitions..=partitions)?;
+            }
         }
         self.spec.check()
     }

@@ -74,6 +74,11 @@ impl Study {
         }
         self.apply_record(&entry.record)?;
         self.advance_clock(entry);
+        if let Record::UnitCommitted(commit) = &entry.record
+            && self.rules.has(Rule::Visits)
+        {
+            self.slot_time.add(commit, entry.at, self.active_millis);
+        }
         if let Record::UnitFailed { unit, slot, failure: Failure::TrainerLost, .. } = &entry.record
         {
             self.note_loss(entry.at, slot.node, unit.trial);
@@ -312,16 +317,19 @@ impl Study {
         let loss_breaks_ties = self.rules.has(Rule::LossBreaksTies);
         let id = commit.unit.trial;
         let trial = self.trial(id).ok_or(Contradiction::UnknownTrial(id))?;
-        if let Some(why) = self.rejection_reason(trial, &commit.unit) {
+        let onward = || self.onward_rejection(trial, commit.unit.step, &commit.output);
+        if let Some(why) = self.rejection_reason(trial, &commit.unit).or_else(onward) {
             return Err(Contradiction::Progress {
                 what: format!("commit of {}", commit.unit),
                 why,
             });
         }
+        let skipped = self.skipped_by(trial, commit);
+        self.takes_whole_visits |= commit.output.visit().is_some_and(|visit| visit.is_whole);
         let trial = &mut self.trials[id.0 as usize];
         let spec = &self.creation.spec;
         let objective = &spec.objective;
-        trial.commit(commit, spec, loss_breaks_ties);
+        trial.commit(commit, &skipped, spec, loss_breaks_ties);
         let pins =
             || Population::of(spec).is_some_and(|population| population.pins(commit.unit.epoch));
         if commit.unit.step == UnitStep::Validate && pins() {

@@ -98,7 +98,7 @@ impl Study {
             return Err(format!("it is at revision {} by now", self.revision()));
         }
         if revised.fingerprint != current.fingerprint
-            || !revised.manifest.data().eq(current.manifest.data())
+            || revised.manifest.data_identity() != current.manifest.data_identity()
         {
             return Err("its data is different".to_owned());
         }

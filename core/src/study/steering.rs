@@ -74,7 +74,10 @@ impl Study {
     fn warm_start_problem(&self, trial: &Trial, changes: &Config, epochs: u32) -> Option<String> {
         let spec = &self.creation.spec;
         let can_load = match spec.workload().program_kind() {
-            None | Some(ProgramKind::Class | ProgramKind::HoppingFunction) => true,
+            None
+            | Some(
+                ProgramKind::Class | ProgramKind::HoppingFunction | ProgramKind::HoppingCommand,
+            ) => true,
             Some(ProgramKind::Function) => trial.resumable,
             Some(ProgramKind::Command) => self.can_restart(trial),
             Some(ProgramKind::Worker) => false,

@@ -28,6 +28,8 @@ pub enum ProgramKind {
     Worker,
     /// A Python function that trains on the study's partitions. It has the family of any function.
     HoppingFunction,
+    /// A shell command that is run for each visit. It has the family of any command.
+    HoppingCommand,
 }
 
 impl ProgramKind {
@@ -50,7 +52,7 @@ impl ProgramKind {
     /// The key in `[model]` that names the code.
     pub fn setting(self) -> &'static str {
         match self {
-            Self::Command => "command",
+            Self::Command | Self::HoppingCommand => "command",
             Self::Function | Self::HoppingFunction => "function",
             Self::Class => "class",
             Self::Worker => "worker",
@@ -67,6 +69,11 @@ impl ProgramKind {
 // Internal to Wallaby, and not covered by its compatibility promise.
 #[doc(hidden)]
 impl ProgramKind {
+    /// Whether it trains on the study's partitions, saves into a folder and validates by itself.
+    pub fn hops_with_folder(self) -> bool {
+        matches!(self, Self::HoppingFunction | Self::HoppingCommand)
+    }
+
     /// The kind whose code the key `name` of `[model]` names.
     pub fn of_setting(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.setting() == name)
@@ -85,7 +92,9 @@ impl ProgramKind {
     /// Its line in `wallaby models`.
     pub fn about(self) -> &'static str {
         match self {
-            Self::Command => "any command that prints its metrics; loads its own data",
+            Self::Command | Self::HoppingCommand => {
+                "any command that prints its metrics; loads its own data, or hops over [data]"
+            }
             Self::Function | Self::HoppingFunction => {
                 "a Python function; loads its own data, or hops over [data]"
             }
@@ -97,7 +106,7 @@ impl ProgramKind {
     /// The keys that `[model]` takes.
     pub fn parameters(self) -> Vec<Parameter> {
         let help = match self {
-            Self::Command => COMMAND,
+            Self::Command | Self::HoppingCommand => COMMAND,
             Self::Function | Self::HoppingFunction => FUNCTION,
             Self::Class => "The file and name of a Python class, such as `train.py:Digits`.",
             Self::Worker => "The command that starts a worker process, see docs/worker.md.",

@@ -35,6 +35,7 @@ fn fault_free(trials: u32, epochs: u32) -> Scenario {
     scenario.studies = vec![StudyPlan {
         parallel: None,
         shuffles: false,
+        visits: false,
         repeats: None,
         partitions_per_epoch: None,
         steerings: 0,

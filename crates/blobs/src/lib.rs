@@ -64,6 +64,16 @@ pub struct BlobStore {
     listener: OnceLock<LossListener>,
     quarantine: Quarantine,
     parts: Mutex<parts::KnownParts>,
+    neighbour: Option<Arc<dyn Evictable>>,
+}
+
+/// A cache on the same disk as a store, which gives way to blobs.
+pub trait Evictable: std::fmt::Debug + Send + Sync {
+    /// The bytes that it could free.
+    fn bytes(&self) -> u64;
+
+    /// Frees some of them; returns whether it did.
+    fn evict(&self) -> bool;
 }
 
 impl BlobStore {
@@ -92,10 +102,21 @@ impl BlobStore {
     }
 
     fn new(files: Files, chunks: Arc<Chunks>) -> Self {
-        let (incoming, in_flight, stamps, listener, parts) = Default::default();
+        let (incoming, in_flight, stamps, listener, parts, neighbour) = Default::default();
         let quarantine = Quarantine::at(files.folder());
         let buffers = Arc::new(Buffers::new(BUFFER_BYTES));
-        Self { files, chunks, incoming, in_flight, stamps, buffers, listener, quarantine, parts }
+        Self {
+            files,
+            chunks,
+            incoming,
+            in_flight,
+            stamps,
+            buffers,
+            listener,
+            quarantine,
+            parts,
+            neighbour,
+        }
     }
 
     /// Whether the store in `folder`, which another process may have open, has a blob.
@@ -113,6 +134,11 @@ impl BlobStore {
     pub fn with_chunk_cache(self) -> Self {
         self.chunks.enable_cache();
         self
+    }
+
+    /// Lets the store evict from a cache when the disk is full.
+    pub fn with_neighbour(self, cache: Arc<dyn Evictable>) -> Self {
+        Self { neighbour: Some(cache), ..self }
     }
 
     /// Takes a share of the transfer memory for one more transfer.
@@ -312,6 +338,7 @@ impl BlobStore {
         let mut removed = !std::mem::take(&mut *self.incoming()).is_empty();
         removed |= self.chunks.clear_cache();
         removed |= self.quarantine.clear();
+        removed |= self.neighbour.as_ref().is_some_and(|cache| cache.evict());
         for digest in self.files.unfinished()? {
             removed |= self.remove_unfinished(&digest)?;
         }
@@ -365,6 +392,11 @@ impl BlobStore {
     /// The free bytes on the store's file system, or `u64::MAX` if unknown.
     pub fn free_space(&self) -> u64 {
         self.files.free_space()
+    }
+
+    /// The bytes that new blobs could take, after evicting from the neighbour.
+    pub fn room(&self) -> u64 {
+        self.free_space().saturating_add(self.neighbour.as_ref().map_or(0, |cache| cache.bytes()))
     }
 
     fn stamps(&self) -> MutexGuard<'_, Stamps> {

@@ -24,6 +24,7 @@ pub struct Progress {
     expected: AtomicUsize,
     heartbeats: AtomicUsize,
     stop: AtomicBool,
+    is_shortened: AtomicBool,
     curve: Mutex<Outbox>,
 }
 
@@ -43,6 +44,15 @@ impl Progress {
     /// Shows that the unit has not stalled, although no batch has finished.
     pub fn heartbeat(&self) {
         self.heartbeats.fetch_add(1, Relaxed);
+    }
+
+    /// Asks the unit to save and end after its current partition.
+    pub fn shorten(&self) {
+        self.is_shortened.store(true, Relaxed);
+    }
+
+    pub fn is_shortened(&self) -> bool {
+        self.is_shortened.load(Relaxed)
     }
 
     /// Adds a point to the trial's curve.

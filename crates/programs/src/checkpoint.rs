@@ -16,8 +16,12 @@ use std::io::Read;
 use wallaby_contract::Header;
 use wallaby_contract::folder::LARGE_BYTES_MIN;
 
-/// The one metadata key.
+/// The metadata keys of the header, and of [`Checkpoint::hop`].
 const KEY: &str = "wallaby program 1";
+const HOP_KEY: &str = "wallaby hop 1";
+
+/// What the JSON of a safetensors file with metadata starts with.
+const METADATA_START: &str = r#"{"__metadata__":{"#;
 
 /// Marks the tensors of [`Checkpoint::overwritten`]; no relative path starts with it.
 const OVERWRITTEN: &str = "/";
@@ -41,6 +45,8 @@ pub struct Checkpoint {
     pub(crate) files: Files,
     /// The versions at the last report of files that changed between it and the exit.
     pub(crate) overwritten: Files,
+    /// What a program that hops keeps besides, as JSON.
+    pub(crate) hop: Option<String>,
 }
 
 fn unreadable(error: impl ToString) -> Error {
@@ -93,6 +99,11 @@ impl Checkpoint {
         )]);
         let metadata = Metadata::new(Some(own), tensors).map_err(interrupted)?;
         let mut json = serde_json::to_vec(&metadata).map_err(interrupted)?;
+        if let Some(hop) = &self.hop {
+            // safetensors would write two keys in a random order.
+            let entry = format!("\"{HOP_KEY}\":{},", serde_json::json!(hop));
+            json.splice(METADATA_START.len()..METADATA_START.len(), entry.into_bytes());
+        }
         json.resize(json.len().next_multiple_of(alignment), b' ');
         if json.len() as u64 > HEADER_BYTES_MAX {
             let count = files.len();

@@ -207,6 +207,24 @@ fn prepend(all: &mut Variables, name: &str, first: &Path) {
     }
 }
 
+/// What a process must know before it imports code that its forks will run on these GPUs.
+pub(crate) fn of_imports(hosting: &Hosting, lease: &Lease) -> Variables {
+    // Otherwise `torch.cuda.is_available()` starts CUDA, after which no fork can use it.
+    let forkable =
+        [("PYTORCH_NVML_BASED_CUDA_CHECK", "1")].into_iter().filter(|_| !lease.gpus.is_empty());
+    let defaults = forkable.chain(FOR_A_SHARE.into_iter().filter(|_| lease.is_share()));
+    let defaults = defaults.filter(|it| !is_set(hosting, it.0));
+    let gpus = lease.variables.iter().map(|(name, value)| (*name, value.as_str()));
+    gpus.chain(defaults)
+        .chain([("WALLABY_HOPS", "1")])
+        .map(|(name, value)| (name.into(), value.into()))
+        .collect()
+}
+
+fn is_set(hosting: &Hosting, name: &str) -> bool {
+    env::var_os(name).is_some() || hosting.variables.0.contains_key(name)
+}
+
 /// The variables that describe a process's trial.
 pub(crate) fn of_trial(job: &Job<'_>, workspace: &Workspace, lease: &Lease) -> Variables {
     let hosting = job.hosting;
@@ -223,7 +241,7 @@ pub(crate) fn of_trial(job: &Job<'_>, workspace: &Workspace, lease: &Lease) -> V
     let texts = texts
         .chain(objectives(hosting).map(|objectives| ("WALLABY_OBJECTIVES", objectives.into())));
     let given = lease.variables.iter().filter(|it| it.0 == "CUDA_VISIBLE_DEVICES");
-    let is_set = |name: &str| env::var_os(name).is_some() || hosting.variables.0.contains_key(name);
+    let is_set = |name: &str| is_set(hosting, name);
     let defaults = FOR_A_SHARE.into_iter().filter(|it| lease.is_share() && !is_set(it.0));
     let gpus = given.map(|it| ("WALLABY_GPU_IDS", it.1.as_str())).chain(defaults);
     let texts = texts.chain(gpus.map(|(name, text)| (name, OsString::from(text))));

@@ -2,6 +2,7 @@
 //! which takes a hundredth of the time and shares the memory.
 
 use crate::environment::{self, Variables};
+use crate::machine::Lease;
 use crate::process::{POLL, Process};
 use crate::workspace::Workspace;
 use crate::{Error, Hosting, Job, interrupted, locked, package};
@@ -16,6 +17,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 /// The socket of the script or notebook that started Wallaby, if that is to be forked.
 const CALLER: &str = "WALLABY_CALLER";
@@ -25,8 +27,16 @@ pub(crate) struct ForkServer {
     /// `None` before it has started, and after it has died.
     connection: Mutex<Option<(Option<Process>, BufReader<UnixStream>)>>,
     is_starting: AtomicBool,
-    is_used: AtomicBool,
+    /// When it was last in use, and how long it is kept after that.
+    idle: Mutex<Option<(Instant, Duration)>>,
 }
+
+/// How long a server outlives its last child.
+const IDLE: Duration = Duration::from_secs(1);
+
+/// Trials that hop come back, so their imports are kept a hundred times as long as they took, within these bounds.
+const HOPPING_IDLE_MIN: Duration = Duration::from_secs(30);
+const HOPPING_IDLE_MAX: Duration = Duration::from_secs(1800);
 
 /// The socket of the process that trials are forks of, if that is the caller.
 pub(crate) fn caller(hosting: &Hosting) -> Option<OsString> {
@@ -37,13 +47,15 @@ pub(crate) fn caller(hosting: &Hosting) -> Option<OsString> {
     if has_other_code { None } else { std::env::var_os(CALLER) }
 }
 
-/// Starts `code`, such as `train.py:objective`.
+/// Starts `code`, such as `train.py:objective`. A function that hops starts for every visit, so with the
+/// `hopping` lease it is imported once for that set of GPUs.
 pub(crate) fn start_python(
     code: &str,
     job: &Job<'_>,
     workspace: Workspace,
     threads: Option<u32>,
     variables: Variables,
+    hopping: Option<&Lease>,
 ) -> Result<Process, Error> {
     let hosting = job.hosting;
     let code = hosting.entry_point.as_deref().unwrap_or(code);
@@ -56,29 +68,44 @@ pub(crate) fn start_python(
     let caller = caller(hosting);
     // Imports may count or initialise the GPUs, so they must see the trial's own. They may also
     // write files, or open them for later.
-    if caller.is_none() && (machine.capacity().gpus > 0 || workspace.private.is_some()) {
+    let has_gpus = machine.capacity().gpus > 0 && hopping.is_none();
+    if caller.is_none() && (has_gpus || workspace.private.is_some()) {
         return spawn(workspace, variables);
     }
     let key = (hosting.study(), code.to_owned(), job.folder()?.display().to_string());
-    let server = Arc::clone(locked(&machine.fork_servers).entry(key).or_default());
-    server.mark_used(true);
+    let gpus = hopping.filter(|_| caller.is_none()).map(|lease| lease.gpus.clone());
+    let server = Arc::clone(
+        locked(&machine.fork_servers).entry((key, gpus.unwrap_or_default())).or_default(),
+    );
+    let began = Instant::now();
     server.connect(job, || match caller {
         Some(socket) => Ok((None, UnixStream::connect(socket).map_err(interrupted)?)),
         None => {
             let workspace = Workspace::new(hosting)?;
             let (listener, path) = workspace.socket()?;
-            let mut process = spawn(workspace, [("WALLABY_FORKS".into(), path.into())].into())?;
+            let mut variables =
+                hopping.map(|lease| environment::of_imports(hosting, lease)).unwrap_or_default();
+            variables.insert("WALLABY_FORKS".into(), path.into());
+            let mut process = spawn(workspace, variables)?;
             let stream = process.accept(&listener, job)?;
             Ok((Some(process), stream))
         }
     })?;
+    let kept = (100 * began.elapsed()).clamp(HOPPING_IDLE_MIN, HOPPING_IDLE_MAX);
+    locked(&server.idle).get_or_insert((began, if hopping.is_some() { kept } else { IDLE })).0 =
+        Instant::now();
     Process::fork(server, job, workspace, variables)
 }
 
 impl ForkServer {
-    /// Whether it is in use now, or was at the last call.
-    pub(crate) fn mark_used(&self, now: bool) -> bool {
-        self.is_used.swap(now, SeqCst) || now
+    /// Whether it is in use, or has been a short time ago.
+    pub(crate) fn is_needed(&self, is_used: bool) -> bool {
+        let mut idle = locked(&self.idle);
+        let Some((since, limit)) = &mut *idle else { return is_used };
+        if is_used {
+            *since = Instant::now();
+        }
+        since.elapsed() <= *limit
     }
 
     fn connect(

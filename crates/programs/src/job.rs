@@ -4,6 +4,7 @@ use crate::project::Project;
 use crate::{Error, Machine};
 use serde_json::Value as Json;
 use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use wallaby_core::seed::Seed;
 use wallaby_core::spec::Direction;
 use wallaby_core::value::{Config, Value};
 use wallaby_core::workload::ProgramKind;
+use wallaby_executor::{Part, Source};
 
 /// The setting that lists the groups of a nested space, whose members are named `group.member`.
 pub const NESTED: &str = "`nested`";
@@ -113,8 +115,6 @@ pub struct Hosting {
     pub history: Option<History>,
     /// The names and files of the unit's shards, instead of `rows`.
     pub shards: Option<Vec<(String, PathBuf)>>,
-    /// The validation data of a function that hops, as in `shards`.
-    pub validation: Vec<(String, PathBuf)>,
     /// Whether the unit trains on the last partition of its epoch.
     pub closes_epoch: bool,
     /// If set, a worker's checkpoints go through it instead of through memory.
@@ -137,6 +137,24 @@ pub trait Checkpoints: std::fmt::Debug + Send + Sync {
     /// # Errors
     /// There is no disk space.
     fn keep(&self, file: File, bytes: u64) -> Result<Digest, Error>;
+
+    /// The verified bytes of the checkpoint that the unit starts from.
+    ///
+    /// # Errors
+    /// It is corrupt.
+    fn open(&self) -> Result<Option<Box<dyn Read>>, Error>;
+
+    /// Like [`Self::keep`], for a checkpoint whose `parts` may be in the store already.
+    ///
+    /// # Errors
+    /// There is no disk space.
+    fn keep_parts(&self, source: &mut dyn Source, parts: &[Part]) -> Result<Digest, Error>;
+
+    /// The unit's result, once it is stored, and its length.
+    fn kept(&self) -> Option<(Digest, u64)>;
+
+    /// The result is to outlast a power cut.
+    fn make_durable(&self);
 
     /// Adds a warning to the unit's result.
     fn warn(&self, warning: String);
@@ -177,7 +195,6 @@ impl Hosting {
         epoch: 0,
         history: None,
         shards: None,
-        validation: Vec::new(),
         closes_epoch: false,
         checkpoints: None,
     };
@@ -201,6 +218,10 @@ impl Hosting {
 
     pub(crate) fn is_dynamic(&self) -> bool {
         self.spec.as_ref().is_some_and(|spec| spec.dynamic.is_some())
+    }
+
+    pub(crate) fn hops_with_folder(&self) -> bool {
+        self.spec.as_ref().is_some_and(|spec| spec.function_hops.is_some())
     }
 
     pub(crate) fn has_private_directory(&self) -> bool {

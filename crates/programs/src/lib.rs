@@ -12,6 +12,8 @@ mod environment;
 pub mod executor;
 mod fork_server;
 mod gpu_health;
+mod hopping_command;
+mod hopping_folder;
 mod job;
 mod listing;
 mod machine;
@@ -24,6 +26,7 @@ mod reports;
 mod shared_files;
 pub mod template;
 pub mod trial;
+mod visit;
 pub mod worker;
 mod workspace;
 
@@ -32,6 +35,7 @@ pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of
 pub use machine::Machine;
 pub use metrics_file::{check_metrics_file, read_metrics_file};
 pub use trial::annotations::{ATTRIBUTE_BYTES_MAX, SuggestRequest};
+pub use visit::{SAVE_INTERVAL_MIN, TRAINING_PER_SAVE};
 pub use wallaby_core::program::{FOLDER, RESUMES};
 pub use workspace::{SET_ASIDE, is_inside, sweep_folders, workspace_parent};
 

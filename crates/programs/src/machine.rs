@@ -22,8 +22,7 @@ const POLL: Duration = Duration::from_millis(20);
 
 const GPU_WAIT: Duration = Duration::from_millis(300);
 
-/// Bounds on the time after which an idle worker exits. Fork servers exit a second or two after
-/// their last child.
+/// Bounds on the time after which an idle worker exits.
 const WORKER_IDLE_MIN: Duration = Duration::from_secs(10);
 const WORKER_IDLE_MAX: Duration = Duration::from_secs(120);
 
@@ -52,7 +51,8 @@ pub struct Machine {
     health: Mutex<BTreeMap<u64, GpuHealth>>,
     pub(crate) residents: Mutex<BTreeMap<u32, (Instant, TrialProcess)>>,
     pub(crate) workers: Mutex<Vec<(Instant, CodeKey, Worker)>>,
-    pub(crate) fork_servers: Mutex<BTreeMap<CodeKey, Arc<ForkServer>>>,
+    /// By the code, and by the GPUs that its imports see.
+    pub(crate) fork_servers: Mutex<BTreeMap<(CodeKey, Vec<usize>), Arc<ForkServer>>>,
     pub(crate) watched: WatchedDirectories,
     /// Whether an overlay can be mounted there.
     pub(crate) overlays: Mutex<BTreeMap<DirectoryKey, bool>>,
@@ -235,6 +235,27 @@ impl Machine {
         }
     }
 
+    /// [`Self::confirming`] for a unit with a store of checkpoints, which gets the warnings.
+    pub(crate) fn confirming_work<T>(
+        &self,
+        hosting: &Hosting,
+        run: impl Fn() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let (result, warnings) = self.confirming(
+            hosting,
+            run,
+            |result| Some(result.as_ref().err()?.clone().into_failure(None)),
+            |result| match result {
+                Err(Error::Failed(message)) => Some(message),
+                _ => None,
+            },
+        );
+        if let Some(store) = &hosting.checkpoints {
+            warnings.into_iter().for_each(|warning| store.warn(warning));
+        }
+        result
+    }
+
     /// While a GPU is left out, there are more units than GPUs. One that finds none soon goes back to
     /// the leader, so that it may run elsewhere, and its wait does not count as its time.
     pub(crate) fn await_gpu(&self, job: &Job<'_>) -> Result<(), Error> {
@@ -342,7 +363,7 @@ fn reap_idle(machine: &Weak<Machine>) {
         locked(&machine.workers)
             .retain(|(since, _, worker)| since.elapsed() < idle_limit(worker.startup));
         locked(&machine.fork_servers)
-            .retain(|_, server| server.mark_used(Arc::strong_count(server) > 1));
+            .retain(|_, server| server.is_needed(Arc::strong_count(server) > 1));
         let is_overdue = |_: &u32, (since, trial): &mut (Instant, TrialProcess)| {
             since.elapsed() > RANKS_IDLE && trial.has_ranks()
         };

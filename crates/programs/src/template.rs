@@ -12,7 +12,7 @@ use crate::workspace::Workspace;
 use crate::{Job, metrics_file};
 use context::{Quote, QuotingContext};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use wallaby_contract::folder::{Listing, newest_save};
 use wallaby_core::compat::Rule;
 use wallaby_core::seed::Seed;
@@ -21,6 +21,12 @@ use wallaby_core::workload::ProgramKind;
 
 /// Placeholders that every command may use, unless a hyperparameter has the same name.
 pub const BUILTINS: [&str; 3] = ["trial", "slot", "seed"];
+
+/// The placeholders of a command with `[data]`. Each stands for one word for each file.
+pub const SHARD_LISTS: [&str; 2] = ["shards", "validation_shards"];
+
+/// Linux allows no longer argument, and a command is one argument of the shell.
+const COMMAND_BYTES_MAX: usize = 128 << 10;
 
 /// The placeholder for the newest save in the trial's folder.
 const CHECKPOINT: &str = "checkpoint";
@@ -47,6 +53,8 @@ enum Form<'a> {
     Json,
     /// `{name:py}`
     Python,
+    /// `{name}` for one of [`SHARD_LISTS`].
+    Words,
     /// `{--name}` or `{name:--option}`
     Option(&'a str),
 }
@@ -111,6 +119,8 @@ struct Values {
     /// `$WALLABY_FOLDER` and its files; `None` in a study from before its placeholders.
     folder: Option<(String, Listing)>,
     saves: Vec<(String, String)>,
+    /// Those of [`SHARD_LISTS`] that it has.
+    lists: Vec<&'static str>,
 }
 
 impl Values {
@@ -128,7 +138,7 @@ impl Values {
         let mut config: Config = builtins.chain(config.clone()).chain(own).collect();
         // The name of an inactive hyperparameter does not stand for a built-in or a setting.
         config.retain(|name, _| !absent.contains(name));
-        Self { config, absent, folder: None, saves: Vec::new() }
+        Self { config, absent, folder: None, saves: Vec::new(), lists: Vec::new() }
     }
 
     fn is_known(&self, name: &str) -> bool {
@@ -180,7 +190,10 @@ impl Values {
         }
         let absent: Vec<&str> = self.absent.iter().map(String::as_str).collect();
         let command = inactive::without(command, &absent, &|name| self.is_known(name))?;
-        Ok(FilledCommand { saves: self.saves, ..fill(&command, &self.config, is_shown) })
+        Ok(FilledCommand {
+            saves: self.saves,
+            ..fill(&command, &self.config, &self.lists, is_shown)
+        })
     }
 }
 
@@ -193,12 +206,20 @@ pub(crate) fn fill_for(
     job: &Job<'_>,
     workspace: &Workspace,
     folder: &Listing,
+    shards: Option<&[Vec<PathBuf>; 2]>,
 ) -> Result<FilledCommand, String> {
     let hosting = job.hosting;
     let mut values =
         Values::new(job.config, &hosting.parameters, (hosting.trial, hosting.slot, job.seed));
     let folder = || (workspace.files().display().to_string(), folder.clone());
-    values.folder = hosting.follows(Rule::TrialContract).then(folder);
+    values.folder = (hosting.follows(Rule::TrialContract) || shards.is_some()).then(folder);
+    for (name, paths) in SHARD_LISTS.into_iter().zip(shards.into_iter().flatten()) {
+        if !values.is_known(name) {
+            let paths = paths.iter().map(|path| Value::Text(path.display().to_string()));
+            values.config.insert(name.to_owned(), Value::List(paths.collect()));
+            values.lists.push(name);
+        }
+    }
     let read = |path: &str| {
         let path = job.folder().map_err(|error| error.to_string())?.join(path);
         let path = path.canonicalize().map_err(|error| error.to_string())?;
@@ -215,7 +236,11 @@ pub(crate) fn fill_for(
             workspace.stage_input(&format!("file-{count}"), write).map_err(|it| it.to_string())?;
         Ok(folder.join(file_name(path)).display().to_string())
     };
-    values.fill_command(job.code(ProgramKind::Command), read, write, false)
+    let filled = values.fill_command(job.code(ProgramKind::Command), read, write, false)?;
+    if shards.is_some() && filled.command.len() >= COMMAND_BYTES_MAX {
+        return Err("{shards} is too long for a command line: read the file that $WALLABY_SHARDS names instead".to_owned());
+    }
+    Ok(filled)
 }
 
 /// A trial's command as a person would type it for a first start.
@@ -255,7 +280,7 @@ pub fn shown(
     Some(ShownCommand { command: exports.chain([filled.command.clone()]).collect(), files })
 }
 
-fn fill(command: &str, config: &Config, is_shown: bool) -> FilledCommand {
+fn fill(command: &str, config: &Config, lists: &[&str], is_shown: bool) -> FilledCommand {
     let mut filled = FilledCommand {
         has_pipe: QuotingContext::at_end_of(command).has_pipe,
         is_shown,
@@ -264,6 +289,7 @@ fn fill(command: &str, config: &Config, is_shown: bool) -> FilledCommand {
     let mut done = 0;
     for (range, name, form) in placeholders(command, &|name| config.contains_key(name)) {
         let Some(value) = config.get(&name).filter(|_| range.start >= done) else { continue };
+        let form = if form == Form::Plain && lists.contains(&&*name) { Form::Words } else { form };
         let words = arguments(value, form)
             .into_iter()
             .map(|argument| filled.embed(argument, &command[..range.start]));
@@ -320,6 +346,9 @@ fn starts_shell(before: &str) -> bool {
 }
 
 fn arguments(value: &Value, form: Form<'_>) -> Vec<String> {
+    if let (Form::Words, Value::List(items)) = (form, value) {
+        return items.iter().map(|item| text(item, Form::Plain)).collect();
+    }
     let Form::Option(option) = form else { return vec![text(value, form)] };
     let values = match value {
         Value::Null | Value::Bool(false) => return Vec::new(),
@@ -368,7 +397,7 @@ mod tests {
     use super::*;
 
     fn output(command: &str, value: impl Into<Value>) -> String {
-        let filled = fill(command, &[("x_y".to_owned(), value.into())].into(), false);
+        let filled = fill(command, &[("x_y".to_owned(), value.into())].into(), &[], false);
         let mut shell = std::process::Command::new("sh");
         String::from_utf8(
             shell.args(["-c", &filled.command]).envs(filled.variables).output().unwrap().stdout,

@@ -9,7 +9,8 @@ mod events;
 mod start;
 mod storage;
 
-pub(crate) use storage::Storage;
+pub(crate) use start::start_command;
+pub(crate) use storage::{Storage, Ticking};
 
 use crate::channel::Sender;
 use crate::checkpoint::Checkpoint;

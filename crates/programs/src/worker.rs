@@ -1,6 +1,7 @@
 //! A process that runs unit after unit for a Python class, or for any program that speaks the
 //! protocol of `docs/worker.md`: JSON lines over a socket, with checkpoints and scores in files.
 
+mod request;
 mod units;
 
 pub(crate) use units::usable;
@@ -8,22 +9,22 @@ pub use units::{Rows, WorkerUnit, Workers};
 
 use crate::channel::{MESSAGE_BYTES_MAX, Numbers};
 use crate::fork_server::start_python;
-use crate::job::seed_number;
+use crate::hopping_folder::{self, StoredFolder};
 use crate::machine::Lease;
 use crate::process::{POLL, Process};
 use crate::trial::SIGNAL_DELAY;
+use crate::visit::{Next, Phase, Visit, Want};
 use crate::workspace::Workspace;
 use crate::{Error, FOLDER, Job, environment, interrupted, locked};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use std::collections::BTreeMap;
-use std::fs;
+use std::cell::RefCell;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
-use wallaby_core::compat::{Rule, Rules};
+use wallaby_contract::Header;
 use wallaby_core::ids::Digest;
 use wallaby_core::seed::Seed;
 use wallaby_core::unit::Metrics;
@@ -35,7 +36,7 @@ const PROTOCOL: u32 = 1;
 const EXIT_WAIT: Duration = Duration::from_secs(10);
 
 /// One unit for a worker.
-struct WorkRequest<'a> {
+struct WorkRequest<'a, 'v> {
     /// The setting that names the code: `class` or `worker`.
     kind: ProgramKind,
     /// `train`, `scores`, or for a class `complete`.
@@ -54,43 +55,51 @@ struct WorkRequest<'a> {
     check: bool,
     /// Whether that test has shown that a model which stays loaded gives the same checkpoints.
     stays: bool,
+    /// Whether a checkpoint of this code was seen to lose state. It then saves after every partition, so
+    /// that it always loses the same.
+    is_lossy: bool,
     /// Receives rows done and rows in total.
     progress: &'a dyn Fn(usize, usize),
+    /// Set for a training unit of a study.
+    visit: Option<&'a RefCell<Visit<'v>>>,
 }
 
 /// The result of a unit.
-#[derive(Debug)]
-struct WorkResult {
+#[derive(Debug, Default)]
+pub(crate) struct WorkResult {
     /// What the worker has reported.
-    metrics: Metrics,
+    pub(crate) metrics: Metrics,
     /// The scores or the checkpoint; empty if [`crate::Hosting::checkpoints`] has taken it.
     written: Option<Vec<u8>>,
     /// Whether the models of this code may stay loaded.
     stays: bool,
+    /// See [`WorkRequest::is_lossy`].
+    is_lossy: bool,
+    /// The model is still in memory.
+    pub(crate) is_loaded: bool,
+    /// What a function has saved.
+    pub(crate) folder: Option<StoredFolder>,
+    /// A function has left its loop over the shards.
+    pub(crate) has_broken: bool,
 }
 
-fn run(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
-    let (result, warnings) = job.hosting.machine().confirming(
-        job.hosting,
-        || run_once(job, work),
-        |result| Some(result.as_ref().err()?.clone().into_failure(None)),
-        |result| match result {
-            Err(Error::Failed(message)) => Some(message),
-            _ => None,
-        },
-    );
-    if let Some(store) = &job.hosting.checkpoints {
-        warnings.into_iter().for_each(|warning| store.warn(warning));
+impl WorkResult {
+    pub(crate) fn of_folder(folder: StoredFolder) -> Self {
+        Self { folder: Some(folder), ..Self::default() }
     }
-    result
+}
+
+fn run(job: &Job<'_>, work: &WorkRequest<'_, '_>) -> Result<WorkResult, Error> {
+    job.hosting.machine().confirming_work(job.hosting, || run_once(job, work))
 }
 
 /// Runs a unit on an idle worker or a new one.
-fn run_once(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
+fn run_once(job: &Job<'_>, work: &WorkRequest<'_, '_>) -> Result<WorkResult, Error> {
     let hosting = job.hosting;
     let machine = job.hosting.machine();
     hosting.check_code()?;
     let key = (hosting.study(), job.code(work.kind).to_owned(), job.text(FOLDER).to_owned());
+    work.visit.map(|visit| visit.borrow_mut().restart()).transpose()?;
     machine.await_gpu(job)?;
     let avoided = machine.avoided(hosting);
     let idle = {
@@ -102,6 +111,9 @@ fn run_once(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> 
             fitting.filter_map(|(at, (.., worker))| Some((worker.affinity_rank(job)?, at))).min();
         best.map(|(_, at)| workers.remove(at))
     };
+    // A function waits inside its loop, so its process is of use to no other unit.
+    let is_function = work.kind == ProgramKind::HoppingFunction;
+    let idle = idle.filter(|(.., worker)| !is_function || worker.has_loaded(job));
     let is_new = idle.is_none();
     let worker = idle.map_or_else(|| Worker::start(job, work.kind), |(.., worker)| Ok(worker));
     let worker = worker.inspect(|worker| machine.note_use(hosting, &worker.lease));
@@ -113,7 +125,7 @@ fn run_once(job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> 
     let (result, worker) =
         done.or_else(|error| machine.check_terminating(SIGNAL_DELAY).and(Err(error)))?;
     // A function may have changed its globals, so each call gets a new process.
-    if work.kind != ProgramKind::HoppingFunction {
+    if !is_function || result.is_loaded {
         locked(&machine.workers).push((Instant::now(), key, worker));
     }
     Ok(result)
@@ -129,6 +141,10 @@ pub(crate) struct Worker {
     loaded: Option<(u32, Digest)>,
     /// How long it took to become ready.
     pub(crate) startup: Duration,
+    /// The state of the random generators with which a function is to start.
+    generators: Json,
+    /// The validation data of a function, once it has asked for it.
+    validation: Option<Json>,
     /// Dropped after the process.
     lease: Lease,
 }
@@ -143,26 +159,68 @@ enum Response {
         done: usize,
         of: usize,
     },
-    Done {
-        metrics: BTreeMap<String, Json>,
-        #[serde(default)]
-        loaded: bool,
-        #[serde(default)]
-        stays: bool,
-        #[serde(default)]
-        warnings: Vec<String>,
+    Phase {
+        phase: Phase,
     },
+    /// It has trained on a partition.
+    More {
+        more: Want,
+        metrics: Json,
+    },
+    /// A function waits for its folder to be stored.
+    Saved {
+        saved: Header,
+        generators: Json,
+    },
+    /// A function asks for the validation data.
+    Validation {
+        #[serde(rename = "validation")]
+        _asked: bool,
+    },
+    /// A class wants to start its unit over, from the checkpoint.
+    Again {
+        #[serde(rename = "again")]
+        _asked: bool,
+    },
+    Done(Done),
+}
+
+#[derive(Deserialize)]
+struct Done {
+    metrics: Json,
+    #[serde(default)]
+    loaded: bool,
+    #[serde(default)]
+    stays: bool,
+    #[serde(default)]
+    is_lossy: bool,
+    #[serde(default)]
+    has_broken: bool,
+    #[serde(default)]
+    warnings: Vec<String>,
+}
+
+fn finite(metrics: Json) -> Result<Metrics, Error> {
+    let Numbers(metrics) =
+        Numbers::deserialize(metrics).map_err(|error| Error::Failed(error.to_string()))?;
+    match metrics.iter().find(|(_, value)| !value.is_finite()) {
+        Some((name, value)) => Err(Error::Diverged(format!("{name} is {value}"))),
+        None => Ok(metrics),
+    }
 }
 
 impl Worker {
     fn start(job: &Job<'_>, kind: ProgramKind) -> Result<Self, Error> {
         let lease = job.hosting.machine().lease(job)?;
         let began = Instant::now();
-        let workspace = Workspace::for_worker(job.hosting)?;
+        let mut workspace = Workspace::for_worker(job.hosting)?;
         let (listener, path) = workspace.socket()?;
         let mut variables = environment::of_trial(job, &workspace, &lease);
         variables.insert("WALLABY_SOCKET".into(), path.into());
-        if kind == ProgramKind::HoppingFunction {
+        let hopping = Some(&lease).filter(|_| kind == ProgramKind::HoppingFunction);
+        let mut generators = Json::Null;
+        if hopping.is_some() {
+            generators = hopping_folder::restore(job, &mut workspace)?;
             variables.insert("WALLABY_HOPS".into(), "1".into());
         }
         // The order of sums, and with it the result, depends on the number of threads.
@@ -170,7 +228,7 @@ impl Worker {
         let threads = Some(1);
         let mut process = match kind {
             ProgramKind::Class | ProgramKind::HoppingFunction => {
-                start_python(code, job, workspace, threads, variables)?
+                start_python(code, job, workspace, threads, variables, hopping)?
             }
             _ => Process::spawn(
                 &["sh", "-c", code].map(Into::into),
@@ -182,7 +240,16 @@ impl Worker {
         };
         let stream = BufReader::new(process.accept(&listener, job)?);
         let (slot, startup) = (job.hosting.slot, Duration::ZERO);
-        let mut worker = Self { process, stream, slot, loaded: None, startup, lease };
+        let mut worker = Self {
+            process,
+            stream,
+            slot,
+            loaded: None,
+            startup,
+            generators,
+            validation: None,
+            lease,
+        };
         match worker.receive(job)? {
             Response::Ready { protocol: PROTOCOL } => {
                 worker.startup = began.elapsed();
@@ -208,108 +275,123 @@ impl Worker {
         choices.iter().position(|fits| *fits).map(|at| at as u8)
     }
 
-    fn work(&mut self, job: &Job<'_>, work: &WorkRequest<'_>) -> Result<WorkResult, Error> {
+    fn work(&mut self, job: &Job<'_>, work: &WorkRequest<'_, '_>) -> Result<WorkResult, Error> {
         self.process.output.log_to(job.hosting.log.as_deref());
         let request = self.request(job, work)?;
-        let stream = self.stream.get_mut();
-        let sent =
-            stream.set_nonblocking(false).and_then(|()| stream.write_all(request.as_bytes()));
-        sent.map_err(|_| self.disconnected())?;
-        let (metrics, loaded, stays, warnings) = loop {
-            match self.receive(job)? {
-                Response::Progress { done, of } => (work.progress)(done, of),
-                Response::Done { metrics, loaded, stays, warnings } => {
-                    break (metrics, loaded, stays, warnings);
+        self.send(&request)?;
+        let enter = |phase| work.visit.map(|visit| visit.borrow_mut().enter(phase));
+        // A program that does not say what it is doing counts as training.
+        enter(if work.kind == ProgramKind::Worker { Phase::Training } else { Phase::Loading });
+        let mut folder = None;
+        let done = loop {
+            match (self.receive(job)?, work.visit) {
+                (Response::Progress { done, of }, _) => (work.progress)(done, of),
+                (Response::Phase { phase }, _) => drop(enter(phase)),
+                (Response::Done(done), _) => break done,
+                (Response::Ready { .. }, _) => {
+                    return Err(interrupted("it restarted within a unit"));
                 }
-                Response::Ready { .. } => return Err(interrupted("it restarted within a unit")),
+                (Response::Again { .. }, visit) => {
+                    visit.map(|visit| visit.borrow_mut().restart()).transpose()?;
+                    self.process.workspace.clear(None);
+                    self.loaded = None;
+                    let request = self.request(job, work)?;
+                    self.send(&request)?;
+                }
+                (question, Some(visit)) => {
+                    let answer =
+                        self.answer(job, question, &mut visit.borrow_mut(), &mut folder)?;
+                    self.send(&answer)?;
+                }
+                (_, None) => {
+                    return Err(Error::Failed(
+                        "it asked for data outside a training unit".to_owned(),
+                    ));
+                }
             }
             job.send_heartbeat(false)?;
         };
+        enter(Phase::Saving);
         // Its last output belongs in this trial's log.
         self.process.poll(None, Duration::ZERO);
-        let Numbers(metrics) = metrics.try_into().map_err(Error::Failed)?;
-        if let Some((name, value)) = metrics.iter().find(|(_, value)| !value.is_finite()) {
-            return Err(Error::Diverged(format!("{name} is {value}")));
-        }
+        let metrics = finite(done.metrics)?;
         let hosting = job.hosting;
         let output = self.process.workspace.open_output()?;
-        self.process.workspace.clear();
-        (self.slot, self.loaded) = (hosting.slot, None);
-        for warning in warnings {
+        self.process.workspace.clear(Some(request::VALIDATION));
+        for warning in done.warnings {
             self.process.output.log(format!("wallaby: {warning}\n").as_bytes());
             hosting.checkpoints.as_ref().inspect(|store| store.warn(warning));
         }
-        let written =
-            match (output, hosting.checkpoints.as_ref().filter(|_| work.action != "scores")) {
-                (Some((file, bytes)), Some(store)) => {
-                    let digest = with_heartbeats(job, || store.keep(file, bytes))?;
-                    self.loaded = loaded.then_some((hosting.trial, digest));
-                    Some(Vec::new())
-                }
-                (Some((file, bytes)), None) => {
-                    let mut content = Vec::new();
-                    file.take(bytes).read_to_end(&mut content).map_err(interrupted)?;
-                    Some(content)
-                }
-                (None, _) => None,
-            };
-        Ok(WorkResult { metrics, written, stays })
+        let store = hosting.checkpoints.as_ref().filter(|_| work.action != "scores");
+        let written = match (output, store) {
+            (Some((file, bytes)), Some(store)) => {
+                with_heartbeats(job, || store.keep(file, bytes))?;
+                Some(Vec::new())
+            }
+            (Some((file, bytes)), None) => {
+                let mut content = Vec::new();
+                file.take(bytes).read_to_end(&mut content).map_err(interrupted)?;
+                Some(content)
+            }
+            (None, _) => folder.as_ref().map(|_| Vec::new()),
+        };
+        let kept = store.and_then(|store| store.kept()).filter(|_| done.loaded);
+        (self.slot, self.loaded) = (hosting.slot, kept.map(|(digest, _)| (hosting.trial, digest)));
+        let Done { stays, is_lossy, has_broken, .. } = done;
+        let is_loaded = self.loaded.is_some();
+        Ok(WorkResult { metrics, written, stays, is_lossy, is_loaded, folder, has_broken })
     }
 
-    fn request(&self, job: &Job<'_>, work: &WorkRequest<'_>) -> Result<String, Error> {
-        let hosting = job.hosting;
+    /// Answers what a worker asks within a training unit.
+    fn answer(
+        &mut self,
+        job: &Job<'_>,
+        question: Response,
+        visit: &mut Visit<'_>,
+        folder: &mut Option<StoredFolder>,
+    ) -> Result<Json, Error> {
         let workspace = &self.process.workspace;
-        let loaded = self.has_loaded(job);
-        let state = match hosting.checkpoints.as_ref().filter(|store| store.input().is_some()) {
-            Some(_) if loaded => None,
-            Some(store) => {
-                let path = workspace.stage_input("state", |path| fs::write(path, []))?;
-                Some(with_heartbeats(job, || store.restore(&path)).map(|()| path))
+        match question {
+            Response::More { more, metrics } => {
+                visit.note_pass(finite(metrics)?);
+                job.send_heartbeat(true)?;
+                let next = visit.advance(more)?;
+                if visit.is_cut() || visit.current().hosting.closes_epoch {
+                    job.hosting.checkpoints.as_ref().inspect(|store| store.make_durable());
+                }
+                if next != Next::Train {
+                    return Ok(
+                        json!({ "stop": if next == Next::Save { "save" } else { "leave" } }),
+                    );
+                }
+                if !visit.holds_earlier() {
+                    workspace.clear(Some(request::VALIDATION));
+                }
+                request::of_stop(workspace, visit)
             }
-            None => work
-                .state
-                .map(|state| workspace.stage_input("state", |path| fs::write(path, state))),
-        };
-        let spec = hosting.spec.as_ref();
-        let companions = spec.and_then(|it| it.companions.as_deref()).unwrap_or_default();
-        let stage = |label, shards: &[_]| workspace.stage_shards(label, shards, companions);
-        let shards = hosting.shards.as_ref().map(|shards| stage("shard", shards)).transpose()?;
-        let rows = match &hosting.rows {
-            _ if shards.is_some() => None,
-            Some(rows) if hosting.user.is_none() => {
-                Some(std::path::absolute(rows).map_err(interrupted)?)
+            Response::Saved { saved, generators } => {
+                if saved.reports >= job.hosting.epoch {
+                    job.hosting.checkpoints.as_ref().inspect(|store| store.make_durable());
+                }
+                let content = (saved, generators);
+                *folder = Some(hopping_folder::store(job, workspace, content, visit.has_route())?);
+                Ok(json!({}))
             }
-            // Another user cannot read the blob store.
-            Some(rows) => {
-                Some(workspace.stage_input("rows", |path| fs::copy(rows, path).map(drop))?)
+            _ => {
+                let files = visit.validation()?;
+                if self.validation.is_none() {
+                    let paths = workspace.stage_shards(request::VALIDATION, &files, job.hosting)?;
+                    self.validation = Some(json!(paths));
+                }
+                Ok(json!({ "validation": self.validation }))
             }
-            None => Some(workspace.stage_input("rows", |path| fs::write(path, work.rows))?),
-        };
-        let request = json!({
-            "do": work.action,
-            "config": job.hyperparameters(),
-            "data": work.data,
-            "trial": hosting.trial,
-            "slot": hosting.slot,
-            "trial_seed": seed_number(job.seed),
-            "unit_seed": seed_number(work.unit_seed),
-            "epoch": hosting.epoch,
-            "epochs": hosting.epochs,
-            "previous": hosting.history.as_ref().and_then(|history| history.metrics.as_ref()),
-            "donor": job.donor(),
-            "rows": rows,
-            "shards": shards,
-            "validation": stage("validation", &hosting.validation)?,
-            "closes_epoch": hosting.closes_epoch,
-            "complete_state": Rules::of_program(spec).has(Rule::CompleteState),
-            "state": state.transpose()?,
-            "loaded": loaded,
-            "stays": work.stays,
-            "next": workspace.output_path(),
-            "check": work.check,
-            "predict": work.predicts,
-        });
-        Ok(format!("{request}\n"))
+        }
+    }
+
+    fn send(&mut self, message: &Json) -> Result<(), Error> {
+        let (stream, line) = (self.stream.get_mut(), format!("{message}\n"));
+        let sent = stream.set_nonblocking(false).and_then(|()| stream.write_all(line.as_bytes()));
+        sent.map_err(|_| self.disconnected())
     }
 
     fn receive(&mut self, job: &Job<'_>) -> Result<Response, Error> {

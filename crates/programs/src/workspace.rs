@@ -229,17 +229,19 @@ impl Workspace {
         staged.map_err(interrupted).map(|()| path)
     }
 
-    /// Stages a unit's shards under their own names, without copying them if possible.
+    /// Stages a unit's shards under their own names, without copying them if possible. A companion goes
+    /// beside the shard before it, and is not listed.
     ///
     /// # Errors
     /// There is no disk space.
-    /// A file with a suffix of `companions` goes beside the shard before it, and is not listed.
     pub(crate) fn stage_shards(
         &self,
         label: &str,
         shards: &[(String, PathBuf)],
-        companions: &[String],
+        hosting: &Hosting,
     ) -> Result<Vec<PathBuf>, Error> {
+        let companions =
+            hosting.spec.as_ref().and_then(|it| it.companions.as_deref()).unwrap_or_default();
         let (mut paths, mut last_folder) = (Vec::new(), None);
         for (name, file) in shards {
             if !is_inside(name) {
@@ -274,9 +276,11 @@ impl Workspace {
         self.join("made").join("next")
     }
 
-    /// Removes the files of the last unit.
-    pub(crate) fn clear(&self) {
+    /// Removes the files of the last unit, except the inputs whose names start with `kept`.
+    pub(crate) fn clear(&self, kept: Option<&str>) {
+        let is_kept = |name: &str| kept.is_some_and(|start| name.starts_with(start));
         let inputs = fs::read_dir(self.join("given")).into_iter().flatten().flatten();
+        let inputs = inputs.filter(|entry| !is_kept(&entry.file_name().to_string_lossy()));
         for path in inputs.map(|entry| entry.path()).chain([self.output_path()]) {
             let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
         }
@@ -359,11 +363,11 @@ mod tests {
         assert!(workspace.open_output().unwrap().is_none());
         symlink(&secret, workspace.output_path()).unwrap();
         assert!(workspace.open_output().is_err());
-        workspace.clear();
+        workspace.clear(None);
         let fifo = std::process::Command::new("mkfifo").arg(workspace.output_path()).status();
         assert!(fifo.unwrap().success());
         assert!(workspace.open_output().is_err(), "the open must not wait for a writer");
-        workspace.clear();
+        workspace.clear(None);
         fs::write(workspace.output_path(), "state").unwrap();
         assert_eq!(
             io::read_to_string(workspace.open_output().unwrap().unwrap().0).unwrap(),

@@ -65,24 +65,28 @@ impl<T> Arranged<T> {
         Ok(Self { partitions, validation, test })
     }
 
+    /// Trains on the last validation shards, until the others have at most `bytes_max`. One always stays.
+    /// The shards are taken in the order that `seed` gives, so that none of their folders is preferred.
+    pub fn cap_validation(&mut self, bytes_max: u64, seed: [u8; 32], bytes_of: impl Fn(&T) -> u64) {
+        let ranks = permutation(self.validation.len(), seed);
+        let mut ranked: Vec<(u32, u64)> =
+            ranks.iter().copied().zip(self.validation.iter().map(bytes_of)).collect();
+        ranked.sort_unstable();
+        let sums = ranked.iter().scan(0, |sum, (_, bytes)| {
+            *sum += bytes;
+            Some(*sum)
+        });
+        let kept = sums.take_while(|sum| *sum <= bytes_max).count().max(1);
+        for (shard, rank) in std::mem::take(&mut self.validation).into_iter().zip(ranks) {
+            match (rank as usize) < kept {
+                true => self.validation.push(shard),
+                false => self.partitions.push(vec![shard]),
+            }
+        }
+    }
+
     /// Training, validation and test shards, in this order.
     pub fn all(&self) -> impl Iterator<Item = &T> {
         self.partitions.iter().flatten().chain(&self.validation).chain(&self.test)
-    }
-
-    /// The same arrangement of other values.
-    ///
-    /// # Errors
-    /// The first error that `change` returns.
-    pub fn try_map<U, E>(
-        &self,
-        mut change: impl FnMut(&T) -> Result<U, E>,
-    ) -> Result<Arranged<U>, E> {
-        let mut all = |shards: &Vec<T>| shards.iter().map(&mut change).collect::<Result<_, E>>();
-        Ok(Arranged {
-            partitions: self.partitions.iter().map(&mut all).collect::<Result<_, E>>()?,
-            validation: all(&self.validation)?,
-            test: all(&self.test)?,
-        })
     }
 }

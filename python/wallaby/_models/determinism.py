@@ -1,7 +1,6 @@
 """Runs a class's units with PyTorch's deterministic algorithms, and says so when there is none."""
 
 import os
-import signal
 import sys
 from typing import Any, Callable
 
@@ -52,10 +51,18 @@ def require() -> None:
         sys.modules["torch"].use_deterministic_algorithms(True)
 
 
-def run(unit: Callable[[_Message], _Message], order: _Message) -> _Message:
-    """Runs a unit. If PyTorch refuses an operation, allows it from now on and repeats the unit with a warning."""
+def warnings() -> list[str]:
+    """All that this process has given."""
+    return sorted(_warnings)
+
+
+def run(unit: Callable[[_Message], _Message], order: _Message, again: Callable[[], _Message]) -> _Message:
+    """Runs a unit. If PyTorch refuses an operation, allows it from now on and repeats the unit with a warning.
+
+    `again` returns the order for that. The model in memory is half trained, so it starts from the checkpoint.
+    """
     known = set(_warnings)
-    response = _run(unit, order)
+    response = _run(unit, order, again)
     gpus.check(warn)
     if order["do"] == "train":
         # The validation may run on another node.
@@ -64,7 +71,7 @@ def run(unit: Callable[[_Message], _Message], order: _Message) -> _Message:
     return {**response, "warnings": [*response.get("warnings", []), *sorted(_warnings)]}
 
 
-def _run(unit: Callable[[_Message], _Message], order: _Message) -> _Message:
+def _run(unit: Callable[[_Message], _Message], order: _Message, again: Callable[[], _Message]) -> _Message:
     try:
         return unit(order)
     except Exception as error:
@@ -74,13 +81,10 @@ def _run(unit: Callable[[_Message], _Message], order: _Message) -> _Message:
         reason = (
             "TensorFlow lacks a deterministic kernel" if is_of_tensorflow else str(error).partition(", but ")[0]
         )
-    if order.get("loaded"):
-        # The model in memory is half trained, and only a new process is given the checkpoint.
-        print(f"wallaby: restarting from the checkpoint, because {reason}", flush=True)
-        os.kill(os.getpid(), signal.SIGKILL)
     if is_of_tensorflow:
         _allow_in_tensorflow()
     else:
         sys.modules["torch"].use_deterministic_algorithms(True, warn_only=True)
     warn(f"the results of this study may not be reproducible: {reason}")
+    order.update(again())
     return unit(order)

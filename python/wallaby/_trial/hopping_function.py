@@ -1,9 +1,8 @@
-"""Runs one training unit of a function with `[data]`.
+"""Runs a function with `[data]` for as long as its trial stays on this node, and at most for one epoch.
 
-The function is called, resumes from its folder, and gets the unit's shards from `wallaby.shards()`. When it asks
-for more, it saves, and an exception ends the call. In the last unit of an epoch its loop ends instead, so it
-validates and reports, and it is stopped at the next epoch's first shard. Each unit starts from the folder, so the
-result does not depend on where the trial has run.
+The function is called, resumes from its folder, and gets shards from `wallaby.shards()` or `wallaby.visits()`. Now
+and then it saves and goes on. When its next shard is elsewhere, it saves, and an exception ends the call. At the end
+of an epoch its loop ends instead, so it validates and reports, and it is stopped at the next epoch's first shard.
 """
 
 import gc
@@ -19,15 +18,12 @@ from typing import Any, Callable, NoReturn, Optional
 
 from .. import programs
 from .._models import determinism, generators, inherit
-from .._state import comparison, objects
 from ..partitions import Shards
-from . import state_checks, units
-from .saved_folder import SavedFolder
+from . import readers, resuming, state_checks, units
+from .resuming import LOOP, VISITS
+from .wire import Wire
 
 _Save = Optional[Callable[[], Any]]
-
-_LOOP = "for shard in wallaby.shards(save=…)"
-_STATE_DICT = ".state_dict()"
 
 
 class _Leave(BaseException):
@@ -35,71 +31,77 @@ class _Leave(BaseException):
 
 
 class _Epoch:
-    def __init__(self, shards: Iterator[Any]):
-        self._shards = shards
+    def __init__(self, items: Callable[["_Epoch"], Iterator[Any]]):
+        self._items = items(self)
 
     def __iter__(self) -> Iterator[Any]:
-        if getattr(self._shards, "gi_frame", None) is None:
+        if getattr(self._items, "gi_frame", None) is None:
             raise RuntimeError("these shards have been trained on: call wallaby.shards() again in each epoch")
         return self
 
     def __next__(self) -> Any:
-        return next(self._shards)
+        return next(self._items)
 
     def __length_hint__(self) -> int:
-        raise RuntimeError(f"the shards are on several nodes, and cannot be listed: train inside `{_LOOP}`")
+        raise RuntimeError(
+            f"the shards are on several nodes, and cannot be listed: train inside `{LOOP}`, or inside "
+            f"`{VISITS}` to get a list for each node"
+        )
 
 
 class Hop:
-    """What `wallaby.shards` and `wallaby.report` do during one unit."""
+    """What `wallaby.shards`, `wallaby.visits` and `wallaby.report` do during one call of the function."""
 
-    def __init__(self, function: Callable[..., Any], order: units.Order, tell: Callable[[int, int], None]):
-        self._function, self._order, self._tell = function, order, tell
-        self._folder, self._owner = SavedFolder(programs.folder()), (os.getpid(), threading.get_ident())
+    def __init__(self, function: Callable[..., Any], order: units.Order, wire: Wire):
+        self._function, self._order, self._wire = function, order, wire
+        self._owner = (os.getpid(), threading.get_ident())
+        # "starting", "training", "validating", "draining" (see `_epoch`), "left" or "resuming".
         self._phase = "starting"
-        self._epochs: list[_Epoch] = []
+        self._save: _Save = None
+        self._is_direct, self._has_broken = True, False
+        # The reports since the last shard.
         self._metrics: dict[str, float] = {}
-        self._generators: Any = {}
-        # The function's variables at its first shard, at its save, and once it has resumed from that.
-        self._values: list[dict[str, comparison.Values]] = []
+        # The function's variables at its first shard, at its save, once drained, and once it has resumed.
+        self._values: dict[str, resuming.Variables] = {}
+        self._buffers: dict[str, readers.Buffers] = {}
+        self._frames: list[types.FrameType] = []
         self._gradients = state_checks.Gradients()
 
     def run(self) -> dict[str, Any]:
         order, programs.hop = self._order, self
-        header, self._generators = self._folder.restore(order["state"])
-        if header.get("has_ended"):
-            shutil.copyfile(order["state"], order["next"])
-            determinism.warn(
-                "the function has returned before budget.epochs, so its later epochs repeat its last report"
-            )
-            return {"metrics": {}}
         os.environ["WALLABY_BUDGET"] = str(order["epochs"])
         if order["donor"]:
             os.environ["WALLABY_DONOR"] = json.dumps(order["donor"])
             if "torch" in sys.modules:
                 inherit.patch_torch()
         result = self._call(order["epoch"] - 1)
-        if self._phase != "left":
-            self._finish(result)
-        else:
+        if self._phase in ("left", "draining"):
             self._check()
+        else:
+            self._finish(result)
         objective = {name: it for name, it in self._metrics.items() if name == os.environ["WALLABY_METRIC"]}
         # The node fails a trial whose unit returns a value that is not finite.
-        return {"metrics": {name: it for name, it in objective.items() if not math.isfinite(it)}}
+        diverged = {name: it for name, it in objective.items() if not math.isfinite(it)}
+        return {"metrics": diverged, "has_broken": self._has_broken}
 
     def shards(self, save: _Save) -> _Epoch:
-        self._epochs.append(_Epoch(self._epoch(save)))
-        return self._epochs[-1]
+        return _Epoch(lambda epoch: self._epoch(epoch, save, is_whole=False))
+
+    def visits(self, save: _Save) -> _Epoch:
+        return _Epoch(lambda epoch: self._epoch(epoch, save, is_whole=True))
 
     def validation(self) -> list[Any]:
+        self._end_draining()
+        if not self._order["validation"]:
+            self._require_own_thread()
+            self._order["validation"] = self._wire.validation()
         paths = self._order["validation"]
         return self._parts({**self._order, "shards": paths, "rows": paths[0]})
 
     def report(self, metrics: dict[str, float]) -> None:
-        if self._phase == "validating":
+        self._end_draining()
+        if self._phase in ("starting", "training", "validating"):
             self._metrics |= metrics
-        elif self._phase in ("starting", "training"):
-            determinism.warn("only a report after the loop over wallaby.shards() counts; the others are ignored")
 
     def _call(self, epochs_done: int) -> Any:
         os.environ["WALLABY_EPOCH"] = str(epochs_done)
@@ -108,153 +110,201 @@ class Hop:
             return self._function(json.loads(json.dumps(self._order["config"])))
         except _Leave:
             return None
+        except Exception:
+            # The rest of an epoch's code need not work in the middle of the epoch.
+            if self._phase != "draining":
+                raise
+            return None
 
     def _parts(self, order: units.Order) -> list[Any]:
-        rows = units.rows_of(order, self._tell)
+        rows = units.rows_of(order, self._wire.progress)
         return rows.paths if isinstance(rows, Shards) else [rows]
 
-    def _epoch(self, save: _Save) -> Iterator[Any]:
+    def _require_own_thread(self) -> None:
         if self._owner != (os.getpid(), threading.get_ident()):
-            raise RuntimeError(f"a loader cannot read ahead in the shards: create it inside `{_LOOP}`")
+            raise RuntimeError(
+                "a loader cannot read ahead in the shards from another thread or process: create it inside "
+                f"`{VISITS}`, and give it the paths"
+            )
+
+    def _epoch(self, epoch: _Epoch, save: _Save, is_whole: bool) -> Iterator[Any]:
+        self._begin(epoch, save)
+        order = self._order
+        while True:
+            parts = self._parts(order)
+            while is_whole and not order["ends_visit"]:
+                self._wire.advance(order, {}, joins=True)
+                parts += self._parts(order)
+            for item in [parts] if is_whole else parts:
+                self._discard_reports()
+                yield item
+                self._require_own_thread()
+            self._discard_reports()
+            if order["closes_epoch"]:
+                break
+            # The first checkpoint of some code is tested before much training depends on it.
+            goes_on = order["route"] and not (order["check"] and self._is_direct)
+            step = self._wire.advance(order, {}, can_save=self._is_direct) if goes_on else "leave"
+            if step == "save":
+                self._pause()
+            elif step == "leave":
+                self._store_and_note()
+                if self._is_direct and not resuming.has_idle_model(self._values["first"], self._values["saved"]):
+                    self._leave()
+                # If the end of the shards makes a loader hand out more rows, the save has missed those.
+                self._phase = "draining"
+                shutil.copytree(programs.folder(), self._kept_folder(), symlinks=True)
+                return
+        # The function may return without another save.
+        self._call_save()
+        self._phase = "validating"
+        self._wire.enter("validating")
+
+    def _begin(self, epoch: _Epoch, save: _Save) -> None:
+        """Ends the call, unless this is its first loop over the shards."""
+        self._require_own_thread()
+        self._end_draining()
         if self._phase == "training":
-            raise RuntimeError("the last loop over wallaby.shards() has not ended: an epoch needs all shards")
+            self._note_break(
+                "the last loop over wallaby.shards() has not ended: an epoch needs all shards, or a report "
+                "after its break"
+            )
+        self._save = save
         if self._phase == "validating":
-            self._leave(save)
-        self._note_values()
+            self._store_and_note()
+            self._leave()
+        if self._phase == "resuming":
+            self._note("resumed")
         if self._phase != "starting":
             raise _Leave
-        self._phase = "training"
+        self._wire.enter("checking")
+        self._note("first")
+        self._phase, self._is_direct = "training", readers.is_direct(epoch)
         os.environ.pop("WALLABY_DONOR", None)
         self._globals = state_checks.Globals(self._function)
-        generators.set_states(self._generators)
-        if self._order["epoch"] == 1 and _is_counted(self._epochs):
+        if self._order["epoch"] == 1 and readers.is_counted(epoch):
             determinism.warn(
-                "enumerate or zip over wallaby.shards() starts again with each partition: if the position "
-                "matters, count in a variable that you save"
+                "enumerate or zip over wallaby.shards() starts again whenever the function resumes: if the "
+                "position matters, count in a variable that you save"
             )
-        yield from self._parts(self._order)
-        if not self._order["closes_epoch"]:
-            self._leave(save)
-        # The function may return without another save.
-        self._save(save)
-        self._phase = "validating"
+        generators.set_states(self._order["generators"] or {})
+        self._wire.enter("training")
 
-    def _save(self, save: _Save) -> None:
-        self._folder.note_save()
-        if save:
-            save()
-            self._folder.note_save()
+    def _discard_reports(self) -> None:
+        if self._metrics:
+            determinism.warn("only a report after the loop over wallaby.shards() counts; the others are ignored")
+            self._metrics = {}
 
-    def _leave(self, save: _Save) -> NoReturn:
-        self._save(save)
+    def _note_break(self, refusal: str) -> None:
+        """The function has left its loop, which ends the epoch."""
+        if not self._metrics or not (self._order["route"] or self._order["closes_epoch"]):
+            raise RuntimeError(refusal)
+        self._phase, self._has_broken = "validating", True
+
+    def _call_save(self) -> None:
+        self._wire.enter("saving")
+        if self._save:
+            self._save()
+
+    def _pause(self) -> None:
+        """Ends the unit, and waits inside the loop for the trial's next one."""
+        self._call_save()
         self._store(has_ended=False)
-        self._note_values()
-        if self._gradients.are_pending(it for _, it in _variables()):
+        self._wire.respond({"metrics": {}, "loaded": True, "warnings": determinism.warnings()})
+        order = self._wire.next_order()
+        if order is None:
+            os._exit(0)
+        self._order.update(order, validation=self._order["validation"])
+        self._wire.enter("training")
+
+    def _store_and_note(self) -> None:
+        self._call_save()
+        self._store(has_ended=False)
+        self._wire.enter("checking")
+        self._note("saved")
+        if self._gradients.are_pending(it for _, it in resuming.variables(self._frames)):
             determinism.warn(f"{state_checks.PENDING_GRADIENTS}: step at the end of each shard")
         if changed := self._globals.changed():
             determinism.warn(
-                f"training changes the global {state_checks.listed(list(changed))}, and each partition runs in a "
+                f"training changes the global {state_checks.listed(list(changed))}, and each visit runs in a "
                 "new process: save and load it, and make it local, so that Wallaby can check that"
             )
+
+    def _leave(self) -> NoReturn:
         self._phase = "left"
         raise _Leave
 
+    def _end_draining(self) -> None:
+        if self._phase == "draining":
+            raise _Leave
+
     def _finish(self, result: Any) -> None:
-        if self._phase != "validating":
-            raise RuntimeError(
-                f"the function returned in epoch {self._order['epoch']} before it had trained on all of [data]: "
-                f"in each epoch, run `{_LOOP}` to its end. If it loads its own data, remove [data]"
-            )
+        """The function has returned."""
         metric = os.environ["WALLABY_METRIC"]
         returned = programs.numbers(result if isinstance(result, dict) else {metric: result})
         if any(self._metrics.get(name, it) != it for name, it in returned.items()):
             determinism.warn("a function with [data] is ranked by its reports, and not by the value it returns")
         self._metrics = {**returned, **self._metrics}
+        refusal = (
+            f"the function returned in epoch {self._order['epoch']} before it had trained on all of [data]: "
+            f"in each epoch, run `{LOOP}` to its end, or report after a break. If it loads its own data, "
+            "remove [data]"
+        )
+        if self._phase == "starting":
+            raise RuntimeError(refusal)
+        if self._phase == "training" and not self._metrics and self._order["route"] and self._order["epoch"] > 1:
+            # Its last report was that of the previous epoch.
+            self._has_broken = True
+        elif self._phase == "training":
+            self._note_break(refusal)
+        # No save has followed the last training step.
+        if self._has_broken or not self._is_direct:
+            self._call_save()
+        self._wire.enter("saving")
         self._store(has_ended=True)
 
     def _store(self, has_ended: bool) -> None:
-        if not self._folder.files():
-            raise units.StateLost(f"wallaby.folder() is empty: write a checkpoint there, in the save of `{_LOOP}`")
+        if not any(names for _, _, names in os.walk(programs.folder())):
+            raise units.StateLost(f"wallaby.folder() is empty: write a checkpoint there, in the save of `{LOOP}`")
         if self._phase == "validating" and not self._metrics:
             raise RuntimeError("an epoch has no metrics: call wallaby.report after the loop over its shards")
         metrics = {name: it for name, it in self._metrics.items() if math.isfinite(it)}
-        header = {"reports": self._epochs_done(), "has_ended": has_ended, "metrics": metrics}
-        self._folder.write(self._order["next"], header, generators.states())
+        self._epochs_done = int(self._order["epoch"] - (self._phase != "validating"))
+        header = {"reports": self._epochs_done, "has_ended": has_ended, "metrics": metrics}
+        self._wire.store_folder(header, generators.states())
 
-    def _epochs_done(self) -> int:
-        return int(self._order["epoch"] - (not self._order["closes_epoch"]))
+    def _note(self, moment: str) -> None:
+        self._frames = resuming.running(Hop._call.__code__)
+        self._values[moment], self._buffers[moment] = resuming.values(self._frames), readers.buffers()
 
-    def _note_values(self) -> None:
-        if self._phase != "left":
-            found = dict(_variables())
-            found |= {
-                name + _STATE_DICT: it.state_dict()
-                for name, it in found.items()
-                if objects.is_of_torch(it) and objects.has_state_dict(it)
-            }
-            for name, module in list(found.items()):
-                if objects.is_of_torch(module) and hasattr(module, "named_modules"):
-                    found[f"{name}.training"] = {path: it.training for path, it in module.named_modules()}
-            self._values.append({name: comparison.values_of(name, it) for name, it in found.items()})
+    def _kept_folder(self) -> str:
+        return f"{self._order['next']}.saved"
+
+    def _put_folder_back(self) -> None:
+        """The code after the loop may have saved again, which does not count."""
+        for entry in os.scandir(programs.folder()):
+            (shutil.rmtree if entry.is_dir(follow_symlinks=False) else os.remove)(entry.path)
+        for entry in os.scandir(self._kept_folder()):
+            shutil.move(entry.path, os.path.join(programs.folder(), entry.name))
+        os.rmdir(self._kept_folder())
 
     def _check(self) -> None:
         """Resumes the function from what it has saved, up to its first shard, and compares its variables."""
-        self._epochs.clear()
+        drained = {}
+        if self._phase == "draining":
+            drained = resuming.values(self._frames)
+            self._put_folder_back()
+        self._frames, self._save, self._phase = [], None, "resuming"
         gc.collect()
-        self._folder.restore(self._order["next"])
-        self._phase = "resuming"
-        self._call(self._epochs_done())
-        if len(self._values) < 3:
+        self._call(self._epochs_done)
+        if "resumed" not in self._values:
             raise units.StateLost(
                 "after loading its save, the function returns: save the current epoch, not the next"
             )
-        before, after, resumed = self._values[:3]
-        lost = {it: comparison.lost(before.get(it, {}), after[it], resumed[it]) for it in after if it in resumed}
-        advice = (
-            "save it in the save of wallaby.shards, and load it when the function starts. Code between the start "
-            "of an epoch and its loop over the shards runs again for each partition"
-        )
-        if names := [lost[it][0] for it in lost if lost[it] and it.endswith(_STATE_DICT)]:
-            raise units.StateLost(f"{state_checks.listed(names)} differs once the function has resumed: {advice}")
-        if not self._order["closes_epoch"] and self._order["epoch"] == 1:
-            # Within the first epoch, a resumed function is where a new one starts.
-            moved = [it for it in after if _is_next(before.get(it), after[it], resumed.get(it), it)]
-            if moved:
-                determinism.warn(
-                    f"{state_checks.listed(moved)} is one ahead once the function has resumed: if it counts "
-                    "epochs, resume the saved one, not the next"
-                )
-        if paths := [it[0].partition(".keys()")[0] for it in lost.values() if it]:
-            determinism.warn(
-                f"{state_checks.listed(paths)} differs once the function has resumed. If it matters, {advice}"
-            )
+        before, after, resumed = (self._values[it] for it in ("first", "saved", "resumed"))
+        buffered = readers.lost(self._buffers["saved"], self._buffers["resumed"])
+        if evidence := buffered or resuming.trained_late(before, after, resumed, drained):
+            raise resuming.reading_ahead(evidence)
+        resuming.compare(before, after, resumed, is_in_first_epoch=self._epochs_done == 0)
         if self._order["check"] and all(after.get(name) == it for name, it in before.items()):
-            determinism.warn(f"a partition has changed no variable of the function: train inside `{_LOOP}`")
-
-
-def _is_next(before: Any, after: Any, resumed: Any, name: str) -> bool:
-    """Whether an integer that training has left alone comes back larger by one."""
-    value = str(after.get(name))
-    return bool(before == after and value.isdigit() and resumed == {name: str(int(value) + 1)})
-
-
-def _is_counted(iterators: list[Any], depth: int = 3) -> bool:
-    """Whether an `enumerate` or a `zip` reads from these, also through a progress bar."""
-    readers = gc.get_referrers(*iterators)
-    if any(type(it) in (enumerate, zip) for it in readers):
-        return True
-    between = [it for it in readers if type(it) in (tuple, map, types.GeneratorType, types.FrameType)]
-    return bool(between) and depth > 1 and _is_counted(between, depth - 1)
-
-
-def _variables() -> Iterator[tuple[str, Any]]:
-    """The local variables of the user's functions that are running."""
-    frame: Optional[types.FrameType] = sys._getframe()
-    seen = set()
-    while frame and frame.f_code is not Hop._call.__code__:
-        if frame.f_globals.get("__name__", "").partition(".")[0] not in ("wallaby", "tqdm", "rich", "torch"):
-            for name, value in list(frame.f_locals.items()):
-                if name.isidentifier() and not isinstance(value, (_Epoch, types.FunctionType)):
-                    yield f"{frame.f_code.co_name}'s {name}" if name in seen else name, value
-                    seen.add(name)
-        frame = frame.f_back
+            determinism.warn(f"a partition has changed no variable of the function: train inside `{LOOP}`")

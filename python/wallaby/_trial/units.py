@@ -17,6 +17,7 @@ from ..lightning_model import LightningModel
 from ..partitions import Shards, Table
 from . import output_checks, state_checks
 from .instances import Instances, number_hooks
+from .wire import Wire
 
 Order = dict[str, Any]
 Metrics = dict[str, Any]
@@ -47,8 +48,8 @@ class StateLost(Exception):
 class Units:
     """Serves one class. The model of the last training unit may stay loaded for that trial's next unit."""
 
-    def __init__(self, model: Any, tell: Callable[[int, int], None]):
-        self._model, self._instances, self._tell = model, Instances(model), tell
+    def __init__(self, model: Any, wire: Wire):
+        self._model, self._instances, self._wire = model, Instances(model), wire
         self._loaded: Any = None
         self._skew = skew.Detector()
         self._own = state_checks.OwnCheckpoints()
@@ -60,6 +61,7 @@ class Units:
         if order.get("check") and not has_shards:
             stays = self._check(order, rows_of(order).first(_FEW_ROWS))
         if trial is None:
+            self._wire.enter("loading")
             trial = self._instances.restore(order)
         if order["do"] == "complete":
             trial.save(order["next"])
@@ -67,20 +69,30 @@ class Units:
         if order["do"] != "train":
             with state_checks.watching_shared(trial, order):
                 return self._validate(trial, order)
+        self._wire.enter("saving")
         is_own = order.get("complete_state") and state_checks.has_own_checkpoint(trial)
         before = comparison.values(trial) if is_own else {}
         with state_checks.watching_shared(trial, order):
+            self._wire.enter("training")
             number_hooks(order["unit_seed"])
             # The checkpoint test has not covered the hook, so its model is reloaded.
             is_loaded = not _end_epoch(trial, order)
             began = time.monotonic()
             metrics = self._train(trial, order)
             is_quick = time.monotonic() - began < _QUICK_SECONDS
+            # The first checkpoint of some code is tested before much training depends on it.
+            goes_on = order.get("route") and not order.get("check") and getattr(trial, "keep_loaded", True)
+            while goes_on and is_loaded and self._wire.advance(order, metrics) == "train":
+                number_hooks(order["unit_seed"])
+                metrics = self._train(trial, order)
+            self._wire.enter("saving")
         self._instances.save(trial, order["next"])
         # A change that is not saved must be lost wherever the trial continues.
-        is_loaded &= not getattr(baseline.of(trial), "unsaved", None)
+        is_lossy = bool(getattr(baseline.of(trial), "unsaved", None))
+        is_loaded &= not is_lossy
         trained = comparison.values(trial) if is_own else {}
         if paths := self._own.untested(order["trial"], before, trained):
+            self._wire.enter("checking")
             # The device may not hold two models.
             del trial
             trial = self._instances.for_checkpoint(order, order["next"])
@@ -93,13 +105,15 @@ class Units:
                 trial, is_loaded, rows = None, False, rows_of(order)
                 rows._batches_max = _FEW_BATCHES
                 stays = self._check(order, rows)
+        is_lossy = (is_lossy or self._own.is_lossy) and getattr(trial, "keep_loaded", None) is not True
         stays = getattr(trial, "keep_loaded", stays and not self._own.is_lossy)
         self._loaded = trial if stays and is_loaded else None
-        return {"metrics": metrics, "loaded": bool(stays and is_loaded), "stays": bool(stays)}
+        is_loaded = bool(stays and is_loaded)
+        return {"metrics": metrics, "loaded": is_loaded, "stays": bool(stays), "is_lossy": is_lossy}
 
     def _train(self, trial: Any, order: Order) -> Metrics:
         seed(order["unit_seed"])
-        rows = rows_of(order, self._tell)
+        rows = rows_of(order, self._wire.progress)
         labels = _count_labels(rows, order)
         rows._closes_epoch = order.get("closes_epoch", False)
         with state_checks.watching(trial, rows, order):
@@ -110,7 +124,7 @@ class Units:
 
     def _validate(self, trial: Any, order: Order) -> dict[str, Any]:
         seed(order["unit_seed"])
-        rows, rates = rows_of(order, self._tell), inherit.rates(trial)
+        rows, rates = rows_of(order, self._wire.progress), inherit.rates(trial)
         before = comparison.values(trial) if rows.epoch and not order.get("predict") else None
         labels = _count_labels(rows, order)
         metrics, scores = (
@@ -130,6 +144,7 @@ class Units:
     def _check(self, order: Order, rows: Any) -> bool:
         """Two short passes must give the same result with and without a save and load between them. Returns
         whether they also give the same checkpoint, so that a model may stay loaded."""
+        self._wire.enter("checking")
         saved, compared = order["next"] + ".check", order["next"] + ".compared"
         compares, rows.epoch, rows.epochs = "epochs" in order["data"], 1, order.get("epochs") or 0
 
@@ -207,7 +222,7 @@ def explaining_companions(order: Order) -> Iterator[None]:
     try:
         yield
     except FileNotFoundError as error:
-        shards = [*(order.get("shards") or ()), *order.get("validation", ())]
+        shards = [*(order.get("shards") or ()), *(order.get("validation") or ())]
         if not any(os.path.dirname(it) + os.sep in str(error) for it in shards):
             raise
         suffix = os.path.splitext(str(error.filename))[1] or ".idx"

@@ -3,6 +3,7 @@
 use super::resuming;
 use crate::cli::{report, show};
 use crate::error::Error;
+use crate::report::hopping::Forecast;
 use crate::run::launch::{InspectedStudy, THIS_NODE, local_execution};
 use crate::run::recorded::metadata_of;
 use crate::run::results::files_note;
@@ -36,6 +37,7 @@ pub(super) fn run(
                 .to_owned(),
         ));
     }
+    let forecast = Forecast::of(&analysis, None);
     let scratch = ScratchDir::new(&std::env::temp_dir())?;
     let prepared = analysis.prepare(scratch.path())?;
     let creation = &prepared.creation;
@@ -74,6 +76,9 @@ pub(super) fn run(
         None if study.trials[0].results.is_empty() => "not ranked: it pruned itself\n".to_owned(),
         None => "not ranked: it breaks objective.limits\n".to_owned(),
     });
+    if let Some(forecast) = forecast {
+        show(&format!("{}\n", forecast.verdict(study.slot_time.checkpoint_bytes)));
+    }
     if let Some(note) = files_note(study) {
         report(&format!("note: {note}"));
     }
@@ -156,6 +161,10 @@ impl<'a> Rehearsal<'a> {
         let trial = &study.trials[0];
         let unit = Unit { trial: TRIAL, epoch: trial.epoch, step: study.open_steps(trial)[0] };
         let input = trial.last_state;
+        let mut history = study.history(trial);
+        if let Some(route) = study.local_route(trial, unit.step, None) {
+            history.get_or_insert_default().route = Some(route);
+        }
         let start = Start {
             revision: None,
             attempt: UnitAttempt { slot, unit, fence, input },
@@ -164,7 +173,7 @@ impl<'a> Rehearsal<'a> {
             closes_epoch: self.is_compared
                 || study.creation.spec.trains_by_end_of_epoch() && study.closes_epoch(trial),
             epochs: Some(epochs),
-            history: study.history(trial),
+            history,
         };
         let output = self.executor.execute(&start, progress)?;
         if let Some(failure) = output.failure() {

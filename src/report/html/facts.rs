@@ -62,6 +62,7 @@ pub(super) fn facts(
     slots: usize,
 ) -> Vec<Fact> {
     let mut facts = progress(study, slots);
+    facts.extend(crate::report::hopping::slot_time_text(study).map(|text| ("slot time", text)));
     let baseline = model_quality::baseline(study, folder);
     facts.extend((!baseline.is_empty()).then(|| ("baseline", baseline.join("; "))));
     facts.extend(model_quality::ensemble(study, folder).map(|text| ("ensemble", text)));

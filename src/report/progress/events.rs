@@ -80,6 +80,7 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
                 }),
                 UnitStep::Train(partition) => json!({
                     "event": "unit_committed", "trial": trial.id.0, "epoch": commit.unit.epoch.0,
+                    "partitions": commit.partitions().map(|it| it.0).collect::<Vec<_>>(),
                     "partition": partition.0, "slot": commit.slot.index,
                     "attempt": commit.fence.attempt, "millis": commit.output.millis,
                     "metrics": json::metrics(&commit.output.metrics),

@@ -45,7 +45,7 @@ fn ineffective_policy(spec: &Spec) -> Option<String> {
 /// A policy that parks trials, with a program that cannot resume.
 fn restarts(spec: &Spec) -> Option<String> {
     let resumes = spec.models.0.first()?.get(RESUMES)? != &Value::Bool(false)
-        || spec.workload().is_hopping_function();
+        || spec.workload().hops_with_folder();
     let remedy = match spec.search.policy {
         PolicyKind::Auto { .. } => "To avoid that,",
         _ => "Use policy = \"asha\" or \"median\", which keep a trial running, or",

@@ -20,8 +20,9 @@ use wallaby_core::constraint::Constraint;
 use wallaby_core::hop::Shuffle;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::{PolicyKind, Spec};
+use wallaby_data::shards::cache::ShardCache;
 use wallaby_programs::Machine;
-use wallaby_train::executor::{Memory, StudyData};
+use wallaby_train::executor::{CachedShards, Memory, StudyData};
 use wallaby_train::{Devices, Hosting, Registry};
 use wallaby_util::gpus::Gpus;
 
@@ -38,6 +39,7 @@ pub(crate) struct ExecutionHost {
     pub(crate) machine: Option<Arc<Machine>>,
     /// Where snapshots are unpacked.
     pub(crate) projects: PathBuf,
+    pub(crate) shards: Arc<ShardCache>,
 }
 
 impl ExecutionHost {
@@ -51,7 +53,14 @@ impl ExecutionHost {
         let slots = machine.as_ref().and_then(|machine| resources::local_slots(file, machine).ok());
         let slots = slots.or(file.run.slots).unwrap_or_else(|| devices.slots()).max(1);
         let memory = Memory::new(file.run.memory.unwrap_or_else(granted), slots);
-        Self { devices, memory, slots, machine, projects: std::env::temp_dir() }
+        Self {
+            devices,
+            memory,
+            slots,
+            machine,
+            projects: std::env::temp_dir(),
+            shards: ShardCache::of_user(),
+        }
     }
 
     /// Fails if one trial needs more resources than this machine has.
@@ -109,6 +118,7 @@ impl ExecutionHost {
             store: executor_store(&blobs),
             source,
             memory: Arc::clone(&self.memory),
+            cached: CachedShards::of(&creation.manifest, &self.shards),
         };
         // A trial may name any family, and only a study of user code is hosted safely.
         let mut registry = registry.clone();

@@ -14,6 +14,7 @@ use wallaby_core::unit::{Failure, Metrics, Unit, UnitOutput, UnitStep};
 use wallaby_core::value::Config;
 use wallaby_data::PartitionRows;
 use wallaby_executor::{Executor, Store, TrainedModel, UnitContext, rejected};
+use wallaby_programs::Checkpoints;
 
 /// The executor of a study of model families.
 pub struct FamilyExecutor {

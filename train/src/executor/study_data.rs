@@ -1,5 +1,6 @@
 //! The data of a unit: a partition, or shards. What is missing or corrupt is restored from its source.
 
+use super::cached_shards::CachedShards;
 use super::format1;
 use super::memory::{Memory, Rows};
 use std::fs::{self, File};
@@ -12,6 +13,7 @@ use std::time::Duration;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Blob, Manifest, Shard};
 use wallaby_core::unit::{Failure, UnitStep};
+use wallaby_data::shards::cache::{Held, Object};
 use wallaby_data::{
     OpenError, Partition, PartitionRows, Problem, Target, open_partition, raw, shards,
 };
@@ -31,6 +33,8 @@ pub struct StudyData {
     pub source: Arc<RestoreBlob>,
     /// The memory budget, shared by all studies.
     pub memory: Arc<Memory>,
+    /// Set if its shards stay in an object store.
+    pub cached: Option<CachedShards>,
 }
 
 /// The input data of a computation.
@@ -40,6 +44,8 @@ pub enum Input<'a> {
     Stored(Blob),
     /// Shards in the store.
     Shards(&'a [Shard]),
+    /// Shards in an object store, and the object of each.
+    Cached(&'a [Shard], &'a [Arc<Object>]),
     /// Rows that are in no store, and the file of their raw form if user code reads that.
     Given(&'a Partition, Option<&'a Path>),
 }
@@ -49,7 +55,7 @@ impl Input<'_> {
     pub(crate) fn rows(self) -> u64 {
         match self {
             Input::Stored(blob) => blob.rows,
-            Input::Shards(_) => 0,
+            Input::Shards(_) | Input::Cached(..) => 0,
             Input::Given(rows, _) => rows.rows() as u64,
         }
     }
@@ -64,6 +70,7 @@ pub(crate) struct OpenInput<'a> {
 pub(crate) enum Content<'a> {
     Stored { digest: Digest, rows: Rows },
     Shards { shards: &'a [Shard], files: Vec<(String, PathBuf)>, targets: Partition },
+    Cached { shards: &'a [Shard], files: Vec<Held>, targets: Partition },
     Given { rows: &'a Partition, raw: Option<&'a Path> },
 }
 
@@ -72,7 +79,7 @@ impl OpenInput<'_> {
     pub(crate) fn rows(&self) -> &dyn PartitionRows {
         match &self.content {
             Content::Stored { rows, .. } => rows.deref(),
-            Content::Shards { targets, .. } => targets,
+            Content::Shards { targets, .. } | Content::Cached { targets, .. } => targets,
             Content::Given { rows, .. } => *rows,
         }
     }
@@ -89,6 +96,10 @@ impl OpenInput<'_> {
 impl StudyData {
     /// The input data of a step.
     pub(crate) fn input_of(&self, step: UnitStep) -> Result<Input<'_>, Failure> {
+        let objects = self.cached.as_ref().map(|cached| cached.objects(step));
+        if let (Some(shards), Some(objects @ [_, ..])) = (&self.manifest.shards, objects) {
+            return Ok(Input::Cached(shards.of(step), objects));
+        }
         let first = self.manifest.blobs_of(step).next().copied();
         let first = first.ok_or_else(|| Failure::DataUnusable(format!("there is no {step}")))?;
         Ok(match &self.manifest.shards {
@@ -116,6 +127,14 @@ impl StudyData {
             Input::Shards(shards) => {
                 let files = self.verified(shards, progress)?;
                 Content::Shards { shards, files, targets: self.targets(shards)? }
+            }
+            Input::Cached(shards, objects) => {
+                let cached = self.cached.as_ref().expect("the objects are its own");
+                Content::Cached {
+                    shards,
+                    files: cached.hold(objects, progress)?,
+                    targets: self.targets(&[])?,
+                }
             }
             Input::Given(rows, raw) => Content::Given { rows, raw },
         };

@@ -18,6 +18,12 @@ impl UnitData for OpenInput<'_> {
         match &self.content {
             Content::Stored { digest, .. } => hosting.rows = Some(self.data.store.path(*digest)),
             Content::Shards { files, .. } => hosting.shards = Some(files.clone()),
+            Content::Cached { shards, files, .. } => {
+                let files = shards.iter().zip(files);
+                hosting.shards = Some(
+                    files.map(|(it, file)| (it.name.clone(), file.path().to_owned())).collect(),
+                );
+            }
             Content::Given { raw, .. } => {
                 hosting.shards = raw.map(|path| vec![("rows.jsonl".to_owned(), path.to_owned())]);
             }
@@ -30,12 +36,20 @@ impl UnitData for OpenInput<'_> {
     }
 
     fn check_unchanged(&self) -> Result<(), Failure> {
-        if let Content::Shards { shards, .. } = self.content {
-            for shard in shards {
-                self.data.check(shard).map_err(Failure::DataUnusable)?;
+        let checked = match &self.content {
+            Content::Shards { shards, .. } => shards.iter().try_for_each(|it| self.data.check(it)),
+            Content::Cached { shards, files, .. } => {
+                let changed = shards.iter().zip(files).find(|(_, file)| !file.is_unchanged());
+                changed.map_or(Ok(()), |(shard, _)| {
+                    Err(format!(
+                        "the downloaded shard {} was changed or removed while it was read",
+                        shard.name
+                    ))
+                })
             }
-        }
-        Ok(())
+            _ => Ok(()),
+        };
+        checked.map_err(Failure::DataUnusable)
     }
 
     fn restore_metrics(&self, metrics: &mut Metrics) {
@@ -46,6 +60,25 @@ impl UnitData for OpenInput<'_> {
 impl Dataset for StudyData {
     fn open(&self, step: UnitStep, progress: &Progress) -> Result<Box<dyn UnitData + '_>, Failure> {
         Ok(Box::new(self.open_input(self.input_of(step)?, progress)?))
+    }
+
+    fn is_cached(&self) -> bool {
+        self.cached.is_some()
+    }
+
+    fn expect(&self, slot: u32, steps: &mut dyn Iterator<Item = UnitStep>) {
+        if let Some(cached) = &self.cached {
+            cached.reader.expect(slot, steps.flat_map(|step| cached.objects(step)).cloned());
+        }
+    }
+
+    fn leave_room(&self, checkpoint_bytes: Option<u64>) {
+        match (&self.cached, checkpoint_bytes) {
+            // The code writes its save, and then the store its copy.
+            (Some(cached), Some(bytes)) => cached.reader.keep_free(bytes.saturating_mul(5) / 2),
+            (Some(cached), None) => drop(cached.reader.give_way()),
+            (None, _) => {}
+        }
     }
 }
 

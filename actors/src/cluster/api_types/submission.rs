@@ -67,6 +67,9 @@ pub struct ShardsResponse {
     pub shards: Vec<ShardInfo>,
     /// The indices of the pattern's brace alternatives that match something.
     pub matched: Vec<u32>,
+    /// The bytes of S3 objects that the node's cache can hold at once; `None` if it has no cache.
+    #[serde(default)]
+    pub cache_bytes: Option<u64>,
 }
 
 /// A shard that a node can read.
@@ -78,4 +81,7 @@ pub struct ShardInfo {
     pub bytes: u64,
     /// Set if the node holds it.
     pub digest: Option<String>,
+    /// The ETag of an S3 object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub e_tag: Option<String>,
 }

@@ -71,7 +71,9 @@ impl Links {
         if let Some(cluster) = folder.identity().cluster {
             directory.set_cluster(cluster);
         }
-        let blobs = BlobStore::open(&folder.blobs())?.with_chunk_cache();
+        let blobs = BlobStore::open(&folder.blobs())?
+            .with_chunk_cache()
+            .with_neighbour(args.data_roots.clone());
         let blobs = Arc::new(blobs.with_buffers(args.memory.transfers));
         let me = folder.identity();
         let id = me.node();

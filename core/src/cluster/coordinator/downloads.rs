@@ -127,12 +127,12 @@ impl Coordinator {
         for (id, study) in self.studies.live() {
             let shards = self.lost_shards(study);
             lost_blobs.extend(shards.iter().map(|shard| shard.blob));
-            lost_by_study.push((id, shards));
+            lost_by_study.push((id, shards, self.has_reader(study)));
         }
         self.downloads.retain(&lost_blobs);
         let mut running = self.downloads.running_per_node();
-        for (id, shards) in lost_by_study {
-            let mut status = DownloadStatus::default();
+        for (id, shards, has_reader) in lost_by_study {
+            let mut status = DownloadStatus { is_pending: has_reader, failures: Vec::new() };
             for shard in shards {
                 self.request_download(id, &shard, &mut running);
                 if self.is_download_pending(&shard.blob) {
@@ -168,6 +168,13 @@ impl Coordinator {
         self.hosts
             .iter()
             .any(|(node, host)| !host.draining && !download.failures.contains_key(&node))
+    }
+
+    /// Whether a node is left that can take over a study's cached shards.
+    fn has_reader(&self, study: &ManagedStudy) -> bool {
+        let readers =
+            || self.cache_nodes(&self.capacities_for(study), &study.study().creation.spec);
+        study.manifest().is_cached() && readers().iter().any(|it| !study.bars.has(it.node))
     }
 
     fn lost_shards(&self, study: &ManagedStudy) -> Vec<LostShard> {

@@ -82,7 +82,20 @@ impl Coordinator {
         };
         let event = self.require_checkpoint(event);
         let new_checkpoint = event.output_checkpoint();
+        let mut failed_reader = None;
+        match (&event, self.studies.get_mut(id)) {
+            (Event::UnitFinished(attempt, _), Some(study)) => {
+                study.bars.note_success(attempt.slot.node)
+            }
+            (Event::UnitFailed(attempt, _), Some(study)) if study.bars.has(attempt.slot.node) => {
+                failed_reader = Some(attempt.slot.node);
+            }
+            _ => {}
+        }
         self.send_to_engine(id, event);
+        if let Some(node) = failed_reader {
+            self.refresh_offer(id, node);
+        }
         // Nodes repeat their last results, so a process whose eviction was lost is found here.
         if let Some(attempt) = resident.filter(|attempt| self.slots.get(&attempt.slot) != Some(&id))
         {
@@ -150,6 +163,9 @@ impl Coordinator {
                 Command::StartUnit(start) => self.start_unit(id, start),
                 Command::StopUnit(attempt) => {
                     self.commands.push_back(ClusterCommand::Stop { study: id, attempt });
+                }
+                Command::ShortenUnit(attempt) => {
+                    self.commands.push_back(ClusterCommand::Shorten { study: id, attempt });
                 }
                 Command::ReleaseState(state) => self.release(state),
                 Command::Rest => {}

@@ -129,6 +129,8 @@ pub enum ClusterCommand {
     },
     /// Stop a unit between two batches.
     Stop { study: StudyId, attempt: UnitAttempt },
+    /// Let a unit save and end after its current partition.
+    Shorten { study: StudyId, attempt: UnitAttempt },
     /// Copy a blob to a node.
     Copy {
         /// The target node.

@@ -7,7 +7,7 @@ use crate::cluster::record::StudyId;
 use crate::deadlines::Deadlines;
 use crate::engine::{Event, UnitAttempt};
 use crate::ids::{Digest, NodeId, Timestamp};
-use crate::unit::Failure;
+use crate::unit::{Failure, UnitStep};
 use std::collections::BTreeMap;
 
 /// How often a node may fail to fetch a checkpoint before the unit counts as failed. A checkpoint
@@ -88,8 +88,19 @@ impl Coordinator {
         };
         let node = attempt.slot.node;
         let has_shards = managed.manifest().shards.is_some();
-        let blobs: Vec<Digest> =
-            managed.manifest().blobs_of(attempt.unit.step).map(|blob| blob.digest).collect();
+        let (step, groups) = (attempt.unit.step, managed.groups());
+        // The unit may have read its whole group.
+        let group = if let UnitStep::Train(id) = step { groups.containing(id.0) } else { None };
+        let blobs: Vec<Digest> = match group {
+            Some(group) => groups.blobs(group).map(|blob| blob.digest).collect(),
+            None => managed.manifest().blobs_of(step).map(|blob| blob.digest).collect(),
+        };
+        let is_cached =
+            managed.manifest().shards.as_ref().is_some_and(|it| it.prefix_of(step).is_some());
+        if is_cached && let Some(managed) = self.studies.get_mut(study) {
+            managed.bars.add(node, self.now);
+            return self.repairs.request_review(self.now);
+        }
         for blob in &blobs {
             if !has_shards && self.hosts.holders(blob).any(|(id, _)| id != node) {
                 self.remove_from(node, *blob);

@@ -1,10 +1,12 @@
 //! Where a new study's data goes, and the placement of shards that were already on the nodes.
 
 use super::Coordinator;
-use super::repair::sizes_of;
+use super::cached;
+use super::groups::Groups;
 use crate::cluster::placement::{self, NodeCapacity, Placement};
 use crate::ids::NodeId;
-use crate::record::{Creation, Manifest};
+use crate::record::Creation;
+use crate::spec::Spec;
 use std::collections::BTreeMap;
 
 impl Coordinator {
@@ -12,19 +14,39 @@ impl Coordinator {
     pub fn plan_study(&self, creation: &Creation) -> Placement {
         let Creation { spec, manifest, .. } = creation;
         let capacities = self.storage_capacities(spec, self.first_class(spec));
-        if !manifest.is_in_place() {
-            return placement::place(&sizes_of(manifest), &capacities, self.replicas_of(manifest));
+        let (groups, replicas) = (Groups::of(creation, false), self.replicas_of(manifest));
+        let mut placement = vec![Vec::new(); groups.len()];
+        if manifest.is_cached() {
+            let readers = self.cache_nodes(&capacities, spec);
+            if !readers.is_empty() {
+                placement = cached::spread(&placement, &readers, replicas);
+            }
+        } else if manifest.is_in_place() {
+            self.keep_in_place(&groups, replicas, &mut placement, &capacities);
+        } else {
+            placement = placement::place(&groups.sizes(), &capacities, replicas);
         }
-        let mut placement = vec![Vec::new(); manifest.partitions.len()];
-        self.keep_in_place(manifest, &mut placement, &capacities);
-        placement
+        groups.expand(placement)
     }
 
-    /// Makes every node that has a partition one of its holders, and adds others only up to the
+    /// The nodes that can train on cached shards. Others need no copy.
+    pub(super) fn cache_nodes(
+        &self,
+        capacities: &[NodeCapacity],
+        spec: &Spec,
+    ) -> Vec<NodeCapacity> {
+        let can_run = |it: &&NodeCapacity| {
+            self.hosts.get(it.node).is_some_and(|host| host.slots > 0 && host.can_run(spec))
+        };
+        capacities.iter().filter(can_run).copied().collect()
+    }
+
+    /// Makes every node that has a group one of its holders, and adds others only up to the
     /// number of replicas. No holder is ever dropped. Returns whether the placement changed.
     pub(super) fn keep_in_place(
         &self,
-        manifest: &Manifest,
+        groups: &Groups<'_>,
+        replicas: u32,
         placement: &mut Placement,
         capacities: &[NodeCapacity],
     ) -> bool {
@@ -37,7 +59,7 @@ impl Coordinator {
         let partitions = placement.len();
         let mut changed = false;
         for (index, holders) in placement.iter_mut().enumerate() {
-            let blobs = manifest.partition(index);
+            let blobs = groups.blobs(index);
             let before = holders.len();
             let missing_bytes = |node: NodeId| {
                 let missing =
@@ -61,7 +83,7 @@ impl Coordinator {
             for (bytes, node) in others {
                 let live_holders =
                     holders.iter().filter(|node| free_bytes.contains_key(node)).count();
-                let needs_replica = exists && live_holders < self.replicas_of(manifest) as usize;
+                let needs_replica = exists && live_holders < replicas as usize;
                 if bytes.is_none_or(|bytes| needs_replica && bytes <= free_bytes[&node]) {
                     free_bytes.entry(node).and_modify(|free| *free -= bytes.unwrap_or(0));
                     holders.push(node);

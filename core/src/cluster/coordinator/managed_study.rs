@@ -1,5 +1,7 @@
 //! The leader's state for one study: its engine while it is live, and the placement of its data.
 
+use super::cached::Bars;
+use super::groups::Groups;
 use super::host::Host;
 use crate::cluster::label::Label;
 use crate::cluster::placement::Placement;
@@ -37,6 +39,8 @@ pub(super) struct ManagedStudy {
     /// The nodes already logged as quarantined and, below, as slow.
     pub(super) quarantined: BTreeSet<NodeId>,
     pub(super) slow: BTreeSet<NodeId>,
+    /// The nodes that cannot read its shards from their store.
+    pub(super) bars: Bars,
     class: Digest,
     /// For each data blob: its size, and the partitions that it belongs to.
     data: BTreeMap<Digest, (u64, Vec<usize>)>,
@@ -71,6 +75,7 @@ impl ManagedStudy {
             desired_state: wanted,
             quarantined,
             slow: BTreeSet::new(),
+            bars: Bars::default(),
             class,
             data,
             reopened: false,
@@ -181,6 +186,10 @@ impl ManagedStudy {
 
     pub(super) fn manifest(&self) -> &Manifest {
         &self.study().creation.manifest
+    }
+
+    pub(super) fn groups(&self) -> Groups<'_> {
+        Groups::of(&self.study().creation, self.study().takes_whole_visits)
     }
 
     /// The blobs of its partitions, each with the nodes that it is placed on.
@@ -305,14 +314,21 @@ impl ManagedStudy {
         let spec = &self.study().creation.spec;
         let is_everywhere =
             spec.workload().keeps_slots() && manifest.partitions.len() == 1 && host.can_run(spec);
-        let held = self.placement.iter().zip(0..).filter_map(|(holders, id)| {
-            let rank = holders.iter().position(|holder| *holder == node);
-            let rank = rank.or(is_everywhere.then_some(holders.len()))?;
-            host.holds_all(manifest.partition(id as usize))
-                .then_some((PartitionId(id), rank as u32))
-        });
-        let partitions = held.collect();
-        let validation = host.holds_all(manifest.blobs_of(UnitStep::Validate));
+        let (groups, can_read) = (self.groups(), !self.bars.has(node));
+        let mut partitions = BTreeMap::new();
+        for group in (0..groups.len()).filter(|_| can_read) {
+            let mut is_complete = None;
+            for id in groups.partitions(group) {
+                let Some(holders) = self.placement.get(id as usize) else { continue };
+                let rank = holders.iter().position(|holder| *holder == node);
+                if let Some(rank) = rank.or(is_everywhere.then_some(holders.len()))
+                    && *is_complete.get_or_insert_with(|| host.holds_all(groups.blobs(group)))
+                {
+                    partitions.insert(PartitionId(id), rank as u32);
+                }
+            }
+        }
+        let validation = can_read && host.holds_all(manifest.blobs_of(UnitStep::Validate));
         let slots = if self.fits_on(host) { host.slots } else { 0 };
         let offer = Offer { slots, partitions, validation };
         Some(Event::NodeJoined { node, boot: host.incarnation, offer })

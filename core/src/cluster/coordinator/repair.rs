@@ -1,5 +1,6 @@
 //! Re-replicates data that has lost holders, and rebalances it onto new nodes.
 
+use super::cached;
 use super::host::Host;
 use super::managed_study::ManagedStudy;
 use super::{ClusterRecord, Coordinator, REPLACE_MILLIS, REVIEW_MILLIS};
@@ -71,6 +72,7 @@ impl Coordinator {
             self.repairs.review_at = Some(self.now);
             self.copies.request_review(self.now);
         }
+        self.lift_bars();
         if self.downloads.expire(self.now) {
             self.repairs.review_at = Some(self.now);
         }
@@ -157,20 +159,44 @@ impl Coordinator {
         }
         let manifest = study.manifest();
         let replicas = self.replicas_of(manifest);
-        let sizes = sizes_of(manifest);
-        let holds = |partition: usize, node: NodeId| {
-            self.hosts.get(node).is_some_and(|host| host.holds_all(manifest.partition(partition)))
+        let groups = study.groups();
+        let mut placement = groups.collapse(&study.placement);
+        if manifest.is_cached() {
+            let mut readers = self.cache_nodes(capacities, &study.study().creation.spec);
+            readers.retain(|it| !study.bars.has(it.node));
+            // A node that is back soon still has its cache.
+            let is_awaited = |node: &NodeId| absent.iter().any(|it| it.node == *node);
+            if readers.is_empty() || placement.iter().flatten().any(is_awaited) {
+                return None;
+            }
+            let placement = groups.expand(cached::spread(&placement, &readers, replicas));
+            return (placement != study.placement).then_some(placement);
+        }
+        let sizes = groups.sizes();
+        let holds = |group: usize, node: NodeId| {
+            self.hosts.get(node).is_some_and(|host| host.holds_all(groups.blobs(group)))
         };
         let counted: Vec<NodeCapacity> = capacities.iter().chain(absent).copied().collect();
-        let mut placement = study.placement.clone();
-        if manifest.is_in_place() {
-            return self.keep_in_place(manifest, &mut placement, &counted).then_some(placement);
+        let changed = if manifest.is_in_place() {
+            self.keep_in_place(&groups, replicas, &mut placement, &counted)
+        } else {
+            // Rebalance only when no holder is absent, or data would move twice.
+            placement::repair(&mut placement, &sizes, &counted, replicas, holds)
+                || absent.is_empty()
+                    && placement::balance(&mut placement, &sizes, capacities, replicas, holds)
+        };
+        changed.then(|| groups.expand(placement))
+    }
+
+    /// Offers nodes to their studies again once their bars have ended.
+    fn lift_bars(&mut self) {
+        for id in self.studies.live_ids() {
+            let study = self.studies.get_mut(id);
+            for node in study.map(|it| it.bars.expire(self.now)).unwrap_or_default() {
+                self.refresh_offer(id, node);
+                self.repairs.review_at = Some(self.now);
+            }
         }
-        // Rebalance only when no holder is absent, or data would move twice.
-        let changed = placement::repair(&mut placement, &sizes, &counted, replicas, holds)
-            || absent.is_empty()
-                && placement::balance(&mut placement, &sizes, capacities, replicas, holds);
-        changed.then_some(placement)
     }
 
     /// On how many nodes each partition should be. Shards on the nodes' own disks are submitted
@@ -228,8 +254,4 @@ impl Coordinator {
         }
         incoming
     }
-}
-
-pub(super) fn sizes_of(manifest: &Manifest) -> Vec<u64> {
-    manifest.partitions.iter().map(|blob| blob.bytes).collect()
 }

@@ -191,7 +191,9 @@ impl TestCluster {
                     }
                 }
                 ClusterCommand::Download { node, blob, .. } => self.downloads.push((node, blob)),
-                ClusterCommand::Ask { .. } | ClusterCommand::Stop { .. } => {}
+                ClusterCommand::Ask { .. }
+                | ClusterCommand::Stop { .. }
+                | ClusterCommand::Shorten { .. } => {}
                 ClusterCommand::Release { node, blob, .. } => {
                     self.nodes.get_mut(&node).unwrap().blobs.remove(&blob);
                 }

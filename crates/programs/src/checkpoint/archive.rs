@@ -1,6 +1,6 @@
 //! Reads a stored checkpoint from front to back. The caller has verified its digest.
 
-use super::{HEADER_BYTES_MAX, KEY, OVERWRITTEN, unreadable};
+use super::{HEADER_BYTES_MAX, HOP_KEY, KEY, OVERWRITTEN, unreadable};
 use crate::{Error, is_inside};
 use safetensors::tensor::Metadata;
 use std::collections::BTreeMap;
@@ -32,6 +32,8 @@ pub struct Archive<R> {
     pub header: Header,
     /// By path.
     pub files: Vec<SavedFile>,
+    /// See [`super::Checkpoint::hop`].
+    pub(crate) hop: Option<String>,
     source: R,
     position: u64,
 }
@@ -50,6 +52,7 @@ impl<R: Read> Archive<R> {
         let metadata: Metadata = serde_json::from_reader(json).map_err(unreadable)?;
         let own = metadata.metadata().as_ref().and_then(|all| all.get(KEY)).ok_or_else(foreign)?;
         let header = serde_json::from_str(own).map_err(unreadable)?;
+        let hop = metadata.metadata().as_ref().and_then(|all| all.get(HOP_KEY)).cloned();
         let position = 8 + length;
         let mut files = BTreeMap::new();
         for (name, info) in metadata.tensors() {
@@ -69,7 +72,7 @@ impl<R: Read> Archive<R> {
                 files.insert(path.clone(), SavedFile { path, offset, bytes: (end - start) as u64 });
             }
         }
-        Ok(Self { header, files: files.into_values().collect(), source, position })
+        Ok(Self { header, files: files.into_values().collect(), hop, source, position })
     }
 
     /// Passes each file to `write`, which must read it to its end.

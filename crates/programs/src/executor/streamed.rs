@@ -2,17 +2,20 @@
 
 use crate::{Checkpoints, Error, locked};
 use std::fs::File;
+use std::io::Read;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use wallaby_core::ids::Digest;
-use wallaby_executor::Store;
+use wallaby_core::unit::Failure;
+use wallaby_executor::{Part, Source, Store, StoreError};
 
 /// The checkpoints of one call to a worker.
 #[derive(Debug)]
 pub struct CheckpointStream {
     store: Arc<dyn Store>,
     input: Option<Digest>,
-    durable: bool,
+    is_durable: AtomicBool,
     kept: Mutex<Option<(Digest, u64)>>,
     warnings: Mutex<Vec<String>>,
 }
@@ -22,15 +25,23 @@ impl CheckpointStream {
         Arc::new(Self {
             store: Arc::clone(store),
             input,
-            durable,
+            is_durable: durable.into(),
             kept: Mutex::default(),
             warnings: Mutex::default(),
         })
     }
 
-    /// The new checkpoint and its length.
-    pub fn kept(&self) -> Option<(Digest, u64)> {
-        *locked(&self.kept)
+    /// Makes the input the unit's result.
+    pub(crate) fn keep_input(&self, (state, bytes): (Digest, u64)) -> Result<(), Failure> {
+        self.store.renew(state, true).map_err(|error| error.for_checkpoint(state))?;
+        *locked(&self.kept) = Some((state, bytes));
+        Ok(())
+    }
+
+    fn note(&self, stored: Result<Digest, StoreError>, bytes: u64) -> Result<Digest, Error> {
+        let digest = stored.map_err(|error| Error::Storage(error.into()))?;
+        *locked(&self.kept) = Some((digest, bytes));
+        Ok(digest)
     }
 
     pub fn take_warnings(&self) -> Vec<String> {
@@ -50,10 +61,25 @@ impl Checkpoints for CheckpointStream {
     }
 
     fn keep(&self, mut file: File, bytes: u64) -> Result<Digest, Error> {
-        let stored = self.store.put_stream(&mut file, bytes, self.durable);
-        let digest = stored.map_err(|error| Error::Storage(error.into()))?;
-        *locked(&self.kept) = Some((digest, bytes));
-        Ok(digest)
+        self.note(self.store.put_stream(&mut file, bytes, self.is_durable.load(Relaxed)), bytes)
+    }
+
+    fn open(&self) -> Result<Option<Box<dyn Read>>, Error> {
+        let open = |state| self.store.reader(state).map_err(|error| error.for_checkpoint(state));
+        self.input.map(open).transpose().map_err(Error::Storage)
+    }
+
+    fn keep_parts(&self, source: &mut dyn Source, parts: &[Part]) -> Result<Digest, Error> {
+        let stored = self.store.put_parts(source, parts, self.is_durable.load(Relaxed));
+        self.note(stored, parts.iter().map(|part| part.0).sum())
+    }
+
+    fn kept(&self) -> Option<(Digest, u64)> {
+        *locked(&self.kept)
+    }
+
+    fn make_durable(&self) {
+        self.is_durable.store(true, Relaxed);
     }
 
     fn warn(&self, warning: String) {

@@ -1,13 +1,20 @@
-//! Runs the units of a class or worker, which trains on the study's partitions.
+//! Runs the units of code that trains on the study's partitions: a class, a worker, or a function or
+//! command with `[data]`.
 
 use super::streamed::CheckpointStream;
 use super::with_job;
 use crate::checkpoint::Checkpoint;
-use crate::worker::{Rows, WorkerUnit, Workers, usable};
-use crate::{Error, Hosting, Job};
-use std::sync::Arc;
-use wallaby_core::ids::Digest;
-use wallaby_core::program::ProgramOutput;
+use crate::visit::{Phase, Visit};
+use crate::worker::{Rows, WorkResult, WorkerUnit, Workers, usable};
+use crate::{Checkpoints, Error, Hosting, Job, hopping_command, locked};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use wallaby_contract::Header;
+use wallaby_core::ids::{Digest, PartitionId};
+use wallaby_core::program::{Exit, ProgramOutput};
 use wallaby_core::seed::Seed;
 use wallaby_core::unit::{Failure, Metrics, UnitOutput, UnitStep};
 use wallaby_core::value::Config;
@@ -21,7 +28,19 @@ pub trait Dataset: Send + Sync {
     /// # Errors
     /// No intact copy was found.
     fn open(&self, step: UnitStep, progress: &Progress) -> Result<Box<dyn UnitData + '_>, Failure>;
+
+    /// Whether the data is in a cache, which may evict what is not open.
+    fn is_cached(&self) -> bool;
+
+    /// Tells such a cache which steps a slot opens next.
+    fn expect(&self, slot: u32, steps: &mut dyn Iterator<Item = UnitStep>);
+
+    /// Tells it to make room for a checkpoint of this size, or with `None`, that one did not fit.
+    fn leave_room(&self, checkpoint_bytes: Option<u64>);
 }
+
+const RETURNED_EARLY: &str =
+    "the function has returned before budget.epochs, so its later epochs repeat its last report";
 
 /// The verified data of one unit.
 pub trait UnitData {
@@ -50,6 +69,10 @@ pub struct WorkerExecutor {
     seed: u64,
     hosting: Hosting,
     dataset: Arc<dyn Dataset>,
+    /// By slot: what its last save has cost.
+    save_costs: Mutex<BTreeMap<u32, Duration>>,
+    /// The size of the largest checkpoint so far.
+    checkpoint_bytes: AtomicU64,
 }
 
 /// One request to a worker.
@@ -68,7 +91,14 @@ type Action<T> = fn(&Workers, &Job<'_>, &WorkerUnit<'_>) -> Result<T, Error>;
 impl WorkerExecutor {
     /// Creates the executor of a study whose user code is a Python class or a worker program.
     pub fn new(kind: ProgramKind, seed: u64, hosting: Hosting, dataset: Arc<dyn Dataset>) -> Self {
-        Self { workers: Workers::new(kind), seed, hosting, dataset }
+        Self {
+            workers: Workers::new(kind),
+            seed,
+            hosting,
+            dataset,
+            save_costs: Mutex::default(),
+            checkpoint_bytes: AtomicU64::new(0),
+        }
     }
 
     /// Its kind of user code.
@@ -131,16 +161,92 @@ impl WorkerExecutor {
         stream.kept().map(|(digest, _)| digest).ok_or_else(|| rejected("it saves no state"))
     }
 
-    /// A function validates by itself, within the last training unit of an epoch.
-    fn train_function(&self, mut call: Call<'_>) -> Result<Metrics, Failure> {
-        let validation = self.dataset.open(UnitStep::Validate, call.progress)?;
-        let mut located = Hosting::default();
-        validation.locate(&mut located);
-        let table = located.rows.map(|rows| ("rows".to_owned(), rows));
-        call.hosting.validation = located.shards.into_iter().flatten().chain(table).collect();
-        let trained = self.call(call, Workers::train);
-        validation.check_unchanged()?;
-        trained.map(|(metrics, _)| metrics)
+    /// Trains on the unit's own partition, and on as many of its route as it takes.
+    fn train(
+        &self,
+        context: &UnitContext<'_>,
+        first: PartitionId,
+        hosting: Hosting,
+        checkpoints: &Arc<CheckpointStream>,
+    ) -> Result<(Metrics, ProgramOutput), Failure> {
+        let hosting = Hosting { checkpoints: Some(checkpoints.clone()), ..hosting };
+        let (start, progress) = (context.start, context.progress);
+        let time = {
+            let costs = locked(&self.save_costs);
+            costs.get(&hosting.slot).or(costs.values().max()).copied().unwrap_or_default()
+        };
+        let cost = (time, self.checkpoint_bytes.load(Ordering::Relaxed));
+        let visit =
+            Visit::begin(context, &*self.dataset, (self.seed, first), hosting.clone(), cost)?;
+        let mut output = ProgramOutput::default();
+        // Reading the header verifies the whole checkpoint, and a function ends only with an epoch.
+        let begins_epoch =
+            start.history.as_ref().is_some_and(|it| it.metrics.is_some() || it.donor.is_some());
+        let may_have_ended =
+            self.kind() == ProgramKind::HoppingFunction && (begins_epoch || !visit.has_route());
+        if may_have_ended && start.attempt.input.is_some() {
+            let input = context.validated_checkpoint()?;
+            if header_of(context, input.0)?.has_ended {
+                checkpoints.keep_input(input)?;
+                checkpoints.warn(RETURNED_EARLY.to_owned());
+                output.visit = visit.finish(true).1;
+                return Ok((Metrics::new(), output));
+            }
+        }
+        let visit = RefCell::new(visit);
+        let result =
+            with_job(&start.config, self.seed, &hosting, progress, |job| match self.kind() {
+                ProgramKind::HoppingCommand => {
+                    hopping_command::run(job, &visit).map(WorkResult::of_folder)
+                }
+                _ => self
+                    .workers
+                    .train_along(job, &visit, &|done, expected| progress.set(done, expected)),
+            });
+        let visit = visit.into_inner();
+        visit.check_unchanged()?;
+        let result = result.map_err(|error| error.into_failure(start.attempt.input))?;
+        // A model that cannot stay in memory is loaded again after each save.
+        let is_reloaded = visit.is_cut() && !result.is_loaded;
+        let reloading = if is_reloaded { visit.spent(Phase::Loading) } else { Duration::ZERO };
+        locked(&self.save_costs).insert(hosting.slot, visit.spent(Phase::Saving) + reloading);
+        if let Some(folder) = result.folder.filter(|_| visit.has_route()) {
+            let Header { reports, has_ended, mut metrics, .. } = folder.header;
+            visit.restore_metrics(&mut metrics);
+            let early = reports < hosting.epoch;
+            output.exit = (has_ended && result.has_broken).then_some(Exit {
+                early,
+                returned: None,
+                pruned: None,
+            });
+            output.reported = usable(metrics, &hosting).ok().filter(|_| !early);
+            output.file_order = Some(folder.file_order).filter(|order| order.len() > 1);
+        }
+        let metrics;
+        (metrics, output.visit) = visit.finish(result.has_broken);
+        Ok((metrics, output))
+    }
+
+    fn validate(
+        &self,
+        context: &UnitContext<'_>,
+        hosting: Hosting,
+        checkpoints: &Arc<CheckpointStream>,
+    ) -> Result<Metrics, Failure> {
+        let (state, _) = context.validated_checkpoint()?;
+        let data = self.dataset.open(UnitStep::Validate, context.progress)?;
+        let mut metrics = if self.kind().hops_with_folder() {
+            // It has validated by itself, within the last training unit of its epoch.
+            usable(header_of(context, state)?.metrics, &hosting)
+                .map_err(|error| error.into_failure(Some(state)))?
+        } else {
+            let (config, progress) = (&context.start.config, context.progress);
+            let unit_seed = context.unit_seed(self.seed);
+            let call = Call { config, hosting, checkpoints, unit_seed, data: &*data, progress };
+            self.call(call, Workers::validate)?
+        };
+        data.restore_metrics(&mut metrics);
+        Ok(metrics)
     }
 
     fn call_model<T>(
@@ -182,41 +288,28 @@ impl WorkerExecutor {
 impl Executor for WorkerExecutor {
     fn run(&self, context: &UnitContext<'_>) -> Result<UnitOutput, Failure> {
         let start = context.start;
-        let step = start.attempt.unit.step;
         let hosting = self.hosting.enter_slot(context);
         let checkpoints =
             CheckpointStream::new(context.checkpoints, start.attempt.input, start.closes_epoch);
-        let data = self.dataset.open(step, context.progress)?;
-        let call = Call {
-            config: &start.config,
-            hosting,
-            checkpoints: &checkpoints,
-            unit_seed: context.unit_seed(self.seed),
-            data: &*data,
-            progress: context.progress,
-        };
-        let is_function = self.kind() == ProgramKind::HoppingFunction;
-        let (mut metrics, (state, bytes)) = match step {
-            UnitStep::Train(_) => {
-                let metrics = match is_function {
-                    true => self.train_function(call)?,
-                    false => self.call(call, Workers::train)?.0,
-                };
-                (metrics, checkpoints.kept().expect("a trained checkpoint is streamed"))
+        let ((metrics, mut program), (state, bytes)) = match start.attempt.unit.step {
+            UnitStep::Train(first) => {
+                let trained =
+                    self.train(context, first, hosting, &checkpoints).inspect_err(|failure| {
+                        if matches!(failure, Failure::StorageFull(_)) {
+                            self.dataset.leave_room(None);
+                        }
+                    })?;
+                let kept = checkpoints.kept().expect("a trained checkpoint is streamed");
+                self.checkpoint_bytes.fetch_max(kept.1, Ordering::Relaxed);
+                (trained, kept)
             }
             UnitStep::Validate => {
-                let validated = context.validated_checkpoint()?;
-                let metrics = match is_function {
-                    true => reported(context, validated.0, &call.hosting)?,
-                    false => self.call(call, Workers::validate)?,
-                };
-                (metrics, validated)
+                let metrics = self.validate(context, hosting, &checkpoints)?;
+                ((metrics, ProgramOutput::default()), context.validated_checkpoint()?)
             }
         };
-        data.restore_metrics(&mut metrics);
-        let warnings = checkpoints.take_warnings();
-        let program = (!warnings.is_empty())
-            .then(|| Box::new(ProgramOutput { warnings, ..ProgramOutput::default() }));
+        program.warnings = checkpoints.take_warnings();
+        let program = (program != ProgramOutput::default()).then(|| Box::new(program));
         Ok(UnitOutput { state, bytes, metrics, millis: 0, program })
     }
 
@@ -229,13 +322,7 @@ impl Executor for WorkerExecutor {
     }
 }
 
-/// The metrics that a function has reported at the end of its epoch.
-fn reported(
-    context: &UnitContext<'_>,
-    state: Digest,
-    hosting: &Hosting,
-) -> Result<Metrics, Failure> {
+fn header_of(context: &UnitContext<'_>, state: Digest) -> Result<Header, Failure> {
     let content = context.checkpoints.reader(state).map_err(|error| error.for_checkpoint(state))?;
-    let metrics = Checkpoint::header(content).and_then(|header| usable(header.metrics, hosting));
-    metrics.map_err(|error| error.into_failure(Some(state)))
+    Checkpoint::header(content).map_err(|error| error.into_failure(Some(state)))
 }

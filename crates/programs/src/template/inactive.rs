@@ -53,7 +53,7 @@ pub(super) fn without(
                      `--option={{{name}}}`, `key={{{name}}}` or {{checkpoint:--option}}, which vanish then"
                 ));
             }
-            (Form::Plain, None) => {
+            (Form::Plain | Form::Words, None) => {
                 return Err(format!(
                     "{{{name}}} in model.command has no value in trials where {name} is inactive; write \
                      {{--{name}}} or {{{name}:--option}}, which pass the option only with a value, or \

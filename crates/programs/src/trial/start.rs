@@ -156,9 +156,9 @@ impl TrialProcess {
         }
         let writes = TrialWrites::begin(job, &directory, &workspace, &mut variables)?;
         let mut process = if kind == ProgramKind::Command {
-            start_command(job, workspace, &listing, variables)?
+            start_command(job, workspace, &listing, None, variables)?
         } else {
-            start_python(job.code(kind), job, workspace, None, variables)?
+            start_python(job.code(kind), job, workspace, None, variables, None)?
         };
         if reports.has_next() {
             // The reports that a crash has left unrecorded get the files as it has left them.
@@ -212,13 +212,15 @@ fn working_directory(job: &Job<'_>, kind: ProgramKind) -> Result<PathBuf, Error>
     Ok(folder.canonicalize().unwrap_or(folder))
 }
 
-fn start_command(
+/// `shards` are the training and validation shards of a command that hops.
+pub(crate) fn start_command(
     job: &Job<'_>,
     workspace: Workspace,
     folder: &Listing,
+    shards: Option<&[Vec<PathBuf>; 2]>,
     mut variables: Variables,
 ) -> Result<Process, Error> {
-    let filled = template::fill_for(job, &workspace, folder).map_err(Error::Failed)?;
+    let filled = template::fill_for(job, &workspace, folder, shards).map_err(Error::Failed)?;
     variables.extend(filled.variables.into_iter().map(|(name, value)| (name.into(), value.into())));
     let (other_ranks, path) = workspace.append_file("ranks")?;
     variables.insert("WALLABY_RANK_OUTPUT".into(), path.into());

@@ -82,7 +82,7 @@ impl Storage for InMemory<'_> {
 }
 
 /// Calls a function before each read, so that a long copy is not taken for a stall.
-pub(super) struct Ticking<R, F>(pub(super) R, pub(super) F);
+pub(crate) struct Ticking<R, F>(pub(crate) R, pub(crate) F);
 
 impl<R: Read, F: FnMut()> Read for Ticking<R, F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

@@ -1,8 +1,10 @@
 //! Training, scoring and validation by worker processes, and the checks of what they return.
 
 use super::{WorkRequest, WorkResult};
+use crate::visit::{Visit, add_rows};
 use crate::{Error, FOLDER, Hosting, Job, locked};
 use serde_json::Value as Json;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use wallaby_core::seed::Seed;
@@ -41,8 +43,15 @@ pub struct WorkerUnit<'a> {
 #[derive(Debug)]
 pub struct Workers {
     kind: ProgramKind,
-    /// Code whose checkpoints were checked, and whether its models may stay loaded.
-    checked: Mutex<BTreeMap<(String, String), bool>>,
+    /// By the code and its folder.
+    checked: Mutex<BTreeMap<(String, String), Checked>>,
+}
+
+/// What the tests of some code's checkpoints have shown; see [`WorkRequest`].
+#[derive(Debug, Clone, Copy, Default)]
+struct Checked {
+    stays: bool,
+    is_lossy: bool,
 }
 
 impl Workers {
@@ -58,19 +67,24 @@ impl Workers {
 
     /// Trains on the rows. The checkpoint is empty if [`crate::Hosting::checkpoints`] has taken it.
     pub fn train(&self, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<(Metrics, Vec<u8>), Error> {
-        let WorkResult { mut metrics, written, .. } = self.run("train", false, job, unit)?;
-        let Some(state) = written else {
-            return Err(self.bad_result("saves no state, expected a file where `save` is told"));
-        };
-        if metrics.contains_key("loss") {
-            // Only the code knows how many rows its own files have.
-            let rows = match unit.rows.count {
-                0 => metrics.get("samples").copied().filter(|rows| *rows > 0.0).unwrap_or(1.0),
-                count => count as f64,
-            };
-            metrics.insert("rows".to_owned(), rows);
-        }
-        Ok((metrics, state))
+        let WorkResult { mut metrics, written, .. } = self.run("train", false, job, unit, None)?;
+        add_rows(&mut metrics, unit.rows.count);
+        Ok((metrics, written.unwrap_or_default()))
+    }
+
+    /// Trains on as many partitions as `visit` hands out.
+    pub(crate) fn train_along(
+        &self,
+        job: &Job<'_>,
+        visit: &RefCell<Visit<'_>>,
+        progress: &dyn Fn(usize, usize),
+    ) -> Result<WorkResult, Error> {
+        let (description, metrics) = (Json::Null, Box::new(|_: &[f32]| Metrics::new()));
+        let rows = Rows { description, count: 0, outputs: None, encoded: Vec::new(), metrics };
+        let unit = WorkerUnit { rows, unit_seed: job.seed, state: None, progress };
+        let mut result = self.run("train", false, job, &unit, Some(visit))?;
+        visit.borrow_mut().note_pass(std::mem::take(&mut result.metrics));
+        Ok(result)
     }
 
     /// For rows without targets: the reported metrics, and a score for each class, or a value, of
@@ -85,7 +99,7 @@ impl Workers {
 
     /// Has a class save its checkpoint again, with the frozen weights that it had left out.
     pub(crate) fn complete(&self, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<(), Error> {
-        self.run("complete", false, job, unit).map(drop)
+        self.run("complete", false, job, unit, None).map(drop)
     }
 
     fn infer(
@@ -94,7 +108,7 @@ impl Workers {
         job: &Job<'_>,
         unit: &WorkerUnit<'_>,
     ) -> Result<(Metrics, Vec<f32>), Error> {
-        let WorkResult { metrics, written, .. } = self.run("scores", predicts, job, unit)?;
+        let WorkResult { metrics, written, .. } = self.run("scores", predicts, job, unit, None)?;
         let Some(scores) = written else { return Ok((metrics, Vec::new())) };
         let Some(outputs) = unit.rows.outputs else {
             let reason = "returned scores without a single target, expected its own metrics";
@@ -131,14 +145,20 @@ impl Workers {
         predicts: bool,
         job: &Job<'_>,
         unit: &WorkerUnit<'_>,
+        visit: Option<&RefCell<Visit<'_>>>,
     ) -> Result<WorkResult, Error> {
         let hosting = job.hosting;
         let kind = self.kind;
         let code = (job.code(kind).to_owned(), job.text(FOLDER).to_owned());
-        let stays = locked(&self.checked).get(&code).copied();
+        let checked = locked(&self.checked).get(&code).copied();
         let input = hosting.checkpoints.as_ref().and_then(|store| store.input());
         let is_new = unit.state.is_none() && input.is_none();
-        let check = action == "train" && stays.is_none() && (is_new || hosting.dataset.is_some());
+        // The test ends a unit after its first partition.
+        let is_replay = visit.is_some_and(|visit| visit.borrow().is_replay());
+        let check = action == "train"
+            && !is_replay
+            && checked.is_none()
+            && (is_new || hosting.dataset.is_some());
         let order = WorkRequest {
             kind,
             action,
@@ -148,12 +168,18 @@ impl Workers {
             state: unit.state,
             rows: &unit.rows.encoded,
             check,
-            stays: stays.unwrap_or(false),
+            stays: checked.is_some_and(|it| it.stays),
+            is_lossy: checked.is_some_and(|it| it.is_lossy),
             progress: unit.progress,
+            visit,
         };
         let done = super::run(job, &order)?;
-        if check {
-            locked(&self.checked).insert(code, done.stays);
+        if action == "train" && done.written.is_none() {
+            return Err(self.bad_result("saves no state, expected a file where `save` is told"));
+        }
+        if check || done.is_lossy {
+            locked(&self.checked)
+                .insert(code, Checked { stays: done.stays, is_lossy: done.is_lossy });
         }
         Ok(done)
     }

@@ -39,8 +39,9 @@ impl Workspace {
         };
         walk.add_folder(&folder, "").map_err(capture_failed)?;
         checkpoint.files = walk.files;
-        checkpoint.has_stable_layout = hosting.follows(Rule::Snapshots);
-        if hosting.follows(Rule::ExactResume) {
+        checkpoint.has_stable_layout =
+            hosting.follows(Rule::Snapshots) || hosting.hops_with_folder();
+        if hosting.follows(Rule::ExactResume) || hosting.hops_with_folder() {
             checkpoint.header.layout = walk.layout;
         }
         checkpoint.file_order =

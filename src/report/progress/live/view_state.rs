@@ -117,7 +117,8 @@ impl ViewState {
         }
         if let (UnitStep::Train(_), Some(loss)) = (commit.unit.step, metrics.get("loss")) {
             let seconds = commit.output.millis.max(1) as f64 / 1000.0;
-            let rows_per_second = metrics.get("rows").unwrap_or(&0.0) / seconds;
+            let onward = commit.output.onward().iter().filter_map(|pass| pass.metrics.get("rows"));
+            let rows_per_second = onward.chain(metrics.get("rows")).sum::<f64>() / seconds;
             self.last_units.insert(commit.unit.trial, LastUnit { loss: *loss, rows_per_second });
         }
     }

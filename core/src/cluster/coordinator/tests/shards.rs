@@ -36,6 +36,7 @@ fn world_with_shards(replicas: Option<u32>) -> (TestCluster, StudyId) {
         test: Vec::new(),
         in_place: true,
         replicas,
+        ..Shards::default()
     };
     for (shard, node) in shards.all().zip([1, 2, 3, 1].map(NodeId)) {
         cluster.nodes.get_mut(&node).unwrap().blobs.insert(shard.blob.digest);

@@ -1,0 +1,107 @@
+"""Finds out whether the code that asks for a shard holds rows that have not been trained on."""
+
+import collections
+import gc
+import inspect
+import sys
+import types
+from typing import Any, Optional
+
+#: These hand each item on as soon as they get it.
+_PASSING = ("wallaby", "tqdm", "rich")
+
+_SUSPENDING = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+
+#: A frame's function and variable, and the number of items in that.
+Buffers = dict[tuple[str, str], int]
+
+
+def package_of(frame: types.FrameType) -> str:
+    return str(frame.f_globals.get("__name__", "")).partition(".")[0]
+
+
+def frames() -> list[types.FrameType]:
+    """The running frames between the shards and the loop that trains: generators, loaders and comprehensions."""
+    found: list[types.FrameType] = []
+    frame: Optional[types.FrameType] = sys._getframe()
+    while frame:
+        if package_of(frame) not in _PASSING:
+            if not _is_reader(frame):
+                break
+            found.append(frame)
+        frame = frame.f_back
+    return found
+
+
+def _is_reader(frame: types.FrameType) -> bool:
+    code = frame.f_code
+    is_library = "-packages" in code.co_filename or package_of(frame) in getattr(sys, "stdlib_module_names", ())
+    is_comprehension = code.co_name.endswith("comp>")
+    return bool(code.co_flags & _SUSPENDING or code.co_name == "__next__" or is_comprehension or is_library)
+
+
+def is_direct(iterator: Any) -> bool:
+    """Whether the items of `iterator` go straight to a loop's body, which is done with one before it gets the next."""
+    if frames():
+        return False
+    caller: Any = sys._getframe()
+    while package_of(caller) in _PASSING:
+        caller = caller.f_back
+    return _is_loop(caller) and not _is_read_by(iterator, (map, filter), "itertools")
+
+
+def _is_loop(frame: types.FrameType) -> bool:
+    """Whether it is at the head of a `for` statement, and not in a call or an inlined comprehension."""
+    import dis
+
+    steps = list(dis.get_instructions(frame.f_code))
+    at = max(index for index, step in enumerate(steps) if step.offset <= frame.f_lasti)
+    if steps[at].opname != "FOR_ITER":
+        return False
+    last = [step.opname for step in steps if step.offset < steps[at].argval and step.opname != "EXTENDED_ARG"][-2:]
+    return last[0] not in ("LIST_APPEND", "SET_ADD", "MAP_ADD")
+
+
+def is_counted(iterator: Any) -> bool:
+    """Whether an `enumerate` or a `zip` reads from it, also through a progress bar."""
+    return _is_read_by(iterator, (enumerate, zip), None)
+
+
+def _is_read_by(iterator: Any, kinds: tuple[type, ...], module: Optional[str], depth: int = 3) -> bool:
+    inner = [iterator]
+    for _ in range(depth):
+        readers = [it for it in gc.get_referrers(*inner) if it is not inner]
+        if any(type(it) in kinds or type(it).__module__ == module for it in readers):
+            return True
+        passing = (tuple, map, enumerate, zip, types.GeneratorType, types.FrameType)
+        inner = [it for it in readers if type(it) in passing and not _is_ours(it)]
+        if not inner:
+            break
+    return False
+
+
+def _is_ours(value: Any) -> bool:
+    frame = getattr(value, "gi_frame", value)
+    return isinstance(frame, types.FrameType) and package_of(frame) == "wallaby"
+
+
+def buffers() -> Buffers:
+    """The lists and queues of the running readers."""
+    found = {}
+    for frame in frames():
+        variables = dict(frame.f_locals)
+        if frame.f_code.co_name == "__next__":
+            variables |= {f"self.{name}": it for name, it in getattr(variables.get("self"), "__dict__", {}).items()}
+        function = getattr(frame.f_code, "co_qualname", frame.f_code.co_name)
+        for name, value in variables.items():
+            if type(value) in (list, collections.deque):
+                found[function, name] = len(value)
+    return found
+
+
+def lost(saved: Buffers, resumed: Buffers) -> Optional[str]:
+    """Describes a buffer that has fewer items once its function has resumed."""
+    for (function, name), count in saved.items():
+        if resumed.get((function, name), count) < count:
+            return f"`{name}` in {function} holds {count} items that have not been trained on"
+    return None
