@@ -1,6 +1,5 @@
-"""How each system is deployed on the testbed. Starting its cluster and placing its data are not timed."""
+"""How each system is deployed on the testbed. Starting its cluster is not timed."""
 
-import argparse
 import json
 import os
 import pathlib
@@ -8,66 +7,60 @@ import secrets
 import shutil
 import subprocess
 import sys
-import threading
 import time
+from typing import Optional
 
-import workload
 from testbed import Node, Testbed
+from workload import BUCKET
 
 HERE = pathlib.Path(__file__).resolve().parent
 
 STUDY = """
-study.name = "mnist"
-model.class = "with_wallaby.py:Model"
-objective = {{ metric = "accuracy", epoch = "last", keep = 1 }}
-budget.epochs = {epochs}
+edition = 2027
+study.name = "sleep"
+data = {{ format = "files", path = "s3://{bucket}/train-*", validation = "s3://{bucket}/validation" }}
+objective = {{ metric = "seen", direction = "maximize" }}
+budget.epochs = {it.epochs}
 search = {{ sampler = "grid", space.rate = {rates} }}
 
-[data]
-format = "files"
-path = "{folder}/n*/data/train-*.npz"
-validation = "{folder}/n*/data/validation.npz"
-replicas = {replicas}
+[model]
+{code}
+seconds = {it.shard_seconds}
+bytes = {it.checkpoint_bytes}
+passes = {it.epochs}
 """
 
 
 class System:
-    def __init__(self, bed: Testbed, data: pathlib.Path, options: argparse.Namespace):
-        self.bed, self.data, self.options = bed, data, options
+    def __init__(self, bed: Testbed, wallaby: str):
+        self.bed, self.setting, self.wallaby = bed, bed.setting, wallaby
 
     def set_up(self) -> None:
         for node in self.bed.nodes:
-            for pattern in ["validation.npz", "test.npz", self.shards_of(node)]:
-                for path in self.data.glob(pattern):
-                    os.link(path, node.data / path.name)
             self.start(node)
 
-    def shards_of(self, node: Node) -> str:
-        return f"train-{node.number}.npz"
-
     def start(self, node: Node) -> None:
+        pass
+
+    def train(self) -> int:
+        """Runs the search, and returns how many shards a trial has trained on."""
         raise NotImplementedError
 
-    def train(self) -> float:
-        """Runs the search, and returns the winner's test accuracy."""
-        raise NotImplementedError
+    def slot_time(self) -> Optional[dict[str, float]]:
+        return None
 
 
-class Wallaby(System):
-    replicas = 1
+class WallabyClass(System):
+    code = 'class = "with_wallaby.py:Model"'
 
     def set_up(self) -> None:
-        self.project = self.bed.folder / "project"
-        self.project.mkdir()
-        for name in ["with_wallaby.py", "workload.py", "sleeping.py"]:
-            shutil.copy(HERE / name, self.project)
         folder = self.bed.folder
-        study = STUDY.format(
-            epochs=self.options.epochs, rates=workload.RATES, folder=folder, replicas=self.replicas
-        )
-        if self.options.sleep:
-            study = f"model.seconds = {self.options.sleep}" + study.replace("with_wallaby", "sleeping")
-        (self.project / "study.toml").write_text(study)
+        (folder / "project").mkdir()
+        for name in ["with_wallaby.py", "workload.py"]:
+            shutil.copy(HERE / name, folder / "project")
+        rates = list(range(self.setting.trials))
+        study = STUDY.format(it=self.setting, bucket=BUCKET, rates=rates, code=self.code)
+        (folder / "project/study.toml").write_text(study)
         os.environ["WALLABY_CLUSTER"] = f"{folder}/cluster/cluster.toml"
         os.environ["WALLABY_CLUSTER_SEEDS"] = ",".join(f"{node.address}:7701" for node in self.bed.nodes)
         self.ask("cluster", "init", f"{folder}/cluster")
@@ -76,52 +69,36 @@ class Wallaby(System):
             time.sleep(0.2)
 
     def ask(self, *arguments: str) -> str:
-        return self.bed.store.run(self.options.wallaby, *arguments, pinned=False)
+        return self.bed.nodes[0].run(self.wallaby, *arguments)
 
     def start(self, node: Node) -> None:
         voters = 3 if len(self.bed.nodes) >= 3 else 1
         flags = f"--name n{node.number} --listen {node.address}:7701 --slots 1 --voters {voters} --user 0".split()
-        paths = ["--data", node.folder / "node", "--data-roots", node.data, "--python", sys.executable]
-        node.spawn(self.options.wallaby, "node", *flags, *paths)
+        paths = ["--data", node.disk / "node", "--data-roots", f"s3://{BUCKET}", "--python", sys.executable]
+        node.spawn(self.wallaby, "node", *flags, *paths)
 
-    def train(self) -> float:
-        self.ask("submit", f"{self.project}/study.toml")
-        while json.loads(self.ask("status", "mnist", "--json"))["phase"] != "ended":
-            # `wait` also returns when the study pauses for a killed node's shard.
-            self.bed.store.spawn(self.options.wallaby, "wait", "mnist", pinned=False).wait()
-            time.sleep(0.1)
-        if self.options.sleep:
-            return 0.0
-        from with_wallaby import Model
+    def train(self) -> int:
+        self.ask("submit", f"{self.bed.folder}/project/study.toml")
+        self.ask("wait", "sleep")
+        trials = json.loads(self.ask("trials", "sleep", "--json"))
+        return min(int(trial["objective"]) for trial in trials)
 
-        self.ask(
-            "weights",
-            "mnist",
-            str(json.loads(self.ask("best", "mnist", "--json"))["trial"]),
-            "--stored",
-            "--out",
-            f"{self.project}/best",
-        )
-        model = Model()
-        model.build({"rate": 0.0}, {})
-        model.load(f"{self.project}/best")
-        return workload.accuracy(model.net, workload.load(self.data / "test.npz"))
+    def slot_time(self) -> Optional[dict[str, float]]:
+        shares: dict[str, float] = json.loads(self.ask("show", "sleep", "--json"))["slot_time"]
+        return shares
 
 
-class WallabyReplicas(Wallaby):
-    replicas = 2
+class WallabyFunction(WallabyClass):
+    code = 'function = "with_wallaby.py:train"'
 
 
-class RayFullCopy(System):
+class Ray(System):
     def set_up(self) -> None:
         os.environ["RAY_AUTH_TOKEN"] = secrets.token_hex(32)
         os.environ.update(
             RAY_USAGE_STATS_ENABLED="0", PYTHONPATH=str(HERE), TUNE_DISABLE_AUTO_CALLBACK_LOGGERS="1"
         )
         super().set_up()
-
-    def shards_of(self, node: Node) -> str:
-        return "train-*.npz"
 
     def start(self, node: Node) -> None:
         head = f"--head --port=6379 --include-dashboard=false --temp-dir={self.bed.folder}/r"
@@ -136,61 +113,34 @@ class RayFullCopy(System):
         if starting.wait():
             raise subprocess.CalledProcessError(starting.returncode, "ray start")
 
-    def train(self, *url: str) -> float:
-        head, counts = self.bed.nodes[0], (len(self.bed.nodes), self.options.epochs)
-        arguments = [HERE / "with_ray.py", f"{head.address}:6379", self.bed.folder / "checkpoints", *counts, *url]
-        return float(head.run(sys.executable, *arguments, pinned=False).split()[-1])
-
-
-class RayRemote(RayFullCopy):
-    def set_up(self) -> None:
-        store = self.bed.store
-        store.spawn(sys.executable, "-m", "http.server", "--bind", store.address, "-d", self.data, pinned=False)
-        super().set_up()
-
-    def shards_of(self, node: Node) -> str:
-        return "none"
-
-    def train(self, *url: str) -> float:
-        return super().train(f"http://{self.bed.store.address}:8000")
+    def train(self) -> int:
+        head = self.bed.nodes[0]
+        arguments = [f"{head.address}:6379", self.bed.folder / "checkpoints", json.dumps(self.setting)]
+        return int(head.run(sys.executable, HERE / "with_ray.py", *arguments).split()[-1])
 
 
 class Ddp(System):
-    def set_up(self) -> None:
+    steps = 1
+
+    def train(self) -> int:
         os.environ["GLOO_SOCKET_IFNAME"] = "eth0"
-        self.restarted = threading.Event()
-        super().set_up()
-        self.restarted.clear()
+        rest = [f"tcp://{self.bed.nodes[0].address}:29500", self.steps, json.dumps(self.setting)]
+        command = [sys.executable, HERE / "with_ddp.py"]
+        others = [node.spawn(*command, node.number, *rest) for node in self.bed.nodes[1:]]
+        seen = int(self.bed.nodes[0].run(*command, 0, *rest))
+        for rank in others:
+            rank.wait()
+        return seen
 
-    def start(self, node: Node) -> None:
-        self.restarted.set()
 
-    def train(self) -> float:
-        """After a failure, all ranks restart from the last epoch's checkpoint."""
-        nodes = self.bed.nodes
-        for port in (29500, 29501):
-            rest = [
-                len(nodes),
-                self.options.epochs,
-                f"tcp://{nodes[0].address}:{port}",
-                self.bed.folder / "ddp.pt",
-            ]
-            ranks = [
-                it.spawn(sys.executable, HERE / "with_ddp.py", it.number, *rest, capture=True) for it in nodes
-            ]
-            if ranks[-1].wait() == 0:
-                return float(ranks[0].communicate()[0])
-            for node in nodes[:-1]:
-                node.kill()
-            if not self.restarted.wait(30):
-                break
-        raise subprocess.CalledProcessError(1, "with_ddp.py")
+class DdpTenSteps(Ddp):
+    steps = 10
 
 
 ALL: dict[str, type[System]] = {
-    "wallaby": Wallaby,
-    "wallaby-replicas": WallabyReplicas,
-    "ray-full-copy": RayFullCopy,
-    "ray-remote": RayRemote,
+    "class": WallabyClass,
+    "function": WallabyFunction,
+    "ray": Ray,
     "ddp": Ddp,
+    "ddp-10": DdpTenSteps,
 }

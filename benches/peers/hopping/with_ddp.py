@@ -1,46 +1,36 @@
-"""The workload under PyTorch DDP: `with_ddp.py RANK NODES EPOCHS ADDRESS CHECKPOINT`.
+"""The workload with data parallelism: `with_ddp.py RANK ADDRESS STEPS SETTING`. Rank 0 prints the shards of a trial.
 
-The configurations train one after the other, each node on its own shard. Rank 0 prints the test accuracy.
+The trials train one after the other, each rank on its own shards, in `STEPS` steps for each. As in PyTorch's DDP,
+a step all-reduces the gradients over Gloo while it computes. They are a third of the checkpoint, as with Adam.
 """
 
+import json
 import os
 import sys
+import time
 from typing import Any
 
+import reader
 import torch
 import workload
 
 
-def main(rank: int, nodes: int, epochs: int, address: str, checkpoint: str) -> None:
+def main(rank: int, address: str, steps: int, setting: workload.Setting) -> None:
     distributed: Any = torch.distributed
-    distributed.init_process_group("gloo", init_method=address, rank=rank, world_size=nodes)
-    data = os.environ["NODE_DATA"]
-    shard = workload.load(f"{data}/train-{rank}.npz")
-    saved: Any = torch.load(checkpoint) if os.path.exists(checkpoint) else (0, [], {}, {})
-    done, results, weights, moments = saved
-    for index, rate in list(enumerate(workload.RATES))[done // epochs :]:
-        torch.manual_seed(0)
-        net = workload.network()
-        optimizer = torch.optim.Adam(net.parameters(), lr=rate)
-        if done % epochs:
-            net.load_state_dict(weights)
-            optimizer.load_state_dict(moments)
-        parallel: Any = torch.nn.parallel.DistributedDataParallel
-        model = parallel(net)
-        while done < (index + 1) * epochs:
-            workload.train(model, optimizer, shard)
-            done += 1
-            if rank == 0:
-                accuracy = workload.accuracy(net, workload.load(f"{data}/validation.npz"))
-                if done % epochs == 0:
-                    results.append((accuracy, workload.accuracy(net, workload.load(f"{data}/test.npz"))))
-                torch.save((done, results, net.state_dict(), optimizer.state_dict()), f"{checkpoint}.new")
-                os.replace(f"{checkpoint}.new", checkpoint)
-    distributed.barrier()
+    distributed.init_process_group("gloo", init_method=address, rank=rank, world_size=setting.nodes)
+    gradients, seen = torch.zeros(setting.checkpoint_bytes // 3 // 4), 0
+    own = setting.names()[rank :: setting.nodes]
+    for _ in reader.read(own * setting.epochs * setting.trials, setting):
+        for _ in range(steps):
+            exchange = distributed.all_reduce(gradients, async_op=True)
+            time.sleep(setting.shard_seconds / steps)
+            exchange.wait()
+        seen += setting.nodes
+        if rank == 0 and seen % setting.shards == 0:
+            workload.save(f"{os.environ['NODE_DISK']}/../state", [0, seen], setting.checkpoint_bytes)
     distributed.destroy_process_group()
-    if rank == 0:
-        print(max(results)[1])
+    print(seen // setting.trials)
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]), sys.argv[4], sys.argv[5])
+    main(int(sys.argv[1]), sys.argv[2], int(sys.argv[3]), workload.Setting(*json.loads(sys.argv[4])))

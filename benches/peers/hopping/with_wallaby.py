@@ -1,19 +1,36 @@
-"""The workload as a Wallaby class."""
+"""The workload as a Wallaby class, and as a function."""
 
-from collections.abc import Iterator
 from typing import Any
 
-import torch
 import workload
 
-from wallaby import Shards, TorchModel
+import wallaby
 
 
-class Model(TorchModel):
+class Model:
     def build(self, config: dict[str, Any], data: dict[str, Any]) -> None:
-        self.net = workload.network()
-        self.optimizer = torch.optim.Adam(self.net.parameters(), lr=config["rate"])
+        self.config, self.seen = config, 0
 
-    def loader(self, rows: Shards, training: bool) -> Iterator[Any]:
+    def train(self, rows: wallaby.Shards) -> None:
         for path in rows.paths:
-            yield from workload.batches(workload.load(path), training)
+            workload.train(path, self.config["seconds"])
+            self.seen += 1
+
+    def validate(self, rows: wallaby.Shards) -> dict[str, float]:
+        return {"seen": self.seen}
+
+    def save(self, path: str) -> None:
+        workload.save(path, [0, self.seen], self.config["bytes"])
+
+    def load(self, path: str) -> None:
+        _, self.seen = workload.load(path)
+
+
+def train(config: dict[str, Any]) -> None:
+    file = wallaby.folder() / "state"
+    first, seen = workload.load(file) if file.exists() else (0, 0)
+    for epoch in range(first, config["passes"]):
+        for path in wallaby.shards(save=lambda: workload.save(file, [epoch, seen], config["bytes"])):  # noqa: B023
+            workload.train(path, config["seconds"])
+            seen += 1
+        wallaby.report(seen=seen)
