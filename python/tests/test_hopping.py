@@ -90,7 +90,8 @@ class Hopping(ShardedProject):
         self.assertIn("train-3.bin", paused["cause"])
         shard.write_bytes(content("train-3.bin"))
         self.wallaby("submit", "study.toml")
-        self.assertEqual(self.end_of("s")["units_done"], 3 * 3 * 7)
+        self.end_of("s")
+        self.assertEqual([it["epochs"] for it in self.json("trials", "s")], [3] * 3)
 
     def test_with_replicas_a_lost_node_changes_no_result(self):
         self.start_with_shards(3, "--user", os.geteuid())
@@ -128,7 +129,7 @@ def with_s3(test: Callable[["ShardsInS3"], None]) -> Callable[["ShardsInS3"], No
         inside = ["sh", "-c", 'ip link set lo up && exec "$@"', "-", sys.executable, "-m", "unittest", self.id()]
         environment, here = {**os.environ, "ISOLATED": "1"}, pathlib.Path(__file__).parent
         options = {"env": environment, "cwd": here, "capture_output": True, "timeout": 1200}
-        done = subprocess.run(["unshare", "--net", *inside], **options)
+        done = subprocess.run(["unshare", "--net", "--mount", *inside], **options)
         self.assertEqual(done.returncode, 0, done.stderr.decode())
 
     return isolated
@@ -173,7 +174,7 @@ class ShardsInS3(ShardedProject):
     def run_and_kill_n2(self, *settings: str, before_kill: Callable[[], None] = lambda: None) -> None:
         """The study has a third epoch to train after the kill, however fast the first two are."""
         self.wallaby("submit", "study.toml", "--set=model.seconds=0.2", *settings)
-        self.wait_for(lambda: (it := self.json("status", "s"))["units_done"] >= 5 and not it["data_lacking"])
+        self.wait_for(lambda: (it := self.json("status", "s"))["units_done"] >= 9 and not it["data_lacking"])
         before_kill()
         self.nodes["n2"].kill()
         self.wait_for(lambda: self.call("extend", "s", "--epochs", 3).returncode == 0)
@@ -181,24 +182,70 @@ class ShardsInS3(ShardedProject):
     def assert_hashes_of_a_local_run(self) -> None:
         self.assertEqual(self.states("s"), self.local_states("--set=budget.epochs=3"))
 
+    def training_downloads(self) -> list[str]:
+        return [name for name in self.downloads() if name != "val.bin"]
+
+    def limit_cache(self, size: int) -> None:
+        folder = self.root / "cache/wallaby/shards"
+        folder.mkdir(parents=True, exist_ok=True)
+        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "none", folder], check=True)
+        self.addCleanup(subprocess.run, ["umount", folder], check=True)
+
     @with_s3
     def test_each_s3_object_is_fetched_once_by_a_node(self):
         self.start_nodes()
         for name in ("s", "again"):
-            self.assertLess(
-                self.json("submit", "study.toml", "--name", name, "--set=data.replicas=1")["bytes"], 50_000
-            )
+            self.assertLess(self.json("submit", "study.toml", "--name", name)["bytes"], 50_000)
             self.end_of(name)
-        self.assertEqual(self.downloads(), self.NAMES)
-        self.assertEqual([stored_bytes(self.root / it / "blobs") // SHARD_BYTES for it in self.nodes], [2, 2, 2])
+        self.assertEqual(self.training_downloads(), self.NAMES[:-1])
+        cached = [stored_bytes(self.root / it / "shard-cache") // SHARD_BYTES for it in self.nodes]
+        self.assertEqual(cached, [2, 2, 2])
         self.assertEqual(self.states("s"), self.local_states())
         self.put("train-1.bin", content("another"))
         self.s3.delete_object(Bucket="sets", Key="a b/train-4.bin")
         self.assertIn("changed: train-1.bin; missing: train-4.bin", self.refusal("submit", "study.toml"))
 
     @with_s3
-    def test_by_default_the_copies_of_a_killed_node_are_on_others(self) -> None:
+    def test_the_other_nodes_download_the_share_of_one_that_never_returns(self) -> None:
         self.start_nodes()
+        self.run_and_kill_n2("--set=data.visits=3")
+        self.wallaby("wait", "s", "--timeout", 200)
+        self.assertEqual(len(self.training_downloads()), 8)
+        self.assertEqual(self.states("s"), self.local_states("--set=budget.epochs=3", "--set=data.visits=3"))
+
+    @with_s3
+    def test_a_small_cache_evicts_and_downloads_again(self) -> None:
+        expected = self.local_states("--set=data.visits=1", "--slots=1")
+        self.assertEqual(self.downloads(), self.NAMES)
+        self.limit_cache(4 * SHARD_BYTES)
+        self.wallaby("run", "study.toml", "--run", "small", "--set=data.visits=1", "--slots=1")
+        self.assertEqual(self.states("small"), expected)
+        self.assertGreater(len(self.training_downloads()), 2 * 6)
+
+    @with_s3
+    def test_a_cache_that_cannot_hold_a_shard_is_refused_before_the_first_byte(self) -> None:
+        self.limit_cache(SHARD_BYTES // 2)
+        refusal = " ".join(self.refusal("run", "study.toml", "--set=data.visits=auto").split())
+        self.assertRegex(refusal, r"training needs 200\S* kB of disk at once.* has room for 9\d\S* kB")
+        self.assertEqual(self.downloads(), [])
+
+    @with_s3
+    def test_a_cached_object_that_has_changed_pauses_the_study_until_it_is_restored(self) -> None:
+        def put_all(change: Callable[[bytes], bytes]) -> None:
+            for name in self.NAMES[:-1]:
+                self.put(name, change(content(name)))
+
+        self.start_nodes()
+        self.run_and_kill_n2(before_kill=lambda: put_all(bytes.upper))
+        paused = self.wait_for(lambda: (it := self.json("status", "s"))["phase"] == "paused" and it)
+        self.assertRegex(paused["cause"], r"s3://sets/a b/train-\d.bin: it has changed")
+        put_all(bytes)
+        self.end_of("s")
+        self.assert_hashes_of_a_local_run()
+
+    @with_s3
+    def test_if_a_node_may_not_read_the_store_the_shards_are_copied(self) -> None:
+        self.start_nodes(may_read=("n1", "n2"))
         self.run_and_kill_n2()
         self.wallaby("wait", "s", "--timeout", 200)
         self.assertEqual(self.downloads(), self.NAMES)
@@ -219,7 +266,7 @@ class ShardsInS3(ShardedProject):
             self.put("train-4.bin", content("another"))
             self.s3.delete_object(Bucket="sets", Key="a b/train-5.bin")
 
-        self.start_nodes()
+        self.start_nodes(may_read=("n1", "n2"))
         self.run_and_kill_n2("--set=data.replicas=1", before_kill=spoil_the_objects_of_n2)
         paused = self.wait_for(lambda: (it := self.json("status", "s"))["phase"] == "paused" and it)
         self.assertIn("s3://sets/a b/train-4.bin has changed", paused["cause"])

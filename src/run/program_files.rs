@@ -7,13 +7,14 @@ use crate::run::results::{CODE, FILES, FINAL};
 use crate::system::atomic_file::write_to;
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::symlink;
+use std::path::{Component, Path, PathBuf};
 use wallaby_core::program::Resume;
 use wallaby_core::record::TrialEnd;
 use wallaby_core::seed::Seed;
 use wallaby_core::study::{Phase, Study};
 use wallaby_programs::SET_ASIDE;
-use wallaby_programs::checkpoint::{Archive, SavedFile};
+use wallaby_programs::checkpoint::{Archive, Link, SavedFile};
 use wallaby_programs::template::{self, ShownCommand};
 
 /// The filled configuration files of the winner's command.
@@ -22,6 +23,7 @@ pub(crate) const COMMAND_FILES: &str = "best/command";
 /// From this size on a file appears only when it is whole, and is compared to save its space.
 const LARGE_BYTES_MIN: u64 = 1 << 20;
 const PATHS_SHOWN_MAX: usize = 3;
+const LINK_CHAIN_MAX: usize = 4;
 
 /// Makes a new file with `create`, in place of any other. `made` is the folder that was created last.
 fn replace<T>(
@@ -40,10 +42,11 @@ fn replace<T>(
     })
 }
 
-/// Copies the regular files that a program has saved to a folder. The caller syncs it.
+/// Copies the regular files that a program has saved, and its links to them, to a folder. The caller syncs it.
 pub(crate) fn write_files(archive: Archive<impl Read>, folder: &Path) -> Result<(), Error> {
     let large: Vec<String> = large_files(&archive.files).map(|file| file.path.clone()).collect();
     let (mut path, mut made) = (folder.to_owned(), PathBuf::new());
+    let mut links = archive.header.layout.links.clone();
     let written = archive.unpack(|name, content| {
         path = folder.join(name);
         let mut file = replace(&path, &mut made, || File::create_new(&path))?;
@@ -52,7 +55,27 @@ pub(crate) fn write_files(archive: Archive<impl Read>, folder: &Path) -> Result<
             false => io::copy(content, &mut file).map(drop),
         }
     });
+    // A link may lead to another one.
+    for _ in 0..LINK_CHAIN_MAX {
+        links.retain(|name, link| write_link(folder, name, link).is_none());
+    }
     written.map_err(|source| Error::file(&path, source))
+}
+
+/// Makes a relative link, unless it would lead nowhere or out of the folder.
+fn write_link(folder: &Path, name: &str, link: &Link) -> Option<()> {
+    let root = folder.canonicalize().ok()?;
+    let inside = |path: &Path| Some(path.canonicalize().ok()?.strip_prefix(&root).ok()?.to_owned());
+    let is_plain = Path::new(name).components().all(|it| matches!(it, Component::Normal(_)));
+    let path = is_plain.then(|| root.join(name))?;
+    let parent = path.parent().filter(|parent| fs::create_dir_all(parent).is_ok())?;
+    let target = inside(&match link {
+        Link::Verbatim(target) => parent.join(target),
+        Link::InFolder(target) => root.join(target),
+    })?;
+    let mut relative: PathBuf = inside(parent)?.components().map(|_| "..").collect();
+    relative.push(Some(&*target).filter(|it| *it != Path::new("")).unwrap_or(Path::new(".")));
+    replace(&path, &mut PathBuf::new(), || symlink(&relative, &path)).ok()
 }
 
 fn large_files(files: &[SavedFile]) -> impl Iterator<Item = &SavedFile> {

@@ -94,7 +94,8 @@ impl Study {
             }
         }
         if self.creation.manifest.is_cached() {
-            let routed: BTreeSet<PartitionId> = route.partitions().collect();
+            let routed: BTreeSet<PartitionId> =
+                route.partitions().take(route.placed as usize).collect();
             let later = rest.into_iter().filter(|it| !routed.contains(it) && is_here(*it, false));
             route.later = later.take(LATER_MAX).collect();
         }

@@ -8,6 +8,7 @@ mod stream;
 pub use archive::{Archive, Moment, SavedFile};
 pub(crate) use content::{Content, Spool, Stamp};
 pub(crate) use stream::Stream;
+pub use wallaby_contract::Link;
 
 use crate::{Error, interrupted};
 use safetensors::tensor::{Dtype, Metadata, TensorInfo};

@@ -222,9 +222,11 @@ impl<'a> Visit<'a> {
         let at = self.len();
         let (partition, ends_visit) = self.partitions[at];
         if let Some(route) = self.route {
-            let coming =
-                self.partitions[at..].iter().map(|it| it.0).chain(route.later.iter().copied());
-            let closes_epoch = self.partitions.len() == route.left_in_epoch as usize;
+            // Other nodes have the rest of a split visit, unless the code takes it at once.
+            let end = if self.is_whole { self.partitions.len() } else { route.placed as usize };
+            let here = self.partitions[at..end.max(at + 1)].iter().map(|it| it.0);
+            let coming = here.chain(route.later.iter().copied());
+            let closes_epoch = end == route.left_in_epoch as usize;
             let mut coming =
                 coming.map(UnitStep::Train).chain(closes_epoch.then_some(UnitStep::Validate));
             self.dataset.expect(self.current.hosting.slot, &mut coming);

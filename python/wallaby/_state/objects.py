@@ -8,6 +8,7 @@ import functools
 import gc
 import hashlib
 import io
+import operator
 import pathlib
 import pickle
 import sys
@@ -246,7 +247,10 @@ def _traces(value: Any, depth: int) -> Any:
         return id(value)
     frame = getattr(value, "gi_frame", None)
     inner = [frame.f_lasti, *frame.f_locals.values()] if frame else gc.get_referents(value)
-    return [getattr(value, "__length_hint__", int)(), *(_traces(it, depth - 1) for it in inner)]
+    left = 0
+    with contextlib.suppress(Exception):
+        left = operator.length_hint(value)
+    return [left, *(_traces(it, depth - 1) for it in inner)]
 
 
 def is_hidden(value: Any, fingerprint: tuple[Any, Any], is_own: bool) -> bool:

@@ -64,6 +64,7 @@ class Hop:
         # The function's variables at its first shard, at its save, once drained, and once it has resumed.
         self._values: dict[str, resuming.Variables] = {}
         self._buffers: dict[str, readers.Buffers] = {}
+        self._late_rows = readers.LateRows()
         self._frames: list[types.FrameType] = []
         self._gradients = state_checks.Gradients()
 
@@ -154,6 +155,11 @@ class Hop:
                 # If the end of the shards makes a loader hand out more rows, the save has missed those.
                 self._phase = "draining"
                 shutil.copytree(programs.folder(), self._kept_folder(), symlinks=True)
+                if not self._late_rows.watch():
+                    determinism.warn(
+                        "wallaby.shards() is not read by a `for` statement, so Wallaby cannot tell whether a hop "
+                        f"loses rows that were read ahead: train inside `{VISITS}`"
+                    )
                 return
         # The function may return without another save.
         self._call_save()
@@ -302,7 +308,7 @@ class Hop:
                 "after loading its save, the function returns: save the current epoch, not the next"
             )
         before, after, resumed = (self._values[it] for it in ("first", "saved", "resumed"))
-        buffered = readers.lost(self._buffers["saved"], self._buffers["resumed"])
+        buffered = readers.lost(self._buffers["saved"], self._buffers["resumed"]) or self._late_rows.evidence
         if evidence := buffered or resuming.trained_late(before, after, resumed, drained):
             raise resuming.reading_ahead(evidence)
         resuming.compare(before, after, resumed, is_in_first_epoch=self._epochs_done == 0)

@@ -42,24 +42,54 @@ def _is_reader(frame: types.FrameType) -> bool:
 
 def is_direct(iterator: Any) -> bool:
     """Whether the items of `iterator` go straight to a loop's body, which is done with one before it gets the next."""
-    if frames():
-        return False
-    caller: Any = sys._getframe()
-    while package_of(caller) in _PASSING:
-        caller = caller.f_back
-    return _is_loop(caller) and not _is_read_by(iterator, (map, filter), "itertools")
+    return not frames() and bool(_loop_of(_consumer())) and not _is_read_by(iterator, (map, filter), "itertools")
 
 
-def _is_loop(frame: types.FrameType) -> bool:
-    """Whether it is at the head of a `for` statement, and not in a call or an inlined comprehension."""
+def _consumer() -> types.FrameType:
+    """The innermost running frame that is no reader."""
+    frame = sys._getframe()
+    while frame.f_back and (package_of(frame) in _PASSING or _is_reader(frame)):
+        frame = frame.f_back
+    return frame
+
+
+def _loop_of(frame: types.FrameType) -> range:
+    """The offsets of the `for` statement at whose head it is. Empty in a call or an inlined comprehension."""
     import dis
 
     steps = list(dis.get_instructions(frame.f_code))
-    at = max(index for index, step in enumerate(steps) if step.offset <= frame.f_lasti)
-    if steps[at].opname != "FOR_ITER":
-        return False
-    last = [step.opname for step in steps if step.offset < steps[at].argval and step.opname != "EXTENDED_ARG"][-2:]
-    return last[0] not in ("LIST_APPEND", "SET_ADD", "MAP_ADD")
+    head = [step for step in steps if step.offset <= frame.f_lasti][-1]
+    if head.opname != "FOR_ITER":
+        return range(0)
+    last = [step.opname for step in steps if step.offset < head.argval and step.opname != "EXTENDED_ARG"][-2:]
+    return range(0) if last[0] in ("LIST_APPEND", "SET_ADD", "MAP_ADD") else range(head.offset, head.argval)
+
+
+class LateRows:
+    """Notices whether the loop that waits for the readers gets another item from them."""
+
+    def __init__(self) -> None:
+        self.evidence: Optional[str] = None
+
+    def watch(self) -> bool:
+        """Returns whether there is such a loop."""
+        consumer = _consumer()
+        loop, tracers = _loop_of(consumer), (sys.gettrace(), consumer.f_trace)
+        place = f"the loop in line {consumer.f_lineno} of {consumer.f_code.co_name}"
+
+        def note(frame: types.FrameType, event: str, _: Any) -> Any:
+            if event == "exception":
+                return note
+            if event == "line" and frame.f_lasti in loop:
+                self.evidence = f"{place} gets rows after the last shard of a visit"
+            sys.settrace(tracers[0])
+            frame.f_trace = tracers[1]
+            return tracers[1]
+
+        if loop:
+            consumer.f_trace = note
+            sys.settrace(lambda *_: None)
+        return bool(loop)
 
 
 def is_counted(iterator: Any) -> bool:

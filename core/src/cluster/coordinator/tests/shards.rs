@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::cluster::message::Origin;
-use crate::record::{Blob, Creation, Manifest, Pause, Shard, Shards};
+use crate::record::{Blob, Creation, Manifest, Pause, Shard, Shards, StorePrefixes};
+use crate::unit::Failure;
 
 const PARTITIONS: usize = 3;
 
@@ -206,4 +207,59 @@ fn a_lost_shard_without_an_origin_pauses_its_study() {
     cluster.run_for_seconds(30);
     assert!(matches!(cluster.phase(study), Phase::Paused(Pause::DataLost(_))));
     assert_eq!(cluster.downloads, []);
+}
+
+/// Three nodes that cache six shards of a store, two on each.
+fn world_with_a_store() -> (TestCluster, StudyId) {
+    let mut cluster = TestCluster::new(3);
+    let prefix = "s3://sets/".to_owned();
+    let manifest = Manifest::of_shards(Shards {
+        partitions: (0..6).map(|partition| vec![shard(&format!("train-{partition}"))]).collect(),
+        validation: vec![shard("validation")],
+        in_place: true,
+        replicas: Some(1),
+        store: Some(StorePrefixes { training: prefix.clone(), validation: Some(prefix) }),
+        ..Shards::default()
+    });
+    let creation = Box::new(Creation { manifest, ..creation(4, 2, 6) });
+    let placement = cluster.coordinator.plan_study(&creation);
+    let study = cluster.catalog.next_study();
+    cluster.send(ClusterEvent::Created { creation, placement, priority: DEFAULT_PRIORITY });
+    (cluster, study)
+}
+
+#[test]
+fn the_last_node_takes_over_all_cached_shards() {
+    let (mut undisturbed, study) = world_with_a_store();
+    undisturbed.finish();
+    let (mut cluster, _) = world_with_a_store();
+    cluster.kill(NodeId(2));
+    cluster.kill(NodeId(3));
+    while !cluster.ended() {
+        assert_eq!(cluster.phase(study), Phase::Running);
+        assert!(cluster.now < 1_000_000, "the study does not end");
+        cluster.step();
+    }
+    assert_eq!(cluster.downloads, []);
+    assert_eq!(cluster.last_checkpoints(study), undisturbed.last_checkpoints(study));
+}
+
+#[test]
+fn a_node_that_cannot_read_the_store_fails_no_trial() {
+    let (mut undisturbed, study) = world_with_a_store();
+    undisturbed.finish();
+    let (mut cluster, _) = world_with_a_store();
+    while !cluster.ended() {
+        assert!(cluster.now < 1_000_000, "the study does not end");
+        let assigned = &mut cluster.nodes.get_mut(&NodeId(2)).unwrap().assigned;
+        match assigned.pop() {
+            Some((_, start)) => {
+                let failure = Failure::DataUnusable("access is denied".to_owned());
+                let event = Event::UnitFailed(start.attempt, failure);
+                cluster.send(ClusterEvent::Study { study, event });
+            }
+            None => drop(cluster.step()),
+        }
+    }
+    assert_eq!(cluster.last_checkpoints(study), undisturbed.last_checkpoints(study));
 }
