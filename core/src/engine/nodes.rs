@@ -102,6 +102,11 @@ impl Engine {
             if newest.is_none_or(|newest| newest.state != state) {
                 continue;
             }
+            // Its older checkpoints would take the space of shards until its next commit.
+            if self.study.creation.manifest.is_cached() {
+                self.checkpoints.update(&self.study, id, self.records.newest(), &self.view);
+                self.release_checkpoints();
+            }
             if let Some(slot) = self.running.slot_of(id).filter(|slot| slot.node == node) {
                 self.watch_unit(slot);
             }
