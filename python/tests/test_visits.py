@@ -244,9 +244,11 @@ class OnOneMachine(Visits):
 
     def test_the_default_validation_is_capped_in_bytes(self):
         self.write("study.toml", STUDY.replace(', validation = "data/val"', ""))
-        self.assertIn("data.validation_max = \"1GB\"", self.wallaby("check", "study.toml", AS_CLASS))
+        self.assertIn('data.validation_max = "1GB"', self.wallaby("check", "study.toml", AS_CLASS))
         for cap, expected in [(1000, "10 training shards"), (14, "11 training shards"), (1, "11 training shards")]:
-            self.assertIn(expected, self.wallaby("check", "study.toml", AS_CLASS, f"--set=data.validation_max={cap}"))
+            self.assertIn(
+                expected, self.wallaby("check", "study.toml", AS_CLASS, f"--set=data.validation_max={cap}")
+            )
 
     def test_check_gives_the_hops_and_when_to_copy_instead(self):
         checked = self.json("check", "study.toml", AS_CLASS)
@@ -283,7 +285,9 @@ class OnACluster(Visits):
                 LOOP,
             )
         ):
-            self.write("train.py", FUNCTION.replace(LOOP, loop).replace("range(5)", "range(3)").replace(", 4)", ", 5)"))
+            self.write(
+                "train.py", FUNCTION.replace(LOOP, loop).replace("range(5)", "range(3)").replace(", 4)", ", 5)")
+            )
             self.wallaby("submit", "study.toml", path, AS_FUNCTION, "--name", f"s{number}")
             done = self.call("wait", f"s{number}")
             if number >= 3:

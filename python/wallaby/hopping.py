@@ -4,14 +4,14 @@ from collections.abc import Iterable
 from typing import Any, Callable, Optional
 
 from . import programs
-from ._trial import hopping_command
+from ._loops import hopping_command
 
 
 def shards(default: Optional[Iterable[Any]] = None, *, save: Optional[Callable[[], Any]] = None) -> Iterable[Any]:
     """The rest of this epoch's training data: paths of shards, or the `Rows` or `Table` of each partition.
 
-    Train on each one inside the loop. Between two of them, `save` may be called to write all state into `folder()`,
-    and the function may be called again, on another node. Without `[data]`, this returns `default`.
+    Train on each one inside the loop. Between two of them, `save` may be called to write all state into
+    `folder()`, and the function may be called again, on another node. Without `[data]`, this returns `default`.
     """
     found: Iterable[Any] = _hop().shards(save) if _hop() else _required(default, "shards")
     return found

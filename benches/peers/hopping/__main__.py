@@ -32,7 +32,9 @@ ROWS: dict[str, tuple[Setting, str]] = {
     "small-disks": (Setting(store_mbit=400, disk_bytes=120 * MB), "class function ray"),
     **{f"{it}-nodes": (Setting(nodes=it, trials=8, epochs=2, disk_bytes=LARGE), "class") for it in (1, 2, 4, 8)},
     "large-checkpoints": (
-        Setting(epochs=1, shards=512, shard_bytes=MB, shard_seconds=0.5, checkpoint_bytes=100 * MB, disk_bytes=LARGE),
+        Setting(
+            epochs=1, shards=512, shard_bytes=MB, shard_seconds=0.5, checkpoint_bytes=100 * MB, disk_bytes=LARGE
+        ),
         "class function",
     ),
 }
@@ -50,7 +52,9 @@ def main() -> None:
         parser.error(f"there is no row {unknown.pop()}")
     if measured := [row for row in rows if row in ROWS]:
         testbed.isolate()
-        print("| Row | System | Seconds | From the store, MB | Between nodes, MB | Disk per node, MB | Slot time |")
+        print(
+            "| Row | System | Seconds | From the store, MB | Between nodes, MB | Disk per node, MB | Slot time |"
+        )
         print("|---|---|--:|--:|--:|--:|---|", flush=True)
     for row in measured:
         setting, names = ROWS[row]
@@ -64,7 +68,10 @@ def main() -> None:
 
 
 def measure(name: str, setting: Setting, wallaby: str) -> tuple[testbed.Run, str]:
-    with tempfile.TemporaryDirectory(prefix="hop") as folder, testbed.Testbed(pathlib.Path(folder), setting) as bed:
+    with (
+        tempfile.TemporaryDirectory(prefix="hop") as folder,
+        testbed.Testbed(pathlib.Path(folder), setting) as bed,
+    ):
         system = systems.ALL[name](bed, wallaby)
         try:
             system.set_up()

@@ -1,4 +1,4 @@
-"""The workload with data parallelism: `with_ddp.py RANK ADDRESS STEPS SETTING`. Rank 0 prints the shards of a trial.
+"""The workload with data parallelism: `with_ddp.py RANK ADDRESS STEPS SETTING`. Rank 0 prints the shard count.
 
 The trials train one after the other, each rank on its own shards, in `STEPS` steps for each. As in PyTorch's DDP,
 a step all-reduces the gradients over Gloo while it computes. They are a third of the checkpoint, as with Adam.

@@ -82,7 +82,9 @@ impl Engine {
         if !self.costs.has_observations() {
             return None;
         }
-        let (attempt, since) = self.running_since().min_by_key(|(_, since)| *since)?;
-        Some((attempt, since, self.costs.millis_on(attempt.unit.trial, attempt.slot.node) as u64))
+        let unit = self.running.all().min_by_key(|unit| unit.started)?;
+        let each = self.costs.partition_millis(unit.attempt.unit.trial)
+            * self.costs.slowness_of(unit.attempt.slot.node);
+        Some((&unit.attempt, unit.started, (each * f64::from(unit.length)) as u64))
     }
 }

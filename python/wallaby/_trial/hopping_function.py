@@ -1,8 +1,9 @@
 """Runs a function with `[data]` for as long as its trial stays on this node, and at most for one epoch.
 
-The function is called, resumes from its folder, and gets shards from `wallaby.shards()` or `wallaby.visits()`. Now
-and then it saves and goes on. When its next shard is elsewhere, it saves, and an exception ends the call. At the end
-of an epoch its loop ends instead, so it validates and reports, and it is stopped at the next epoch's first shard.
+The function is called, resumes from its folder, and gets shards from `wallaby.shards()` or `wallaby.visits()`.
+Now and then it saves and goes on. When its next shard is elsewhere, it saves, and an exception ends the call. At
+the end of an epoch its loop ends instead, so it validates and reports, and it is stopped at the next epoch's first
+shard.
 """
 
 import gc
@@ -17,9 +18,10 @@ from collections.abc import Iterator
 from typing import Any, Callable, NoReturn, Optional
 
 from .. import programs
+from .._loops import readers
 from .._models import determinism, generators, inherit
 from ..partitions import Shards
-from . import readers, resuming, state_checks, units
+from . import resuming, state_checks, units
 from .resuming import LOOP, VISITS
 from .wire import Wire
 

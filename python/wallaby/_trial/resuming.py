@@ -5,9 +5,10 @@ import types
 from collections.abc import Iterator
 from typing import Any, Optional
 
+from .._loops import readers
 from .._models import determinism
 from .._state import comparison, objects
-from . import readers, state_checks
+from . import state_checks
 from .units import StateLost
 
 LOOP = "for shard in wallaby.shards(save=…)"

@@ -41,7 +41,7 @@ def _is_reader(frame: types.FrameType) -> bool:
 
 
 def is_direct(iterator: Any) -> bool:
-    """Whether the items of `iterator` go straight to a loop's body, which is done with one before it gets the next."""
+    """Whether the items of `iterator` go straight to a loop's body, which finishes one before the next."""
     return not frames() and bool(_loop_of(_consumer())) and not _is_read_by(iterator, (map, filter), "itertools")
 
 
@@ -121,7 +121,9 @@ def buffers() -> Buffers:
     for frame in frames():
         variables = dict(frame.f_locals)
         if frame.f_code.co_name == "__next__":
-            variables |= {f"self.{name}": it for name, it in getattr(variables.get("self"), "__dict__", {}).items()}
+            variables |= {
+                f"self.{name}": it for name, it in getattr(variables.get("self"), "__dict__", {}).items()
+            }
         function = getattr(frame.f_code, "co_qualname", frame.f_code.co_name)
         for name, value in variables.items():
             if type(value) in (list, collections.deque):

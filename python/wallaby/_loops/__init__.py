@@ -1,0 +1,1 @@
+"""Observes and serves the loop in which user code reads its shards."""
