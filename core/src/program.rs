@@ -187,7 +187,7 @@ pub struct History {
     pub peers: Option<Box<Peers>>,
     /// Set for every training unit of a study with [`Rule::Visits`](crate::compat::Rule::Visits).
     #[n(8)]
-    pub route: Option<Route>,
+    pub route: Option<Box<Route>>,
 }
 
 /// The other trials of a study, at one step.

@@ -250,7 +250,7 @@ impl Verifier {
             return Err(Error::StateUnknown { unit, state });
         }
         if let Some(route) = study.local_route(trial, unit.step, Some(commit)) {
-            history.get_or_insert_default().route = Some(route);
+            history.get_or_insert_default().route = Some(Box::new(route));
         }
         let start = Start {
             attempt: UnitAttempt {

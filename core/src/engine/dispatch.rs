@@ -191,7 +191,7 @@ impl Engine {
         let route = self.route_of(&attempt);
         self.note_route(planned.slot, route.as_ref());
         if route.is_some() {
-            history.get_or_insert_default().route = route;
+            history.get_or_insert_default().route = route.map(Box::new);
         }
         self.checkpoints.mark_changed(planned.trial);
         if !self.is_backup(&attempt) {

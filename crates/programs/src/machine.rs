@@ -22,6 +22,9 @@ const POLL: Duration = Duration::from_millis(20);
 
 const GPU_WAIT: Duration = Duration::from_millis(300);
 
+/// Some code, and the GPUs that its imports see.
+type ImportKey = (CodeKey, Vec<usize>);
+
 /// Bounds on the time after which an idle worker exits.
 const WORKER_IDLE_MIN: Duration = Duration::from_secs(10);
 const WORKER_IDLE_MAX: Duration = Duration::from_secs(120);
@@ -51,8 +54,7 @@ pub struct Machine {
     health: Mutex<BTreeMap<u64, GpuHealth>>,
     pub(crate) residents: Mutex<BTreeMap<u32, (Instant, TrialProcess)>>,
     pub(crate) workers: Mutex<Vec<(Instant, CodeKey, Worker)>>,
-    /// By the code, and by the GPUs that its imports see.
-    pub(crate) fork_servers: Mutex<BTreeMap<(CodeKey, Vec<usize>), Arc<ForkServer>>>,
+    pub(crate) fork_servers: Mutex<BTreeMap<ImportKey, Arc<ForkServer>>>,
     pub(crate) watched: WatchedDirectories,
     /// Whether an overlay can be mounted there.
     pub(crate) overlays: Mutex<BTreeMap<DirectoryKey, bool>>,

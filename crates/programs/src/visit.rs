@@ -93,7 +93,7 @@ impl<'a> Visit<'a> {
         hosting: Hosting,
         (save_time, checkpoint_bytes): (Duration, u64),
     ) -> Result<Self, Failure> {
-        let route = context.start.history.as_ref().and_then(|history| history.route.as_ref());
+        let route = context.start.history.as_ref().and_then(|history| history.route.as_deref());
         let visits = route.map_or(vec![vec![first]], |route| route.visits.clone());
         let flagged = |visit: &Vec<PartitionId>| -> Vec<_> {
             visit.iter().map(|partition| (*partition, Some(partition) == visit.last())).collect()

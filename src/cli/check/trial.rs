@@ -163,7 +163,7 @@ impl<'a> Rehearsal<'a> {
         let input = trial.last_state;
         let mut history = study.history(trial);
         if let Some(route) = study.local_route(trial, unit.step, None) {
-            history.get_or_insert_default().route = Some(route);
+            history.get_or_insert_default().route = Some(Box::new(route));
         }
         let start = Start {
             revision: None,

@@ -79,6 +79,11 @@ fn a_hopping_function_of_release_0_5_is_read_resumed_and_extended() {
 }
 
 #[test]
+fn a_hopping_function_with_visits_is_read_resumed_and_extended() {
+    continues(&unpack_fixture("format-11"), 11, "visits", 6);
+}
+
+#[test]
 fn a_killed_command_of_release_0_4_resumes_from_its_checkpoint_folder() {
     resumes_from_its_checkpoint_folder("release-0.4");
 }

@@ -110,6 +110,7 @@ pub enum CopyPurpose {
 
 /// An output of the coordinator. Commands are executed in order.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "most commands are starts, and none is kept")]
 pub enum ClusterCommand {
     /// Append records to the journal, then send [`ClusterEvent::Durable`].
     Append {
