@@ -68,6 +68,71 @@ def train(config):
 
 LOOP = "for paths in wallaby.visits(save=save):\n            seen += shuffled(rows(paths))"
 
+READERS = (
+    FUNCTION.replace(
+        LOOP, "for batch in globals()[config['rate']](wallaby.shards(save=save)): seen += batch"
+    ).replace("range(start, 2)", "range(start, 1)")
+    + """
+import collections, numpy, queue, threading
+
+plain = lambda paths: ([row] for row in rows(paths))
+chained = lambda paths: zip(itertools.chain.from_iterable(map(lambda it: list(rows([it])), paths)))
+zipped = lambda paths: zip(*[rows(paths)] * 3)
+shuffled = lambda paths, buffered=shuffled: zip(buffered(rows(paths)))
+batches = lambda paths, batched=batches: batched(row for row in rows(paths) for _ in range(2) if row[-1] < "2")
+
+def one_by_one(paths):
+    items = rows(paths)
+    while row := next(items, None):
+        yield [row]
+
+def whole(paths):
+    items = rows(paths)
+    while len(batch := list(itertools.islice(items, 3))) == 3:
+        yield batch
+
+def nexts(paths):
+    items = rows(paths)
+    while all(batch := [next(items, None) for _ in range(3)]):
+        yield batch
+
+def array(paths):
+    carry = numpy.zeros(0)
+    for _ in rows(paths):
+        carry = numpy.append(carry, 1)
+        if len(carry) == 3:
+            yield carry.tolist()
+            carry = carry[3:]
+
+def text(paths):
+    carry = ""
+    for row in rows(paths):
+        carry += row[0]
+        if len(carry) == 3:
+            yield carry
+            carry = ""
+
+def filled(paths):
+    batch = numpy.zeros(3)
+    for at, row in enumerate(rows(paths)):
+        batch[at % 3] = len(row)
+        if at % 3 == 2:
+            yield batch.tolist()
+
+def keyed(paths):
+    buckets = collections.defaultdict(list)
+    for row in rows(paths):
+        buckets[row[-1]].append(row)
+        if len(buckets[row[-1]]) == 3:
+            yield buckets.pop(row[-1])
+
+def thread(paths):
+    waiting = queue.Queue()
+    threading.Thread(target=lambda: [*map(waiting.put, rows(paths)), waiting.put(None)]).start()
+    yield from zip(iter(waiting.get, None))
+"""
+)
+
 COMMAND = """
 import json, os, sys
 
@@ -176,12 +241,13 @@ class Visits(Project):
 
 class OnOneMachine(Visits):
     def test_a_class_saves_once_for_an_epoch_and_says_where_the_time_went(self):
-        self.assertRegex(self.said(AS_CLASS), r"slot time: \d+ % training")
+        self.assertRegex(self.said(AS_CLASS, "--slots=3"), r"slot time: \d+ % training")
         study = self.json("show", "r1")
         # The checkpoint test ends the first unit early, and each epoch has a validation.
         self.assertEqual(study["units"], 5)
         time = study["slot_time"]
         self.assertAlmostEqual(time.pop("total"), sum(time.values()), 3)
+        self.assertGreater(time["idle"], sum(time.values()) / 2, "one trial leaves two of three slots idle")
         seen = self.seen_by_class("r1")
         self.assertEqual([sorted(seen[:12]), sorted(seen[12:])], [NAMES, NAMES])
         self.assertNotEqual(seen[:12], seen[12:])
@@ -276,24 +342,17 @@ class OnACluster(Visits):
 
     def test_a_loader_that_reads_ahead_is_refused_where_it_would_lose_rows(self):
         path = self.start_with_shards()
-        for number, loop in enumerate(
-            (
-                "for row in shuffled(rows(wallaby.shards(save=save))):\n            seen.append(row)",
-                "for batch in batches(rows(wallaby.shards(save=save))):\n            seen += batch",
-                "for batch in batches(rows(wallaby.shards(save=save))): seen += batch",
-                "for row in rows(wallaby.shards(save=save)):\n            seen.append(row)",
-                LOOP,
-            )
-        ):
-            self.write(
-                "train.py", FUNCTION.replace(LOOP, loop).replace("range(5)", "range(3)").replace(", 4)", ", 5)")
-            )
-            self.wallaby("submit", "study.toml", path, AS_FUNCTION, "--name", f"s{number}")
-            done = self.call("wait", f"s{number}")
-            if number >= 3:
-                self.assertEqual(self.json("best", f"s{number}")["metrics"], {"loss": 72})
-            else:
-                self.assertIn("reads ahead", done.stdout + done.stderr)
+        self.write("train.py", READERS)
+        refused = ["shuffled", "batches", "whole", "nexts", "zipped", "array", "text", "filled", "keyed", "thread"]
+        right = ["plain", "chained", "one_by_one"]
+        flags = [path, AS_FUNCTION, f"--set=search.space.rate={json.dumps(right + refused)}"]
+        self.wallaby("submit", "study.toml", *flags, "--set=budget.epochs=1")
+        self.assertNotIn("differs", self.call("wait", "s").stderr)
+        trials = self.json("trials", "s")
+        objectives = {(right + refused)[it["trial"]]: it["objective"] for it in trials}
+        self.assertEqual(objectives, {**dict.fromkeys(right, 60), **dict.fromkeys(refused)})
+        for trial in range(len(right), len(trials)):
+            self.assertIn("wallaby.visits", self.wallaby("logs", "s", trial))
 
 
 @unittest.skipUnless(importlib.util.find_spec("torch"), "PyTorch is not here")

@@ -3,6 +3,7 @@
 import collections
 import gc
 import inspect
+import itertools
 import sys
 import types
 from typing import Any, Optional
@@ -12,8 +13,13 @@ _PASSING = ("wallaby", "tqdm", "rich")
 
 _SUSPENDING = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
-#: A frame's function and variable, and the number of items in that.
-Buffers = dict[tuple[str, str], int]
+#: These take an item only when they are asked for one, and keep none.
+_LAZY = (itertools.chain, itertools.starmap, itertools.filterfalse, itertools.dropwhile, itertools.takewhile)
+
+_COLLECTING = ("LIST_APPEND", "SET_ADD", "MAP_ADD")
+
+#: A frame's function and variable, the number of items in that, and for an array a hash of the first.
+Buffers = dict[tuple[str, str], tuple[int, Optional[int]]]
 
 
 def package_of(frame: types.FrameType) -> str:
@@ -26,14 +32,14 @@ def frames() -> list[types.FrameType]:
     frame: Optional[types.FrameType] = sys._getframe()
     while frame:
         if package_of(frame) not in _PASSING:
-            if not _is_reader(frame):
+            if not is_reader(frame):
                 break
             found.append(frame)
         frame = frame.f_back
     return found
 
 
-def _is_reader(frame: types.FrameType) -> bool:
+def is_reader(frame: types.FrameType) -> bool:
     code = frame.f_code
     is_library = "-packages" in code.co_filename or package_of(frame) in getattr(sys, "stdlib_module_names", ())
     is_comprehension = code.co_name.endswith("comp>")
@@ -48,7 +54,7 @@ def is_direct(iterator: Any) -> bool:
 def _consumer() -> types.FrameType:
     """The innermost running frame that is no reader."""
     frame = sys._getframe()
-    while frame.f_back and (package_of(frame) in _PASSING or _is_reader(frame)):
+    while frame.f_back and (package_of(frame) in _PASSING or is_reader(frame)):
         frame = frame.f_back
     return frame
 
@@ -62,7 +68,7 @@ def _loop_of(frame: types.FrameType) -> range:
     if head.opname != "FOR_ITER":
         return range(0)
     last = [step.opname for step in steps if step.offset < head.argval and step.opname != "EXTENDED_ARG"][-2:]
-    return range(0) if last[0] in ("LIST_APPEND", "SET_ADD", "MAP_ADD") else range(head.offset, head.argval)
+    return range(0) if last[0] in _COLLECTING else range(head.offset, head.argval)
 
 
 class LateRows:
@@ -115,25 +121,65 @@ def _is_ours(value: Any) -> bool:
     return isinstance(frame, types.FrameType) and package_of(frame) == "wallaby"
 
 
+def collector(iterator: Any) -> Optional[str]:
+    """Describes running code that gathers items where no variable shows them."""
+    import dis
+
+    running = frames()
+    for frame in [*running, _consumer()]:
+        steps = [step for step in dis.get_instructions(frame.f_code) if step.opname not in ("PRECALL", "CALL")]
+        following = next((step.opname for step in steps if step.offset > frame.f_lasti), "")
+        if following in _COLLECTING:
+            return f"a comprehension in line {frame.f_lineno} gathers its rows"
+    generators = (it for it in gc.get_objects() if type(it) is types.GeneratorType and it.gi_running)
+    sources = [iterator, *(it for it in generators if it.gi_frame in running)]
+    passing = (map, filter, enumerate, *_LAZY)
+    while sources:
+        found = [it for it in gc.get_referrers(*sources) if it is not sources]
+        for reader in found:
+            if type(reader).__module__ == "itertools" and type(reader) not in _LAZY:
+                return f"itertools.{type(reader).__name__} reads it"
+        tuples = [it for it in found if type(it) is tuple]
+        for reader in [it for it in gc.get_referrers(*tuples) if type(it) in (zip, map, itertools.zip_longest)]:
+            inputs = [item for it in gc.get_referents(reader) if type(it) is tuple for item in it]
+            if sum(any(item is it for it in sources) for item in inputs) > 1:
+                return f"{type(reader).__name__} takes several rows at once"
+            found.append(reader)
+        sources = [it for it in found if type(it) in passing or type(it) is zip]
+    return None
+
+
 def buffers() -> Buffers:
-    """The lists and queues of the running readers."""
+    """The sequences and arrays of the running readers."""
     found = {}
     for frame in frames():
         variables = dict(frame.f_locals)
-        if frame.f_code.co_name == "__next__":
-            variables |= {
-                f"self.{name}": it for name, it in getattr(variables.get("self"), "__dict__", {}).items()
-            }
+        if frame.f_code.co_name in ("__next__", "__iter__"):
+            attributes = getattr(variables.get("self"), "__dict__", {})
+            variables |= {f"self.{name}": it for name, it in attributes.items()}
         function = getattr(frame.f_code, "co_qualname", frame.f_code.co_name)
         for name, value in variables.items():
-            if type(value) in (list, collections.deque):
-                found[function, name] = len(value)
+            if content := _content(value):
+                found[function, name] = content
     return found
 
 
-def lost(saved: Buffers, resumed: Buffers) -> Optional[str]:
-    """Describes a buffer that has fewer items once its function has resumed."""
-    for (function, name), count in saved.items():
-        if resumed.get((function, name), count) < count:
+def _content(value: Any) -> Optional[tuple[int, Optional[int]]]:
+    if type(value) in (list, collections.deque, str, bytes, bytearray):
+        return len(value), None
+    if isinstance(value, dict):
+        return sum(len(it) for it in value.values() if type(it) in (list, collections.deque)), None
+    if type(value).__name__ in ("ndarray", "Tensor") and value.ndim:
+        return len(value), hash(repr(value[:1].reshape(-1)[:64].tolist()))
+    return None
+
+
+def lost(saved: Buffers, resumed: Buffers, is_within_epoch: bool) -> Optional[str]:
+    """Describes a buffer that lacks items once its function has resumed."""
+    for (function, name), (count, first) in saved.items():
+        count_after, first_after = resumed.get((function, name), (count, first))
+        if count_after < count:
             return f"`{name}` in {function} holds {count} items that have not been trained on"
+        if is_within_epoch and first_after != first:
+            return f"`{name}` in {function} keeps rows from one shard to the next"
     return None

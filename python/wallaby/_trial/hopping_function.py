@@ -67,6 +67,8 @@ class Hop:
         self._values: dict[str, resuming.Variables] = {}
         self._buffers: dict[str, readers.Buffers] = {}
         self._late_rows = readers.LateRows()
+        # Fails the trial, whatever the function does about it.
+        self._refusal: Optional[RuntimeError] = None
         self._frames: list[types.FrameType] = []
         self._gradients = state_checks.Gradients()
 
@@ -78,6 +80,8 @@ class Hop:
             if "torch" in sys.modules:
                 inherit.patch_torch()
         result = self._call(order["epoch"] - 1)
+        if self._refusal:
+            raise self._refusal
         if self._phase in ("left", "draining"):
             self._check()
         else:
@@ -125,10 +129,15 @@ class Hop:
 
     def _require_own_thread(self) -> None:
         if self._owner != (os.getpid(), threading.get_ident()):
-            raise RuntimeError(
+            refusal = RuntimeError(
                 "a loader cannot read ahead in the shards from another thread or process: create it inside "
                 f"`{VISITS}`, and give it the paths"
             )
+            if self._owner[0] == os.getpid():
+                # The function may wait for this thread forever.
+                print(f"RuntimeError: {refusal}", file=sys.stderr, flush=True)
+                os._exit(1)
+            raise refusal
 
     def _epoch(self, epoch: _Epoch, save: _Save, is_whole: bool) -> Iterator[Any]:
         self._begin(epoch, save)
@@ -153,6 +162,9 @@ class Hop:
             elif step == "leave":
                 self._store_and_note()
                 if self._is_direct and not resuming.has_idle_model(self._values["first"], self._values["saved"]):
+                    self._leave()
+                if evidence := readers.collector(epoch):
+                    self._refusal = resuming.reading_ahead(evidence)
                     self._leave()
                 # If the end of the shards makes a loader hand out more rows, the save has missed those.
                 self._phase = "draining"
@@ -298,8 +310,8 @@ class Hop:
 
     def _check(self) -> None:
         """Resumes the function from what it has saved, up to its first shard, and compares its variables."""
-        drained = {}
-        if self._phase == "draining":
+        drained, is_drained = {}, self._phase == "draining"
+        if is_drained:
             drained = resuming.values(self._frames)
             self._put_folder_back()
         self._frames, self._save, self._phase = [], None, "resuming"
@@ -310,8 +322,9 @@ class Hop:
                 "after loading its save, the function returns: save the current epoch, not the next"
             )
         before, after, resumed = (self._values[it] for it in ("first", "saved", "resumed"))
-        buffered = readers.lost(self._buffers["saved"], self._buffers["resumed"]) or self._late_rows.evidence
-        if evidence := buffered or resuming.trained_late(before, after, resumed, drained):
+        buffered = readers.lost(self._buffers["saved"], self._buffers["resumed"], is_drained)
+        evidence = buffered or self._late_rows.evidence or resuming.trained_late(before, after, resumed, drained)
+        if evidence:
             raise resuming.reading_ahead(evidence)
         resuming.compare(before, after, resumed, is_in_first_epoch=self._epochs_done == 0)
         if self._order["check"] and all(after.get(name) == it for name, it in before.items()):

@@ -31,10 +31,13 @@ def running(outermost: types.CodeType) -> list[types.FrameType]:
 
 
 def variables(frames: list[types.FrameType]) -> Iterator[tuple[str, Any]]:
-    seen = set()
+    seen, reading = set(), [it for it in frames if readers.is_reader(it)]
     for frame in frames:
         for name, value in list(frame.f_locals.items()):
-            is_ours = type(value).__module__.startswith("wallaby._trial")
+            # A reader's place in the shards is Wallaby's to restore.
+            is_ours = type(value).__module__.startswith("wallaby._trial") or (
+                isinstance(value, Iterator) and frame in reading
+            )
             if name.isidentifier() and not is_ours and not isinstance(value, types.FunctionType):
                 yield f"{frame.f_code.co_name}'s {name}" if name in seen else name, value
                 seen.add(name)
@@ -98,7 +101,8 @@ def compare(before: Variables, after: Variables, resumed: Variables, *, is_in_fi
         )
     if paths := [it[0].partition(".keys()")[0] for it in lost.values() if it]:
         determinism.warn(
-            f"{state_checks.listed(paths)} differs once the function has resumed. If it matters, {advice}"
+            f"{state_checks.listed(paths)} differs once the function has resumed. If it matters, as do rows "
+            f"that wait for their batch, {advice}"
         )
 
 
