@@ -82,7 +82,7 @@ use residents::Residents;
 use running::RunningUnits;
 use searcher::Searcher;
 use stalls::Stalls;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wall_clock::WallClock;
 
 pub use crate::deprecated::engine::*;
@@ -109,6 +109,8 @@ pub struct Engine {
 
     // What runs on which slot.
     bounds: Bounds,
+    /// The slots that other studies have, or for which a node lacks the resources.
+    taken_slots: BTreeSet<SlotId>,
     planner: Planner,
     costs: Costs,
     attempts: Attempts,
@@ -159,6 +161,7 @@ impl Engine {
             full_nodes: FullNodes::default(),
             control: Control::default(),
             bounds: Bounds::default(),
+            taken_slots: BTreeSet::new(),
         };
         // The first record: nothing starts before this leadership is durable, which also gives
         // trainers time to report their running units.

@@ -94,7 +94,9 @@ impl Engine {
     /// Notes that a unit of another study has taken or freed a slot.
     pub fn slot_taken(&mut self, slot: SlotId, taken: bool, now: Timestamp) {
         self.now = self.now.max(now);
+        self.taken_slots.remove(&slot);
         if taken {
+            self.taken_slots.insert(slot);
             self.loaded.remove(slot);
             // How long another study's unit takes is not known here.
             self.planner.occupy(slot, self.costs.average_millis(), self.now);

@@ -185,7 +185,8 @@ impl Engine {
             self.reserve(attempt);
         }
         if let Some(visit) = output.program.as_mut().and_then(|program| program.visit.as_mut()) {
-            visit.slots = self.view.slots_len().min(self.bounds.units_max).max(1) as u32;
+            let taken = self.taken_slots.iter().filter(|slot| self.view.has_slot(**slot)).count();
+            visit.slots = self.view.slots_len().saturating_sub(taken).max(1) as u32;
         }
         let validation = self.take_validation(&attempt, &mut output);
         let exit = output.program.as_ref().and_then(|program| program.exit.as_ref());
