@@ -80,10 +80,11 @@ impl Stalls {
         let reasons = lost.iter().filter_map(|step| self.unreadable.get(step)).take(3);
         let reasons = reasons.chain(self.downloads.failures.iter().take(3));
         let reasons: String = reasons.map(|reason| format!("; {reason}")).collect();
-        let advice = match manifest.is_cached() {
-            true => "; the nodes keep trying, and the study resumes once one can read its shards",
-            false => "; start its node, or restore the file and submit the study again",
-        };
+        if manifest.is_cached() && !lost.is_empty() && !reasons.is_empty() {
+            let advice = "the nodes keep trying, and the study resumes once one can";
+            return Some(Pause::DataLost(format!("no node can read a shard{reasons}; {advice}")));
+        }
+        let advice = "; start its node, or restore the file and submit the study again";
         let reasons = reasons + if manifest.is_in_place() { advice } else { "" };
         let no_holder = || format!("no live node holds {}{reasons}", names.join(", "));
         (!lost.is_empty()).then(no_holder).map(Pause::DataLost)

@@ -113,6 +113,7 @@ impl ExecutionHost {
             ..Hosting::default()
         };
         let data = StudyData {
+            damage: Default::default(),
             problem: facts.problem.clone(),
             manifest: creation.manifest.clone(),
             store: executor_store(&blobs),

@@ -3,12 +3,13 @@
 use super::cached_shards::CachedShards;
 use super::format1;
 use super::memory::{Memory, Rows};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::BufReader;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Blob, Manifest, Shard};
@@ -35,6 +36,8 @@ pub struct StudyData {
     pub memory: Arc<Memory>,
     /// Set if its shards stay in an object store.
     pub cached: Option<CachedShards>,
+    /// What was first found wrong with each unusable shard. After that it is only missing.
+    pub damage: Mutex<BTreeMap<Digest, String>>,
 }
 
 /// The input data of a computation.
@@ -149,7 +152,9 @@ impl StudyData {
         progress: &Progress,
     ) -> Result<Vec<(String, PathBuf)>, Failure> {
         let verify = |shard: &Shard| {
+            let known = || self.damage.lock().unwrap_or_else(PoisonError::into_inner);
             if let Err(damage) = self.check(shard) {
+                let damage = known().entry(shard.blob.digest).or_insert(damage).clone();
                 tracing::warn!(damage, "restoring a shard from its source");
                 // Remove it, or this node would keep offering it. For a user's file this only
                 // removes the link.
@@ -159,6 +164,7 @@ impl StudyData {
                     Failure::DataUnusable(format!("{damage}, and no intact copy was found"))
                 })?;
             }
+            known().remove(&shard.blob.digest);
             Ok((shard.name.clone(), self.store.path(shard.blob.digest)))
         };
         let (done, result) = mpsc::channel();
