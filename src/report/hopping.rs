@@ -26,7 +26,8 @@ pub(crate) struct Forecast {
 }
 
 impl Forecast {
-    /// For a cluster of `nodes` that has arranged the shards, or else for an example.
+    /// For a cluster of `nodes` that has arranged the shards, or else for an example. `None` if no trial
+    /// would hop.
     pub(crate) fn of(inspection: &InspectedStudy, nodes: Option<u64>) -> Option<Self> {
         let InspectedData::Files(files) = &inspection.data else { return None };
         let (spec, visits) = (&inspection.spec, inspection.file.data.visits);
@@ -39,6 +40,9 @@ impl Forecast {
         let nodes = Some(nodes.unwrap_or(EXAMPLE_NODES)).filter(|nodes| *nodes > 1)?;
         let per_epoch = spec.partitions_per_epoch.map_or(partitions, u64::from).min(partitions);
         let hops = (per_pass * per_epoch).div_ceil(partitions);
+        if files.replicas.is_some_and(|replicas| u64::from(replicas) >= nodes) {
+            return None;
+        }
         let data_bytes: u64 =
             files.shards.partitions.iter().flatten().map(|it| it.matched.bytes).sum();
         let all_hops =

@@ -140,7 +140,7 @@ pub(super) fn visits(
     }
     match &field.node.content {
         NodeValue::Text(text) if text == "auto" => Some(Visits::Auto),
-        NodeValue::Int(_) => field.integer(PARTITIONS, report).map(Visits::Count),
+        NodeValue::Int(1..) => field.integer(PARTITIONS, report).map(Visits::Count),
         _ => {
             field.reject("expected \"auto\", or the number of visits in an epoch", report);
             None

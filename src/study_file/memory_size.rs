@@ -5,7 +5,10 @@ use super::sink::DiagnosticSink;
 use super::tree::NodeValue;
 use wallaby_core::memory::MEMORY_MIN;
 
-const UNITS: [(&str, u64); 6] = [
+const UNITS: [(&str, u64); 9] = [
+    ("B", 1),
+    ("kB", 1_000),
+    ("KiB", 1 << 10),
     ("MB", 1_000_000),
     ("GB", 1_000_000_000),
     ("TB", 1_000_000_000_000),

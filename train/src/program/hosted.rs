@@ -75,7 +75,7 @@ impl Dataset for StudyData {
     fn leave_room(&self, checkpoint_bytes: Option<u64>) {
         match (&self.cached, checkpoint_bytes) {
             // The code writes its save, and then the store its copy.
-            (Some(cached), Some(bytes)) => cached.reader.keep_free(bytes.saturating_mul(5) / 2),
+            (Some(cached), Some(bytes)) => cached.reader.keep_free(bytes.saturating_mul(21) / 10),
             (Some(cached), None) => drop(cached.reader.give_way()),
             (None, _) => {}
         }
