@@ -285,6 +285,15 @@ class OnOneMachine(Visits):
         best = self.json("best", "r1")
         self.assertEqual((best["epoch"], best["metrics"], len(self.saved()[1])), (2, {"loss": 15}, 15))
 
+    def test_a_function_is_imported_once_for_each_gpu(self):
+        note = 'print(os.environ["CUDA_VISIBLE_DEVICES"], file=open("imports", "a"), flush=True)\n'
+        self.write("train.py", FUNCTION + note)
+        self.environment["CUDA_VISIBLE_DEVICES"] = "0,1"
+        self.said(AS_FUNCTION, "--set=search.space.rate=[1, 2, 3]", "--set=resources.gpus=1", "--slots=2")
+        self.assertEqual([it["objective"] for it in self.json("trials", "r1")], [120] * 3)
+        imports = (self.project / "imports").read_text().split()
+        self.assertEqual([imports.count("0"), imports.count("1")], [1, 1])
+
     def test_a_link_in_the_folder_stays_a_link(self):
         link = '    link = wallaby.folder() / "last"\n    assert link.is_symlink() == file.exists()\n'
         link += '    link.is_symlink() or [link.symlink_to(file), link.with_name("out").symlink_to(os.getcwd())]\n'

@@ -7,6 +7,7 @@ import subprocess
 import boto3
 import botocore.exceptions
 import test_spot
+import test_visits
 from engines import Engine
 
 from wallaby.process import program
@@ -79,6 +80,13 @@ class S3(Store):
         self.assertIn("1 training shard", self.wallaby("check", self.write("shards.toml", SHARDS)))
         self.environment.update(AWS_PROFILE="onw", XDG_CACHE_HOME=f"{self.root}/empty")
         self.assertIn('AWS_PROFILE is "onw"', self.refusal("check", "study.toml"))
+
+    def test_a_trial_trains_on_shards_through_the_cache(self):
+        self.write("model.py", test_visits.CLASS)
+        study = self.write("shards.toml", f"edition = 2027\n{SHARDS}\nsearch.space.x = [1]\nbudget.epochs = 2")
+        self.wallaby("run", study, "--run", "r", "--set=objective.epoch=last")
+        self.assertEqual(self.json("best", "r")["metrics"], {"loss": 2})
+        self.assertEqual(len(list(self.root.glob("cache/wallaby/shards/*.*"))), 2)
 
     def with_keys(self, *keys):
         variables = {**self.environment, **dict(zip(("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"), keys))}
