@@ -27,7 +27,12 @@ fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
     };
     let is_same_class = !succeed(sandbox, &resume).err.contains("numerics class changes");
     assert_continued(sandbox, &killed, &path(&killed), trials);
-    if is_same_class || ["function", "dynamic", "lag"].contains(&study) {
+    if format == 9 && ["function", "hopping"].contains(&study) {
+        // The folder of a function that hops is stored in other bytes now.
+        let files = |run: &str| sandbox.read(&format!("runs/{run}/metrics.csv"));
+        assert_eq!(files(&killed), files(&finished), "{study}");
+        succeed(sandbox, &format!("verify runs/{killed}"));
+    } else if is_same_class || ["function", "dynamic", "lag"].contains(&study) {
         assert_eq!(sandbox.hashes(&path(&killed)), sandbox.hashes(&path(&finished)), "{study}");
         succeed(sandbox, &format!("verify runs/{killed}"));
     }
