@@ -185,11 +185,11 @@ class ShardsInS3(ShardedProject):
     def training_downloads(self) -> list[str]:
         return [name for name in self.downloads() if name != "val.bin"]
 
-    def limit_cache(self, size: int) -> None:
-        folder = self.root / "cache/wallaby/shards"
+    def limit_disk(self, size: int, name: str = "cache/wallaby/shards") -> None:
+        folder = self.root / name
         folder.mkdir(parents=True, exist_ok=True)
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "none", folder], check=True)
-        self.addCleanup(subprocess.run, ["umount", folder], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--lazy", folder], check=True)
 
     @with_s3
     def test_each_s3_object_is_fetched_once_by_a_node(self):
@@ -217,14 +217,27 @@ class ShardsInS3(ShardedProject):
     def test_a_small_cache_evicts_and_downloads_again(self) -> None:
         expected = self.local_states("--set=data.visits=1", "--slots=1")
         self.assertEqual(self.downloads(), self.NAMES)
-        self.limit_cache(4 * SHARD_BYTES)
+        self.limit_disk(4 * SHARD_BYTES)
         self.wallaby("run", "study.toml", "--run", "small", "--set=data.visits=1", "--slots=1")
         self.assertEqual(self.states("small"), expected)
         self.assertGreater(len(self.training_downloads()), 2 * 6)
 
     @with_s3
+    def test_a_full_cache_makes_room_before_a_checkpoint_is_written(self) -> None:
+        for number in range(6, 120):
+            self.put(f"train-{number}.bin", content(f"train-{number}.bin") * 5)
+        for name in ("n0", "n1", "n2"):
+            self.limit_disk(36_000_000, name)
+        self.start_nodes()
+        self.wallaby("submit", "study.toml", "--set=data.visits=auto", "--set=model.changing=2000000")
+        self.wallaby("wait", "s", "--timeout", 400)
+        self.assertGreater(len(self.training_downloads()), 120)
+        self.assertEqual([it.name for it in self.root.glob("n?.log") if "no space" in it.read_text()], [])
+        self.assertEqual(self.json("show", "s")["failures"], [])
+
+    @with_s3
     def test_a_cache_that_cannot_hold_a_shard_is_refused_before_the_first_byte(self) -> None:
-        self.limit_cache(SHARD_BYTES // 2)
+        self.limit_disk(SHARD_BYTES // 2)
         refusal = " ".join(self.refusal("run", "study.toml", "--set=data.visits=auto").split())
         self.assertRegex(refusal, r"training needs 200\S* kB of disk at once.* has room for 9\d\S* kB")
         self.assertEqual(self.downloads(), [])

@@ -23,6 +23,10 @@ impl Evictable for DataRoots {
     fn evict(&self) -> bool {
         self.1.give_way()
     }
+
+    fn make_room(&self, bytes: u64, spares_save: bool) {
+        self.1.make_room(bytes, spares_save);
+    }
 }
 
 impl ShardReader for DataRoots {

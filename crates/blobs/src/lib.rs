@@ -74,6 +74,9 @@ pub trait Evictable: std::fmt::Debug + Send + Sync {
 
     /// Frees some of them; returns whether it did.
     fn evict(&self) -> bool;
+
+    /// Frees the space for a write. With `spares_save`, a trial must still be able to save after it.
+    fn make_room(&self, bytes: u64, spares_save: bool);
 }
 
 impl BlobStore {
@@ -158,6 +161,7 @@ impl BlobStore {
         // Stamp before writing, so that an earlier removal command cannot delete the new blob.
         self.stamps().renew(digest);
         if !self.files.holds(&digest, bytes)? {
+            self.make_room(bytes.len() as u64, false);
             let written = self.files.write(&digest, bytes, durable);
             if matches!(written, Err(BlobError::Full { .. })) && self.reclaim_space()? {
                 self.files.write(&digest, bytes, durable)?;
@@ -330,6 +334,11 @@ impl BlobStore {
     pub fn renew(&self, digest: &Digest) -> Option<Stamp> {
         let mut stamps = self.stamps();
         self.contains(digest).then(|| stamps.renew(*digest))
+    }
+
+    /// Evicts before a write, because a full disk would also fail a trial's save or the journal.
+    fn make_room(&self, bytes: u64, spares_save: bool) {
+        self.neighbour.as_ref().inspect(|cache| cache.make_room(bytes, spares_save));
     }
 
     /// Frees space on a full disk by removing abandoned partial blobs, cached chunks and corrupt

@@ -22,6 +22,9 @@ use std::{fmt, fs};
 const DOWNLOADS_PER_SLOT: usize = 4;
 const DOWNLOADS_MAX: usize = 16;
 
+/// What stays free beside any write, for the journal and the logs.
+const SLACK_BYTES: u64 = 1 << 20;
+
 /// How often a waiting reader is asked whether to go on.
 const POLL: Duration = Duration::from_millis(200);
 
@@ -44,6 +47,8 @@ struct State {
     downloading: BTreeMap<Key, (u64, PathBuf)>,
     /// Not downloaded again until a reader asks for it.
     failed: BTreeMap<Key, String>,
+    /// The largest checkpoint of the studies that read.
+    checkpoint_bytes: u64,
 }
 
 /// One study's use of a cache. Its downloads end with it.
@@ -70,9 +75,16 @@ impl fmt::Debug for ShardCache {
 impl ShardCache {
     /// Touches no file until it is used.
     pub fn new(folder: PathBuf, roots: Option<Vec<String>>) -> Arc<Self> {
-        let (expected, demanded, downloading, failed) = Default::default();
+        let (expected, demanded, downloading, failed, checkpoint_bytes) = Default::default();
         let contents = Contents::new(folder);
-        let state = Mutex::new(State { contents, expected, demanded, downloading, failed });
+        let state = Mutex::new(State {
+            contents,
+            expected,
+            demanded,
+            downloading,
+            failed,
+            checkpoint_bytes,
+        });
         Arc::new(Self { roots, state, changed: Condvar::new(), studies: AtomicU64::new(1) })
     }
 
@@ -100,10 +112,20 @@ impl ShardCache {
         let mut state = self.lock();
         let (before, reserve) = (state.contents.bytes(), state.contents.reserve());
         if before > 0 {
-            state.contents.kept_free = reserve.saturating_mul(2);
+            state.contents.kept_free = reserve.max(state.contents.free()).saturating_mul(2);
             state.make_room(0, 0);
         }
         state.contents.bytes() < before
+    }
+
+    /// Evicts until another writer's `bytes` fit, with `spares_save` also beside a checkpoint. That writer may
+    /// use the reserve.
+    pub fn make_room(&self, bytes: u64, spares_save: bool) {
+        let mut state = self.lock();
+        let save = if spares_save { state.checkpoint_bytes } else { 0 };
+        if !state.contents.entries.is_empty() {
+            state.evict_until(bytes.saturating_add(save).saturating_add(SLACK_BYTES), 0);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -189,12 +211,16 @@ impl State {
     }
 
     /// Evicts files until `bytes` fit beside the reserve; returns whether they do.
+    fn make_room(&mut self, bytes: u64, urgency: usize) -> bool {
+        self.evict_until(bytes.saturating_add(self.contents.reserve()), urgency)
+    }
+
+    /// Evicts files until `needed` bytes are free; returns whether they are.
     ///
     /// Trials read a node's shards in cycles, so the one that was read last is needed latest. It goes
     /// first, after the files of other studies. A file that is expected goes only for one that is needed
     /// at once.
-    fn make_room(&mut self, bytes: u64, urgency: usize) -> bool {
-        let needed = bytes.saturating_add(self.contents.reserve());
+    fn evict_until(&mut self, needed: u64, urgency: usize) -> bool {
         if self.room() >= needed {
             return true;
         }
@@ -226,9 +252,13 @@ impl CacheReader {
         self.cache.start_downloads(&mut state);
     }
 
-    /// Frees at least this much of the disk, and downloads nothing into that space from now on.
-    pub fn keep_free(&self, bytes: u64) {
+    /// Frees the space for each slot's save and for the store's copy of one, and downloads nothing into it
+    /// from now on.
+    pub fn expect_save(&self, checkpoint_bytes: u64) {
         let mut state = self.cache.lock();
+        state.checkpoint_bytes = state.checkpoint_bytes.max(checkpoint_bytes);
+        let copies = state.expected.len().max(1) as u64 + 1;
+        let bytes = checkpoint_bytes.saturating_mul(copies).saturating_add(SLACK_BYTES);
         state.contents.kept_free = state.contents.kept_free.max(bytes);
         state.make_room(0, 0);
     }
@@ -309,7 +339,7 @@ impl Drop for CacheReader {
         let mut state = self.cache.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.expected.retain(|_, (study, _)| *study != self.study);
         if state.expected.is_empty() {
-            state.contents.kept_free = 0;
+            (state.contents.kept_free, state.checkpoint_bytes) = (0, 0);
         }
     }
 }

@@ -72,13 +72,12 @@ impl Dataset for StudyData {
         }
     }
 
-    fn leave_room(&self, checkpoint_bytes: Option<u64>) {
-        match (&self.cached, checkpoint_bytes) {
-            // The code writes its save, and then the store its copy.
-            (Some(cached), Some(bytes)) => cached.reader.keep_free(bytes.saturating_mul(21) / 10),
-            (Some(cached), None) => drop(cached.reader.give_way()),
-            (None, _) => {}
-        }
+    fn leave_room(&self, checkpoint_bytes: u64) {
+        self.cached.as_ref().inspect(|cached| cached.reader.expect_save(checkpoint_bytes));
+    }
+
+    fn give_way(&self) -> bool {
+        self.cached.as_ref().is_some_and(|cached| cached.reader.give_way())
     }
 }
 

@@ -35,8 +35,20 @@ pub trait Dataset: Send + Sync {
     /// Tells such a cache which steps a slot opens next.
     fn expect(&self, slot: u32, steps: &mut dyn Iterator<Item = UnitStep>);
 
-    /// Tells it to make room for a checkpoint of this size, or with `None`, that one did not fit.
-    fn leave_room(&self, checkpoint_bytes: Option<u64>);
+    /// Tells it to make room for a checkpoint of this size.
+    fn leave_room(&self, checkpoint_bytes: u64);
+
+    /// Tells it that a write did not fit. Returns whether it has freed more of the disk.
+    fn give_way(&self) -> bool;
+}
+
+/// How the system and PyTorch report a write to a full disk.
+const FULL_DISK: [&str; 4] =
+    ["No space left", "Disk quota exceeded", "file write failed", "unexpected pos"];
+
+fn is_full_disk(failure: &Failure) -> bool {
+    let text = failure.to_string();
+    matches!(failure, Failure::StorageFull(_)) || FULL_DISK.iter().any(|it| text.contains(it))
 }
 
 const RETURNED_EARLY: &str =
@@ -293,12 +305,13 @@ impl Executor for WorkerExecutor {
             CheckpointStream::new(context.checkpoints, start.attempt.input, start.closes_epoch);
         let ((metrics, mut program), (state, bytes)) = match start.attempt.unit.step {
             UnitStep::Train(first) => {
-                let trained =
-                    self.train(context, first, hosting, &checkpoints).inspect_err(|failure| {
-                        if matches!(failure, Failure::StorageFull(_)) {
-                            self.dataset.leave_room(None);
-                        }
-                    })?;
+                // The size of a first or growing checkpoint is not known before it is written.
+                let trained = loop {
+                    match self.train(context, first, hosting.clone(), &checkpoints) {
+                        Err(failure) if is_full_disk(&failure) && self.dataset.give_way() => {}
+                        result => break result?,
+                    }
+                };
                 let kept = checkpoints.kept().expect("a trained checkpoint is streamed");
                 self.checkpoint_bytes.fetch_max(kept.1, Ordering::Relaxed);
                 (trained, kept)
