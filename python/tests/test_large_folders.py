@@ -1,5 +1,6 @@
 """A folder that is stored as chunks: resumed after a kill, and handed to the user."""
 
+import os
 import sys
 
 from accounts import python_for_other_accounts
@@ -48,6 +49,8 @@ class LargeFolder(Project):
         self.wallaby("weights", study, 0, "--stored", "--files", "copy")
         for folder in ("copy", "run/best/files"):
             files = {it.name: it.read_bytes() for it in (self.project / folder).iterdir()}
+            self.assertEqual(os.readlink(self.project / folder / "first"), "save-8")
+            del files["first"]
             self.assertTrue(files == {f"save-{9 - step}": bytes([step]) * SIZE for step in (1, 2, 4)})
         self.assertEqual((self.project / "run/best/final/save-5").read_text(), "after the last report")
         self.wallaby("weights", study, 0, "--out", "state")

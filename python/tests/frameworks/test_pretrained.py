@@ -17,7 +17,7 @@ SMALL = ["--set=budget.trials=2", "--set=budget.epochs=2"]
 
 
 class Pretrained(Project):
-    def check(self, example, size, classes):
+    def check(self, example, size, *flags, classes):
         generated = shutil.ignore_patterns("runs", "shards", "tickets.csv")
         for name in (example, "digits"):
             shutil.copytree(EXAMPLES / name, self.root / "examples" / name, ignore=generated)
@@ -26,13 +26,13 @@ class Pretrained(Project):
         # The local run and the nodes share one download of the weights.
         self.environment.setdefault("HF_HOME", str(self.root / "huggingface"))
 
-        self.wallaby("run", "study.toml", "--run", self.root / "local", *SMALL)
+        self.wallaby("run", "study.toml", "--run", self.root / "local", *SMALL, *flags)
         metrics = self.json("best", self.root / "local")["metrics"]
         chance = math.log(classes)
         self.assertLess(metrics["loss"], 0.7 * chance)
 
         self.start_cluster(3, lambda name: ["--user", os.geteuid(), "--env", "HF_*"])
-        self.wallaby("submit", "study.toml", *SMALL)
+        self.wallaby("submit", "study.toml", *SMALL, *flags)
         self.wait_for(lambda: self.json("status", example)["units_done"] >= 5, 600)
         victim = self.wait_for(lambda: [it["name"] for it in self.json("nodes") if it["running"]])[0]
         self.nodes[victim].kill()
@@ -54,7 +54,8 @@ class Pretrained(Project):
         self.check("text", 300, classes=4)
 
     def test_images(self):
-        self.check("images", 400, classes=10)
+        # A number of visits gives one machine and the cluster the same order.
+        self.check("images", 400, "--set=data.visits=3", classes=10)
 
 
 def test_the_guide_to_spot_machines(tmp_path):

@@ -3,7 +3,7 @@
 use super::memory::{Reservation, ReserveError};
 use super::predictor::{PredictError, Predictor};
 use super::study_data::{Input, StudyData};
-use crate::program::{CheckpointStream, UnitData};
+use crate::program::{CheckpointStream, Checkpoints, UnitData};
 use crate::{DeviceKind, Devices, Family, Folded, Hosting, Progress, Registry, UnitError};
 use std::sync::Arc;
 use wallaby_core::hop::{Shuffle, first_of_epoch};
@@ -14,7 +14,6 @@ use wallaby_core::unit::{Failure, Metrics, Unit, UnitOutput, UnitStep};
 use wallaby_core::value::Config;
 use wallaby_data::PartitionRows;
 use wallaby_executor::{Executor, Store, TrainedModel, UnitContext, rejected};
-use wallaby_programs::Checkpoints;
 
 /// The executor of a study of model families.
 pub struct FamilyExecutor {
