@@ -363,6 +363,19 @@ class OnACluster(Visits):
         for trial in range(len(right), len(trials)):
             self.assertIn("wallaby.visits", self.wallaby("logs", "s", trial))
 
+    def test_a_while_loop_is_refused_if_it_trains_after_it_has_asked_for_the_next_shard(self):
+        path = self.start_with_shards()
+        start = "shards = iter(wallaby.shards(save=save))\n        path = next(shards)\n        while path:\n"
+        for name, body in [
+            ("ahead", "current, path = path, next(shards, None); seen += rows([current])"),
+            ("after", "seen += rows([path]); path = next(shards, None)"),
+        ]:
+            self.write("train.py", FUNCTION.replace(LOOP, f"{start}            {body}"))
+            self.wallaby("submit", "study.toml", path, AS_FUNCTION, "--name", name)
+        self.assertIn("reads ahead", self.refusal("wait", "ahead"))
+        self.assertIn("cannot tell", self.call("wait", "after").stderr)
+        self.assertEqual(self.json("best", "after")["metrics"], {"loss": 120})
+
 
 @unittest.skipUnless(importlib.util.find_spec("torch"), "PyTorch is not here")
 class WithTorchrun(Visits):

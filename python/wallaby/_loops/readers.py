@@ -76,9 +76,10 @@ class LateRows:
 
     def __init__(self) -> None:
         self.evidence: Optional[str] = None
+        # Whether there is such a loop.
+        self.is_watching = False
 
-    def watch(self) -> bool:
-        """Returns whether there is such a loop."""
+    def watch(self) -> None:
         consumer = _consumer()
         loop, tracers = _loop_of(consumer), (sys.gettrace(), consumer.f_trace)
         place = f"the loop in line {consumer.f_lineno} of {consumer.f_code.co_name}"
@@ -92,10 +93,10 @@ class LateRows:
             frame.f_trace = tracers[1]
             return tracers[1]
 
+        self.is_watching = bool(loop)
         if loop:
             consumer.f_trace = note
             sys.settrace(lambda *_: None)
-        return bool(loop)
 
 
 def is_counted(iterator: Any) -> bool:

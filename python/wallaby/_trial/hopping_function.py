@@ -169,7 +169,8 @@ class Hop:
                 # If the end of the shards makes a loader hand out more rows, the save has missed those.
                 self._phase = "draining"
                 shutil.copytree(programs.folder(), self._kept_folder(), symlinks=True)
-                if not self._late_rows.watch():
+                self._late_rows.watch()
+                if not self._late_rows.is_watching:
                     determinism.warn(
                         "wallaby.shards() is not read by a `for` statement, so Wallaby cannot tell whether a hop "
                         f"loses rows that were read ahead: train inside `{VISITS}`"
@@ -323,8 +324,8 @@ class Hop:
             )
         before, after, resumed = (self._values[it] for it in ("first", "saved", "resumed"))
         buffered = readers.lost(self._buffers["saved"], self._buffers["resumed"], is_drained)
-        evidence = buffered or self._late_rows.evidence or resuming.trained_late(before, after, resumed, drained)
-        if evidence:
+        late = resuming.trained_late if self._late_rows.is_watching else resuming.changed_late
+        if evidence := buffered or self._late_rows.evidence or late(before, after, resumed, drained):
             raise resuming.reading_ahead(evidence)
         resuming.compare(before, after, resumed, is_in_first_epoch=self._epochs_done == 0)
         if self._order["check"] and all(after.get(name) == it for name, it in before.items()):

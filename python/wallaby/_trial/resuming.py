@@ -76,6 +76,18 @@ def trained_late(before: Variables, after: Variables, resumed: Variables, draine
     return None
 
 
+def changed_late(before: Variables, after: Variables, resumed: Variables, drained: Variables) -> Optional[str]:
+    """Like `trained_late`, if the loop's end cannot be seen: any change of a trained and saved value counts."""
+    for name, saved in after.items():
+        is_kept = name in resumed and not comparison.lost(before.get(name, {}), saved, resumed[name])
+        for path in comparison.changed(saved, drained.get(name, saved)) if is_kept else ():
+            was_trained = before.get(name, {}).get(path) != saved.get(path)
+            has_grown = path not in saved and len(saved) > len(before.get(name, {}))
+            if was_trained or has_grown:
+                return f"{name.removesuffix(_STATE_DICT)} still changes after the last shard of a visit"
+    return None
+
+
 def reading_ahead(evidence: str) -> RuntimeError:
     return RuntimeError(
         f"a loader reads ahead in wallaby.shards(), so rows would be lost when the trial hops: {evidence}. "
