@@ -56,6 +56,10 @@ impl Contract {
         let is_behind = match &self.marks {
             Some(marks) => marks.is_behind(self.origin.is_restored),
             None if self.is_open() => false,
+            // A function without a declared length may have been paused at its last report.
+            None if self.terms.is_dynamic && self.follows(Rule::TrialContract) => {
+                self.epoch < before.reports
+            }
             None => self.restart.is_other_run || self.epoch < before.reports,
         };
         // After a failure that followed the last epoch, there is nothing left to line up.
@@ -116,6 +120,12 @@ impl Contract {
             return Ok(());
         }
         if self.terms.resumes_latest() && !is_numbered && self.unit.is_own() {
+            let first = self.unit.before.trail.first().map(|it| it.objective);
+            let is_replay = first.is_some() && first == self.terms.objective(&report.metrics);
+            if self.follows(Rule::TrialContract) && (!self.origin.has_saves || is_replay) {
+                self.epoch = 0;
+                return Ok(());
+            }
             self.warn("the program resumed from its own position, and its reports have no `step` or `epoch`, so a \
                 repeated or missing one goes unnoticed; report either");
         }
@@ -180,7 +190,10 @@ impl Contract {
             return None;
         }
         let is_restored = self.epoch == before.reports;
-        let may_have_loaded = is_restored && (self.origin.has_saves || before.reports == 1);
+        // A folder that is as the program has left it has every save.
+        let has_all_saves = self.terms.resumes_latest() && self.follows(Rule::TrialContract);
+        let may_have_loaded =
+            is_restored && (self.origin.has_saves || before.reports == 1 && !has_all_saves);
         let (first_step, first_value) = counter.first;
         let interval = (counter.last - first_step) / f64::from((before.reports - 1).max(1));
         let starts_over = step <= first_step + interval / 2.0;

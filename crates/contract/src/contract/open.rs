@@ -5,6 +5,7 @@ use super::{Contract, Placement};
 use crate::header::Recorded;
 use crate::{Fault, Header, Report, Source};
 use std::cmp::Ordering;
+use wallaby_core::compat::Rule;
 use wallaby_core::curve::Position;
 
 /// A header remembers this many of the trial's first epochs, and of its latest.
@@ -228,11 +229,13 @@ impl Contract {
 
     /// The [`Header::trail`] of the epoch that `report` ends.
     pub(super) fn trail_with(&self, report: &Report) -> Vec<Recorded> {
-        let Some(objective) = self.terms.objective(&report.metrics).filter(|_| self.is_open())
-        else {
-            return Vec::new();
-        };
         let mut trail = self.unit.before.trail.clone();
+        // With a declared length, the first value alone shows whether a program has started over.
+        let is_first =
+            trail.is_empty() && self.terms.resumes_latest() && self.follows(Rule::TrialContract);
+        let objective =
+            self.terms.objective(&report.metrics).filter(|_| self.is_open() || is_first);
+        let Some(objective) = objective else { return trail };
         if trail.len() == TRAIL_FIRST + TRAIL_LATEST {
             trail.remove(TRAIL_FIRST);
         }
