@@ -7,6 +7,7 @@
 //! [`SECTIONS`] lists and describes the keys; `docs/study-file.md` documents them for users.
 
 mod auto;
+mod benchmark;
 pub(crate) mod budget_section;
 mod canonical;
 mod constraints;
@@ -51,6 +52,7 @@ pub use diagnostic::{Diagnostic, Diagnostics};
 pub use objective_section::ObjectiveSection;
 pub(crate) use objective_section::usual_direction;
 pub use run_section::RunSection;
+pub(crate) use search_section::sampler_name;
 pub use section::{SECTIONS, Sections};
 pub(crate) use summary::search_summary;
 
@@ -141,6 +143,15 @@ impl StudyFile {
             return Err(report.into_diagnostics());
         };
         overrides::apply(&mut root, overrides, &mut report);
+        Self::from_tree(root, name, families, report)
+    }
+
+    fn from_tree(
+        mut root: Table,
+        name: &str,
+        families: &[Declared],
+        mut report: DiagnosticSink,
+    ) -> Result<Self, Diagnostics> {
         let edition = edition::apply(&mut root, &mut report);
         let mut stated = explicit_keys(&root);
         if stated.contains("budget.progress") {
@@ -316,7 +327,8 @@ fn check(
     let progress = progress::check(root, &mut budget, program.is_some(), report);
     let known = search_section::known(&search, folder, report);
     let is_dynamic = dynamic::is_dynamic(root);
-    let search = search_section::check(&search, (sampler, is_dynamic), &model, &budget, report);
+    let limits = (&budget, objective_section::count(root));
+    let search = search_section::check(&search, (sampler, is_dynamic), &model, limits, report);
     let objective = objective_section::check(root, data.spec.task, own_metrics, report);
     let mut program = program_sections::check(root, &model, progress, report);
     if let Some(program) = program.as_mut()

@@ -58,6 +58,7 @@ pub(crate) mod keys {
     pub(crate) const RUNNING: &str = "running";
     pub(crate) const PARTITIONS: &str = "partitions";
     pub(crate) const BYTES: &str = "bytes";
+    pub(crate) const FREE_BYTES: &str = "free_bytes";
     pub(crate) const STANDING: &str = "standing";
     /// The comma-separated ids of the live nodes whose TCP ports it cannot reach.
     pub(crate) const NO_TCP_TO: &str = "no_tcp_to";

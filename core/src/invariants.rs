@@ -143,7 +143,7 @@ impl Auditor {
                 self.running.supersede(unit.trial);
                 self.accounts.change(unit.trial, 1, commit)?;
             }
-            Record::EpochDecided { trial, epoch, decision } => {
+            Record::EpochDecided { trial, epoch, decision, .. } => {
                 let decide = |account: &mut Account| account.decide(*epoch, *decision, seq);
                 self.accounts.change(*trial, 6, decide)?;
             }

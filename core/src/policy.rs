@@ -10,6 +10,7 @@ mod halving;
 mod median;
 mod patience;
 mod population;
+pub(crate) mod promotion;
 
 use crate::compat::{Rule, Rules};
 use crate::ids::{Epoch, TrialId};
@@ -22,10 +23,12 @@ use std::collections::BTreeSet;
 
 pub use asha::Asha;
 pub use auto::Auto;
+pub(crate) use front::front_order;
 pub use halving::{Bracket, Halving};
 pub use median::Median;
 pub use patience::Patience;
 pub use population::{Population, Successor};
+pub use promotion::{default_width, rungs_of};
 
 /// How many trials can be proposed while one trial trains to its first rung. With more slots, the
 /// study waits.
@@ -98,6 +101,9 @@ pub fn policy(search: &Search) -> Box<dyn Policy> {
         }
         PolicyKind::Hyperband { min_epochs, eta, epochs, trials } => {
             Box::new(Halving::hyperband(min_epochs, eta, epochs).scaled_to(trials))
+        }
+        PolicyKind::Auto { min_epochs, .. } if search.promotion.is_some() => {
+            Box::new(promotion::PauseAtRungs { min_epochs })
         }
         PolicyKind::Auto { min_epochs, cohort }
             if inputs == Inputs::Arrived && Rules::of_search(search).has(Rule::ParallelSearch) =>

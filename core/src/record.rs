@@ -71,6 +71,10 @@ pub enum Record {
         #[n(3)]
         #[serde(skip)]
         origin: Option<Origin>,
+        /// How far it trains at first, if `auto` plans that. Format 11.
+        #[n(4)]
+        #[serde(skip)]
+        leg: Option<Leg>,
     },
     /// A user enqueued this configuration to be tried next.
     #[n(3)]
@@ -108,6 +112,10 @@ pub enum Record {
         epoch: Epoch,
         #[n(2)]
         decision: Decision,
+        /// How far a trial that `auto` has promoted trains next. Format 11.
+        #[n(3)]
+        #[serde(skip)]
+        leg: Option<Leg>,
     },
     /// An attempt at a unit failed.
     #[n(7)]
@@ -245,6 +253,35 @@ pub enum Record {
         #[n(3)]
         node: NodeId,
     },
+    /// `budget.trainings` pays for no further trial of the search. Format 11.
+    #[n(22)]
+    SearchEnded,
+    /// The first trials have shown that the code has no learning curve. The study goes on with
+    /// [`Search::without_curves`](crate::spec::Search::without_curves). Format 11.
+    #[n(23)]
+    PruningDropped,
+}
+
+/// A stretch of one trial's training, which `auto` decides at once. Its times are on the study's logical
+/// clock, which counts the epochs that were handed out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Leg {
+    /// The epochs that the trial had before.
+    #[n(0)]
+    pub from: u32,
+    /// The epoch at which it pauses; `None` to train to its end.
+    #[n(1)]
+    pub until: Option<u32>,
+    /// Its expected cost in epochs, a restart included.
+    #[n(2)]
+    pub epochs: u32,
+    /// When it was decided.
+    #[n(3)]
+    pub start: u64,
+    /// From when on deterministic decisions use its results. `None` if it finds out how long a training
+    /// is: its epochs then count one by one.
+    #[n(4)]
+    pub due: Option<u64>,
 }
 
 /// The definition of a study.

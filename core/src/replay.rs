@@ -13,8 +13,8 @@ pub use forecast::IdleForecast;
 use crate::engine::{Command, Engine, Event, LEASE_MILLIS_MAX, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, PartitionId, Seq, Term, Timestamp, TrialId};
 use crate::membership::Offer;
-use crate::program::ProgramOutput;
-use crate::record::{Blob, Creation, Manifest};
+use crate::program::{Exit, ProgramOutput, Resume};
+use crate::record::{Blob, Creation, JournalEntry, Manifest, Record};
 use crate::spec::Spec;
 use crate::study::{Phase, Study};
 use crate::unit::{Failure, Metrics, UnitOutput, UnitStep};
@@ -29,7 +29,7 @@ const NODE: NodeId = NodeId(1);
 /// A study to replay, and its simulated node.
 pub struct Replay<'a> {
     /// The study; its objective is looked up. If its trials are processes that keep their slots,
-    /// one that was parked repeats its epochs.
+    /// one that was parked repeats its epochs, unless it has `model.resumes`.
     pub spec: Spec,
     /// Slots of the only node.
     pub slots: u32,
@@ -70,25 +70,49 @@ impl<'a> Replay<'a> {
         self.play(&|_| None).outcome()
     }
 
+    /// Runs the study until its own budget is spent, and also returns its journal. `duration` gives a
+    /// configuration's epoch time in seconds, and a program exits after `length` epochs.
+    ///
+    /// # Panics
+    /// If the engine has broken an invariant.
+    pub fn run_to_end(
+        self,
+        duration: &'a dyn Fn(&Config) -> Option<f64>,
+        length: u32,
+    ) -> (Replayed, Vec<JournalEntry>) {
+        let record = Record::StudyCreated(creation(self.spec.clone()).into());
+        let mut world = self.play_until_end(duration, Some(length));
+        world.journal.insert(0, JournalEntry { at: Timestamp(0), record });
+        (world.outcome(), world.journal)
+    }
+
     /// `duration` gives a configuration's epoch time relative to the average, where that is known. A
     /// wall-clock budget replaces that in epochs; an average epoch takes a second.
     fn play(mut self, duration: &'a dyn Fn(&Config) -> Option<f64>) -> World<'a> {
         if self.spec.budget.wall_clock_seconds.is_none() {
             self.spec.budget.compute_seconds = Some(self.epochs * EPOCH_MILLIS as u64 / 1_000);
         }
+        self.play_until_end(duration, None)
+    }
+
+    fn play_until_end(
+        self,
+        duration: &'a dyn Fn(&Config) -> Option<f64>,
+        length: Option<u32>,
+    ) -> World<'a> {
         let creation = creation(self.spec.clone());
         let numerics = Digest::of(b"replay");
         let engine = Engine::new(Study::new(creation), Seq(1), Term(1), numerics, Timestamp(0));
         let mut world = World {
             replay: self,
             duration,
+            length,
             engine,
             now: Timestamp(0),
             event_queue: BTreeMap::new(),
             scheduled: 0,
             busy: 0,
             processes: BTreeSet::new(),
-            #[cfg(test)]
             journal: Vec::new(),
         };
         let offer = Offer {
@@ -134,6 +158,7 @@ fn creation(spec: Spec) -> Creation {
 struct World<'a> {
     replay: Replay<'a>,
     duration: &'a dyn Fn(&Config) -> Option<f64>,
+    length: Option<u32>,
     engine: Engine,
     now: Timestamp,
     event_queue: BTreeMap<(Timestamp, u64), Event>,
@@ -142,8 +167,8 @@ struct World<'a> {
     busy: u64,
     /// The trials whose process is alive.
     processes: BTreeSet<TrialId>,
-    #[cfg(test)]
-    journal: Vec<crate::record::JournalEntry>,
+    /// The records after the first.
+    journal: Vec<JournalEntry>,
 }
 
 impl World<'_> {
@@ -181,7 +206,6 @@ impl World<'_> {
         match command {
             Command::Append { first, entries } => {
                 self.schedule(0, Event::Appended(Seq(first.0 + entries.len() as u64 - 1)));
-                #[cfg(test)]
                 self.journal.extend(entries);
             }
             Command::StartUnit(start) => self.start(&start),
@@ -196,11 +220,20 @@ impl World<'_> {
         let attempt = start.attempt;
         let unit = start.attempt.unit;
         let holds_slot = self.replay.spec.workload().keeps_slots();
+        let mut program = ProgramOutput { holds_slot, ..ProgramOutput::default() };
         let (millis, metrics, state) = match unit.step {
             UnitStep::Train(_) => {
                 let checkpoint = Digest::of(format!("{unit} {:?}", attempt.input).as_bytes());
                 let starts_process = holds_slot && self.processes.insert(unit.trial);
-                let epochs = if starts_process { u64::from(unit.epoch.0) } else { 1 };
+                program.resumable = Resume::of(&start.config) != Resume::Never;
+                if starts_process && unit.epoch.0 > 1 {
+                    program.has_resumed = Some(program.resumable);
+                    program.repeated_epochs = if program.resumable { 0 } else { unit.epoch.0 - 1 };
+                }
+                let has_exited = self.length.is_some_and(|length| unit.epoch.0 > length);
+                program.exit = has_exited.then(|| Exit { early: true, ..Exit::default() });
+                program.holds_slot &= !has_exited;
+                let epochs = u64::from(program.repeated_epochs + u32::from(!has_exited));
                 let known =
                     (self.duration)(&start.config).map(|it| (it * EPOCH_MILLIS).max(1.0) as u64);
                 (
@@ -221,8 +254,7 @@ impl World<'_> {
             }
         };
         self.busy += millis;
-        let program =
-            holds_slot.then(|| Box::new(ProgramOutput { holds_slot, ..ProgramOutput::default() }));
+        let program = holds_slot.then(|| Box::new(program));
         let output = UnitOutput { state, bytes: 1, metrics, millis, program };
         for delay in (0..millis).step_by(LEASE_MILLIS_MAX as usize / 2).skip(1) {
             self.schedule(delay, Event::UnitRunning(attempt));

@@ -5,6 +5,7 @@
 mod ask_and_tell;
 mod cma_es;
 mod comparable;
+mod curve_gp;
 mod gp;
 mod grid;
 mod guess;
@@ -31,6 +32,7 @@ use crate::value::Config;
 
 pub use ask_and_tell::{AskAndTell, TellError};
 pub use cma_es::CmaEs;
+pub(crate) use curve_gp::{CurveGp, Curves, Deadline, Observation, ProgressScale};
 pub use gp::Gp;
 pub(crate) use gp::{IntervalStart, Pb2Bandit};
 pub use grid::Grid;

@@ -6,9 +6,11 @@ mod search;
 
 pub use check::{
     AUTO_COHORT, COHORT, CONCURRENCY, EPOCHS, ETA, GRID_MAX, LAGS, MIN_TRIALS, NAME_MAX,
-    OBJECTIVES_MAX, PARTITIONS, POPULATION, REPEATS, SpecError, is_name,
+    OBJECTIVES_MAX, PARTITIONS, POPULATION, REPEATS, SpecError, TRAININGS, is_name,
 };
-pub use search::{Explore, Inputs, Known, LAG, PolicyKind, SamplerKind, Search};
+pub use search::{
+    Explore, Inputs, Known, LAG, PolicyKind, Promotion, SamplerKind, Search, UnprunedSearch,
+};
 
 use crate::constraint::Constraint;
 use crate::models::Models;
@@ -149,14 +151,37 @@ impl Spec {
         }
     }
 
-    /// The largest number of trials that the study can have.
+    /// The largest number of trials that the study can have. Where pruning saves epochs for further
+    /// trials, it is an estimate.
     pub fn trials_max(&self) -> u64 {
-        self.trials_max_besides(0)
+        self.trials_max_besides(0, self.trials_paid_for(self.epochs()))
     }
 
-    /// The same with `enqueued` enqueued configurations in addition to a grid's points and the
-    /// repeats.
-    pub(crate) fn trials_max_besides(&self, enqueued: u64) -> u64 {
+    /// The most that it trains, in trials that are not pruned.
+    pub fn trainings_max(&self) -> u64 {
+        self.trials_max_besides(0, self.budget.trainings.map(u64::from))
+    }
+
+    /// Whether the epochs that pruning saves go to further trials.
+    pub fn reinvests(&self) -> bool {
+        self.budget.trainings.is_some() && self.search.promotion.is_some()
+    }
+
+    /// About how many trials of this many epochs `budget.trainings` pays for.
+    pub(crate) fn trials_paid_for(&self, epochs: Option<u32>) -> Option<u64> {
+        let repeats = u64::from(self.budget.repeats.unwrap_or(0));
+        let factor = match epochs.filter(|_| self.reinvests()) {
+            Some(epochs) => (epochs.isqrt() - 1).clamp(1, 6),
+            None => 1,
+        };
+        Some(
+            u64::from(self.budget.trainings?).saturating_sub(repeats) * u64::from(factor) + repeats,
+        )
+    }
+
+    /// [`Spec::trials_max`] with `enqueued` enqueued configurations in addition to a grid's points and
+    /// the repeats, if `budget.trainings` pays for `paid` trials.
+    pub(crate) fn trials_max_besides(&self, enqueued: u64, paid: Option<u64>) -> u64 {
         let others = enqueued + u64::from(self.budget.repeats.unwrap_or(0));
         let grid = match self.search.sampler {
             SamplerKind::Grid => self.search.space.grid_len().map(|len| len.saturating_add(others)),
@@ -166,7 +191,7 @@ impl Spec {
             return u64::from(population.size) + population.successors_len(self);
         }
         let budget = self.budget.trials.map(u64::from);
-        budget.into_iter().chain(grid).min().unwrap_or(0)
+        budget.into_iter().chain(paid).chain(grid).min().unwrap_or(0)
     }
 
     /// Set if its function defines the search space.
@@ -261,7 +286,7 @@ impl Direction {
 /// When the study ends.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Budget {
-    /// The most trials; `None` for the whole grid.
+    /// The most trials; `None` for the whole grid, or as many as `trainings` pays for.
     #[n(0)]
     pub trials: Option<u32>,
     /// The epochs of a trial that is not pruned.
@@ -294,6 +319,10 @@ pub struct Budget {
     #[n(9)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_failures: Option<u32>,
+    /// The most training, in trials that are not pruned. Format 11.
+    #[n(10)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trainings: Option<u32>,
 }
 
 impl Budget {
@@ -319,12 +348,18 @@ impl Budget {
             lag: None,
             repeats: None,
             node_failures: None,
+            trainings: None,
         }
     }
 
-    /// The most trials that the sampler proposes; `None` for the whole grid.
+    /// The most trials if none is pruned; `None` for the whole grid.
+    pub fn full_trials(&self) -> Option<u32> {
+        self.trials.into_iter().chain(self.trainings).min()
+    }
+
+    /// How many of those the sampler proposes.
     pub fn search_trials(&self) -> Option<u32> {
-        self.trials.map(|trials| trials.saturating_sub(self.repeats.unwrap_or(0)))
+        self.full_trials().map(|trials| trials.saturating_sub(self.repeats.unwrap_or(0)))
     }
 }
 

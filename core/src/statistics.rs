@@ -19,6 +19,23 @@ pub(crate) fn deviation(values: &[f64]) -> f64 {
     libm::sqrt(squares / values.len().saturating_sub(1).max(1) as f64)
 }
 
+/// Spearman's rank correlation of some pairs, in standard errors of independent ones; 0 if either side is
+/// constant.
+pub(crate) fn rank_correlation_score(pairs: &[(f64, f64)]) -> f64 {
+    let centred_ranks = |side: fn(&(f64, f64)) -> f64| -> Vec<f64> {
+        let mut sorted: Vec<f64> = pairs.iter().map(side).collect();
+        sorted.sort_by(f64::total_cmp);
+        let rank = |value| {
+            sorted.partition_point(|it| *it < value) + sorted.partition_point(|it| *it <= value)
+        };
+        pairs.iter().map(|pair| rank(side(pair)) as f64 - pairs.len() as f64).collect()
+    };
+    let (a, b) = (centred_ranks(|pair| pair.0), centred_ranks(|pair| pair.1));
+    let product = |a: &[f64], b: &[f64]| a.iter().zip(b).map(|(a, b)| a * b).sum::<f64>();
+    let scale = product(&a, &a) * product(&b, &b) / pairs.len().saturating_sub(1).max(1) as f64;
+    if scale > 0.0 { product(&a, &b) / libm::sqrt(scale) } else { 0.0 }
+}
+
 /// Student's 95 % confidence interval of the mean, with a standard deviation of at least
 /// `deviation_min`. `None` without any spread, or with a single value.
 pub(crate) fn t_interval(values: &[f64], deviation_min: f64) -> Option<(f64, f64)> {

@@ -1,12 +1,14 @@
 //! A study's state, as a fold over its journal records. A record that contradicts the earlier ones
 //! is rejected with a reason, and never half applied.
 
+mod advice;
 mod apply;
 mod clock;
 mod deadline;
 mod ensemble;
 mod health;
 mod importance;
+pub(crate) mod legs;
 mod noise;
 mod outcomes;
 mod repeats;
@@ -16,13 +18,16 @@ pub mod standings;
 mod steering;
 mod summary;
 mod unloading;
+pub(crate) mod view;
 mod visits;
 
+pub use advice::Advice;
 pub use apply::Contradiction;
 pub use health::Health;
 pub use noise::{Lead, NoiseSource};
 pub use repeats::{Estimate, Group};
 pub use slot_time::SlotTime;
+pub use view::CURVE_EPOCHS_MIN;
 
 use crate::compat::{Rule, Rules};
 use crate::hop;
@@ -34,6 +39,7 @@ use crate::spec::{Budget, Inputs, PartitionOrder, Spec};
 use crate::trial::{Best, Trial};
 use crate::unit::{Unit, UnitStep};
 use crate::value::Config;
+use legs::Legs;
 use revisions::Revisions;
 use standings::Standings;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -111,6 +117,7 @@ pub struct Study {
     pub slot_time: SlotTime,
     /// Its code was seen to take all shards of a visit at once.
     pub(crate) takes_whole_visits: bool,
+    pub(crate) legs: Legs,
     /// Derived once, from its first records. No revision changes them.
     pub(crate) rules: Rules,
     /// The ended trials whose best checkpoints are kept, best first.
@@ -153,6 +160,7 @@ impl Study {
             starts: visits::starts(&creation.manifest),
             slot_time: SlotTime::default(),
             takes_whole_visits: false,
+            legs: Legs::default(),
             enqueued: creation.spec.search.first.iter().cloned().collect(),
             rules: Rules::of(&creation.spec),
             idempotency_keys: BTreeSet::new(),
@@ -219,7 +227,8 @@ impl Study {
 
     fn trials_max_of(&self, spec: &Spec) -> u64 {
         let enqueued = u64::from(self.wanted) + self.enqueued.len() as u64;
-        let budgeted = spec.trials_max_besides(enqueued + self.revisions.off_grid);
+        let budgeted =
+            spec.trials_max_besides(enqueued + self.revisions.off_grid, self.trials_paid_for(spec));
         budgeted.saturating_add(self.clones.into())
     }
 
@@ -396,6 +405,9 @@ impl Study {
     /// How many trials the lag lets run at once at present; `None` without a limit.
     pub fn lag_limit(&self) -> Option<u32> {
         let Spec { search, budget, .. } = &self.creation.spec;
+        if self.has_legs() {
+            return self.width();
+        }
         let lag = search.lag_at(self.trials.len() as u32)?;
         let hidden = Auto::of(search.policy).map_or(0, |auto| auto.cohort + Auto::SAMPLER_DELAY);
         Some(budget.lag.unwrap_or(lag).saturating_add(hidden + 1))

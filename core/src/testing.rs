@@ -87,7 +87,13 @@ pub(crate) fn attempt(
 }
 
 pub(crate) fn proposed(trial: u32) -> Record {
-    Record::TrialProposed { trial: TrialId(trial), config: Config::new(), from: None, origin: None }
+    Record::TrialProposed {
+        trial: TrialId(trial),
+        config: Config::new(),
+        from: None,
+        origin: None,
+        leg: None,
+    }
 }
 
 /// A commit from slot 1.0 in term 1.
@@ -106,7 +112,7 @@ pub(crate) fn committed(unit: Unit, state: Digest, loss: f64) -> Record {
 }
 
 pub(crate) fn decided(trial: u32, epoch: u32, decision: Decision) -> Record {
-    Record::EpochDecided { trial: TrialId(trial), epoch: Epoch(epoch), decision }
+    Record::EpochDecided { trial: TrialId(trial), epoch: Epoch(epoch), decision, leg: None }
 }
 
 pub(crate) fn rolled_back(trial: u32, epoch: u32, visited: u32) -> Record {

@@ -6,7 +6,7 @@ import pytest
 from manual import ROOT, follow
 
 OUTCOMES = {
-    "tutorials/script.md": r"accuracy = 0\.\d+ <- epoch 1 .* stopped .*24 trials",
+    "tutorials/script.md": r"accuracy = 0\.\d+ <- epoch 1 .* stopped .*trained as much as",
     "tutorials/notebook.md": r"'gamma': \S+ 0\.9.*probability_9",
     "tutorials/table.md": "customer,class,probability_no,probability_yes C2000,no",
     "tutorials/cluster.md": " identical ",
@@ -19,6 +19,7 @@ OUTCOMES = {
     "guides/results.md": r"trials\.parquet",
     "guides/resume.md": "14 trials, best",
     "guides/seeds.md": r"mean: \S+ 95 %: \[",
+    "guides/warm-start.md": r"0\.156\d* 0\.039",
     "guides/shards.md": r"(completed.*){3}Sequential\(",
 }
 # These need a platform or a download: see frameworks/test_pretrained.py, engines/ and machines/test_compose.py.

@@ -66,3 +66,28 @@ def test_one_sampler_serves_several_studies_threads_and_hyperband():
         study.optimize(bowl, n_trials=10, n_jobs=3)
         study.optimize(bowl, n_trials=25)
         assert study.best_value == pytest.approx(best, abs=1)
+
+
+def test_the_curves_of_pruned_trials_steer_the_proposals():
+    def proposals(create_study, sampler, spike=0.0, offset=0.0):
+        def objective(trial):
+            cost = bowl(trial)
+            for step in range(8):
+                # Only a model of curves reads this value: it is neither a trial's last nor its best.
+                trial.report(cost + offset + 1 / (step + 1) + spike * (step == 1) * trial.number, step)
+                if step == 4 and trial.number % 2:
+                    raise optuna.TrialPruned
+            return cost + 1 / 8
+
+        study = create_study(sampler=sampler(seed=3))
+        study.optimize(objective, n_trials=16)
+        return [it.params for it in study.trials]
+
+    plain = proposals(ours.create_study, ours.samplers.AutoSampler)
+    changed = proposals(ours.create_study, ours.samplers.AutoSampler, spike=50.0)
+    assert plain[:10] == changed[:10] and plain != changed
+    assert proposals(optuna.create_study, ours.WallabySampler) == plain
+    # These reports are of another metric than the result.
+    assert proposals(ours.create_study, ours.samplers.AutoSampler, 0.0, 100.0) == proposals(
+        ours.create_study, ours.samplers.AutoSampler, 50.0, 100.0
+    )

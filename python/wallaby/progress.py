@@ -43,6 +43,8 @@ class Progress:
         elif kind == "run_finished" and event["phase"] == "ended" and not self.began:
             self.text = ", ".join([f"{self.name}: already finished", *self._results()])
             self._show(self.text)
+        elif kind == "run_finished" and (advice := (event.get("best") or {}).get("next_step")):
+            self._say(f"next: {advice}")
 
     def release(self) -> None:
         """Prints the notes and the lines that were held back until the study began."""

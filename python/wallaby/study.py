@@ -64,6 +64,7 @@ def run(
     timeout: Optional[float] = None,
     env: Optional[list[str]] = None,
     edition: Optional[int] = None,
+    trainings: Optional[int] = None,
 ) -> "Study":
     """Runs a hyperparameter search to its end and returns the study.
 
@@ -83,12 +84,12 @@ def run(
         metric: The objective's name, or a list for multi-objective search. Required for commands, and for
             functions with a `space`.
         direction: "maximize" or "minimize", or one per metric. Default: inferred for well-known metrics.
-        trials: The number of trials. Default: 20.
+        trials: The number of trials. Default: 20, or under the edition as many as `trainings` pays for.
         epochs: Epochs per trial; for a function or command, its number of reports, or "any" to leave that open.
             Default: 10 for built-in models and classes; otherwise 1, unless the edition has another.
-        sampler: "auto" (default), "gp", "tpe", "cma-es", "nsga2", "random", "sobol" or "grid".
-        policy: The pruner or scheduler: "none" (default), "auto" (recommended), "median", "halving",
-            "hyperband", "asha", "pbt" or "pb2", or a dict with `name` and its options.
+        sampler: "auto" (default), "curve", "gp", "tpe", "cma-es", "nsga2", "random", "sobol" or "grid".
+        policy: The pruner or scheduler: "none", "auto", "median", "halving", "hyperband", "asha", "pbt" or "pb2",
+            or a dict with `name` and its options. Default: "auto" with `trainings`, otherwise "none".
         slots: How many trials train concurrently. Default: one per core or GPU.
         seed: The study's random seed.
         name: The prefix of the run's name. Default: derived from `model` or `data`.
@@ -106,6 +107,8 @@ def run(
         env: Names of environment variables that trials on a cluster get from this process, such as "HF_TOKEN".
         edition: A set of defaults, such as 2027, which is recommended for a new study. Other arguments and
             `settings` override them.
+        trainings: The most training, in trials that are not pruned. What pruning saves goes to further trials.
+            Default under the edition: 20, or as many as fit `timeout`.
 
     Raises:
         StudyFailed: The study is invalid or cannot run, or no trial has a result.
@@ -118,6 +121,7 @@ def run(
         "objective.metric": metric,
         "objective.direction": _direction(direction),
         "budget.trials": trials,
+        **({} if trainings is None else {"budget.trainings": trainings}),
         "budget.epochs": epochs,
         **({} if repeats is None else {"budget.repeats": repeats}),
         **({} if timeout is None else {"budget.wall_clock": f"{math.ceil(timeout)}s"}),
@@ -523,6 +527,7 @@ class Best:
         repeats: With repeats, its configuration's `mean`, 95 % `interval` and `values` on seeds that did not
             choose it; otherwise None.
         within_noise: Set if its `lead` over the `runner_up` is within the `noise` that the study shows.
+        next_step: What the results suggest doing next, if anything.
         ensemble: The trials whose average `predict` and `test` use, this one first.
         ensemble_metrics: The validation metrics of that average, or None if this trial predicts alone.
         baseline: For a table, what a predictor without features `predicts`, its `objective`, and whether it
@@ -548,6 +553,7 @@ class Best:
         self.selection: Optional[dict[str, Any]] = about.get("selection")
         self.repeats: Optional[dict[str, Any]] = about.get("repeats")
         self.within_noise: Optional[dict[str, Any]] = about.get("within_noise")
+        self.next_step: Optional[str] = about.get("next_step")
         self.ensemble: list[int] = about.get("ensemble", [self.trial])
         self.ensemble_metrics: Optional[dict[str, float]] = about.get("ensemble_metrics")
         self.baseline: Optional[dict[str, Any]] = about.get("baseline")

@@ -166,6 +166,12 @@ pub(crate) struct ExtendRequest {
     #[serde(deserialize_with = "number_or_string")]
     #[schemars(extend("type" = ["integer", "string", "null"], "minimum" = 0))]
     pub(crate) trials: Option<String>,
+    /// Total or additional training, in trials that are not pruned, such as +20. It replaces a budget of
+    /// trials, and the reverse
+    #[arg(long, value_name = "N|+N")]
+    #[serde(deserialize_with = "number_or_string")]
+    #[schemars(extend("type" = ["integer", "string", "null"], "minimum" = 0))]
+    pub(crate) trainings: Option<String>,
     /// Total or additional trials that repeat the top configurations on new seeds; they are added to
     /// the trials, unless those are given too
     #[arg(long, value_name = "N|+N")]

@@ -247,6 +247,9 @@ pub(crate) struct BestTrial {
     /// Set if its lead over the runner-up is within the noise that the study shows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) within_noise: Option<WithinNoise>,
+    /// What the results suggest doing next, as one line with its command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next_step: Option<String>,
     /// How the trial ended, as in the list of trials.
     pub(crate) end: String,
     /// The trials whose average `predict` and `test` use, this one first. A study that is

@@ -102,7 +102,8 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
         None => no_best_reason(study),
     };
     let path = folder.path().display();
-    let certainty = winner::certainty(study, Some(folder), &path.to_string());
+    let mut certainty = winner::certainty(study, Some(folder), &path.to_string());
+    certainty.extend(crate::run::next_step::lines(study, Some(folder), &path.to_string()));
     let certainty: String = certainty.iter().map(|line| format!("{line}\n")).collect();
     let baseline = model_quality::baseline(study, Some(folder)).join("\n");
     let baseline = if baseline.is_empty() { baseline } else { format!("baseline: {baseline}\n") };

@@ -12,6 +12,7 @@ use wallaby_train::Registry;
 Example:
   wallaby extend runs/digits-1 --trials 32
   wallaby extend runs/digits-1 --trials +16 --epochs 10 --wall-clock +2h
+  wallaby extend runs/digits-1 --trainings +20
   wallaby extend runs/digits-1 --repeats 15
   wallaby extend runs/digits-1 --trial 3 --epochs +5
   wallaby extend digits --target none --cluster my-cluster

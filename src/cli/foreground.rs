@@ -157,8 +157,13 @@ impl Frontend for Terminal {
             let over = if is_script { String::new() } else { format!(" over {partitions}") };
             let epochs = times_epochs(epochs);
             let slots = counted(slots.into(), "slot", "slots");
+            let size = match run.study.creation.spec.reinvests() && run.study.trials.is_empty() {
+                true => crate::report::data_table::size_of(&run.study.creation.spec),
+                false if run.study.creation.spec.reinvests() => format!("about {trials} trials"),
+                false => format!("{trials} trials"),
+            };
             show(&format!(
-                "{verb} {name} in {path}{revision}: {trials} trials{epochs}{over} on {slots}{caveat}\n"
+                "{verb} {name} in {path}{revision}: {size}{epochs}{over} on {slots}{caveat}\n"
             ));
         }
         if let Some(terminal) = &self.stage {

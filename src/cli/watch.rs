@@ -61,7 +61,8 @@ fn conclude(name: &str, study: &Study, output_mode: OutputMode) -> CommandResult
         show(&event_now(event));
     } else if !output_mode.quiet {
         show(&format!("\n{}\n", ranking::table(study, terminal_width())));
-        for line in crate::report::winner::certainty(study, None, name) {
+        let next = crate::run::next_step::lines(study, None, name);
+        for line in crate::report::winner::certainty(study, None, name).into_iter().chain(next) {
             show(&format!("{line}\n"));
         }
         show(&crate::report::hopping::slot_time_line(study));

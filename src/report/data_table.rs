@@ -199,15 +199,28 @@ fn merge_adjacent(columns: Vec<ColumnSummary>) -> Vec<ColumnSummary> {
     lines.into_iter().map(line).collect()
 }
 
+/// The budget of a new study, in a few words.
+pub(crate) fn size_of(spec: &wallaby_core::spec::Spec) -> String {
+    match spec.budget.trials.is_none()
+        && spec.budget.limits_time()
+        && spec.trainings_max() >= 10_000
+    {
+        true => "as many trials as fit its time".to_owned(),
+        false if spec.reinvests() => format!("{} full trainings", spec.trainings_max()),
+        false => format!("{} trials", spec.trials_max()),
+    }
+}
+
 /// A one-line summary of the search.
 pub(crate) fn search_line(inspection: &InspectedStudy) -> String {
     let spec = &inspection.spec;
     let partitions = inspection.data.partitions();
     let names: Vec<&str> =
         spec.search.space.domains.keys().map(|name| wallaby_programs::own_name(name)).collect();
+    let size = size_of(spec);
     format!(
-        "{} trials of {}{} over {}; {}; searched: {}",
-        spec.trials_max(),
+        "{} of {}{} over {}; {}; searched: {}",
+        size,
         spec.models.families().collect::<Vec<_>>().join(" or "),
         times_epochs(spec.budget.epochs),
         counted(partitions as u64, "partition", "partitions"),

@@ -13,6 +13,7 @@ use crate::report::ranking::{best_parameters, no_best_reason};
 use crate::report::{hopping, winner};
 use crate::run::code::python_host::PythonHost;
 use crate::run::folder::disk_usage;
+use crate::run::next_step;
 use crate::run::overview::{RunProgress, RunState};
 use crate::run::recorded::{RecordedStudy, StudyMetadata};
 use crate::run::results;
@@ -78,6 +79,9 @@ impl<'a> Description<'a> {
         let certainty =
             winner::certainty(study, self.recorded.run_folder(), &self.recorded.title());
         facts.extend(certainty.into_iter().map(|line| ("", line)));
+        facts.extend(next_step::pruning(study).map(|line| ("pruning", line)));
+        let advice = next_step::advice(study, self.recorded.run_folder(), &self.recorded.title());
+        facts.extend(advice.map(|line| ("next", line)));
         facts.push(("data", self.data_text()));
         let labels = std::iter::once("problems").chain(std::iter::repeat(""));
         let host = PythonHost::for_recorded(self.recorded);

@@ -46,7 +46,7 @@ impl Forecast {
         let data_bytes: u64 =
             files.shards.partitions.iter().flatten().map(|it| it.matched.bytes).sum();
         let all_hops =
-            spec.trials_max().saturating_mul(spec.budget.epochs.into()).saturating_mul(hops);
+            spec.trainings_max().saturating_mul(spec.budget.epochs.into()).saturating_mul(hops);
         let break_even = data_bytes.saturating_mul(nodes - 1) / all_hops.max(1);
         Some(Self { nodes, hops, visits, data_bytes, break_even })
     }

@@ -83,6 +83,7 @@ fn journal() -> Vec<JournalEntry> {
         trial: TrialId(trial),
         config: [("optimizer".to_owned(), optimizer.into())].into(),
         from: None,
+        leg: None,
     };
     let diverged = Failure::Diverged("the loss is NaN".to_owned());
     let records = [
@@ -99,6 +100,7 @@ fn journal() -> Vec<JournalEntry> {
                 trial: TrialId(0),
                 epoch: Epoch(1),
                 decision: Decision::Continue,
+                leg: None,
             },
         ),
         (130, Record::TrialEnded { trial: TrialId(0), end: TrialEnd::Completed }),

@@ -17,7 +17,8 @@ const IGNORED_KEYS: [&str; 8] = [
     "model.folder",
 ];
 /// Budget keys, with the flag of `wallaby extend` that changes each.
-const BUDGET_FLAGS: [(&str, &str); 7] = [
+const BUDGET_FLAGS: [(&str, &str); 8] = [
+    ("budget.trainings", "--trainings"),
     ("budget.trials", "--trials"),
     ("budget.repeats", "--repeats"),
     ("budget.epochs", "--epochs"),

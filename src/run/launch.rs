@@ -266,14 +266,14 @@ impl InspectedStudy {
 
     /// Loads the prior results of `search.known`.
     pub(crate) fn with_prior_results(mut self) -> Result<Self, Error> {
-        let (known, skipped) = warm_start::read(&self.file.known, &self.spec)?;
-        if !known.is_empty() {
+        let (studies, skipped) = warm_start::read(&self.file.known, &self.spec)?;
+        self.spec.set_known(studies);
+        let count = self.spec.search.known.len();
+        if count > 0 {
             self.warnings.push(format!(
-                "search.known: {} prior results are loaded, {skipped} rows do not apply",
-                known.len()
+                "search.known: {count} prior results are loaded, {skipped} rows do not apply"
             ));
         }
-        self.spec.search.known = known;
         Ok(self)
     }
 

@@ -110,6 +110,7 @@ impl OpenRun {
         let host = ExecutionHost::local(&file)?;
         if entries.is_empty() {
             study.creation.spec.search.fit_lag(host.slots);
+            study.creation.spec.search.fit_paused_bytes(blobs.free_space());
         }
         let is_result = |entry: &&JournalEntry| {
             matches!(entry.record, Record::UnitCommitted(_) | Record::TrialEnded { .. })

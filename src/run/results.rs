@@ -7,6 +7,7 @@ use crate::run::baseline;
 use crate::run::best_model::{Validation, members, saved_standard_error, saved_test_scores};
 use crate::run::class_winner::{is_partial, reloaded_objective};
 use crate::run::folder::RunFolder;
+use crate::run::next_step::advice;
 use crate::run::program_files;
 use crate::run::recorded::{StudyMetadata, metadata_of};
 use crate::system::stderr::report;
@@ -200,6 +201,7 @@ pub(crate) fn best_trial(
         selection: selection(study, Some(folder)),
         repeats: repeats(study),
         within_noise: within_noise(study, Some(folder)),
+        next_step: advice(study, Some(folder), &folder.path().to_string_lossy()),
         end: crate::format::text::end_name(trial.end.as_ref()).to_owned(),
         ensemble: members(study, Some(folder)),
         ensemble_metrics: validation.as_ref().and_then(|it| it.metrics.clone()),

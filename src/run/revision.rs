@@ -175,6 +175,11 @@ impl Differences {
             .and_then(|file| file.spec(&stored_facts.problem))
             .map_err(Error::Mistakes)?;
         spec.name.clone_from(&stored.spec.name);
+        if let Some(unpruned) =
+            spec.search.without_curves().filter(|_| stored.spec.search.promotion.is_none())
+        {
+            spec.search = unpruned;
+        }
         spec.search.policy = stored.spec.search.policy;
         study.rules().store(&mut spec);
 

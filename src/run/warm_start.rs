@@ -13,11 +13,11 @@ const OPTUNA_PREFIX: &str = "params_";
 
 /// Reads `search.known`: run folders, and tables whose columns are named after parameters (with or
 /// without `config.`) and the study's metrics, or as Optuna's `trials_dataframe` names them. Skips rows that are outside the search space or have
-/// no result, and also returns their number.
+/// no result, and also returns their number. The results come in one list for each path.
 ///
 /// # Errors
 /// A file is unreadable, or a table has no results or no parameters.
-pub(crate) fn read(paths: &[String], spec: &Spec) -> Result<(Vec<Known>, usize), Error> {
+pub(crate) fn read(paths: &[String], spec: &Spec) -> Result<(Vec<Vec<Known>>, usize), Error> {
     let mut known = Vec::new();
     let mut skipped = 0;
     for path in paths.iter().map(Path::new) {
@@ -27,7 +27,7 @@ pub(crate) fn read(paths: &[String], spec: &Spec) -> Result<(Vec<Known>, usize),
             let why = "none of its rows has a result and values that the study searches";
             return Err(Error::Usage(format!("search.known: {}: {why}", path.display())));
         }
-        known.extend(results);
+        known.push(results);
         skipped += skipped_rows;
     }
     Ok((known, skipped))
@@ -179,7 +179,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("known.csv");
         std::fs::write(&path, text).unwrap();
-        Ok(read(&[path.to_string_lossy().into_owned()], &spec())?.0)
+        Ok(read(&[path.to_string_lossy().into_owned()], &spec())?.0.concat())
     }
 
     #[test]

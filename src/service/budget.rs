@@ -39,11 +39,16 @@ pub(super) fn extended_budget(
         };
     // If there was no limit, `+N` counts from what the study has used.
     let study = &recorded.study;
-    let trials = current.trials.unwrap_or(u32::try_from(study.trials_max()).unwrap_or(u32::MAX));
+    let trials = match study.creation.spec.reinvests() && current.trials.is_none() {
+        true => study.trials.len() as u32 - study.clones,
+        false => current.trials.unwrap_or(u32::try_from(study.trials_max()).unwrap_or(u32::MAX)),
+    };
+    let trainings = current.trainings.unwrap_or_else(|| study.trainings_spent().ceil() as u32);
     let wall_clock = current.wall_clock_seconds.unwrap_or(study.active_millis.div_ceil(1000));
     let compute = current.compute_seconds.unwrap_or(study.compute_millis.div_ceil(1000));
     let requested = [
         ("trials", request.trials.as_ref().map(|text| resolve_count(text, trials))),
+        ("trainings", request.trainings.as_ref().map(|text| resolve_count(text, trainings))),
         ("epochs", request.epochs.as_ref().map(|text| resolve_count(text, current.epochs))),
         ("wall_clock", request.wall_clock.as_ref().map(|text| resolve_duration(text, wall_clock))),
         ("compute", request.compute.as_ref().map(|text| resolve_duration(text, compute))),
@@ -63,7 +68,7 @@ pub(super) fn extended_budget(
         && request.lag.is_none()
         && request.repeats.is_none()
     {
-        let why = "nothing to change, expected --trials, --epochs, --repeats, --wall-clock, --compute, --target or --lag";
+        let why = "nothing to change, expected --trials, --trainings, --epochs, --repeats, --wall-clock, --compute, --target or --lag";
         return Err(Error::Usage(why.to_owned()));
     }
     let overrides: Vec<String> =
@@ -82,9 +87,22 @@ pub(super) fn extended_budget(
         )));
     }
     let mut budget = Budget { lag: request.lag.or(current.lag), ..current };
+    // A new count replaces a budget of the other kind.
+    if changed.iter().any(|(key, _)| ["trials", "trainings"].contains(key)) {
+        (budget.trials, budget.trainings) = (None, None);
+    }
+    if request.trainings.is_some()
+        && spec.search.promotion.is_none()
+        && spec.search.policy != PolicyKind::None
+    {
+        return Err(Error::Usage(
+            "--trainings: this study's policy counts trials, expected --trials".to_owned(),
+        ));
+    }
     for (key, _) in changed {
         match key {
             "trials" => budget.trials = parsed.trials,
+            "trainings" => budget.trainings = parsed.trainings,
             "epochs" => budget.epochs = parsed.epochs,
             "wall_clock" => budget.wall_clock_seconds = parsed.wall_clock_seconds,
             "compute" => budget.compute_seconds = parsed.compute_seconds,
@@ -98,13 +116,19 @@ pub(super) fn extended_budget(
             "compute" => budget.compute_seconds = None,
             "trial_timeout" => budget.trial_timeout_seconds = None,
             "target" => budget.target = None,
+            "trainings" if budget.trials.is_some() => budget.trainings = None,
             _ => return Err(Error::Usage(format!("--{key} none: expected a number"))),
         }
     }
     if let Some(text) = &request.repeats {
-        budget = with_repeats(budget, text, request.trials.is_none(), study)?;
+        budget = with_repeats(
+            budget,
+            text,
+            request.trials.is_none() && request.trainings.is_none(),
+            study,
+        )?;
     }
-    if let Some((repeats, trials)) = budget.repeats.zip(budget.trials)
+    if let Some((repeats, trials)) = budget.repeats.zip(budget.full_trials())
         && trials <= repeats
     {
         let why = format!("{trials} trials: expected more than the {repeats} repeats among them");
@@ -137,6 +161,12 @@ fn with_repeats(
             format!("{repeats} repeats have already started, expected more, such as +{repeats}");
         return Err(Error::Usage(format!("--repeats {text}: {why}")));
     }
+    if let Some(trainings) = budget.trainings.filter(|_| adds_trials && study.search_was_paid_for())
+    {
+        let add = |limit: u32| (limit - budget.repeats.unwrap_or(0)).saturating_add(repeats);
+        let (trials, trainings) = (budget.trials.map(add), Some(add(trainings)));
+        return Ok(Budget { trials, trainings, repeats: Some(repeats), ..budget });
+    }
     let searched = match study.phase {
         Phase::Ended(_) => Some(study.trials.len() as u32 - study.repeats - study.clones),
         _ => budget.search_trials(),
@@ -145,7 +175,8 @@ fn with_repeats(
         true => searched.map(|searched| searched.saturating_add(repeats)),
         false => budget.trials,
     };
-    Ok(Budget { trials, repeats: Some(repeats), ..budget })
+    let trainings = budget.trainings.filter(|_| !adds_trials);
+    Ok(Budget { trials, trainings, repeats: Some(repeats), ..budget })
 }
 
 /// The study's budget, raised to what `file` states. Limits that the file no longer has are lifted.
@@ -166,9 +197,16 @@ pub(super) fn raised_budget(file: &StudyFile, study: &Study) -> Budget {
         _ => current,
     };
     let direction = study.creation.spec.objective.direction;
+    // A study keeps the kind of its budget. Each of the file's trials is one training, and the reverse.
+    let full_trials = new.full_trials().filter(|_| is_stated("trials") || is_stated("trainings"));
     Budget {
+        trainings: current.trainings.map(|it| it.max(new.trainings.or(full_trials).unwrap_or(0))),
         trials: match (is_stated("trials"), was_stated("trials") || study.creation.stated.is_none())
         {
+            _ if current.trainings.is_some() && current.trials.is_none() => None,
+            (false, _) if current.trainings.is_none() && !new.limits_time() => {
+                current.trials.map(|it| it.max(full_trials.unwrap_or(0)))
+            }
             (false, _) => current.trials,
             (true, true) => current.trials.max(new.trials),
             // The user's number replaces a default.
@@ -361,7 +399,20 @@ pub(super) fn require_remaining_work(
                     "has had its {trials} trials, and none is left for the repeats, expected more trials"
                 ));
             }
-            if budget.trials.is_some_and(|wanted| wanted as usize > trials) {
+            let spec = &study.creation.spec;
+            if budget.epochs != epochs && spec.epochs().is_none() {
+                return reject(
+                    "has no budget of epochs: its program decides how long it trains, so change that, or extend \
+                     one trial with --trial".to_owned(),
+                );
+            }
+            if budget.trainings.is_some() && spec.search.promotion.is_some() {
+                let spent = study.trainings_spent();
+                return reject(format!(
+                    "has trained as much as {spent:.1} full trials, expected more --trainings"
+                ));
+            }
+            if budget.full_trials().is_some_and(|wanted| wanted as usize > trials) {
                 return reject(format!(
                     "has tried all {trials} configurations of its grid; widen search.space in its study file, and \
                      add --accept-changes"
@@ -386,8 +437,11 @@ fn has_remaining_work(study: &Study, budget: &Budget) -> bool {
     let can_continue = |trial: &Trial| study.can_extend(trial, budget.epochs);
     // Enqueued configurations come on top of a grid.
     let has_enqueued = !study.enqueued.is_empty()
-        && budget.trials.is_none_or(|trials| trials as usize > study.trials.len());
+        && budget.full_trials().is_none_or(|trials| trials as usize > study.trials.len());
+    // A study with a budget of trials may have trained more than the trainings that replace it.
+    let is_spent = study.creation.spec.budget.trainings.is_none()
+        && budget.trainings.is_some_and(|it| f64::from(it) <= study.trainings_spent());
     has_enqueued
-        || study.trials_max_under(*budget) > study.trials.len() as u64
+        || !is_spent && study.trials_max_under(*budget) > study.trials.len() as u64
         || study.trials.iter().any(can_continue)
 }

@@ -93,6 +93,14 @@ pub(super) fn live_slots(nodes: &[NodeInfo]) -> u32 {
     nodes.iter().filter(|node| node.state == NodeState::Alive).map(|node| node.slots).sum()
 }
 
+/// The disk space for checkpoints on the nodes that train, each of which is stored twice. `None` if one of
+/// them has not reported its own.
+pub(super) fn free_bytes(nodes: &[NodeInfo]) -> Option<u64> {
+    let trainers = nodes.iter().filter(|node| node.state == NodeState::Alive && node.slots > 0);
+    let free: Vec<u64> = trainers.map(|node| node.free_bytes).collect::<Option<_>>()?;
+    free.iter().sum::<u64>().checked_div(free.len().min(2) as u64)
+}
+
 /// A warning if a running study's lag leaves slots of these nodes idle.
 pub(crate) fn idle_slots(study: &StudyInfo, nodes: &[NodeInfo]) -> Option<String> {
     let limit = study.lag_limit.filter(|_| study.phase == StudyPhase::Running);

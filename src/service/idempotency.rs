@@ -35,12 +35,14 @@ impl RequestText for ExtendRequest {
             target,
             lag,
             repeats,
+            trainings,
             trial,
         } = self;
-        let later = match (repeats, trial) {
+        let mut later = match (repeats, trial) {
             (None, None) => String::new(),
             _ => format!(", repeats: {repeats:?}, trial: {trial:?}"),
         };
+        later.extend(trainings.iter().map(|count| format!(", trainings: {count:?}")));
         format!(
             "ExtendRequest {{ trials: {trials:?}, epochs: {epochs:?}, wall_clock: {wall_clock:?}, \
              compute: {compute:?}, trial_timeout: {trial_timeout:?}, target: {target:?}, \

@@ -73,6 +73,7 @@ mod tests {
             running: 0,
             numerics: String::new(),
             bytes: 0,
+            free_bytes: None,
             memory: 0,
             programs: None,
             web: None,

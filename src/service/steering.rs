@@ -78,9 +78,17 @@ impl Service {
         request: &ExtendRequest,
     ) -> Result<Accepted, Error> {
         let ExtendRequest {
-            trials, repeats, wall_clock, compute, trial_timeout, target, lag, ..
+            trials,
+            trainings,
+            repeats,
+            wall_clock,
+            compute,
+            trial_timeout,
+            target,
+            lag,
+            ..
         } = request;
-        let limits = [trials, repeats, wall_clock, compute, trial_timeout, target];
+        let limits = [trials, trainings, repeats, wall_clock, compute, trial_timeout, target];
         if limits.iter().any(|limit| limit.is_some()) || lag.is_some() {
             let why = "--trial: expected only --epochs with it; the other limits are the study's";
             return Err(Error::Usage(why.to_owned()));

@@ -1,7 +1,7 @@
 //! Submits a study file to a cluster, after checking that its nodes can run it.
 
 use super::cluster_study::{require, with_snapshot};
-use super::eligibility::{check_nodes, idle_slots, live_slots};
+use super::eligibility::{check_nodes, free_bytes, idle_slots, live_slots};
 use super::shards::trains;
 use super::submission::SubmissionOutcome;
 use super::{Service, Submission, UploadProgress};
@@ -113,6 +113,9 @@ impl Service {
                 Some(device.to_string());
         }
         prepared.creation.spec.search.fit_lag(live_slots(&nodes));
+        if let Some(free) = free_bytes(&nodes) {
+            prepared.creation.spec.search.fit_paused_bytes(free);
+        }
         if stored.is_empty() {
             self.drop_unsupported_rules(client, &mut prepared.creation.spec)?;
             if let Some(forecast) =

@@ -463,6 +463,7 @@ fn announce(run: &OpenRun, numerics: Digest, view: &dyn Frontend) {
     let ended = study.trials.iter().filter(|trial| trial.end.is_some()).count() as u64;
     let limit =
         study.lag_limit().map(|limit| spec.budget.lag.map_or(limit, |lag| lag.saturating_add(1)));
+    let limit = limit.filter(|_| !spec.reinvests());
     let stated = study.creation.stated.as_ref().filter(|_| study.trials.is_empty());
     if let Some(forecast) = stated.and_then(|stated| idle_slots::forecast(&spec, stated, slots)) {
         report(&forecast);

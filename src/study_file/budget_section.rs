@@ -4,7 +4,7 @@ use super::field::Field;
 use super::section::Section;
 use super::sink::DiagnosticSink;
 use super::tree::{NodeValue, Table};
-use wallaby_core::spec::{Budget, EPOCHS, REPEATS, SamplerKind};
+use wallaby_core::spec::{Budget, EPOCHS, REPEATS, SamplerKind, TRAININGS};
 
 const DEFAULT_TRIALS: u32 = 20;
 const DEFAULT_EPOCHS: u32 = 10;
@@ -33,10 +33,14 @@ pub(super) fn check(
     let compute = section.get("compute");
     let target = section.get("target");
     let stall = section.get("stall").and_then(|field| duration(&field, report));
-    let trials = trials.or((sampler != Some(SamplerKind::Grid)).then_some(DEFAULT_TRIALS));
+    let trainings = section.get("trainings").and_then(|field| field.integer(TRAININGS, report));
+    let has_default = sampler != Some(SamplerKind::Grid) && trainings.is_none();
+    let trials = trials.or(has_default.then_some(DEFAULT_TRIALS));
+    let limits = [("trials", trials), ("trainings", trainings)];
     Budget {
         trials,
-        repeats: section.get("repeats").and_then(|field| repeats(&field, trials, report)),
+        trainings,
+        repeats: section.get("repeats").and_then(|field| repeats(&field, limits, report)),
         // How often a program reports is unknown.
         epochs: epochs.unwrap_or(if is_program { 1 } else { DEFAULT_EPOCHS }),
         wall_clock_seconds: wall_clock.and_then(|field| duration(&field, report)),
@@ -52,6 +56,13 @@ pub(super) fn check(
         stall_seconds: stall
             .map_or(DEFAULT_STALL_SECONDS, |seconds| seconds.min(STALL_SECONDS_MAX) as u32),
     }
+}
+
+/// How many unpruned trials the defaults of the search are chosen for. Beside a time limit, a number of
+/// trainings is only an upper bound.
+pub(super) fn planned_trials(budget: &Budget) -> Option<u32> {
+    let is_open = budget.trials.is_none() && budget.limits_time() && budget.trainings.is_some();
+    budget.search_trials().map(|trials| if is_open { trials.min(DEFAULT_TRIALS) } else { trials })
 }
 
 /// A command or function may report as often as it likes.
@@ -70,10 +81,16 @@ fn epochs(field: &Field<'_>, is_program: bool, report: &mut DiagnosticSink) -> O
     None
 }
 
-fn repeats(field: &Field<'_>, trials: Option<u32>, report: &mut DiagnosticSink) -> Option<u32> {
+fn repeats(
+    field: &Field<'_>,
+    limits: [(&str, Option<u32>); 2],
+    report: &mut DiagnosticSink,
+) -> Option<u32> {
     let repeats = field.integer(REPEATS, report)?;
-    if let Some(trials) = trials.filter(|trials| *trials <= repeats) {
-        let problem = format!("expected fewer than budget.trials = {trials}, which includes them");
+    let is_too_small =
+        |(_, limit): &(&str, Option<u32>)| limit.is_some_and(|limit| limit <= repeats);
+    if let Some((key, Some(limit))) = limits.into_iter().find(is_too_small) {
+        let problem = format!("expected fewer than budget.{key} = {limit}, which includes them");
         field.reject(problem, report);
         return None;
     }

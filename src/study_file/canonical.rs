@@ -10,7 +10,7 @@ use super::lag::{INPUTS, RULES, SLOTS};
 use super::objective_section::{DIRECTIONS, RANKINGS};
 use super::policy_section;
 use super::run_section::{DEVICES, ORDERS};
-use super::search_section::SAMPLERS;
+use super::search_section::{SAMPLERS, sampler_name};
 use crate::format::json;
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
@@ -166,6 +166,8 @@ struct BudgetDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     trials: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    trainings: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     repeats: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     node_failures: Option<u32>,
@@ -240,6 +242,7 @@ impl<'a> StudyDocument<'a> {
             objective: ObjectiveDocument::of(file),
             budget: BudgetDocument {
                 trials: file.budget.trials,
+                trainings: file.budget.trainings,
                 repeats: file.budget.repeats,
                 node_failures: file.budget.node_failures,
                 epochs: file.budget.epochs,
@@ -301,7 +304,7 @@ impl<'a> SearchDocument<'a> {
             (name.as_str(), searched)
         });
         Self {
-            sampler: enum_name(SAMPLERS, &Some(search.sampler)),
+            sampler: sampler_name(search),
             policy: policy_section::canonical(search.policy, epochs),
             patience: search.patience,
             concurrency: search.concurrency,

@@ -1,5 +1,6 @@
 //! `search.space = "dynamic"`: a function defines the space as it runs, as Optuna's objectives do.
 
+use super::objective_section;
 use super::overrides::{set_default, table_at};
 use super::section::Section;
 use super::sink::DiagnosticSink;
@@ -16,14 +17,8 @@ pub(super) fn is_dynamic(root: &Table) -> bool {
 
 /// Optuna's defaults: minimise what is returned, allow any number of reports, prune by the median.
 pub(super) fn set_defaults(root: &mut Table) {
-    let count = |key| match &table_at(root, &["objective"])?.get(key)?.content {
-        NodeValue::List(items) => Some(items.len()),
-        _ => Some(1),
-    };
-    let metrics = count("metric");
-    let directions = count("direction");
-    let objectives = metrics.or(directions).unwrap_or(1);
-    if metrics.is_none() {
+    let objectives = objective_section::count(root);
+    if table_at(root, &["objective"]).is_none_or(|it| !it.contains_key("metric")) {
         let names: Vec<String> = match objectives {
             0 | 1 => vec!["value".to_owned()],
             _ => (0..objectives).map(|index| format!("value_{index}")).collect(),
@@ -32,7 +27,8 @@ pub(super) fn set_defaults(root: &mut Table) {
         set_default(root, "objective.direction", r#""minimize""#);
     }
     set_default(root, "budget.epochs", &EPOCHS.end().to_string());
-    if objectives == 1 {
+    let has_trainings = table_at(root, &["budget"]).is_some_and(|it| it.contains_key("trainings"));
+    if objectives == 1 && !has_trainings {
         set_default(root, "search.policy", r#""median""#);
     }
 }

@@ -3,6 +3,7 @@
 
 use super::data_layout::has_files;
 use super::field::Field;
+use super::objective_section;
 use super::overrides::{SPACE, set_default, table_at};
 use super::sink::DiagnosticSink;
 use super::tree::{NodeValue, Table};
@@ -14,14 +15,39 @@ const NEWEST: i128 = 2027;
 /// A default: its dotted key, its value, and the studies that get it.
 type Default = (&'static str, &'static str, fn(&Table) -> bool);
 
-const DEFAULTS: [Default; 4] = [
+const DEFAULTS: [Default; 6] = [
     ("model.resumes", r#""latest""#, is_process_per_trial),
     ("budget.epochs", r#""any""#, is_process_per_trial),
+    // A time limit is the budget of a study that has one.
+    ("budget.trainings", "10000", |root| {
+        has_default_search(root)
+            && (has(root, "budget", "wall_clock") || has(root, "budget", "compute"))
+    }),
+    ("budget.trainings", "20", has_default_search),
     ("data.visits", r#""auto""#, |root| has_files_without(root, &["partitions"])),
     ("data.validation_max", r#""1GB""#, |root| {
         has_files_without(root, &["partitions", "validation"])
     }),
 ];
+
+fn has(root: &Table, section: &str, key: &str) -> bool {
+    table_at(root, &[section]).is_some_and(|it| it.contains_key(key))
+}
+
+/// Whether the study leaves its size and its pruning to the defaults. `auto` was measured only on one
+/// objective without limits, and `model.family = "auto"` has a plan of its own.
+fn has_default_search(root: &Table) -> bool {
+    let is = |path: &[&str], key: &str, text: &str| {
+        let node = table_at(root, path).and_then(|it| it.get(key));
+        node.is_some_and(|it| it.content == NodeValue::Text(text.to_owned()))
+    };
+    let is_auto = is(&["search"], "policy", "auto") || is(&["search", "policy"], "name", "auto");
+    let is_plain = objective_section::count(root) == 1 && !has(root, "objective", "limits");
+    !has(root, "budget", "trials")
+        && (is_auto || is_plain && !has(root, "search", "policy"))
+        && !is(&["search"], "sampler", "grid")
+        && !is(&["model"], "family", "auto")
+}
 
 fn has_files_without(root: &Table, keys: &[&str]) -> bool {
     has_files(root)
@@ -29,10 +55,8 @@ fn has_files_without(root: &Table, keys: &[&str]) -> bool {
             .is_some_and(|data| !keys.iter().any(|key| data.contains_key(*key)))
 }
 
-fn is_process_per_trial(root: &Table) -> bool {
-    let has = |kind: ProgramKind| {
-        table_at(root, &["model"]).is_some_and(|it| it.contains_key(kind.setting()))
-    };
+pub(super) fn is_process_per_trial(root: &Table) -> bool {
+    let has = |kind: ProgramKind| has(root, "model", kind.setting());
     has(ProgramKind::Command) && !has_files(root)
         || has(ProgramKind::Function) && !root.contains_key("data")
 }
@@ -110,8 +134,10 @@ mod tests {
     #[test]
     fn an_edition_is_the_same_study_as_its_keys() {
         let edition = parse(&format!("edition = 2027\n{COMMAND}")).unwrap();
-        let keys = COMMAND
-            .replace("[objective]", "resumes = 'latest'\n[budget]\nepochs = 'any'\n[objective]");
+        let keys = COMMAND.replace(
+            "[objective]",
+            "resumes = 'latest'\n[budget]\nepochs = 'any'\ntrainings = 20\n[objective]",
+        );
         let keys = parse(&keys).unwrap();
         assert_eq!((edition.canonical(), &edition.stated), (keys.canonical(), &keys.stated));
         assert_ne!(edition.fingerprint(), parse(COMMAND).unwrap().fingerprint());
@@ -119,10 +145,11 @@ mod tests {
 
     #[test]
     fn a_stated_key_wins_and_other_models_are_unchanged() {
-        let study = parse(&format!("edition = 2027\n{COMMAND}[budget]\nepochs = 3")).unwrap();
+        let study =
+            parse(&format!("edition = 2027\n{COMMAND}[budget]\nepochs = 3\ntrials = 5")).unwrap();
         assert_eq!(study.budget.epochs, 3);
         assert_eq!(study.edition.unwrap(), "edition 2027 sets model.resumes = \"latest\"");
-        let table = "data.path = 'a.csv'";
+        let table = "data.path = 'a.csv'\nbudget.trials = 5";
         assert_eq!(
             parse(&format!("edition = 2027\n{table}")).unwrap().canonical(),
             parse(table).unwrap().canonical()

@@ -3,6 +3,7 @@
 
 use super::constraints;
 use super::field::{EnumNames, Field};
+use super::overrides::table_at;
 use super::section::Section;
 use super::sink::DiagnosticSink;
 use super::tree::{NodeValue, Origin, Table};
@@ -139,6 +140,15 @@ pub(crate) fn usual_direction(metric: &str) -> Option<Direction> {
         };
     let known = METRICS.iter().find(|known| known.name == name)?;
     Some(if known.more_is_better { Direction::Maximize } else { Direction::Minimize })
+}
+
+/// How many objectives the file has, before it is validated.
+pub(super) fn count(root: &Table) -> usize {
+    let count = |key| match &table_at(root, &["objective"])?.get(key)?.content {
+        NodeValue::List(items) => Some(items.len()),
+        _ => Some(1),
+    };
+    count("metric").or(count("direction")).unwrap_or(1)
 }
 
 /// Validates `[objective]`. If the file states `task`, its metrics are checked against that.

@@ -65,8 +65,7 @@ pub(super) fn check(
     let kind = match kind {
         PolicyKind::None => PolicyKind::None,
         PolicyKind::Auto { .. } => {
-            let default = first_rung.max(Auto::default_min_epochs(epochs));
-            let min_epochs = setting("min_epochs", 1..=epochs, default);
+            let min_epochs = setting("min_epochs", 1..=epochs, first_rung_of_auto(policy_budget));
             let cohort = setting("cohort", AUTO_COHORT, Auto::default_cohort(min_epochs, epochs));
             PolicyKind::Auto { min_epochs, cohort }
         }
@@ -106,6 +105,16 @@ pub(super) fn check(
         return None;
     }
     Some(kind)
+}
+
+/// `auto` with its default settings.
+pub(super) fn auto(budget: PolicyBudget) -> PolicyKind {
+    let min_epochs = first_rung_of_auto(budget);
+    PolicyKind::Auto { min_epochs, cohort: Auto::default_cohort(min_epochs, budget.epochs) }
+}
+
+fn first_rung_of_auto(budget: PolicyBudget) -> u32 {
+    budget.first_rung.max(Auto::default_min_epochs(budget.epochs))
 }
 
 fn default_interval(epochs: u32) -> u32 {

@@ -1,9 +1,10 @@
 //! `[search]`: the sampler, policy, lag, search space, initial configurations and prior results.
 
+use super::budget_section::planned_trials;
 use super::constraints;
 use super::domains;
 use super::dynamic;
-use super::field::{EnumNames, Field};
+use super::field::{EnumNames, Field, enum_name};
 use super::lag;
 use super::model_section::{ModelSection, accepted_value, find, value_of};
 use super::policy_section::{self, PolicyBudget};
@@ -16,7 +17,10 @@ use std::path::Path;
 use wallaby_core::parameter::default_space;
 use wallaby_core::program::Resume;
 use wallaby_core::space::{Domain, Space};
-use wallaby_core::spec::{Budget, CONCURRENCY, EPOCHS, PolicyKind, SamplerKind, Search};
+use wallaby_core::spec::{
+    Budget, CONCURRENCY, EPOCHS, PolicyKind, Promotion, SamplerKind, Search, UnprunedSearch,
+};
+use wallaby_core::study::CURVE_EPOCHS_MIN;
 use wallaby_core::value::Config;
 use wallaby_core::workload::ProgramKind;
 use wallaby_programs::{own_name, stored_name};
@@ -31,7 +35,19 @@ pub(super) const SAMPLERS: &EnumNames<Option<SamplerKind>> = &[
     ("gp", Some(SamplerKind::Gp)),
     ("cma-es", Some(SamplerKind::CmaEs)),
     ("nsga2", Some(SamplerKind::Nsga2)),
+    (CURVE, Some(SamplerKind::Tpe)),
 ];
+
+/// The model of learning curves. Where it does not apply, TPE takes its place.
+const CURVE: &str = "curve";
+
+/// The name of a search's sampler.
+pub(crate) fn sampler_name(search: &Search) -> &'static str {
+    match search.models_curves.is_some() && search.sampler == SamplerKind::Tpe {
+        true => CURVE,
+        false => enum_name(SAMPLERS, &Some(search.sampler)),
+    }
+}
 
 /// Parses the sampler first, because the budget depends on it. `None` means `auto`.
 pub(super) fn sampler(section: &Section<'_>, report: &mut DiagnosticSink) -> Option<SamplerKind> {
@@ -43,7 +59,7 @@ pub(super) fn check(
     section: &Section<'_>,
     (sampler, is_dynamic): (Option<SamplerKind>, bool),
     model: &ModelSection<'_>,
-    budget: &Budget,
+    (budget, objectives): (&Budget, usize),
     report: &mut DiagnosticSink,
 ) -> Search {
     section.reject_unknown_keys(report);
@@ -66,7 +82,7 @@ pub(super) fn check(
     let integer = |key, range, report: &mut DiagnosticSink| {
         section.get(key).and_then(|field| field.integer(range, report))
     };
-    let trials = budget.search_trials().unwrap_or(u32::MAX);
+    let trials = planned_trials(budget).unwrap_or(u32::MAX);
     let is_grid = sampler.unwrap_or_else(|| SamplerKind::fit_for(&space, PolicyKind::None, trials))
         == SamplerKind::Grid;
     let grid_len = space.grid_len().filter(|_| is_grid).and_then(|len| u32::try_from(len).ok());
@@ -81,7 +97,24 @@ pub(super) fn check(
     let policy = section
         .get("policy")
         .and_then(|field| policy_section::check(&field, policy_budget, report));
-    let policy = policy.unwrap_or(PolicyKind::None);
+    let has_choice = is_dynamic || !is_grid && !space.is_empty();
+    let policy = policy.unwrap_or(match budget.trainings {
+        Some(_) if has_choice && budget.epochs >= CURVE_EPOCHS_MIN => {
+            policy_section::auto(policy_budget)
+        }
+        _ => PolicyKind::None,
+    });
+    let is_auto = matches!(policy, PolicyKind::Auto { .. });
+    if budget.trainings.is_some() && !is_auto && policy != PolicyKind::None {
+        let problem = "expected \"auto\" or \"none\" with budget.trainings; other policies take budget.trials";
+        section.get("policy").inspect(|field| field.reject(problem, report));
+    }
+    let is_named_curve =
+        |field: &Field<'_>| field.node.content == NodeValue::Text(CURVE.to_owned());
+    let stated_curve = section.get("sampler").filter(is_named_curve);
+    if let Some(field) = stated_curve.as_ref().filter(|_| objectives > 1) {
+        field.reject("models one objective, expected auto, gp, tpe or nsga2 for several", report);
+    }
     if let (PolicyKind::Population { .. }, Some(_), Some(field)) =
         (policy, budget.repeats, section.get("policy"))
     {
@@ -138,7 +171,20 @@ pub(super) fn check(
     if is_dynamic {
         dynamic::check(section, &search, (model.program_kind(), budget.epochs), report);
     }
+    let chooses_curve = sampler.is_none() && objectives == 1 && (is_auto || is_dynamic);
+    let models_curves =
+        stated_curve.is_some() || chooses_curve && search.sampler == SamplerKind::Tpe;
+    search.models_curves = models_curves.then_some(true);
     lag::check(section, &mut search, budget, report);
+    if is_auto && budget.trainings.is_some() && budget.epochs == *EPOCHS.end() {
+        let sampler = match models_curves && !is_dynamic {
+            true => SamplerKind::fit_for(&search.space, PolicyKind::None, trials),
+            false => search.sampler,
+        };
+        let Search { inputs, adaptation, .. } = lag::without_policy(&search, sampler, budget);
+        let without_curves = Some(UnprunedSearch { sampler, inputs, adaptation });
+        search.promotion = Some(Promotion { without_curves, ..Promotion::default() });
+    }
     search
 }
 

@@ -178,7 +178,7 @@ pub const SECTIONS: Sections = &[
             (
                 "lag",
                 "How many of the latest trials an adaptive sampler does not wait for, or `slots` to keep \
-                 all slots busy; default: 3, or a sixteenth of the trials, and at least 8 with `auto`, `halving` or `hyperband`",
+                 all slots busy; default: 11 for 20 `budget.trainings`, else 3, or a sixteenth of the trials, and at least 8 with `auto`, `halving` or `hyperband`",
             ),
             (
                 "lag_rule",
@@ -223,6 +223,10 @@ pub const SECTIONS: Sections = &[
         "budget",
         &[
             ("trials", "Number of trials; without it, a grid search runs every point"),
+            (
+                "trainings",
+                "The most training, in trials that are not pruned. What pruning saves goes to further trials; default: 20 under the edition, if `trials` is not set",
+            ),
             (
                 "repeats",
                 "How many of the trials repeat the top configurations on new seeds, to choose the \

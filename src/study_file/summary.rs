@@ -3,21 +3,25 @@
 use super::field::enum_name;
 use super::objective_section::DIRECTIONS;
 use super::policy_section;
-use super::search_section::SAMPLERS;
+use super::search_section::{SAMPLERS, sampler_name};
 use wallaby_core::spec::{Inputs, Spec};
 
 /// The sampler, policy and objectives in one line.
 pub(crate) fn search_summary(spec: &Spec) -> String {
     let (policy, settings) = policy_section::name_and_settings(spec.search.policy);
-    let settings = settings.into_iter().map(|(name, value)| format!(" {name} {value}"));
+    // These follow from the length of a training, which such a study has yet to learn.
+    let is_shown = |_: &(&str, u32)| !spec.reinvests() || spec.epochs().is_some();
+    let settings =
+        settings.into_iter().filter(is_shown).map(|(name, value)| format!(" {name} {value}"));
     let settings: String = settings.collect();
     let objectives = spec.objectives().map(|objective| {
         format!("{} {}", enum_name(DIRECTIONS, &objective.direction), objective.metric)
     });
     let objectives = objectives.collect::<Vec<_>>().join(" and ");
-    let sampler = Some(spec.search.sampler)
-        .filter(|_| spec.dynamic().is_none_or(|dynamic| !dynamic.chooses_sampler));
-    let sampler = enum_name(SAMPLERS, &sampler);
+    let sampler = match spec.dynamic().is_some_and(|dynamic| dynamic.chooses_sampler) {
+        true => enum_name(SAMPLERS, &None),
+        false => sampler_name(&spec.search),
+    };
     let repeats = spec.budget.repeats.map_or(String::new(), |count| format!(", {count} repeats"));
     let is_timed = spec.search.inputs == Inputs::Arrived && spec.budget.limits_time();
     let order = if is_timed { ", order arrival" } else { "" };

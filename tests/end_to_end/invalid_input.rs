@@ -79,7 +79,7 @@ fn all_study_file_errors_are_reported_at_once_with_their_lines() {
     for (line, message) in lines.iter().zip([
         "wallaby: wrong.toml:3: study.sede = 3: unknown key",
         "wallaby: wrong.toml:7: data.partitions = -1: expected an integer from 1 to 65536",
-        "wallaby: wrong.toml:9: search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2; \
+        "wallaby: wrong.toml:9: search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2, curve; \
          did you mean \"random\"?",
         "wallaby: wrong.toml:12: budget.epochs = 0: expected an integer",
     ]) {

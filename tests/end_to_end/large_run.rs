@@ -93,7 +93,13 @@ fn entries(creation: Creation, size: Size) -> Vec<JournalEntry> {
         let config = space.at(|at, _| noise(trial as usize, at));
         log.push(
             0,
-            Record::TrialProposed { trial: TrialId(trial), config, from: None, origin: None },
+            Record::TrialProposed {
+                trial: TrialId(trial),
+                config,
+                from: None,
+                origin: None,
+                leg: None,
+            },
         );
     }
     for wave in 0..size.trials / size.slots {
@@ -151,7 +157,10 @@ impl JournalBuilder {
             let trial = unit.trial;
             let epoch = unit.epoch;
             let decision = Decision::Continue;
-            self.push(assignment.started + millis, Record::EpochDecided { trial, epoch, decision });
+            self.push(
+                assignment.started + millis,
+                Record::EpochDecided { trial, epoch, decision, leg: None },
+            );
         }
         if validates && epoch == epochs {
             let ended = Record::TrialEnded { trial: unit.trial, end: TrialEnd::Completed };

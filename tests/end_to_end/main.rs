@@ -14,6 +14,7 @@ mod corrupt_blobs;
 mod corrupt_journals;
 mod crashes;
 mod debug_log;
+mod default_search;
 mod dev_cluster;
 mod devices;
 mod diagnostics;

@@ -52,7 +52,7 @@ fn auto_resumes_slow_starters_and_still_prunes() {
     let study = run(&slow_starters(), &["search.policy=auto"]);
     assert_eq!(study.best().unwrap().1.value, 30.0);
     let stopped = study.trials.iter().filter(|trial| trial.end == Some(TrialEnd::Stopped));
-    assert_eq!(stopped.map(|trial| trial.last_epoch().0).collect::<Vec<_>>(), [3; 3]);
+    assert_eq!(stopped.map(|trial| trial.last_epoch().0).collect::<Vec<_>>(), [4; 7]);
 }
 
 #[test]
@@ -111,10 +111,7 @@ fn check_advises_on_pruning() {
         (&["budget.epochs=3"], hint, false),
         (&["search.policy=halving", warmup], "warmup_steps suggests a warm-up", true),
         (&["search.policy={name='halving',min_epochs=3}", warmup], "a warm-up", false),
-        (&["search.policy=auto", "search.sampler=gp"], "learns nothing", true),
-        (&["search.policy=auto", "search.sampler=gp", "budget.trials=30"], "learns nothing", true),
-        (&["search.policy=auto", "search.sampler=gp", "budget.trials=40"], "learns nothing", false),
-        (&["search.policy=auto"], "learns nothing", false),
+        (&["search.space.x={low=1.0,high=2.0}"], "hint: budget.trainings = 20 in place of", true),
     ] {
         let printed = check(&sandbox, settings);
         assert_eq!(printed.contains(advice), is_given, "{settings:?}: {printed}");

@@ -187,7 +187,7 @@ impl Summary {
             Record::UnitFailed { unit, fence, slot, failure, .. } => {
                 summary.unit(*unit, *slot, *fence).failure(failure)
             }
-            Record::EpochDecided { trial, epoch, decision } => {
+            Record::EpochDecided { trial, epoch, decision, .. } => {
                 summary.trial(*trial).epoch(*epoch).detail(variant_name(decision))
             }
             Record::TrialRolledBack { trial, epoch, .. } => summary.trial(*trial).epoch(*epoch),

@@ -69,6 +69,10 @@ features! {
     RecordedVisits: 14, V11, "data.visits";
     CachedShards: 14, V11, "downloading shards while training";
     HoppingCommand: 14, V11, "a command with [data]";
+    Trainings: 14, V11, "budget.trainings";
+    Promotion: 14, V11, "the auto policy without cohorts";
+    CurveModel: 14, V11, "the model of learning curves";
+    KnownOrder: 14, V11, "using search.known by its order";
 }
 
 impl Feature {
@@ -133,6 +137,7 @@ impl Feature {
             (Self::LagChange, budget.lag.is_some()),
             (Self::Repeats, budget.repeats.is_some()),
             (Self::NodeFailures, budget.node_failures.is_some()),
+            (Self::Trainings, budget.trainings.is_some()),
         ])
     }
 
@@ -175,6 +180,10 @@ impl Feature {
                 vec![Self::AskAndTell]
             }
             Record::CurveExtended { .. } | Record::FilesLeft { .. } => vec![Self::TrialContract],
+            Record::TrialProposed { leg: Some(_), .. }
+            | Record::EpochDecided { leg: Some(_), .. }
+            | Record::SearchEnded
+            | Record::PruningDropped => vec![Self::Promotion],
             _ => Vec::new(),
         }
     }

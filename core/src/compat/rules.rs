@@ -47,12 +47,18 @@ pub enum Rule {
     TrialContract,
     /// A unit trains on consecutive partitions of one node, instead of saving after each.
     Visits,
+    /// `auto` promotes one trial at a time in either order, and never costs much more than no pruning.
+    Promotion,
+    /// A model of the learning curves ranks the proposals.
+    CurveModel,
+    /// A warm start uses an earlier study's order, and its values only if this study reproduces them.
+    KnownOrder,
 }
 
 use Rule::*;
 
 impl Rule {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 19] = [
         LossBreaksTies,
         AdaptiveSampler,
         FrontPruning,
@@ -69,6 +75,9 @@ impl Rule {
         TunedKernels,
         TrialContract,
         Visits,
+        Promotion,
+        CurveModel,
+        KnownOrder,
     ];
 
     /// What the nodes need for it.
@@ -89,6 +98,9 @@ impl Rule {
             TunedKernels => Some(Feature::TunedKernels),
             TrialContract => Some(Feature::TrialContract),
             Visits => Some(Feature::Visits),
+            Promotion => Some(Feature::Promotion),
+            CurveModel => Some(Feature::CurveModel),
+            KnownOrder => Some(Feature::KnownOrder),
         }
     }
 
@@ -113,6 +125,9 @@ impl Rule {
                 Some("this study records no curve between epochs, and no files of failed trials")
             }
             Visits => Some("this study saves after every partition"),
+            Promotion => Some("this study gets the earlier auto policy, which may train more"),
+            CurveModel => Some("this study's sampler does not model learning curves"),
+            KnownOrder => Some("this study takes the values of search.known for its own"),
             LossBreaksTies | FrontPruning | MedianOfBest | ReturnedResult => None,
         }
     }
@@ -140,6 +155,7 @@ impl Rules {
             || sampler.learns() && (policy.has_rungs() || is_asynchronous);
         Self::of(spec)
             .with(ParallelSearch, is_parallel)
+            .with(Promotion, matches!(policy, PolicyKind::Auto { .. }))
             .with(FrontPruning, objectives > 1 && policy != PolicyKind::None)
             .with(MedianOfBest, objectives == 1 && is_median && spec.dynamic().is_some())
             .with(Hypervolume, objectives == 2 && may_use_gp)
@@ -178,6 +194,9 @@ impl Rules {
             .with(MedianOfBest, search.prunes_by_best == Some(true))
             .with(Hypervolume, search.uses_hypervolume.is_some())
             .with(ParallelSearch, search.is_parallel.is_some())
+            .with(Promotion, search.promotion.is_some())
+            .with(CurveModel, search.models_curves.is_some())
+            .with(KnownOrder, search.known_order.is_some())
             .with(
                 ScaledBrackets,
                 matches!(search.policy, PolicyKind::Hyperband { trials: Some(_), .. }),
@@ -207,6 +226,9 @@ impl Rules {
         search.prunes_by_best = flag(MedianOfBest);
         search.uses_hypervolume = flag(Hypervolume);
         search.is_parallel = flag(ParallelSearch);
+        search.promotion = flag(Promotion).map(|_| search.promotion.unwrap_or_default());
+        search.models_curves = flag(CurveModel);
+        search.known_order = flag(KnownOrder).and(search.known_order.take());
         if let PolicyKind::Hyperband { trials, .. } = &mut search.policy {
             *trials = flag(ScaledBrackets).and(*trials);
         }

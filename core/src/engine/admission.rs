@@ -102,7 +102,7 @@ impl Engine {
             let active = self.active_trials.runnable_len() as u64;
             if slots > 0
                 && active < active_max(&self.study, slots)
-                && self.resume_paused(active < slots)
+                && self.offer_slot(active < slots)
             {
                 continue;
             }
@@ -119,21 +119,24 @@ impl Engine {
         }
     }
 
-    /// Resumes the paused trial that the policy prefers to a new one; false if there is none.
-    fn resume_paused(&mut self, has_free_slot: bool) -> bool {
-        if self.active_trials.undecided().is_empty() {
-            return false;
-        }
+    /// Lets the policy use a slot: it may prefer a paused trial to a new one. False if it does not.
+    fn offer_slot(&mut self, has_free_slot: bool) -> bool {
         let budget = self.study.creation.spec.budget;
         let is_spare = has_free_slot
             && self.searcher.is_over(&self.study)
             && !self.bounds.contended
             && (budget.wall_clock_seconds.is_some() && budget.compute_seconds.is_none());
+        if self.study.has_legs() {
+            return self.take_step(is_spare && self.study.width().is_none());
+        }
+        if self.active_trials.undecided().is_empty() {
+            return false;
+        }
         let Some(trial) = self.searcher.policy.next_to_resume(&self.study, is_spare) else {
             return false;
         };
         let epoch = self.study.trials[trial.0 as usize].epoch;
-        self.record(Record::EpochDecided { trial, epoch, decision: Decision::Continue });
+        self.record(Record::EpochDecided { trial, epoch, decision: Decision::Continue, leg: None });
         self.reschedule(trial);
         true
     }

@@ -9,6 +9,7 @@ use crate::program::{Annotations, Exit, ProgramOutput, Suggestion};
 use crate::record::{
     CallerSearch, Commit, Conclusion, Decision, JournalEntry, Record, Steering, TrialEnd,
 };
+use crate::search::CurveGp;
 use crate::seed::Seed;
 use crate::space::Domain;
 use crate::spec::{Budget, SamplerKind};
@@ -44,6 +45,7 @@ pub struct AskTell {
     /// For each open trial: the slot that timelines show it on, and when its epoch began.
     open: BTreeMap<TrialId, (u32, Timestamp)>,
     entries: Vec<JournalEntry>,
+    curve_gp: CurveGp,
 }
 
 impl AskTell {
@@ -59,8 +61,9 @@ impl AskTell {
         now: Timestamp,
     ) -> Result<Self, Contradiction> {
         let open = study.active().zip(0..).map(|(trial, slot)| (trial.id, (slot, now))).collect();
-        let entries = Vec::new();
-        let mut session = Self { study, now, node, attempts: 0, checkpoint, open, entries };
+        let (entries, curve_gp) = Default::default();
+        let mut session =
+            Self { study, now, node, attempts: 0, checkpoint, open, entries, curve_gp };
         session.record(Record::TermBegan { term, numerics: Digest::of(b"caller") })?;
         Ok(session)
     }
@@ -95,17 +98,26 @@ impl AskTell {
         }
         // `suggest` draws at random anyway, and a proposal reads all trials.
         let is_random = search.sampler == Some(SamplerKind::Random);
-        let proposed = match (!is_random).then(|| Suggestions::of(&self.study).next(&self.study)) {
+        let proposed = match (!is_random).then(|| self.propose()) {
             Some(Proposal::Begin(config)) => config,
             _ => Config::new(),
         };
         let config = self.study.creation.spec.models.complete(proposed);
-        self.record(Record::TrialProposed { trial, config, from: None, origin: None })?;
+        self.record(Record::TrialProposed { trial, config, from: None, origin: None, leg: None })?;
         let slot = (0..).find(|slot| self.open.values().all(|(used, _)| used != slot));
         self.open.insert(trial, (slot.unwrap_or_default(), self.now));
         // It has only the hyperparameters that it asks for.
         self.record(Record::TrialAnnotated { trial, annotations: Annotations::default() })?;
         Ok(trial)
+    }
+
+    /// The caller may change the sampler at any time, so only the curve model's fit is kept.
+    fn propose(&mut self) -> Proposal {
+        let mut suggestions = Suggestions::of(&self.study);
+        suggestions.curve_gp = std::mem::take(&mut self.curve_gp);
+        let proposal = suggestions.next(&self.study);
+        self.curve_gp = suggestions.curve_gp;
+        proposal
     }
 
     /// A hyperparameter's value: `fixed`, or else the sampler's proposal, or else a random one.
@@ -155,7 +167,7 @@ impl AskTell {
         }
         self.commit(trial, UnitStep::Train(PartitionId(0)), Metrics::new(), None)?;
         self.commit(trial, UnitStep::Validate, metrics, None)?;
-        self.record(Record::EpochDecided { trial, epoch, decision: Decision::Continue })
+        self.record(Record::EpochDecided { trial, epoch, decision: Decision::Continue, leg: None })
     }
 
     /// Ends a trial. A result that is not finite counts as a failure.

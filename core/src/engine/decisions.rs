@@ -1,10 +1,11 @@
 //! Verifies a journal by replay: recomputes every decision from the results that were known at the
 //! time, and compares it with the recorded one.
 
+use super::legs;
 use super::repeats::{NextRepeat, next_repeat};
 use super::suggestions::{Proposal, Suggestions};
 use crate::ids::{Epoch, TrialId};
-use crate::policy::{Boundary, Successor, decide, policy};
+use crate::policy::{Boundary, Policy, Successor, decide, policy};
 use crate::record::{Decision, JournalEntry, Origin, Record};
 use crate::study::Study;
 use crate::value::Config;
@@ -54,16 +55,21 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
     };
     let mut study = Study::new((**creation).clone());
     let mut suggestions = Suggestions::of(&study);
-    let policy = policy(&creation.spec.search);
+    let mut policy = policy(&creation.spec.search);
     let mut proposals = proposals_until_reopened(journal);
     let mut decisions = 0;
     for (index, entry) in journal.iter().enumerate().skip(1) {
         match &entry.record {
+            record if study.has_legs() && is_step(&study, &*policy, record) => {
+                decisions += 1;
+                check_step(&study, &mut suggestions, record)?;
+            }
             Record::TrialProposed {
                 trial,
                 config,
                 from,
                 origin: origin @ (None | Some(Origin::Repeat { .. })),
+                ..
             } => {
                 decisions += 1;
                 let expected = match origin {
@@ -77,14 +83,14 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
                     return Err(DecisionMismatch::Proposal { trial: *trial, found, expected });
                 }
             }
-            Record::EpochDecided { trial: id, epoch, decision } => {
+            Record::EpochDecided { trial: id, epoch, decision, .. } => {
                 let trial = study.trial(*id).ok_or(DecisionMismatch::Record(index))?;
                 // The policy is not consulted again for an epoch that is repeated after a rollback.
                 if *epoch > trial.decided && !trial.awaits_exit {
                     decisions += 1;
                     let proposed = study.trials.len();
-                    let is_exhausted = proposed
-                        == proposals + (study.repeats + study.clones) as usize
+                    let is_exhausted = !study.has_legs()
+                        && proposed == proposals + (study.repeats + study.clones) as usize
                         && (proposed as u64) < study.search_end()
                         && suggestions.next(&study) == Proposal::Nothing;
                     let total = study.search_end().max(proposed as u64);
@@ -114,6 +120,10 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
             | Record::TrialRevised { .. } => {
                 suggestions = Suggestions::of(&study);
             }
+            Record::PruningDropped => {
+                suggestions = Suggestions::of(&study);
+                policy = crate::policy::policy(&study.creation.spec.search);
+            }
             Record::StudyRevised(_) => {
                 suggestions = Suggestions::of(&study);
                 proposals += proposals_until_reopened(&journal[index + 1..]);
@@ -125,6 +135,40 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
         }
     }
     Ok(decisions)
+}
+
+/// Whether a record of a study with legs must be a step of `auto`.
+fn is_step(study: &Study, policy: &dyn Policy, record: &Record) -> bool {
+    match *record {
+        Record::TrialProposed { origin, .. } => origin.is_none(),
+        Record::EpochDecided { trial, epoch, leg, .. } => {
+            let is_new = study.trial(trial).is_some_and(|it| epoch > it.decided && !it.awaits_exit);
+            leg.is_some()
+                || is_new && decide(policy, &Boundary { study, trial, epoch, trials: 0 }).is_none()
+        }
+        _ => matches!(record, Record::SearchEnded | Record::PruningDropped),
+    }
+}
+
+fn check_step(
+    study: &Study,
+    suggestions: &mut Suggestions,
+    record: &Record,
+) -> Result<(), DecisionMismatch> {
+    let mut next = |is_spare| legs::next(study, suggestions, is_spare).record;
+    let expected = next(false);
+    if expected.as_ref() == Some(record)
+        || study.width().is_none() && next(true).as_ref() == Some(record)
+    {
+        return Ok(());
+    }
+    let expected = format!("{expected:?}");
+    Err(match record {
+        Record::TrialProposed { trial, config, .. } => {
+            DecisionMismatch::Proposal { trial: *trial, found: config.clone(), expected }
+        }
+        _ => DecisionMismatch::Policy { what: format!("{record:?}"), expected },
+    })
 }
 
 /// Describes the expected repeat, unless it is the recorded one.

@@ -19,6 +19,8 @@ const CERTAIN_RUN: usize = 30;
 pub(super) struct Inferred {
     pub(super) space: Space,
     pub(super) history: History,
+    /// Each trial's index in the history, if it has one.
+    pub(super) positions: Vec<Option<usize>>,
     /// The space is a plain box: no branches, and one range for each name.
     pub(super) is_static: bool,
 }
@@ -62,19 +64,18 @@ pub(super) fn infer(study: &Study, results: &[(Epoch, TrialOutcome)]) -> Inferre
     space.domains.retain(|name, _| spec.models.0.iter().all(|fixed| !fixed.contains_key(name)));
     space.infer_conditions(&measured.iter().map(|index| &configs[*index]).collect::<Vec<_>>());
     let mut history = History::of(&spec.search);
-    for prior in &spec.search.known {
+    for prior in spec.search.trusted_known() {
         if let Some(config) = prior_config(&space, &prior.config) {
             history.push(&space, &config, TrialOutcome::Measured(prior.measurement(spec)));
         }
     }
     let mut outcomes = impute_pruned(study, results).into_iter();
+    let mut positions = Vec::new();
     for (index, config) in configs.iter().enumerate() {
         let outcome = outcomes.next().unwrap_or(TrialOutcome::Pending);
-        if !outside.contains(&index) {
-            history.push(&space, config, outcome);
-        }
+        positions.push((!outside.contains(&index)).then(|| history.push(&space, config, outcome)));
     }
-    Inferred { is_static: !ranges_differ && space.conditions.is_empty(), space, history }
+    Inferred { is_static: !ranges_differ && space.conditions.is_empty(), space, history, positions }
 }
 
 /// The present domain of each name whose domain the caller has edited.
@@ -102,7 +103,7 @@ fn edited<'a>(runs: &[(&'a Domain, usize)]) -> Option<&'a Domain> {
 
 /// The values of a prior result that are in `space`, whose types a table does not state. `None` if it
 /// has none, or one is outside its domain.
-fn prior_config(space: &Space, prior: &Config) -> Option<Config> {
+pub(super) fn prior_config(space: &Space, prior: &Config) -> Option<Config> {
     let typed = |(name, domain): (&String, &Domain)| {
         let value = prior.get(name)?;
         let by_text = || match domain {

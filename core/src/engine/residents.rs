@@ -125,6 +125,7 @@ impl Engine {
         if is_current && !is_placed && is_unknown && self.is_idle(last.slot) {
             self.attempts.forget_orphan(id);
             self.reserve(last);
+            self.evict_after_leg(id);
             self.reschedule(id);
         }
     }

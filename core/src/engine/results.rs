@@ -359,13 +359,15 @@ impl Engine {
         if let Some(failure) = self.timeout(id, self.now) {
             return self.record(Record::TrialEnded { trial: id, end: TrialEnd::Failed(failure) });
         }
-        let decision = if epoch <= trial.decided || trial.awaits_exit {
+        let is_decided = epoch <= trial.decided || trial.awaits_exit;
+        self.evict_after_leg(id);
+        let decision = if is_decided {
             Some(Decision::Continue)
         } else {
             self.searcher.decide(&self.study, id, epoch)
         };
         let Some(decision) = decision else { return };
-        self.record(Record::EpochDecided { trial: id, epoch, decision });
+        self.record(Record::EpochDecided { trial: id, epoch, decision, leg: None });
         if decision == Decision::Stop {
             self.record(Record::TrialEnded { trial: id, end: TrialEnd::Stopped });
         }

@@ -1,6 +1,7 @@
 //! Asks the sampler for trials and the policy for decisions, and knows when asking again is pointless.
 //! It only reads the study: the engine records what it returns.
 
+use super::legs;
 use super::repeats::{NextRepeat, next_repeat};
 use super::suggestions::{Proposal, Suggestions};
 use crate::ids::{Epoch, TrialId};
@@ -18,6 +19,8 @@ pub(super) struct Searcher {
     has_new_results: bool,
     /// The next proposal depends on results that have not arrived.
     awaits_results: bool,
+    /// `auto` has had no step since the last record, for a slot that is spare or not.
+    has_no_step: Option<bool>,
 }
 
 impl Searcher {
@@ -28,10 +31,12 @@ impl Searcher {
             is_exhausted: false,
             has_new_results: true,
             awaits_results: false,
+            has_no_step: None,
         }
     }
 
     pub(super) fn observe(&mut self, record: &Record) {
+        self.has_no_step = None;
         if changes_results(record) {
             (self.has_new_results, self.awaits_results) = (true, false);
         } else if matches!(record, Record::ConfigEnqueued { .. }) {
@@ -72,6 +77,7 @@ impl Searcher {
     pub(super) fn should_propose(&self, study: &Study, active: u64, slots: u64) -> bool {
         let remaining = match self.is_over(study) {
             true => study.repeats_left().into(),
+            false if study.has_legs() => 0,
             false => study.search_end() - study.trials.len() as u64,
         };
         if remaining == 0 || self.awaits_results || slots == 0 {
@@ -91,7 +97,13 @@ impl Searcher {
                 self.awaits_results = true;
                 return None;
             };
-            return Some(Record::TrialProposed { trial, config, from: None, origin: Some(origin) });
+            return Some(Record::TrialProposed {
+                trial,
+                config,
+                from: None,
+                origin: Some(origin),
+                leg: None,
+            });
         }
         let (config, from) = match self.suggestions.next(study) {
             Proposal::Begin(point) => (study.creation.spec.models.complete(point), None),
@@ -105,7 +117,20 @@ impl Searcher {
                 return None;
             }
         };
-        Some(Record::TrialProposed { trial, config, from, origin: None })
+        Some(Record::TrialProposed { trial, config, from, origin: None, leg: None })
+    }
+
+    /// The record of the next step of a study with legs.
+    pub(super) fn next_step(&mut self, study: &Study, is_spare: bool) -> Option<Record> {
+        if self.has_no_step == Some(is_spare) {
+            return None;
+        }
+        let legs::Next { record, is_exhausted } =
+            legs::next(study, &mut self.suggestions, is_spare);
+        // Under `budget.trainings`, a record ends the search.
+        self.is_exhausted |= is_exhausted && !study.creation.spec.reinvests();
+        self.has_no_step = record.is_none().then_some(is_spare);
+        record
     }
 
     /// `None` while the decision waits for other trials.

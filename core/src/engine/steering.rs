@@ -20,7 +20,7 @@ impl Engine {
                 let checkpoint = self.study.checkpoint_to_clone(id).filter(|_| with_weights);
                 let from = checkpoint.map(|checkpoint| (id, checkpoint.epoch));
                 let origin = Some(Origin::Clone { of: id, epochs });
-                self.record(Record::TrialProposed { trial, config, from, origin });
+                self.record(Record::TrialProposed { trial, config, from, origin, leg: None });
                 self.make_ready(trial);
             }
             Steering::Extend { .. } | Steering::Exclude | Steering::Include => {}

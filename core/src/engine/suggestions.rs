@@ -3,15 +3,16 @@
 //! A fixed rule selects these results before they exist, and the study waits only for them, so one
 //! slot and a hundred produce the same trials. A proposal uses all trials that were proposed more
 //! than the lag before it. Under successive halving it uses their results at a rung: the older the
-//! trial, the higher the rung.
+//! trial, the higher the rung. `auto` names the results itself, in the [`View`] of its step.
 
-use super::{dynamic, screening};
+use super::{curves, dynamic, priors, screening};
 use crate::ids::{Epoch, TrialId};
 use crate::policy::{Auto, Halving, PROPOSALS_PER_RUNG, Population, Successor};
 use crate::record::TrialEnd;
-use crate::search::{Ask, History, Measurement, Sampler, TrialOutcome, sampler};
+use crate::search::{Ask, CurveGp, History, Measurement, Sampler, TrialOutcome, sampler};
 use crate::spec::{Inputs, Ranking, SamplerKind, Spec};
 use crate::study::Study;
+use crate::study::view::View;
 use crate::trial::Trial;
 use crate::unit::Metrics;
 use crate::value::Config;
@@ -20,6 +21,7 @@ use std::ops::Range;
 /// The sampler and its history.
 pub(super) struct Suggestions {
     sampler: Box<dyn Sampler>,
+    pub(super) curve_gp: CurveGp,
     halving: Option<Halving>,
     history: History,
     /// Each trial's index in the history; `None` if a revision has put it outside the space.
@@ -48,13 +50,14 @@ impl Suggestions {
         let spec = &study.creation.spec;
         let search = &spec.search;
         let mut history = History::of(search);
-        for prior in &search.known {
+        for prior in search.trusted_known() {
             let measured = prior.measurement(spec);
             history.push(&search.space, &prior.config, TrialOutcome::Measured(measured));
         }
         let halving = Halving::of(search.policy);
         let sampler = sampler(search.sampler);
-        Self { sampler, halving, positions: Vec::new(), grid_cursor: 0, history, settled: 0 }
+        let (curve_gp, positions) = Default::default();
+        Self { sampler, curve_gp, halving, positions, grid_cursor: 0, history, settled: 0 }
     }
 
     /// Whether the sampler's proposals depend on results.
@@ -64,6 +67,11 @@ impl Suggestions {
 
     /// Proposes the study's next trial.
     pub(super) fn next(&mut self, study: &Study) -> Proposal {
+        self.next_from(study, None)
+    }
+
+    /// The same, from the results in `view` if the policy has chosen them.
+    pub(super) fn next_from(&mut self, study: &Study, view: Option<&View>) -> Proposal {
         let spec = &study.creation.spec;
         let trial = study.trials.len() as u32;
         if let Some(population) = Population::of(spec).filter(|population| trial >= population.size)
@@ -71,11 +79,11 @@ impl Suggestions {
             return match population.successor(study) {
                 None => Proposal::Wait,
                 Some(Ok(successor)) => Proposal::GoOn(successor),
-                Some(Err(())) => self.ask(study, trial),
+                Some(Err(())) => self.ask(study, None, &[]),
             };
         }
         if let Some(dynamic) = spec.dynamic() {
-            return self.next_in_dynamic_space(study, trial, dynamic.chooses_sampler);
+            return self.next_in_dynamic_space(study, view, dynamic.chooses_sampler);
         }
         let space = &spec.search.space;
         for earlier in &study.trials[self.positions.len()..] {
@@ -84,22 +92,26 @@ impl Suggestions {
                 .then(|| self.history.push(space, &earlier.config, TrialOutcome::Pending));
             self.positions.push(position);
         }
-        if self.is_adaptive()
-            && !self.history.is_in_initial_design()
-            && !self.update_history(study, trial)
-            || screening::screening_trials(study).is_none()
-        {
+        let uses_results = self.is_adaptive() && !self.history.is_in_initial_design();
+        if uses_results && !self.update_history(study, view) {
             return Proposal::Wait;
         }
+        let Some(screened) = screening::screening_trials(study, view) else {
+            return Proposal::Wait;
+        };
         self.history.bonus = screening::speed_bonus(study, space);
-        self.ask(study, trial)
+        let own_view = (view.is_none() && uses_results && curves::are_modelled(study))
+            .then(|| self.visible_epochs(study, None, 0..visible_trials(study, trial)));
+        let own_view = own_view.flatten().map(|epochs| View::through(study, &epochs));
+        self.ask(study, view.or(own_view.as_ref()), &screened)
     }
 
-    fn ask(&mut self, study: &Study, trial: u32) -> Proposal {
-        let Spec { search, seed, models, .. } = &study.creation.spec;
-        let planned = u32::try_from(study.search_end()).unwrap_or(u32::MAX);
-        let history = &self.history;
-        let ask = Ask { space: &search.space, models, history, seed: *seed, trial, planned };
+    fn ask(&mut self, study: &Study, view: Option<&View>, screened: &[&Trial]) -> Proposal {
+        let spec @ Spec { search, seed, models, .. } = &study.creation.spec;
+        let (trial, planned) = (study.trials.len() as u32, planned_trials(study));
+        let (space, history) = (&search.space, &self.history);
+        let ask = Ask { space, models, history, seed: *seed, trial, planned };
+        let sampled = trial - study.wanted - study.repeats - study.clones;
         let config = match study.enqueued.front() {
             None if search.sampler == SamplerKind::Grid
                 && study.is_from_earlier_space(TrialId(0)) =>
@@ -115,49 +127,86 @@ impl Suggestions {
                 }
             }
             None if search.sampler == SamplerKind::Grid => {
-                let point = trial - study.wanted - study.repeats - study.clones;
-                self.sampler.propose(&Ask { trial: point, ..ask })
+                self.sampler.propose(&Ask { trial: sampled, ..ask })
             }
-            None => ask.near_guess().or_else(|| screening::propose(study, &*self.sampler, &ask)),
+            None => priors::next(spec, &ask, sampled).or_else(|| ask.near_guess()).or_else(|| {
+                let propose = |sampler: &dyn Sampler, ask: &Ask<'_>| {
+                    screening::propose(study, screened, sampler, ask)
+                };
+                let model = (&mut self.curve_gp, &self.positions[..]);
+                let config = sample(study, view, &ask, model, &*self.sampler, propose);
+                // The trainings that a small space leaves over are not spent on duplicates.
+                let is_exhausted =
+                    |it: &Config| self.sampler.learns() && history.has(&space.point_of(it));
+                config.filter(|it| !(spec.reinvests() && is_exhausted(it)))
+            }),
             Some(enqueued) => Some(ask.completed(enqueued)),
         };
         config.map_or(Proposal::Nothing, Proposal::Begin)
     }
 
-    fn next_in_dynamic_space(&self, study: &Study, trial: u32, chooses_sampler: bool) -> Proposal {
-        let Spec { search, seed, models, .. } = &study.creation.spec;
+    fn next_in_dynamic_space(
+        &mut self,
+        study: &Study,
+        view: Option<&View>,
+        chooses_sampler: bool,
+    ) -> Proposal {
+        let spec @ Spec { search, seed, models, .. } = &study.creation.spec;
+        let trial = study.trials.len() as u32;
         let is_random = match search.sampler {
             SamplerKind::Sobol => false,
-            _ => !self.is_adaptive() || search.known.len() + (trial as usize) < search.design(),
+            _ => {
+                !self.is_adaptive()
+                    || search.trusted_known().len() + (trial as usize) < search.design()
+            }
         };
         // Prior results are of use once the first trial has shown the space.
         let first = u32::from(!search.known.is_empty()).min(trial);
-        let through = if is_random { 0 } else { visible_trials(study, trial).max(first) };
-        let Some(epochs) = self.visible_epochs(study, 0..through) else { return Proposal::Wait };
+        let through = match view {
+            _ if is_random => first * u32::from(search.known_order.is_some()),
+            Some(_) => trial,
+            None => visible_trials(study, trial).max(first),
+        };
+        let Some(epochs) = self.visible_epochs(study, view, 0..through) else {
+            return Proposal::Wait;
+        };
+        let own_view =
+            (view.is_none() && curves::are_modelled(study)).then(|| View::through(study, &epochs));
         let results =
             (0..).zip(epochs).map(|(other, epoch)| Some((epoch, result(study, other, epoch)?)));
         let Some(results) = results.collect::<Option<Vec<_>>>() else { return Proposal::Wait };
-        let dynamic::Inferred { space, mut history, is_static } = dynamic::infer(study, &results);
+        let dynamic::Inferred { space, mut history, is_static, positions } =
+            dynamic::infer(study, &results);
         history.bonus = screening::speed_bonus(study, &space);
-        let planned = u32::try_from(study.search_end()).unwrap_or(u32::MAX);
+        let planned = planned_trials(study);
         let ask = Ask { space: &space, models, history: &history, seed: *seed, trial, planned };
         let kind = match SamplerKind::fit_for(&space, search.policy, planned) {
             SamplerKind::Gp | SamplerKind::Grid if chooses_sampler && is_static => SamplerKind::Gp,
             _ => search.sampler,
         };
         // The function draws what is not proposed.
-        let proposed = (!space.is_empty()).then(|| sampler(kind).propose(&ask)).flatten();
-        let mut config = proposed.unwrap_or_default();
+        let propose = || {
+            let sampled = (trial - study.wanted - study.repeats - study.clones).saturating_sub(1);
+            let (view, model) = (view.or(own_view.as_ref()), (&mut self.curve_gp, &positions[..]));
+            let propose = |sampler: &dyn Sampler, ask: &Ask<'_>| sampler.propose(ask);
+            let adaptive = || {
+                (!is_random).then(|| sample(study, view, &ask, model, &*sampler(kind), propose))?
+            };
+            priors::next(spec, &ask, sampled).or_else(adaptive)
+        };
+        let mut config = (!space.is_empty()).then(propose).flatten().unwrap_or_default();
         config.extend(study.enqueued.front().cloned().unwrap_or_default());
         Proposal::Begin(config)
     }
 
-    /// Adds the results that the proposal of `trial` depends on to the history. Returns false if
-    /// one is missing.
-    fn update_history(&mut self, study: &Study, trial: u32) -> bool {
-        let through = visible_trials(study, trial);
+    /// Adds the results that the next proposal depends on to the history. Returns false if one is missing.
+    fn update_history(&mut self, study: &Study, view: Option<&View>) -> bool {
+        let trial = study.trials.len() as u32;
+        let through = if view.is_some() { trial } else { visible_trials(study, trial) };
         let unsettled = self.settled..through;
-        let Some(epochs) = self.visible_epochs(study, unsettled.clone()) else { return false };
+        let Some(epochs) = self.visible_epochs(study, view, unsettled.clone()) else {
+            return false;
+        };
         for (other, epoch) in unsettled.zip(epochs) {
             let Some(outcome) = result(study, other, epoch) else { return false };
             if let Some(position) = self.positions[other as usize] {
@@ -173,7 +222,15 @@ impl Suggestions {
     /// The last epoch that counts of each of `trials`, for a proposal based on all trials up to
     /// their end. `None` if one is not known yet. The `auto` policy hides the newest cohorts, which
     /// are left out.
-    fn visible_epochs(&self, study: &Study, trials: Range<u32>) -> Option<Vec<Epoch>> {
+    fn visible_epochs(
+        &self,
+        study: &Study,
+        view: Option<&View>,
+        trials: Range<u32>,
+    ) -> Option<Vec<Epoch>> {
+        if let Some(view) = view {
+            return Some(trials.map(|trial| view.trials[trial as usize].through()).collect());
+        }
         let search = &study.creation.spec.search;
         let through = trials.end;
         if search.inputs == Inputs::Arrived {
@@ -200,6 +257,31 @@ impl Suggestions {
         }
         Epoch(rung.min(u32::MAX.into()) as u32)
     }
+}
+
+/// Proposes with the curve model where it applies, and otherwise with `sampler`. `positions` has each
+/// trial's index in the history.
+fn sample(
+    study: &Study,
+    view: Option<&View>,
+    ask: &Ask<'_>,
+    (curve_gp, positions): (&mut CurveGp, &[Option<usize>]),
+    sampler: &dyn Sampler,
+    propose: impl Fn(&dyn Sampler, &Ask<'_>) -> Option<Config>,
+) -> Option<Config> {
+    let view = view.filter(|_| curves::are_modelled(study) && CurveGp::suits(ask.space));
+    if let Some(curves) = view.and_then(|view| curves::of(study, view, ask.space, positions)) {
+        return propose(&curve_gp.sampler(ask.space, ask.history, &curves), ask);
+    }
+    let extended = priors::with_confirmed(&study.creation.spec, ask.space, ask.history);
+    propose(sampler, &Ask { history: extended.as_ref().unwrap_or(ask.history), ..*ask })
+}
+
+/// How many trials the search is expected to have. It does not depend on timing.
+fn planned_trials(study: &Study) -> u32 {
+    let spec = &study.creation.spec;
+    u32::try_from(if spec.reinvests() { spec.trials_max() } else { study.search_end() })
+        .unwrap_or(u32::MAX)
 }
 
 /// A trial's outcome up to `epoch`; `None` if a proposal has to wait for it.

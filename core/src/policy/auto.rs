@@ -1,12 +1,12 @@
-//! The `auto` policy: successive halving that checks whether early ranks predict later ones, and
-//! resumes paused trials where they do not.
+//! The `auto` policy of studies that predate [`super::promotion`]: successive halving that checks whether
+//! early ranks predict later ones, and resumes paused trials where they do not.
 //!
 //! Trials are compared within cohorts of consecutive trials. A trial that misses a promotion is
 //! paused, not pruned, until its cohort's [`Race`] is over. The race is a function of the cohort's
 //! results alone, so timing changes nothing. In arrival order, [`AsynchronousAuto`] takes its place.
 
 mod asynchronous;
-mod evidence;
+pub(super) mod evidence;
 mod race;
 
 pub(super) use asynchronous::AsynchronousAuto;
@@ -50,7 +50,7 @@ const AGE_RATIO: RangeInclusive<u32> = RUNG_RATIO..=12;
 const AGE_RATIO_DIVISOR: u32 = 40;
 
 /// The last rung, which a trial reaches by ending.
-const END: Epoch = Epoch(u32::MAX);
+pub(super) const END: Epoch = Epoch(u32::MAX);
 
 /// Successive halving with rungs at `min_epochs · 3^k`, whose quotas grow where ranks are unreliable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -248,7 +248,7 @@ fn rungs(first: u32, epochs: u32) -> impl Iterator<Item = u32> {
 }
 
 /// The places of [`SURVIVORS_MIN`] at a rung that fall to this share of a study's trials.
-fn survivors_min(rung: u32, epochs: u32, share: f64) -> usize {
+pub(super) fn survivors_min(rung: u32, epochs: u32, share: f64) -> usize {
     let progress = f64::from(rung) / f64::from(epochs);
     let survivors = SURVIVORS_MIN.iter().find(|(limit, _)| progress < *limit);
     survivors.map_or(0, |(_, count)| libm::round(f64::from(*count) * share) as usize)
@@ -261,7 +261,7 @@ fn planned_trials(study: &Study) -> u32 {
 
 /// Ranks `members` at `epoch`, leaving out repeats, clones and those that failed before it. `None` while a result is
 /// missing.
-fn ranking(study: &Study, members: &[TrialId], epoch: Epoch) -> Option<Ranking> {
+pub(super) fn ranking(study: &Study, members: &[TrialId], epoch: Epoch) -> Option<Ranking> {
     let mut results = Vec::with_capacity(members.len());
     for &id in members {
         let trial = study.trial(id)?;

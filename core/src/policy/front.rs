@@ -8,7 +8,7 @@ use crate::spec::Objective;
 
 /// The indices of `costs`, best first: by Pareto front, and within a front by descending crowding
 /// distance.
-pub(super) fn front_order(costs: &[Vec<f64>]) -> Vec<usize> {
+pub(crate) fn front_order(costs: &[Vec<f64>]) -> Vec<usize> {
     let mut order = Vec::with_capacity(costs.len());
     for mut front in fronts(costs, &vec![0.0; costs.len()], costs.len()) {
         front.sort_unstable();

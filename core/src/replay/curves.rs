@@ -7,6 +7,7 @@ use crate::program::ProgramSpec;
 use crate::search::{LagRule, Spread};
 use crate::space::{Domain, Scale, Space};
 use crate::spec::{Inputs, PolicyKind, SamplerKind, Spec};
+use crate::study::Study;
 use crate::value::{Config, Value};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -97,9 +98,33 @@ impl Curves {
         Rules::for_new(&spec).store(&mut spec);
         spec.program =
             case.restarts.then(|| ProgramSpec { keeps_slots: true, ..ProgramSpec::default() });
-        let slots = case.slots;
-        let epochs = case.epochs;
-        let unevenness = case.unevenness;
+        let (regret, replayed, _) =
+            self.play(spec, (case.slots, case.unevenness), Some(case.epochs));
+        (regret, replayed)
+    }
+
+    /// The epochs of a full trial.
+    pub fn epochs(&self) -> u32 {
+        self.epochs
+    }
+
+    /// The number of settings. A study searches their ranks, as `x0`, `x1` and so on, from 0 to 1.
+    pub fn settings_len(&self) -> usize {
+        self.ranks.first().map_or(0, Vec::len)
+    }
+
+    /// Runs any study of that space until its own budget is spent. An epoch of average duration takes a
+    /// second. Returns the normalised regret, the replay's result, and the study.
+    pub fn run(&self, spec: Spec, slots: u32, unevenness: f64) -> (f64, Replayed, Study) {
+        self.play(spec, (slots, unevenness), None)
+    }
+
+    fn play(
+        &self,
+        spec: Spec,
+        (slots, unevenness): (u32, f64),
+        epochs: Option<u64>,
+    ) -> (f64, Replayed, Study) {
         // Each row of the table is used once: the nearest unused one to the proposal.
         let taken = RefCell::new((BTreeMap::new(), vec![false; self.losses.len()]));
         let row = |config: &Config| -> usize {
@@ -112,9 +137,14 @@ impl Curves {
         };
         let curve = |config: &Config| self.losses[row(config)].as_slice();
         let duration = |config: &Config| self.durations.get(row(config)).copied();
-        let replayed =
-            Replay { spec, slots, epochs, unevenness, curve: &curve }.play(&duration).outcome();
-        (self.spread.regret(replayed.best.unwrap_or(f64::INFINITY)), replayed)
+        let replay = Replay { spec, slots, epochs: epochs.unwrap_or(0), unevenness, curve: &curve };
+        let world = match epochs {
+            Some(_) => replay.play(&duration),
+            None => replay.play_until_end(&duration, Some(self.epochs)),
+        };
+        let replayed = world.outcome();
+        let regret = self.spread.regret(replayed.best.unwrap_or(f64::INFINITY));
+        (regret, replayed, world.engine.study().clone())
     }
 
     /// Adaptive samplers search the settings and get the nearest row; the others pick row numbers.
@@ -125,7 +155,7 @@ impl Curves {
             let rows = Domain::Int { low: 0, high: last, scale: Scale::Linear, points };
             return Space::from([("row", rows)]);
         }
-        let settings = self.ranks.first().map_or(0, Vec::len);
+        let settings = self.settings_len();
         let rank = Domain::Float { low: 0.0, high: 1.0, scale: Scale::Linear, points };
         (0..settings).map(|at| (format!("x{at}"), rank.clone())).collect()
     }

@@ -29,7 +29,8 @@ impl IdleForecast {
         let search = &spec.search;
         let waits = search.sampler.learns()
             || matches!(search.policy, PolicyKind::Auto { .. } | PolicyKind::Median { .. });
-        if !waits || search.inputs == Inputs::Arrived {
+        // A budget of trainings has a width that suits it, and its own advice for more slots.
+        if !waits || search.inputs == Inputs::Arrived || spec.reinvests() {
             return None;
         }
         let model = reduced(spec)?;

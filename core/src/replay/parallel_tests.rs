@@ -1,7 +1,7 @@
-//! The search rules for many slots, in virtual time. Every study's decisions are replayed.
+//! The search rules for many slots, with the `auto` of format 8, in virtual time. Every study's decisions are replayed.
 
 use super::*;
-use crate::compat::Rules;
+use crate::compat::{Rule, Rules};
 use crate::engine::check_decisions;
 use crate::record::{JournalEntry, Record, TrialEnd};
 use crate::search::LagRule;
@@ -19,7 +19,7 @@ fn spec(trials: u32, inputs: Inputs) -> Spec {
     spec.search.policy = PolicyKind::Auto { min_epochs: 1, cohort: 32 };
     (spec.search.sampler, spec.search.inputs) = (SamplerKind::Tpe, inputs);
     spec.search.adapt(LagRule::Fixed);
-    Rules::for_new(&spec).store(&mut spec);
+    Rules::for_new(&spec).with(Rule::Promotion, false).store(&mut spec);
     spec
 }
 

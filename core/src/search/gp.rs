@@ -25,6 +25,8 @@ use candidates::AcquisitionOptimizer;
 use kernel::Axis;
 use training_data::TrainingData;
 
+pub(super) use log_ei::log_ei;
+pub(super) use model::Posterior;
 pub(crate) use pb2::{IntervalStart, Pb2Bandit};
 pub(super) use surrogate::Surrogate;
 

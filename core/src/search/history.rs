@@ -65,7 +65,7 @@ impl History {
             rules: Some(Rules::of_search(search)),
             pools_fidelities: Rules::of_search(search).has(Rule::ParallelSearch)
                 && matches!(search.policy, PolicyKind::Auto { .. })
-                && search.inputs == Inputs::Arrived,
+                && (search.inputs == Inputs::Arrived || search.promotion.is_some()),
             guess: search.guess.clone(),
             ..Self::new()
         }
@@ -85,6 +85,14 @@ impl History {
         self.points.push(space.point_of(config));
         self.outcomes.push(outcome);
         self.points.len() - 1
+    }
+
+    /// `later`, with these trials before its own.
+    pub(crate) fn followed_by(self, later: &Self) -> Self {
+        let mut all = later.clone();
+        all.points.splice(..0, self.points);
+        all.outcomes.splice(..0, self.outcomes);
+        all
     }
 
     /// Sets the outcome of the trial at `index`.

@@ -77,6 +77,11 @@ impl Search {
     pub fn fit_lag(&mut self, slots: u32) {
         if let (Inputs::Named { lag }, LagRule::Slots) = (self.inputs, self.lag_rule()) {
             self.inputs = Inputs::Named { lag: lag.max(lag_for_slots(slots)) };
+            if let Some(unpruned) =
+                self.promotion.as_mut().and_then(|it| it.without_curves.as_mut())
+            {
+                unpruned.inputs = self.inputs;
+            }
         }
     }
 
@@ -103,7 +108,7 @@ impl Search {
 
     /// How many of the first trials the proposal of `trial` depends on.
     pub fn visible_trials(&self, trial: u32) -> u32 {
-        let designed = self.design().saturating_sub(self.known.len()) as u32;
+        let designed = self.design().saturating_sub(self.trusted_known().len()) as u32;
         let lagged = trial.saturating_sub(self.lag_at(trial).unwrap_or(0));
         match self.lag_rule() {
             _ if trial < designed => 0,

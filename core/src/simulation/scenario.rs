@@ -80,6 +80,9 @@ impl Scenario {
         for study in scenario.studies.iter_mut() {
             study.visits = random.bernoulli(0.4);
         }
+        for study in scenario.studies.iter_mut() {
+            study.draw_promotion(&mut random);
+        }
         scenario
     }
 

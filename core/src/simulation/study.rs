@@ -8,7 +8,7 @@ use crate::random::Random;
 use crate::record::{Blob, Creation, Manifest};
 use crate::resources::Request;
 use crate::space::{Domain, Scale, Space};
-use crate::spec::{Explore, Inputs, PartitionOrder, PolicyKind, Spec};
+use crate::spec::{Explore, Inputs, PartitionOrder, PolicyKind, Promotion, Spec};
 
 /// A study that a simulated user will submit.
 #[derive(Debug, Clone, PartialEq)]
@@ -57,6 +57,8 @@ pub struct StudyPlan {
     pub snapshots: u32,
     /// If it has the search rules for many slots: the results that its decisions depend on.
     pub parallel: Option<Inputs>,
+    /// `auto` hands out legs. If true, its budget counts trainings instead of trials.
+    pub promotion: Option<bool>,
     /// Whether each pass over its partitions has a new order, where a new study's would.
     pub shuffles: bool,
     /// Whether a unit trains on several partitions of its node, unless its trials hold their slots.
@@ -105,6 +107,7 @@ impl StudyPlan {
             steerings: 0,
             snapshots: 0,
             parallel: None,
+            promotion: None,
             shuffles: false,
             visits: false,
         }
@@ -156,6 +159,13 @@ impl StudyPlan {
         if matches!(self.policy, PolicyKind::Auto { .. } | PolicyKind::Median { .. }) {
             self.parallel =
                 random.pick(&[None, Some(Inputs::Named { lag: 0 }), Some(Inputs::Arrived)]);
+        }
+    }
+
+    /// Gives most studies with `auto` and those rules the policy of a new study.
+    pub(super) fn draw_promotion(&mut self, random: &mut Random) {
+        if matches!(self.policy, PolicyKind::Auto { .. }) && self.parallel.is_some() {
+            self.promotion = random.pick(&[None, Some(false), Some(true), Some(true)]);
         }
     }
 
@@ -218,6 +228,15 @@ impl StudyPlan {
             (spec.search.inputs, spec.search.is_parallel) = (inputs, Some(true));
             // It is never reached, but lets spare slots train ahead.
             spec.budget.wall_clock_seconds = Some(1 << 30);
+        }
+        if let Some(has_trainings) = self.promotion {
+            spec.search.promotion = Some(Promotion::default());
+            if has_trainings {
+                spec.budget.trainings = spec.budget.trials.take();
+            }
+            if let Inputs::Named { lag } = &mut spec.search.inputs {
+                *lag = 5;
+            }
         }
         if self.shuffles {
             Rules::for_partitions(&spec, self.partitions).store(&mut spec);

@@ -36,6 +36,8 @@ pub const POPULATION: RangeInclusive<u32> = 2..=10_000;
 pub const LAGS: RangeInclusive<u32> = 0..=1_000_000;
 /// Trials that repeat the top configurations.
 pub const REPEATS: RangeInclusive<u32> = 4..=10_000;
+/// A budget in full trainings.
+pub const TRAININGS: RangeInclusive<u32> = 1..=1_000_000;
 /// Searched parameters.
 pub(super) const PARAMETERS_MAX: u64 = 4096;
 /// Objectives of a study.
@@ -163,7 +165,11 @@ impl Spec {
         if !is_name(&self.name) {
             return Err(SpecError::Name(self.name.chars().take(2 * NAME_MAX).collect()));
         }
-        let Budget { trials, epochs, stall_seconds, target, .. } = self.budget;
+        let Budget { trainings, epochs, stall_seconds, target, .. } = self.budget;
+        let trials = self.budget.full_trials();
+        if let Some(trainings) = trainings {
+            check_within("trainings", trainings.into(), TRAININGS)?;
+        }
         check_within("epochs", epochs.into(), EPOCHS)?;
         check_within("stall_seconds", stall_seconds.into(), STALL_SECONDS)?;
         match trials {
@@ -221,6 +227,10 @@ impl Search {
         }
         self.check_policy(epochs)?;
         if self.known.iter().any(|known| known.values.len() != objectives) {
+            return Err(SpecError::Known(objectives));
+        }
+        let mut indices = self.known_order.iter().flatten().flatten();
+        if indices.any(|index| *index as usize >= self.known.len()) {
             return Err(SpecError::Known(objectives));
         }
         check_space(&self.space, self.sampler)

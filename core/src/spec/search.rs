@@ -1,7 +1,7 @@
 //! The search of a study: its space, its sampler and its early-stopping policy.
 
 use super::Spec;
-use crate::policy::Halving;
+use crate::policy::{Halving, front_order};
 use crate::search::{Adaptation, MAX_DIMENSIONS, Measurement};
 use crate::space::Space;
 use crate::value::Config;
@@ -65,6 +65,42 @@ pub struct Search {
     #[n(14)]
     #[serde(skip)]
     pub is_parallel: Option<bool>,
+    /// See [`Rule::Promotion`](crate::compat::Rule::Promotion). Format 11, as are the rest.
+    #[n(15)]
+    #[serde(skip)]
+    pub promotion: Option<Promotion>,
+    /// A model of the learning curves takes the place of TPE, and of the sampler that a dynamic space
+    /// chooses, where it applies.
+    #[n(16)]
+    #[serde(skip)]
+    pub models_curves: Option<bool>,
+    /// For each earlier study, the indices of its results in `known`, best first. `None` takes all of
+    /// them for results of this study.
+    #[n(17)]
+    #[serde(skip)]
+    pub known_order: Option<Vec<Vec<u32>>>,
+}
+
+/// The settings of `auto` with [`Rule::Promotion`](crate::compat::Rule::Promotion).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Promotion {
+    /// The most bytes in the checkpoints of paused trials.
+    #[n(0)]
+    pub paused_bytes: Option<u64>,
+    /// What the study turns into if its code has no learning curve.
+    #[n(1)]
+    pub without_curves: Option<UnprunedSearch>,
+}
+
+/// The parts of a [`Search`] that differ when it has no policy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct UnprunedSearch {
+    #[n(0)]
+    pub sampler: SamplerKind,
+    #[n(1)]
+    pub inputs: Inputs,
+    #[n(2)]
+    pub adaptation: Option<Adaptation>,
 }
 
 impl Search {
@@ -86,7 +122,30 @@ impl Search {
             uses_hypervolume: None,
             prunes_by_best: None,
             is_parallel: None,
+            promotion: None,
+            models_curves: None,
+            known_order: None,
         }
+    }
+
+    /// The same search without a policy, if it has a plan for code without a learning curve.
+    pub fn without_curves(&self) -> Option<Self> {
+        let UnprunedSearch { sampler, inputs, adaptation } = self.promotion?.without_curves?;
+        let (policy, promotion, models_curves) = (PolicyKind::None, None, None);
+        Some(Self { sampler, inputs, adaptation, policy, promotion, models_curves, ..self.clone() })
+    }
+
+    /// Lets the paused trials of a new study take up to a quarter of this free disk space. The limit is a
+    /// power of two, so that it rarely differs between two runs.
+    pub fn fit_paused_bytes(&mut self, free: u64) {
+        if let Some(promotion) = &mut self.promotion {
+            promotion.paused_bytes = Some(1 << (free / 4).max(1).ilog2());
+        }
+    }
+
+    /// The prior results that the sampler takes for results of this study from the start.
+    pub(crate) fn trusted_known(&self) -> &[Known] {
+        if self.known_order.is_some() { &[] } else { &self.known }
     }
 }
 
@@ -182,6 +241,29 @@ pub struct Known {
     /// One value for each objective, as the metrics give it.
     #[n(1)]
     pub values: Vec<f64>,
+}
+
+impl Spec {
+    /// Gives a new study the results of earlier ones, one list for each.
+    pub fn set_known(&mut self, studies: Vec<Vec<Known>>) {
+        let mut first = 0;
+        let order = |results: &Vec<Known>| {
+            let costs: Vec<Vec<f64>> =
+                results.iter().map(|it| it.measurement(self).values).collect();
+            let mut order: Vec<usize> = (0..costs.len()).collect();
+            match self.others.is_empty() {
+                true => order.sort_by(|a, b| costs[*a][0].total_cmp(&costs[*b][0])),
+                false => order = front_order(&costs),
+            }
+            let indices = order.into_iter().map(|index| (first + index) as u32).collect();
+            first += results.len();
+            indices
+        };
+        let orders: Vec<Vec<u32>> = studies.iter().map(order).collect();
+        self.search.known_order =
+            Some(orders).filter(|it| !it.is_empty() && self.search.sampler.learns());
+        self.search.known = studies.concat();
+    }
 }
 
 impl Known {

@@ -122,8 +122,9 @@ impl Study {
         match record {
             Record::StudyCreated(_) => return Err(Contradiction::Creation),
             Record::TermBegan { term, numerics } => self.start_term(*term, *numerics)?,
-            Record::TrialProposed { trial, config, from, origin } => {
+            Record::TrialProposed { trial, config, from, origin, leg } => {
                 self.propose(*trial, config, *from, *origin)?;
+                self.legs.push(*trial, *leg);
             }
             Record::TrialSteered { trial, steering, key } => {
                 self.steer(*trial, steering)?;
@@ -138,9 +139,12 @@ impl Study {
                 self.change_budget(*budget);
             }
             Record::UnitCommitted(commit) => self.commit(commit)?,
-            Record::EpochDecided { trial, epoch, decision } => {
-                self.decide(*trial, *epoch, *decision)?
+            Record::EpochDecided { trial, epoch, decision, leg } => {
+                self.decide(*trial, *epoch, *decision)?;
+                self.legs.push(*trial, *leg);
             }
+            Record::SearchEnded => self.legs.is_closed = true,
+            Record::PruningDropped => self.drop_pruning(),
             Record::UnitFailed { unit, fence, slot, failure, annotations, .. } => {
                 let trial = self.active_trial_mut(unit.trial, record)?;
                 trial.fail(*unit, *fence, failure);
@@ -156,6 +160,7 @@ impl Study {
             Record::TrialEnded { trial, end } => {
                 self.active_trial_mut(*trial, record)?.finish(end.clone());
                 self.rank_ended(*trial);
+                self.legs.observe_end(&self.trials[trial.0 as usize]);
                 self.health.trial_ended(*trial);
                 self.fails_always = self.has_only_one_error();
             }
@@ -272,10 +277,12 @@ impl Study {
     fn change_budget(&mut self, budget: Budget) {
         let search = &self.creation.spec.search;
         let trials = self.trials.len();
-        if trials > 0 && search.known.len() + trials > search.design() {
+        if trials > 0 && search.trusted_known().len() + trials > search.design() {
             self.visible_trials_min = self.visible_trials(trials as u32 - 1);
         }
         self.start_round_if_raised(budget);
+        self.legs.is_closed &= budget.trainings.is_some()
+            && budget.search_trials() <= self.creation.spec.budget.search_trials();
         let epochs_before = std::mem::replace(&mut self.creation.spec.budget, budget).epochs;
         let own_epochs = self.trials.iter_mut().filter_map(|trial| trial.own_epochs.as_mut());
         for epochs in own_epochs.filter(|epochs| **epochs >= epochs_before) {
@@ -296,6 +303,7 @@ impl Study {
             self.active().next().is_some() || (self.trials.len() as u64) < self.trials_max();
         if matches!(self.phase, Phase::Ended(_)) && has_work_left {
             (self.phase, self.fails_always) = (Phase::Running, false);
+            self.legs.reopened_after = self.epochs_trained();
         }
     }
 
@@ -330,6 +338,7 @@ impl Study {
         let spec = &self.creation.spec;
         let objective = &spec.objective;
         trial.commit(commit, &skipped, spec, loss_breaks_ties);
+        self.legs.observe(commit, trial);
         let pins =
             || Population::of(spec).is_some_and(|population| population.pins(commit.unit.epoch));
         if commit.unit.step == UnitStep::Validate && pins() {

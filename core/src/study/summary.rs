@@ -27,7 +27,11 @@ impl Study {
         let trials = self.trials_max().max(self.trials.len() as u64);
         let total = trial_units * trials as f64;
         let time_spent = self.time_left().map_or(0.0, |(_, share_left)| 1.0 - share_left);
-        (done.sum::<f64>().max(time_spent * total), total)
+        let done = match self.share_of_trainings().filter(|_| !self.legs.is_closed) {
+            Some(share) => share.min(0.99) * total,
+            None => done.sum(),
+        };
+        (done.max(time_spent * total), total)
     }
 
     /// The best-so-far curve: pairs of a trial count and the best objective among those first

@@ -151,7 +151,13 @@ fn a_pbt_donor_that_retrains_an_epoch_donates_only_the_new_state() {
     records.extend(epoch(retrained));
     let trial = TrialId(2);
     let from = Some((TrialId(0), Epoch(1)));
-    records.push(Record::TrialProposed { trial, config: Config::new(), from, origin: None });
+    records.push(Record::TrialProposed {
+        trial,
+        config: Config::new(),
+        from,
+        origin: None,
+        leg: None,
+    });
     assert_eq!(study(creation, records).trials[2].last_state, Some(retrained));
 }
 

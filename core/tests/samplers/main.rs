@@ -3,4 +3,5 @@
 #![cfg(test)]
 
 mod learning;
+mod promotion;
 mod robustness;

@@ -34,6 +34,7 @@ fn fault_free(trials: u32, epochs: u32) -> Scenario {
     (scenario.faults, scenario.duplicates, scenario.losses) = (0, 0.0, 0.0);
     scenario.studies = vec![StudyPlan {
         parallel: None,
+        promotion: None,
         shuffles: false,
         visits: false,
         repeats: None,

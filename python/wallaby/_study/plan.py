@@ -239,7 +239,7 @@ class Plan:
 
     def _title(self, code_marks: list[Any], budget: dict[str, Any]) -> str:
         """Stored studies are found by this formula, so it never changes."""
-        others = {key: value for key, value in budget.items() if key not in ("trials", "epochs")}
+        others = {key: value for key, value in budget.items() if key not in ("trials", "trainings", "epochs")}
         same = [{**self.document, "budget": others, "run": None}, code_marks + self._marks]
         whole = hashlib.sha256(json.dumps(same, sort_keys=True, default=plain).encode())
         for name, content in sorted(self.files.items()):

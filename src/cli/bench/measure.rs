@@ -97,6 +97,11 @@ impl ReplaySummary {
         let cases: Vec<(&Curves, Case)> =
             tasks.zip(0..).map(|(curves, seed)| (curves, Case { seed, ..case })).collect();
         let runs = in_parallel(&cases, |(curves, case)| curves.study_within(case, wall_clock));
+        Self::of(&runs)
+    }
+
+    /// Summarises the regret and the result of each study.
+    pub(super) fn of(runs: &[(f64, Replayed)]) -> Self {
         let trials = runs.iter().map(|(_, replayed)| f64::from(replayed.trials)).collect();
         let count = runs.len().max(1) as f64;
         let mean = |value: fn(&Replayed) -> f64| {
@@ -155,7 +160,7 @@ pub(super) fn proposal_millis(kind: SamplerKind, trials: u32) -> f64 {
 }
 
 /// Maps `work` over `jobs` on all cores, preserving their order.
-fn in_parallel<J: Sync, R: Send>(jobs: &[J], work: impl Fn(&J) -> R + Sync) -> Vec<R> {
+pub(super) fn in_parallel<J: Sync, R: Send>(jobs: &[J], work: impl Fn(&J) -> R + Sync) -> Vec<R> {
     let next = AtomicUsize::new(0);
     let cores = std::thread::available_parallelism();
     let worker = || {

@@ -1,5 +1,7 @@
 //! `wallaby bench search`: the regret of samplers and policies on problems with a known optimum.
 
+mod study;
+
 use super::measure::{Quartiles, ReplaySummary, SamplerBenchmark, proposal_millis};
 use super::tables::Tables;
 use super::{CommandResult, show};
@@ -56,6 +58,7 @@ change during training.
 Example:
   wallaby bench search
   wallaby bench search --sampler tpe --problem branin --seeds 100
+  wallaby bench search --tables DIR --study study.toml --set budget.trainings=10
   wallaby bench search --tables DIR --policy halving --policy asha
   wallaby bench search --time")]
 pub(super) struct SearchArgs {
@@ -83,6 +86,16 @@ pub(super) struct SearchArgs {
     /// A policy to measure, on learning curves only; may be repeated [default: all]
     #[arg(long, value_name = "NAME", value_parser = one_of(&POLICIES), requires = "tables")]
     policy: Vec<NamedChoice<PolicyKind>>,
+    /// On learning curves: measure the edition, search and budget of this study file, with each table's space and
+    /// epochs. An epoch of average duration takes a second
+    #[arg(long, value_name = "FILE", requires = "tables", conflicts_with_all = ["sampler", "policy", "epochs", "lag", "default_lag"])]
+    study: Option<PathBuf>,
+    /// Override a key of that file; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", requires = "study")]
+    set: Vec<String>,
+    /// Warm-start each study from one that runs the file, without --set, on the table of the same name in DIR
+    #[arg(long, value_name = "DIR", requires = "study")]
+    known_from: Option<PathBuf>,
     /// On learning curves: number of slots
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     slots: u32,
@@ -140,10 +153,13 @@ pub(super) fn search(args: &SearchArgs) -> CommandResult {
         if problems.is_empty() && tables.curves.is_empty() {
             return Err(Error::Usage(format!("no problem is named {}", args.problem.join(" or "))));
         }
-        if args.policy.is_empty() && !problems.is_empty() {
+        if args.policy.is_empty() && args.study.is_none() && !problems.is_empty() {
             args.measure_samplers(&problems, &mut report);
         }
-        args.measure_policies(&tables.curves, &mut report);
+        match &args.study {
+            Some(path) => args.measure_study(path, &tables.curves, &mut report)?,
+            None => args.measure_policies(&tables.curves, &mut report),
+        }
         if args.tables.is_none() {
             report.print("tables of real results and learning curves: --tables DIR, see --help");
         }
@@ -193,48 +209,68 @@ impl SearchArgs {
         if curves.is_empty() {
             return;
         }
-        let Self { slots, epochs, seeds, restarts, wall_clock, .. } = *self;
+        let Self { epochs, seeds, wall_clock, .. } = *self;
         let budget = wall_clock.map_or(epochs.to_string(), |time| format!("the time of {time}"));
-        let tasks = curves.len();
-        report.print(&format!(
-            "normalised regret after {budget} epochs on {slots} slots, {tasks} tasks, {seeds} seeds"
-        ));
-        report.print(&format!(
-            "{:9}  {:7}  {:>8}  {:>20}  {:>13}  trials  epochs  winner missed  idle",
-            "policy", "sampler", "median", "quartiles", "mean"
-        ));
+        self.print_heading(&format!("{budget} epochs"), curves.len(), report);
         let policies = if self.policy.is_empty() { POLICIES.to_vec() } else { self.policy.clone() };
         for (name, policy) in policies {
             for (sampler_name, sampler) in self.samplers(&["sobol"]) {
-                let case = self.case(sampler, policy);
-                let ReplaySummary {
-                    regret,
-                    regret_error,
-                    trials,
-                    idle,
-                    epochs: trained,
-                    elapsed,
-                    missed_winner,
-                    lag,
-                } = ReplaySummary::run(case, wall_clock, curves, u64::from(seeds));
-                let line = format!(
-                    "{name:9}  {sampler_name:7}  {regret}  {:.3} ± {regret_error:.3}  {trials:6.0}  \
-                     {trained:6.0}  {:11.0} %  {:.1} %",
-                    regret.mean,
-                    100.0 * missed_winner,
-                    100.0 * idle.max(0.0)
+                let summary = ReplaySummary::run(
+                    self.case(sampler, policy),
+                    wall_clock,
+                    curves,
+                    seeds.into(),
                 );
-                let lag = lag.or(self.lag).unwrap_or(LAG);
-                let object = json!({
-                    "policy": name, "sampler": sampler_name, "tasks": tasks, "epochs": epochs, "slots": slots,
-                    "seeds": seeds, "lag": lag, "regret": as_json(&regret), "regret_error": regret_error,
-                    "trials": trials, "idle": idle, "epochs_trained": trained,
-                    "missed_winner": missed_winner, "restarts": restarts, "elapsed": elapsed,
-                    "wall_clock": wall_clock,
-                });
-                report.add(&line, object);
+                self.add_row((name, sampler_name), &summary, curves.len(), report);
             }
         }
+    }
+
+    fn print_heading(&self, budget: &str, tasks: usize, report: &Report) {
+        let Self { slots, seeds, .. } = self;
+        report.print(&format!(
+            "normalised regret after {budget} on {slots} slots, {tasks} tasks, {seeds} seeds"
+        ));
+        report.print(&format!(
+            "{:9}  {:7}  {:>8}  {:>20}  {:>13}  trials  epochs  winner missed  idle    time",
+            "policy", "sampler", "median", "quartiles", "mean"
+        ));
+    }
+
+    fn add_row(
+        &self,
+        (policy, sampler): (&str, &str),
+        summary: &ReplaySummary,
+        tasks: usize,
+        report: &mut Report,
+    ) {
+        let Self { slots, epochs, seeds, restarts, wall_clock, .. } = *self;
+        let ReplaySummary {
+            regret,
+            regret_error,
+            trials,
+            idle,
+            epochs: trained,
+            elapsed,
+            missed_winner,
+            lag,
+        } = summary;
+        let line = format!(
+            "{policy:9}  {sampler:7}  {regret}  {:.3} ± {regret_error:.3}  {trials:6.0}  {trained:6.0}  \
+             {:11.0} %  {:4.1} %  {elapsed:4.0}",
+            regret.mean,
+            100.0 * missed_winner,
+            100.0 * idle.max(0.0)
+        );
+        let lag = lag.or(self.lag).unwrap_or(LAG);
+        let object = json!({
+            "policy": policy, "sampler": sampler, "tasks": tasks, "epochs": epochs, "slots": slots,
+            "seeds": seeds, "lag": lag, "regret": as_json(regret), "regret_error": regret_error,
+            "trials": trials, "idle": idle, "epochs_trained": trained,
+            "missed_winner": missed_winner, "restarts": restarts, "elapsed": elapsed,
+            "wall_clock": wall_clock,
+        });
+        report.add(&line, object);
     }
 
     /// The settings of a study on learning curves.

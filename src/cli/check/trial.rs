@@ -54,7 +54,10 @@ pub(super) fn run(
     let searched =
         config.iter().filter(|(name, _)| creation.spec.search.space.domains.contains_key(*name));
     show(&format!("\n{TRIAL}: {}\n", assignments(searched)));
-    record(&mut study, Record::TrialProposed { trial: TRIAL, config, from: None, origin: None });
+    record(
+        &mut study,
+        Record::TrialProposed { trial: TRIAL, config, from: None, origin: None, leg: None },
+    );
     let (executor, proposed) = (execution.executor(), study);
     let mut whole = Rehearsal::new(proposed.clone(), &executor, interrupts);
     whole.finish().map_err(|failure| whole.error("failed", &failure))?;
@@ -201,6 +204,7 @@ impl<'a> Rehearsal<'a> {
                     trial: TRIAL,
                     epoch: unit.epoch,
                     decision: Decision::Continue,
+                    leg: None,
                 },
             );
         }

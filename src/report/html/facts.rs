@@ -73,6 +73,7 @@ pub(super) fn facts(
     facts.extend(
         within_noise(study, folder).map(|within| ("best trial", noise_lines(&within).join(" "))),
     );
+    facts.extend(crate::run::next_step::pruning(study).map(|text| ("pruning", text)));
     let excluded: Vec<u32> =
         study.trials.iter().filter(|trial| trial.is_excluded).map(|trial| trial.id.0).collect();
     facts.extend((!excluded.is_empty()).then(|| ("excluded trials", truncated_list(&excluded))));

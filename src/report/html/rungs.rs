@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use wallaby_core::ids::TrialId;
-use wallaby_core::policy::{Auto, Halving};
+use wallaby_core::policy::{self, Halving};
 use wallaby_core::spec::PolicyKind;
 use wallaby_core::study::Study;
 
@@ -12,8 +12,11 @@ pub(super) fn rungs(study: &Study) -> BTreeMap<u32, Vec<u32>> {
     let mut rungs: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     let policy = study.creation.spec.search.policy;
     let epochs = study.creation.spec.budget.epochs;
+    let of_auto = policy::rungs_of(study);
     for trial in &study.trials {
-        let Some(compared) = rungs_of(trial.id, policy, epochs) else { break };
+        let Some(compared) = of_auto.clone().or_else(|| rungs_of(trial.id, policy, epochs)) else {
+            break;
+        };
         let reached = trial.last_epoch().0;
         for rung in compared.into_iter().chain([epochs]).take_while(|rung| *rung <= reached) {
             rungs.entry(rung).or_default().push(trial.id.0);
@@ -24,9 +27,6 @@ pub(super) fn rungs(study: &Study) -> BTreeMap<u32, Vec<u32>> {
 
 /// A trial's rungs before its final epoch.
 fn rungs_of(trial: TrialId, policy: PolicyKind, epochs: u32) -> Option<Vec<u32>> {
-    if let Some(auto) = Auto::of(policy) {
-        return Some(auto.rungs(epochs).collect());
-    }
     let halving = halving(policy)?;
     let first = halving.cohort_of(trial).1.min_epochs;
     let next = |rung: &u32| rung.checked_mul(halving.eta());

@@ -40,7 +40,7 @@ fn with_timestamp(mut event: Json, at: Timestamp) -> Json {
 fn event(study: &Study, record: &Record) -> Option<Json> {
     Some(match record {
         Record::TermBegan { term, .. } => json!({"event": "term_began", "term": term.0}),
-        Record::TrialProposed { trial, config, from, origin } => {
+        Record::TrialProposed { trial, config, from, origin, .. } => {
             let mut event = json!({
                 "event": "trial_proposed", "trial": trial.0, "config": json::config(config),
                 "from": from.map(|(donor, epoch)| json!({"trial": donor.0, "epoch": epoch.0})),
@@ -66,7 +66,8 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
             json!({"event": "config_enqueued", "config": json::config(config)})
         }
         Record::BudgetChanged { budget, .. } => json!({
-            "event": "budget_changed", "trials": budget.trials, "epochs": budget.epochs,
+            "event": "budget_changed", "trials": budget.trials, "trainings": budget.trainings,
+            "epochs": budget.epochs,
             "wall_clock_seconds": budget.wall_clock_seconds,
             "compute_seconds": budget.compute_seconds, "target": budget.target,
         }),
@@ -88,7 +89,7 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
                 }),
             }
         }
-        Record::EpochDecided { trial, epoch, decision } => {
+        Record::EpochDecided { trial, epoch, decision, .. } => {
             let decision = if *decision == Decision::Stop { "stop" } else { "continue" };
             json!({"event": "epoch_decided", "trial": trial.0, "epoch": epoch.0, "decision": decision})
         }
@@ -122,6 +123,8 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
             };
             json!({"event": "study_ended", "cause": cause})
         }
+        Record::SearchEnded => json!({"event": "search_ended"}),
+        Record::PruningDropped => json!({"event": "pruning_dropped"}),
         Record::CurveExtended { trial, part, .. } => {
             let point = |it: &wallaby_core::curve::Point| json!({"epoch": it.position.epoch, "step": it.position.step, "metrics": json::metrics(&it.metrics)});
             json!({"event": "curve_extended", "trial": trial.0, "points": part.points.iter().map(point).collect::<Vec<_>>()})

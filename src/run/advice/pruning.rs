@@ -2,21 +2,17 @@
 
 use crate::run::launch::InspectedStudy;
 use crate::study_file::StudyFile;
-use wallaby_core::ids::TrialId;
-use wallaby_core::policy::Auto;
-use wallaby_core::spec::{EPOCHS, Inputs, PolicyKind, Spec};
+use wallaby_core::spec::{EPOCHS, PolicyKind, Spec};
 use wallaby_core::value::Value;
 use wallaby_programs::{RESUMES, own_name};
 
-/// The smallest study for which `auto` saves about half of the epochs.
+/// The smallest study for which pruning is worth a hint.
 const HINT_TRIALS_MIN: u64 = 20;
 const HINT_EPOCHS_MIN: u32 = 9;
 
 pub(super) fn warnings(inspection: &InspectedStudy) -> impl Iterator<Item = String> {
     let InspectedStudy { spec, file, .. } = inspection;
-    [ineffective_policy(spec), restarts(spec), own_warmup(spec, file), blind_sampler(spec, file)]
-        .into_iter()
-        .flatten()
+    [ineffective_policy(spec), restarts(spec), own_warmup(spec, file)].into_iter().flatten()
 }
 
 /// Suggests pruning for a study that sets no policy and is long enough to gain from one.
@@ -26,10 +22,13 @@ pub(crate) fn pruning_hint(inspection: &InspectedStudy) -> Option<String> {
         spec.search.policy == PolicyKind::None && !inspection.file.stated.contains("search.policy");
     let is_long = spec.trials_max() >= HINT_TRIALS_MIN
         && (HINT_EPOCHS_MIN..*EPOCHS.end()).contains(&spec.budget.epochs);
-    (is_unset && is_long).then(|| {
-        "search.policy = \"auto\" prunes trials that fall behind, so that the same time fits about \
-         twice as many"
-            .to_owned()
+    (is_unset && is_long).then(|| match spec.search.sampler.learns() && spec.others.is_empty() {
+        true => format!(
+            "budget.trainings = {} in place of budget.trials prunes the trials that fall behind, and spends \
+             the saved epochs on further ones",
+            spec.trials_max()
+        ),
+        false => "search.policy = \"auto\" prunes the trials that fall behind, which saves about half of the time".to_owned(),
     })
 }
 
@@ -79,21 +78,4 @@ fn own_warmup(spec: &Spec, file: &StudyFile) -> Option<String> {
          bad: set search.policy.{key} to its length in epochs, or use policy = \"auto\"",
         own_name(name)
     ))
-}
-
-/// An adaptive sampler that the user chose, and to which `auto` never shows a result.
-fn blind_sampler(spec: &Spec, file: &StudyFile) -> Option<String> {
-    let search = &spec.search;
-    let trials = u32::try_from(spec.trials_max()).unwrap_or(u32::MAX);
-    let cohort = Auto::of(search.policy)?.cohort_of(TrialId(0), trials);
-    let is_chosen = search.sampler.learns() && file.stated.contains("search.sampler");
-    let visible = search.visible_trials(trials.saturating_sub(1));
-    let is_blind = visible < cohort.end.saturating_add(Auto::SAMPLER_DELAY);
-    (is_chosen && is_blind && search.inputs != Inputs::Arrived).then(|| {
-        format!(
-            "search.sampler learns nothing from this study: with policy = \"auto\" it sees a cohort only \
-             some time after its last trial, and {trials} trials are too few. Raise budget.trials, or \
-             use policy = \"median\""
-        )
-    })
 }

@@ -18,6 +18,7 @@ use wallaby_blobs::BlobStore;
 use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::constraint::Constraint;
 use wallaby_core::hop::Shuffle;
+use wallaby_core::policy::Auto;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::{PolicyKind, Spec};
 use wallaby_data::shards::cache::ShardCache;
@@ -182,7 +183,8 @@ pub(crate) fn local_execution(
 /// An estimate: each trial's last checkpoint, five more for a running trial, the best one of each top
 /// trial, and the three copies in `best/`.
 fn checkpoints_max(spec: &Spec, slots: u32) -> u64 {
-    let trials = spec.trials_max();
+    let paused = Auto::of(spec.search.policy).map_or(0, |auto| auto.cohort);
+    let trials = spec.trials_max().min(spec.trainings_max().saturating_add(paused.into()));
     let at_most = |count: u32| trials.min(count.into());
     trials.saturating_add(5 * at_most(slots) + at_most(spec.keep.unwrap_or(1)) + 3)
 }

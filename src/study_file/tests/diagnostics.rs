@@ -144,11 +144,11 @@ fn search_section_errors() {
     let cases = [
         (
             "sampler = 'randm'",
-            "search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2; did you mean \"random\"?",
+            "search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2, curve; did you mean \"random\"?",
         ),
         (
             "sampler = ['grid']",
-            "search.sampler = [\"grid\"]: expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2",
+            "search.sampler = [\"grid\"]: expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2, curve",
         ),
         (
             "policy = 'ahsa'",
@@ -406,7 +406,7 @@ fn json_errors() {
         "s.json:2: study.seed = 1000.0: expected an integer from 0 to 18446744073709551615\n\
          s.json:3: data.target = null: expected the name or the number of a column\n\
          s.json:3: data.tsk = \"regression\": unknown key; did you mean `task`?\n\
-         s.json:5: search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2; \
+         s.json:5: search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2, curve; \
          did you mean \"random\"?\n\
          s.json:7: search.space.width.sacle = \"log\": unknown key; did you mean `scale`?\n\
          s.json:8: search.space.optimizer = \"adm\": expected one of adam, sgd; \
@@ -436,7 +436,7 @@ fn override_errors() {
              --set a.b.c.d.e.f.g.h.i=1: {form}\n\
              --set budget..epochs=1: {form}\n\
              --set budget.epochs: {form}\n\
-             --set search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2; \
+             --set search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2, curve; \
              did you mean \"random\"?\n\
              --set search.space.width.low = 0: expected an integer from 1 to 4096\n\
              --set serch = {{ policy = \"asha\" }}: unknown key; did you mean `search`?"

@@ -28,6 +28,7 @@ const cancel = button("Cancel", async () => {
 const more = text => (/^\d+$/.test(text) ? "+" + text : text);
 const extend = make("form", {},
   make("input", { name: "trials", placeholder: "+16", ariaLabel: "additional trials" }), "trials",
+  make("input", { name: "trainings", placeholder: "+20", ariaLabel: "additional trainings" }), "trainings",
   make("input", { name: "epochs", placeholder: "+5", ariaLabel: "additional epochs" }), "epochs",
   make("input", { name: "repeats", placeholder: "+12", ariaLabel: "additional repeats" }), "repeats",
   make("button", { textContent: "Extend" }));

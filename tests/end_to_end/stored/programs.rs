@@ -5,6 +5,9 @@
 use super::{assert_continued, assert_matches_fixture, json, succeed, unpack_fixture};
 use crate::sandbox::Sandbox;
 use serde_json::Value as Json;
+use wallaby::wallaby_core::engine::check_decisions;
+use wallaby::wallaby_core::ids::Timestamp;
+use wallaby::wallaby_core::record::JournalEntry;
 
 const FIXTURE: &str = "release-0.5";
 
@@ -125,4 +128,26 @@ fn the_stored_files_of_a_failure_are_read_and_resumed_from() {
     succeed(&sandbox, "retry runs/failing-1");
     assert_eq!(sandbox.read("trained.log"), steps_from(6));
     assert_continued(&sandbox, "failing-1", "runs/failing-1", 2);
+}
+
+#[test]
+fn the_decisions_of_a_stored_default_search_replay_and_it_can_be_extended() {
+    let sandbox = unpack_fixture("format-11");
+    let replays = |run: &str| {
+        let record = crate::run_record::RunRecord::read(&sandbox.path(run));
+        // A deterministic study's decisions do not depend on the records' times.
+        let entry = |record| JournalEntry { at: Timestamp(0), record };
+        check_decisions(&record.records.into_iter().map(entry).collect::<Vec<_>>()).unwrap();
+        record.study.trials.len()
+    };
+    for name in ["curve-1", "flat-1"] {
+        assert_matches_fixture(&sandbox, name, &format!("runs/{name}"));
+    }
+    let before = replays("runs/curve-1");
+    assert_eq!(replays("runs/flat-1"), 20);
+    succeed(
+        &sandbox,
+        "run curve.json --run runs/curve-1 --accept-changes --set budget.trainings=24",
+    );
+    assert!(replays("runs/curve-1") > before);
 }

@@ -171,7 +171,7 @@ fn info(
         failures,
         excluded: excluded(catalog, id, listed, leader_state),
         trials_max: study.trials_max(),
-        lag_limit: study.lag_limit(),
+        lag_limit: study.lag_limit().filter(|_| !study.creation.spec.reinvests()),
         units_done: study.commits,
         metric: study.creation.spec.objective.metric.clone(),
         best: best.map(|(trial, best)| BestInfo { trial: trial.0, objective: best.value }),

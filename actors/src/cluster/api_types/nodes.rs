@@ -195,6 +195,9 @@ pub struct NodeInfo {
     pub device: Option<String>,
     /// The bytes that it stores.
     pub bytes: u64,
+    /// The free space of its disk, in bytes. Releases before 0.6 do not report it.
+    #[serde(default)]
+    pub free_bytes: Option<u64>,
     /// Its memory limit, in bytes.
     pub memory: u64,
     /// The environment available to users' programs; `None` if it runs none.

@@ -153,11 +153,17 @@ impl GossipService {
                 let executors = executors.clone();
                 let blobs = Arc::clone(&blobs);
                 let counted = tokio::task::spawn_blocking(move || {
-                    (executors.partitions(), blobs.bytes_used().unwrap_or_default())
+                    (
+                        executors.partitions(),
+                        blobs.bytes_used().unwrap_or_default(),
+                        blobs.free_space(),
+                    )
                 });
-                let Ok((partitions, bytes)) = counted.await else { return };
+                let Ok((partitions, bytes, free)) = counted.await else { return };
                 usage_values.set(keys::PARTITIONS, partitions.to_string());
                 usage_values.set(keys::BYTES, bytes.to_string());
+                // Rounded, so that other programs' writes cause no gossip.
+                usage_values.set(keys::FREE_BYTES, (free >> 26 << 26).to_string());
             }
         });
     }

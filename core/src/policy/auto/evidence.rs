@@ -10,11 +10,11 @@ const LEADERS_MAX: usize = 3;
 const MARGIN: usize = 2;
 
 /// Trials with their costs, best first.
-pub(super) type Ranking = Vec<(TrialId, f64)>;
+pub(in crate::policy) type Ranking = Vec<(TrialId, f64)>;
 
 /// The quota that lets trials like the later leaders pass a rung with a margin. `rankings` are those
 /// of the rung and of all that follow. Ties count against a leader: equal results predict nothing.
-pub(super) fn leader_quota(rankings: &[Ranking]) -> usize {
+pub(in crate::policy) fn leader_quota(rankings: &[Ranking]) -> usize {
     let Some((rung, later)) = rankings.split_first() else { return 0 };
     let rank = |trial: TrialId| {
         let (_, own) = rung.iter().find(|(other, _)| *other == trial)?;

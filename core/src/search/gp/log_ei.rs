@@ -7,7 +7,7 @@ use std::f64::consts::{PI, SQRT_2};
 
 /// LogEI: the log expected improvement below `best`, and its derivatives with respect to the mean
 /// and standard deviation.
-pub(super) fn log_ei(best: f64, posterior: Posterior) -> (f64, (f64, f64)) {
+pub(in crate::search) fn log_ei(best: f64, posterior: Posterior) -> (f64, (f64, f64)) {
     let Posterior { mean, sigma } = posterior;
     let z = (best - mean) / sigma;
     let (log_h, d_log_h) = log_h(z);

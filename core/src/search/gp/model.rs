@@ -22,9 +22,9 @@ pub(super) struct GaussianProcess {
 
 /// The posterior at a point.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Posterior {
-    pub(super) mean: f64,
-    pub(super) sigma: f64,
+pub(in crate::search) struct Posterior {
+    pub(in crate::search) mean: f64,
+    pub(in crate::search) sigma: f64,
 }
 
 impl GaussianProcess {

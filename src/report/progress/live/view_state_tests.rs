@@ -54,7 +54,13 @@ fn committed(unit: Unit, loss: f64) -> Record {
 }
 
 fn proposed(trial: u32) -> Record {
-    Record::TrialProposed { trial: TrialId(trial), config: Config::new(), from: None, origin: None }
+    Record::TrialProposed {
+        trial: TrialId(trial),
+        config: Config::new(),
+        from: None,
+        origin: None,
+        leg: None,
+    }
 }
 
 /// The study and view state after these records, one second apart.
@@ -80,8 +86,12 @@ fn a_trial_shows_the_loss_and_the_rate_of_its_last_training_unit_until_it_ends()
     assert_eq!(state.last_units, [(TrialId(0), expected)].into());
     assert_eq!(state.best.map(|(trial, best)| (trial, best.value)), Some((TrialId(0), 0.75)));
 
-    let decided =
-        Record::EpochDecided { trial: TrialId(0), epoch: Epoch(1), decision: Decision::Stop };
+    let decided = Record::EpochDecided {
+        trial: TrialId(0),
+        epoch: Epoch(1),
+        decision: Decision::Stop,
+        leg: None,
+    };
     let ended = Record::TrialEnded { trial: TrialId(0), end: TrialEnd::Stopped };
     let (_, mut state) = after([records, vec![decided, ended]].concat());
     assert!(state.last_units.is_empty());

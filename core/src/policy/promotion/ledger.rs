@@ -1,0 +1,138 @@
+//! What `auto` has spent, in epochs, and what it may still spend.
+//!
+//! The budget is what the study would train without pruning. Every leg is charged when it is decided,
+//! with the epochs that its restart is expected to repeat, and corrected when its results count. Enough
+//! is held back to finish the winner within a tenth over the budget.
+
+use crate::record::Leg;
+use crate::study::Study;
+use crate::study::legs::TrialLegs;
+use crate::study::view::{Seen, State, View};
+
+/// The most that a study trains, relative to its budget.
+const OVERDRAFT: f64 = 1.1;
+
+/// A budget of trainings starts no trial once each slot has less than this share of a training left,
+/// and the study less than `FINAL_SHARE_MAX` of its budget, or of an extension.
+const FINAL_STRETCH: f64 = 0.3;
+const FINAL_SHARE_MAX: f64 = 0.25;
+
+pub(super) struct Ledger {
+    spent: f64,
+    budget: f64,
+    /// What may be spent on legs other than the winner's last.
+    limit: f64,
+    /// The share of its epochs that a resumed trial trains again.
+    repeated_share: f64,
+    /// The time that a process takes to start, in epochs. A deterministic study cannot know it.
+    startup: f64,
+    /// A new trial starts whatever it costs: it is the first, or the budget counts trials.
+    pub(super) owes_a_start: bool,
+    pub(super) is_in_final_stretch: bool,
+}
+
+impl Ledger {
+    pub(super) fn of(study: &Study, view: &View) -> Self {
+        let spec = &study.creation.spec;
+        let trials = || {
+            let trials = study.trials.iter().zip(&view.trials);
+            trials.filter_map(|(trial, seen)| Some((study.legs.of(trial.id)?, *seen)))
+        };
+        let has_processes = spec.workload().keeps_slots();
+        let repeated_share = if has_processes { repeated_share(trials()) } else { 0.0 };
+        let startup =
+            if has_processes && study.width().is_none() { study.startup_epochs() } else { 0.0 };
+        let spent: f64 = trials().map(|(legs, seen)| spent(legs, seen, startup)).sum();
+        let training = view.length.mean + startup;
+        let trainings = match spec.reinvests() {
+            true => f64::from(spec.budget.search_trials().unwrap_or(0)),
+            // Without pruning, a trial that fails would have failed at the same epoch.
+            false => {
+                let failed = view.trials.iter().filter(|it| it.state == State::Failed);
+                let saved: f64 =
+                    failed.map(|it| (1.0 - f64::from(it.epoch + 1) / training).max(0.0)).sum();
+                study.search_end() as f64 - saved
+            }
+        };
+        let budget = trainings * training;
+        let reserve = f64::from(view.length.epochs).min(2.0 * view.length.mean) + startup;
+        let mut limit = budget.min(OVERDRAFT * budget - reserve);
+        if !spec.reinvests() {
+            let unstarted = study.search_end().saturating_sub(study.trials.len() as u64) as f64;
+            let first = super::Auto::of(spec.search.policy).map_or(1, |auto| auto.min_epochs);
+            limit -= unstarted * (f64::from(first) + startup);
+            if repeated_share + startup == 0.0 {
+                limit = f64::INFINITY;
+            }
+        }
+        let slots = study.width().map_or(view.running() + 1, |width| width as usize) as f64;
+        let stretch = (FINAL_STRETCH * slots * training)
+            .min(FINAL_SHARE_MAX * (limit - study.legs.reopened_after as f64));
+        let is_first = trials().next().is_none();
+        Self {
+            spent,
+            budget,
+            limit,
+            repeated_share,
+            startup,
+            owes_a_start: is_first || !spec.reinvests(),
+            is_in_final_stretch: spec.reinvests()
+                && view.length.is_known
+                && !is_first
+                && limit - spent < stretch
+                && view.trials.iter().any(|it| it.state == State::Paused || it.epoch > 0),
+        }
+    }
+
+    /// The epochs that it costs to start a process for a trial that has trained this many.
+    pub(super) fn start_cost(&self, epochs: u32) -> f64 {
+        self.repeated_share * f64::from(epochs) + self.startup
+    }
+
+    pub(super) fn affords(&self, leg: &Leg) -> bool {
+        self.spent + f64::from(leg.epochs) <= self.limit
+    }
+
+    pub(super) fn affords_winner(&self, leg: &Leg) -> bool {
+        self.spent + f64::from(leg.epochs) <= (OVERDRAFT * self.budget).max(self.limit)
+    }
+}
+
+/// The legs of a trial whose results count.
+fn seen_legs(legs: &TrialLegs, seen: Seen) -> &[Leg] {
+    let is_running = matches!(seen.state, State::Running(_));
+    &legs.legs[..legs.legs.len() - usize::from(is_running)]
+}
+
+fn spent(legs: &TrialLegs, seen: Seen, startup: f64) -> f64 {
+    let done = seen_legs(legs, seen);
+    let restart = |leg: &Leg| match legs.restarts.get(&(leg.from + 1)) {
+        _ if leg.from == 0 => startup,
+        Some(repeated) => f64::from(*repeated) + startup,
+        // A process that fails reports no restart.
+        None if seen.state == State::Failed && seen.epoch == leg.from => {
+            f64::from(leg.from) + startup
+        }
+        None => 0.0,
+    };
+    let trained = match legs.legs.get(done.len()) {
+        Some(running) => (running.from + running.epochs).max(seen.epoch),
+        None => seen.epoch + u32::from(seen.state == State::Failed),
+    };
+    f64::from(trained) + done.iter().map(restart).sum::<f64>()
+}
+
+/// The share of their epochs that resumed trials have repeated, and all of them until one was seen. A
+/// program that saves after its report has nothing to resume from after one epoch, so those do not count.
+fn repeated_share<'a>(trials: impl Iterator<Item = (&'a TrialLegs, Seen)>) -> f64 {
+    let (mut repeated, mut resumed) = (0.0, 0.0);
+    for (legs, seen) in trials {
+        for leg in seen_legs(legs, seen).iter().filter(|leg| leg.from > 1) {
+            if let Some(epochs) = legs.restarts.get(&(leg.from + 1)) {
+                repeated += f64::from(*epochs);
+                resumed += f64::from(leg.from);
+            }
+        }
+    }
+    if resumed > 0.0 { f64::min(repeated / resumed, 1.0) } else { 1.0 }
+}
