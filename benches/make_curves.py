@@ -3,8 +3,9 @@
     pip install scikit-learn onnxruntime
     python3 benches/make_curves.py DIR [--lcbench FOLDER]
 
-The warm-up curves are trained here. FOLDER is lcbench of github.com/slds-lmu/yahpo_data: YAHPO Gym's surrogate
-of LCBench (Zimmer, Lindauer and Hutter). The default tables are held out; `--tuning` writes the others.
+The warm-up curves are trained here, and again in DIR/small with a quarter of the width and data. FOLDER is lcbench
+of github.com/slds-lmu/yahpo_data: YAHPO Gym's surrogate of LCBench (Zimmer, Lindauer and Hutter). The default
+tables are held out; `--tuning` writes the others.
 """
 
 import argparse
@@ -18,6 +19,7 @@ from make_tables import write
 from sklearn.datasets import load_digits, make_classification
 
 EPOCHS = 50
+TRAINING_ROWS = 1280
 #: OpenML task numbers, by whether settings may be chosen on them.
 LCBENCH_TASKS = {
     True: [3945, 126026, 167168, 168330, 189354, 189908],
@@ -58,17 +60,17 @@ def softmax(logits: Any) -> Any:
     return odds / odds.sum(-1, keepdims=True)
 
 
-def train(settings: Any, inputs: Any, labels: Any, width: int, random: Any) -> Any:
+def train(settings: Any, inputs: Any, labels: Any, width: int, rows: int, random: Any) -> Any:
     """The validation losses of one MLP for each row of settings, with AdamW, a linear warm-up and cosine decay."""
     rate, warmup, decay, dropout, beta = settings.T[:, :, None, None].astype(np.float32)
     shapes = [(len(settings), inputs.shape[1], width), (len(settings), width, labels.max() + 1)]
     weights = [random.standard_normal(shape, np.float32) * (3 * shape[1]) ** -0.5 for shape in shapes]
     means, squares = ([np.zeros_like(it) for it in weights] for _ in range(2))
-    targets, losses, batches, rows = np.eye(labels.max() + 1, dtype=np.float32)[labels], [], 10, 1280
+    targets, losses, batches = np.eye(labels.max() + 1, dtype=np.float32)[labels], [], 10
     for step in range(EPOCHS * batches + 1):
         if step % batches == 0:
-            predicted = softmax(np.maximum(inputs[rows:] @ weights[0], 0) @ weights[1])
-            losses.append(-np.log((predicted * targets[rows:]).sum(-1) + 1e-12).mean(-1))
+            predicted = softmax(np.maximum(inputs[TRAINING_ROWS:] @ weights[0], 0) @ weights[1])
+            losses.append(-np.log((predicted * targets[TRAINING_ROWS:]).sum(-1) + 1e-12).mean(-1))
             order = random.permutation(rows).reshape(batches, -1)
         batch, done = order[step % batches], (step + 1) / (EPOCHS * batches)
         hidden = inputs[batch] @ weights[0]
@@ -87,8 +89,8 @@ def train(settings: Any, inputs: Any, labels: Any, width: int, random: Any) -> A
     return np.column_stack(losses)
 
 
-def write_warmup(folder: Path, seed: int, count: int = 1024) -> None:
-    """Even seeds learn the digits, and odd ones a synthetic problem."""
+def write_warmup(folder: Path, seed: int, count: int = 1024, divisor: int = 1) -> None:
+    """Even seeds learn the digits, and odd ones a synthetic problem. `divisor` shrinks the width and the data."""
     random = np.random.default_rng(seed)
     if seed % 2:
         inputs, labels = make_classification(1800, 24, n_informative=12, n_classes=5, random_state=seed)
@@ -99,7 +101,8 @@ def write_warmup(folder: Path, seed: int, count: int = 1024) -> None:
     rate, decay = log_uniform(random, 1e-4, 0.5, count), log_uniform(random, 1e-4, 1, count)
     warmup, dropout, beta = random.uniform([0.001, 0, 0.5], [0.3, 0.5, 0.98], (count, 3)).T
     settings = np.column_stack([rate, warmup, decay, dropout, beta])
-    parts = [train(part, inputs[order], labels[order], 32, random) for part in np.split(settings, count // 32)]
+    size = 32 // divisor, TRAINING_ROWS // divisor
+    parts = [train(part, inputs[order], labels[order], *size, random) for part in np.split(settings, count // 32)]
     rows = zip(settings, np.concatenate(parts), strict=True)
     write(folder / f"warmup-{seed}.txt.gz", ([*row, "|", *curve] for row, curve in rows))
 
@@ -110,11 +113,12 @@ def main() -> None:
     parser.add_argument("--lcbench", type=Path, help="also write the curves of this surrogate")
     parser.add_argument("--tuning", action="store_true", help="the tables that settings may be chosen on")
     arguments = parser.parse_args()
-    arguments.folder.mkdir(parents=True, exist_ok=True)
+    (arguments.folder / "small").mkdir(parents=True, exist_ok=True)
     for task in LCBENCH_TASKS[arguments.tuning] if arguments.lcbench else []:
         write_lcbench(arguments.folder, arguments.lcbench, task)
     for seed in [1] if arguments.tuning else [2, 3]:
         write_warmup(arguments.folder, seed)
+        write_warmup(arguments.folder / "small", seed, divisor=4)
 
 
 if __name__ == "__main__":

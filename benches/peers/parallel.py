@@ -5,7 +5,8 @@
 
 DIR holds the tables of benches/make_curves.py and benches/make_tables.py. Time is counted in epochs of mean
 duration. Where a table has no durations, they differ up to fourfold between trials. Proposals take no time, and
-a worker starts its next trial at once. Prints the mean regret and its standard error.
+a worker starts its next trial at once. Prints the mean regret and its standard error. Wallaby runs
+benches/default.toml with each time limit. CQR refits its model for every trial, so one study takes minutes.
 """
 
 import argparse
@@ -25,6 +26,8 @@ from typing import Any
 import numpy as np
 import optuna
 from pruning import PRUNERS, Curves, read_curves
+
+DEFAULT_STUDY = Path(__file__).parent.parent / "default.toml"
 
 
 class OptunaSearch:
@@ -57,7 +60,7 @@ class OptunaSearch:
 
 
 class SyneTuneSearch:
-    def __init__(self, name: str, table: Curves, seed: int, slots: int) -> None:
+    def __init__(self, name: str, table: Curves, seed: int) -> None:
         from syne_tune import config_space
         from syne_tune.optimizer import baselines
 
@@ -66,8 +69,6 @@ class SyneTuneSearch:
         self.scheduler = scheduler(
             self.space, metric="loss", time_attr="epoch", max_t=table.epochs, random_seed=seed
         )
-        # A fit takes seconds, so that a study with one for each trial takes up to an hour.
-        self.scheduler.searcher.update_frequency = slots
         self.numbers = itertools.count()
 
     def ask(self) -> tuple[Any, list[float]]:
@@ -89,7 +90,7 @@ class SyneTuneSearch:
 def regrets(peer: str, table: Curves, slots: int, times: list[int], seed: int) -> list[float]:
     """One study's regret at each of these times. No peer plans for a deadline, so one run serves for all."""
     sampler, _, pruner = peer.partition("+")
-    search = OptunaSearch(sampler, pruner, table, seed) if pruner else SyneTuneSearch(peer, table, seed, slots)
+    search = OptunaSearch(sampler, pruner, table, seed) if pruner else SyneTuneSearch(peer, table, seed)
     used = np.zeros(len(table.losses), dtype=bool)
     running: list[tuple[float, int, int, float, Any]] = []
     seen: list[tuple[float, float]] = []
@@ -115,26 +116,23 @@ def regrets(peer: str, table: Curves, slots: int, times: list[int], seed: int) -
 
 def measure(peer: str, tables: list[Curves], slots: int, args: argparse.Namespace) -> list[str]:
     """A cell for each time."""
-    if peer not in ("auto", "none"):
+    if peer != "wallaby":
         runs = [regrets(peer, table, slots, args.times, seed) for seed, table in enumerate(tables * args.seeds)]
         columns = zip(*runs, strict=True)
         return [f"{statistics.fmean(it):.3f} ± {statistics.stdev(it) / math.sqrt(len(it)):.3f}" for it in columns]
     command = [args.wallaby, "bench", "search", "--json", f"--tables={args.tables}", f"--problem={args.problem}"]
-    command += [f"--slots={slots}", f"--seeds={args.seeds}", "--unevenness=4", f"--policy={peer}"]
-    command += ["--sampler=tpe"] if peer == "auto" else ["--sampler=gp", "--trials=200"]
+    command += [f"--slots={slots}", f"--seeds={args.seeds}", "--unevenness=4", f"--study={DEFAULT_STUDY}"]
     rows = [json.loads(subprocess.check_output([*command, f"--wall-clock={time}"]))[0] for time in args.times]
     return [f"{row['regret']['mean']:.3f} ± {row['regret_error']:.3f} ({row['idle']:.0%} idle)" for row in rows]
 
 
 def main() -> None:
-    peers = ["auto", "none", "ASHA", "ASHACQR", *(f"{it}+{pruner}" for it in ("tpe", "gp") for pruner in PRUNERS)]
+    peers = ["wallaby", "ASHA", "ASHACQR", *(f"{it}+{pruner}" for it in ("tpe", "gp") for pruner in PRUNERS)]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("wallaby", help="the program, for example target/release/wallaby")
     parser.add_argument("tables", type=Path)
     parser.add_argument("--problem", default="lcbench", help="only tables whose name contains this")
-    parser.add_argument(
-        "--peers", nargs="+", choices=peers, default=peers, help="auto and none are Wallaby's policies"
-    )
+    parser.add_argument("--peers", nargs="+", choices=peers, default=peers)
     parser.add_argument("--slots", nargs="+", type=int, default=[1, 8, 32])
     parser.add_argument("--times", nargs="+", type=int, default=[50, 100], help="in epochs of mean duration")
     parser.add_argument("--seeds", type=int, default=4, help="studies on each table")
