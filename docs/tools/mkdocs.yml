@@ -37,7 +37,7 @@ nav:
       - A table: tutorials/table.md
       - A cluster: tutorials/cluster.md
   - Guides:
-      - Studies: [guides/metrics.md, guides/resume.md, guides/pruning.md, guides/seeds.md, guides/results.md, guides/optuna.md]
+      - Studies: [guides/metrics.md, guides/resume.md, guides/pruning.md, guides/warm-start.md, guides/seeds.md, guides/results.md, guides/optuna.md]
       - At scale: [guides/checkpoints.md, guides/spot.md, guides/gpus.md, guides/shards.md, guides/cluster.md]
       - Platforms: [guides/compose.md, guides/kubernetes.md, guides/slurm.md, guides/ray.md, guides/spark.md]
   - Reference:

@@ -128,7 +128,7 @@ impl Entry {
             Record::StudyCreated(creation) => New::StudyCreated(Box::new(creation.convert()?)),
             Record::TermBegan(term, _) => New::TermBegan { term, numerics: FORMAT_1_CLASS },
             Record::TrialProposed(trial, config) => {
-                New::TrialProposed { trial, config, from: None, origin: None }
+                New::TrialProposed { trial, config, from: None, origin: None, leg: None }
             }
             Record::UnitCommitted(unit, fence, slot, started, (state, bytes, metrics, millis)) => {
                 let (unit, output) = (
@@ -145,7 +145,7 @@ impl Entry {
                 })
             }
             Record::EpochDecided(trial, epoch, decision) => {
-                New::EpochDecided { trial, epoch, decision: decision.into() }
+                New::EpochDecided { trial, epoch, decision: decision.into(), leg: None }
             }
             Record::UnitFailed(unit, fence, slot, failure) => {
                 let unit = unit.into();
