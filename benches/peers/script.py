@@ -4,15 +4,15 @@
     python3 benches/peers/script.py target/release/wallaby MNIST_FOLDER
 
 The script prints its validation loss after each epoch, and saves nothing. Both sides start it once for each trial.
-Optuna gets the seconds that Wallaby has used; its result after as many epochs is printed too.
+Optuna gets the CPU seconds that Wallaby has used; its result after as many epochs is printed too.
 """
 
 import argparse
 import json
+import resource
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 import optuna
@@ -45,6 +45,12 @@ SPACE = {
 }
 
 
+def cpu_seconds() -> float:
+    """The CPU time of all child processes that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
 def run_wallaby(wallaby: str, command: list[str], folder: Path, seed: int) -> tuple[float, int]:
     """Returns the seconds and the epochs that it has used."""
     scales = {True: "log", False: "linear"}
@@ -56,13 +62,11 @@ def run_wallaby(wallaby: str, command: list[str], folder: Path, seed: int) -> tu
         "objective": {"metric": "loss"},
     }
     (folder / "study.json").write_text(json.dumps(study))
-    started = time.monotonic()
     arguments = [wallaby, "run", "study.json", "--run", "run", "--slots", "1", "--plain"]
     ran = subprocess.run(arguments, cwd=folder, check=True, capture_output=True, text=True)
-    seconds = time.monotonic() - started
     print(ran.stdout[ran.stdout.index("\nbest: ") :], *ran.stderr.splitlines()[-3:], sep="\n")
     repeated = sum(int(line.split()[-5]) for line in ran.stderr.splitlines() if "repeated after restarts" in line)
-    return seconds, len((folder / "run" / "metrics.csv").read_text().splitlines()) - 1 + repeated
+    return cpu_seconds(), len((folder / "run" / "metrics.csv").read_text().splitlines()) - 1 + repeated
 
 
 def run_optuna(command: list[str], folder: Path, seed: int, seconds: float) -> list[float]:
@@ -86,7 +90,9 @@ def run_optuna(command: list[str], folder: Path, seed: int, seconds: float) -> l
                     raise optuna.TrialPruned
         return min(losses[first:])
 
-    optuna.create_study(sampler=optuna.samplers.TPESampler(seed=seed)).optimize(objective, timeout=seconds)
+    study, end = optuna.create_study(sampler=optuna.samplers.TPESampler(seed=seed)), cpu_seconds() + seconds
+    while cpu_seconds() < end:
+        study.optimize(objective, n_trials=1)
     return losses
 
 

@@ -143,7 +143,7 @@ fn a_paused_program_that_does_not_number_its_epochs_is_seen_to_start_over() {
     for save in ["", "; print 1 > (ENVIRON[\"WALLABY_FOLDER\"] \"/best.pt\")"] {
         let sandbox = project();
         let script = SCRIPT.replace("\"epoch \" epoch \" loss", "\"loss");
-        sandbox.write("train.awk", &script.replace("fflush()", &format!("fflush(){save}")));
+        sandbox.write("train.awk", script.replace("fflush()", &format!("fflush(){save}")));
         output(&sandbox, "run study.toml --run run --set budget.epochs=8 --set budget.trainings=6");
         let study = study(&sandbox, "run");
         assert!(study.repeated_epochs > 0);
