@@ -97,7 +97,7 @@ def main() -> None:
     command = [args.wallaby, "bench", "search", "--json", "--tables", str(args.tables), "--problem", args.problem]
     command += ["--slots", "1", "--default-lag", "--epochs", str(args.epochs), "--seeds", str(args.seeds)]
     # Each policy with its default sampler.
-    for sampler, policies in [("gp", ["none", "median"]), ("tpe", ["auto", "halving", "hyperband", "asha"])]:
+    for sampler, policies in [("gp", ["none", "median"]), ("tpe", ["halving", "hyperband", "asha"])]:
         flags = ["--sampler", sampler, *(f"--policy={policy}" for policy in policies)]
         for row in json.loads(subprocess.check_output(command + flags)):
             mean, error = row["regret"]["mean"], row["regret_error"]
