@@ -230,9 +230,11 @@ impl Contract {
     /// The [`Header::trail`] of the epoch that `report` ends.
     pub(super) fn trail_with(&self, report: &Report) -> Vec<Recorded> {
         let mut trail = self.unit.before.trail.clone();
-        // With a declared length, the first value alone shows whether a program has started over.
-        let is_first =
-            trail.is_empty() && self.terms.resumes_latest() && self.follows(Rule::TrialContract);
+        // With a declared length and no counter, the first value shows whether a program has started over.
+        let is_first = trail.is_empty()
+            && !report.position.is_known()
+            && self.terms.resumes_latest()
+            && self.follows(Rule::TrialContract);
         let objective =
             self.terms.objective(&report.metrics).filter(|_| self.is_open() || is_first);
         let Some(objective) = objective else { return trail };
