@@ -153,3 +153,35 @@ fn a_paused_program_that_does_not_number_its_epochs_is_seen_to_start_over() {
         }
     }
 }
+
+#[test]
+fn an_unseeded_program_has_started_over_unless_it_reads_its_save() {
+    let script = "import random, sys, wallaby
+save = wallaby.folder() / 'last.pt'
+done = int(save.read_text()) if LOADS and save.exists() else 0
+for epoch in range(done + 1, 9):
+    save.write_text(str(epoch))
+    wallaby.report(loss=(float(sys.argv[1]) - 0.3) ** 2 + 1 / epoch + random.random() / 1e4)
+";
+    for (loads, epochs) in [("False", "8"), ("False", "any"), ("True", "8")] {
+        let sandbox = project();
+        sandbox.write("train.py", script.replace("LOADS", loads));
+        let study_file = "edition = 2027
+model.command = 'python3 train.py {x}'
+search.space.x = { low = 0.0, high = 1.0 }
+objective.metric = 'loss'
+budget.trainings = 4";
+        sandbox.write("study.toml", study_file);
+        output(&sandbox, &format!("run study.toml --run run --set budget.epochs={epochs}"));
+        let study = study(&sandbox, "run");
+        assert_eq!(study.repeated_epochs > 0, loads == "False");
+        assert_eq!(study.trial(study.best().unwrap().0).unwrap().results.len(), 8);
+        for trial in &study.trials {
+            let offset = (trial.config["x"].as_f64().unwrap() - 0.3).powi(2);
+            for result in &trial.results {
+                let expected = offset + 1.0 / f64::from(result.epoch.0);
+                assert!((result.metrics["loss"] - expected).abs() < 2e-4, "{:?}", trial.results);
+            }
+        }
+    }
+}

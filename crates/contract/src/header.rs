@@ -50,6 +50,13 @@ impl Header {
     pub fn has_progress(&self) -> bool {
         self.reports > 0 || self.occasion.is_some()
     }
+
+    /// Whether it has reports whose numbers may not show where a restarted program resumes.
+    pub fn is_unnumbered(&self) -> bool {
+        self.reports > 0
+            && self.first_number.is_none()
+            && self.trail.iter().all(|it| !it.position.is_known())
+    }
 }
 
 /// Why a snapshot was taken.

@@ -6,29 +6,23 @@ use crate::job::seed_number;
 use crate::listing::list;
 use crate::metrics_file::MetricsFile;
 use crate::process::{POLL, Process};
+use crate::reads::{WatchedSaves, notes_reads, was_read, write_unread};
 use crate::reports::Reports;
 use crate::trial::{SIGNAL_DELAY, start_command};
 use crate::visit::{Phase, Visit, Want};
-use crate::workspace::{Workspace, open_no_follow};
+use crate::workspace::Workspace;
 use crate::{Error, Job, environment, template};
-use rustix::fs::CWD;
 use serde_json::Value as Json;
 use std::cell::RefCell;
-use std::fs::{self, File, FileTimes};
 use std::os::fd::AsFd;
-use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 use wallaby_contract::Header;
 use wallaby_contract::folder::{Listing, is_log};
 use wallaby_core::workload::ProgramKind;
 
 /// The variables that name the files in which the shards are listed, one on each line.
 const LISTS: [&str; 2] = ["WALLABY_SHARDS", "WALLABY_VALIDATION_SHARDS"];
-
-/// Of a folder with more saves, it is not checked that one is read.
-const WATCHED_MAX: usize = 256;
 
 /// Trains on the unit's first visit, and stores the folder.
 pub(crate) fn run(job: &Job<'_>, visit: &RefCell<Visit<'_>>) -> Result<StoredFolder, Error> {
@@ -69,9 +63,8 @@ fn run_once(job: &Job<'_>, visit: &mut Visit<'_>) -> Result<StoredFolder, Error>
         variables.insert(name.into(), file.clone().into());
         list_files.push(file);
     }
-    let notes_reads =
-        [&folder, &list_files[0]].iter().all(|it| notes_reads(&it.with_extension("probe")));
-    let restored = if notes_reads { open_saves(&folder, &before) } else { Vec::new() };
+    let notes_reads = notes_reads(&list_files[0].with_extension("probe"));
+    let restored = watch_saves(&folder, &before);
     let mut reports = Reports::new(job, true, 1)?;
     let directory = job.folder()?;
     let resumed = Header::default();
@@ -91,7 +84,7 @@ fn run_once(job: &Job<'_>, visit: &mut Visit<'_>) -> Result<StoredFolder, Error>
                 .to_owned(),
         ));
     }
-    check_saves(&before, &list(&folder), &restored)?;
+    check_saves(&before, &list(&folder), restored.as_ref())?;
     let mut header = Header::default();
     header.reports = hosting.epoch - u32::from(!closes_epoch);
     if closes_epoch {
@@ -166,24 +159,18 @@ fn await_exit(
     reports.finish()
 }
 
-/// The largest restored saves, with their access times. Open files keep those although they are replaced.
-fn open_saves(folder: &Path, listing: &Listing) -> Vec<(String, File, i64)> {
-    let mut saves: Vec<_> = listing.0.iter().filter(|(path, _)| !is_log(path)).collect();
-    saves.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.bytes));
-    let open = |(path, _): (&String, _)| {
-        let file = File::from(open_no_follow(CWD, &folder.join(path)).ok()?);
-        let time = file.metadata().ok()?.atime();
-        Some((path.clone(), file, time))
-    };
-    let opened: Vec<_> = saves.into_iter().filter_map(open).take(WATCHED_MAX + 1).collect();
-    if opened.len() > WATCHED_MAX { Vec::new() } else { opened }
+/// The restored saves, largest first.
+fn watch_saves(folder: &Path, listing: &Listing) -> Option<WatchedSaves> {
+    let mut saves: Vec<_> = listing.0.keys().filter(|path| !is_log(path)).collect();
+    saves.sort_by_key(|path| std::cmp::Reverse(listing.0[*path].bytes));
+    WatchedSaves::new(folder, &saves)
 }
 
 /// A command that does not save, or does not load its save, would train each visit from the start.
 fn check_saves(
     before: &Listing,
     after: &Listing,
-    restored: &[(String, File, i64)],
+    restored: Option<&WatchedSaves>,
 ) -> Result<(), Error> {
     if after.0.iter().all(|(path, entry)| is_log(path) || before.0.get(path) == Some(entry)) {
         return Err(Error::Failed(
@@ -192,31 +179,11 @@ fn check_saves(
                 .to_owned(),
         ));
     }
-    let is_unread =
-        |(_, file, time): &(_, File, i64)| file.metadata().is_ok_and(|it| it.atime() == *time);
-    match restored.first().filter(|_| restored.iter().all(is_unread)) {
-        Some((path, ..)) => Err(Error::Failed(format!(
+    match restored.and_then(WatchedSaves::unread) {
+        Some(path) => Err(Error::Failed(format!(
             "the command did not read {path} in $WALLABY_FOLDER, so it has started over: with [data], it must \
              load its last save before each visit"
         ))),
         None => Ok(()),
     }
-}
-
-/// Writes a file whose first read changes its access time.
-fn write_unread(path: &Path, text: &str) -> std::io::Result<()> {
-    fs::write(path, text)?;
-    File::open(path)?.set_times(FileTimes::new().set_accessed(UNIX_EPOCH))
-}
-
-fn was_read(path: &Path) -> bool {
-    fs::metadata(path).map_or(true, |about| about.atime() != 0)
-}
-
-/// Whether the file system of this unused path keeps access times.
-fn notes_reads(path: &Path) -> bool {
-    let read = write_unread(path, "?").and_then(|()| fs::read(path));
-    let is_noted = read.is_ok() && was_read(path);
-    let _ = fs::remove_file(path);
-    is_noted
 }

@@ -22,6 +22,7 @@ mod package;
 mod private_directory;
 mod process;
 pub mod project;
+mod reads;
 mod reports;
 mod shared_files;
 pub mod template;

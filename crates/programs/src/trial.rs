@@ -16,6 +16,7 @@ use crate::channel::Sender;
 use crate::checkpoint::Checkpoint;
 use crate::machine::Lease;
 use crate::process::Process;
+use crate::reads::WatchedSaves;
 use crate::reports::Reports;
 use crate::shared_files::TrialWrites;
 use crate::{Error, Hosting, Job, locked};
@@ -173,6 +174,8 @@ pub(crate) struct TrialProcess {
 
     /// The folder at its last capture.
     listing: Listing,
+    /// The files that it has started with, until its first report.
+    watched: Option<WatchedSaves>,
     /// The files of the report that is being recorded.
     at_report: Option<capture::AtReport>,
     prints: PrintHistory,
@@ -245,6 +248,10 @@ impl TrialProcess {
             let event = self.next_event(job, storage)?;
             let report =
                 if let Event::Reported(report) = &event { Some(report.clone()) } else { None };
+            let is_own_report = report.as_ref().is_some_and(|it| !it.is_recovered);
+            if self.watched.take_if(|_| is_own_report).is_some_and(|it| it.unread().is_some()) {
+                self.contract.note_unread_saves();
+            }
             let mut action = self.contract.handle(event);
             match (&action, &report) {
                 (Action::Capture, Some(report)) => {

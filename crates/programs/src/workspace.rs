@@ -17,7 +17,7 @@
 
 mod durable;
 mod folder;
-mod times;
+pub(crate) mod times;
 
 pub(crate) use durable::DurableFolder;
 pub use durable::{SET_ASIDE, sweep_folders};

@@ -122,7 +122,7 @@ impl Contract {
         if self.terms.resumes_latest() && !is_numbered && self.unit.is_own() {
             let first = self.unit.before.trail.first().map(|it| it.objective);
             let is_replay = first.is_some() && first == self.terms.objective(&report.metrics);
-            if self.follows(Rule::TrialContract) && (!self.origin.has_saves || is_replay) {
+            if self.follows(Rule::TrialContract) && (!self.origin.may_have_loaded() || is_replay) {
                 self.epoch = 0;
                 return Ok(());
             }
@@ -193,7 +193,7 @@ impl Contract {
         // A folder that is as the program has left it has every save.
         let has_all_saves = self.terms.resumes_latest() && self.follows(Rule::TrialContract);
         let may_have_loaded =
-            is_restored && (self.origin.has_saves || before.reports == 1 && !has_all_saves);
+            is_restored && (self.origin.may_have_loaded() || before.reports == 1 && !has_all_saves);
         let (first_step, first_value) = counter.first;
         let interval = (counter.last - first_step) / f64::from((before.reports - 1).max(1));
         let starts_over = step <= first_step + interval / 2.0;

@@ -160,8 +160,8 @@ impl Contract {
             true => is_within && (is_same_run || repeats == 0),
             false => known.contains(&value),
         };
-        // Without a counter, only a program that has no files is known to start over.
-        let is_behind = is_within && (is_numbered || !self.origin.has_saves);
+        // Without a counter, only a program that has read no save is known to start over.
+        let is_behind = is_within && (is_numbered || !self.origin.may_have_loaded());
         if previous.is_none() {
             let is_at_start = report.position.compare(&first.position).is_some_and(Ordering::is_le);
             self.origin.has_started_over =

@@ -15,6 +15,8 @@ pub(super) struct Origin {
     pub(super) is_restored: bool,
     /// They include a save.
     pub(super) has_saves: bool,
+    /// It has read none of them before its first report.
+    is_unread: bool,
     /// They were found on the disk, and are not in the store.
     pub(super) is_leftover: bool,
     may_be_torn: bool,
@@ -54,6 +56,11 @@ impl Origin {
         }
     }
 
+    /// Whether the process may have continued from a save.
+    pub(super) fn may_have_loaded(&self) -> bool {
+        self.has_saves && !self.is_unread
+    }
+
     /// For a program that has skipped an epoch.
     pub(super) fn missed_report(&self) -> Fault {
         let discard = if self.is_late { Discard::Newest } else { Discard::Epoch };
@@ -62,6 +69,11 @@ impl Origin {
 }
 
 impl Contract {
+    /// The process is about to make its first report, and has read none of the files in its folder.
+    pub fn note_unread_saves(&mut self) {
+        self.origin.is_unread = self.follows(Rule::TrialContract);
+    }
+
     pub(super) fn count_repeat(&mut self) {
         self.output.repeated_epochs += 1;
         self.origin.repeated += 1;

@@ -10,6 +10,7 @@ use crate::listing::list;
 use crate::metrics_file::MetricsFile;
 use crate::private_directory::PrivateDirectory;
 use crate::process::Process;
+use crate::reads::WatchedSaves;
 use crate::reports::Reports;
 use crate::shared_files::TrialWrites;
 use crate::workspace::{DurableFolder, Workspace};
@@ -122,6 +123,8 @@ impl TrialProcess {
             workspace.restore(Archive::open(source, Moment::End)?, order.unwrap_or_default())?;
         }
         let listing = list(&workspace.files());
+        let watched = (terms.resumes_latest() && unit.before.is_unnumbered())
+            .then(|| WatchedSaves::new(&workspace.files(), &listing.0.keys().collect::<Vec<_>>()));
         let (listener, path) = workspace.socket()?;
         let port = environment::free_port();
         let mut variables = environment::of_trial(job, &workspace, &lease);
@@ -180,6 +183,7 @@ impl TrialProcess {
             stored_epochs: unit.before.reports,
             has_stored_large: false,
             contract: Contract::new(terms, unit, &start, listing.clone()),
+            watched: watched.flatten(),
             at_report: None,
             prints: PrintHistory::new(listing.clone()),
             may_save: None,

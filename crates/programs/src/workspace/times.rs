@@ -1,7 +1,7 @@
 //! Scripts find their newest checkpoint by its modification or change time, so a restored folder
 //! keeps the order of those. The times themselves are new, since the nodes' clocks may differ.
 
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
 use std::cmp::Reverse;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -44,22 +44,41 @@ impl Times {
     }
 
     pub(super) fn apply(&self) -> io::Result<()> {
-        let mut last_change = None;
-        for (index, (path, seconds)) in self.0.iter().enumerate() {
+        let times = self.0.iter().map(|(path, seconds)| {
             let time = Timespec { tv_sec: *seconds, tv_nsec: 0 };
-            let times = Timestamps { last_access: time, last_modification: time };
-            // The change time cannot be set, only awaited.
-            for _ in 0..TICK_MILLIS_MAX {
-                utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?;
-                let metadata = fs::symlink_metadata(path)?;
-                let change = (metadata.ctime(), metadata.ctime_nsec());
-                if last_change.replace(change) != Some(change) || index + ORDERED_MAX < self.0.len()
-                {
-                    break;
-                }
-                std::thread::sleep(Duration::from_millis(1));
-            }
-        }
-        Ok(())
+            (path.as_path(), Timestamps { last_access: time, last_modification: time })
+        });
+        set_in_order(times)
     }
+}
+
+/// Makes these files look unread, and keeps the order of their change times.
+pub(crate) fn clear_access(mut paths: Vec<PathBuf>) -> io::Result<()> {
+    let change =
+        |path: &PathBuf| fs::symlink_metadata(path).map(|it| (it.ctime(), it.ctime_nsec()));
+    paths.sort_by_cached_key(|path| change(path).ok());
+    let times = Timestamps {
+        last_access: Timespec { tv_sec: 0, tv_nsec: 0 },
+        last_modification: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
+    };
+    set_in_order(paths.iter().map(|path| (path.as_path(), times.clone())))
+}
+
+fn set_in_order<'a>(
+    entries: impl ExactSizeIterator<Item = (&'a Path, Timestamps)>,
+) -> io::Result<()> {
+    let (count, mut last_change) = (entries.len(), None);
+    for (index, (path, times)) in entries.enumerate() {
+        // The change time cannot be set, only awaited.
+        for _ in 0..TICK_MILLIS_MAX {
+            utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?;
+            let metadata = fs::symlink_metadata(path)?;
+            let change = (metadata.ctime(), metadata.ctime_nsec());
+            if last_change.replace(change) != Some(change) || index + ORDERED_MAX < count {
+                break;
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+    Ok(())
 }
