@@ -93,12 +93,12 @@ pub(super) fn live_slots(nodes: &[NodeInfo]) -> u32 {
     nodes.iter().filter(|node| node.state == NodeState::Alive).map(|node| node.slots).sum()
 }
 
-/// The disk space for checkpoints on the nodes that train, each of which is stored twice. `None` if one of
-/// them has not reported its own.
+/// The disk space for checkpoints on the nodes that train, each of which is stored twice. A node that has not
+/// reported its own counts as full. `None` if none has.
 pub(super) fn free_bytes(nodes: &[NodeInfo]) -> Option<u64> {
     let trainers = nodes.iter().filter(|node| node.state == NodeState::Alive && node.slots > 0);
-    let free: Vec<u64> = trainers.map(|node| node.free_bytes).collect::<Option<_>>()?;
-    free.iter().sum::<u64>().checked_div(free.len().min(2) as u64)
+    let free = trainers.clone().filter_map(|node| node.free_bytes).reduce(u64::saturating_add)?;
+    Some(free / trainers.count().min(2) as u64)
 }
 
 /// A warning if a running study's lag leaves slots of these nodes idle.

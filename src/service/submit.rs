@@ -113,8 +113,14 @@ impl Service {
                 Some(device.to_string());
         }
         prepared.creation.spec.search.fit_lag(live_slots(&nodes));
-        if let Some(free) = free_bytes(&nodes) {
-            prepared.creation.spec.search.fit_paused_bytes(free);
+        let search = &mut prepared.creation.spec.search;
+        match free_bytes(&nodes) {
+            Some(free) => search.fit_paused_bytes(free),
+            None if search.promotion.is_some() && stored.is_empty() => self.warn(
+                "no node that trains has reported its free disk space, so only the cohort of search.policy \
+                 limits the checkpoints of paused trials; lower it if they are large",
+            ),
+            None => {}
         }
         if stored.is_empty() {
             self.drop_unsupported_rules(client, &mut prepared.creation.spec)?;
