@@ -11,6 +11,7 @@ mod median;
 mod patience;
 mod population;
 pub(crate) mod promotion;
+mod quotas;
 
 use crate::compat::{Rule, Rules};
 use crate::ids::{Epoch, TrialId};

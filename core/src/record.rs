@@ -2,10 +2,12 @@
 //! replaying them recomputes no decision.
 
 mod caller;
+mod leg;
 mod manifest;
 mod steering;
 
 pub use caller::CallerSearch;
+pub use leg::Leg;
 pub(crate) use manifest::parts_of;
 pub use manifest::{Blob, Manifest, Shard, Shards, StorePrefixes};
 pub use steering::{Origin, Steering};
@@ -260,28 +262,6 @@ pub enum Record {
     /// [`Search::without_curves`](crate::spec::Search::without_curves). Format 11.
     #[n(23)]
     PruningDropped,
-}
-
-/// A stretch of one trial's training, which `auto` decides at once. Its times are on the study's logical
-/// clock, which counts the epochs that were handed out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Leg {
-    /// The epochs that the trial had before.
-    #[n(0)]
-    pub from: u32,
-    /// The epoch at which it pauses; `None` to train to its end.
-    #[n(1)]
-    pub until: Option<u32>,
-    /// Its expected cost in epochs, a restart included.
-    #[n(2)]
-    pub epochs: u32,
-    /// When it was decided.
-    #[n(3)]
-    pub start: u64,
-    /// From when on deterministic decisions use its results. `None` if it finds out how long a training
-    /// is: its epochs then count one by one.
-    #[n(4)]
-    pub due: Option<u64>,
 }
 
 /// The definition of a study.

@@ -6,20 +6,17 @@
 //! results alone, so timing changes nothing. In arrival order, [`AsynchronousAuto`] takes its place.
 
 mod asynchronous;
-pub(super) mod evidence;
 mod race;
 
 pub(super) use asynchronous::AsynchronousAuto;
 
-use super::front::front_order;
+use super::quotas::{END, REDUCTION, ranking, survivors_min};
 use super::{Boundary, PROPOSALS_PER_RUNG, Policy};
 use crate::compat::Rule;
 use crate::ids::{Epoch, TrialId};
-use crate::record::{Decision, TrialEnd};
+use crate::record::Decision;
 use crate::spec::{EPOCHS, PolicyKind};
 use crate::study::Study;
-use crate::trial::Trial;
-use evidence::Ranking;
 use race::{Race, Rung};
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
@@ -27,18 +24,14 @@ use std::ops::{Range, RangeInclusive};
 /// The ratio of consecutive rungs' epochs.
 const RUNG_RATIO: u32 = 3;
 
-/// One trial in this many passes a rung that predicts well.
-const REDUCTION: usize = 4;
+/// See [`super::quotas::leader_quota`].
+const MARGIN: f64 = 2.0;
 
 /// By default, the first rung is at this fraction of a trial's epochs.
 const FIRST_RUNG_DIVISOR: u32 = 50;
 
 /// The range of the default cohort size.
 const DEFAULT_COHORT: RangeInclusive<u32> = 16..=64;
-
-/// How many of a study's trials pass a rung at least, by the share of the epochs that the rung is
-/// below. This protects small studies, in which pruning saves little and may cost the winner.
-const SURVIVORS_MIN: [(f64, u32); 4] = [(0.05, 12), (0.15, 9), (0.4, 6), (f64::INFINITY, 4)];
 
 /// After the first cohort, one trial in this many trains to the end at least. Finalists that train side
 /// by side save rounds of resuming.
@@ -48,9 +41,6 @@ const FINALIST_DIVISOR: usize = 32;
 /// divided by the divisor, within the range. A large study can afford to keep more cohorts in flight.
 const AGE_RATIO: RangeInclusive<u32> = RUNG_RATIO..=12;
 const AGE_RATIO_DIVISOR: u32 = 40;
-
-/// The last rung, which a trial reaches by ending.
-pub(super) const END: Epoch = Epoch(u32::MAX);
 
 /// Successive halving with rungs at `min_epochs · 3^k`, whose quotas grow where ranks are unreliable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -247,55 +237,9 @@ fn rungs(first: u32, epochs: u32) -> impl Iterator<Item = u32> {
     std::iter::successors(Some(first.max(1)).filter(|first| *first < epochs), next)
 }
 
-/// The places of [`SURVIVORS_MIN`] at a rung that fall to this share of a study's trials.
-pub(super) fn survivors_min(rung: u32, epochs: u32, share: f64) -> usize {
-    let progress = f64::from(rung) / f64::from(epochs);
-    let survivors = SURVIVORS_MIN.iter().find(|(limit, _)| progress < *limit);
-    survivors.map_or(0, |(_, count)| libm::round(f64::from(*count) * share) as usize)
-}
-
 /// The study's trial budget. Unlike [`Boundary::trials`], it does not depend on timing.
 fn planned_trials(study: &Study) -> u32 {
     u32::try_from(study.search_end().max(study.trials.len() as u64)).unwrap_or(u32::MAX)
-}
-
-/// Ranks `members` at `epoch`, leaving out repeats, clones and those that failed before it. `None` while a result is
-/// missing.
-pub(super) fn ranking(study: &Study, members: &[TrialId], epoch: Epoch) -> Option<Ranking> {
-    let mut results = Vec::with_capacity(members.len());
-    for &id in members {
-        let trial = study.trial(id)?;
-        if trial.origin.is_some() {
-            continue;
-        }
-        if trial.end.is_none() && trial.standing_at(epoch).is_none() {
-            return None;
-        }
-        if let Some(epoch) = compared_epoch(trial, epoch) {
-            results.push(Boundary { study, trial: id, epoch, trials: 0 });
-        }
-    }
-    if results.first().is_some_and(Boundary::prunes_by_front) {
-        let costs: Option<Vec<_>> = results.iter().map(|at| at.costs_of(at.trial)).collect();
-        let order = front_order(&costs?).into_iter().enumerate();
-        return Some(order.map(|(rank, index)| (results[index].trial, rank as f64)).collect());
-    }
-    let direction = study.creation.spec.objective.direction;
-    let cost = |at: &Boundary<'_>| Some((at.trial, direction.cost(at.value_of(at.trial)?)));
-    let mut ranking: Ranking = results.iter().filter_map(cost).collect();
-    ranking.sort_by(|(a, a_cost), (b, b_cost)| a_cost.total_cmp(b_cost).then(a.cmp(b)));
-    Some(ranking)
-}
-
-/// The epoch whose result stands for a trial at a rung: the rung, or the best epoch of a trial that
-/// ended earlier. `None` if it failed earlier.
-fn compared_epoch(trial: &Trial, rung: Epoch) -> Option<Epoch> {
-    if trial.standing_at(rung).is_some() {
-        return Some(rung);
-    }
-    let has_failed = matches!(trial.end, Some(TrialEnd::Failed(_)));
-    let best = trial.peak.map_or(trial.last_epoch(), |peak| peak.epoch);
-    (!has_failed && trial.standing_at(best).is_some()).then_some(best)
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ const CANDIDATES: usize = 64;
 /// The most draws for each candidate, in case some are duplicates or violate constraints.
 const DRAWS_PER_CANDIDATE: usize = 8;
 /// Candidates are drawn around the best trial in this many, and around at least `PARENTS_MIN`.
-const PARENT_DIVISOR: usize = 16;
+const PARENT_DIVISOR: usize = 8;
 const PARENTS_MIN: usize = 3;
 /// The standard deviation of such a draw, as a share of each range.
 const SPREAD: f64 = 0.3;
@@ -40,7 +40,7 @@ const KEEP_CATEGORY: f64 = 0.6;
 
 /// Candidates are compared at this progress at the latest. Few trials get further, so the model knows
 /// little about how configurations differ there.
-const TARGET_PROGRESS: f64 = 0.6;
+const TARGET_PROGRESS: f64 = 0.85;
 /// A candidate must improve on this many of the best trials at that same progress. Compared with their final
 /// results, every candidate would be far behind, and only its uncertainty would count.
 const LEADERS: usize = 8;

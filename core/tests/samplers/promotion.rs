@@ -222,7 +222,7 @@ fn trials_that_all_fail_or_end_at_once_do_not_multiply() {
 }
 
 #[test]
-fn an_undeclared_length_is_learnt() {
+fn an_undeclared_length_is_estimated() {
     for epochs in [6, 40, 400] {
         let (study, _) =
             play(undeclared(spec(10, 50, Inputs::Named { lag: 7 })), 2, epochs, steady);

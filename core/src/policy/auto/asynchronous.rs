@@ -3,9 +3,9 @@
 //! trial that is within its rung's quota, and otherwise starts a new one. The last part of a time
 //! budget goes to the best paused trials.
 
-use super::evidence::{Ranking, leader_quota};
-use super::{Auto, END, REDUCTION, planned_trials, ranking, survivors_min};
+use super::{Auto, MARGIN, planned_trials};
 use crate::ids::{Epoch, TrialId};
+use crate::policy::quotas::{END, REDUCTION, Ranking, leader_quota, ranking, survivors_min};
 use crate::policy::{Boundary, Policy};
 use crate::record::{Decision, TrialEnd};
 use crate::study::Study;
@@ -83,7 +83,7 @@ impl AsynchronousAuto {
         for (level, epoch) in epochs.iter().enumerate().rev() {
             let arrived = rankings[level].len();
             let limit = arrived as f64 * if share < 1.0 { PROMOTED_SHARE_MAX } else { 1.0 };
-            let quota = leader_quota(&rankings[level..])
+            let quota = leader_quota(&rankings[level..], MARGIN)
                 .min(limit as usize)
                 .max((arrived + REDUCTION / 2) / REDUCTION)
                 .max(survivors_min(epoch.0, spec.budget.epochs, share))

@@ -6,9 +6,9 @@
 //! This repeats until no quota grows. Promotions come first, so that a study that runs out of time has
 //! finished trials. Each step waits for all the results that it reads.
 
-use super::REDUCTION;
-use super::evidence::{Ranking, leader_quota};
+use super::MARGIN;
 use crate::ids::{Epoch, TrialId};
+use crate::policy::quotas::{REDUCTION, Ranking, leader_quota};
 use std::ops::Range;
 
 /// A rung is trusted from this Kendall rank correlation with the next one on.
@@ -114,7 +114,7 @@ impl Race {
             let mut quota = if self.is_misleading(level) { (promoted * 3).div_ceil(2) } else { 0 };
             if self.is_parallel {
                 quota = quota
-                    .max(leader_quota(&self.rankings[level..]))
+                    .max(leader_quota(&self.rankings[level..], MARGIN))
                     .min(self.rankings[level].len());
             }
             if quota > promoted {

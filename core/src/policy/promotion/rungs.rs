@@ -2,8 +2,7 @@
 
 use super::Planner;
 use crate::ids::{Epoch, TrialId};
-use crate::policy::auto::evidence::{Ranking, leader_quota};
-use crate::policy::auto::{END, ranking, survivors_min};
+use crate::policy::quotas::{END, Ranking, leader_quota, ranking, survivors_min};
 use crate::policy::{Auto, Boundary};
 use crate::spec::Ranking as RankedBy;
 use crate::study::Study;
@@ -15,24 +14,38 @@ use crate::trial::Trial;
 struct Spacing {
     /// The ratio of consecutive rungs' epochs.
     ratio: u32,
-    /// The share that passes a rung which predicts well.
-    share: f64,
+    /// The share that passes a rung which predicts well, after the first epoch and at the end of training.
+    shares: (f64, f64),
     /// While new trials are an alternative, even a rung that predicts nothing promotes only this share.
     share_max: f64,
 }
 
-const DENSE: Spacing = Spacing { ratio: 2, share: 0.3, share_max: 0.6 };
+impl Spacing {
+    /// Later rungs predict better, so fewer trials pass them.
+    fn share_at(self, epoch: u32, length: u32) -> f64 {
+        let progress = libm::log(epoch.max(1).into()) / libm::log(length.max(2).into());
+        self.shares.0 + (self.shares.1 - self.shares.0) * progress.min(1.0)
+    }
+}
+
+const DENSE: Spacing = Spacing { ratio: 2, shares: (0.3, 0.2), share_max: 0.6 };
 /// For trials whose restart costs more than half of what they have trained.
-const SPARSE: Spacing = Spacing { ratio: 4, share: 0.16, share_max: 0.45 };
+const SPARSE: Spacing = Spacing { ratio: 4, shares: (0.16, 0.16), share_max: 0.45 };
 
 /// Proposals improve, so most new trials rank within the quota of all earlier ones. A rung therefore closes
 /// when this many times its quota have passed it, except for the top `OPEN_SHARE` of its quota. It stays open
 /// for longer if later leaders ranked poorly there.
 const OVERBOOKING: f64 = 1.1;
 const LEADER_OVERBOOKING: f64 = 1.5;
-const OPEN_SHARE: f64 = 0.25;
+const OPEN_SHARE: f64 = 0.6;
 
-/// Where the length of a training is learnt, the first rung is at no less than this share of it.
+/// See [`leader_quota`].
+const LEADER_MARGIN: f64 = 2.8;
+
+/// A curve that still falls is expected to gain this many times its recent gain.
+const GAIN_FACTOR: f64 = 1.3;
+
+/// Where the length of a training is not declared, the first rung is at no less than this share of it.
 const FIRST_RUNG_SHARE: f64 = 0.0125;
 
 /// How many of the newest trials are ranked beside the active ones, with one objective and with several.
@@ -82,8 +95,8 @@ pub fn rungs_of(study: &Study) -> Option<Vec<u32>> {
 
 /// `startup` is the cost of starting a trial, in epochs: a much shorter first leg would save little.
 pub(super) fn first_rung(study: &Study, auto: Auto, length: u32, startup: f64) -> u32 {
-    let is_learnt = study.creation.spec.epochs().is_none();
-    let least = if is_learnt { FIRST_RUNG_SHARE * f64::from(length) } else { 0.0 };
+    let is_undeclared = study.creation.spec.epochs().is_none();
+    let least = if is_undeclared { FIRST_RUNG_SHARE * f64::from(length) } else { 0.0 };
     let mut rung = auto.min_epochs.max(1);
     while f64::from(rung) < least.max(startup / 2.0) && rung < length / 4 {
         rung *= 2;
@@ -126,16 +139,17 @@ impl Rungs {
         for (level, epoch) in levels.iter().copied().enumerate().rev() {
             let ranking = &rankings[level];
             let arrived = ranking.len() as f64;
+            let least = spacing.share_at(epoch, view.length.epochs);
             let most =
                 arrived * if planner.offer.has_trials_left { spacing.share_max } else { 1.0 };
-            let for_leaders = leader_quota(&rankings[level..]);
+            let for_leaders = leader_quota(&rankings[level..], LEADER_MARGIN);
             let by_rank = for_leaders.min(most as usize);
             let survivors = |share| survivors_min(epoch, view.length.epochs, share);
             let quota = by_rank
-                .max(libm::round(arrived * spacing.share) as usize)
+                .max(libm::round(arrived * least) as usize)
                 .max(survivors(started / planned));
             if rungs.epochs.contains(&epoch) {
-                let share = spacing.share.max(survivors(1.0) as f64 / planned);
+                let share = least.max(survivors(1.0) as f64 / planned);
                 rungs.shares.insert(0, share.max(by_rank as f64 / arrived.max(1.0)).min(1.0));
             }
             let seen = |id: &TrialId| view.trials[id.0 as usize];
@@ -215,11 +229,10 @@ fn rankings(study: &Study, view: &View, levels: &[u32]) -> Vec<Ranking> {
     levels.iter().copied().chain([END.0]).map(rank).collect()
 }
 
-/// A trial's cost at a rung, less what it has gained in the last third of its epochs: a curve that still
-/// falls is expected to gain that much again.
+/// A trial's cost at a rung, less the gain that the last third of its epochs lets it expect.
 fn outlook(study: &Study, trial: &Trial, epoch: u32) -> f64 {
     let gain = study.best_cost(trial, (epoch * 2 / 3).max(1)) - study.best_cost(trial, epoch);
-    study.cost_at(trial, epoch) - if gain.is_finite() { gain } else { 0.0 }
+    study.cost_at(trial, epoch) - if gain.is_finite() { GAIN_FACTOR * gain } else { 0.0 }
 }
 
 /// The trial that would win if the study ended now, and every trial counted with what it has reported.

@@ -105,12 +105,12 @@ impl Sample {
         let weights = factor.solve_transposed(solved);
         let inverse = factor.inverse();
         let (mut lengths, mut others) = (vec![0.0; self.dimensions], [0.0; MEDIANS.len()]);
-        for ((((a, b), squares), (configs, slope)), inverse) in
+        for ((((a, b), squares), (configs, derivative)), inverse) in
             self.cells().zip(configs).zip(inverse.cells())
         {
             let weight = (weights[a] * weights[b] - inverse) * if a == b { 0.5 } else { 1.0 };
             let terms = terms_of(a, b);
-            add_scaled(&mut lengths, weight * slope * terms.config.0, squares);
+            add_scaled(&mut lengths, weight * derivative * terms.config.0, squares);
             others[0] += weight * 2.0 * configs * terms.config.0;
             others[1] += weight * configs * terms.config.1;
             if is_one_trial(a, b) {

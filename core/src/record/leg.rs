@@ -1,0 +1,25 @@
+//! The part of a record that says how far `auto` lets a trial train.
+
+use minicbor::{Decode, Encode};
+
+/// A stretch of one trial's training, which `auto` decides at once. Its times are on the study's logical
+/// clock, which counts the epochs that were handed out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Leg {
+    /// The epochs that the trial had before.
+    #[n(0)]
+    pub from: u32,
+    /// The epoch at which it pauses; `None` to train to its end.
+    #[n(1)]
+    pub until: Option<u32>,
+    /// Its expected cost in epochs, a restart included.
+    #[n(2)]
+    pub epochs: u32,
+    /// When it was decided.
+    #[n(3)]
+    pub start: u64,
+    /// From when on deterministic decisions use its results. `None` if it finds out how long a training
+    /// is: its epochs then count one by one.
+    #[n(4)]
+    pub due: Option<u64>,
+}
