@@ -116,7 +116,7 @@ def main() -> None:
     (arguments.folder / "small").mkdir(parents=True, exist_ok=True)
     for task in LCBENCH_TASKS[arguments.tuning] if arguments.lcbench else []:
         write_lcbench(arguments.folder, arguments.lcbench, task)
-    for seed in [1] if arguments.tuning else [2, 3]:
+    for seed in [1, 4] if arguments.tuning else [2, 3, 5, 6]:
         write_warmup(arguments.folder, seed)
         write_warmup(arguments.folder / "small", seed, divisor=4)
 

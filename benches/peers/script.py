@@ -4,12 +4,13 @@
     python3 benches/peers/script.py target/release/wallaby MNIST_FOLDER
 
 The script prints its validation loss after each epoch, and saves nothing. Both sides start it once for each trial.
-Optuna gets the CPU seconds that Wallaby has used; its result after as many epochs is printed too.
+The script also logs its CPU time, starts included. Optuna gets as much of that as Wallaby has used; its result
+after as many epochs is printed too.
 """
 
 import argparse
 import json
-import resource
+import os
 import subprocess
 import sys
 import tempfile
@@ -17,7 +18,7 @@ from pathlib import Path
 
 import optuna
 
-SCRIPT = """import gzip, sys, torch
+SCRIPT = """import gzip, os, sys, time, torch
 folder, lr, momentum, decay, dropout, width = sys.argv[1], *map(float, sys.argv[2:6]), int(sys.argv[6])
 torch.manual_seed(0), torch.set_num_threads(1)
 def read(name, skip, size):
@@ -33,6 +34,8 @@ for epoch in range(1, 16):
         optimizer.zero_grad()
         nn.functional.cross_entropy(model(x[batch]), y[batch]).backward()
         optimizer.step()
+    with open(os.environ["CPU_LOG"], "a") as log:
+        print(os.getpid(), time.process_time(), file=log)
     print(f"epoch {epoch} loss: {nn.functional.cross_entropy(model.eval()(x[10000:]), y[10000:]):.5f}", flush=True)
 """
 #: The bounds of each hyperparameter, and whether its scale is logarithmic.
@@ -45,10 +48,10 @@ SPACE = {
 }
 
 
-def cpu_seconds() -> float:
-    """The CPU time of all child processes that have ended."""
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
+def usage() -> tuple[float, int]:
+    """The CPU seconds and the epochs of all the script's processes, repeated epochs included."""
+    lines = [line.split() for line in Path(os.environ["CPU_LOG"]).read_text().splitlines()]
+    return sum({process: float(seconds) for process, seconds in lines}.values()), len(lines)
 
 
 def run_wallaby(wallaby: str, command: list[str], folder: Path, seed: int) -> tuple[float, int]:
@@ -65,8 +68,7 @@ def run_wallaby(wallaby: str, command: list[str], folder: Path, seed: int) -> tu
     arguments = [wallaby, "run", "study.json", "--run", "run", "--slots", "1", "--plain"]
     ran = subprocess.run(arguments, cwd=folder, check=True, capture_output=True, text=True)
     print(ran.stdout[ran.stdout.index("\nbest: ") :], *ran.stderr.splitlines()[-3:], sep="\n")
-    repeated = sum(int(line.split()[-5]) for line in ran.stderr.splitlines() if "repeated after restarts" in line)
-    return cpu_seconds(), len((folder / "run" / "metrics.csv").read_text().splitlines()) - 1 + repeated
+    return usage()
 
 
 def run_optuna(command: list[str], folder: Path, seed: int, seconds: float) -> list[float]:
@@ -87,11 +89,12 @@ def run_optuna(command: list[str], folder: Path, seed: int, seconds: float) -> l
                 trial.report(losses[-1], epoch)
                 if trial.should_prune():
                     process.kill()
+                    process.wait()
                     raise optuna.TrialPruned
         return min(losses[first:])
 
-    study, end = optuna.create_study(sampler=optuna.samplers.TPESampler(seed=seed)), cpu_seconds() + seconds
-    while cpu_seconds() < end:
+    study, end = optuna.create_study(sampler=optuna.samplers.TPESampler(seed=seed)), usage()[0] + seconds
+    while usage()[0] < end:
         study.optimize(objective, n_trials=1)
     return losses
 
@@ -105,7 +108,10 @@ def main() -> None:
     optuna.logging.set_verbosity(optuna.logging.WARNING)
     command = [sys.executable, "train.py", str(args.mnist.resolve())]
     with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
+        folder, log = Path(name, "project"), Path(name, "cpu.log")
+        folder.mkdir()
+        log.touch()
+        os.environ["CPU_LOG"] = str(log)
         (folder / "train.py").write_text(SCRIPT)
         seconds, epochs = run_wallaby(str(args.wallaby.resolve()), command, folder, args.seed)
         print(f"Wallaby: {epochs} epochs in {seconds:.0f} s", flush=True)
