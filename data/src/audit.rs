@@ -12,7 +12,7 @@ use crate::partition::split::{NO_EXAMPLE, Split};
 use crate::rows::{Cells, Chunk};
 use crate::source::files::at_most_ten;
 use crate::spec::DataSpec;
-use crate::transform::Transform;
+use crate::transform::{Column, Transform};
 use foldhash::quality::FixedState;
 use std::collections::{BTreeMap, HashSet};
 use std::hash::BuildHasher;
@@ -173,12 +173,20 @@ impl Audit<'_> {
         let mut warnings = at_most_ten(columns().filter_map(|column| self.lost_categories(column)));
         warnings
             .extend(at_most_ten(self.observed.columns.keys().filter_map(|at| self.far_value(*at))));
+        warnings
+            .extend(at_most_ten(columns().filter_map(|column| self.category_as_missing(column))));
         warnings.extend(self.header_as_row());
         let duplicates = self.duplicates();
         let are_independent = duplicates.is_none() && self.scan.roles.group.is_none();
         warnings.extend(at_most_ten(self.leaks(are_independent).into_iter()));
         warnings.extend(duplicates);
         warnings.extend(self.shared_time());
+        warnings.extend(self.ignored_time().map(|Column { name, .. }| {
+            format!(
+                "the rows are split at random, but the target follows the date in column {name}, so scores will be \
+                 better than on later rows; data.time = {name:?} holds out the latest rows"
+            )
+        }));
         warnings
     }
 }

@@ -273,3 +273,33 @@ fn every_row_and_group_of_a_forecast_is_accounted_for() {
         (2, vec![0], Target::Values(vec![4.0]))
     );
 }
+
+#[test]
+fn a_random_split_of_a_time_series_is_named_with_its_key() {
+    let day =
+        |row: usize| format!("{}-{:02}-{:02}", 2000 + row / 336, 1 + row / 28 % 12, 1 + row % 28);
+    let sales = |trend: usize| {
+        table("day,y", 400, |row| format!("{},{}", day(row), trend * row + noise(row, 0)))
+    };
+    for trend in [8, 1_000] {
+        let said = warnings(&sales(trend), |_| ());
+        assert!(said.contains("data.time = \"day\"") && !said.contains("leave_out"), "{said}");
+    }
+    assert_eq!(warnings(&sales(0), |_| ()), "");
+    assert_eq!(warnings(&sales(8), |spec| spec.time = Some(ColumnRef::Name("day".into()))), "");
+}
+
+#[test]
+fn a_category_that_counts_as_missing_is_named() {
+    let regions = beside_noise(|row| ["EU", "NA", "APAC"][noise(row, 0) % 3].to_owned());
+    assert!(warnings(&regions, |_| ()).contains("data.present = [\"NA\"]"));
+    assert_eq!(warnings(&regions, |spec| spec.present = vec!["NA".into()]), "");
+    assert_eq!(warnings(&regions, |spec| spec.missing = Some(vec!["NA".into()])), "");
+    let colours = beside_noise(|row| ["red", "NA", "blue"][noise(row, 0) % 3].to_owned());
+    assert_eq!(warnings(&colours, |_| ()), "");
+}
+
+#[test]
+fn rare_names_and_identifiers_get_no_warning() {
+    assert_eq!(warnings(&beside_noise(|row| format!("C{}", noise(row, 0))), |_| ()), "");
+}

@@ -287,7 +287,7 @@ fn flags_suggested_by_predict_work() {
 fn keys_suggested_by_date_messages_work() {
     let holds = |plan: DataPlan| plan.columns()[0].holds.clone();
     let short =
-        table("day,y\n", |row| format!("23/{:02}/{:02},{}.5", 1 + row % 12, 1 + row % 28, row % 7));
+        table("day,y\n", |row| format!("23/{:02}/{:02},{}.5", 1 + row % 12, 1 + row % 28, row % 5));
     assert_single_message(&plan(&short, |_| ()).remarks, "data.dates = \"%y/%m/%d\" would fit too");
     let stated = plan(&short, |spec| spec.dates = vec!["%y/%m/%d".into()]);
     assert_eq!(holds(stated), "dates from 2023-01-01 to 2023-12-28 (%y/%m/%d)");

@@ -9,7 +9,7 @@ const SHARE_MIN: f64 = 0.02;
 /// Rows with few possible values are equal by chance. Copies must be this many times as frequent.
 const EXCESS_MIN: f64 = 10.0;
 /// Copies also share their target, unlike rows that merely have the same features.
-const AGREEMENT_MIN: f64 = 0.85;
+const AGREEMENT_MIN: f64 = 0.95;
 
 impl Audit<'_> {
     /// Counts the scored rows that equal a row on which their model is trained.

@@ -3,7 +3,8 @@
 
 use super::{Audit, hash_of};
 use crate::inference::kind::toml_key;
-use crate::transform::Column;
+use crate::spec::Holdout;
+use crate::transform::{Column, ColumnEncoding};
 use std::collections::BTreeMap;
 
 /// The error, as a share of a random neighbour's, up to which a column is suspect. A nearest
@@ -11,11 +12,30 @@ use std::collections::BTreeMap;
 const CLASS_ERROR_MAX: f64 = 0.045;
 /// The same for the squared error of ranks.
 const RANK_ERROR_MAX: f64 = 0.01;
+/// The same for a date, up to which the target follows the time: neighbours then correlate by 0.5.
+const TIME_ERROR_MAX: f64 = 0.5;
 /// Fewer rows, or fewer errors of a random neighbour, can be fitted by chance.
 const ROWS_MIN: usize = 40;
 const CHANCE_ERRORS_MIN: f64 = 15.0;
 
 impl Audit<'_> {
+    /// A date column that the target follows, if the rows are split at random.
+    pub(super) fn ignored_time(&self) -> Option<&Column> {
+        let (roles, spec) = (&self.scan.roles, self.spec);
+        let is_random = roles.time.or(roles.split).or(roles.group).is_none()
+            && !spec.is_series()
+            && matches!(spec.validation, Holdout::Share(_));
+        let values = &self.observed.columns[&roles.target].values;
+        (is_random && values.len() >= ROWS_MIN).then_some(())?;
+        let targets = Targets::new(values, self.has_classes)?;
+        self.transform.columns.iter().find(|column| {
+            matches!(column.becomes, ColumnEncoding::Date { .. })
+                && self.observed.columns.get(&column.place).is_some_and(|sampled| {
+                    targets.error_share(&sampled.values, true, false) <= TIME_ERROR_MAX
+                })
+        })
+    }
+
     /// Unless the rows `are_independent`, they may share a value and a target as copies or in a group.
     pub(super) fn leaks(&self, are_independent: bool) -> Vec<String> {
         let values = &self.observed.columns[&self.scan.roles.target].values;
@@ -24,10 +44,11 @@ impl Audit<'_> {
             return Vec::new();
         }
         let Some(targets) = Targets::new(values, self.has_classes) else { return Vec::new() };
+        let time = self.scan.roles.time.or(self.ignored_time().map(|column| column.place));
         let is_checked = |column: &&Column| {
             column.is_used()
                 && !self.spec.kinds.contains_key(&column.name)
-                && self.scan.roles.time != Some(column.place)
+                && time != Some(column.place)
         };
         let warning = |column: &Column| {
             let sampled = self.observed.columns.get(&column.place)?;
@@ -90,10 +111,17 @@ impl Targets {
         Some(Self { values, classes: None, chance: 2.0 * variance })
     }
 
+    fn is_predicted_by(&self, column: &[f64], is_ordered: bool, trusts_ties: bool) -> bool {
+        let share_max = self.classes.map_or(RANK_ERROR_MAX, |_| CLASS_ERROR_MAX);
+        self.error_share(column, is_ordered, trusts_ties) <= share_max
+    }
+
+    /// The error of a column's predictions, as a share of a random neighbour's.
+    ///
     /// Predicts each row by the one before it in the column's order. Ties are in random order, since
     /// the file may be sorted by the target. With `trusts_ties`, the first of equal values is predicted
     /// by the next.
-    fn is_predicted_by(&self, column: &[f64], is_ordered: bool, trusts_ties: bool) -> bool {
+    fn error_share(&self, column: &[f64], is_ordered: bool, trusts_ties: bool) -> f64 {
         let mut rows: Vec<(f64, u64, f64)> = (0..column.len())
             .map(|row| (column[row], hash_of((row, 1)), self.values[row]))
             .collect();
@@ -117,7 +145,6 @@ impl Targets {
                     self.classes.map_or(difference * difference, |_| f64::from(difference != 0.0));
             }
         }
-        let share_max = self.classes.map_or(RANK_ERROR_MAX, |_| CLASS_ERROR_MAX);
-        error <= share_max * self.chance * rows.len() as f64
+        error / (self.chance * rows.len() as f64)
     }
 }

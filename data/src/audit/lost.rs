@@ -51,9 +51,11 @@ impl Audit<'_> {
             None if words > 3 * texts.len() => {
                 format!("free text needs a class with data.raw = true; otherwise set {leave_out}")
             }
-            None => format!(
-                "for identifiers set {leave_out}; write numbers in one unit, and their gaps as empty cells"
-            ),
+            None if 2 * (stats.numbers + stats.quantities.with_unit) > stats.non_missing() => {
+                "write its numbers in one unit, and missing ones as empty cells".to_owned()
+            }
+            // Names and identifiers are rare by nature, and nothing is lost with them.
+            None => return None,
         };
         let cells = texts.iter().chain(&stats.first_numbers.cells).chain(&stats.first_dates.cells);
         let is_lost = |cell: &&String| !cell.is_empty() && !column.categories().contains(cell);
@@ -66,6 +68,25 @@ impl Audit<'_> {
             percent(filled - kept, filled),
             self.observed.rare,
         ))
+    }
+
+    /// Warns of `NA` among codes of two capitals, where it is Namibia or North America, and of `None` among words.
+    pub(super) fn category_as_missing(&self, column: &Column) -> Option<String> {
+        let ColumnEncoding::Category { words } = &column.becomes else { return None };
+        let marker = self.scan.columns[column.place].missing_marker.as_deref()?;
+        let is_like_it = |word: &&String| match marker {
+            "NA" => (2..=4).contains(&word.len()) && word.bytes().all(|it| it.is_ascii_uppercase()),
+            "None" => word.starts_with(char::is_uppercase) && word.contains(char::is_lowercase),
+            _ => false,
+        };
+        let is_stated = self.spec.missing.iter().flatten().any(|it| it == marker);
+        (!is_stated && 2 * words.iter().filter(is_like_it).count() > words.len()).then(|| {
+            format!(
+                "column {}: {marker:?} counts as missing, but looks like its categories; if it is one, set \
+                 data.present = [{marker:?}], and otherwise data.missing = [{marker:?}]",
+                column.name
+            )
+        })
     }
 
     /// Warns of a code such as -9999 among numbers, and of a value that dwarfs all others.

@@ -15,7 +15,7 @@ const LABELS_MAX: usize = 20;
 pub(crate) struct QuantityEvidence {
     gap_marks: u64,
     times: u64,
-    with_unit: u64,
+    pub(crate) with_unit: u64,
     first_unit: Option<Unit>,
     units_vary: bool,
     marks: DecimalMarks,
