@@ -266,7 +266,11 @@ impl Engine {
             Event::UnitFinished(attempt, output) => self.unit_finished(attempt, output),
             Event::UnitFailed(attempt, failure) => self.unit_failed(attempt, failure),
             Event::Appended(through) => self.appended(through),
-            Event::PauseRequested => self.control.request_pause(self.now),
+            Event::PauseRequested => self.control.request_pause(self.now, PAUSE_MILLIS_MAX),
+            Event::InterruptRequested => {
+                let is_process = self.study.creation.spec.workload().keeps_slots();
+                self.control.interrupt(self.now, is_process)
+            }
             Event::ResumeRequested => self.resume(),
             Event::CancelRequested => self.control.cancel(),
             Event::ConfigWanted(config) => {

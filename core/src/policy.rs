@@ -30,6 +30,7 @@ pub use median::Median;
 pub use patience::Patience;
 pub use population::{Population, Successor};
 pub use promotion::{default_width, rungs_of};
+pub(crate) use quotas::survivors_min;
 
 /// How many trials can be proposed while one trial trains to its first rung. With more slots, the
 /// study waits.

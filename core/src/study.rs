@@ -11,6 +11,7 @@ mod importance;
 pub(crate) mod legs;
 mod noise;
 mod outcomes;
+mod progress;
 mod repeats;
 mod revisions;
 mod slot_time;

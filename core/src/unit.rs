@@ -222,7 +222,7 @@ impl fmt::Display for Failure {
             | Failure::SaveDiscarded(_, detail) => f.write_str(detail),
             Failure::Panicked(message) => write!(f, "the model panicked: {message}"),
             Failure::Program(detail) => write!(f, "its program failed: {detail}"),
-            Failure::TrainerLost => f.write_str("its trainer was lost"),
+            Failure::TrainerLost => f.write_str("its process or node was lost"),
             Failure::StorageFull(detail) => write!(f, "its checkpoint cannot be stored: {detail}"),
             Failure::StorageBroken(detail) => write!(f, "its storage failed: {detail}"),
             Failure::StateUnusable { state, detail } => {

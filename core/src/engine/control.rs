@@ -7,6 +7,10 @@ use crate::record::Pause;
 /// and rerun when the study resumes.
 pub const PAUSE_MILLIS_MAX: u64 = 60_000;
 
+/// The same after Ctrl-C, and for a command or function, which then still gets its grace period to save.
+const INTERRUPT_MILLIS: u64 = 8_000;
+const PROCESS_INTERRUPT_MILLIS: u64 = 1_000;
+
 /// A cancellation is final. Resuming withdraws everything else.
 #[derive(Debug, Default)]
 pub(super) struct Control {
@@ -26,9 +30,17 @@ impl Control {
         self.is_cancelled = true;
     }
 
-    pub(super) fn request_pause(&mut self, now: Timestamp) {
+    pub(super) fn request_pause(&mut self, now: Timestamp, wait_millis: u64) {
         self.pause = Some(Pause::Requested);
-        self.pause_deadline.get_or_insert(Timestamp(now.0 + PAUSE_MILLIS_MAX));
+        let deadline = Timestamp(now.0 + wait_millis);
+        self.pause_deadline = Some(self.pause_deadline.map_or(deadline, |it| it.min(deadline)));
+    }
+
+    pub(super) fn interrupt(&mut self, now: Timestamp, is_process: bool) {
+        self.request_pause(
+            now,
+            if is_process { PROCESS_INTERRUPT_MILLIS } else { INTERRUPT_MILLIS },
+        );
     }
 
     pub(super) fn pause_for_edit(&mut self) {

@@ -116,6 +116,9 @@ pub enum Event {
     /// The program of a unit has made reports that end no epoch.
     #[n(21)]
     UnitReported(#[n(0)] UnitAttempt, #[n(1)] CurvePart),
+    /// A user has pressed Ctrl-C: a pause that hardly waits for running units. Never stored or sent.
+    #[n(22)]
+    InterruptRequested,
 }
 
 impl Event {

@@ -108,3 +108,14 @@ fn a_pause_waits_a_minute_and_no_longer() {
     let commands = leader.send(Event::UnitFailed(attempts[0], Failure::Stopped));
     assert_eq!(appended(&commands), [paused()], "the unit is done again after the pause");
 }
+
+#[test]
+fn an_interrupt_waits_only_seconds_for_a_running_unit() {
+    let (mut leader, attempts) = Leader::with_nodes(creation(1, 1, 2), [offer(1, [0, 1])]);
+    leader.send(Event::PauseRequested);
+    leader.send(Event::InterruptRequested);
+    leader.wait(7_000);
+    assert_eq!(leader.send(Event::UnitRunning(attempts[0])), []);
+    leader.wait(1_000);
+    assert_eq!(leader.send(Event::UnitRunning(attempts[0])), [Command::StopUnit(attempts[0])]);
+}

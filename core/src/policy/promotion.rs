@@ -76,6 +76,16 @@ pub(crate) fn next_step(study: &Study, offer: Offer) -> Option<(Step, View)> {
     }
 }
 
+/// The rungs, each with the share of its trials that the results so far would let pass.
+pub(crate) fn expected_shares(study: &Study) -> Vec<(u32, f64)> {
+    let Some(auto) = Auto::of(study.creation.spec.search.policy) else { return Vec::new() };
+    let view = View::through(study, &vec![Epoch(u32::MAX); study.trials.len()]);
+    let has_trials_left = (study.trials.len() as u64) < study.search_end();
+    let (offer, ledger) = (Offer { has_trials_left, is_spare: false }, Ledger::of(study, &view));
+    let rungs = Rungs::of(&Planner { study, view: &view, ledger, auto, clock: 0, offer });
+    rungs.epochs.into_iter().zip(rungs.shares).collect()
+}
+
 /// Chooses a step at one time.
 struct Planner<'a> {
     study: &'a Study,

@@ -41,7 +41,7 @@ pub(super) fn leader_quota(rankings: &[Ranking], margin: f64) -> usize {
 }
 
 /// The places of [`SURVIVORS_MIN`] at a rung that fall to this share of a study's trials.
-pub(super) fn survivors_min(rung: u32, epochs: u32, share: f64) -> usize {
+pub(crate) fn survivors_min(rung: u32, epochs: u32, share: f64) -> usize {
     let progress = f64::from(rung) / f64::from(epochs);
     let survivors = SURVIVORS_MIN.iter().find(|(limit, _)| progress < *limit);
     survivors.map_or(0, |(_, count)| libm::round(f64::from(*count) * share) as usize)

@@ -23,7 +23,7 @@ pub(crate) struct Legs {
     /// The sum of their expected costs.
     epochs: u64,
     /// The epochs of the first trial that has completed.
-    first_length: Option<u32>,
+    pub(super) first_length: Option<u32>,
     /// See [`crate::record::Record::SearchEnded`].
     pub(crate) is_closed: bool,
     /// The epochs that were trained when a larger budget last reopened the study.
@@ -74,6 +74,14 @@ impl Legs {
             own.restarts.entry(epoch).or_insert(program.repeated_epochs);
         }
         own.no_curve_from = own.no_curve_from.or(program.ranks_last.map(|_| epoch));
+    }
+
+    /// How many legs have recorded an epoch.
+    pub(super) fn started(&self, trials: &[Trial]) -> usize {
+        let count = |(own, trial): (&TrialLegs, &Trial)| {
+            own.legs.iter().filter(|leg| leg.from < trial.last_epoch().0).count()
+        };
+        self.trials.iter().zip(trials).map(count).sum()
     }
 
     pub(super) fn observe_end(&mut self, trial: &Trial) {
@@ -173,14 +181,6 @@ impl Study {
     pub fn search_was_paid_for(&self) -> bool {
         let is_ended = matches!(self.phase, super::Phase::Ended(_));
         !is_ended || self.trials.len() as u64 >= self.search_end()
-    }
-
-    /// The share of `budget.trainings` that is spent; `None` unless pruning saves any of it.
-    pub(super) fn share_of_trainings(&self) -> Option<f64> {
-        let spec = &self.creation.spec;
-        let trainings = spec.budget.trainings.filter(|_| spec.reinvests())?;
-        let Some(length) = spec.epochs().or(self.legs.first_length) else { return Some(0.0) };
-        Some(self.epochs_trained() as f64 / (f64::from(trainings) * f64::from(length)))
     }
 
     pub(super) fn drop_pruning(&mut self) {

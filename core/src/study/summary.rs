@@ -1,4 +1,4 @@
-//! Summaries of a study's results: progress and the Pareto front. For reports only;
+//! Summaries of a study's results: the best so far, and the Pareto front. For reports only;
 //! no decision depends on them.
 
 use super::Study;
@@ -9,31 +9,6 @@ use crate::trial::{Best, Trial};
 const CURVE_POINTS: usize = 40;
 
 impl Study {
-    /// The study's progress in units: done, and expected in total. Trials that ended early count as
-    /// fully done, and at least the share of a time budget that is spent is done.
-    pub fn progress_units(&self) -> (f64, f64) {
-        let units = f64::from(self.visits_per_epoch()) + 1.0;
-        let ended = self.trials.iter().filter(|trial| trial.end.is_some());
-        let longest = || ended.map(|trial| trial.last_epoch().0).max();
-        let epochs = self.creation.spec.epochs().or_else(longest);
-        let trial_units = units * f64::from(epochs.unwrap_or(0).max(1));
-        let done = self.trials.iter().map(|trial| match trial.end {
-            Some(_) => trial_units,
-            // Nothing says yet how long a trial is.
-            None if epochs.is_none() => 0.0,
-            None => (f64::from(trial.epoch.0 - 1) * units + trial.visited.len() as f64)
-                .min(trial_units - 1.0),
-        });
-        let trials = self.trials_max().max(self.trials.len() as u64);
-        let total = trial_units * trials as f64;
-        let time_spent = self.time_left().map_or(0.0, |(_, share_left)| 1.0 - share_left);
-        let done = match self.share_of_trainings().filter(|_| !self.legs.is_closed) {
-            Some(share) => share.min(0.99) * total,
-            None => done.sum(),
-        };
-        (done.max(time_spent * total), total)
-    }
-
     /// The best-so-far curve: pairs of a trial count and the best objective among those first
     /// trials. At most 40 points, none before the first result.
     pub fn best_so_far(&self) -> Vec<(u32, f64)> {

@@ -5,3 +5,4 @@
 mod learning;
 mod promotion;
 mod robustness;
+mod time_left;

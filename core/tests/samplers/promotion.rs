@@ -22,7 +22,7 @@ const NAMED: Inputs = Inputs::Named { lag: 11 };
 const UNIT: Domain = Domain::Float { low: 0.0, high: 1.0, scale: Scale::Linear, points: None };
 
 /// The default study of a model that can resume: `size` only sets the duration.
-fn spec(trainings: u32, epochs: u32, inputs: Inputs) -> Spec {
+pub(super) fn spec(trainings: u32, epochs: u32, inputs: Inputs) -> Spec {
     let space = Space::from([("size", UNIT), ("x", UNIT), ("y", UNIT)]);
     let mut spec = Spec::new("test", space, 1, epochs);
     (spec.budget.trials, spec.budget.trainings) = (None, Some(trainings));
@@ -33,18 +33,18 @@ fn spec(trainings: u32, epochs: u32, inputs: Inputs) -> Spec {
     with_rules(spec)
 }
 
-fn with_rules(mut spec: Spec) -> Spec {
+pub(super) fn with_rules(mut spec: Spec) -> Spec {
     Rules::for_new(&spec).store(&mut spec);
     spec
 }
 
-fn program(mut spec: Spec, resumes: bool) -> Spec {
+pub(super) fn program(mut spec: Spec, resumes: bool) -> Spec {
     spec.program = Some(ProgramSpec { keeps_slots: true, ..ProgramSpec::default() });
     spec.models.0 = vec![[(RESUMES.to_owned(), resumes.into())].into()];
     with_rules(spec)
 }
 
-fn of_trials(mut spec: Spec) -> Spec {
+pub(super) fn of_trials(mut spec: Spec) -> Spec {
     spec.budget.trials = spec.budget.trainings.take();
     spec
 }
@@ -58,7 +58,7 @@ fn unpruned(mut spec: Spec) -> Spec {
 }
 
 /// The study of a program that does not declare its epochs.
-fn undeclared(spec: Spec) -> Spec {
+pub(super) fn undeclared(spec: Spec) -> Spec {
     let mut spec = program(spec, true);
     (spec.budget.epochs, spec.search.policy) =
         (*EPOCHS.end(), PolicyKind::Auto { min_epochs: 1, cohort: 64 });
@@ -69,11 +69,11 @@ fn undeclared(spec: Spec) -> Spec {
     spec
 }
 
-fn value(config: &Config, name: &str) -> f64 {
+pub(super) fn value(config: &Config, name: &str) -> f64 {
     config.get(name).and_then(|value| value.as_f64()).unwrap_or(0.5)
 }
 
-fn bowl(config: &Config) -> f64 {
+pub(super) fn bowl(config: &Config) -> f64 {
     (value(config, "x") - 0.3).powi(2) + (value(config, "y") - 0.6).powi(2)
 }
 
@@ -81,7 +81,7 @@ fn steady(config: &Config, epoch: f64) -> f64 {
     bowl(config) + 1.0 / epoch
 }
 
-fn noise(config: &Config, epoch: f64) -> f64 {
+pub(super) fn noise(config: &Config, epoch: f64) -> f64 {
     Random::new(
         value(config, "x").to_bits()
             ^ value(config, "size").to_bits().rotate_left(9)
@@ -90,7 +90,7 @@ fn noise(config: &Config, epoch: f64) -> f64 {
     .normal()
 }
 
-fn journal(
+pub(super) fn journal(
     spec: Spec,
     slots: u32,
     epochs: u32,

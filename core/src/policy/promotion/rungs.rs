@@ -74,7 +74,7 @@ pub(super) struct Rungs {
     /// The rungs at which trials pause from now on.
     pub(super) epochs: Vec<u32>,
     /// The share of the trials that each is expected to promote.
-    shares: Vec<f64>,
+    pub(super) shares: Vec<f64>,
     /// From the highest rung to the lowest, and best first.
     pub(super) paused: Vec<Paused>,
     /// How many of the running trials are outside the quota of their last rung.

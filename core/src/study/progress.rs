@@ -1,0 +1,226 @@
+//! How far a study has got, and how long the rest will take. For reports only; no decision depends on it.
+//!
+//! Work is counted in epochs. How many trials will train beyond an epoch follows from the policy's quotas at
+//! first, and from the trials that have got there later.
+
+use super::{Phase, Study};
+use crate::ids::TrialId;
+use crate::policy::promotion::expected_shares;
+use crate::policy::{Halving, Population, survivors_min};
+use crate::program::Resume;
+use crate::record::Conclusion;
+use crate::spec::PolicyKind;
+use std::collections::BTreeMap;
+
+/// Before this share of the work is done, the time left is not estimated.
+const ESTIMATED_FROM: f64 = 0.1;
+
+/// A policy's quota at a rung counts as much as this many trials that have got there.
+const QUOTA_WEIGHT: f64 = 8.0;
+
+/// The shares of the trials that pass the median rule at its first epoch, at twice that, and so on.
+const MEDIAN_SHARES: [f64; 3] = [0.45, 0.5, 0.7];
+
+/// The brackets of this many trials stand for all.
+const BRACKETED_MAX: u32 = 256;
+
+/// The mean epochs between two starts of a process under a budget of trainings, until there are many.
+const LEG_EPOCHS: f64 = 2.5;
+const LEG_WEIGHT: f64 = 20.0;
+
+/// The trials that were last seen at one epoch.
+#[derive(Default)]
+struct AtEpoch {
+    ended: f64,
+    paused: f64,
+    continuing: f64,
+    /// The share of those that get there which the policy is expected to let pass, if it is a rung.
+    quota: Option<f64>,
+}
+
+impl Study {
+    /// The study's progress in units: done, and expected in total. At least the share of a time budget that
+    /// is spent is done.
+    pub fn progress_units(&self) -> (f64, f64) {
+        let units = f64::from(self.visits_per_epoch()) + 1.0;
+        let trials = self.trials_max().max(self.trials.len() as u64) as f64;
+        let (done, total) = match self.training_length() {
+            None => (0.0, trials),
+            Some(length) => self.work(trials, length, units),
+        };
+        let time_spent = self.time_left().map_or(0.0, |(_, share_left)| 1.0 - share_left);
+        let has_ended = self.phase == Phase::Ended(Conclusion::TrialsSpent);
+        let total = total.max(done);
+        (units * if has_ended { total } else { done.max(time_spent * total) }, units * total)
+    }
+
+    /// The seconds that it will still run, from its pace since it had done `start.0` units after running for
+    /// `start.1` milliseconds. `None` until a tenth of it is done.
+    pub fn seconds_left(&self, start: (f64, u64)) -> Option<f64> {
+        let (done, total) = self.progress_units();
+        let millis = self.active_millis.saturating_sub(start.1) as f64;
+        if done < ESTIMATED_FROM * total || done <= start.0 {
+            return None;
+        }
+        let at_this_pace = millis * (total - done) / (done - start.0);
+        let limit = self.time_left().map_or(f64::INFINITY, |(millis, _)| millis);
+        // Slots fall idle while the last trials finish.
+        let longest = self.longest_trial_left();
+        let others = (1.0 - self.active_millis as f64 / self.compute_millis as f64).max(0.0);
+        Some((at_this_pace + others * longest / 2.0).max(longest).min(limit) / 1000.0)
+    }
+
+    fn training_length(&self) -> Option<u32> {
+        let ended = self.trials.iter().filter(|trial| trial.end.is_some());
+        let longest = || ended.map(|trial| trial.last_epoch().0.max(1)).max();
+        let spec = &self.creation.spec;
+        spec.epochs().or_else(|| if spec.reinvests() { self.legs.first_length } else { longest() })
+    }
+
+    /// The epochs that are done, and those that are expected in total.
+    fn work(&self, trials: f64, length: u32, units: f64) -> (f64, f64) {
+        let spec = &self.creation.spec;
+        let active = self.trials.iter().filter(|trial| trial.end.is_none() && !trial.undecided);
+        let partial: f64 = active.map(|trial| trial.visited.len() as f64 / units).sum();
+        if Population::of(spec).is_some() {
+            let ended = self.trials.iter().filter(|trial| trial.end.is_some()).count();
+            return (ended as f64, trials);
+        }
+        let trained = self.epochs_trained() as f64 + partial;
+        let has_starts = self.has_legs() && spec.workload().keeps_slots();
+        let startup = if has_starts { self.startup_epochs() } else { 0.0 };
+        let starts = self.legs.started(&self.trials) as f64;
+        let done = trained + startup * starts;
+        let left = match spec.budget.trainings.filter(|_| spec.reinvests() && !self.legs.is_closed)
+        {
+            Some(trainings) => {
+                let mean = self.epochs_trained() as f64 / self.trainings_spent();
+                let training = if mean > 0.0 { mean } else { length.into() };
+                let epochs = (f64::from(trainings) * training - trained).max(trained / 100.0);
+                let leg = (trained + LEG_WEIGHT * LEG_EPOCHS) / (starts + LEG_WEIGHT);
+                epochs * (1.0 + startup / leg.min(2.0 * LEG_EPOCHS))
+            }
+            None => self.epochs_left(trials, length, startup) - partial,
+        };
+        (done, done + left.max(0.0))
+    }
+
+    /// The expected further epochs of this many trials. `startup` is the cost of starting a process.
+    fn epochs_left(&self, trials: f64, length: u32, startup: f64) -> f64 {
+        let spec = &self.creation.spec;
+        let mut epochs: BTreeMap<u32, AtEpoch> = BTreeMap::new();
+        let mut longer = 0.0;
+        for trial in &self.trials {
+            let epoch = trial.last_epoch().0;
+            let at = epochs.entry(epoch).or_default();
+            match trial.end {
+                Some(_) => at.ended += 1.0,
+                None if trial.undecided => at.paused += 1.0,
+                None => at.continuing += 1.0,
+            }
+            if trial.end.is_none() {
+                longer +=
+                    f64::from(trial.own_epochs.unwrap_or(0).saturating_sub(length.max(epoch)));
+            }
+        }
+        for (rung, quota) in self.quotas(trials, length) {
+            epochs.entry(rung).or_default().quota = Some(quota);
+        }
+        epochs.entry(length).or_default();
+        let cannot_resume = |model| Resume::of(model) == Resume::Never;
+        let repeats = spec.workload().keeps_slots()
+            && spec.search.policy.pauses_trials()
+            && (self.repeated_epochs > 0 || spec.models.0.iter().any(cannot_resume));
+        // The first trials pass whatever their results are.
+        let unjudged = match spec.search.policy {
+            PolicyKind::Median { min_trials, .. } => f64::from(min_trials),
+            PolicyKind::Asha { .. } => 1.0,
+            _ => 0.0,
+        };
+        // The trials that have got beyond the previous epoch, and those that are still to.
+        let mut beyond = self.trials.len() as f64;
+        let mut coming = trials - beyond;
+        let (mut previous, mut left) = (0, longer + startup * coming);
+        for (epoch, at) in epochs.range(..=length) {
+            left += coming * f64::from(epoch - previous);
+            beyond -= at.ended + at.paused + at.continuing;
+            let passed = beyond + if *epoch > 0 { at.continuing } else { 0.0 };
+            let open = coming + at.paused;
+            let (quota, weight) = at.quota.map_or((1.0, 1.0), |quota| (quota, QUOTA_WEIGHT));
+            let judged = (passed - unjudged).max(0.0);
+            let mut passing = open * (judged + weight * quota) / (judged + at.ended + weight);
+            if at.quota.is_some() && self.has_legs() {
+                // A trial that is not promoted stays paused.
+                let least = survivors_min(*epoch, length, 1.0) as f64;
+                passing = (least.max(quota * (passed + at.ended + open)) - passed).clamp(0.0, open);
+            } else if at.quota.is_some() && spec.search.policy.pauses_trials() {
+                // The last cohort has a winner too.
+                passing = passing.ceil().min(open);
+            }
+            if at.quota.is_some() {
+                left += passing * (startup + if repeats { f64::from(*epoch) } else { 0.0 });
+            }
+            (previous, coming) = (*epoch, passing + at.continuing);
+        }
+        left
+    }
+
+    /// The policy's rungs, each with the share of its trials that is expected to pass.
+    fn quotas(&self, trials: f64, length: u32) -> Vec<(u32, f64)> {
+        let rungs = |first: u32, ratio: u32| {
+            let next = move |rung: &u32| rung.checked_mul(ratio.max(2));
+            std::iter::successors(Some(first.max(1)), next).take_while(move |rung| *rung < length)
+        };
+        let policy = self.creation.spec.search.policy;
+        let halving = match policy {
+            PolicyKind::Asha { min_epochs, eta } => Some(Halving::of_cohorts(min_epochs, eta, 1)),
+            PolicyKind::Auto { .. } if self.has_legs() => return expected_shares(self),
+            PolicyKind::Auto { min_epochs, .. } => {
+                let compared = rungs(min_epochs, 2).filter(|rung| *rung <= length / 3 * 2);
+                return compared.map(|rung| (rung, 0.4)).collect();
+            }
+            PolicyKind::Median { grace_epochs, .. } => {
+                return rungs(grace_epochs, 2).zip(MEDIAN_SHARES).collect();
+            }
+            _ => Halving::of(policy),
+        };
+        let Some(halving) = halving else { return Vec::new() };
+        let (count, eta) = ((trials as u32).min(BRACKETED_MAX), f64::from(halving.eta()));
+        let mut pruned: BTreeMap<u32, f64> = BTreeMap::new();
+        for trial in (0..count).map(TrialId) {
+            let mut survival = 1.0;
+            for rung in rungs(halving.cohort_of(trial).1.min_epochs, halving.eta()) {
+                *pruned.entry(rung).or_default() += survival * (1.0 - 1.0 / eta);
+                survival /= eta;
+            }
+        }
+        let mut reached = f64::from(count);
+        let quota = |(rung, pruned): (u32, f64)| {
+            reached -= pruned;
+            (rung, reached / (reached + pruned))
+        };
+        pruned.into_iter().map(quota).collect()
+    }
+
+    /// The milliseconds that the last trial to reach its end still needs. Free slots do not shorten that.
+    fn longest_trial_left(&self) -> f64 {
+        let Some(length) = self.training_length() else { return 0.0 };
+        let search = &self.creation.spec.search;
+        let left = self.active().map(|trial| length.saturating_sub(trial.last_epoch().0));
+        let is_starting = (self.trials.len() as u64) < self.trials_max();
+        let epochs = match search.policy {
+            _ if search.patience.is_some() => None,
+            PolicyKind::None | PolicyKind::Halving { .. } if is_starting => Some(length),
+            PolicyKind::None => left.max(),
+            policy if policy.pauses_trials() => left.min(),
+            _ => {
+                let leading = self.active().filter(|trial| 3 * trial.last_epoch().0 >= length);
+                leading.map(|trial| length.saturating_sub(trial.last_epoch().0)).max()
+            }
+        };
+        let epoch_millis = self.compute_millis as f64 / self.epochs_trained().max(1) as f64;
+        // The first epoch of a process includes its start.
+        let is_steady = self.epochs_trained() >= u64::from(length);
+        if is_steady { f64::from(epochs.unwrap_or(0)) * epoch_millis } else { 0.0 }
+    }
+}
