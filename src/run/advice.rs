@@ -166,7 +166,8 @@ fn reversed_direction(inspection: &InspectedStudy) -> Option<String> {
         let given = direction_name(objective.direction);
         let meant = direction_name(better);
         format!(
-            "objective.direction = \"{given}\": looks for the worst {metric}; is \"{meant}\" meant?"
+            "objective.direction = \"{given}\": looks for the worst {metric}; is \"{meant}\" meant? If the values are \
+             negated, call the metric neg_{metric}"
         )
     })
 }

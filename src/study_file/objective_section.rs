@@ -3,6 +3,7 @@
 
 use super::constraints;
 use super::field::{EnumNames, Field};
+use super::metric_names::{built_in_name, usual_direction};
 use super::overrides::table_at;
 use super::section::Section;
 use super::sink::DiagnosticSink;
@@ -21,13 +22,13 @@ pub(super) const RANKINGS: &EnumNames<Option<Ranking>> =
 const KEEP_MAX: u32 = 1000;
 
 /// Other names of `loss`, each with the task whose loss it is.
-const LOSS_ALIASES: [(&str, &str); 2] = [("log_loss", "classification"), ("mse", "regression")];
+const LOSS_ALIASES: [(&str, &str); 3] =
+    [("log_loss", "classification"), ("mse", "regression"), ("mean_squared_error", "regression")];
 
 /// The metric names of all tasks, and their aliases.
 fn metric_names() -> Vec<(&'static str, &'static str)> {
     let canonical = METRICS.iter().map(|metric| (metric.name, metric.name));
-    let mut names: Vec<_> =
-        canonical.chain(LOSS_ALIASES.map(|(alias, _)| (alias, "loss"))).collect();
+    let mut names: Vec<_> = canonical.chain([("log_loss", "loss"), ("mse", "loss")]).collect();
     names.sort_unstable();
     names.dedup();
     names
@@ -126,22 +127,6 @@ impl ObjectiveSection {
     }
 }
 
-/// A metric's usual direction, if its name is known. Ignores prefixes such as `val_`.
-pub(crate) fn usual_direction(metric: &str) -> Option<Direction> {
-    let metric = metric.to_lowercase().replace([' ', '/', '-'], "_");
-    let prefixes =
-        ["val_", "valid_", "validation_", "eval_", "test_", "dev_", "train_", "training_"];
-    let name =
-        match prefixes.iter().find_map(|prefix| metric.strip_prefix(prefix)).unwrap_or(&metric) {
-            "acc" => "accuracy",
-            name if LOSS_ALIASES.iter().any(|(alias, _)| *alias == name) => "loss",
-            name if name.ends_with("loss") && !name.contains("neg") => "loss",
-            name => name,
-        };
-    let known = METRICS.iter().find(|known| known.name == name)?;
-    Some(if known.more_is_better { Direction::Maximize } else { Direction::Minimize })
-}
-
 /// How many objectives the file has, before it is validated.
 pub(super) fn count(root: &Table) -> usize {
     let count = |key| match &table_at(root, &["objective"])?.get(key)?.content {
@@ -171,7 +156,12 @@ pub(super) fn check(
     let metrics: Vec<String> = metrics
         .filter_map(|item| match is_program || allows_custom_metrics {
             true => item.text(expected, report).map(str::to_owned),
-            false => item.enum_value(&metric_names(), report).map(str::to_owned),
+            false => match &item.node.content {
+                NodeValue::Text(text) => built_in_name(text),
+                _ => None,
+            }
+            .or_else(|| item.enum_value(&metric_names(), report))
+            .map(str::to_owned),
         })
         .collect();
     let is_written = |name: &str| {
