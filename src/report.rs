@@ -11,4 +11,8 @@ pub(crate) mod model_quality;
 pub(crate) mod observer;
 pub(crate) mod progress;
 pub(crate) mod ranking;
+pub(crate) mod request;
+pub(crate) mod states;
+pub(crate) mod summary;
+pub(crate) mod traceback;
 pub(crate) mod winner;

@@ -20,6 +20,22 @@ pub(crate) struct CrashMarkers {
     folder: PathBuf,
 }
 
+fn markers(folder: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// The units that have a marker in this folder: those that run now, if its process is alive.
+pub fn running_units(folder: &Path) -> Vec<UnitAttempt> {
+    let read = |path| decode::<(StudyId, UnitAttempt)>(&fs::read(path).ok()?).ok();
+    markers(folder).filter_map(read).map(|(_, attempt)| attempt).collect()
+}
+
+/// For a process that exits on purpose: its running units then count as no failure.
+pub fn forget_running_units(folder: &Path) {
+    // A marker that stays costs its unit one attempt.
+    markers(folder).for_each(|path| drop(fs::remove_file(path)));
+}
+
 impl CrashMarkers {
     /// Opens or creates the folder. Returns the units that were running when the previous process
     /// died.

@@ -31,5 +31,6 @@ mod supervisor;
 pub mod trainer;
 mod transport;
 
+pub use crash_markers::{forget_running_units, running_units};
 pub use executors::MakeExecutor;
 pub use scheduler_handle::LeaderError;

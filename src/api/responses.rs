@@ -48,6 +48,8 @@ pub(crate) struct Submitted {
     pub(crate) existed: bool,
     /// And had finished it.
     pub(crate) finished: bool,
+    /// For a new study: how its request was read, as lines for people.
+    pub(crate) request: Option<String>,
 }
 
 /// A file that an export has written.
@@ -130,6 +132,10 @@ pub(crate) struct Study {
     pub(crate) why: Option<String>,
     /// Progress, from 0 to 1.
     pub(crate) done: f64,
+    /// While it runs, and from a tenth of its work on: the estimated time until it ends.
+    pub(crate) seconds_left: Option<f64>,
+    /// The trials that train now.
+    pub(crate) running_trials: Vec<u32>,
     /// The number of completed units.
     pub(crate) units: u64,
     /// The maximum number of trials.

@@ -20,10 +20,17 @@ pub(super) struct BestArgs {
     /// Print a JSON object: trial, objective, metrics, config, weights, weights_blake3 and more
     #[arg(long)]
     json: bool,
+    /// List every field of that object, with hyperparameters at full precision
+    #[arg(long, conflicts_with = "json")]
+    all: bool,
 }
 
 pub(super) fn best(args: &BestArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
+    if !args.json && !args.all {
+        show(&service.best_summary(&study)?);
+        return Ok(Code::Done);
+    }
     let best = json!(service.best(&study)?);
     show(&if args.json { format!("{best:#}\n") } else { lines(&best) });
     Ok(Code::Done)

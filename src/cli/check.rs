@@ -11,6 +11,7 @@ use crate::format::json;
 use crate::report::data_table::{check_response, data_table, search_line};
 use crate::report::hopping::Forecast;
 use crate::report::idle_slots::forecast;
+use crate::report::request;
 use crate::run::advice::pruning_hint;
 use crate::run::launch::{ExecutionHost, read_study};
 use crate::service::Service;
@@ -67,7 +68,8 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> CommandResult {
     let path = args.file.display();
     let table = data_table(&analysis);
     let search = search_line(&analysis);
-    show(&format!("{table}{search}\n"));
+    let request = request::text(&analysis.spec, &analysis.file, &analysis.file.stated);
+    show(&format!("{table}{search}\n{request}"));
     if let Some(forecast) = Forecast::of(&analysis, None) {
         show(&format!("{}\n", forecast.text()));
     }

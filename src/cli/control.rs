@@ -7,7 +7,7 @@ use crate::cluster::ClusterArgs;
 use clap::Args;
 use wallaby_train::Registry;
 
-/// Pause a study once its running units finish
+/// Pause a study, after up to a minute for its running trials
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -67,7 +67,7 @@ pub(super) fn priority(args: &PriorityArgs, registry: &Registry) -> CommandResul
     acknowledge(&connect(&args.cluster, registry)?.prioritise(&study, args.priority)?)
 }
 
-/// Remove a node from a cluster once its running units finish
+/// Remove a node from a cluster once it has handed over its work
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:

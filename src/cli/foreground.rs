@@ -8,6 +8,7 @@ use crate::report::progress::{
     JsonReporter, LiveReporter, PlainReporter, ProgressReporter, QuietReporter, SharedTerminal,
     SlotActivity, event_now,
 };
+use crate::report::request;
 use crate::run::code::python_host::{PythonHost, resume_advice};
 use crate::run::open::OpenRun;
 use crate::run::{code, inbox};
@@ -25,7 +26,7 @@ use wallaby_train::Registry;
 /// The flags of commands that may continue a run.
 #[derive(Debug, Args)]
 pub(super) struct ContinueArgs {
-    /// Number of concurrent units [default: from the study file]
+    /// Number of trials that train at once [default: from the study file]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(super) slots: Option<u32>,
     #[command(flatten)]
@@ -139,11 +140,15 @@ impl Frontend for Terminal {
             number => format!(", revision {number}"),
         };
         let caveat = if resumed { not_compared(&run.study) } else { String::new() };
+        let creation = &run.study.creation;
+        let stated = creation.stated.as_ref().filter(|_| !resumed);
+        let request = stated.map(|stated| request::text(&creation.spec, &run.file, stated));
         if self.output_mode.json {
             report(&format!("{verb} {name} in {path}{revision}{caveat}"));
             show(&event_now(serde_json::json!({
                 "event": if resumed { "run_resumed" } else { "run_started" }, "run": path.to_string(), "start": start,
                 "study": name, "trials": trials, "epochs": epochs, "partitions": partitions, "slots": slots,
+                "request": request,
             })));
         } else if !self.output_mode.quiet {
             let partitions = counted(partitions.into(), "partition", "partitions");
@@ -160,10 +165,11 @@ impl Frontend for Terminal {
             let size = match run.study.creation.spec.reinvests() && run.study.trials.is_empty() {
                 true => crate::report::data_table::size_of(&run.study.creation.spec),
                 false if run.study.creation.spec.reinvests() => format!("about {trials} trials"),
-                false => format!("{trials} trials"),
+                false => counted(trials, "trial", "trials"),
             };
             show(&format!(
-                "{verb} {name} in {path}{revision}: {size}{epochs}{over} on {slots}{caveat}\n"
+                "{verb} {name} in {path}{revision}: {size}{epochs}{over} on {slots}{caveat}\n{}",
+                request.unwrap_or_default()
             ));
         }
         if let Some(terminal) = &self.stage {
@@ -192,7 +198,7 @@ impl Frontend for Terminal {
     ) -> Box<dyn ProgressReporter> {
         match &self.stage {
             Some(stage) => Box::new(LiveReporter::start(stage.clone(), study, slots, surroundings)),
-            None if self.output_mode.json => Box::new(JsonReporter(stdout())),
+            None if self.output_mode.json => Box::new(JsonReporter::new(stdout())),
             None if self.output_mode.quiet => Box::new(QuietReporter(stderr())),
             None => Box::new(PlainReporter::new(stdout())),
         }

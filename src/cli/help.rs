@@ -2,6 +2,15 @@
 
 use clap::Command;
 
+const EXAMPLE: &str =
+    "  wallaby check study.toml --trial   # shows how the study is read, and runs one trial
+  wallaby run study.toml             # runs the search; repeat it to resume
+  wallaby best runs/study-1          # the winner, and how to use it
+";
+
+/// The end of the text is what a short terminal shows.
+const START: &str = "Start with `wallaby run study.toml`; `wallaby help COMMAND` has a command's options and examples.";
+
 const GROUPS: [(&str, &str); 7] = [
     ("Tune", "run check resume extend retry enqueue pause cancel"),
     ("Look at results", "ui list show trials best logs report label"),
@@ -29,8 +38,8 @@ pub(super) fn grouped(command: Command) -> Command {
         }
     }
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{heading}Commands:{heading:#}\n{list}\n\
-         {heading}Options:{heading:#}\n{{options}}{{after-help}}"
+        "{{about-with-newline}}\n{heading}Example:{heading:#}\n{EXAMPLE}\n{{usage-heading}} {{usage}}\n\n{heading}Commands:{heading:#}\n{list}\n\
+         {heading}Options:{heading:#}\n{{options}}{{after-help}}\n\n{START}"
     );
     command.help_template(template)
 }

@@ -55,7 +55,7 @@ fn table(nodes: &[NodeInfo]) -> String {
         vec![
             node.name.clone(),
             node.role.to_string(),
-            node.state.to_string(),
+            if node.is_lost { "lost".to_owned() } else { node.state.to_string() },
             node.slots.to_string(),
             node.running.to_string(),
             node.partitions.to_string(),

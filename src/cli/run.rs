@@ -24,7 +24,7 @@ Example:
   wallaby run examples/digits.toml
   wallaby run examples/digits.toml --set search.policy=asha --set budget.trials=64 --run /tmp/asha
 
-Ctrl-C finishes the running units and pauses the study; a second Ctrl-C exits immediately. Rerun \
+Ctrl-C pauses the study within seconds; a second Ctrl-C exits immediately. Rerun \
 the same command to resume, also after a crash.")]
 pub(super) struct RunArgs {
     /// The study file (TOML, or JSON if it ends in .json), or - for standard input

@@ -107,6 +107,7 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
     } else {
         let bytes = bytes_text(submitted.bytes);
         let blobs = counted(submitted.blobs as u64, "blob", "blobs");
+        show(submitted.request.as_deref().unwrap_or_default());
         show(&format!("{name}: {blobs}, {bytes} sent\n"));
         report(&format!("`wallaby watch {name}` shows it, `wallaby fetch {name} DIR` fetches it"));
     }

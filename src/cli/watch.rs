@@ -48,25 +48,23 @@ pub(super) fn watch(args: &WatchArgs, registry: &Registry) -> CommandResult {
         let ended = |phase: &Phase| matches!(phase, Phase::Ended(_));
         watching.follow(&mut *progress, ended, |warning| view.suspend(&|| report(warning))).await
     })?;
+    let name = crate::api::requests::StudyRef::Cluster(args.study.clone());
+    super::conclusion::report_traceback(&service, &name, watching.study(), args.output_mode);
     conclude(&args.study, watching.study(), args.output_mode)
 }
 
 fn conclude(name: &str, study: &Study, output_mode: OutputMode) -> CommandResult {
+    let summary = crate::report::summary::Summary::of(study, None, name).text();
     if output_mode.json {
         let best = study.best().map(|(id, best)| {
             serde_json::json!({"trial": id.0, "epoch": best.epoch.0, "objective": best.value})
         });
         let event = serde_json::json!({"event": "run_finished", "study": name, "phase": "ended",
-            "seconds": study.active_millis as f64 / 1000.0, "best": best});
+            "seconds": study.active_millis as f64 / 1000.0, "best": best, "summary": summary});
         show(&event_now(event));
     } else if !output_mode.quiet {
         show(&format!("\n{}\n", ranking::table(study, terminal_width())));
-        let next = crate::run::next_step::lines(study, None, name);
-        for line in crate::report::winner::certainty(study, None, name).into_iter().chain(next) {
-            show(&format!("{line}\n"));
-        }
-        show(&crate::report::hopping::slot_time_line(study));
-        show(&format!("`wallaby fetch {name} DIR` fetches it with its best model\n"));
+        show(&(summary + &crate::report::hopping::slot_time_line(study)));
     }
     exit_code(name, study)
 }

@@ -207,7 +207,7 @@ pub(crate) fn size_of(spec: &wallaby_core::spec::Spec) -> String {
     {
         true => "as many trials as fit its time".to_owned(),
         false if spec.reinvests() => format!("{} full trainings", spec.trainings_max()),
-        false => format!("{} trials", spec.trials_max()),
+        false => counted(spec.trials_max(), "trial", "trials"),
     }
 }
 

@@ -4,16 +4,15 @@ use crate::api::responses::{self, Sizes};
 use crate::error::Error;
 use crate::format::table::aligned;
 use crate::format::text::{
-    bytes_text, domain_text, duration, end_name, folds_text, number, numerics_text, one_of,
-    times_epochs,
+    bytes_text, domain_text, duration, end_name, folds_text, numerics_text, one_of, times_epochs,
 };
 use crate::format::{json, timestamp};
 use crate::report::progress::problem_lines;
-use crate::report::ranking::{best_parameters, no_best_reason};
+use crate::report::states::counts_text;
+use crate::report::summary::Summary;
 use crate::report::{hopping, winner};
 use crate::run::code::python_host::PythonHost;
 use crate::run::folder::disk_usage;
-use crate::run::next_step;
 use crate::run::overview::{RunProgress, RunState};
 use crate::run::recorded::{RecordedStudy, StudyMetadata};
 use crate::run::results;
@@ -39,14 +38,19 @@ pub(crate) struct Description<'a> {
     state: RunState,
     progress: RunProgress,
     sizes: Option<Sizes>,
+    /// The trials that train now.
+    running: Vec<u32>,
 }
 
 impl<'a> Description<'a> {
-    /// Describes a loaded study.
+    /// Describes a loaded study. `running` finds the trials that train now.
     ///
     /// # Errors
     /// The study's stored metadata cannot be decoded.
-    pub(crate) fn of(recorded: &'a RecordedStudy) -> Result<Self, Error> {
+    pub(crate) fn of(
+        recorded: &'a RecordedStudy,
+        running: impl FnOnce() -> Vec<u32>,
+    ) -> Result<Self, Error> {
         let facts = recorded.facts()?;
         let state = RunState::of(recorded);
         let progress = RunProgress::of(recorded);
@@ -55,33 +59,28 @@ impl<'a> Description<'a> {
             let journal = std::fs::metadata(folder.journal()).map_or(0, |file| file.len());
             Sizes { journal, blobs, blob_count, whole: disk_usage(folder.path()).1 }
         });
-        Ok(Self { recorded, facts, state, progress, sizes })
+        let mut running =
+            if matches!(state, RunState::Running(_)) { running() } else { Vec::new() };
+        running.sort_unstable();
+        running.dedup();
+        Ok(Self { recorded, facts, state, progress, sizes, running })
     }
 
     /// The text form: one labelled fact per line.
     pub(crate) fn text(&self) -> String {
         let study = &self.recorded.study;
         let (done, total) = study.progress_units();
-        let best = self.recorded.study.best().map(|(id, best)| {
-            format!("{} {} ({id}, {})", self.progress.metric, number(best.value), best.epoch)
-        });
         let percent = (100.0 * done / total.max(1.0)).floor();
         let mut facts = vec![
             ("run", self.recorded.title()),
             ("study", format!("{}, seed {}", study.creation.spec.name, study.creation.spec.seed)),
             ("state", self.state_text()),
             ("label", self.label_text()),
-            ("progress", format!("{percent}%, {} units", study.commits)),
+            ("progress", format!("{percent}%, {} epochs trained", study.epochs_trained())),
             ("trials", self.trials_text()),
-            ("best", best.unwrap_or_else(|| no_best_reason(study))),
         ];
-        facts.extend(best_parameters(study).map(|pairs| ("", format!("with {pairs}"))));
-        let certainty =
-            winner::certainty(study, self.recorded.run_folder(), &self.recorded.title());
-        facts.extend(certainty.into_iter().map(|line| ("", line)));
-        facts.extend(next_step::pruning(study).map(|line| ("pruning", line)));
-        let advice = next_step::advice(study, self.recorded.run_folder(), &self.recorded.title());
-        facts.extend(advice.map(|line| ("next", line)));
+        let summary = Summary::of(study, self.recorded.run_folder(), &self.recorded.title());
+        facts.extend(summary.facts());
         facts.push(("data", self.data_text()));
         let labels = std::iter::once("problems").chain(std::iter::repeat(""));
         let host = PythonHost::for_recorded(self.recorded);
@@ -128,11 +127,9 @@ impl<'a> Description<'a> {
     }
 
     fn trials_text(&self) -> String {
-        let ends =
-            self.trial_counts_by_end().into_iter().map(|(state, count)| format!("{count} {state}"));
-        let epochs = times_epochs(self.recorded.study.creation.spec.budget.epochs);
-        let ends = ends.collect::<Vec<_>>().join(", ");
-        format!("{}{epochs}: {ends}", self.progress.trials)
+        let study = &self.recorded.study;
+        let epochs = times_epochs(study.creation.spec.budget.epochs);
+        format!("{}{epochs}: {}", self.progress.trials, counts_text(study, &self.running))
     }
 
     fn data_text(&self) -> String {
@@ -260,6 +257,10 @@ impl<'a> Description<'a> {
             process: self.state.process(),
             why,
             done: self.progress.done,
+            seconds_left: study
+                .seconds_left((0.0, 0))
+                .filter(|_| matches!(self.state, RunState::Running(_))),
+            running_trials: self.running.clone(),
             units: study.commits,
             trials: self.progress.trials,
             epochs: study.creation.spec.budget.epochs,
@@ -312,6 +313,6 @@ fn domain_json(domain: &Domain) -> Json {
     json!({"type": kind, "low": low, "high": high, "log": scale == Scale::Log, "step": step})
 }
 
-fn condition_text(condition: &Condition) -> String {
+pub(super) fn condition_text(condition: &Condition) -> String {
     format!(", if {} is {}", condition.parameter, one_of(&condition.values))
 }

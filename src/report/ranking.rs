@@ -4,6 +4,7 @@ use crate::api::responses::Selection;
 use crate::format::data_frame::{DataFrame, FrameCell};
 use crate::format::table::{aligned, columns_that_fit};
 use crate::format::text::{end_name, number, truncated_list};
+use crate::report::states::state_name;
 use crate::run::results::{attributes, best_result};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::Value as Json;
@@ -17,7 +18,7 @@ use wallaby_core::value::{Config, Value};
 use wallaby_programs::{is_about_program, own_name, value_of_json};
 
 /// How many trials the table shows.
-const ROWS_MAX: usize = 20;
+const ROWS_MAX: usize = 10;
 
 /// The columns that a table always has: those before the parameters.
 const COLUMNS_MIN: usize = 5;
@@ -29,7 +30,7 @@ pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     let winner = study.best().and_then(|(id, _)| study.trial(id));
     // Columns are cut from the right.
     searched.sort_by_key(|name| winner.is_some_and(|winner| !winner.config.contains_key(*name)));
-    let mut header = vec!["rank", "trial", objective.metric.as_str(), "epoch", "end"];
+    let mut header = vec!["rank", "trial", objective.metric.as_str(), "epoch", "state"];
     let is_revised = study.revision() > 1;
     let groups = study.repeated_groups();
     let group_of = groups_by_trial(&groups);
@@ -42,7 +43,7 @@ pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     let is_any_over = ranking.iter().take(ROWS_MAX).any(over_limits);
     let mut rows = vec![header.into_iter().map(str::to_owned).collect::<Vec<String>>()];
     for (rank, trial) in ranking.iter().take(ROWS_MAX).enumerate() {
-        let mut row = row(rank + 1, trial, &objective.metric, &searched);
+        let mut row = row(rank + 1, trial, &study.creation.spec, &searched);
         if !groups.is_empty() {
             let cells = group_of
                 .get(&trial.id)
@@ -72,7 +73,8 @@ pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     text
 }
 
-fn row(rank: usize, trial: &Trial, metric: &str, searched: &[&str]) -> Vec<String> {
+fn row(rank: usize, trial: &Trial, spec: &Spec, searched: &[&str]) -> Vec<String> {
+    let metric = &spec.objective.metric;
     let dash = || "-".to_owned();
     let result = best_result(trial);
     let value = result.and_then(|result| result.metrics.get(metric)).map(|value| number(*value));
@@ -82,7 +84,7 @@ fn row(rank: usize, trial: &Trial, metric: &str, searched: &[&str]) -> Vec<Strin
         trial.id.0.to_string(),
         value.unwrap_or_else(dash),
         result.map_or_else(dash, |result| result.epoch.0.to_string()),
-        if trial.is_excluded { "excluded" } else { end_name(trial.end.as_ref()) }.to_owned(),
+        if trial.is_excluded { "excluded" } else { state_name(spec, trial, &[]) }.to_owned(),
     ];
     row.extend(searched.iter().map(|name| trial.config.get(*name).map_or_else(dash, short_value)));
     row

@@ -3,6 +3,7 @@
 use crate::api::responses::{Repeats, WithinNoise};
 use crate::format::text::number;
 use crate::run::folder::RunFolder;
+use crate::run::next_step::is_from_python;
 use crate::run::results::{repeats, within_noise};
 use wallaby_core::record::Conclusion;
 use wallaby_core::spec::PolicyKind;
@@ -14,20 +15,18 @@ use wallaby_programs::template::quoted;
 /// The number of repeats that advice suggests.
 const SUGGESTED_REPEATS: u32 = 12;
 
-/// The lines that follow the best trial in a summary. `title` names the study in commands.
-pub(crate) fn certainty(study: &Study, folder: Option<&RunFolder>, title: &str) -> Vec<String> {
-    if let Some(repeats) = repeats(study) {
-        return estimate_lines(&repeats).into();
-    }
-    let Some(within) = within_noise(study, folder) else { return Vec::new() };
+/// Says if the winner's lead is within the noise. `title` names the study in commands.
+pub(crate) fn noise(study: &Study, folder: Option<&RunFolder>, title: &str) -> Option<String> {
+    let within = within_noise(study, folder).filter(|_| repeats(study).is_none())?;
     let spec = &study.creation.spec;
     let can_repeat = spec.budget.repeats.is_none()
         && !matches!(spec.search.policy, PolicyKind::Population { .. });
-    let advice = format!(
-        "`wallaby extend {} --repeats {SUGGESTED_REPEATS}` compares the top configurations over seeds",
-        quoted(title)
-    );
-    noise_lines(&within).into_iter().chain(can_repeat.then_some(advice)).collect()
+    let command = match is_from_python(study) {
+        true => "study.repeat()".to_owned(),
+        false => format!("wallaby extend {} --repeats {SUGGESTED_REPEATS}", quoted(title)),
+    };
+    let advice = format!("; `{command}` compares the top configurations over seeds");
+    Some(noise_text(&within) + if can_repeat { &advice } else { "" })
 }
 
 pub(crate) fn estimate_lines(repeats: &Repeats) -> [String; 2] {
@@ -48,13 +47,17 @@ pub(crate) fn estimate_lines(repeats: &Repeats) -> [String; 2] {
     ]
 }
 
-pub(crate) fn noise_lines(within: &WithinNoise) -> [String; 2] {
+pub(crate) fn noise_text(within: &WithinNoise) -> String {
     let WithinNoise { runner_up, lead, noise, between } = within;
+    if *lead == 0.0 {
+        return format!("it ties with trial {runner_up}");
+    }
     let rows = if *between == "samples" { " of validation rows" } else { "" };
-    [
-        format!("its lead over trial {runner_up}, {}, is within the noise:", number(*lead)),
-        format!("the standard deviation between {between}{rows} is {}", number(*noise)),
-    ]
+    format!(
+        "its lead over trial {runner_up}, {}, is within the noise: the standard deviation between {between}{rows} is {}",
+        number(*lead),
+        number(*noise)
+    )
 }
 
 /// Warnings about the repeats of a study that has ended.

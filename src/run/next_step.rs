@@ -36,7 +36,7 @@ pub(crate) fn pruning(study: &Study) -> Option<String> {
     })
     ;
     Some(format!(
-        "{} of {} trials were stopped at {at}, where they were behind the others{patience}; the study \
+        "{} of {} trials were pruned at {at}, where they were behind the others{patience}; the study \
          trained as much as {:.1} full trials{startup}",
         pruned.count(),
         study.trials.len(),
@@ -58,8 +58,8 @@ pub(crate) fn advice(study: &Study, folder: Option<&RunFolder>, title: &str) -> 
         Advice::Converged { .. } => spec.budget.repeats.is_none() && study.caller.is_none(),
         _ => true,
     };
-    let is_python =
-        folder.is_some_and(|it| PythonHost::for_study(&study.creation, &it.blobs()).is_some());
+    let is_python = is_from_python(study)
+        || folder.is_some_and(|it| PythonHost::for_study(&study.creation, &it.blobs()).is_some());
     let title = quoted(title);
     let rerun = rerun(study, folder.is_some()).filter(|_| !is_python);
     Some(match study.advice(can_follow)? {
@@ -149,8 +149,8 @@ fn rerun(study: &Study, is_local: bool) -> Option<String> {
     ))
 }
 
-/// Both lines, as far as the study has them.
-pub(crate) fn lines(study: &Study, folder: Option<&RunFolder>, title: &str) -> Vec<String> {
-    let advice = advice(study, folder, title).map(|advice| format!("next: {advice}"));
-    pruning(study).into_iter().chain(advice).collect()
+/// Whether `wallaby.run` or the like has started the study, so that advice should be in Python.
+pub(crate) fn is_from_python(study: &Study) -> bool {
+    let origin = metadata_of(&study.creation).ok().and_then(|facts| facts.origin);
+    origin.is_some_and(|it| it.path.to_string_lossy().ends_with(".study/study.json"))
 }

@@ -13,6 +13,7 @@ use wallaby_core::program::Resume;
 use wallaby_core::record::TrialEnd;
 use wallaby_core::seed::Seed;
 use wallaby_core::study::{Phase, Study};
+use wallaby_core::trial::Trial;
 use wallaby_programs::SET_ASIDE;
 use wallaby_programs::checkpoint::{Archive, Link, SavedFile};
 use wallaby_programs::template::{self, ShownCommand};
@@ -135,10 +136,23 @@ pub(crate) fn best_command(
     study: &Study,
     project: Option<&Path>,
 ) -> Option<ShownCommand> {
-    let trial = study.trial(study.best()?.0)?;
-    let spec = &study.best_definition().spec;
+    command_of(study, study.trial(study.best()?.0)?, Some(folder), project)
+}
+
+/// The same for any trial. Only the winner's templates are copied, and only into a run folder.
+pub(crate) fn command_of(
+    study: &Study,
+    trial: &Trial,
+    folder: Option<&RunFolder>,
+    project: Option<&Path>,
+) -> Option<ShownCommand> {
+    let revision = trial.best_result().map_or(trial.revision, |result| result.revision);
+    let spec = &study.definition(revision).unwrap_or(&study.creation).spec;
     let parameters: Vec<String> = spec.search.space.domains.keys().cloned().collect();
-    let copies = std::path::absolute(folder.join(COMMAND_FILES)).ok()?;
+    let copies = match folder.filter(|_| study.best().is_some_and(|(id, _)| id == trial.id)) {
+        Some(folder) => std::path::absolute(folder.join(COMMAND_FILES)).ok()?,
+        None => PathBuf::from("FILLED"),
+    };
     let seed = Seed::of_trial(spec.seed, trial.id);
     template::shown((&trial.config, &parameters), (trial.id.0, seed), project, &copies)
 }

@@ -482,7 +482,9 @@ pub(crate) fn metadata_of(creation: &Creation) -> Result<StudyMetadata, Error> {
 
 /// Tells the user if a torn journal was repaired. That is not an error.
 pub(crate) fn report_recovery(recovery: &Recovery) {
-    if let Some(torn) = &recovery.torn {
+    if recovery.torn.as_deref() == Some("it was not closed") {
+        report("its last process was cut off; all recorded results are intact");
+    } else if let Some(torn) = &recovery.torn {
         report(&format!(
             "the journal was repaired: {torn}; {} records are intact",
             recovery.entries

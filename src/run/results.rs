@@ -341,7 +341,7 @@ pub(crate) fn trial_description(study: &Study, id: TrialId) -> Option<Json> {
 }
 
 /// The file of the best model, if there is one.
-fn model_file(folder: &RunFolder) -> Option<PathBuf> {
+pub(crate) fn model_file(folder: &RunFolder) -> Option<PathBuf> {
     MODEL_FILES.iter().map(|name| folder.join(name)).find(|path| path.exists())
 }
 

@@ -105,6 +105,12 @@ impl StudyHandle for ClusterStudy {
         Box::pin(async { Ok(Version::from(&self.client.study(&self.name).await?)) })
     }
 
+    fn running_trials(&self) -> Vec<u32> {
+        // Without a leader, no trial is known to run.
+        let units = block_on(self.client.running(&self.name)).unwrap_or_default();
+        units.iter().map(|running| running.unit.trial.0).collect()
+    }
+
     fn follow(&self) -> Result<StudyWatcher, Error> {
         block_on(StudyWatcher::start(Arc::clone(&self.client), &self.name))
     }

@@ -47,6 +47,9 @@ pub(super) trait StudyHandle: Send + Sync {
     /// A cheap token that changes whenever the study does. Asynchronous, since every open page polls it.
     fn version(&self) -> VersionFuture<'_>;
 
+    /// The numbers of the trials that train now, if the study is running.
+    fn running_trials(&self) -> Vec<u32>;
+
     /// Reads the study in order to feed a tracker with its records as they arrive.
     fn follow(&self) -> Result<StudyWatcher, Error>;
 

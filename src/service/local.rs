@@ -211,6 +211,11 @@ impl StudyHandle for LocalStudy {
         PythonHost::for_run(&self.0)
     }
 
+    fn running_trials(&self) -> Vec<u32> {
+        let units = wallaby_actors::running_units(&self.0.join("running"));
+        units.iter().map(|attempt| attempt.unit.trial.0).collect()
+    }
+
     fn log(&self, trial: u32, follow: bool, out: &mut dyn FnMut(&str)) -> Result<bool, Error> {
         self.0.require()?;
         let path = self.0.join(LOGS).join(format!("trial-{trial}.txt"));

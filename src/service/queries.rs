@@ -12,6 +12,7 @@ use crate::format::timestamp;
 use crate::report::description::Description;
 use crate::report::html::{self, Content, Viewport};
 use crate::report::ranking;
+use crate::report::summary::Summary;
 use crate::run::overview::Overview;
 use crate::system::atomic_file::write_out;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -90,15 +91,36 @@ impl Service {
     }
 
     pub(crate) fn show(&self, study: &StudyRef) -> Result<responses::Study, Error> {
-        self.view(Operation::ShowStudy, study, |snapshot| {
-            Ok(Description::of(&snapshot.recorded)?.to_response())
-        })
+        self.describe(study, |description| description.to_response())
     }
 
     /// [`Service::show`] as text.
     pub(crate) fn summary(&self, study: &StudyRef) -> Result<String, Error> {
+        self.describe(study, |description| description.text())
+    }
+
+    fn describe<T>(
+        &self,
+        study: &StudyRef,
+        form: impl Fn(&Description<'_>) -> T,
+    ) -> Result<T, Error> {
+        let handle = self.open(Operation::ShowStudy, study)?;
         self.view(Operation::ShowStudy, study, |snapshot| {
-            Ok(Description::of(&snapshot.recorded)?.text())
+            Ok(form(&Description::of(&snapshot.recorded, || handle.running_trials())?))
+        })
+    }
+
+    /// [`Service::best`] for people.
+    pub(crate) fn best_summary(&self, study: &StudyRef) -> Result<String, Error> {
+        self.view(Operation::ShowBest, study, |snapshot| {
+            let recorded = &snapshot.recorded;
+            let no_result =
+                || Error::NoResult { run: study.to_string().into(), why: String::new() };
+            recorded.study.best().ok_or_else(no_result)?;
+            if let Some(note) = ranking::mixed_revisions(&recorded.study) {
+                self.warn(&note);
+            }
+            Ok(Summary::of(&recorded.study, recorded.run_folder(), &recorded.title()).text())
         })
     }
 

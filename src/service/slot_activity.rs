@@ -74,6 +74,7 @@ mod tests {
             numerics: String::new(),
             bytes: 0,
             free_bytes: None,
+            is_lost: false,
             memory: 0,
             programs: None,
             web: None,
@@ -88,6 +89,15 @@ mod tests {
         let unit = UnitInfo { trial: TrialId(index), epoch: Epoch(1), partition: None };
         let slot = SlotId { node: NodeId(node), index };
         RunningInfo { slot, node: name.to_owned(), unit, since: 5 }
+    }
+
+    #[test]
+    fn a_node_that_has_not_reported_its_disk_counts_as_full() {
+        let free = |reports: [Option<u64>; 2]| {
+            let nodes = reports.map(|free_bytes| NodeInfo { free_bytes, ..node(1, "a", 1) });
+            crate::service::eligibility::free_bytes(&nodes)
+        };
+        assert_eq!([[Some(6); 2], [Some(6), None], [None; 2]].map(free), [Some(6), Some(3), None]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::cluster::{Client, ClusterError, block_on};
 use crate::error::Error;
 use crate::report::hopping::Forecast;
 use crate::report::idle_slots::forecast;
+use crate::report::request;
 use crate::run::advice::study_warnings;
 use crate::run::code::resources;
 use crate::run::launch::{InspectedStudy, PreparedStudy};
@@ -107,6 +108,9 @@ impl Service {
         {
             self.warn(&forecast.text());
         }
+        let request = stored
+            .is_empty()
+            .then(|| request::text(&inspection.spec, &inspection.file, &inspection.file.stated));
         let mut prepared = self.add_variables(inspection.prepare(&std::env::temp_dir())?)?;
         if let Some(device) = device {
             prepared.creation.spec.scheduling.get_or_insert_default().device =
@@ -152,6 +156,7 @@ impl Service {
             bytes,
             data_lacking: sent.missing_replicas,
             existed: current.is_some(),
+            request,
             finished: current.is_some_and(|study| matches!(study.phase, Phase::Ended(_))),
         })
     }

@@ -310,7 +310,9 @@ async fn run_node(
         let (stop_sender, stop) = oneshot::channel();
         let inbox_task = tokio::spawn(poll_inbox(run.folder.clone(), studies.clone(), id, stop));
         let (pausing, paused) = watch::channel(false);
-        let task = pause_on_signals(signals, studies.clone(), id, pausing, Arc::clone(&view));
+        let markers = run.folder.join("running");
+        let task =
+            pause_on_signals(signals, studies.clone(), id, (pausing, markers), Arc::clone(&view));
         let pauser = tokio::spawn(task);
         let guard = mirror.map(|it| {
             tokio::spawn(pause_without_mirror(it, studies.clone(), id, Arc::clone(&view)))
@@ -405,19 +407,23 @@ async fn pause_on_signals(
     mut signals: Signals,
     studies: Studies,
     study: StudyId,
-    pausing: watch::Sender<bool>,
+    (pausing, markers): (watch::Sender<bool>, std::path::PathBuf),
     view: Arc<dyn Frontend>,
 ) {
     signals.next().await;
-    let message = "pausing after the running units; interrupt again to exit immediately";
-    view.suspend(&|| report(message));
+    view.suspend(&|| {
+        report("pausing, which lets trials save; interrupt again to exit immediately")
+    });
+    let event =
+        if signals.has_got_sigterm() { Event::PauseRequested } else { Event::InterruptRequested };
     pausing.send_replace(true);
     let exit_on_second_signal = async {
         signals.next_distinct().await;
+        wallaby_actors::forget_running_units(&markers);
         view.suspend(&|| std::process::exit(130));
     };
     // A failed node reports its own error.
-    let _ = tokio::join!(studies.send_event(study, Event::PauseRequested), exit_on_second_signal);
+    let _ = tokio::join!(studies.send_event(study, event), exit_on_second_signal);
 }
 
 /// Pauses a study whose mirror belongs to another writer.
@@ -428,7 +434,7 @@ async fn pause_without_mirror(
     view: Arc<dyn Frontend>,
 ) {
     mirror.watch(|warning| view.suspend(&|| report(warning))).await;
-    view.suspend(&|| report("the mirror belongs to another run; pausing after the running units"));
+    view.suspend(&|| report("the mirror belongs to another run; pausing"));
     // A failed node reports its own error.
     let _ = studies.send_event(study, Event::PauseRequested).await;
 }

@@ -44,6 +44,11 @@ impl Signals {
         }
     }
 
+    /// Whether the last signal was SIGTERM.
+    pub(crate) fn has_got_sigterm(&self) -> bool {
+        self.terminated.is_some()
+    }
+
     /// Like [`Signals::next`], but skips the echo of a SIGTERM: a whole job gets it, and a parent
     /// process passes it on as well.
     pub(crate) async fn next_distinct(&mut self) {

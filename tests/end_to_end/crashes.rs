@@ -212,7 +212,7 @@ fn a_process_that_dies_in_the_middle_of_a_unit_costs_only_that_unit() {
     assert_eq!((died.code(), died.signal()), (None, Some(6)), "{died:#?}");
     let again = sandbox.study("run", &["--quiet"]).faults("abort:2:2").finish();
     assert_eq!(again.signal(), Some(6), "the same unit kills it again: {again:#?}");
-    sandbox.run("run", &[]).expect_stderr("the journal was repaired: it was not closed");
+    sandbox.run("run", &[]).expect_stderr("its last process was cut off");
     assert_eq!(sandbox.hashes("run"), expected);
     assert_every_unit_was_done_once(&RunRecord::read(&sandbox.path("run")));
 }

@@ -80,7 +80,7 @@ fn the_view_shows_slots_and_leaves_only_the_results() {
     assert!(screen.contains("\nnew study small in run: "), "{screen}");
     assert_eq!(screen.matches("\ntrial 3 failed; the study continues\n").count(), 1, "{screen}");
     assert!(screen.contains("\nresults in run: best/"), "{screen}");
-    let label = "\na selection score: the best of 15 on 39 validation rows, standard error 0.0";
+    let label = "\nnote: a selection score, the best of 15 on 39 validation rows";
     assert!(screen.contains(label), "{screen}");
 }
 
@@ -125,7 +125,7 @@ fn a_pause_leaves_a_clean_terminal() {
     let finished = process.finish().expect(12);
     let screen = last_screen(&finished);
     assert_no_leftovers(&screen);
-    assert!(screen.contains("\nwallaby: pausing after the running units"), "{screen}");
+    assert!(screen.contains("\nwallaby: pausing"), "{screen}");
     assert!(screen.ends_with("`wallaby resume run` resumes it"), "{screen}");
 }
 
@@ -152,7 +152,7 @@ fn a_second_signal_leaves_a_clean_terminal() {
     let mut process = invocation.faults("delay:600000").start();
     await_frame(&mut process, "slot 0  trial ");
     signal(&sandbox, "INT");
-    await_frame(&mut process, "pausing after the running units\x1b");
+    await_frame(&mut process, "  pausing\x1b");
     signal(&sandbox, "INT");
     let finished = process.finish().expect(130);
     let screen = last_screen(&finished);

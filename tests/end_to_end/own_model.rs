@@ -21,7 +21,7 @@ fn user_defined_family_is_searched_like_a_built_in_one() {
     let own = |arguments: &[&str]| Invocation::new(&program(), &folder, arguments);
     own(&["run", "study.toml", "--run", "run", "--quiet"]).finish().expect(0);
     own(&["verify", "run"]).finish().expect(0);
-    let best = own(&["best", "run"]).finish().expect(0).out;
+    let best = own(&["best", "run", "--all"]).finish().expect(0).out;
     assert!(best.contains("residual"), "{best}");
 
     // The stock binary rejects the study file, but can still read the run.

@@ -69,7 +69,7 @@ fn every_command_is_documented() {
         text += &command_rows(&sandbox, &format!("wallaby {name}"));
     }
     text += "\n## Exit codes\n\n| Code | Meaning |\n|---|---|\n";
-    for line in section(&help, "Exit codes") {
+    for line in section(&help, "Exit codes").filter(|line| !line.is_empty()) {
         let (code, meaning) = line.trim().split_once(' ').unwrap();
         text += &format!("| {code} | {} |\n", meaning.trim());
     }

@@ -3,7 +3,7 @@
 use super::numbers::round_significant;
 use crate::format::text::{duration, end_name, folds_text, pause_reason, truncated_list};
 use crate::report::model_quality;
-use crate::report::winner::{estimate_lines, noise_lines};
+use crate::report::winner::{estimate_lines, noise_text};
 use crate::run::folder::RunFolder;
 use crate::run::recorded::StudyMetadata;
 use crate::run::results::{best_result, repeats, within_noise};
@@ -70,9 +70,7 @@ pub(super) fn facts(
         model_quality::column_importances(study, folder).map(|text| ("column importances", text)),
     );
     facts.extend(repeats(study).map(|repeats| ("best trial", estimate_lines(&repeats).join(" "))));
-    facts.extend(
-        within_noise(study, folder).map(|within| ("best trial", noise_lines(&within).join(" "))),
-    );
+    facts.extend(within_noise(study, folder).map(|within| ("best trial", noise_text(&within))));
     facts.extend(crate::run::next_step::pruning(study).map(|text| ("pruning", text)));
     let excluded: Vec<u32> =
         study.trials.iter().filter(|trial| trial.is_excluded).map(|trial| trial.id.0).collect();

@@ -14,7 +14,7 @@ pub(crate) struct ProgressEstimator {
 pub(crate) struct ProgressEstimate {
     /// The fraction done, from 0 to 1.
     pub(crate) done: f64,
-    /// `None` until some work has been done.
+    /// `None` until a tenth of the study is done.
     pub(crate) seconds_left: Option<f64>,
 }
 
@@ -22,11 +22,8 @@ impl ProgressEstimator {
     /// The current estimate. The first call sets the baseline.
     pub(crate) fn update(&mut self, study: &Study) -> ProgressEstimate {
         let (done, total) = study.progress_units();
-        let (done_before, millis_before) = *self.start.get_or_insert((done, study.active_millis));
-        let millis = study.active_millis.saturating_sub(millis_before) as f64;
-        let throughput = (done - done_before) / millis.max(1.0);
-        let seconds_left =
-            (throughput > 0.0).then(|| ((total - done) / throughput / 1000.0).ceil());
+        let start = *self.start.get_or_insert((done, study.active_millis));
+        let seconds_left = study.seconds_left(start).map(f64::ceil);
         ProgressEstimate { done: done / total.max(1.0), seconds_left }
     }
 }

@@ -2,8 +2,10 @@
 //! (milliseconds since the Unix epoch). Fields may be added, but are never renamed.
 
 use super::ProgressReporter;
+use super::estimate::ProgressEstimator;
 use crate::format::json;
 use crate::format::text::{end_name, pause_reason};
+use crate::report::summary::contradicted_direction;
 use serde_json::{Value as Json, json};
 use std::io::Write;
 use wallaby_actors::clock::Clock;
@@ -15,11 +17,25 @@ use wallaby_core::study::Study;
 use wallaby_core::unit::UnitStep;
 
 /// Writes one JSON event per record.
-pub(crate) struct JsonReporter<W>(pub(crate) W);
+pub(crate) struct JsonReporter<W>(W, ProgressEstimator);
+
+impl<W> JsonReporter<W> {
+    pub(crate) fn new(out: W) -> Self {
+        Self(out, ProgressEstimator::default())
+    }
+}
 
 impl<W: Write + Send> ProgressReporter for JsonReporter<W> {
     fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
-        let Some(event) = event(study, &entry.record) else { return };
+        let Some(mut event) = event(study, &entry.record) else { return };
+        if event["event"] == "term_began" {
+            self.1.update(study);
+        } else if event["event"] == "epoch_finished" {
+            let estimate = self.1.update(study);
+            (event["done"], event["seconds_left"]) =
+                (json!(estimate.done), json!(estimate.seconds_left));
+            event["warning"] = json!(contradicted_direction(study));
+        }
         // A closed pipe must not stop the study.
         let _ = writeln!(self.0, "{}", with_timestamp(event, entry.at));
     }
@@ -139,11 +155,9 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
 
 fn epoch_finished(study: &Study, trial: &wallaby_core::trial::Trial) -> Json {
     let result = trial.results.last();
-    let (done, total) = study.progress_units();
     json!({
         "event": "epoch_finished", "trial": trial.id.0, "epoch": result.map(|r| r.epoch.0),
         "metrics": result.map(|r| json::metrics(&r.metrics)), "best": best(study),
-        "done": done / total.max(1.0),
     })
 }
 

@@ -1,5 +1,6 @@
 //! One-line notices of unusual events, shared by the live view and the plain output.
 
+use crate::report::states::stopped_name;
 use wallaby_core::ids::Epoch;
 use wallaby_core::record::{JournalEntry, Record, TrialEnd};
 use wallaby_core::study::Study;
@@ -59,10 +60,7 @@ pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
         }
         Record::TrialEnded { trial, end: TrialEnd::Stopped } => {
             let epoch = study.trial(*trial).map_or(Epoch(0), |trial| trial.epoch);
-            // The record does not say whether the policy or patience stopped it.
-            let has_patience = study.creation.spec.search.patience.is_some();
-            let how = if has_patience { "early" } else { "by the policy" };
-            Some(format!("{trial} stopped {how} after {epoch}"))
+            Some(format!("{trial} {} after {epoch}", stopped_name(&study.creation.spec)))
         }
         Record::TrialEnded { trial, end: TrialEnd::Failed(failure) } => {
             let again = if matches!(failure, Failure::TrainerLost) {

@@ -35,7 +35,8 @@ impl<W: Write + Send> PlainReporter<W> {
         let Some(result) = trial.results.last() else { return };
         let estimate = self.estimator.update(study);
         let percent = (100.0 * estimate.done).floor();
-        let left = estimate.seconds_left.map_or("?".to_owned(), duration);
+        let left =
+            estimate.seconds_left.map_or(String::new(), |it| format!("  left {}", duration(it)));
         let spec = &study.creation.spec;
         let epochs = epoch_limit_suffix(study.epochs_of(trial));
         let metrics: Vec<String> = result
@@ -47,7 +48,7 @@ impl<W: Write + Send> PlainReporter<W> {
         let best = best_text(study);
         self.shown_best.clone_from(&best);
         self.line(&format!(
-            "{percent:>3}%  {:<9}  epoch {}{epochs}  {}  | {}  left {left}",
+            "{percent:>3}%  {:<9}  epoch {}{epochs}  {}  | {}{left}",
             trial.id.to_string(),
             result.epoch.0,
             metrics.join("  "),

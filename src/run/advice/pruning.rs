@@ -51,7 +51,7 @@ fn restarts(spec: &Spec) -> Option<String> {
     };
     (spec.search.policy.pauses_trials() && !resumes && spec.budget.epochs > 1).then(|| {
         format!(
-            "search.policy parks trials at each rung, and this program cannot resume: promoted trials \
+            "search.policy pauses trials to compare them, and this program cannot resume: promoted trials \
              restart and repeat their epochs. {remedy} checkpoint to $WALLABY_FOLDER and set \
              model.resumes = true"
         )

@@ -116,6 +116,7 @@ fn info(listing: &DirectoryEntry, leader: Option<NodeId>, connectivity: &Connect
         numerics: text(keys::NUMERICS),
         device: listing.value(keys::DEVICE).map(str::to_owned),
         bytes: listing.number(keys::BYTES).unwrap_or_default(),
+        is_lost: !is_online && listing.value(keys::STANDING) != Some("draining"),
         free_bytes: listing.number(keys::FREE_BYTES),
         memory: listing.number(keys::MEMORY).unwrap_or_default(),
         gpus: listing.number(keys::GPUS),

@@ -198,6 +198,9 @@ pub struct NodeInfo {
     /// The free space of its disk, in bytes. Releases before 0.6 do not report it.
     #[serde(default)]
     pub free_bytes: Option<u64>,
+    /// It has left without handing over its work and data.
+    #[serde(default)]
+    pub is_lost: bool,
     /// Its memory limit, in bytes.
     pub memory: u64,
     /// The environment available to users' programs; `None` if it runs none.

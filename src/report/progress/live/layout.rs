@@ -58,9 +58,9 @@ fn progress(state: &ViewState, now: Timestamp, width: usize) -> String {
 
 fn status_text(state: &ViewState, now: Timestamp) -> String {
     if state.pausing {
-        return "pausing after the running units".to_owned();
+        return "pausing".to_owned();
     }
-    let Some(left) = state.estimate.seconds_left else { return "left ?".to_owned() };
+    let Some(left) = state.estimate.seconds_left else { return String::new() };
     let since = now.millis_since(state.estimated_at) as f64 / 1000.0;
     format!("left {}", duration((left - since).max(0.0).ceil()))
 }
@@ -75,15 +75,18 @@ fn best(state: &ViewState) -> String {
 }
 
 fn trials(state: &ViewState) -> String {
-    let count = &state.counts;
-    let early: Vec<String> = [(count.failed, "failed"), (count.stopped, "stopped")]
-        .into_iter()
-        .filter(|(number, _)| *number > 0)
-        .map(|(number, state)| format!("{number} {state}"))
-        .collect();
-    let early = if early.is_empty() { String::new() } else { format!(" ({})", early.join(", ")) };
-    let TrialCounts { ended, expected, running: under_way, .. } = count;
-    format!("{ended} of {expected} trials ended{early}, {under_way} running")
+    let TrialCounts { expected, is_estimate, ended, stopped, failed, paused, ready } = state.counts;
+    let listed = |counts: &[(u64, &str)]| {
+        let present = counts.iter().filter(|(count, _)| *count > 0);
+        present.map(|(count, state)| format!("{count} {state}")).collect::<Vec<_>>().join(", ")
+    };
+    let early = listed(&[(failed, "failed"), (stopped, state.stopped_name)]);
+    let early = if early.is_empty() { early } else { format!(" ({early})") };
+    let running = (state.running.len() as u64).min(ready);
+    let others = listed(&[(paused, "paused"), (ready - running, "waiting")]);
+    let others = if others.is_empty() { others } else { format!(", {others}") };
+    let of = if is_estimate { String::new() } else { format!(" of {expected}") };
+    format!("{ended}{of} trials ended{early}, {running} running{others}")
 }
 
 /// One line per slot. If they do not all fit, the last line counts the omitted ones.

@@ -31,7 +31,16 @@ fn view_state(slots: u32) -> ViewState {
         epochs: 5,
         partitions: 8,
         slots,
-        counts: TrialCounts { expected: 16, running: 8, stopped: 2, failed: 1, ended: 5 },
+        counts: TrialCounts {
+            expected: 16,
+            is_estimate: false,
+            ended: 5,
+            stopped: 2,
+            failed: 1,
+            paused: 4,
+            ready: 4,
+        },
+        stopped_name: "pruned",
         estimate: ProgressEstimate { done: 0.374, seconds_left: Some(20.0) },
         estimated_at: Timestamp(NOW.0 - 8000),
         best: Some((TrialId(3), best)),
@@ -57,7 +66,7 @@ fn on_120_columns_values_have_labels() {
     let expected = "
  37%  ██████████████░░░░░░░░░░░░░░░░░░░░░░░░░░  left 12s
 best  accuracy 0.9861 (trial 3, epoch 2)
-5 of 16 trials ended (1 failed, 2 stopped), 8 running
+5 of 16 trials ended (1 failed, 2 pruned), 3 running, 4 paused, 1 waiting
 slot 0  trial 12  epoch 3/5  partition 4  loss 0.2848     12.3k rows/s   1s
 slot 1  trial 1   epoch 3/5  validation   loss 3.000e-7   87 rows/s      3m20s
 slot 2  idle
@@ -76,7 +85,7 @@ fn on_40_columns_labels_are_abbreviated() {
     let expected = "
  37%  ████████░░░░░░░░░░░░░░░  left 12s
 best  accuracy 0.9861 (trial 3, epoch …
-5 of 16 trials ended (1 failed, 2 stop…
+5 of 16 trials ended (1 failed, 2 prun…
 s0  t12  e3/5  p4   0.2848     12.3k/s
 s1  t1   e3/5  val  3.000e-7   87/s
 s2  idle
@@ -130,12 +139,12 @@ fn the_time_left_runs_down_between_records_and_never_below_zero() {
     state.estimated_at = Timestamp(0);
     assert!(render(&state, 80, 24).contains("  left 0s\n"));
     state.estimate.seconds_left = None;
-    assert!(render(&state, 80, 24).contains("  left ?\n"));
+    assert!(!render(&state, 80, 24).contains("left"));
 }
 
 #[test]
 fn pausing_replaces_the_time_left() {
     let state = ViewState { pausing: true, best: None, ..view_state(4) };
     let text = render(&state, 80, 24);
-    assert!(text.contains("░  pausing after the running units\nbest  none yet\n"), "{text}");
+    assert!(text.contains("░  pausing\nbest  none yet\n"), "{text}");
 }

@@ -23,11 +23,34 @@ pub(crate) struct LastUnit {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct TrialCounts {
     pub(crate) expected: u64,
-    pub(crate) running: u64,
-    pub(crate) stopped: u64,
-    pub(crate) failed: u64,
+    /// The number of trials is not fixed, since pruning pays for further ones.
+    pub(crate) is_estimate: bool,
     /// Includes stopped and failed trials.
     pub(crate) ended: u64,
+    pub(crate) stopped: u64,
+    pub(crate) failed: u64,
+    /// They wait for the policy's decision.
+    pub(crate) paused: u64,
+    /// They run, or wait for a slot.
+    pub(crate) ready: u64,
+}
+
+impl TrialCounts {
+    fn of(study: &Study) -> Self {
+        let (expected, is_estimate) = (study.trials_max(), study.creation.spec.reinvests());
+        let mut counts = Self { expected, is_estimate, ..Self::default() };
+        for trial in &study.trials {
+            counts.ended += u64::from(trial.end.is_some());
+            match trial.end {
+                None if trial.undecided => counts.paused += 1,
+                None => counts.ready += 1,
+                Some(TrialEnd::Stopped) => counts.stopped += 1,
+                Some(TrialEnd::Failed(_)) => counts.failed += 1,
+                Some(_) => {}
+            }
+        }
+        counts
+    }
 }
 
 /// Everything that the live view shows.
@@ -42,6 +65,8 @@ pub(crate) struct ViewState {
     /// Slot names, if any. In a cluster they include the node.
     pub(crate) slot_names: Vec<String>,
     pub(crate) counts: TrialCounts,
+    /// What it calls a trial that has ended as `stopped`.
+    pub(crate) stopped_name: &'static str,
     pub(crate) estimate: ProgressEstimate,
     /// When the progress estimate was made.
     pub(crate) estimated_at: Timestamp,
@@ -66,10 +91,9 @@ impl ViewState {
             partitions: study.visits_per_epoch(),
             is_script: spec.workload().keeps_slots(),
             slots,
-            counts: TrialCounts { expected: spec.trials_max(), ..TrialCounts::default() },
+            stopped_name: crate::report::states::stopped_name(spec),
             ..Self::default()
         };
-        state.count_ended(study);
         state.refresh(study);
         state
     }
@@ -85,18 +109,9 @@ impl ViewState {
                     .and_then(|it| Some((it.position, *it.metrics.get(&self.metric)?)));
                 self.last_reports.extend(last.map(|last| (*trial, last)));
             }
-            Record::TrialEnded { trial, end } => {
+            Record::TrialEnded { trial, .. } => {
                 self.last_units.remove(trial);
                 self.last_reports.remove(trial);
-                self.count_end(end);
-            }
-            Record::TrialSteered { .. } => {
-                self.counts =
-                    TrialCounts { expected: self.counts.expected, ..TrialCounts::default() };
-                self.count_ended(study);
-            }
-            Record::TrialProposed { origin: Some(_), .. } => {
-                self.counts.expected = study.trials_max();
             }
             _ => {}
         }
@@ -123,25 +138,10 @@ impl ViewState {
         }
     }
 
-    fn count_ended(&mut self, study: &Study) {
-        for end in study.trials.iter().filter_map(|trial| trial.end.as_ref()) {
-            self.count_end(end);
-        }
-    }
-
-    fn count_end(&mut self, end: &TrialEnd) {
-        self.counts.ended += 1;
-        match end {
-            TrialEnd::Stopped => self.counts.stopped += 1,
-            TrialEnd::Failed(_) => self.counts.failed += 1,
-            TrialEnd::Completed | TrialEnd::OutOfBudget | TrialEnd::Cancelled => {}
-        }
-    }
-
     fn refresh(&mut self, study: &Study) {
         self.estimate = self.estimator.update(study);
         self.best = study.best();
-        self.counts.running = (study.trials.len() as u64).saturating_sub(self.counts.ended);
+        self.counts = TrialCounts::of(study);
     }
 }
 

@@ -95,8 +95,8 @@ fn a_trial_shows_the_loss_and_the_rate_of_its_last_training_unit_until_it_ends()
     let ended = Record::TrialEnded { trial: TrialId(0), end: TrialEnd::Stopped };
     let (_, mut state) = after([records, vec![decided, ended]].concat());
     assert!(state.last_units.is_empty());
-    assert_eq!((state.counts.stopped, state.counts.ended, state.counts.running), (1, 1, 0));
-    assert_eq!(state.take_notices(), ["trial 0 stopped by the policy after epoch 1"]);
+    assert_eq!((state.counts.stopped, state.counts.ended, state.counts.ready), (1, 1, 0));
+    assert_eq!(state.take_notices(), ["trial 0 pruned after epoch 1"]);
 }
 
 #[test]
@@ -120,16 +120,19 @@ fn failures_are_reported_once() {
     ];
     assert_eq!(state.take_notices(), expected);
     assert_eq!(state.take_notices(), [""; 0]);
-    let expected = TrialCounts { expected: 4, running: 1, failed: 1, ended: 1, stopped: 0 };
+    let expected = TrialCounts { expected: 4, ready: 1, failed: 1, ended: 1, ..Default::default() };
     assert_eq!(state.counts, expected);
 }
 
 #[test]
 fn resumed_study_keeps_its_progress_but_has_no_time_estimate() {
     let training = unit(0, UnitStep::Train(PartitionId(0)));
-    let (study, state) = after(vec![proposed(0), committed(training, 0.5)]);
-    assert_eq!(state.estimate.seconds_left, Some(30.0), "1 of 16 units took 2 s");
+    let mut records = vec![proposed(0), committed(training, 0.5)];
+    assert_eq!(after(records.clone()).1.estimate.seconds_left, None, "1 of 16 units is too early");
+    records.push(committed(unit(0, UnitStep::Validate), 0.75));
+    let (study, state) = after(records);
+    assert_eq!(state.estimate.seconds_left, Some(21.0), "2 of 16 units took 3 s");
     let resumed = ViewState::new(&study, 2);
-    assert_eq!((resumed.estimate.done, resumed.estimate.seconds_left), (1.0 / 16.0, None));
-    assert_eq!(resumed.counts.running, 1);
+    assert_eq!((resumed.estimate.done, resumed.estimate.seconds_left), (2.0 / 16.0, None));
+    assert_eq!(resumed.counts.paused, 1);
 }
