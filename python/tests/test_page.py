@@ -293,6 +293,50 @@ class Page(unittest.TestCase):
             page.click("#failures button")
             self.assertEqual(page.locator("#ranking tbody tr").count(), len(failed))
 
+    def test_a_running_trial_has_a_page_with_its_curve_command_and_live_log(self):
+        (self.folder / "train.sh").write_text(
+            'echo "epoch 1 loss: $1"; echo "epoch 2 loss: 0.$1"\n'
+            "[ $1 = 1 ] || { until [ -e go ]; do sleep 0.1; done; echo '<b>later</b>'; }\n"
+            '[ $1 = 1 ] || until [ -e end ]; do sleep 0.1; done; echo "epoch 3 loss: 0.0$1"\n'
+        )
+        (self.folder / "two.toml").write_text(
+            'model.command = "sh train.sh {x}"\nsearch.space.x = [1, 2]\nobjective.metric = "loss"\n'
+            "budget.epochs = 3\nrun.slots = 1\n"
+        )
+        self.begin("run", "two.toml", "--json").stdout.readline()
+        self.serve()
+        page = self.open(viewport={"width": 1400, "height": 900})
+        page.click("text=two-1")
+        page.wait_for_selector("#progress :text('1 completed')")
+        page.wait_for_selector("#progress :text('1 running')")
+        box = page.locator("[aria-label^='Learning curves']").bounding_box()
+        self.assertLessEqual(box["y"] + box["height"], 900)
+        self.shoot(page, "live")
+        page.click("#progress a:text-is('trial 1')")
+        page.wait_for_selector("#log:has-text('epoch 2 loss: 0.2')")
+        self.assertIn("#trial=1", page.url)
+        self.assertIn("sh train.sh 2", page.inner_text("#trial"))
+        self.assertRegex(page.inner_text("#trial"), "(?s)running.*slot 0: epoch")
+        page.wait_for_function(ALL_DRAWN)
+        names = [it["name"] for it in self.plot(page, "Learning curve.")["series"]]
+        self.assertEqual(names, ["best: trial 0", "trial 1"])
+        (self.folder / "go").touch()
+        page.wait_for_selector("#log:has-text('<b>later</b>')")
+        self.shoot(page, "trial")
+        (self.folder / "end").touch()
+        page.wait_for_selector("#trial .note:has-text('completed')")
+        page.click("text=All trials")
+        page.wait_for_selector("#ranking a[aria-label='open trial 0']")
+
+    def test_the_report_shows_the_test_score(self):
+        (self.folder / "two.toml").write_text('[data]\npath = "people.csv"\ntarget = "group"\ntest = 0.2\n')
+        self.wallaby("run", "two.toml", "--set", "budget.trials=2", "--set", "budget.epochs=1", "--run", "run")
+        score = json.loads(self.wallaby("best", "run", "--json"))["test"]["accuracy"]
+        page = self.browse()
+        self.load(page, (self.folder / "run/report.html").as_uri())
+        self.assertAlmostEqual(float(page.inner_text("#best .test").split()[0]), score, 4)
+        self.assertNotIn("data.test", page.inner_text("#best"))
+
     def test_diverged_and_failed_trials_are_at_the_worst_edge_and_leave_the_axis_to_the_others(self):
         (self.folder / "train.py").write_text(
             "def objective(trial):\n"
@@ -322,7 +366,7 @@ class Page(unittest.TestCase):
         page = self.open()
         page.wait_for_selector(f"text={len(by_end['failed'])} failed")
         for _ in self.dashboard_and_report(page):
-            self.assertIn(f"{len(by_end['stopped'])} stopped", page.inner_text("#progress"))
+            self.assertIn(f"{len(by_end['stopped'])} pruned", page.inner_text("#progress"))
             steps = self.plot(page, "Empirical distribution")["series"][0]["data"]
             self.assertEqual((steps, len(steps)), (sorted(steps), len(by_end["completed"])))
             history = self.plot(page, "Optimisation history")["series"][1]["data"]
@@ -446,6 +490,7 @@ class Page(unittest.TestCase):
         nodes = json.loads(self.wallaby("nodes", "--json", "--cluster", "dev"))
         leader = next(node for node in nodes if node["role"] == "leader")
         os.kill(leader["pid"], signal.SIGKILL)
+        page.wait_for_selector("#nodes .state-lost")
         page.click("text=Studies")
         page.click("text=people")
         page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)

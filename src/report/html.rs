@@ -15,7 +15,9 @@ mod units;
 mod viewport;
 
 use crate::report::ranking::selection_text;
+use crate::report::summary::Summary;
 use crate::run::folder::RunFolder;
+use crate::run::program_files::command_of;
 use crate::run::recorded::StudyMetadata;
 use crate::run::results::selection;
 use schemars::JsonSchema;
@@ -25,6 +27,8 @@ use wallaby_core::cluster::label::Label;
 use wallaby_core::ids::TrialId;
 use wallaby_core::spec::{Direction, Objective};
 use wallaby_core::study::Study;
+use wallaby_core::trial::Trial;
+use wallaby_programs::{is_about_program, own_name};
 
 pub(crate) use timeline::Timeline;
 pub(crate) use viewport::Viewport;
@@ -39,13 +43,16 @@ use units::Units;
 /// The page's name in a run folder.
 pub(crate) const FILE: &str = "report.html";
 
+/// The file of a larger study has no commands and exact hyperparameters.
+const DETAILED_MAX: usize = 1000;
+
 pub(crate) const STYLE: &str = include_str!("page/page.css");
 const TEMPLATE: &str = include_str!("page/page.html");
 pub(crate) const LIBRARY: &str = include_str!("vendor/echarts-5.5.1.min.js");
 const CHOSEN: &str = include_str!("page/chosen.js");
 const TABS: &str = include_str!("page/tabs.js");
 /// They render the page from scratch each time.
-const SCRIPTS: [&str; 16] = [
+const SCRIPTS: [&str; 17] = [
     include_str!("page/data.js"),
     include_str!("page/look.js"),
     include_str!("page/tables.js"),
@@ -61,6 +68,7 @@ const SCRIPTS: [&str; 16] = [
     include_str!("page/timeline.js"),
     include_str!("page/overview.js"),
     include_str!("page/configuration.js"),
+    include_str!("page/trial.js"),
     include_str!("page/main.js"),
 ];
 
@@ -87,6 +95,20 @@ pub(crate) struct Content {
     best: Option<Best>,
     /// How the best score of a built-in model was selected.
     selection: Option<String>,
+    /// The best model's objective on the test rows.
+    test: Option<f64>,
+    /// The other lines of the summary, each with its label, and its main caveat.
+    details: Vec<Fact>,
+    caveat: Option<String>,
+    /// What people call a trial that has ended as `stopped`.
+    stopped_name: &'static str,
+    /// The trials that wait for the policy's decision.
+    paused: Vec<u32>,
+    /// The filled-in command and the exact hyperparameters of the trials that were asked for.
+    commands: BTreeMap<u32, String>,
+    configs: BTreeMap<u32, BTreeMap<String, String>>,
+    /// For how many milliseconds each trial has trained.
+    durations: Vec<u64>,
     parameters: Vec<Axis>,
     #[serde(flatten)]
     importance: Importance,
@@ -146,7 +168,31 @@ pub(crate) fn content(
     let spec = &study.creation.spec;
     let units = Units::of(timeline, view);
     let front = if spec.others.is_empty() { Vec::new() } else { study.front() };
+    let title = folder.map_or(spec.name.clone(), |it| it.path().display().to_string());
+    let summary = Summary::of(study, folder, &title);
+    let is_detailed = |trial: &&Trial| {
+        view.marked_trials.contains(&trial.id.0)
+            || !view.downsample && study.trials.len() <= DETAILED_MAX
+    };
+    let detailed = || study.trials.iter().filter(is_detailed);
+    let command =
+        |trial: &Trial| Some((trial.id.0, command_of(study, trial, folder, None)?.command));
+    let config = |trial: &Trial| {
+        let own = trial.config.iter().filter(|(name, _)| !is_about_program(&trial.config, name));
+        (
+            trial.id.0,
+            own.map(|(name, value)| (own_name(name).to_owned(), value.to_string())).collect(),
+        )
+    };
     Content {
+        test: summary.test,
+        caveat: summary.caveats.into_iter().next(),
+        details: summary.details,
+        stopped_name: crate::report::states::stopped_name(spec),
+        paused: study.active().filter(|trial| trial.undecided).map(|trial| trial.id.0).collect(),
+        commands: detailed().filter_map(command).collect(),
+        configs: detailed().map(config).collect(),
+        durations: study.trials.iter().map(|trial| trial.compute_millis).collect(),
         name: spec.name.clone(),
         wallaby: env!("CARGO_PKG_VERSION"),
         metric: spec.objective.metric.clone(),

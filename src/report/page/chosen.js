@@ -19,6 +19,9 @@ const chosen = {
   },
 };
 
+// The page of a trial selects it.
+if (/^\d{1,9}$/.test(chosen.get("trial"))) chosen.all.set("trials", chosen.get("trial"));
+
 // Somebody has followed a link to the same page.
 window.addEventListener("hashchange", () => location.reload());
 
@@ -28,7 +31,7 @@ let rowsSeen = 0;
 // What listens to something outside of a drawing stops with it.
 let drawing = new AbortController();
 
-const DRAWN_PARTS = ["overview-plots", "objective", "ranking", "analysis", "timeline", "facts", "search-space", "fixed", "metrics"];
+const DRAWN_PARTS = ["trial-parts", "overview-plots", "objective", "ranking", "analysis", "timeline", "facts", "search-space", "fixed", "metrics"];
 
 // Takes away what was drawn last.
 function clear() {

@@ -34,9 +34,26 @@ const quantileOf = trial => quantiles.get(objective.values[trial]) ?? 1;
 const provisional = new Set(trials.provisional);
 const comparable = ranked.every(trial => provisional.has(trial)) ? ranked : ranked.filter(trial => !provisional.has(trial));
 
-// A trial's states, as the command line and trials.csv name them.
+// How a trial has ended, as trials.csv names it.
 const STATES = ["completed", "stopped", "out_of_budget", "cancelled", "failed", "unfinished"];
-const stateOf = trial => trials.ends[trial];
+
+// Its state for people. A paused trial waits for the pruner's decision, and a waiting one for a slot.
+const [running, paused] = [new Set(content.live?.running), new Set(content.paused)];
+const STATE_NAMES = { stopped: content.stopped_name, out_of_budget: "cut off" };
+function stateOf(trial) {
+  const end = trials.ends[trial];
+  if (end !== "unfinished") return STATE_NAMES[end] ?? end;
+  return running.has(trial) ? "running" : paused.has(trial) ? "paused" : "waiting";
+}
+
+// The trial whose own page is shown, if any.
+const pageTrial = /^\d+$/.test(chosen.get("trial")) && chosen.get("trial") < trialCount ? Number(chosen.get("trial")) : null;
+root.dataset.page = pageTrial === null ? "study" : "trial";
+document.getElementById("trial").hidden = pageTrial === null;
+
+function trialLink(trial, text = `trial ${trial}`) {
+  return Object.assign(element("a", "", text), { href: `#trial=${trial}` });
+}
 
 // A command or function has no partitions.
 const hasPartitions = facts.has("partitions");

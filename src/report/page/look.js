@@ -9,7 +9,7 @@ let palette = readPalette();
 function readPalette() {
   const style = getComputedStyle(root);
   const of = name => style.getPropertyValue("--" + name).trim();
-  const names = ["card", "ink", "faint", "rule", "accent", "alarm", "worst", "middle", "best"];
+  const names = ["card", "ink", "faint", "rule", "accent", "alarm", "running", "worst", "middle", "best"];
   const colours = Object.fromEntries(names.map(name => [name, of(name)]));
   return { ...colours, light: of("trial-light"), font: getComputedStyle(document.body).fontFamily };
 }

@@ -15,6 +15,7 @@ showRungs();
 showLineage();
 showTimeline();
 showConfiguration();
+showTrial();
 showMarks();
 root.dataset.figures = figures.length;
 drawAll();

@@ -2,6 +2,7 @@
 
 // The most frequent errors are listed; the trials table has all of them.
 const ERRORS_MAX = 2;
+const RUNNING_MAX = 8;
 
 function counted(count, noun) {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
@@ -25,18 +26,21 @@ function showHead() {
 
 function showProgress() {
   const total = Math.max(content.trials_max, trialCount);
-  const countOf = state => trials.ends.filter(end => end === state).length;
+  const states = trials.ends.map((_, trial) => stateOf(trial));
   const [bar, legend] = [element("div", "bar"), element("p", "legend")];
-  for (const state of STATES) {
-    const count = countOf(state);
+  for (const key of [...STATES.slice(0, -1), "running", "paused", "waiting"]) {
+    const state = STATE_NAMES[key] ?? key;
+    const count = states.filter(other => other === state).length;
     if (count === 0) continue;
-    const part = element("i", "is-" + state);
+    const part = element("i", "is-" + key);
     part.style.width = `${100 * count / total}%`;
     bar.append(part);
-    legend.append(element("span", "", element("i", "is-" + state), `${count} ${state}`), " ");
+    legend.append(element("span", "", element("i", "is-" + key), `${count} ${state}`), " ");
   }
-  const finished = headlineValue(`${trialCount - countOf("unfinished")} of ${total}`, "trials finished");
-  document.querySelector("#progress div").replaceChildren(finished, bar, legend);
+  const finished = headlineValue(`${trials.ends.filter(end => end !== "unfinished").length} of ${total}`, "trials finished");
+  const links = [...running].slice(0, RUNNING_MAX).flatMap(trial => [" ", trialLink(trial)]);
+  const now = links.length ? [element("p", "note", "Running now:", ...links, running.size > RUNNING_MAX ? " …" : "")] : [];
+  document.querySelector("#progress div").replaceChildren(finished, bar, legend, ...now);
   const outlook = element("p", "note", content.live?.outlook || facts.get("state"));
   document.querySelector("#elapsed div").replaceChildren(headlineValue(facts.get("running time"), ""), outlook);
 }
@@ -49,8 +53,10 @@ function showFailures() {
     Object.assign(element("p", "error", `${count} × ${error}`), { title: error }));
   const count = headlineValue(String(errors.length), errors.length === 1 ? "failed trial" : "failed trials");
   if (errors.length) count.append(" ", showFailedButton(counts.size > ERRORS_MAX ? `Show all ${counts.size} errors` : "Show"));
-  else if (units.failed.length) lines.push(element("p", "note", `${counted(units.failed.length, "failed attempt")}; see the timeline`));
-  document.getElementById("failures").classList.toggle("has-failures", errors.length > 0);
+  const lost = content.live?.lostNodes ?? [];
+  if (lost.length) lines.unshift(element("p", "error", `Lost: node ${lost.join(", ")}. Other nodes repeat its work.`));
+  else if (!errors.length && units.failed.length) lines.push(element("p", "note", `${counted(units.failed.length, "failed attempt")}; see the timeline`));
+  document.getElementById("failures").classList.toggle("has-failures", errors.length + lost.length > 0);
   document.querySelector("#failures div").replaceChildren(count, ...lines);
 }
 
@@ -85,20 +91,22 @@ function showBest() {
   };
   if (!best) return place.replaceChildren(element("p", "note", "So far, no trial has a result."));
   const others = goals.filter(({ metric }) => metric !== objective.metric).map(({ metric }) => `${metric} ${number(best.metrics[metric])}`);
-  const where = [`trial ${best.trial}`, `epoch ${best.epoch}${best.epoch <= content.epochs ? ` of ${content.epochs}` : ""}`, ...others].join(" · ");
+  const where = ["", `epoch ${best.epoch}${best.epoch <= content.epochs ? ` of ${content.epochs}` : ""}`, ...others].join(" · ");
   const list = element("dl", "scroll");
   pairs(list, parameters.filter(({ name }) => Object.hasOwn(best.config, name)).map(parameter => {
     const text = best.config[parameter.name];
     return [parameter.name, exact.checked ? text : roundedParameter(parameter, text), text];
   }));
-  place.replaceChildren(headlineValue(number(best.value), objective.metric), element("p", "note", where), list);
+  const isFirst = objective.metric === content.metric;
+  const test = isFirst && content.test !== null ? [element("p", "test", `${number(content.test)} on the test rows`)] : [];
+  place.replaceChildren(headlineValue(number(best.value), objective.metric), ...test, element("p", "note", trialLink(best.trial), where), list);
   if (trials.mixed_revisions) place.append(element("p", "note", `Note: ${trials.mixed_revisions}.`));
-  if (facts.has("best trial") && objective.metric === content.metric) {
-    place.append(element("p", "note", `Note: ${facts.get("best trial")}.`));
-  }
-  if (content.selection && objective.metric === content.metric) {
-    place.append(element("p", "note", `An optimistic selection score: ${content.selection}. Set data.test for an unbiased one.`));
-  }
+  if (!isFirst) return;
+  if (content.caveat) place.append(element("p", "note", `Note: ${content.caveat}.`));
+  const more = element("details", "note", element("summary", "", "Model and command"), ...content.details.map(([label, text]) => element("p", "", `${label}: ${text}`)));
+  more.open = chosen.get("more") === "yes";
+  more.firstChild.addEventListener("click", () => chosen.set("more", more.open ? "" : "yes"));
+  if (content.details.length) place.append(more);
 }
 
 // Selects the objective that the plots, the ranks and the best trial refer to.

@@ -158,7 +158,8 @@ function filterOf(all) {
     const [, name, sign, given] = word.match(/^(.+?)(<=|>=|=|<|>)(.+)$/) || [];
     const column = named(name) ?? named(name === "state" ? "end" : `attribute.${name}`);
     const value = column?.values === STATES && given === "pruned" ? "stopped" : given;
-    const canOccur = one => one.toLowerCase().split(" ")[0] === value || Number(one) === Number(value);
+    const isActivity = column?.values === STATES && ["running", "paused", "waiting"].includes(value);
+    const canOccur = one => isActivity || one.toLowerCase().split(" ")[0] === value || Number(one) === Number(value);
     if (name && !column) problem.textContent = `There is no column ${name}.`;
     else if (sign === "=" && column.values?.some(canOccur) === false) problem.textContent = `${name} is one of ${column.values.join(", ")}.`;
     if (!column) return trial => trials.ends[trial] === word || all.some(one => one.isShown && one.text(trial).toLowerCase().includes(word));
@@ -179,7 +180,7 @@ function rankingRow(trial, all) {
   row.dataset.trial = trial;
   for (const column of all.filter(({ isShown }) => isShown)) {
     const cell = row.insertCell();
-    if (column.marks) cell.append(markButton(trial));
+    if (column.marks) cell.append(markButton(trial), pageLink(trial));
     else cell.textContent = cell.title = column.text(trial);
   }
   row.classList.toggle("failed", trials.failures[trial] !== undefined);
@@ -187,6 +188,12 @@ function rankingRow(trial, all) {
   if (marked.has(trial)) row.style.color = markColour(trial);
   row.addEventListener("click", event => mark(trial, event));
   return row;
+}
+
+function pageLink(trial) {
+  const link = Object.assign(trialLink(trial, ""), { className: "open", ariaLabel: `open trial ${trial}` });
+  link.addEventListener("click", event => event.stopPropagation());
+  return link;
 }
 
 // For those without a mouse; its click is the row's.

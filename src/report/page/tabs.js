@@ -24,7 +24,7 @@ function chooseTab(name) {
 function linkedTab() {
   if (tabs.map(panelOf).includes(chosen.get("tab"))) return chosen.get("tab");
   if (/^\d+-\d+$/.test(chosen.get("time"))) return "timeline";
-  const isOfAnalysis = key => /^(axis\d+|across|upwards|metric|curves|only)$/.test(key);
+  const isOfAnalysis = key => /^(axis\d+|across|upwards)$/.test(key);
   return [...chosen.all.keys()].some(isOfAnalysis) ? "analysis" : "trials";
 }
 

@@ -28,28 +28,33 @@ const hasProvisional = comparable.length < ranked.length;
 const symbolOf = trial => (hasProvisional && provisional.has(trial) ? "triangle" : "circle");
 const ofProvisional = hasProvisional ? " Triangles are trials that have not completed." : "";
 
-// Worst first, so that the best lies on top; marked trials above all.
+// Worst first, so that the best lies on top; running and marked trials above all.
 function drawingOrder() {
-  return [...drawnWorstFirst.filter(trial => !marked.has(trial)), ...marked];
+  const others = drawnWorstFirst.filter(trial => !marked.has(trial));
+  return [...others.filter(trial => !running.has(trial)), ...others.filter(trial => running.has(trial)), ...marked];
 }
 
 function lineOf(trial) {
   const many = trialCount > 60;
   if (marked.has(trial)) return { color: markColour(trial), width: 3, opacity: 1 };
-  const opacity = marked.size ? 0.15 : many ? 0.6 : 0.9;
+  if (running.has(trial)) return { color: palette.running, width: 2.5, opacity: 1 };
+  const opacity = marked.size ? 0.3 : many ? 0.6 : 0.9;
   return { color: shadeOf(trial), width: ranks[trial] === 0 ? 3 : many ? 1 : 1.6, opacity };
 }
 
 const SCALES = { "": "auto", linear: "linear", log: "log" };
+
+// Where a trial's report of this index lies on the axis of its curve.
+function placeOnAxis(trial, at) {
+  return own?.places[trial][at] ?? (content.axis && trials.curves[axisName]?.[trial]?.[at]) ?? axisMark(born(trial) + at + 1);
+}
 
 function curves() {
   const known = drawnCurves[metric] || [];
   // Some trials may be so bad that the others cannot be told apart.
   const isShown = trial => chosen.get("only") !== "best" || ranks[trial] < trialCount / 4 || marked.has(trial);
   const order = drawingOrder().filter(isShown).filter(trial => (known[trial] || []).some(value => value !== null));
-  const place = (trial, at) => own?.places[trial][at]
-    ?? (content.axis && trials.curves[axisName]?.[trial]?.[at]) ?? axisMark(born(trial) + at + 1);
-  const points = trial => known[trial].map((value, at) => [place(trial, at), scale.place(value)]).filter(point => point[1] !== null);
+  const points = trial => known[trial].map((value, at) => [placeOnAxis(trial, at), scale.place(value)]).filter(point => point[1] !== null);
   const epochs = order.reduce((most, trial) => Math.max(most, born(trial) + known[trial].length), 1);
   const values = order.flatMap(trial => known[trial]);
   const wanted = chosen.get("curves") === "log" && values.some(value => value !== null && value <= 0) ? "linear" : chosen.get("curves");
@@ -60,7 +65,7 @@ function curves() {
   const item = trial => ({ trial, coords: points(trial), lineStyle: lineOf(trial) });
   const extremes = trial => {
     const values = points(trial).map(point => point[1]);
-    const start = own ? place(trial, 0) : axisMark(1);
+    const start = own ? placeOnAxis(trial, 0) : axisMark(1);
     return [[start, Math.min(...values)], [start, Math.max(...values)]];
   };
   const last = trial => ({
@@ -95,7 +100,7 @@ function curveInWords(trial, values) {
 function showCurves() {
   if (!own && !trials.epochs.some((epochs, trial) => born(trial) + epochs > 1)) return;
   const { frame, controls } = section("Learning curves",
-    `One line per trial, up to its last ${own ? "report" : "validated epoch"}.` + ofSome, { isHalf: true });
+    `One line per trial, up to its last ${own ? "report" : "validated epoch"}.` + (running.size ? " Running trials are yellow." : "") + ofSome, { place: "overview-plots" });
   const choose = name => value => {
     chosen.set(name, value);
     if (name === "metric") metric = value;
@@ -106,7 +111,7 @@ function showCurves() {
     choice("Scale ", SCALES, chosen.get("curves"), choose("curves")),
     choice("Trials ", { "": "all", best: "best 25%" }, chosen.get("only"), choose("only")));
   ramp(controls);
-  const chart = figure(frame, 320, curves);
+  const chart = figure(frame, 290, curves);
 }
 
 // So many dots are drawn: of more, every second one, or every third.
@@ -215,6 +220,6 @@ function showHistory() {
   controls.append(
     choice("X axis ", { "": "trial", time: "time" }, isOverTrials ? "" : "time", kept("over", value => { isOverTrials = value !== "time"; })),
     choice("Scale ", SCALES, chosenScale, kept("scale", value => { chosenScale = value; })),
-    choice("Stopped trials ", { "": "shown", no: "hidden" }, chosen.get("stopped"), kept("stopped", value => { hidesStopped = value === "no"; })));
+    choice("Pruned trials ", { "": "shown", no: "hidden" }, chosen.get("stopped"), kept("stopped", value => { hidesStopped = value === "no"; })));
   const chart = figure(frame, 290, optimisationHistory);
 }

@@ -17,14 +17,15 @@ function steer(node) {
   return action("Remove", "Another node replaces it immediately", question, `/members/${name}/remove`);
 }
 
+const stateOfNode = node => (node.is_lost ? "lost" : node.state);
 const showNodes = table(document.getElementById("nodes"), [
   { head: "node", key: node => node.name, cell: node => node.name },
   { head: "role", key: node => node.role, cell: node => node.role },
-  { head: "state", key: node => node.state, cell: node => make("span", { className: "state-" + node.state, textContent: node.state }) },
+  { head: "state", key: stateOfNode, cell: node => make("span", { className: "state-" + stateOfNode(node), textContent: stateOfNode(node) }) },
   { head: "slots", key: node => node.slots, cell: node => String(node.slots) },
   { head: "busy slots", key: node => node.running, cell: node => `${node.running} of ${node.slots}` },
-  { head: "data", key: node => node.bytes, cell: node => `${node.partitions} partitions; ${rounded(node.bytes / 1e6)} MB with checkpoints` },
-  { head: "memory", key: node => node.memory, cell: node => `${rounded(node.memory / 1e9)} GB` },
+  { head: "data", key: node => node.bytes, cell: node => `${node.partitions} partitions; ${(node.bytes / 1e6).toFixed(1)} MB with checkpoints` },
+  { head: "memory", key: node => node.memory, cell: node => `${(node.memory / 1e9).toFixed(1)} GB` },
   { head: "", key: () => 0, cell: steer },
 ], [0, false]);
 
@@ -66,7 +67,7 @@ function showTrials(nodes, units) {
   chips.clear();
   const chip = ({ study, unit }) => {
     const one = make("a", {
-      href: `/studies/cluster:${encodeURIComponent(study)}#trials=${unit.trial}`, textContent: `${study} ${unit.trial}`,
+      href: `/studies/cluster:${encodeURIComponent(study)}#trial=${unit.trial}`, textContent: `${study} ${unit.trial}`,
       title: `trial ${unit.trial} of ${study}, epoch ${unit.epoch}, ${unit.partition === null ? "validation" : "partition " + unit.partition}`,
     });
     chips.set(`${study} ${unit.trial}`, one);
@@ -82,7 +83,7 @@ function showTrials(nodes, units) {
   }
 }
 
-const megabytes = bytes => `${rounded(bytes / 1e6)} MB`;
+const megabytes = bytes => `${(bytes / 1e6).toFixed(1)} MB`;
 const showLoad = table(document.getElementById("load"), [
   { head: "study", key: study => study.name, cell: study => make("a", { href: "/studies/cluster:" + encodeURIComponent(study.name), textContent: study.name }) },
   { head: "slots", key: study => study.slots_in_use, cell: study => String(study.slots_in_use) },

@@ -106,7 +106,7 @@ async function checkServer() {
 }
 
 // Calls `changed` at once and after each change, never twice at a time, and leaves most of the time to whoever reads.
-// Pages that nobody sees hold no connection: a browser has few of them.
+// Returns a function that asks for a further call. Pages that nobody sees hold no connection: a browser has few of them.
 function follow(path, changed) {
   let source = null;
   let waiting = false;
@@ -155,9 +155,11 @@ function follow(path, changed) {
     source.onerror = checkServer;
   };
   document.addEventListener("visibilitychange", () => (document.hidden ? stop() : listen()));
-  if (document.hidden) return;
-  renew();
-  listen();
+  if (!document.hidden) {
+    renew();
+    listen();
+  }
+  return renew;
 }
 
 function logOut() {
@@ -257,10 +259,12 @@ function table(place, columns, start, nameOf = columns[0].key) {
 }
 
 // How long a study that runs will still take, in words; nothing as long as nobody can tell.
-function timeLeft({ state, done, seconds }) {
-  if (state !== "running" || !(done > 0.01 && done < 1)) return "";
-  const minutes = Math.ceil(seconds / done * (1 - done) / 60);
-  return `${minutes < 90 ? minutes + " min" : Math.round(minutes / 60) + " h"} left`;
+function timeLeft({ state, done, seconds, seconds_left: known }) {
+  // A list has no estimate of its own.
+  const left = known === undefined && done >= 0.1 && done < 1 ? seconds / done * (1 - done) : known;
+  if (state !== "running" || !left) return "";
+  const minutes = Math.round(left / 60);
+  return `${left < 90 ? Math.ceil(left) + " s" : minutes < 90 ? minutes + " min" : (minutes / 60).toFixed(1) + " h"} left`;
 }
 
 function rounded(value) {

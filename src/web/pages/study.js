@@ -22,7 +22,7 @@ const labels = make("p", {});
 const pause = button("Pause", () => ask(here + "/pause", {}));
 const resume = button("Resume", () => ask(here + "/resume", {}), true);
 const cancel = button("Cancel", async () => {
-  if (confirm("Cancel this study? It stops after its running work units and keeps its results.")) await ask(here + "/cancel", {});
+  if (confirm("Cancel this study? It stops its running trials and keeps its results.")) await ask(here + "/cancel", {});
 });
 // A plain number is an addition: typing 5 must not lower a budget.
 const more = text => (/^\d+$/.test(text) ? "+" + text : text);
@@ -76,14 +76,15 @@ function figuresOf(time, trials) {
   return ask(`${here}/figures?${new URLSearchParams(given)}`);
 }
 
-// The names of the nodes of a cluster by their numbers; `null` for one that it knows no more.
+// The names of the nodes of a cluster by their numbers.
 const nodeNames = new Map();
 
-async function nameNodes(slots) {
-  const unknown = slots.filter(slot => slot.includes(".")).map(slot => Number(slot.split(".")[0])).filter(node => !nodeNames.has(node));
-  if (unknown.length === 0 || about.priority === null) return;
+// The names of the lost nodes of its cluster.
+async function lostNodes() {
+  if (about.priority === null) return [];
   const nodes = await ask("/nodes");
-  for (const number of unknown) nodeNames.set(number, nodes.find(node => node.id === number)?.name ?? null);
+  for (const node of nodes) nodeNames.set(node.id, node.name);
+  return nodes.filter(node => node.is_lost).map(node => node.name);
 }
 
 // Only its Python process can start or stop the trials of a study of `wallaby.optuna`.
@@ -168,6 +169,8 @@ function steeringOf(trial) {
   return [controls, outcome];
 }
 
+let refreshLog = () => {};
+
 // For a marked trial: what it printed, and the same with other values.
 function showDetails() {
   // Only of the best trial the best epoch is stored.
@@ -175,15 +178,27 @@ function showDetails() {
   if (chosen.get("trials") === detailsOf) return;
   detailsOf = chosen.get("trials");
   const trials = detailsOf.split(" ").filter(Boolean);
+  refreshLog = () => {};
   if (trials.length !== 1 || !figuresShown) return details.replaceChildren();
   const trial = Number(trials[0]);
-  const said = make("pre", { hidden: true });
-  const log = button("Show log", async () => {
-    said.textContent = await ask(`${here}/trials/${trial}/log`);
-    said.hidden = false;
-  });
+  const isOwnPage = root.dataset.page === "trial";
+  if (isOwnPage) document.getElementById("trial").append(make("section", {}, details));
+  const said = make("pre", { id: "log", hidden: true, ariaLabel: "log" });
+  const loadLog = async () => {
+    const text = await ask(`${here}/trials/${trial}/log`);
+    if (text === said.textContent) return;
+    const isAtEnd = said.scrollTop + said.clientHeight >= said.scrollHeight - 4;
+    Object.assign(said, { textContent: text, hidden: false });
+    if (isAtEnd) said.scrollTop = said.scrollHeight;
+  };
+  const log = button("Show log", loadLog);
   const isScript = ["command", "function"].some(kind => kind in about.document.model);
   const isProgram = ["command", "function", "class", "worker"].some(kind => kind in about.document.model);
+  // A trial that has not started has no log yet.
+  const hasStarted = () => about.running_trials.includes(trial) || figuresShown.durations[trial] > 0 || trial in figuresShown.trials.failures;
+  refreshLog = () => isProgram && !isAskAndTell() && (isOwnPage || !said.hidden) && hasStarted() && loadLog().catch(() => {});
+  refreshLog();
+  log.hidden = isOwnPage;
   const form = make("form", { className: "fields" });
   for (const { name, range, values, at } of figuresShown.parameters) {
     const value = at[trial];
@@ -222,9 +237,9 @@ function showDetails() {
     note, ...steeringOf(trial),
     make("p", { className: "controls" }, ...(isScript ? [] : [bestWeights, lastWeights]), ...literals), code);
   if (isAskAndTell()) return;
+  if (isProgram) details.prepend(make("p", { className: "controls" }, isOwnPage ? make("b", { textContent: "Log" }) : null, log), said);
   details.append(
     ...(isScript ? [filesOf(`${here}/trials/${trial}`)] : []),
-    ...(isProgram ? [make("p", { className: "controls" }, log), said] : []),
     make("details", {}, make("summary", { textContent: "Enqueue a modified copy" }), form, cloning, next));
 }
 
@@ -277,6 +292,7 @@ function showNewest() {
   figuresShown = newest;
   show(newest);
   updateSteering();
+  if (about.state !== "running") refreshLog();
   scrolling().forEach((element, at) => element.scrollTo(places[at]));
   focusAgain();
 }
@@ -309,7 +325,7 @@ const figuresNow = () => figuresOf(chosen.get("time").match(/^\d+-\d+$/)?.[0], c
 // Asked for at once: it takes longest.
 let first = figuresNow();
 first.catch(() => {});
-follow(here + "/changes", async () => {
+const renew = follow(here + "/changes", async () => {
   if (isGone) return;
   const now = await ask(here);
   const isSame = JSON.stringify(now) === JSON.stringify(about);
@@ -320,14 +336,24 @@ follow(here + "/changes", async () => {
   first = null;
   const content = await asked;
   // The figures do without names.
-  await Promise.all([library, nameNodes(content.units.slots).catch(() => {})]);
+  const [, lost] = await Promise.all([library, lostNodes().catch(() => [])]);
   // The journal cannot know that the process of a running study has died.
   content.facts = content.facts.map(([label, text]) => [label, label === "state" && text === "running" ? about.state : text]);
   content.live = {
     nodeNames,
+    lostNodes: about.state === "ended" ? [] : lost,
+    running: about.running_trials,
     outlook: about.state === "ended" ? "" : [`${Math.floor(100 * about.done)}% done`, timeLeft(about)].filter(Boolean).join(", "),
     figures: (time, trials) => figuresOf(time.map(Math.round).join("-"), trials),
   };
   newest = content;
   showNewest();
 });
+
+// A trial starts and prints without a record, so no change announces that.
+const POLL = 3000;
+setInterval(() => {
+  if (document.hidden || root.dataset.over || about?.state !== "running") return;
+  renew();
+  refreshLog();
+}, POLL);
