@@ -288,7 +288,6 @@ class Keras(Project):
     def test_compiled_metrics_are_in_the_units_of_the_target_and_arrays_give_a_warning(self):
         metrics, mape, train_mae = json.loads(self.last_line(PRICES))
         self.assertAlmostEqual(metrics["train_loss"] / train_mae, 1, 3)
-        self.assertEqual(self.stderr.count("have a new index from 0"), 1)
         self.assertAlmostEqual(metrics["root"] / metrics["rmse"], 1, 3)
         self.assertAlmostEqual(metrics["percent"] / mape, 1, 3)
         self.assertNotIn("both", metrics)

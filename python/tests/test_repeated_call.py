@@ -40,7 +40,7 @@ class RepeatedCall(Scripts):
         self.assertRegex(first.stderr, f"new study .*in {first.path}")
         second = self.run_script(script(k=2, high=2.0, seed=1))
         self.assertIn(f"differs from {first.path} in seed, space.x, global K, so", second.stderr)
-        self.assertIn("undo the change", second.stderr)
+        self.assertNotIn("to continue that one", second.stderr)
         again = self.run_script(script())
         self.assertEqual(again.path, first.path)
         self.assertIn("already finished", again.stderr)

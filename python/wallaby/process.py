@@ -33,6 +33,18 @@ _RETRY_ADVICE = (
     "or repeat the call with `accept_changes=True` before `study.retry()`"
 )
 
+# The place of an error in a generated study file, the error, and the excerpt below it.
+_GENERATED_PLACE = re.compile(r"^.*\.study/study\.json(?::\d+)?: (.*)(?:\n *\d* \|.*)*", re.MULTILINE)
+_GENERATED_DATA = re.compile(r"\S*(?:\.study|/wallaby-tmp-\w+)/data\.(?:(validation|test)\.)?(?:parquet|npz|csv)")
+_DATA_SETTING = re.compile(r'\b(data\.(?:present|missing|leave_out|time)) = (\[[^]]*]|"[^"]*")')
+
+_ARGUMENTS = {
+    key: key.partition(".")[2]
+    for key in """objective.metric objective.direction budget.trials budget.trainings budget.epochs budget.repeats
+        search.sampler search.policy search.space run.slots study.seed data.target data.validation data.test
+    """.split()
+}
+
 _FORK_WARNING = (
     "warning: trials are forks of this process although {}, because {}; "
     "if one hangs or crashes, move that into the function or class, so that trials can run in a new process"
@@ -73,12 +85,23 @@ def program() -> str:
 
 def words_of(errors: str) -> str:
     """The binary's stderr without its `wallaby: ` prefixes."""
-    return "\n".join(for_python(line.removeprefix("wallaby: ")) for line in errors.strip().splitlines())
+    text = "\n".join(for_python(line.removeprefix("wallaby: ")) for line in errors.strip().splitlines())
+    return _GENERATED_PLACE.sub(_in_arguments, text)
+
+
+def _in_arguments(found: "re.Match[str]") -> str:
+    """An error in the study file that a call has written, without the place in that file."""
+    key = re.match(r"[a-z_]+\.[a-z_]+", found[1])
+    argument = _ARGUMENTS.get(key[0]) if key else None
+    return f"{found[1]} (the argument {argument}=)" if argument else found[1]
 
 
 def for_python(line: str) -> str:
     """Replaces advice for the command line, which would run the stored copy of the code, by that for Python."""
     line = re.sub(r"; (`wallaby retry .*`|`retry\(\)` of .*) runs failed trials again", f"; {_RETRY_ADVICE}", line)
+    line = line.replace("or set objective.direction = ", "or pass direction=")
+    line = _GENERATED_DATA.sub(lambda found: found[1] or "data", line)
+    line = _DATA_SETTING.sub(r'settings={"\1": \2}', line).replace("and data.test holds", "and test= holds")
     return line.replace("`--accept-changes`", "`accept_changes=True`")
 
 
@@ -350,5 +373,5 @@ def output_of(arguments: list[str], code: Optional[Callable] = None) -> str:
         # `status` is polled while a cluster starts.
         is_stale = "its newest records may be missing" in note and arguments[0] != "status"
         if is_stale or arguments[0] == "predict":
-            print(note, file=sys.stderr)
+            print(for_python(note), file=sys.stderr)
     return "\n".join(lines)

@@ -1,24 +1,33 @@
 """A progress line that updates in place, in a notebook or a terminal."""
 
 import json
+import re
 import sys
 import time
 from collections.abc import Sequence
-from typing import Any, Optional
+from typing import Any, Callable, Optional
 
-from .process import for_python
+from .process import StudyFailed, for_python
 
-# Of more failures only the number is shown.
-_FAILURES_MAX = 3
+# Of more different errors only the number is shown.
+_ERRORS_MAX = 3
+
+_TRACEBACK = "Traceback (most recent call last):"
+
+# How the lines start that say what happens, and warn of nothing.
+_ORDINARY = ("new study ", "resuming ", "extending ", "this call differs ", "to continue that one", "accepting ")
 
 
 class Progress:
-    def __init__(self, name: str, notes: Sequence[str] = ()):
-        self.name, self.text = name, ""
-        self.began: Optional[tuple[float, float]] = None
+    def __init__(self, name: str, notes: Sequence[str] = (), log_of: Optional[Callable[[int], str]] = None):
+        """`log_of` gives the output of a trial."""
+        self.name, self.text, self._log_of = name, "", log_of
+        self.began: Optional[float] = None
         self.best: Optional[dict[str, Any]] = None
-        self.failed, self.done = 0, 0.0
-        # What is said before the study begins: if it does not, the error has all of it.
+        self.failed, self.done, self._seconds_left = 0, 0.0, None
+        self._errors: set[str] = set()
+        self._has_warned = False
+        # What is said before the study begins, and after a study without a result: the error has all of it.
         self.held: Optional[list[str]] = []
         self.notes = list(notes)
         self.cell = _cell(name)
@@ -28,23 +37,51 @@ class Progress:
         event = json.loads(line) if line.startswith('{"') else {}
         kind, self.name = event.get("event"), event.get("run", self.name)
         self.release()
+        self.inform(event.get("request"))
         if kind == "trial_ended" and event["end"] == "failed":
-            self.failed += 1
-            if self.failed <= _FAILURES_MAX:
-                self._say(f"trial {event['trial']} failed: {event['detail']}")
+            self._show_failure(event["trial"], event["detail"])
+        if event.get("warning") and not self._has_warned:
+            self._has_warned = True
+            self._say(for_python(f"warning: {event['warning']}"))
         # A return value counts only once its trial has ended.
         self.best = event.get("best") or self.best
         if kind == "epoch_finished":
+            self._seconds_left = event.get("seconds_left")
             self._renew(event["done"])
         elif kind == "trial_ended" and self.began:
             self._renew(self.done)
         elif kind == "study_ended":
             self._renew(1.0)
-        elif kind == "run_finished" and event["phase"] == "ended" and not self.began:
+        elif kind == "run_finished" and event["phase"] == "ended":
+            self._conclude(event)
+
+    def _conclude(self, event: dict[str, Any]) -> None:
+        if not self.began:
             self.text = ", ".join([f"{self.name}: already finished", *self._results()])
             self._show(self.text)
-        elif kind == "run_finished" and (advice := (event.get("best") or {}).get("next_step")):
-            self._say(f"next: {advice}")
+        if event.get("best"):
+            lines = event.get("summary", "").splitlines()
+            lines = [it for it in lines if not (self._has_warned and it.startswith("note: "))]
+            self.inform("\n".join(map(for_python, lines)))
+        else:
+            self.held = []
+
+    def _show_failure(self, trial: int, error: str) -> None:
+        """Says each error once, and the first one with its traceback."""
+        self.failed += 1
+        if error not in self._errors and len(self._errors) < _ERRORS_MAX:
+            frames = "" if self._errors else self._traceback(trial, error)
+            self._errors.add(error)
+            self._say(f"{frames}trial {trial} failed: {error}")
+
+    def _traceback(self, trial: int, error: str) -> str:
+        """The frames that lead to this error in the trial's log, if it has them."""
+        try:
+            log = self._log_of(trial) if self._log_of else ""
+        except StudyFailed:
+            return ""
+        last = re.match(r"((?:\n .*)+)\n(.+)", log.rpartition(_TRACEBACK)[2]) if _TRACEBACK in log else None
+        return f"{_TRACEBACK}{last[1]}\n" if last and last[2].strip()[:40] in error else ""
 
     def release(self) -> None:
         """Prints the notes and the lines that were held back until the study began."""
@@ -56,10 +93,19 @@ class Progress:
 
     def warn(self, line: str) -> None:
         """Handles one line of stderr. Trial failures are skipped: `take` has printed them."""
+        is_shown_error = any(f" × {error} [" in line for error in self._errors)
         if self.held is not None:
             self.held.append(line)
-        elif " failed: " not in line and "no trial of" not in line:
+        elif " failed: " not in line and "no trial of" not in line and not is_shown_error:
             self._say(for_python(line.removeprefix("wallaby: ")))
+
+    def fail(self, error: StudyFailed) -> None:
+        """Ends the progress line. An error for a study without a result gets advice for a call that has raised."""
+        self.end()
+        if error.exit_code == StudyFailed.NO_RESULT and self.failed:
+            skipped = re.compile(r"(new study|\d+ trials? failed;) " + r"|  \d+ × " * (len(self._errors) == 1))
+            lines = [line for line in str(error).splitlines() if not skipped.match(line)]
+            error.args = ("\n".join([*lines, "fix the cause, and repeat the call"]),)
 
     def _results(self) -> list[str]:
         best = [f"best {self.best['objective']:.4g} by trial {self.best['trial']}"] if self.best else []
@@ -67,12 +113,12 @@ class Progress:
 
     def _renew(self, done):
         now = time.monotonic()
-        self.began, self.done = self.began or (now, done), done
+        self.began, self.done = self.began or now, done
         parts = [f"{self.name}: {100 * done:.0f} %", *self._results()]
-        since, first = self.began
-        if done > first:
-            left = (now - since) / (done - first) * (1 - done)
-            parts.append(f"{_duration(left)} left" if done < 1 else f"took {_duration(now - since)}")
+        if done == 1:
+            parts.append(f"took {_duration(now - self.began)}")
+        elif self._seconds_left is not None:
+            parts.append(f"{_duration(self._seconds_left)} left")
         self.text = ", ".join(parts)
         self._show(self.text)
 
@@ -89,10 +135,26 @@ class Progress:
         elif sys.stderr.isatty():
             print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
 
-    def _say(self, text):
-        """Prints a line that is not overwritten."""
+    def inform(self, text: Optional[str]) -> None:
+        """Prints lines that warn of nothing."""
+        if text:
+            self._say(text.rstrip("\n"), is_ordinary=True)
+
+    def _say(self, text, is_ordinary=False):
+        """Prints a line that is not overwritten. A notebook shows standard error in red."""
         is_terminal = not self.cell and sys.stderr.isatty()
-        print(f"\r\x1b[K{text}" if is_terminal else text, file=sys.stderr, flush=True)
+        stream = sys.stdout if self.cell and (is_ordinary or text.startswith(_ORDINARY)) else sys.stderr
+        text = _with_cell_names(text)
+        print(f"\r\x1b[K{text}" if is_terminal else text, file=stream, flush=True)
+
+
+def _with_cell_names(text: str) -> str:
+    """Replaces the files that IPython makes up for its cells by the cells' numbers."""
+    shell = sys.modules["IPython"].get_ipython() if "IPython" in sys.modules else None
+    cells = getattr(getattr(shell, "compile", None), "_filename_map", {})
+    for file, number in cells.items():
+        text = text.replace(f'File "{file}"', f"Cell In[{number}]").replace(file, f"Cell In[{number}]")
+    return text
 
 
 def _cell(name):

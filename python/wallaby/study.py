@@ -21,11 +21,11 @@ from ._code.script_support import with_choices
 from ._code.stored_code import identify
 from ._host.paths import local_path
 from ._host.scratch import ScratchFolder
-from ._study import foreign_names, scoring
+from ._study import foreign_names, in_memory, scoring
 from ._study.choices import Choices, study_file_syntax
 from ._study.foreign_names import explaining_arguments
 from ._study.manifest import Manifest
-from ._study.plan import Model, Plan, Space, file_of
+from ._study.plan import Model, Plan, Space
 from ._study.start_or_resume import Start
 from ._trial import instances
 from .models import Rows, TorchModel
@@ -75,8 +75,8 @@ def run(
         model: A function of the configuration that returns the objective, a class such as a `TorchModel`, a shell
             command with `{name}` placeholders, or one or more built-in families, such as "trees" or "auto".
             Without `space`, a function of a `trial` as written for Optuna.
-        data: A path, URL, DataFrame or pair of arrays `(x, y)`; on a Ray or Spark cluster, also a Dataset or a
-            Spark DataFrame. Functions and commands load their own data.
+        data: A path, URL, DataFrame or pair `(x, y)` of arrays or frames; on a Ray or Spark cluster, also a
+            Dataset or a Spark DataFrame. Functions and commands load their own data.
         target: The name or index of the column to predict; for a class, also a list of them.
         space: For each hyperparameter a list of choices, a fixed value, or a range such as
             `dict(low=1e-4, high=1e-1, scale="log")`, to which `guess=1e-3` adds a best guess. Dicts of these may
@@ -141,8 +141,9 @@ def run(
         launched, cluster = cluster, str(cluster.path)
         data = launched.stage(data, keys, as_shards=isinstance(model, type) and target is None)
 
-    def prepare(model: Model) -> Start:
+    def start_of(model: Model, data: Any, target: Any, keys: dict[str, Any]) -> Start:
         plan = Plan(name, space or {}, keys, _is_code(model), callable(model))
+        plan.notes += in_memory.index_note(data)
         plan.set_model(model, is_sent=cluster is not None)
         if cluster and env and plan.code:
             plan.code.require_without(env)
@@ -151,6 +152,13 @@ def run(
         plan.set_prior_results()
         return Start(plan, pathlib.Path(folder), cluster, is_up=launched is None)
 
+    def prepare(model: Model) -> Start:
+        # Studies from before 0.6 have stored a DataFrame and its target as arrays.
+        if in_memory.is_frame_pair(data) and any(pathlib.Path(folder).glob(f"{name}-*.study/data.npz")):
+            if (start := start_of(model, data, target, keys)).has_study():
+                return start
+        return start_of(model, *in_memory.tables(data, target, keys))
+
     start = prepare(model)
     start.prepare(accept_changes)
     study, arguments = Study(start.path, cluster or None), start.arguments
@@ -158,7 +166,7 @@ def run(
         arguments = [*arguments, *(f"--env={name}" for name in env)]
     study._attach(start)
     study._model, study._prepare, forked = model, prepare, study._forked
-    progress = Progress(str(study.path), start.notes)
+    progress = Progress(str(study.path), start.notes, study.log)
 
     def take(line: str) -> None:
         start.confirm()
@@ -173,7 +181,9 @@ def run(
                 follow([*arguments, "--json"], printed.append, progress.warn)
                 start.confirm()
                 progress.release()
-                progress.name = json.loads("".join(printed))["study"]
+                submitted = json.loads("".join(printed))
+                progress.name = submitted["study"]
+                progress.inform(submitted.get("request"))
                 study.path, arguments = pathlib.Path(progress.name), ["watch", progress.name, "--cluster", cluster]
             with launched.fetching(study, folder, submit) if launched else contextlib.nullcontext():
                 follow([*arguments, "--json"], take, progress.warn, forked)
@@ -184,9 +194,10 @@ def run(
         raise
     except StudyFailed as error:
         start.abort()
-        progress.end()
+        progress.fail(error)
         error.study = study
-        raise
+        # The frames below this one are of no use to the caller.
+        raise error.with_traceback(None) from None
     start.confirm()
     progress.release()
     progress.end()
@@ -468,7 +479,7 @@ class Study:
             print(f"{self.path} has no failed trial to retry; nothing was changed", file=sys.stderr)
             return
         start.prepare_study(self._start.title)
-        progress = Progress(str(self.path), start.notes)
+        progress = Progress(str(self.path), start.notes, self.log)
 
         def take(line: str) -> None:
             start.confirm()
@@ -502,8 +513,14 @@ class Study:
     def _ipython_display_(self) -> None:
         from IPython.display import display
 
-        print(repr(self))
-        display(self.trials)
+        print(self._ask("best"))
+        trials = self.trials
+        if hasattr(trials, "columns"):
+            about = json.loads(self._ask("show", "--json"))
+            wanted = ["trial", *(name for name, _ in about["objectives"]), *about["space"], "end", "epochs"]
+            names = [f"config.{it}" if it in about["space"] and f"config.{it}" in trials else it for it in wanted]
+            trials = trials[[name for name in dict.fromkeys(names) if name in trials]]
+        display(trials)
 
     def __repr__(self) -> str:
         return f"{self.path}: {self.best!r}"
@@ -599,7 +616,7 @@ class Best:
         Pass the result to `model.scores`, or take the array from its `x`.
         """
         _, python = self._about()
-        with _as_file(data) as path, ScratchFolder() as folder:
+        with _as_file(scoring.as_in_training(self, data)) as path, ScratchFolder() as folder:
             rows = os.path.join(folder, "rows")
             self.study._ask("predict", "--data", path, "--rows", rows)
             kind = Table if python["data"].get("format") == "raw" else Rows
@@ -608,7 +625,7 @@ class Best:
     def predict(
         self, data: Any, output_columns: scoring.OutputColumns = None, **options: Union[str, bool, list[str]]
     ) -> Any:
-        """Predictions for a file, or for a DataFrame or array with the training columns.
+        """Predictions for a file, or for a DataFrame or array with the training columns. They keep its index.
 
         `options` describe a file, as the flags of `wallaby predict` do: `decimal=","`, `dates`,
         `encoding`, `sheet`, `delimiter`, `header`, `quoting`. A Spark DataFrame or Ray Dataset is scored by the
@@ -619,7 +636,9 @@ class Best:
             return importlib.import_module("wallaby.spark").transform(self, data, output_columns)
         if type(data).__module__.startswith("ray.data"):
             return importlib.import_module("wallaby.ray").transform(self, data, output_columns)
-        scoring.warn_of_own_index(data)
+        return scoring.with_index_of(data, self._predictions(data, output_columns, options))
+
+    def _predictions(self, data: Any, output_columns: scoring.OutputColumns, options: dict[str, Any]) -> Any:
         if targets := scoring.several_targets(self):
             if options:
                 raise TypeError(f"{min(options)} is not supported with several targets: pass a DataFrame")
@@ -633,7 +652,7 @@ class Best:
             for name, values in options.items()
             for value in (values if isinstance(values, list) else [values])
         ]
-        with _as_file(data) as path:
+        with _as_file(scoring.as_in_training(self, data)) as path:
             answers = self.study._ask("predict", "--raw", "--data", path, *flags)
         rows = csv.DictReader(io.StringIO(answers))
         names = scoring.renamed(list(rows.fieldnames or []), output_columns)
@@ -676,7 +695,7 @@ class _as_file:
     def __enter__(self) -> str:
         if isinstance(self.data, (str, os.PathLike)):
             return os.fspath(self.data)
-        name, content = file_of(self.data)
+        name, content = in_memory.file_of(self.data)
         path = pathlib.Path(self.folder.name, name)
         path.write_bytes(content)
         return str(path)

@@ -5,6 +5,7 @@ import enum
 import hashlib
 import json
 import math
+import numbers
 import re
 import sys
 import types
@@ -28,6 +29,27 @@ def plain(value: Any) -> Any:
     if value is None or isinstance(value, (bool, int, float, str)):
         return value
     raise TypeError(f"{value!r} is a {type(value).__name__}, expected a number, a string or a list of choices")
+
+
+def range_notes(space: Any, prefix: str = "") -> list[str]:
+    """Warnings of tuples that other libraries read as ranges."""
+    notes = []
+    for name, values in space.items() if isinstance(space, dict) else ():
+        if isinstance(values, dict) and _DOMAIN_KEYS.isdisjoint(values):
+            notes += range_notes(values, f"{prefix}{name}.")
+        elif type(values) is tuple and _looks_like_range(values):
+            scale = ', scale="log"' if "log" in str(values[2:]) else ""
+            notes.append(
+                f"warning: {prefix}{name} = {values!r} is {len(values)} choices, not a range; write "
+                f"dict(low={values[0]}, high={values[1]}{scale}) for a range, or a list for choices"
+            )
+    return notes
+
+
+def _looks_like_range(values: tuple[Any, ...]) -> bool:
+    ends = [it for it in values[:2] if isinstance(it, numbers.Real) and not isinstance(it, bool)]
+    has_prior = len(values) == 3 and isinstance(values[2], str) and bool(re.search("log|uniform", values[2]))
+    return len(ends) == 2 and ends[0] < ends[1] and (len(values) == 2 or has_prior)
 
 
 class Choices:

@@ -2,14 +2,11 @@
 
 import copy
 import hashlib
-import importlib
-import io
 import json
 import numbers
 import os
 import pathlib
 import re
-import warnings
 from collections.abc import Iterator
 from typing import Any, Callable, Optional, Union
 
@@ -19,7 +16,8 @@ from .._host.project_code import import_path, source_digest
 from .._host.scratch import ScratchFolder
 from .._identity import legacy_digest
 from ..process import output_of
-from .choices import Choices, plain
+from .choices import Choices, plain, range_notes
+from .in_memory import file_of
 from .manifest import ANY_EPOCHS, EDITION, EPOCH_MODE, document_parts, has_epochs
 from .prior_results import table_of
 
@@ -46,6 +44,8 @@ class Plan:
         # With the choices of earlier revisions.
         self.result_choices = Choices()
         self.document: dict[str, Any] = {}
+        # What the user should know about how the call was read.
+        self.notes = range_notes(space) + range_notes(keys.get("search.space"))
         # What identifies the study besides its document: by label, and in the order that its title hashes.
         self._parts: dict[str, str] = {}
         self._marks: list[Any] = []
@@ -93,8 +93,14 @@ class Plan:
             self._set_callable(model, is_sent)
         elif isinstance(model, str) and not model.isidentifier():
             self._set_command(model)
-        else:
+        elif isinstance(model, (str, list, tuple)):
             self._table("model")["family"] = model
+        else:
+            raise TypeError(
+                f"model is an instance of {type(model).__name__}, expected a function, a class, a command or a "
+                'family such as "trees"; to tune an estimator, pass a function of config that fits it and '
+                "returns its score"
+            )
 
     def _set_command(self, command: str) -> None:
         self._table("model")["command"] = command
@@ -284,47 +290,6 @@ def _stamp(path: Union[str, pathlib.Path]) -> str:
     stats = ((str(file), file.stat()) for file in files if file.is_file())
     told = [(name, stat.st_size, stat.st_mtime_ns) for name, stat in stats]
     return hashlib.sha256(repr(told).encode()).hexdigest()
-
-
-def _has_spark_vectors(column: Any) -> bool:
-    """As `toPandas()` leaves them."""
-    return column.dtype == object and any(hasattr(it, "toArray") for it in column.dropna().head(1))
-
-
-def file_of(data: Any, argument: str = "data") -> tuple[str, bytes]:
-    """Serialises in-memory data; returns a file name and its content."""
-    file = io.BytesIO()
-    if isinstance(data, tuple) or type(data).__module__ == "numpy":
-        import numpy as np
-
-        arrays = dict(zip("xy", map(np.asarray, data))) if isinstance(data, tuple) else {"x": data}
-        np.savez(file, **arrays)
-        return "data.npz", file.getvalue()
-    if (engine := type(data).__module__.partition(".")[0]) in ("ray", "pyspark"):
-        cluster = f"cluster=wallaby.{engine.removeprefix('py')}.cluster(…)"
-        raise TypeError(
-            f"{argument} is a distributed table: train on it with {cluster}, or pass a pandas DataFrame"
-        )
-    if hasattr(data, "write_parquet"):
-        data.write_parquet(file)
-        return "data.parquet", file.getvalue()
-    if not hasattr(data, "to_parquet"):
-        raise TypeError(f"{argument} is a {type(data).__name__}, expected a path, a DataFrame or arrays")
-    data = data.rename(columns=str)
-    for name in [name for name, column in data.items() if _has_spark_vectors(column)]:
-        data[name] = data[name].map(lambda vector: vector.toArray(), na_action="ignore")
-    try:
-        importlib.import_module("pyarrow")
-    except ImportError:
-        if names := list(data.select_dtypes("category")):
-            lost = f"the categorical columns {names} are read as numbers if they look like numbers"
-            warnings.warn(f"without pyarrow, {lost}: pip install pyarrow, or set data.kinds", stacklevel=2)
-        return "data.csv", data.to_csv(index=False).encode()
-    # Parquet cannot hold categories of these types. `pandas.cut` makes intervals.
-    for name, column in data.select_dtypes("category").items():
-        if column.cat.categories.inferred_type in ("interval", "period"):
-            data[name] = column.cat.rename_categories(str)
-    return "data.parquet", data.to_parquet(index=False)
 
 
 def _fork_obstacle(is_sent: bool, cpus: Any) -> Optional[str]:

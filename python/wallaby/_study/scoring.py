@@ -1,10 +1,10 @@
 """Helps to score a table with a study's best model: column names, several targets and Parquet."""
 
-import importlib
 import json
-import warnings
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Union
+
+from . import in_memory
 
 if TYPE_CHECKING:
     from ..study import Best
@@ -60,12 +60,21 @@ def writable(table: Any) -> Any:
     return type(table).from_arrays([filled(it) for it in table.columns], schema=table.schema)
 
 
-def warn_of_own_index(data: Any) -> None:
-    """Predictions are numbered from 0, and pandas aligns an assigned column by its index."""
-    index = data.index if type(data).__module__.startswith("pandas") else None
-    if index is not None and not index.equals(importlib.import_module("pandas").RangeIndex(len(index))):
-        warnings.warn(
-            "the predictions are in the order of the rows, but have a new index from 0: use "
-            ".set_axis(data.index) before you assign or join them, or pass data.reset_index(drop=True)",
-            stacklevel=3,
-        )
+def as_in_training(best: "Best", data: Any) -> Any:
+    """Rows in memory, with the columns that the model knows: a matrix gets their names, a DataFrame gets those
+    of its index, and it loses its own names if the model was trained on a matrix."""
+    is_matrix = type(data).__module__ == "numpy" and data.ndim == 2
+    if not is_matrix and not in_memory.is_frame(data):
+        return data
+    transform = json.loads((best.folder / "config.json").read_text(encoding="utf-8")).get("transform") or {}
+    names = [column["name"] for column in transform.get("columns", [])]
+    if names != [f"x_{index}" for index in range(len(names))]:
+        return in_memory.with_index(in_memory.with_columns(data, names, "data"), transform)
+    is_unnamed = not is_matrix and len(data.columns) == len(names) and set(names).isdisjoint(data.columns)
+    return data.to_numpy() if is_unnamed else data
+
+
+def with_index_of(data: Any, predictions: Any) -> Any:
+    """pandas aligns an assigned column by its index."""
+    has_index = all(type(it).__module__.startswith("pandas") for it in (data, predictions))
+    return predictions.set_axis(data.index) if has_index and len(data) == len(predictions) else predictions

@@ -4,6 +4,7 @@ import dataclasses
 import itertools
 import json
 import pathlib
+import shutil
 from typing import Optional
 
 from .._code.script_support import PROCESS_FILE
@@ -35,7 +36,8 @@ class Start:
         # Where the script of the newest revision is, relative to the `.study` folder.
         self._code_folder = pathlib.Path()
         self._is_open, self._accepts_changes = True, False
-        self.notes = plan.code.warnings() if plan.code else []
+        self.notes = [*plan.notes, *(plan.code.warnings() if plan.code else [])]
+        self._is_new_folder = False
         self.is_revision = False
 
     def prepare(self, accept_changes: bool) -> None:
@@ -53,12 +55,17 @@ class Start:
         if nearest and accept_changes:
             return self._revise(*nearest)
         self._entry = self._catalog.new_entry(self.plan)
+        self._is_new_folder = not self._entry.folder.exists()
         if nearest:
             self._note_similar(*nearest)
         self._write_all()
         # A local study exists once it has a run folder, and a cluster study once it has a manifest.
         if not self._cluster:
             self._manifest.write(self._entry.folder, False)
+
+    def has_study(self) -> bool:
+        """Whether the call would continue a stored study."""
+        return self._catalog.exact(self.plan) is not None
 
     def prepare_study(self, title: str) -> None:
         """Continues this study, with a revision if the call has changed."""
@@ -104,7 +111,9 @@ class Start:
             self._replaced.clear()
 
     def abort(self) -> None:
-        """Restores the folder of a study whose revision was rejected."""
+        """Restores the folder of a study whose revision was rejected, and removes that of a new one."""
+        if self._is_open and self._is_new_folder and not self._cluster and not self.path.exists():
+            shutil.rmtree(self._entry.folder, ignore_errors=True)
         if self._is_open and self.is_revision:
             for path, content in reversed(self._replaced.items()):
                 if content is None:
@@ -122,10 +131,11 @@ class Start:
         advice = f"delete {new} and repeat the call with accept_changes=True"
         if self._cluster:
             advice = f"cancel and delete the study {self.title}, delete {new}, and pass accept_changes=True"
-        self.notes += [
-            f"this call differs from {self._path_of(similar)} in {listed(labels)}, so it starts a new study",
-            f"to continue that one instead, {'undo the change' if fixed else advice}",
-        ]
+        self.notes.append(
+            f"this call differs from {self._path_of(similar)} in {listed(labels)}, so it starts a new study"
+        )
+        if not fixed:
+            self.notes.append(f"to continue that one instead, {advice}")
 
     def _continue(self, entry: Entry) -> None:
         self._entry, plan = entry, self.plan

@@ -269,7 +269,7 @@ class Hop:
         refusal = (
             f"the function returned in epoch {self._order['epoch']} before it had trained on all of [data]: "
             f"in each epoch, run `{LOOP}` to its end, or report after a break. If it loads its own data, "
-            "remove [data]"
+            "remove [data], or data= in Python"
         )
         if self._phase == "starting":
             raise RuntimeError(refusal)

@@ -60,6 +60,8 @@ class Client:
         #: A request has not been answered, so the table may lack its event.
         self._is_behind = False
         self._is_batching = False
+        #: Without a storage, this process gets its attributes back as they are, as in Optuna.
+        self.keeps_objects = False
         self._worker = Worker()
         _clients[id(self)] = self
 
@@ -199,17 +201,22 @@ class Client:
         return reference
 
     def _encoded(self, key: str, value: Any) -> Event:
-        """A stored value is its JSON, as in Optuna's databases. One without JSON stays the object that it is."""
-        if not self.folder and value is not None and type(value) not in (bool, int, float, str):
+        """With a storage a value is its JSON, as in Optuna's databases. Otherwise, and if it has no JSON, it stays
+        the object that it is."""
+        is_object = value is not None and type(value) not in (bool, int, float, str)
+        if not self.folder and is_object:
             return {"json": "null", "ref": self._keep(value)}
         text, is_whole = to_json(value)
         if not is_whole:
             warnings.warn(f"{key!r} is not JSON, so other processes see only its repr", stacklevel=4)
         if self.folder and len(text) > _JSON_MAX:
-            raise ValueError(
-                f"{key!r} has {len(text)} characters of JSON, expected at most {_JSON_MAX}: save a file"
-            )
-        return {"json": text} if is_whole else {"json": text, "ref": self._keep(value)}
+            problem = f"{key!r} has {len(text)} characters of JSON, expected at most {_JSON_MAX}: save a file"
+            if not self.keeps_objects or key == "user_attrs":
+                raise ValueError(problem)
+            warnings.warn(f"{problem}; other processes see None", stacklevel=4)
+            text, is_whole = "null", False
+        is_kept = not is_whole or self.keeps_objects and is_object
+        return {"json": text, "ref": self._keep(value)} if is_kept else {"json": text}
 
     def _change(self, event: Event, action: Optional[dict[str, Any]] = None, durable: bool = False) -> None:
         """A trial of `optimize` does not wait until its changes are stored: they are sent again if need be."""

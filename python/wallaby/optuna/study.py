@@ -471,7 +471,9 @@ def create_study(
         return Study(name, Client(None, creation), sampler, pruner)
     catalog = Catalog(storage)
     loaded = catalog.load(name, _import) if load_if_exists else None
-    study = Study(name, loaded or catalog.create(creation, load_if_exists), sampler, pruner)
+    client = loaded or catalog.create(creation, load_if_exists)
+    client.keeps_objects = storage is None
+    study = Study(name, client, sampler, pruner)
     stored = [it.name.lower() for it in study.directions]
     if stored != creation["directions"] and (direction or directions):
         raise ValueError(
