@@ -349,7 +349,7 @@ def test_numpy_values_are_stored_as_numbers_and_lists():
         it.enqueue_trial({"n": numpy.int64(2), "limit": numpy.inf, "shape": numpy.array([3, 4])})
         it.enqueue_trial({"n": 2, "limit": math.inf, "shape": numpy.array([3, 4])}, skip_if_exists=True)
         it.optimize(objective, n_trials=1)
-    assert [trial.user_attrs["buffer"] for trial in study.trials] == [[0, 0], [1, 1]]
+    assert [trial.user_attrs["buffer"].tolist() for trial in study.trials] == [[0, 0], [1, 1]]
     study.add_trials(in_memory.trials)
     params = {"n": 2, "limit": math.inf, "shape": (3, 4)}
     assert repr(facts(reloaded(study))) == repr(

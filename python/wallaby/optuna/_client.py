@@ -215,8 +215,10 @@ class Client:
                 raise ValueError(problem)
             warnings.warn(f"{problem}; other processes see None", stacklevel=4)
             text, is_whole = "null", False
-        is_kept = not is_whole or self.keeps_objects and is_object
-        return {"json": text, "ref": self._keep(value)} if is_kept else {"json": text}
+        if is_whole and self.keeps_objects and is_object:
+            # The caller may fill the same buffer again.
+            return {"json": text, "ref": self._keep(copy.deepcopy(value))}
+        return {"json": text} if is_whole else {"json": text, "ref": self._keep(value)}
 
     def _change(self, event: Event, action: Optional[dict[str, Any]] = None, durable: bool = False) -> None:
         """A trial of `optimize` does not wait until its changes are stored: they are sent again if need be."""
