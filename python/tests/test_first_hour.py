@@ -94,8 +94,8 @@ class FirstHour(UserProject):
             """
             frame = x.set_axis(pd.date_range("2020-01-01", periods=300, name="day"))
             wallaby.run("trees", data=frame, target="age", **SMALL)
-            best = wallaby.run("trees", data=frame, target="age", settings={"data.time": "day"}, **SMALL).best
-            assert best.predict(frame).index.equals(frame.index)
+            best = wallaby.run("trees", data=frame, target=-2, settings={"data.time": "day"}, **SMALL).best
+            assert best.predict(frame).index.equals(frame.index) and "age" not in best.column_importances
             """,
         )
         self.assertEqual(said.count("pass settings={'data.time': 'day'}"), 1, said)
@@ -105,11 +105,13 @@ class FirstHour(UserProject):
         self.script("""
             import numpy as np, wallaby.optuna as optuna
             def objective(trial):
-                trial.set_user_attr("weights", {0: np.ones(2)})
+                buffer[:] = trial.number
+                trial.set_user_attr("weights", {0: buffer})
                 return trial.suggest_float("x", 0, 1)
             study = optuna.create_study(study_name="named")
-            study.optimize(objective, n_trials=1)
-            assert study.trials[0].user_attrs["weights"][0].shape == (2,)
+            buffer = np.zeros(2)
+            study.optimize(objective, n_trials=2)
+            assert [it.user_attrs["weights"][0].tolist() for it in study.trials] == [[0, 0], [1, 1]]
         """)
 
     def test_an_interrupt_stops_a_long_epoch_and_counts_as_no_failure(self):

@@ -1,6 +1,7 @@
 """A progress line that updates in place, in a notebook or a terminal."""
 
 import json
+import os
 import re
 import sys
 import time
@@ -12,6 +13,7 @@ from .process import StudyFailed, for_python
 # Of more different errors only the number is shown.
 _ERRORS_MAX = 3
 
+_PACKAGE = os.path.dirname(__file__) + os.sep
 _TRACEBACK = "Traceback (most recent call last):"
 
 # How the lines start that say what happens, and warn of nothing.
@@ -81,7 +83,10 @@ class Progress:
         except StudyFailed:
             return ""
         last = re.match(r"((?:\n .*)+)\n(.+)", log.rpartition(_TRACEBACK)[2]) if _TRACEBACK in log else None
-        return f"{_TRACEBACK}{last[1]}\n" if last and last[2].strip()[:40] in error else ""
+        has_own_frame = last and any(
+            not it.startswith(_PACKAGE) for it in re.findall('File "(.*)", line', last[1])
+        )
+        return f"{_TRACEBACK}{last[1]}\n" if last and has_own_frame and last[2].strip()[:40] in error else ""
 
     def release(self) -> None:
         """Prints the notes and the lines that were held back until the study began."""

@@ -36,7 +36,7 @@ fn torn_or_extended_tail_is_repaired_with_a_warning() {
         let file = OpenOptions::new().write(true).open(&journal).unwrap();
         file.set_len(length.checked_add_signed(change).unwrap()).unwrap();
         let resumed = sandbox.wallaby(&["resume", run]).finish().expect(0);
-        let resumed = resumed.expect_stderr("its last process was cut off");
+        let resumed = resumed.expect_stderr("the journal was repaired: it was not closed");
         resumed.expect_stderr(message);
         assert_eq!(sandbox.hashes(run), expected);
     }

@@ -92,7 +92,10 @@ def tables(data: Any, target: Any, keys: dict[str, Any]) -> tuple[Any, Any, dict
             rows = joined(rows, target, name) if is_frame_pair(rows) else keys[f"data.{name}"]
         if rows is not None:
             keys[f"data.{name}"] = with_index(rows, named)
-    return with_index(data, named), target, keys
+    table = with_index(data, named)
+    if table is not data and isinstance(target, int) and -len(data.columns) <= target < 0:
+        target += len(data.columns)
+    return table, target, keys
 
 
 def _is_plain(value: Any) -> bool:

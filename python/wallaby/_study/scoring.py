@@ -64,9 +64,9 @@ def as_in_training(best: "Best", data: Any) -> Any:
     """Rows in memory, with the columns that the model knows: a matrix gets their names, a DataFrame gets those
     of its index, and it loses its own names if the model was trained on a matrix."""
     is_matrix = type(data).__module__ == "numpy" and data.ndim == 2
-    if not is_matrix and not in_memory.is_frame(data):
+    if not (is_matrix or in_memory.is_frame(data)) or not (file := best.folder / "config.json").exists():
         return data
-    transform = json.loads((best.folder / "config.json").read_text(encoding="utf-8")).get("transform") or {}
+    transform = json.loads(file.read_text(encoding="utf-8")).get("transform") or {}
     names = [column["name"] for column in transform.get("columns", [])]
     if names != [f"x_{index}" for index in range(len(names))]:
         return in_memory.with_index(in_memory.with_columns(data, names, "data"), transform)
