@@ -22,7 +22,10 @@ fn a_run_continues_on_another_cpu_and_verify_checks_what_it_can() {
     resumed.expect_stderr("the numerics class changes after unit");
 
     let shown = sandbox.wallaby(&["show", "run"]).finish().expect(0).out;
-    assert!(shown.contains(&format!("100%, {} units", TRAINING_UNITS + 6 * 3)), "{shown}");
+    assert!(shown.contains("100%, 18 epochs trained"), "{shown}");
+    let facts = sandbox.wallaby(&["show", "run", "--json"]).finish().expect(0).out;
+    let facts: serde_json::Value = serde_json::from_str(&facts).unwrap();
+    assert_eq!(facts["units"], TRAINING_UNITS + 6 * 3, "{facts}");
     assert_eq!(shown.matches(" from unit ").count(), 2, "{shown}");
     let verified = sandbox.wallaby(&["verify", "run"]).finish().expect(11).out;
     for message in
