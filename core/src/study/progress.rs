@@ -55,11 +55,11 @@ impl Study {
     }
 
     /// The seconds that it will still run, from its pace since it had done `start.0` units after running for
-    /// `start.1` milliseconds. `None` until a tenth of it is done.
+    /// `start.1` milliseconds. `None` until a tenth of it is done, and where it cannot be estimated.
     pub fn seconds_left(&self, start: (f64, u64)) -> Option<f64> {
         let (done, total) = self.progress_units();
         let millis = self.active_millis.saturating_sub(start.1) as f64;
-        if done < ESTIMATED_FROM * total || done <= start.0 {
+        if done < ESTIMATED_FROM * total || done <= start.0 || !self.is_predictable() {
             return None;
         }
         let at_this_pace = millis * (total - done) / (done - start.0);
@@ -68,6 +68,13 @@ impl Study {
         let longest = self.longest_trial_left();
         let others = (1.0 - self.active_millis as f64 / self.compute_millis as f64).max(0.0);
         Some((at_this_pace + others * longest / 2.0).max(longest).min(limit) / 1000.0)
+    }
+
+    /// `auto` prunes by evidence, not by quota. With only a budget of trials, its work shows too late.
+    fn is_predictable(&self) -> bool {
+        let spec = &self.creation.spec;
+        let is_auto = matches!(spec.search.policy, PolicyKind::Auto { .. });
+        !is_auto || spec.reinvests() || self.time_left().is_some()
     }
 
     fn training_length(&self) -> Option<u32> {

@@ -48,7 +48,6 @@ fn the_time_left_is_within_a_factor_of_one_and_a_half() {
         ("undeclared", undeclared(default_study())),
         ("restarts", program(default_study(), false)),
         ("none", with_policy(PolicyKind::None)),
-        ("auto", with_policy(PolicyKind::Auto { min_epochs: 1, cohort: 64 })),
         ("median", with_policy(PolicyKind::Median { grace_epochs: 3, min_trials: 3 })),
         ("asha", with_policy(PolicyKind::Asha { min_epochs: 1, eta: 3 })),
         ("halving", with_policy(halving)),
@@ -63,8 +62,18 @@ fn the_time_left_is_within_a_factor_of_one_and_a_half() {
         println!("{name}: {close} of {all} estimates, and all of them in {studies} of 10 studies");
         // With few trials that train to their end, one more or less doubles the rest.
         let has_few_finalists = !spec.reinvests() && spec.search.policy != PolicyKind::None;
-        // `auto` with a budget of trials is only measured: how many pass its rungs shows late.
         let holds = if has_few_finalists { 2 * close > all } else { studies >= 9 };
-        assert!(holds || name == "auto", "{name}");
+        assert!(holds, "{name}");
     }
+}
+
+#[test]
+fn auto_with_only_a_budget_of_trials_gives_no_estimate() {
+    let spec = with_policy(PolicyKind::Auto { min_epochs: 1, cohort: 64 });
+    let (_, entries) =
+        journal(spec, 4, EPOCHS, |config: &_, epoch: f64| bowl(config) + 1.0 / epoch);
+    let study = Study::replay(&entries[..entries.len() / 2]).unwrap();
+    let (done, total) = study.progress_units();
+    assert!(done > 0.1 * total && done < total, "{done} of {total}");
+    assert_eq!(study.seconds_left((0.0, 0)), None);
 }
