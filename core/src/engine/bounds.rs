@@ -144,7 +144,8 @@ impl Engine {
     pub fn changed_states_to_copy(&mut self) -> Vec<CheckpointToCopy> {
         let changed = self.checkpoints.take_changed();
         let best =
-            self.best_checkpoint().filter(|best| self.checkpoints.mark_best_reported(best.state));
+            self.study.best().filter(|(_, it)| self.checkpoints.mark_best_reported(it.state));
+        let best = best.and_then(|_| self.best_checkpoint());
         changed.into_iter().flat_map(|trial| self.checkpoints_of(trial)).chain(best).collect()
     }
 
@@ -154,8 +155,12 @@ impl Engine {
     }
 
     fn best_checkpoint(&self) -> Option<CheckpointToCopy> {
-        let best = self.study.best().map(|(_, best)| best.state);
-        best.map(CheckpointToCopy::durable)
+        let (trial, best) = self.study.best()?;
+        // The copy for its trial's next hop is its replica too.
+        let hopping =
+            self.restart_checkpoints_of(trial).into_iter().find(|it| it.state == best.state);
+        let home = hopping.filter(|it| it.durable).and_then(|it| it.home);
+        Some(CheckpointToCopy { home, ..CheckpointToCopy::durable(best.state) })
     }
 
     fn checkpoints_of(&self, id: TrialId) -> Vec<CheckpointToCopy> {

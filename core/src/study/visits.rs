@@ -50,7 +50,7 @@ impl Study {
         let (visits, next) = (self.visits_per_epoch(), Epoch(trial.epoch.0 + 1));
         let is_known =
             self.rules().has(Rule::Visits) && self.creation.spec.order == PartitionOrder::Rotation;
-        if !is_known || !trial.is_at_boundary(visits) {
+        if !is_known || !trial.is_at_boundary(visits) || next.0 > self.epochs_of(trial) {
             return None;
         }
         match &self.shuffle {

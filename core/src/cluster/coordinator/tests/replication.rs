@@ -21,6 +21,27 @@ fn checkpoint_is_replicated_as_soon_as_it_is_committed() {
 }
 
 #[test]
+fn the_best_checkpoint_goes_to_its_next_hop_and_to_no_third_node() {
+    let mut cluster = TestCluster::new(4);
+    let id = cluster.submit("study", 1, 8, DEFAULT_PRIORITY);
+    let mut compared = 0;
+    while !cluster.ended() {
+        cluster.step();
+        let study = cluster.coordinator.studies.get(id).unwrap();
+        let (Some((_, best)), all) = (study.study().best(), study.states_to_copy()) else {
+            continue;
+        };
+        let homes: Vec<_> =
+            all.iter().filter(|it| it.state == best.state).map(|it| it.home).collect();
+        if homes.len() > 1 && homes[0].is_some() {
+            assert_eq!(homes.last(), homes.first());
+            compared += 1;
+        }
+    }
+    assert!(compared > 0);
+}
+
+#[test]
 fn a_copy_that_one_node_cannot_take_goes_to_another() {
     for full in (1..=4).map(NodeId) {
         let mut cluster = TestCluster::new(4);
