@@ -176,7 +176,8 @@ fn widened(domain: &Domain, is_high: bool) -> Option<(Value, Value)> {
                 (false, Scale::Log) => low / 10.0,
                 (true, Scale::Linear) if is_fraction => (2.0 * high - low).min((1.0 + high) / 2.0),
                 (true, _) => 2.0 * high - low,
-                (false, Scale::Linear) if low >= 0.0 => (2.0 * low - high).max(0.0),
+                // A rate or a size must stay above 0.
+                (false, Scale::Linear) if low >= 0.0 => (2.0 * low - high).max(low / 10.0),
                 (false, _) if low >= 0.0 && 2.0 * low < high => return None,
                 (false, _) => 2.0 * low - high,
             };

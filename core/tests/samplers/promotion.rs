@@ -346,6 +346,14 @@ fn advice_follows_the_evidence() {
         );
         assert_eq!(advice(&spec, 1e-4, 0.02), Some(Advice::TrainLonger { epochs: 20 }));
     }
+    let mut linear = unpruned(spec.clone());
+    let range = Domain::Float { low: 0.01, high: 0.1, scale: Scale::Linear, points: None };
+    linear.search.space.domains.insert("rate".to_owned(), range);
+    let (name, bound, wider) = ("rate".to_owned(), 0.01.into(), 0.001.into());
+    assert_eq!(
+        advice(&linear, 1e-4, 0.0),
+        Some(Advice::Widen { name, is_high: false, bound, wider })
+    );
     let mut long = unpruned(spec);
     long.budget.trials = Some(60);
     assert!(matches!(advice(&long, 1e-4, 0.0), Some(Advice::Converged { .. })));
