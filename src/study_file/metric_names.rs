@@ -42,16 +42,18 @@ const BUILT_IN: [(&str, &str); 13] = [
     ("root_mean_squared_error", "rmse"),
 ];
 
+fn without_average(name: &str) -> &str {
+    AVERAGES.iter().find_map(|it| name.strip_suffix(it)).map_or(name, without_average)
+}
+
 /// A metric's direction, and the sign of its values, or 0 if they may have either.
 fn meaning(metric: &str) -> Option<(Direction, f64)> {
     let metric = metric.to_lowercase().replace([' ', '/', '-'], "_");
-    let mut name = SPLITS.iter().find_map(|it| metric.strip_prefix(it)).unwrap_or(&metric);
+    let name = SPLITS.iter().find_map(|it| metric.strip_prefix(it)).unwrap_or(&metric);
     if let Some((direction, sign)) = name.strip_prefix("neg_").and_then(meaning) {
         return Some((if direction == Minimize { Maximize } else { Minimize }, -sign));
     }
-    while let Some(shorter) = AVERAGES.iter().find_map(|it| name.strip_suffix(it)) {
-        name = shorter;
-    }
+    let name = without_average(name);
     let lists = [(SHARES, Maximize, 1.0), (SCORES, Maximize, 0.0), (ERRORS, Minimize, 1.0)];
     let listed = lists.into_iter().find(|(names, ..)| names.split(' ').any(|it| it == name));
     let is_loss = metric.ends_with("loss") && !name.contains("neg");
@@ -70,6 +72,19 @@ pub(crate) fn rules_out(metric: &str, value: f64) -> bool {
 
 pub(super) fn built_in_name(name: &str) -> Option<&'static str> {
     BUILT_IN.into_iter().find(|(theirs, _)| *theirs == name).map(|(_, ours)| ours)
+}
+
+/// For a scorer whose sign or average no built-in metric has: its name without them, and how that differs.
+pub(super) fn unsigned_and_unaveraged(scorer: &str) -> Option<(&str, &'static str)> {
+    match scorer.strip_prefix("neg_") {
+        Some(name) => Some((name, "built-in models report an error as it is, and minimise it")),
+        None => Some(without_average(scorer)).filter(|name| *name != scorer).map(|name| {
+            (
+                name,
+                "built-in models score the positive class, or the macro average of more than two",
+            )
+        }),
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use super::constraints;
 use super::field::{EnumNames, Field};
-use super::metric_names::{built_in_name, usual_direction};
+use super::metric_names::{built_in_name, unsigned_and_unaveraged, usual_direction};
 use super::overrides::table_at;
 use super::section::Section;
 use super::sink::DiagnosticSink;
@@ -32,6 +32,23 @@ fn metric_names() -> Vec<(&'static str, &'static str)> {
     names.sort_unstable();
     names.dedup();
     names
+}
+
+/// The built-in metric that `item` names, by Wallaby's name or scikit-learn's.
+fn built_in_metric(item: &Field<'_>, report: &mut DiagnosticSink) -> Option<&'static str> {
+    let names = metric_names();
+    let NodeValue::Text(text) = &item.node.content else { return item.enum_value(&names, report) };
+    let known = |name: &str| {
+        built_in_name(name).or_else(|| Some(names.iter().find(|(it, _)| *it == name)?.1))
+    };
+    match (known(text), unsigned_and_unaveraged(text)) {
+        (Some(name), _) => Some(name),
+        (None, Some((name, why))) if known(name).is_some() => {
+            item.reject_with_hint(why, Some(format!("{name:?}")), report);
+            None
+        }
+        _ => item.enum_value(&names, report),
+    }
 }
 
 /// The objectives as far as the file states them.
@@ -156,12 +173,7 @@ pub(super) fn check(
     let metrics: Vec<String> = metrics
         .filter_map(|item| match is_program || allows_custom_metrics {
             true => item.text(expected, report).map(str::to_owned),
-            false => match &item.node.content {
-                NodeValue::Text(text) => built_in_name(text),
-                _ => None,
-            }
-            .or_else(|| item.enum_value(&metric_names(), report))
-            .map(str::to_owned),
+            false => built_in_metric(&item, report).map(str::to_owned),
         })
         .collect();
     let is_written = |name: &str| {
