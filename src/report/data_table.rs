@@ -219,11 +219,14 @@ pub(crate) fn search_line(inspection: &InspectedStudy) -> String {
         spec.search.space.domains.keys().map(|name| wallaby_programs::own_name(name)).collect();
     let size = size_of(spec);
     format!(
-        "{} of {}{} over {}; {}; searched: {}",
+        "{} of {}{}{}; {}; searched: {}",
         size,
         spec.models.families().collect::<Vec<_>>().join(" or "),
         times_epochs(spec.budget.epochs),
-        counted(partitions as u64, "partition", "partitions"),
+        match spec.workload().keeps_slots() {
+            true => String::new(),
+            false => format!(" over {}", counted(partitions as u64, "partition", "partitions")),
+        },
         search_summary(spec),
         match names.is_empty() {
             true if spec.dynamic().is_some() => "what the function suggests".to_owned(),

@@ -147,10 +147,9 @@ pub(crate) fn name_and_settings(policy: PolicyKind) -> (&'static str, Vec<(&'sta
     }
 }
 
-/// A policy as a table, without the settings that are derived from the epoch budget.
-pub(super) fn canonical(policy: PolicyKind, epochs: u32) -> Json {
-    let (name, settings) = name_and_settings(policy);
-    let is_derived = |(key, value): &(&'static str, u32)| match policy {
+/// Whether a setting has the value that follows from the epoch budget.
+pub(super) fn is_derived(policy: PolicyKind, epochs: u32, (key, value): &(&str, u32)) -> bool {
+    match policy {
         PolicyKind::Halving { min_epochs, eta, .. } => {
             *key == "cohort" && *value == Halving::usual_cohort(min_epochs, eta, epochs)
         }
@@ -159,8 +158,13 @@ pub(super) fn canonical(policy: PolicyKind, epochs: u32) -> Json {
         }
         PolicyKind::Population { .. } => *value == default_interval(epochs),
         _ => false,
-    };
-    let settings = settings.into_iter().filter(|setting| !is_derived(setting));
+    }
+}
+
+/// A policy as a table, without the settings that are derived from the epoch budget.
+pub(super) fn canonical(policy: PolicyKind, epochs: u32) -> Json {
+    let (name, settings) = name_and_settings(policy);
+    let settings = settings.into_iter().filter(|setting| !is_derived(policy, epochs, setting));
     let settings = settings.map(|(key, value)| (key.to_owned(), value.into()));
     let name = ("name".to_owned(), Json::from(name));
     Json::Object(std::iter::once(name).chain(settings).collect::<Map<_, _>>())

@@ -2,15 +2,18 @@
 
 use super::field::enum_name;
 use super::objective_section::DIRECTIONS;
-use super::policy_section;
+use super::policy_section::{self, is_derived};
 use super::search_section::{SAMPLERS, sampler_name};
 use wallaby_core::spec::{Inputs, Spec};
 
 /// The sampler, policy and objectives in one line.
 pub(crate) fn search_summary(spec: &Spec) -> String {
     let (policy, settings) = policy_section::name_and_settings(spec.search.policy);
-    // These follow from the length of a training, which such a study has yet to learn.
-    let is_shown = |_: &(&str, u32)| !spec.reinvests() || spec.epochs().is_some();
+    let is_shown = |setting: &(&str, u32)| match spec.epochs() {
+        // All follow from the length of a training, which such a study has yet to learn.
+        None if spec.reinvests() => false,
+        _ => setting.0 != "cohort" || !is_derived(spec.search.policy, spec.budget.epochs, setting),
+    };
     let settings =
         settings.into_iter().filter(is_shown).map(|(name, value)| format!(" {name} {value}"));
     let settings: String = settings.collect();
