@@ -14,6 +14,8 @@ use crate::run::folder::RunFolder;
 use crate::run::open::OpenRun;
 use crate::run::{program_files, results};
 use crate::service::Service;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use wallaby_core::record::{Conclusion, Pause, TrialEnd};
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::trial::Trial;
@@ -21,8 +23,6 @@ use wallaby_core::unit::Failure;
 
 /// Prints the run's result and problems, and returns its exit code.
 pub(super) fn conclude(run: &OpenRun, study: &Study, output_mode: OutputMode) -> CommandResult {
-    let name = StudyRef::Local(run.folder.path().to_owned());
-    report_traceback(&Service::new(None, None, &run.registry), &name, study, output_mode);
     present(&run.folder, study, output_mode);
     let host = PythonHost::for_study(&study.creation, &run.folder.blobs());
     let resume = resume_advice(host.as_ref(), run.folder.path());
@@ -86,24 +86,33 @@ fn present(folder: &RunFolder, study: &Study, output_mode: OutputMode) {
     }
 }
 
-/// Shows the traceback of the first failure, if it has one.
-pub(super) fn report_traceback(
-    service: &Service,
-    name: &StudyRef,
-    study: &Study,
-    mode: OutputMode,
-) {
-    let log = |trial| {
-        let mut log = String::new();
-        // Without a log, the error's own line remains.
-        let _ = service.log(name, trial, false, |text| log += text);
-        log
-    };
-    if !mode.json
-        && !mode.quiet
-        && let Some(text) = traceback::of_first_failure(study, log)
-    {
-        report(&text);
+/// Shows the traceback of a study's first failure, once.
+#[derive(Clone)]
+pub(super) struct Traceback {
+    service: Arc<Service>,
+    name: StudyRef,
+    is_due: Arc<AtomicBool>,
+}
+
+impl Traceback {
+    pub(super) fn new(service: Service, name: StudyRef, mode: OutputMode) -> Self {
+        let is_due = Arc::new(AtomicBool::new(!mode.json && !mode.quiet));
+        Self { service: Arc::new(service), name, is_due }
+    }
+
+    pub(super) fn show(&self, study: &Study) {
+        let log = |trial| {
+            let mut log = String::new();
+            // Without a log, the error's own line remains.
+            let _ = self.service.log(&self.name, trial, false, |text| log += text);
+            log
+        };
+        if self.is_due.load(Relaxed)
+            && let Some(text) = traceback::of_first_failure(study, log)
+        {
+            self.is_due.store(false, Relaxed);
+            report(&text);
+        }
     }
 }
 

@@ -1,19 +1,21 @@
 //! Shows a study on the terminal while it runs.
 
-use super::conclusion::conclude;
+use super::conclusion::{Traceback, conclude};
 use super::{CommandResult, LOG_VARIABLE, OutputMode, acknowledge, report, show};
+use crate::api::requests::StudyRef;
 use crate::error::{Code, Error};
 use crate::format::text::times_epochs;
 use crate::report::progress::{
-    JsonReporter, LiveReporter, PlainReporter, ProgressReporter, QuietReporter, SharedTerminal,
-    SlotActivity, event_now,
+    CompositeReporter, JsonReporter, LiveReporter, PlainReporter, ProgressReporter, QuietReporter,
+    SharedTerminal, SlotActivity, event_now,
 };
 use crate::report::request;
+use crate::report::traceback::OnFirstFailure;
 use crate::run::code::python_host::{PythonHost, resume_advice};
 use crate::run::open::OpenRun;
 use crate::run::{code, inbox};
-use crate::service::Accepted;
 use crate::service::training::{Frontend, Runnable, restart_if_hung, train};
+use crate::service::{Accepted, Service};
 use clap::Args;
 use std::io::{stderr, stdout};
 use std::path::PathBuf;
@@ -65,32 +67,38 @@ pub(super) fn foreground(
 ) -> CommandResult {
     runnable.slots = slots.or(runnable.slots);
     let path = runnable.folder.path().to_owned();
-    let view = Arc::new(Terminal::new(output_mode));
+    let name = StudyRef::Local(path.clone());
+    let traceback = Traceback::new(Service::new(None, None, registry), name, output_mode);
+    let view =
+        Arc::new(Terminal { traceback: Some(traceback.clone()), ..Terminal::new(output_mode) });
     let folder = runnable.folder.clone();
-    train(runnable, registry, view, |run, study| conclude(run, study, output_mode)).or_else(
-        |error: Error| {
-            let flags = [
-                (output_mode.quiet, "--quiet"),
-                (output_mode.json, "--json"),
-                (output_mode.plain, "--plain"),
-            ];
-            let flags: Vec<_> =
-                flags.into_iter().filter(|flag| flag.0).map(|flag| flag.1).collect();
-            let error = restart_if_hung(error, &path, &flags);
-            report(&error.to_string());
-            let resume = resume_advice(PythonHost::for_run(&folder).as_ref(), &path);
-            if let Some(hint) = error.hint_with(&resume) {
-                report(&hint);
-            }
-            Ok(error.code())
-        },
-    )
+    let concluded = |run: &OpenRun, study: &Study| {
+        traceback.show(study);
+        conclude(run, study, output_mode)
+    };
+    train(runnable, registry, view, concluded).or_else(|error: Error| {
+        let flags = [
+            (output_mode.quiet, "--quiet"),
+            (output_mode.json, "--json"),
+            (output_mode.plain, "--plain"),
+        ];
+        let flags: Vec<_> = flags.into_iter().filter(|flag| flag.0).map(|flag| flag.1).collect();
+        let error = restart_if_hung(error, &path, &flags);
+        report(&error.to_string());
+        let resume = resume_advice(PythonHost::for_run(&folder).as_ref(), &path);
+        if let Some(hint) = error.hint_with(&resume) {
+            report(&hint);
+        }
+        Ok(error.code())
+    })
 }
 
 pub(super) struct Terminal {
     output_mode: OutputMode,
     /// Where the live view is drawn, if there is one.
     stage: Option<SharedTerminal>,
+    /// Shown as soon as a trial fails.
+    traceback: Option<Traceback>,
 }
 
 impl Terminal {
@@ -98,7 +106,8 @@ impl Terminal {
         // Log lines and the live view would overwrite each other.
         let is_live = !(output_mode.plain || output_mode.quiet || output_mode.json)
             && std::env::var_os(LOG_VARIABLE).is_none();
-        Self { output_mode, stage: is_live.then(SharedTerminal::from_stdout).flatten() }
+        let stage = is_live.then(SharedTerminal::from_stdout).flatten();
+        Self { output_mode, stage, traceback: None }
     }
 
     pub(super) fn is_live(&self) -> bool {
@@ -196,12 +205,20 @@ impl Frontend for Terminal {
         slots: u32,
         surroundings: SlotActivity,
     ) -> Box<dyn ProgressReporter> {
-        match &self.stage {
+        let progress: Box<dyn ProgressReporter> = match &self.stage {
             Some(stage) => Box::new(LiveReporter::start(stage.clone(), study, slots, surroundings)),
             None if self.output_mode.json => Box::new(JsonReporter::new(stdout())),
             None if self.output_mode.quiet => Box::new(QuietReporter(stderr())),
             None => Box::new(PlainReporter::new(stdout())),
-        }
+        };
+        let stage = self.stage.clone();
+        let show = self.traceback.clone().map(|traceback| {
+            move |study: &Study| match stage {
+                Some(stage) => stage.suspend(|| traceback.show(study)),
+                None => traceback.show(study),
+            }
+        });
+        Box::new(CompositeReporter(vec![progress, Box::new(OnFirstFailure(show))]))
     }
 
     fn suspend(&self, action: &dyn Fn()) {

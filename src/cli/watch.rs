@@ -49,7 +49,7 @@ pub(super) fn watch(args: &WatchArgs, registry: &Registry) -> CommandResult {
         watching.follow(&mut *progress, ended, |warning| view.suspend(&|| report(warning))).await
     })?;
     let name = crate::api::requests::StudyRef::Cluster(args.study.clone());
-    super::conclusion::report_traceback(&service, &name, watching.study(), args.output_mode);
+    super::conclusion::Traceback::new(service, name, args.output_mode).show(watching.study());
     conclude(&args.study, watching.study(), args.output_mode)
 }
 

@@ -1,12 +1,26 @@
 //! Finds the Python traceback of a study's first failure in that trial's log.
 
-use wallaby_core::record::TrialEnd;
+use crate::report::progress::ProgressReporter;
+use wallaby_core::record::{JournalEntry, Record, TrialEnd};
 use wallaby_core::study::Study;
 
 const START: &str = "Traceback (most recent call last):";
 
 /// Of a longer traceback, the middle is left out.
 const LINES_MAX: usize = 30;
+
+/// Calls its function when the first trial fails.
+pub(crate) struct OnFirstFailure<F>(pub(crate) Option<F>);
+
+impl<F: FnOnce(&Study) + Send> ProgressReporter for OnFirstFailure<F> {
+    fn on_entry(&mut self, study: &Study, entry: &JournalEntry) {
+        if matches!(entry.record, Record::TrialEnded { end: TrialEnd::Failed(_), .. })
+            && let Some(show) = self.0.take()
+        {
+            show(study);
+        }
+    }
+}
 
 /// `log` gives a trial's output.
 pub(crate) fn of_first_failure(study: &Study, log: impl FnOnce(u32) -> String) -> Option<String> {
