@@ -228,7 +228,7 @@ class Page(unittest.TestCase):
         page.mouse.down()
         page.mouse.move(box["x"] + 60, box["y"] + 250, steps=5)
         page.mouse.up()
-        page.wait_for_url(re.compile("axis0="))
+        page.wait_for_url(re.compile(r"axis\d+="))
         page.click("#tab-trials")
         page.focus("#ranking tbody tr:last-child button")
         where = "[scrollY, document.getElementById('ranking').scrollTop, document.activeElement.ariaLabel]"
@@ -327,6 +327,10 @@ class Page(unittest.TestCase):
         page.wait_for_selector("#trial .note:has-text('completed')")
         page.click("text=All trials")
         page.wait_for_selector("#ranking a[aria-label='open trial 0']")
+        self.assertEqual(page.inner_text("#listed"), "2 of 2 trials")
+        self.assertFalse(page.is_visible("#no-trial"))
+        page.goto(page.url.partition("#")[0] + "#trial=99")
+        page.wait_for_selector("#no-trial:text-is('This study has no trial 99.')")
 
     def test_the_report_shows_the_test_score(self):
         (self.folder / "two.toml").write_text('[data]\npath = "people.csv"\ntarget = "group"\ntest = 0.2\n')

@@ -1,7 +1,9 @@
 // Two parameters together: where good trials lie.
 
 // A range is cut into so many cells; a value of a list is a cell of its own.
-const CONTOUR_CELLS = 64;
+const CONTOUR_CELLS = 128;
+// The mean rank is drawn in this many bands.
+const CONTOUR_LEVELS = 8;
 // The standard deviation of what is smoothed over, as a share of a range.
 const CONTOUR_WIDTH = 0.06;
 // Fewer trials say nothing about what lies between them.
@@ -75,8 +77,9 @@ function picture(x, y, known) {
   const edge = (at, cells) => Math.round(at * CONTOUR_PIXELS / cells);
   counts.forEach((count, at) => {
     if (count < 0.05) return;
-    context.globalAlpha = 0.75 * count / (count + 0.5);
-    context.fillStyle = shadeAt(sums[at] / count);
+    context.globalAlpha = count < 0.5 ? 0.3 : 0.6;
+    const level = Math.min(CONTOUR_LEVELS - 1, Math.floor(CONTOUR_LEVELS * sums[at] / count));
+    context.fillStyle = shadeAt(level / (CONTOUR_LEVELS - 1));
     const [column, row] = [at % columns, rows - 1 - Math.floor(at / columns)];
     const [left, top] = [edge(column, columns), edge(row, rows)];
     context.fillRect(left, top, edge(column + 1, columns) - left, edge(row + 1, rows) - top);

@@ -50,6 +50,10 @@ function stateOf(trial) {
 const pageTrial = /^\d+$/.test(chosen.get("trial")) && chosen.get("trial") < trialCount ? Number(chosen.get("trial")) : null;
 root.dataset.page = pageTrial === null ? "study" : "trial";
 document.getElementById("trial").hidden = pageTrial === null;
+Object.assign(document.getElementById("no-trial"), {
+  hidden: pageTrial !== null || !chosen.get("trial"),
+  textContent: `This study has no trial ${chosen.get("trial")}.`,
+});
 
 function trialLink(trial, text = `trial ${trial}`) {
   return Object.assign(element("a", "", text), { href: `#trial=${trial}` });

@@ -1,16 +1,15 @@
 // The empirical distribution function (EDF) of the objective.
 
 function distribution() {
-  const sign = objective.maximize ? -1 : 1;
-  const values = comparable.map(trial => objective.values[trial]).sort((a, b) => sign * (a - b));
+  const values = comparable.map(trial => objective.values[trial]).sort((a, b) => a - b);
   const scale = scaleFor(values, objective.maximize);
   const steps = values.map((value, rank) => [scale.place(value), (rank + 1) / values.length, value]);
   const words = ([{ value }]) =>
-    `${Math.round(100 * value[1])}% of trials reach ${number(value[2])} or better`;
+    `${Math.round(100 * value[1])}% of trials have ${number(value[2])} or less`;
   return {
     grid: { left: 62, right: 30, top: 12, bottom: 46 },
     tooltip: { ...basis({}).tooltip, trigger: "axis", formatter: words },
-    xAxis: metricAxis(objective.metric, scale, { inverse: objective.maximize, nameGap: 28 }),
+    xAxis: metricAxis(objective.metric, scale, { nameGap: 28 }),
     yAxis: numberAxis("fraction of trials", { min: 0, max: 1, nameGap: 40 }),
     series: [{
       type: "line", step: "end", symbol: "none", data: steps, lineStyle: { color: palette.middle, width: 2 },
@@ -22,6 +21,6 @@ function distribution() {
 function showDistribution() {
   if (comparable.length < 2) return;
   const { frame } = section("Empirical distribution (EDF)",
-    `Of ${comparable.length} trials with a comparable value, the fraction that reach a given one or better.`, { isHalf: true });
+    `Of ${comparable.length} trials with a comparable value, the fraction at or below each value.`, { isHalf: true });
   figure(frame, 340, distribution);
 }

@@ -46,7 +46,7 @@ function placeOfNotSet({ low, high, log }) {
   return log ? low * (low / high) ** 0.2 : low - 0.2 * (high - low);
 }
 
-// The objective as the last axis, with the range that its values ask for.
+// The objective as the first axis, which needs no scrolling. Its values come last in a trial's line.
 function objectiveAxis(dim) {
   const made = parallelAxis({ name: objective.metric, range: "numbers" }, dim);
   made.axisLabel.formatter = value => `{shown|${objectiveScale.label(value)}}`;
@@ -54,7 +54,7 @@ function objectiveAxis(dim) {
 }
 
 function parallel() {
-  const axes = [...parameters.map(parallelAxis), objectiveAxis(parameters.length)];
+  const axes = [objectiveAxis(parameters.length), ...parameters.map(parallelAxis)];
   const place = (parameter, trial) => {
     const at = parameter.at[trial];
     if (parameter.range === "choice") return at === null ? NOT_SET : parameter.values[at];

@@ -110,6 +110,7 @@ function showRanking() {
     });
     head.cells[by].setAttribute("aria-sort", sort.startsWith("-") ? "descending" : "ascending");
     listed = sorted(objective.ranking.filter(filterOf(all)), all[by].key, sort.startsWith("-"));
+    document.getElementById("listed").textContent = `${listed.length} of ${trialCount} trials`;
     body.replaceChildren();
     rowCount = 0;
     more(body, all);
