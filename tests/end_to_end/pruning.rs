@@ -95,7 +95,8 @@ fn no_policy_prunes_during_a_stated_warmup_by_default() {
         (["search.policy=hyperband", "model.warmup=1.0"], "hyperband min_epochs 29 "),
         (["search.policy={name='auto',min_epochs=2}", "model.warmup=0.3"], "auto min_epochs 2 "),
     ] {
-        let printed = check(&sandbox, &[settings[0], settings[1], "budget.epochs=30"]);
+        let printed =
+            check(&sandbox, &[settings[0], settings[1], "budget.epochs=30"]).replace(',', " ");
         assert!(printed.contains(expected), "{expected}: {printed}");
     }
 }
