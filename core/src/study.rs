@@ -18,6 +18,7 @@ mod slot_time;
 pub mod standings;
 mod steering;
 mod summary;
+mod time_left;
 mod unloading;
 pub(crate) mod view;
 mod visits;
@@ -28,6 +29,7 @@ pub use health::Health;
 pub use noise::{Lead, NoiseSource};
 pub use repeats::{Estimate, Group};
 pub use slot_time::SlotTime;
+pub use time_left::{Baseline, TimeLeft};
 pub use view::CURVE_EPOCHS_MIN;
 
 use crate::compat::{Rule, Rules};

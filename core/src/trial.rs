@@ -98,6 +98,8 @@ pub struct Trial {
     pub exit: Option<Exit>,
     /// How long its units have run since it was proposed or retried.
     pub compute_millis: u64,
+    /// The duration of its first epoch, which includes the start of its process.
+    pub(crate) first_millis: Option<u64>,
     /// What its function has stored besides metrics, each value as JSON.
     pub attributes: BTreeMap<String, String>,
     /// The revision of the study that it runs with.
@@ -180,6 +182,7 @@ impl Trial {
             last_state: None,
             exit: None,
             compute_millis: 0,
+            first_millis: None,
             attributes: BTreeMap::new(),
             revision: 1,
             first_revision: 1,
@@ -305,6 +308,9 @@ impl Trial {
         }
         self.has_fallen_back = false;
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
+        if commit.unit.step == UnitStep::Validate && commit.unit.epoch.0 == 1 {
+            self.first_millis.get_or_insert(self.compute_millis);
+        }
         match commit.unit.step {
             UnitStep::Train(_) => {
                 self.commit_training(commit, skipped);

@@ -53,6 +53,51 @@ class FirstHour(UserProject):
         said = self.study({"function": "train.py:objective"})
         self.assertEqual(said.count("return config['wieght']"), 1, said)
 
+    def test_the_traceback_and_the_states_of_trials_are_shown_while_the_study_runs(self):
+        self.write(
+            "train.py",
+            """
+import os, time
+def objective(config):
+    while config["x"] == 2 and not os.path.exists("go"):
+        open("waits", "w").close()
+        time.sleep(0.05)
+    return 1 / (config["x"] - 1)
+""",
+        )
+        self.write(
+            "study.toml",
+            'model.function = "train.py:objective"\nobjective.metric = "loss"\nsearch.space.x = [1, 2]\n'
+            "run.slots = 1\n",
+        )
+        self.script("""
+            import os, subprocess, time, wallaby.process
+            program = wallaby.process.program()
+            run = subprocess.Popen([program, "run", "study.toml", "--run", "run"], stderr=subprocess.PIPE, text=True)
+            try:
+                assert any("1 / (config" in line for line in run.stderr)
+                while not os.path.exists("waits"):
+                    time.sleep(0.05)
+                table = subprocess.check_output([program, "trials", "run", "--where", "state=running"], text=True)
+                assert [row.split()[1:3] for row in table.splitlines()] == [["trial", "state"], ["1", "running"]], table
+            finally:
+                open("go", "w").close()
+            assert "Traceback" not in run.communicate()[1]
+        """)
+
+    def test_a_scorer_that_built_in_models_lack_gets_their_name_for_it(self):
+        said = self.script(
+            FRAMES,
+            """
+            for metric in ("neg_mean_absolute_error", "f1_macro"):
+                try:
+                    wallaby.run("trees", data=(x, y), metric=metric, **SMALL)
+                except wallaby.StudyFailed as error:
+                    print(error)
+            """,
+        )
+        self.assertRegex(said, '(?s)minimise it.*"mean_absolute_error".*macro average.*"f1"')
+
     def test_an_invalid_call_names_its_argument_and_leaves_no_folder(self):
         said = self.script("""
             import wallaby

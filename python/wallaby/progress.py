@@ -27,6 +27,7 @@ class Progress:
         self.began: Optional[float] = None
         self.best: Optional[dict[str, Any]] = None
         self.failed, self.done, self._seconds_left = 0, 0.0, None
+        self._range: Optional[list[float]] = None
         self._errors: set[str] = set()
         self._has_warned = False
         # What is said before the study begins, and after a study without a result: the error has all of it.
@@ -48,7 +49,7 @@ class Progress:
         # A return value counts only once its trial has ended.
         self.best = event.get("best") or self.best
         if kind == "epoch_finished":
-            self._seconds_left = event.get("seconds_left")
+            self._seconds_left, self._range = event.get("seconds_left"), event.get("seconds_left_range")
             self._renew(event["done"])
         elif kind == "trial_ended" and self.began:
             self._renew(self.done)
@@ -123,7 +124,8 @@ class Progress:
         if done == 1:
             parts.append(f"took {_duration(now - self.began)}")
         elif self._seconds_left is not None:
-            parts.append(f"{_duration(self._seconds_left)} left")
+            spread = f" ({' to '.join(map(_duration, self._range))})" if self._range else ""
+            parts.append(f"{_duration(self._seconds_left)} left{spread}")
         self.text = ", ".join(parts)
         self._show(self.text)
 

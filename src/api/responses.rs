@@ -93,6 +93,10 @@ pub(crate) struct ListedStudy {
     pub(crate) done: Option<f64>,
     /// Its running time.
     pub(crate) seconds: Option<f64>,
+    /// While it runs, and from a tenth of its work on: the estimated time until it ends.
+    pub(crate) seconds_left: Option<f64>,
+    /// The shortest and the longest that this is likely to be, if it is uncertain.
+    pub(crate) seconds_left_range: Option<[f64; 2]>,
     pub(crate) best: Option<ListedBest>,
     /// The optimisation history: pairs of trial count and best objective so far.
     pub(crate) curve: Option<Vec<(u32, f64)>>,
@@ -134,6 +138,8 @@ pub(crate) struct Study {
     pub(crate) done: f64,
     /// While it runs, and from a tenth of its work on: the estimated time until it ends.
     pub(crate) seconds_left: Option<f64>,
+    /// The shortest and the longest that this is likely to be, if it is uncertain.
+    pub(crate) seconds_left_range: Option<[f64; 2]>,
     /// The trials that train now.
     pub(crate) running_trials: Vec<u32>,
     /// The number of completed units.

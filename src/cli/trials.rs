@@ -3,13 +3,12 @@
 use super::{CommandResult, RunPath, show};
 use crate::api::requests::TrialsRequest;
 use crate::error::Code;
-use crate::format::data_frame::{DataFrame, Formulas, FrameCell};
+use crate::format::data_frame::{Formulas, FrameCell};
 use crate::format::table::aligned;
 use crate::report::ranking::{is_key_metric, short_value};
 use crate::service::TrialsTable;
 use clap::Args;
 use wallaby_core::policy::Population;
-use wallaby_core::spec::Spec;
 use wallaby_data::METRICS;
 use wallaby_programs::own_name;
 use wallaby_train::Registry;
@@ -43,17 +42,19 @@ pub(super) struct TrialsArgs {
 
 pub(super) fn trials(args: &TrialsArgs, registry: &Registry) -> CommandResult {
     let (service, study) = args.path.open(registry)?;
-    let TrialsTable { sheet, spec } = service.trials(&study, &args.request)?;
+    let trials = service.trials(&study, &args.request)?;
+    let sheet = &trials.sheet;
     show(&match (args.json, args.csv) {
         (true, _) => sheet.to_json(),
         (_, true) => String::from_utf8_lossy(&sheet.to_csv_with(args.formulas)).into_owned(),
-        _ => table(sheet, &spec),
+        _ => table(&trials),
     });
     Ok(Code::Done)
 }
 
 /// Formats the trials with only the study's metrics and searched hyperparameters.
-fn table(sheet: DataFrame, spec: &Spec) -> String {
+fn table(trials: &TrialsTable) -> String {
+    let TrialsTable { sheet, spec, .. } = trials;
     let is_metric = |name: &str| METRICS.iter().any(|metric| metric.name == name);
     let train_loss = sheet.column_index("train_loss").ok();
     let has_train_loss =
@@ -72,10 +73,14 @@ fn table(sheet: DataFrame, spec: &Spec) -> String {
         let short = name
             .strip_prefix("config.")
             .filter(|it| !sheet.columns.iter().any(|other| other == it));
-        short.unwrap_or(name).to_owned()
+        if name == "end" { "state" } else { short.unwrap_or(name) }.to_owned()
     };
     let names = sheet.columns.iter().map(name).collect();
-    let rows = sheet.rows.iter().map(|row| row.iter().map(text).collect());
+    let rows = sheet.rows.iter().map(|row| {
+        let cells = row.iter().zip(&sheet.columns);
+        let state = || trials.state_of(row).to_owned();
+        cells.map(|(cell, name)| if name == "end" { state() } else { text(cell) }).collect()
+    });
     let keep = |row: Vec<String>| {
         row.into_iter().zip(&shown).filter_map(|(cell, shown)| shown.then_some(cell)).collect()
     };

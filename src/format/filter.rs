@@ -8,6 +8,10 @@ use wallaby_core::space::{Domain, Space};
 use wallaby_core::value::Value;
 use wallaby_programs::stored_name;
 
+/// The states that text output tells apart, and the column `end` does not.
+const SHOWN_STATES: [&str; 6] =
+    ["running", "paused", "waiting", "cut off", "stopped early", "replaced"];
+
 /// Tests how a cell compares with the value. `None` means unequal but unordered.
 type OrderingPredicate = fn(Option<Ordering>) -> bool;
 
@@ -24,7 +28,8 @@ const OPERATORS: [(&str, OrderingPredicate); 7] = [
 
 /// A comparison of one column with a value.
 pub(crate) struct Filter {
-    column: usize,
+    /// `None` for one of [`SHOWN_STATES`].
+    column: Option<usize>,
     accepts: OrderingPredicate,
     value: String,
 }
@@ -49,17 +54,22 @@ impl Filter {
             name => (name, value),
         };
         let value = if (name, value) == ("end", "pruned") { "stopped" } else { value };
-        let column = frame.column_index(name).map_err(|unknown| unknown.to_string())?;
         let is_ordering = sign.starts_with(['<', '>']);
+        if name == "end" && !is_ordering && SHOWN_STATES.contains(&value) {
+            return Ok(Self { column: None, accepts, value: value.to_owned() });
+        }
+        let column = frame.column_index(name).map_err(|unknown| unknown.to_string())?;
         match impossible(frame, column, space, value, is_ordering) {
             Some(expected) => Err(format!("{name} is never {sign} {value:?}, expected {expected}")),
-            None => Ok(Self { column, accepts, value: value.to_owned() }),
+            None => Ok(Self { column: Some(column), accepts, value: value.to_owned() }),
         }
     }
 
-    /// Whether `row` matches. It must come from the table that the filter was parsed for.
-    pub(crate) fn accepts(&self, row: &[FrameCell]) -> bool {
-        let cell = row[self.column].as_ref();
+    /// Whether `row` matches. It must come from the table that the filter was parsed for. `state` is
+    /// its trial's state as text output names it.
+    pub(crate) fn accepts(&self, row: &[FrameCell], state: &str) -> bool {
+        let state = Value::from(state);
+        let cell = self.column.map_or(Some(&state), |column| row[column].as_ref());
         let text = cell.map(Value::to_string).unwrap_or_default();
         (self.accepts)(match cell.and_then(Value::as_f64).zip(self.value.parse::<f64>().ok()) {
             Some((cell, value)) => cell.partial_cmp(&value),
@@ -88,7 +98,8 @@ fn impossible(
         _ if is_ordering => number.is_none().then(|| "a number".to_owned()),
         _ if value.is_empty() || occurs() => None,
         _ if name == "end" => {
-            (!END_NAMES.contains(&value)).then(|| format!("one of {}", END_NAMES.join(", ")))
+            let names = [&END_NAMES[..], &["pruned"], &SHOWN_STATES].concat();
+            (!END_NAMES.contains(&value)).then(|| format!("one of {}", names.join(", ")))
         }
         Some(domain @ (Domain::Choice(choices) | Domain::Ordered(choices))) => {
             (!choices.iter().any(is_same)).then(|| domain_text(domain))
@@ -136,13 +147,16 @@ mod tests {
             ("accuracy=", vec![3]),
             ("state=failed", vec![3]),
             ("end=pruned", vec![2]),
+            ("state=replaced", vec![2]),
+            ("state!=running", vec![0, 1, 2, 3]),
             ("end=cancelled", vec![]),
             ("hidden=[512, 64]", vec![]),
             ("accuracy!=0.8", vec![0, 1, 3]),
         ] {
             let filter =
                 Filter::parse(text, &frame, &space).unwrap_or_else(|error| panic!("{error}"));
-            let accepted = (0..4).filter(|row| filter.accepts(&frame.rows[*row]));
+            let states = ["completed", "completed", "replaced", "failed"];
+            let accepted = (0..4).filter(|row| filter.accepts(&frame.rows[*row], states[*row]));
             assert_eq!(accepted.collect::<Vec<_>>(), expected, "{text}");
         }
         for (text, expected) in [

@@ -257,9 +257,8 @@ impl<'a> Description<'a> {
             process: self.state.process(),
             why,
             done: self.progress.done,
-            seconds_left: study
-                .seconds_left((0.0, 0))
-                .filter(|_| matches!(self.state, RunState::Running(_))),
+            seconds_left: self.progress.time_left.map(|it| it.seconds),
+            seconds_left_range: self.progress.time_left.and_then(|it| it.range),
             running_trials: self.running.clone(),
             units: study.commits,
             trials: self.progress.trials,

@@ -11,7 +11,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use wallaby_core::ids::Timestamp;
 use wallaby_core::record::TrialEnd;
-use wallaby_core::study::{Phase, Study};
+use wallaby_core::study::{Baseline, Phase, Study, TimeLeft};
 use wallaby_journal::JournalError;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,6 +69,8 @@ pub(crate) struct RunProgress {
     pub(crate) done: f64,
     /// Running time.
     pub(crate) seconds: f64,
+    /// `None` unless it runs.
+    pub(crate) time_left: Option<TimeLeft>,
     /// The objective's metric.
     pub(crate) metric: String,
     /// The best trial's number and its objective.
@@ -132,6 +134,7 @@ impl Overview {
             let (trial, objective) = progress.best?;
             Some(ListedBest { trial, objective, metric: progress.metric.clone() })
         });
+        let left = progress.and_then(|progress| progress.time_left);
         ListedStudy {
             run: self.folder.path().display().to_string(),
             study: self.study.clone(),
@@ -144,6 +147,8 @@ impl Overview {
             trials: progress.map(|progress| progress.trials),
             done: progress.map(|progress| progress.done),
             seconds: progress.map(|progress| progress.seconds),
+            seconds_left: left.map(|it| it.seconds),
+            seconds_left_range: left.and_then(|it| it.range),
             best,
             curve: progress.map(|progress| progress.curve.clone()),
             label: self.folder.label(),
@@ -165,6 +170,9 @@ impl RunProgress {
         Self {
             done: done / total.max(1.0),
             seconds: study.active_millis as f64 / 1000.0,
+            time_left: recorded
+                .runner()
+                .and_then(|_| study.estimate_time_left(Baseline::default())),
             failed: study
                 .trials
                 .iter()

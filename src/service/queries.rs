@@ -6,14 +6,15 @@ use crate::api::responses::{self, BestTrial, ListedBest, ListedStudy, TrialHash}
 use crate::api::roles::Operation;
 use crate::cluster::block_on;
 use crate::error::Error;
-use crate::format::data_frame::DataFrame;
+use crate::format::data_frame::{DataFrame, FrameCell};
 use crate::format::filter::Filter;
 use crate::format::timestamp;
 use crate::report::description::Description;
 use crate::report::html::{self, Content, Viewport};
 use crate::report::ranking;
+use crate::report::states::state_name;
 use crate::report::summary::Summary;
-use crate::run::overview::Overview;
+use crate::run::overview::{Overview, RunState};
 use crate::system::atomic_file::write_out;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
@@ -34,6 +35,17 @@ pub(crate) struct TrialsTable {
     pub(crate) sheet: DataFrame,
     #[serde(skip)]
     pub(crate) spec: Spec,
+    /// Each trial's state in words for people, by its number.
+    #[serde(skip)]
+    states: Vec<&'static str>,
+}
+
+impl TrialsTable {
+    pub(crate) fn state_of(&self, row: &[FrameCell]) -> &'static str {
+        let number =
+            self.sheet.column_index("trial").ok().and_then(|at| row[at].as_ref()?.as_f64());
+        number.and_then(|it| self.states.get(it as usize)).copied().unwrap_or_default()
+    }
 }
 
 impl JsonSchema for TrialsTable {
@@ -129,35 +141,40 @@ impl Service {
         study: &StudyRef,
         request: &TrialsRequest,
     ) -> Result<TrialsTable, Error> {
-        let TrialsTable { sheet: mut frame, spec } =
-            self.view(Operation::ListTrials, study, |snapshot| {
-                let study = &snapshot.recorded.study;
-                let facts = snapshot.recorded.facts()?;
-                if let Some(note) = ranking::mixed_revisions(study) {
-                    self.warn(&note);
-                }
-                let rows = if request.pareto { ranking::pareto_front } else { ranking::trials };
-                let frame = rows(study, &facts.metrics(study));
-                let mut spec = study.creation.spec.clone();
-                spec.search.space = study.overall_space().clone();
-                Ok(TrialsTable { sheet: frame, spec })
-            })?;
+        let handle = self.open(Operation::ListTrials, study)?;
+        let mut table = self.view(Operation::ListTrials, study, |snapshot| {
+            let study = &snapshot.recorded.study;
+            let facts = snapshot.recorded.facts()?;
+            if let Some(note) = ranking::mixed_revisions(study) {
+                self.warn(&note);
+            }
+            let rows = if request.pareto { ranking::pareto_front } else { ranking::trials };
+            let mut spec = study.creation.spec.clone();
+            spec.search.space = study.overall_space().clone();
+            let is_running = matches!(RunState::of(&snapshot.recorded), RunState::Running(_));
+            let running = if is_running { handle.running_trials() } else { Vec::new() };
+            let states = study.trials.iter().map(|it| state_name(&spec, it, &running)).collect();
+            Ok(TrialsTable { sheet: rows(study, &facts.metrics(study)), spec, states })
+        })?;
         let parse = |text: &String| {
-            Filter::parse(text, &frame, &spec.search.space)
+            Filter::parse(text, &table.sheet, &table.spec.search.space)
                 .map_err(|why| Error::Usage(format!("--where '{text}': {why}")))
         };
         let filters: Vec<Filter> = request.filters.iter().map(parse).collect::<Result<_, _>>()?;
-        let all = frame.rows.len();
-        frame.rows.retain(|row| filters.iter().all(|filter| filter.accepts(row)));
-        if frame.rows.is_empty() && !filters.is_empty() {
+        let mut rows = std::mem::take(&mut table.sheet.rows);
+        let all = rows.len();
+        rows.retain(|row| filters.iter().all(|filter| filter.accepts(row, table.state_of(row))));
+        if rows.is_empty() && !filters.is_empty() {
             self.warn(&format!("--where: 0 of {all} trials match"));
         }
+        table.sheet.rows = rows;
         if let Some(name) = &request.sort {
-            let column =
-                frame.column_index(name).map_err(|e| Error::Usage(format!("--sort: {e}")))?;
-            frame.sort(column, request.descending);
+            // The column of that name holds a checkpoint's hash.
+            let column = table.sheet.column_index(if name == "state" { "end" } else { name });
+            let column = column.map_err(|e| Error::Usage(format!("--sort: {e}")))?;
+            table.sheet.sort(column, request.descending);
         }
-        Ok(TrialsTable { sheet: frame, spec })
+        Ok(table)
     }
 
     pub(crate) fn best(&self, study: &StudyRef) -> Result<BestTrial, Error> {
@@ -276,6 +293,8 @@ fn to_listed_study(study: StudyInfo) -> ListedStudy {
         trials: Some(study.trials_max),
         done: Some(study.done),
         seconds: Some(study.seconds),
+        seconds_left: study.seconds_left,
+        seconds_left_range: study.seconds_left_range,
         best: study.best.map(|best| ListedBest {
             trial: best.trial,
             objective: best.objective,

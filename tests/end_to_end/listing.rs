@@ -84,8 +84,8 @@ fn json_keys_of_every_listing_are_stable() {
     for (arguments, expected) in [
         (
             &["list", "--json"][..],
-            "began best cluster curve done label last priority process run seconds slots state study trials \
-             trials_ended trials_failed why",
+            "began best cluster curve done label last priority process run seconds seconds_left \
+             seconds_left_range slots state study trials trials_ended trials_failed why",
         ),
         (&["trials", run, "--json"], &trials),
         (&["hashes", run, "--json"], "epochs state trial"),
@@ -253,7 +253,7 @@ fn trials_command_matches_trials_csv() {
         }
     }
     let table = sandbox.wallaby(&["trials", "run"]).finish().expect(0).out;
-    assert!(table.starts_with("rank  trial  end        epochs  objective"), "{table}");
+    assert!(table.starts_with("rank  trial  state      epochs  objective"), "{table}");
 }
 
 #[test]

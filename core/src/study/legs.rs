@@ -7,7 +7,6 @@ use crate::ids::{Epoch, TrialId};
 use crate::record::{Commit, Leg, TrialEnd};
 use crate::spec::{Inputs, Spec};
 use crate::trial::Trial;
-use crate::unit::UnitStep;
 use std::collections::BTreeMap;
 
 /// The smallest default width, and how many trials of the budget add one to it.
@@ -38,8 +37,6 @@ pub(crate) struct TrialLegs {
     pub(crate) restarts: BTreeMap<u32, u32>,
     /// The epoch that has shown its reports to be no learning curve.
     pub(crate) no_curve_from: Option<u32>,
-    /// The duration of its first epoch, which includes the start of its process.
-    pub(crate) first_millis: Option<u64>,
 }
 
 impl Legs {
@@ -66,9 +63,6 @@ impl Legs {
     pub(super) fn observe(&mut self, commit: &Commit, trial: &Trial) {
         let Some(own) = self.trials.get_mut(trial.id.0 as usize) else { return };
         let epoch = commit.unit.epoch.0;
-        if commit.unit.step == UnitStep::Validate && epoch == 1 {
-            own.first_millis.get_or_insert(trial.compute_millis);
-        }
         let Some(program) = &commit.output.program else { return };
         if program.has_resumed.is_some() || program.repeated_epochs > 0 {
             own.restarts.entry(epoch).or_insert(program.repeated_epochs);
@@ -156,7 +150,7 @@ impl Study {
     pub(crate) fn startup_epochs(&self) -> f64 {
         let ratio = |trial: &Trial| {
             let legs = self.legs.of(trial.id)?;
-            let (first, total) = (legs.first_millis? as f64, trial.compute_millis as f64);
+            let (first, total) = (trial.first_millis? as f64, trial.compute_millis as f64);
             let starts = 1 + legs.restarts.len() as u32;
             let later =
                 (trial.last_epoch().0 + legs.restarts.values().sum::<u32>()).checked_sub(starts)?;

@@ -1,4 +1,4 @@
-//! How far a study has got, and how long the rest will take. For reports only; no decision depends on it.
+//! How far a study has got. For reports only; no decision depends on it.
 //!
 //! Work is counted in epochs. How many trials will train beyond an epoch follows from the policy's quotas at
 //! first, and from the trials that have got there later.
@@ -12,14 +12,14 @@ use crate::record::Conclusion;
 use crate::spec::PolicyKind;
 use std::collections::BTreeMap;
 
-/// Before this share of the work is done, the time left is not estimated.
-const ESTIMATED_FROM: f64 = 0.1;
-
 /// A policy's quota at a rung counts as much as this many trials that have got there.
 const QUOTA_WEIGHT: f64 = 8.0;
 
 /// The shares of the trials that pass the median rule at its first epoch, at twice that, and so on.
 const MEDIAN_SHARES: [f64; 3] = [0.45, 0.5, 0.7];
+
+/// `auto` may widen a rung until about this share passes it.
+pub(super) const AUTO_SHARE_MAX: f64 = 0.85;
 
 /// The brackets of this many trials stand for all.
 const BRACKETED_MAX: u32 = 256;
@@ -54,30 +54,7 @@ impl Study {
         (units * if has_ended { total } else { done.max(time_spent * total) }, units * total)
     }
 
-    /// The seconds that it will still run, from its pace since it had done `start.0` units after running for
-    /// `start.1` milliseconds. `None` until a tenth of it is done, and where it cannot be estimated.
-    pub fn seconds_left(&self, start: (f64, u64)) -> Option<f64> {
-        let (done, total) = self.progress_units();
-        let millis = self.active_millis.saturating_sub(start.1) as f64;
-        if done < ESTIMATED_FROM * total || done <= start.0 || !self.is_predictable() {
-            return None;
-        }
-        let at_this_pace = millis * (total - done) / (done - start.0);
-        let limit = self.time_left().map_or(f64::INFINITY, |(millis, _)| millis);
-        // Slots fall idle while the last trials finish.
-        let longest = self.longest_trial_left();
-        let others = (1.0 - self.active_millis as f64 / self.compute_millis as f64).max(0.0);
-        Some((at_this_pace + others * longest / 2.0).max(longest).min(limit) / 1000.0)
-    }
-
-    /// `auto` prunes by evidence, not by quota. With only a budget of trials, its work shows too late.
-    fn is_predictable(&self) -> bool {
-        let spec = &self.creation.spec;
-        let is_auto = matches!(spec.search.policy, PolicyKind::Auto { .. });
-        !is_auto || spec.reinvests() || self.time_left().is_some()
-    }
-
-    fn training_length(&self) -> Option<u32> {
+    pub(super) fn training_length(&self) -> Option<u32> {
         let ended = self.trials.iter().filter(|trial| trial.end.is_some());
         let longest = || ended.map(|trial| trial.last_epoch().0.max(1)).max();
         let spec = &self.creation.spec;
@@ -134,10 +111,7 @@ impl Study {
             epochs.entry(rung).or_default().quota = Some(quota);
         }
         epochs.entry(length).or_default();
-        let cannot_resume = |model| Resume::of(model) == Resume::Never;
-        let repeats = spec.workload().keeps_slots()
-            && spec.search.policy.pauses_trials()
-            && (self.repeated_epochs > 0 || spec.models.0.iter().any(cannot_resume));
+        let repeats = self.repeats_epochs();
         // The first trials pass whatever their results are.
         let unjudged = match spec.search.policy {
             PolicyKind::Median { min_trials, .. } => f64::from(min_trials),
@@ -174,14 +148,16 @@ impl Study {
 
     /// The policy's rungs, each with the share of its trials that is expected to pass.
     fn quotas(&self, trials: f64, length: u32) -> Vec<(u32, f64)> {
-        let rungs = |first: u32, ratio: u32| {
-            let next = move |rung: &u32| rung.checked_mul(ratio.max(2));
-            std::iter::successors(Some(first.max(1)), next).take_while(move |rung| *rung < length)
-        };
+        let rungs = |first, ratio| rungs(first, ratio, length);
         let policy = self.creation.spec.search.policy;
         let halving = match policy {
             PolicyKind::Asha { min_epochs, eta } => Some(Halving::of_cohorts(min_epochs, eta, 1)),
-            PolicyKind::Auto { .. } if self.has_legs() => return expected_shares(self),
+            PolicyKind::Auto { .. } if self.has_legs() => {
+                // Its rungs widen once later results show how well they predict.
+                let widened =
+                    |(rung, share): (u32, f64)| (rung, share.max(share.midpoint(AUTO_SHARE_MAX)));
+                return expected_shares(self).into_iter().map(widened).collect();
+            }
             PolicyKind::Auto { min_epochs, .. } => {
                 let compared = rungs(min_epochs, 2).filter(|rung| *rung <= length / 3 * 2);
                 return compared.map(|rung| (rung, 0.4)).collect();
@@ -209,25 +185,18 @@ impl Study {
         pruned.into_iter().map(quota).collect()
     }
 
-    /// The milliseconds that the last trial to reach its end still needs. Free slots do not shorten that.
-    fn longest_trial_left(&self) -> f64 {
-        let Some(length) = self.training_length() else { return 0.0 };
-        let search = &self.creation.spec.search;
-        let left = self.active().map(|trial| length.saturating_sub(trial.last_epoch().0));
-        let is_starting = (self.trials.len() as u64) < self.trials_max();
-        let epochs = match search.policy {
-            _ if search.patience.is_some() => None,
-            PolicyKind::None | PolicyKind::Halving { .. } if is_starting => Some(length),
-            PolicyKind::None => left.max(),
-            policy if policy.pauses_trials() => left.min(),
-            _ => {
-                let leading = self.active().filter(|trial| 3 * trial.last_epoch().0 >= length);
-                leading.map(|trial| length.saturating_sub(trial.last_epoch().0)).max()
-            }
-        };
-        let epoch_millis = self.compute_millis as f64 / self.epochs_trained().max(1) as f64;
-        // The first epoch of a process includes its start.
-        let is_steady = self.epochs_trained() >= u64::from(length);
-        if is_steady { f64::from(epochs.unwrap_or(0)) * epoch_millis } else { 0.0 }
+    /// Whether a paused trial trains its epochs again when it resumes.
+    pub(super) fn repeats_epochs(&self) -> bool {
+        let spec = &self.creation.spec;
+        let cannot_resume = |model| Resume::of(model) == Resume::Never;
+        spec.workload().keeps_slots()
+            && spec.search.policy.pauses_trials()
+            && (self.repeated_epochs > 0 || spec.models.0.iter().any(cannot_resume))
     }
+}
+
+/// The epochs below `length`, from `first` on, that are `ratio` times apart.
+pub(super) fn rungs(first: u32, ratio: u32, length: u32) -> impl Iterator<Item = u32> {
+    let next = move |rung: &u32| rung.checked_mul(ratio.max(2));
+    std::iter::successors(Some(first.max(1)), next).take_while(move |rung| *rung < length)
 }

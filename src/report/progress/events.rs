@@ -34,6 +34,7 @@ impl<W: Write + Send> ProgressReporter for JsonReporter<W> {
             let estimate = self.1.update(study);
             (event["done"], event["seconds_left"]) =
                 (json!(estimate.done), json!(estimate.seconds_left));
+            event["seconds_left_range"] = json!(estimate.range);
             event["warning"] = json!(contradicted_direction(study));
         }
         // A closed pipe must not stop the study.

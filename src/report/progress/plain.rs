@@ -3,7 +3,7 @@
 use super::ProgressReporter;
 use super::estimate::ProgressEstimator;
 use super::notice::notice;
-use crate::format::text::{duration, epoch_limit_suffix, number};
+use crate::format::text::{epoch_limit_suffix, number};
 use crate::report::ranking::is_key_metric;
 use std::io::Write;
 use wallaby_core::curve::Point;
@@ -35,8 +35,7 @@ impl<W: Write + Send> PlainReporter<W> {
         let Some(result) = trial.results.last() else { return };
         let estimate = self.estimator.update(study);
         let percent = (100.0 * estimate.done).floor();
-        let left =
-            estimate.seconds_left.map_or(String::new(), |it| format!("  left {}", duration(it)));
+        let left = estimate.left_text(0.0).map_or(String::new(), |text| format!("  {text}"));
         let spec = &study.creation.spec;
         let epochs = epoch_limit_suffix(study.epochs_of(trial));
         let metrics: Vec<String> = result
@@ -109,6 +108,7 @@ impl<W: Write + Send> ProgressReporter for PlainReporter<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::text::duration;
 
     #[test]
     fn durations_name_their_two_largest_units() {

@@ -259,12 +259,13 @@ function table(place, columns, start, nameOf = columns[0].key) {
 }
 
 // How long a study that runs will still take, in words; nothing as long as nobody can tell.
-function timeLeft({ state, done, seconds, seconds_left: known }) {
-  // A list has no estimate of its own.
-  const left = known === undefined && done >= 0.1 && done < 1 ? seconds / done * (1 - done) : known;
+function timeLeft({ state, seconds_left: left, seconds_left_range: range }) {
   if (state !== "running" || !left) return "";
-  const minutes = Math.round(left / 60);
-  return `${left < 90 ? Math.ceil(left) + " s" : minutes < 90 ? minutes + " min" : (minutes / 60).toFixed(1) + " h"} left`;
+  const text = seconds => {
+    const minutes = Math.round(seconds / 60);
+    return seconds < 90 ? Math.ceil(seconds) + " s" : minutes < 90 ? minutes + " min" : (minutes / 60).toFixed(1) + " h";
+  };
+  return `${text(left)} left${range ? ` (${range.map(text).join(" to ")})` : ""}`;
 }
 
 function rounded(value) {

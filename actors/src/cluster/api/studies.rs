@@ -18,7 +18,7 @@ use wallaby_core::cluster::{CatalogEntry, StallCause, StudyId, TransferredBytes,
 use wallaby_core::engine::UnitAttempt;
 use wallaby_core::ids::{Digest, NodeId, Timestamp};
 use wallaby_core::record::{Conclusion, Pause};
-use wallaby_core::study::Phase;
+use wallaby_core::study::{Baseline, Phase};
 
 type RunningUnits = Vec<(StudyId, UnitAttempt, Timestamp)>;
 
@@ -155,6 +155,9 @@ fn info(
     let moved = leader_state.transferred.get(&id).copied().unwrap_or_default();
     let best = study.best();
     let (done, all) = study.progress_units();
+    let left = (study.phase == Phase::Running)
+        .then(|| study.estimate_time_left(Baseline::default()))
+        .flatten();
     let lacking = leader_state.missing_replicas.as_ref().and_then(|lacking| lacking.get(&id));
     let failures = FailureGroup::all_of(study);
     let (idle_slots, idle_reasons) = leader_state.idle.get(&id).cloned().unwrap_or_default();
@@ -186,6 +189,8 @@ fn info(
         mirror: leader_state.mirror.clone(),
         done: done / all.max(1.0),
         seconds: study.active_millis as f64 / 1000.0,
+        seconds_left: left.map(|it| it.seconds),
+        seconds_left_range: left.and_then(|it| it.range),
         label: listed.label.clone(),
         untold: is_webhook_pending(listed)
             && !leader_state.running.iter().any(|(study, ..)| *study == id),

@@ -109,6 +109,12 @@ pub struct StudyInfo {
     pub done: f64,
     /// For how long it has run, in seconds.
     pub seconds: f64,
+    /// While it runs, and from a tenth of its work on: the estimated time until it ends.
+    #[serde(default)]
+    pub seconds_left: Option<f64>,
+    /// The shortest and the longest that this is likely to be, if it is uncertain.
+    #[serde(default)]
+    pub seconds_left_range: Option<[f64; 2]>,
     /// Its submitter, notes and tags.
     pub label: Label,
     /// Whether its webhook has yet to be notified that it paused or ended.

@@ -4,7 +4,7 @@
 use super::line::{LineStyle, StyledLine};
 use super::slot_table::SlotTable;
 use super::view_state::{TrialCounts, ViewState};
-use crate::format::text::{duration, number};
+use crate::format::text::number;
 use wallaby_core::ids::Timestamp;
 
 /// Maximum width of the progress bar.
@@ -60,9 +60,10 @@ fn status_text(state: &ViewState, now: Timestamp) -> String {
     if state.pausing {
         return "pausing".to_owned();
     }
-    let Some(left) = state.estimate.seconds_left else { return String::new() };
-    let since = now.millis_since(state.estimated_at) as f64 / 1000.0;
-    format!("left {}", duration((left - since).max(0.0).ceil()))
+    state
+        .estimate
+        .left_text(now.millis_since(state.estimated_at) as f64 / 1000.0)
+        .unwrap_or_default()
 }
 
 fn best(state: &ViewState) -> String {

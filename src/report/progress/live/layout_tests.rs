@@ -41,7 +41,7 @@ fn view_state(slots: u32) -> ViewState {
             ready: 4,
         },
         stopped_name: "pruned",
-        estimate: ProgressEstimate { done: 0.374, seconds_left: Some(20.0) },
+        estimate: ProgressEstimate { done: 0.374, seconds_left: Some(20.0), range: None },
         estimated_at: Timestamp(NOW.0 - 8000),
         best: Some((TrialId(3), best)),
         last_units: [(TrialId(12), last(0.28484, 12_345.6)), (TrialId(1), last(3e-7, 87.2))].into(),
