@@ -80,8 +80,21 @@ impl<'a> Replay<'a> {
         duration: &'a dyn Fn(&Config) -> Option<f64>,
         length: u32,
     ) -> (Replayed, Vec<JournalEntry>) {
+        self.run_with_startup(duration, length, 0)
+    }
+
+    /// Like [`Replay::run_to_end`], for a program whose process takes this long to start.
+    ///
+    /// # Panics
+    /// If the engine has broken an invariant.
+    pub fn run_with_startup(
+        self,
+        duration: &'a dyn Fn(&Config) -> Option<f64>,
+        length: u32,
+        startup_millis: u64,
+    ) -> (Replayed, Vec<JournalEntry>) {
         let record = Record::StudyCreated(creation(self.spec.clone()).into());
-        let mut world = self.play_until_end(duration, Some(length));
+        let mut world = self.play_until_end(duration, Some(length), startup_millis);
         world.journal.insert(0, JournalEntry { at: Timestamp(0), record });
         (world.outcome(), world.journal)
     }
@@ -92,13 +105,14 @@ impl<'a> Replay<'a> {
         if self.spec.budget.wall_clock_seconds.is_none() {
             self.spec.budget.compute_seconds = Some(self.epochs * EPOCH_MILLIS as u64 / 1_000);
         }
-        self.play_until_end(duration, None)
+        self.play_until_end(duration, None, 0)
     }
 
     fn play_until_end(
         self,
         duration: &'a dyn Fn(&Config) -> Option<f64>,
         length: Option<u32>,
+        startup_millis: u64,
     ) -> World<'a> {
         let creation = creation(self.spec.clone());
         let numerics = Digest::of(b"replay");
@@ -107,6 +121,7 @@ impl<'a> Replay<'a> {
             replay: self,
             duration,
             length,
+            startup_millis,
             engine,
             now: Timestamp(0),
             event_queue: BTreeMap::new(),
@@ -159,6 +174,7 @@ struct World<'a> {
     replay: Replay<'a>,
     duration: &'a dyn Fn(&Config) -> Option<f64>,
     length: Option<u32>,
+    startup_millis: u64,
     engine: Engine,
     now: Timestamp,
     event_queue: BTreeMap<(Timestamp, u64), Event>,
@@ -237,7 +253,8 @@ impl World<'_> {
                 let known =
                     (self.duration)(&start.config).map(|it| (it * EPOCH_MILLIS).max(1.0) as u64);
                 (
-                    epochs * known.unwrap_or(self.replay.epoch_millis(unit.trial.0)),
+                    epochs * known.unwrap_or(self.replay.epoch_millis(unit.trial.0))
+                        + u64::from(starts_process) * self.startup_millis,
                     Metrics::new(),
                     checkpoint,
                 )

@@ -140,7 +140,7 @@ impl Curves {
         let replay = Replay { spec, slots, epochs: epochs.unwrap_or(0), unevenness, curve: &curve };
         let world = match epochs {
             Some(_) => replay.play(&duration),
-            None => replay.play_until_end(&duration, Some(self.epochs)),
+            None => replay.play_until_end(&duration, Some(self.epochs), 0),
         };
         let replayed = world.outcome();
         let regret = self.spread.regret(replayed.best.unwrap_or(f64::INFINITY));

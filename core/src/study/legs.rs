@@ -20,7 +20,7 @@ pub(crate) struct Legs {
     /// The logical time after the newest leg.
     pub(crate) clock: u64,
     /// The sum of their expected costs.
-    epochs: u64,
+    pub(super) epochs: u64,
     /// The epochs of the first trial that has completed.
     pub(super) first_length: Option<u32>,
     /// See [`crate::record::Record::SearchEnded`].
@@ -68,6 +68,11 @@ impl Legs {
             own.restarts.entry(epoch).or_insert(program.repeated_epochs);
         }
         own.no_curve_from = own.no_curve_from.or(program.ranks_last.map(|_| epoch));
+    }
+
+    /// How many legs there are.
+    pub(super) fn len(&self) -> usize {
+        self.trials.iter().map(|it| it.legs.len()).sum()
     }
 
     /// How many legs have recorded an epoch.
@@ -166,7 +171,7 @@ impl Study {
     /// The share of its compute that went into starting processes, if `auto` could not allow for that.
     pub fn unplanned_startup_share(&self) -> Option<f64> {
         self.width().filter(|_| self.has_legs() && self.creation.spec.workload().keeps_slots())?;
-        let starts: usize = self.legs.trials.iter().map(|it| it.legs.len()).sum();
+        let starts = self.legs.len();
         let startup = starts as f64 * self.startup_epochs();
         Some(startup / (startup + self.epochs_trained().max(1) as f64))
     }

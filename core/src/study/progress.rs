@@ -8,8 +8,9 @@ use crate::ids::TrialId;
 use crate::policy::promotion::expected_shares;
 use crate::policy::{Halving, Population, survivors_min};
 use crate::program::Resume;
-use crate::record::Conclusion;
+use crate::record::{Conclusion, TrialEnd};
 use crate::spec::PolicyKind;
+use crate::trial::Trial;
 use std::collections::BTreeMap;
 
 /// A policy's quota at a rung counts as much as this many trials that have got there.
@@ -26,7 +27,13 @@ const BRACKETED_MAX: u32 = 256;
 
 /// The mean epochs between two starts of a process under a budget of trainings, until there are many.
 const LEG_EPOCHS: f64 = 2.5;
-const LEG_WEIGHT: f64 = 20.0;
+const LEG_WEIGHT: f64 = 5.0;
+
+/// About this share of such a budget goes to its best trials at the end.
+const LAST_SHARE: f64 = 0.35;
+
+/// Before that, later legs are this many times as long as earlier ones.
+const LEG_GROWTH: f64 = 1.3;
 
 /// The trials that were last seen at one epoch.
 #[derive(Default)]
@@ -44,7 +51,7 @@ impl Study {
     pub fn progress_units(&self) -> (f64, f64) {
         let units = f64::from(self.visits_per_epoch()) + 1.0;
         let trials = self.trials_max().max(self.trials.len() as u64) as f64;
-        let (done, total) = match self.training_length() {
+        let (done, total) = match self.training_length().or_else(|| self.guessed_length()) {
             None => (0.0, trials),
             Some(length) => self.work(trials, length, units),
         };
@@ -54,11 +61,25 @@ impl Study {
         (units * if has_ended { total } else { done.max(time_spent * total) }, units * total)
     }
 
+    /// The epochs of a trial that is not pruned, once that is known.
     pub(super) fn training_length(&self) -> Option<u32> {
-        let ended = self.trials.iter().filter(|trial| trial.end.is_some());
-        let longest = || ended.map(|trial| trial.last_epoch().0.max(1)).max();
         let spec = &self.creation.spec;
+        let is_whole = |trial: &&Trial| match trial.end {
+            Some(TrialEnd::Stopped) => spec.search.policy == PolicyKind::None,
+            ref end => *end == Some(TrialEnd::Completed),
+        };
+        let longest =
+            || self.trials.iter().filter(is_whole).map(|it| it.last_epoch().0.max(1)).max();
         spec.epochs().or_else(|| if spec.reinvests() { self.legs.first_length } else { longest() })
+    }
+
+    /// Until the length is known, the trial that is furthest on is taken to have trained a third of it.
+    fn guessed_length(&self) -> Option<u32> {
+        let has_ends = self.trials.iter().any(|trial| trial.end.is_some());
+        let furthest = self.trials.iter().map(|trial| trial.last_epoch().0.max(1)).max();
+        furthest
+            .filter(|_| has_ends && !self.creation.spec.reinvests())
+            .map(|it| it.saturating_mul(3))
     }
 
     /// The epochs that are done, and those that are expected in total.
@@ -81,12 +102,22 @@ impl Study {
                 let mean = self.epochs_trained() as f64 / self.trainings_spent();
                 let training = if mean > 0.0 { mean } else { length.into() };
                 let epochs = (f64::from(trainings) * training - trained).max(trained / 100.0);
-                let leg = (trained + LEG_WEIGHT * LEG_EPOCHS) / (starts + LEG_WEIGHT);
-                epochs * (1.0 + startup / leg.min(2.0 * LEG_EPOCHS))
+                epochs + startup * self.starts_left(f64::from(trainings) * training, length)
             }
             None => self.epochs_left(trials, length, startup) - partial,
         };
         (done, done + left.max(0.0))
+    }
+
+    /// The processes that a budget of this many epochs will still start.
+    fn starts_left(&self, budget: f64, length: u32) -> f64 {
+        let (planned, legs) = (self.legs.epochs as f64, self.legs.len() as f64);
+        let leg = (planned + LEG_WEIGHT * LEG_EPOCHS) / (legs + LEG_WEIGHT);
+        // The last part of the budget starts no trial, and its legs are long.
+        let last = (budget - planned).clamp(0.0, LAST_SHARE * budget);
+        let later = (budget - planned - last).max(0.0) / (LEG_GROWTH * leg)
+            + last / leg.max(f64::from(length) / 2.0);
+        later + legs - self.legs.started(&self.trials) as f64
     }
 
     /// The expected further epochs of this many trials. `startup` is the cost of starting a process.

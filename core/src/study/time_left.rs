@@ -38,11 +38,16 @@ impl Study {
         Baseline { units: self.progress_units().0, active_millis, compute_millis }
     }
 
-    /// How long it will still run, at its pace since `start`. `None` until a tenth of it is done.
+    /// How long it will still run, at its pace since `start`. `None` until a tenth of it is done, and
+    /// while neither the length of a training nor a time budget is known.
     pub fn estimate_time_left(&self, start: Baseline) -> Option<TimeLeft> {
         let (done, total) = self.progress_units();
         if done < ESTIMATED_FROM * total || done <= start.units {
             return None;
+        }
+        if self.training_length().is_none() && done < total {
+            let seconds = self.time_left()?.0 / 1000.0;
+            return Some(TimeLeft { seconds, range: None });
         }
         let millis = self.active_millis.saturating_sub(start.active_millis) as f64;
         let compute = self.compute_millis.saturating_sub(start.compute_millis) as f64;

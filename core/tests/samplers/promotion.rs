@@ -18,6 +18,8 @@ use wallaby_core::study::{Advice, Phase, Study};
 use wallaby_core::trial::Trial;
 use wallaby_core::value::Config;
 
+/// The seconds that a program takes to start, as a key of its model.
+pub(super) const STARTUP: &str = "startup";
 const NAMED: Inputs = Inputs::Named { lag: 11 };
 const UNIT: Domain = Domain::Float { low: 0.0, high: 1.0, scale: Scale::Linear, points: None };
 
@@ -103,7 +105,9 @@ pub(super) fn journal(
         known.borrow_mut().entry(key).or_insert_with(losses)
     };
     let duration = |config: &Config| Some(0.4 + 1.2 * value(config, "size"));
-    Replay { spec, slots, epochs: 0, unevenness: 1.0, curve: &curve }.run_to_end(&duration, epochs)
+    let startup = spec.models.0.first().and_then(|model| model.get(STARTUP)?.as_f64());
+    let replay = Replay { spec, slots, epochs: 0, unevenness: 1.0, curve: &curve };
+    replay.run_with_startup(&duration, epochs, (1000.0 * startup.unwrap_or(0.0)) as u64)
 }
 
 fn play(

@@ -1,15 +1,27 @@
 //! The estimate of the time left, in virtual time. Trials differ fourfold in speed.
 
-use super::promotion::{bowl, journal, noise, of_trials, program, spec, undeclared, with_rules};
+use super::promotion::{
+    STARTUP, bowl, journal, noise, of_trials, program, spec, undeclared, with_rules,
+};
 use wallaby_core::search::LagRule;
 use wallaby_core::spec::{Inputs, PolicyKind, SamplerKind, Spec};
 use wallaby_core::study::{Baseline, Study};
 
 const EPOCHS: u32 = 27;
+const MEDIAN: PolicyKind = PolicyKind::Median { grace_epochs: 3, min_trials: 3 };
 const HALVING: PolicyKind = PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 27 };
 
 fn default_study() -> Spec {
     spec(20, EPOCHS, Inputs::Named { lag: 11 })
+}
+
+/// A script that cannot resume, declares no length, and takes as long to start as six epochs.
+fn plain_script(spec: Spec) -> Spec {
+    let is_default = spec.reinvests();
+    let mut spec = program(if is_default { undeclared(spec) } else { spec }, false);
+    spec.budget.epochs = *wallaby_core::spec::EPOCHS.end();
+    spec.models.0[0].insert(STARTUP.to_owned(), 6.0.into());
+    spec
 }
 
 fn with_policy(policy: PolicyKind, trials: u32) -> Spec {
@@ -69,6 +81,7 @@ fn the_time_left_is_within_a_factor_of_one_and_a_half() {
         ("default", default_study()),
         ("undeclared", undeclared(default_study())),
         ("restarts", program(default_study(), false)),
+        ("plain script", plain_script(default_study())),
         ("none", with_policy(PolicyKind::None, 40)),
         ("halving", with_policy(HALVING, 40)),
         ("halving, 400 trials", with_policy(HALVING, 400)),
@@ -86,11 +99,27 @@ fn an_uncertain_time_left_has_a_range() {
         auto.search.adapt(LagRule::Fixed);
         for (name, spec) in [
             ("auto", with_rules(auto)),
-            ("median", with_policy(PolicyKind::Median { grace_epochs: 3, min_trials: 3 }, trials)),
+            ("median", with_policy(MEDIAN, trials)),
             ("asha", with_policy(PolicyKind::Asha { min_epochs: 1, eta: 3 }, trials)),
+            ("median, plain script", plain_script(with_policy(MEDIAN, trials))),
             ("halving with restarts", program(with_policy(HALVING, trials), false)),
         ] {
             assert!(measure(&format!("{name}, {trials} trials"), &spec).1 >= 0.8, "{name}");
+        }
+    }
+}
+
+#[test]
+fn pruned_trials_do_not_show_how_long_a_training_is() {
+    let spec = plain_script(with_policy(HALVING, 30));
+    let (_, entries) = journal(spec, 2, EPOCHS, |config: &_, epoch| bowl(config) + 1.0 / epoch);
+    let mut study = Study::replay(&entries[..1]).unwrap();
+    for entry in &entries[1..] {
+        study.apply(entry).unwrap();
+        let (done, total) = study.progress_units();
+        if study.trials.iter().all(|trial| trial.results.len() < EPOCHS as usize) {
+            assert!(done < 0.9 * total, "{done} of {total}");
+            assert_eq!(study.estimate_time_left(Baseline::default()), None);
         }
     }
 }
