@@ -102,7 +102,14 @@ def for_python(line: str) -> str:
     line = line.replace("or set objective.direction = ", "or pass direction=")
     line = _GENERATED_DATA.sub(lambda found: found[1] or "data", line)
     line = _DATA_SETTING.sub(r'settings={"\1": \2}', line).replace("and data.test holds", "and test= holds")
-    return line.replace("`--accept-changes`", "`accept_changes=True`")
+    return without_generated_files(line).replace("`--accept-changes`", "`accept_changes=True`")
+
+
+def without_generated_files(text: str) -> str:
+    """Leaves out places in a notebook's temporary files and in the stored copy of the code. Nobody wrote those."""
+    file = r"(?:\.study/study_code|/ipykernel_\d+/\d+)\.py"
+    text = re.sub(rf" \([^()\n]*{file}, line \d+\)", "", text)
+    return re.sub(rf'File "[^"\n]*{file}", line \d+, in', "Your code, in", text)
 
 
 def why_not_fork() -> Optional[str]:

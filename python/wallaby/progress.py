@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from typing import Any, Callable, Optional
 
-from .process import StudyFailed, for_python
+from .process import StudyFailed, for_python, without_generated_files
 
 # Of more different errors only the number is shown.
 _ERRORS_MAX = 3
@@ -75,7 +75,7 @@ class Progress:
         if error not in self._errors and len(self._errors) < _ERRORS_MAX:
             frames = "" if self._errors else self._traceback(trial, error)
             self._errors.add(error)
-            self._say(f"{frames}trial {trial} failed: {error}")
+            self._say(without_generated_files(f"{frames}trial {trial} failed: {error}"))
 
     def _traceback(self, trial: int, error: str) -> str:
         """The frames that lead to this error in the trial's log, if it has them."""

@@ -13,7 +13,7 @@ def _library(data: Any) -> str:
 
 
 def is_frame(data: Any) -> bool:
-    return _library(data) in ("pandas", "polars") and hasattr(data, "columns")
+    return _library(data) in ("pandas", "polars") and hasattr(type(data), "shape") and hasattr(data, "columns")
 
 
 def is_frame_pair(data: Any) -> bool:
@@ -141,7 +141,8 @@ def file_of(data: Any, argument: str = "data") -> tuple[str, bytes]:
         data.write_parquet(file)
         return "data.parquet", file.getvalue()
     if not hasattr(data, "to_parquet"):
-        raise TypeError(f"{argument} is a {type(data).__name__}, expected a path, a DataFrame or arrays")
+        hint = "; call its collect()" if hasattr(data, "collect") else ""
+        raise TypeError(f"{argument} is a {type(data).__name__}, expected a path, a DataFrame or arrays{hint}")
     data = data.rename(columns=str)
     for name in [name for name, column in data.items() if _has_spark_vectors(column)]:
         data[name] = data[name].map(lambda vector: vector.toArray(), na_action="ignore")
