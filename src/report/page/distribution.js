@@ -1,7 +1,10 @@
 // The empirical distribution function (EDF) of the objective.
 
+// A pruned trial's value is that of an early epoch.
+const distributed = comparable.filter(trial => !["pruned", "running", "paused", "waiting"].includes(stateOf(trial)));
+
 function distribution() {
-  const values = comparable.map(trial => objective.values[trial]).sort((a, b) => a - b);
+  const values = distributed.map(trial => objective.values[trial]).sort((a, b) => a - b);
   const scale = scaleFor(values, objective.maximize);
   const steps = values.map((value, rank) => [scale.place(value), (rank + 1) / values.length, value]);
   const words = ([{ value }]) =>
@@ -19,8 +22,8 @@ function distribution() {
 }
 
 function showDistribution() {
-  if (comparable.length < 2) return;
+  if (distributed.length < 2) return;
   const { frame } = section("Empirical distribution (EDF)",
-    `Of ${comparable.length} trials with a comparable value, the fraction at or below each value.`, { isHalf: true });
+    `Of ${distributed.length} trials that were trained to their end, the fraction at or below each value.`, { isHalf: true });
   figure(frame, 340, distribution);
 }

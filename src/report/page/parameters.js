@@ -76,7 +76,7 @@ function parallel() {
       inactiveOpacity: 0.03,
       activeOpacity: 1,
       emphasis: { lineStyle: { width: 4, opacity: 1 } },
-      data: drawingOrder().map(line),
+      data: drawingOrder().filter(trial => objective.values[trial] !== null || trials.ends[trial] !== "unfinished").map(line),
     }],
   };
 }
@@ -84,7 +84,7 @@ function parallel() {
 function showParallel() {
   if (parameters.length === 0 || trialCount === 0) return;
   const { frame, controls } = section("Parallel coordinates",
-    "One line per trial. Drag along an axis to filter by a range; click the axis to clear it." + ofSome);
+    "One line per trial, dashed if it has ended without a value. Drag along an axis to filter by a range; click the axis to clear it." + ofSome);
   ramp(controls);
   const wide = document.createElement("div");
   wide.className = "wide";

@@ -40,7 +40,7 @@ function columns() {
     ...(content.others.length ? [{ head: "Pareto front", id: "front", text: trial => (front.has(trial) ? "yes" : "no"), key: trial => Number(!front.has(trial)) }] : []),
     plain("best epoch", trial => trials.best_epoch[trial]),
     plain("epochs", trial => born(trial) + trials.epochs[trial]),
-    { head: "end", text: endInWords, key: trial => trials.ends[trial], values: STATES },
+    { head: "state", id: "end", text: endInWords, key: trial => trials.ends[trial], values: STATES },
     ...(trials.revisions ? [{ head: "revision", text: trial => trials.revisions[trial], key: trial => parseInt(trials.revisions[trial]) }] : []),
     ...parameters.map(parameter => ({
       head: parameter.name,
@@ -157,7 +157,7 @@ function filterOf(all) {
     ?? all.find(one => one.head.replaceAll(" ", "_").toLowerCase() === name);
   const tests = typed.split(/\s+/).filter(Boolean).map(word => {
     const [, name, sign, given] = word.match(/^(.+?)(<=|>=|=|<|>)(.+)$/) || [];
-    const column = named(name) ?? named(name === "state" ? "end" : `attribute.${name}`);
+    const column = named(name) ?? named(`attribute.${name}`);
     const value = column?.values === STATES && given === "pruned" ? "stopped" : given;
     const isActivity = column?.values === STATES && ["running", "paused", "waiting"].includes(value);
     const canOccur = one => isActivity || one.toLowerCase().split(" ")[0] === value || Number(one) === Number(value);

@@ -14,8 +14,8 @@ function addressOf(study) {
 function progressOf(study) {
   if (study.trials === null) return "–";
   const failed = study.trials_failed ? make("span", { className: "error", textContent: `, ${study.trials_failed} failed` }) : null;
-  const bar = make("progress", { max: study.trials, value: study.trials_ended });
-  return make("span", {}, bar, `${study.trials_ended} of ${study.trials}`, failed, make("small", { textContent: " " + timeLeft(study) }));
+  const bar = make("progress", study.state === "running" ? { value: study.done } : { max: study.trials, value: study.trials_ended });
+  return make("span", {}, bar, `${study.trials_ended} of ${study.trials}`, failed, make("small", { textContent: timeLeft(study), style: "display: block" }));
 }
 
 // The best so far after more and more trials, as a small curve.
