@@ -73,13 +73,15 @@ def objective(config):
         self.script("""
             import os, subprocess, time, wallaby.process
             program = wallaby.process.program()
-            run = subprocess.Popen([program, "run", "study.toml", "--run", "run"], stderr=subprocess.PIPE, text=True)
+            command = [program, "run", "study.toml", "--run", "run"]
+            run = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
             try:
                 assert any("1 / (config" in line for line in run.stderr)
                 while not os.path.exists("waits"):
                     time.sleep(0.05)
                 table = subprocess.check_output([program, "trials", "run", "--where", "state=running"], text=True)
-                assert [row.split()[1:3] for row in table.splitlines()] == [["trial", "state"], ["1", "running"]], table
+                rows = [row.split()[1:3] for row in table.splitlines()]
+                assert rows == [["trial", "state"], ["1", "running"]], table
             finally:
                 open("go", "w").close()
             assert "Traceback" not in run.communicate()[1]
@@ -97,6 +99,13 @@ def objective(config):
             """,
         )
         self.assertRegex(said, '(?s)minimise it.*"mean_absolute_error".*macro average.*"f1"')
+
+    def test_an_error_names_no_file_of_a_kernel_and_no_stored_copy(self):
+        from wallaby.process import without_generated_files
+
+        said = 'File "/a/runs/f-1.study/study_code.py", line 17, in f\nKeyError (/tmp/ipykernel_9/64.py, line 3)'
+        self.assertEqual(without_generated_files(said), "Your code, in f\nKeyError")
+        self.assertEqual(without_generated_files("KeyError (train.py, line 3)"), "KeyError (train.py, line 3)")
 
     def test_an_invalid_call_names_its_argument_and_leaves_no_folder(self):
         said = self.script("""
