@@ -6,6 +6,7 @@ that input closes, however the launcher has ended, and its scratch folder goes w
 
 import contextlib
 import ctypes
+import fcntl
 import json
 import os
 import pathlib
@@ -29,6 +30,11 @@ _OF_CLUSTER = ("seeds", "voters", "replicas")
 _STOP_SECONDS = 12
 
 _PR_SET_PDEATHSIG = 1
+
+_SIOCGIFADDR = 0x8915
+
+# What a node prints after SIGTERM.
+_HANDS_OVER, _WAITS = "hands over", "waits for the saves"
 
 _PREFIX = "wallaby-node-"
 
@@ -93,6 +99,16 @@ def address_towards(seed: str) -> str:
         return str(route.getsockname()[0])
 
 
+def address_of(interface: str) -> str:
+    """The IPv4 address of one of this host's network interfaces."""
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        try:
+            return socket.inet_ntoa(fcntl.ioctl(probe, _SIOCGIFADDR, interface.encode().ljust(256, b"\0"))[20:24])
+        except OSError:
+            names = ", ".join(name for _, name in socket.if_nameindex())
+            raise StudyFailed(f"--interface {interface}: has no IPv4 address, expected one of {names}") from None
+
+
 def _slurm_resources() -> Settings:
     """What Slurm has granted this step on this host."""
     cpus = int(os.environ.get("SLURM_CPUS_ON_NODE", 1))
@@ -107,6 +123,8 @@ def _configure(settings: Settings, scratch: pathlib.Path) -> tuple[pathlib.Path,
     """Writes the node's files; returns its configuration and its environment."""
     if settings.pop("slurm", False):
         settings.update(_slurm_resources())
+    if interface := settings.pop("interface", None):
+        settings["host"] = address_of(interface)
     host = settings.pop("host", None) or address_towards(settings["seeds"][0])
     port, gpus = settings.pop("port", None) or free_port(), settings.pop("gpus", 0)
     (scratch / "secret").touch(0o600)
@@ -140,11 +158,11 @@ def _die_with_parent() -> None:
 
 
 def _keep(node: "subprocess.Popen[bytes]", log: pathlib.Path) -> None:
-    """Returns when the node has ended, which it must once standard input closes or SIGTERM arrives."""
+    """Returns when the node has ended, which it must once standard input closes or has more, or on SIGTERM."""
     signalled: list[int] = []
     signal.signal(signal.SIGTERM, lambda number, _: signalled.append(number))
     while node.poll() is None and not signalled:
-        if select.select([0], [], [], 0.1)[0] and not os.read(0, 4096):
+        if select.select([0], [], [], 0.1)[0]:
             break
     if signalled:
         _await_saves(node, log)
@@ -160,10 +178,24 @@ def _keep(node: "subprocess.Popen[bytes]", log: pathlib.Path) -> None:
 
 
 def _await_saves(node: "subprocess.Popen[bytes]", log: pathlib.Path) -> None:
-    """SIGTERM to a whole job reaches the node too. It then sends what its trials save to the coordinator."""
-    with contextlib.suppress(subprocess.TimeoutExpired):
-        node.wait(1)
-    if "waits for the saves" in log.read_text(errors="replace"):
+    """After SIGTERM, the node sends what its trials save to the coordinator.
+
+    By default Slurm signals only this process. It may signal the node too, which would take a second
+    SIGTERM for an order to exit at once.
+    """
+
+    def says(*markers: str, seconds: float) -> bool:
+        deadline = time.monotonic() + seconds
+        while not any(marker in log.read_text(errors="replace") for marker in markers):
+            if node.poll() is not None or time.monotonic() > deadline:
+                return False
+            time.sleep(0.02)
+        return True
+
+    if not says(_HANDS_OVER, _WAITS, seconds=1):
+        node.terminate()
+        says(_HANDS_OVER, _WAITS, seconds=_STOP_SECONDS)
+    if says(_WAITS, seconds=0.5):
         node.wait()
 
 

@@ -35,11 +35,14 @@ def _addresses(hosts: str) -> dict[str, str]:
 class _Slurm(Cluster):
     engine = "slurm"
 
-    def __init__(self, folder: pathlib.Path, scratch: Optional[str], timeout: float):
+    def __init__(
+        self, folder: pathlib.Path, scratch: Optional[str], timeout: float, interface: Optional[str] = None
+    ):
         self.hosts = list(_addresses(os.environ["SLURM_JOB_NODELIST"]).items())
         self.scratch, self.steps = scratch, dict[int, "subprocess.Popen[str]"]()
         # With salloc, this is the login host.
         here = dict(self.hosts).get(os.environ.get("SLURMD_NODENAME", ""))
+        self.interface, here = interface, keeper.address_of(interface) if interface else here
         super().__init__(folder, here or keeper.address_towards(f"{self.hosts[0][1]}:1"), len(self.hosts), timeout)
 
     def _serve(self, index: int, settings: Settings) -> str:
@@ -47,7 +50,7 @@ class _Slurm(Cluster):
         step = ["env", *(word for variable in _PER_TASK for word in ("-u", variable))]
         step += ["srun", "--nodes=1", "--ntasks=1", f"--nodelist={name}", "--whole", "--overlap", "--export=ALL"]
         step += ["--cpu-bind=none", "--mpi=none", "--job-name=wallaby"]
-        own = {"name": name, "host": address, "slurm": True, "scratch": self.scratch}
+        own = {"name": name, "host": address, "slurm": True, "scratch": self.scratch, "interface": self.interface}
         self.steps[index] = keeper.start([*step, *keeper.command()], {**settings, **own})
         return f"{name}: {keeper.wait(self.steps[index])}"
 
@@ -76,7 +79,7 @@ class _Slurm(Cluster):
 
 
 def _interrupt(number: int, _: Any) -> None:
-    # Slurm signals every process of the job; the teardown must not be interrupted in turn.
+    # The teardown must not be interrupted in turn.
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     raise SystemExit(128 + number)
 
@@ -91,6 +94,7 @@ def main() -> int:
     parser.add_argument("--trials", type=int, help="extend the study to so many trials")
     parser.add_argument("--scratch", help="node-local folder for data and checkpoints; default: $TMPDIR")
     parser.add_argument("--timeout", type=float, default=120, help="seconds to wait for the nodes; default: 120")
+    parser.add_argument("--interface", help="the hosts' network interface, such as ib0; default: Slurm's address")
     given = parser.parse_args()
     try:
         run = local_path("--run", given.run).absolute()
@@ -101,8 +105,14 @@ def main() -> int:
         parser.error("expected a Slurm allocation: run this in a batch script, or under salloc")
     if int(os.environ.get("SLURM_STEP_NUM_TASKS", 1)) > 1:
         parser.error("it starts its own job steps: run it once, without srun")
+    if "SLURMD_NODENAME" in os.environ and os.environ.get("SLURM_TASK_PID") not in (None, str(os.getpid())):
+        print(
+            "wallaby: warning: at the time limit Slurm may signal only the batch script's shell, and the trials' "
+            "last saves are then lost; start this command with `exec`",
+            file=sys.stderr,
+        )
     signal.signal(signal.SIGTERM, _interrupt)
-    cluster = _Slurm(run.with_name(f"{run.name}.cluster"), given.scratch, given.timeout)
+    cluster = _Slurm(run.with_name(f"{run.name}.cluster"), given.scratch, given.timeout, given.interface)
     is_ours = (run / "run.json").exists() and cluster.path.exists()
     if run.exists() and not is_ours and (not run.is_dir() or any(run.iterdir())):
         parser.error(

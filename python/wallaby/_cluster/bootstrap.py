@@ -179,7 +179,9 @@ class Cluster(abc.ABC):
         process, self._coordinator = self._coordinator, None
         if process is None:
             return ""
-        process.terminate()
+        # A fork of this process may hold the pipe open, so closing it is not enough.
+        with contextlib.suppress(OSError, ValueError):
+            print(file=process.stdin, flush=True)
         return keeper.wait(process)
 
     def _has_coordinator(self) -> bool:
