@@ -299,9 +299,14 @@ impl Cluster {
                     self.ssh(host).upload(program, &format!("{folder}/upload"))?;
                 }
                 let (shared, name) = (self.shared_config(), node_name(login));
-                let mut config = format!(
-                    "{shared}\n[node]\nname = \"{name}\"\ndata = \"data\"\nlisten = \"{address}\"\n"
-                );
+                let mut config = format!("{shared}\n[node]\nname = \"{name}\"\ndata = \"data\"\n");
+                config += &match is_translated(address.ip(), facts) {
+                    true => format!(
+                        "listen = \"0.0.0.0:{}\"\nadvertise = \"{address}\"\n",
+                        address.port()
+                    ),
+                    false => format!("listen = \"{address}\"\n"),
+                };
                 if !facts["python"].is_empty() {
                     config += &format!("python = {}\n", json!(facts["python"]));
                 }
@@ -316,12 +321,20 @@ impl Cluster {
         TcpStream::connect_timeout(&address, Duration::from_secs(10)).map_err(|error| {
             format!(
                 "its node runs, but this machine cannot reach {address}: {error}. Open that port, or use \
-                 the cluster from the host, with `--cluster {folder}`"
+                 the cluster from the host, with `--cluster {folder}`. If the host has a public address \
+                 besides, run `cluster down`, and `up` with {login}=IP"
             )
         })?;
         report(&format!("{login}: {state} at {address}; log: {folder}/node.log"));
         Ok(())
     }
+}
+
+/// Whether it is on none of the host's interfaces, as a cloud machine's public address is.
+fn is_translated(ip: IpAddr, facts: &Facts) -> bool {
+    let own: Vec<&str> =
+        facts.get("interfaces").map_or("", String::as_str).split_whitespace().collect();
+    ip.is_ipv4() && !ip.is_loopback() && !own.is_empty() && !own.contains(&ip.to_string().as_str())
 }
 
 fn in_parallel<T: Send, R: Send>(

@@ -85,6 +85,28 @@ class Hosts(Project):
         self.wallaby("cluster", "up", "c")
         self.assertEqual(self.json("best", "s", "--cluster=c")["objective"], 1)
 
+    def test_a_translated_address_is_advertised(self):
+        translate = f"iptables -t nat -A OUTPUT -d 10.212.0.99 -j DNAT --to-destination {HOSTS['h1']}"
+        shell(translate)
+        self.addCleanup(shell, translate.replace("-A", "-D"))
+        shell(f"nsenter -n -t {self.pids['h1']} {translate}")
+        done = self.up("h1=10.212.0.99")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertEqual([it["api"] for it in self.json("nodes", "--cluster=c")], ["10.212.0.99:7701"])
+
+    def test_no_login_of_thirty_is_dropped(self):
+        self.write("../h1/python3", "#!/bin/sh\nexit 127").chmod(0o755)
+        config = self.root / "ssh"
+        config.write_text(f"Host alias*\nHostName {HOSTS['h1']}\n{config.read_text()}")
+        said = self.up(*(f"alias{at}" for at in range(30))).stderr
+        self.assertEqual(said.count("has no Python"), 30, said)
+
+    def test_a_build_that_does_not_run_on_a_host_is_explained(self):
+        loader = "#!/bin/sh\necho version GLIBC_2.35 not found >&2; exit 1"
+        self.write("../h1/loader", loader)
+        self.write("../h1/dd", f'#!/bin/sh\ncat >/dev/null; cp {self.root}/h1/loader "${{3#of=}}"').chmod(0o755)
+        self.assertRegex(self.up("h1").stderr, "(?s)cannot run this build: version GLIBC_2.35.*manylinux wheel")
+
     def test_each_unfit_host_is_named_before_any_node_starts(self):
         self.write("../h2/uname", "#!/bin/sh\necho Linux ppc64le").chmod(0o755)
         self.write("../h3/python3", "#!/bin/sh\nexit 127").chmod(0o755)

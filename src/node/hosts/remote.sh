@@ -14,6 +14,7 @@ is_running() {
 probe() {
   say system "$(uname -sm)"
   say address "$(echo "$SSH_CONNECTION" | cut -d' ' -f3)"
+  say interfaces "$(grep -B1 '/32 host' /proc/net/fib_trie 2>/dev/null | sed -n 's/.*-- //p' | tr '\n' ' ')"
   say python "$("$1" -c 'import sys; print(sys.executable)' </dev/null 2>/dev/null)"
   mkdir -p "$folder" || fail "choose another folder with --remote-dir"
   say folder "$folder"
@@ -26,7 +27,13 @@ probe() {
 start() {
   cd "$folder" || exit
   binary=$1 marker=$4
-  if [ ! -x "$binary" ]; then rm -f wallaby-*; chmod 700 upload && sync upload && mv upload "$binary" || exit; fi
+  if [ ! -x "$binary" ]; then
+    chmod 700 upload || exit
+    why=$(./upload --version 2>&1) || fail "cannot run this build: $(echo "$why" | head -n 1)
+If its glibc is older than this machine's, install the release's manylinux wheel here, and repeat the command."
+    rm -f wallaby-*
+    sync upload && mv upload "$binary" || exit
+  fi
   ln -sf "$binary" wallaby
   printf '%s' "$2" >cluster.secret && printf '%s' "$3" >cluster.toml || exit
   shift 4
