@@ -6,7 +6,8 @@ mod wanted;
 
 use crate::cluster::api_types::MirrorInfo;
 use crate::history::History;
-use pass::Session;
+use pass::{Origin, Session};
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -18,8 +19,16 @@ use wallaby_journal::Journal;
 use wallaby_mirror::lease::Owner;
 use wallaby_mirror::{Location, Mirror, MirrorError, PinnedBlob};
 
+pub use wanted::{CANDIDATES_MAX, Wanted};
+
 /// The pause between two passes.
 const INTERVAL: Duration = Duration::from_secs(3);
+/// After a notice, a new record ends that pause this soon.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A node may drain for longer than any notice, and garbage must not pile up meanwhile.
+const DELETION_DELAY_MAX: Duration = Duration::from_secs(300);
+/// A mirror that is further behind than this is reported.
+pub const LAG_MAX: Duration = Duration::from_secs(120);
 /// How often the store is checked for lost objects, as it is before the last pass.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a store may fail or hang while a command waits for it.
@@ -28,6 +37,12 @@ pub const OUTAGE_MAX: Duration = Duration::from_secs(20);
 /// What differs between a local run and a cluster. All methods may block.
 pub trait MirrorSource: Send + 'static {
     fn owner(&self) -> Owner;
+
+    /// The location that the user has set, which may be above the mirror's own.
+    fn root(&self) -> &Location;
+
+    /// Whether a machine is about to go.
+    fn has_notice(&self) -> bool;
 
     /// Identifies the history of `catalog`, whose last record of a study has the time `newest`.
     fn mark(&self, catalog: &Catalog, newest: Timestamp) -> String;
@@ -71,12 +86,16 @@ impl MirrorStatus {
     }
 }
 
+/// Whether it is the last, and what to drop when it is done.
+type Flush = (bool, oneshot::Sender<()>);
+
 /// A handle to the thread, which ends with the last handle.
 #[derive(Debug, Clone)]
 pub struct Mirroring {
     pub location: Location,
     status: watch::Receiver<MirrorStatus>,
-    flushes: mpsc::Sender<(bool, oneshot::Sender<()>)>,
+    flushes: mpsc::Sender<Flush>,
+    started_at: Instant,
 }
 
 impl Mirroring {
@@ -85,51 +104,16 @@ impl Mirroring {
         location: Location,
         journal: Journal,
         history: History,
-        mut source: impl MirrorSource,
+        source: impl MirrorSource,
     ) -> Self {
         let (flushes, requests) = mpsc::channel();
         let (publish, status) =
             watch::channel(MirrorStatus { complete_at: None, missing: 0, error: None });
-        let handle = Self { location: location.clone(), status, flushes };
-        let runtime = Handle::current();
-        std::thread::spawn(move || {
-            let mut session: Option<Session> = None;
-            let mut waiting: Vec<(bool, oneshot::Sender<()>)> = Vec::new();
-            let mut audited_at = Instant::now();
-            loop {
-                if audited_at.elapsed() >= AUDIT_INTERVAL
-                    || waiting.iter().any(|(is_last, _)| *is_last)
-                {
-                    audited_at = Instant::now();
-                    session.take_if(|it| !it.mirror.is_whole().unwrap_or(false));
-                }
-                session.take_if(|it| it.mirror.check_lease(source.owner().members).is_err());
-                let claim = || {
-                    Mirror::claim(&location, source.owner(), &|mark| source.accepts(mark))
-                        .map(Session::new)
-                };
-                let claimed = session.take().map_or_else(claim, Ok);
-                let began = Instant::now();
-                let passed = claimed.and_then(|it| {
-                    session.insert(it).pass(&mut source, &journal, &history, &runtime)
-                });
-                let is_last = passed.is_ok() && waiting.iter().any(|(is_last, _)| *is_last);
-                publish.send_modify(|status| match passed {
-                    Ok(missing) => {
-                        *status = MirrorStatus { complete_at: Some(began), missing, error: None }
-                    }
-                    Err(error) => status.error = Some(Arc::new(error)),
-                });
-                if let Some(session) = session.take_if(|_| is_last) {
-                    return session.mirror.release();
-                }
-                waiting.clear();
-                match requests.recv_timeout(INTERVAL) {
-                    Err(mpsc::RecvTimeoutError::Disconnected) => return,
-                    request => waiting.extend(request.into_iter().chain(requests.try_iter())),
-                }
-            }
-        });
+        let handle =
+            Self { location: location.clone(), status, flushes, started_at: Instant::now() };
+        let origin =
+            Origin { source: Box::new(source), journal, history, runtime: Handle::current() };
+        std::thread::spawn(move || keep_up_to_date(&location, origin, &requests, &publish));
         handle
     }
 
@@ -163,13 +147,90 @@ impl Mirroring {
         self.if_hung().unwrap_or_else(|| self.status.borrow().clone())
     }
 
+    /// For how long it has lacked something, at most.
+    pub fn lag(&self) -> Duration {
+        self.status.borrow().complete_at.unwrap_or(self.started_at).elapsed()
+    }
+
     pub fn info(&self) -> MirrorInfo {
         let status = self.status();
         MirrorInfo {
             location: self.location.to_string(),
             seconds_behind: status.complete_at.map(|at| at.elapsed().as_secs()),
             missing: status.missing as u64,
+            keeps_deleted: wallaby_mirror::keeps_deleted_objects(),
             error: status.error.as_ref().map(ToString::to_string),
+        }
+    }
+}
+
+/// Runs until the last flush has succeeded, or the last handle is gone.
+fn keep_up_to_date(
+    location: &Location,
+    mut origin: Origin,
+    requests: &mpsc::Receiver<Flush>,
+    publish: &watch::Sender<MirrorStatus>,
+) {
+    let mut session: Option<Session> = None;
+    let mut waiting: Vec<Flush> = Vec::new();
+    let (mut audited_at, mut deleted_at) = (Instant::now(), Instant::now());
+    loop {
+        let is_last = waiting.iter().any(|(is_last, _)| *is_last);
+        if is_last || audited_at.elapsed() >= AUDIT_INTERVAL {
+            audited_at = Instant::now();
+            session.take_if(|it| !it.mirror.is_whole().unwrap_or(false));
+        }
+        let source = &origin.source;
+        session.take_if(|it| it.mirror.check_lease(source.owner().members).is_err());
+        let claim = || {
+            source.root().require_volume()?;
+            Mirror::claim(location, source.owner(), &|mark| source.accepts(mark)).map(Session::new)
+        };
+        let claimed = session.take().map_or_else(claim, Ok);
+        let began = Instant::now();
+        let passed = claimed.and_then(|claimed| {
+            let session = session.insert(claimed);
+            let missing = session.pass(&mut origin)?;
+            // After a notice, deleting must not delay a save.
+            let may_wait = !is_last && deleted_at.elapsed() < DELETION_DELAY_MAX;
+            let end = origin.history.read_at(|_, end, _| end);
+            let is_behind = session.is_behind(&origin.history);
+            let has_news = || is_behind || origin.history.read_at(|_, now, _| now != end);
+            if session
+                .mirror
+                .delete_garbage(&|| may_wait && origin.source.has_notice() && has_news())?
+            {
+                deleted_at = Instant::now();
+            }
+            Ok(missing)
+        });
+        let has_passed = passed.is_ok();
+        if matches!(&passed, Err(MirrorError::Io(error)) if error.kind() == ErrorKind::NotFound) {
+            session = None;
+        }
+        publish.send_modify(|status| match passed {
+            Ok(missing) => {
+                *status = MirrorStatus { complete_at: Some(began), missing, error: None }
+            }
+            Err(error) => status.error = Some(Arc::new(error)),
+        });
+        if let Some(session) = session.take_if(|_| is_last && has_passed) {
+            return session.mirror.release();
+        }
+        waiting.clear();
+        let paused_at = Instant::now();
+        let is_urgent = || {
+            let is_behind = |it: &Session| it.is_behind(&origin.history);
+            has_passed && origin.source.has_notice() && session.as_ref().is_some_and(is_behind)
+        };
+        while waiting.is_empty() && paused_at.elapsed() < INTERVAL {
+            match requests.recv_timeout(POLL_INTERVAL) {
+                Err(mpsc::RecvTimeoutError::Disconnected) => return,
+                request => waiting.extend(request.into_iter().chain(requests.try_iter())),
+            }
+            if is_urgent() {
+                break;
+            }
         }
     }
 }

@@ -13,8 +13,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use wallaby_actors::cluster::api_types::KEEPS_DELETED;
 use wallaby_actors::history::History;
-use wallaby_actors::mirror::{MirrorSource, Mirroring, OUTAGE_MAX};
+use wallaby_actors::mirror::{LAG_MAX, MirrorSource, Mirroring, OUTAGE_MAX};
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::Catalog;
 use wallaby_core::ids::{Digest, Timestamp};
@@ -24,8 +25,6 @@ use wallaby_mirror::lease::{Owner, random_id};
 use wallaby_mirror::{Location, Mirror, MirrorError, PinnedBlob};
 
 pub(crate) const FILE: &str = "mirror.json";
-/// A mirror that is further behind than this is reported, and then at this interval.
-const LAG_MAX: Duration = Duration::from_secs(120);
 
 /// What a run folder has besides its files: what is mirrored otherwise, written again, or of one process.
 const NOT_MIRRORED: [&str; 14] = [
@@ -95,6 +94,12 @@ pub(crate) fn configure(run: &OpenRun, root: Option<&Location>) -> Result<(), Er
     if matches!(&location, Location::Folder(path) if path.starts_with(&folder)) {
         return Err(failure(&location, "expected a place outside the run folder"));
     }
+    if location.shares_disk_with(&folder) {
+        report(&format!(
+            "warning: the mirror {location} is on the disk of the run folder, and would be lost with it; \
+             if it is meant to be on another volume, that is not mounted"
+        ));
+    }
     Ok(Settings {
         location: location.to_string(),
         writer: known.map_or_else(random_id, |it| it.writer),
@@ -104,6 +109,7 @@ pub(crate) fn configure(run: &OpenRun, root: Option<&Location>) -> Result<(), Er
 
 struct LocalSource {
     owner: Owner,
+    root: Location,
     folder: PathBuf,
     blobs: Arc<BlobStore>,
     history: History,
@@ -114,6 +120,14 @@ struct LocalSource {
 impl MirrorSource for LocalSource {
     fn owner(&self) -> Owner {
         self.owner.clone()
+    }
+
+    fn root(&self) -> &Location {
+        &self.root
+    }
+
+    fn has_notice(&self) -> bool {
+        crate::system::signals::is_terminating()
     }
 
     /// The number of records, and the time of the last. A study without any result may start over.
@@ -195,6 +209,10 @@ impl RunMirror {
         history.wait_for(applied).await;
         let source = LocalSource {
             owner: settings.owner(&run.folder),
+            root: match &location {
+                Location::Folder(path) => Location::Folder(path.with_file_name("")),
+                bucket => bucket.clone(),
+            },
             folder: run.folder.path().to_owned(),
             blobs: Arc::clone(&run.blobs),
             history: history.clone(),
@@ -208,15 +226,17 @@ impl RunMirror {
 
     /// Warns while the mirror fails or lags. Returns once it turns out to belong to another writer.
     pub(crate) async fn watch(&self, warn: impl Fn(&str)) {
-        let (started, mut warned_at) = (Instant::now(), None::<Instant>);
+        let (mut warned_at, mut has_versions) = (None::<Instant>, false);
         loop {
             tokio::time::sleep(Duration::from_millis(250)).await;
             let status = self.task.status();
             if status.is_rejected() {
                 return;
             }
-            let is_behind =
-                status.error.is_some() || status.complete_at.unwrap_or(started).elapsed() > LAG_MAX;
+            if self.task.info().keeps_deleted && !std::mem::replace(&mut has_versions, true) {
+                warn(&format!("warning: the mirror {}: {KEEPS_DELETED}", self.task.location));
+            }
+            let is_behind = status.error.is_some() || self.task.lag() > LAG_MAX;
             if is_behind && warned_at.is_none_or(|at| at.elapsed() > LAG_MAX) {
                 warned_at = Some(Instant::now());
                 warn(&format!("warning: {}; training goes on", self.task.info()));

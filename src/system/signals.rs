@@ -1,8 +1,28 @@
 //! Awaitable Ctrl-C and SIGTERM. SIGHUP keeps its default handling, so that `nohup` works.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, LazyLock};
 
 const ECHO_TIME: std::time::Duration = std::time::Duration::from_secs(2);
+
+static IS_TERMINATING: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+static HAS_NOTICE: AtomicBool = AtomicBool::new(false);
+
+/// Whether SIGTERM has come since [`Signals::listen`].
+pub(crate) fn is_terminating() -> bool {
+    IS_TERMINATING.load(SeqCst)
+}
+
+/// Acts as SIGTERM, unless that has come. The machine's shutdown follows a notice, so SIGTERM is then no
+/// second signal.
+pub(crate) fn terminate_once() {
+    HAS_NOTICE.store(true, SeqCst);
+    if !is_terminating() {
+        // It fails only for an invalid signal.
+        let _ = signal_hook::low_level::raise(signal_hook::consts::SIGTERM);
+    }
+}
 
 /// The signals received since [`Signals::listen`]. None is lost between waits.
 #[cfg(unix)]
@@ -11,6 +31,7 @@ pub(crate) struct Signals {
     terminate: tokio::signal::unix::Signal,
     /// When SIGTERM last came.
     terminated: Option<std::time::Instant>,
+    was_terminated: bool,
 }
 
 #[cfg(unix)]
@@ -23,7 +44,9 @@ impl Signals {
         use tokio::signal::unix::{SignalKind, signal};
         let interrupt = SignalKind::interrupt();
         let terminate = SignalKind::terminate();
-        Ok(Self { interrupt: signal(interrupt)?, terminate: signal(terminate)?, terminated: None })
+        let (interrupt, terminate) = (signal(interrupt)?, signal(terminate)?);
+        signal_hook::flag::register(signal_hook::consts::SIGTERM, Arc::clone(&IS_TERMINATING))?;
+        Ok(Self { interrupt, terminate, terminated: None, was_terminated: false })
     }
 
     /// Like [`Signals::listen`]. The handler also flags SIGTERM to `machine`, before any program's
@@ -38,9 +61,15 @@ impl Signals {
 
     /// Waits for the next signal.
     pub(crate) async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => self.terminated = Some(std::time::Instant::now()),
+        loop {
+            tokio::select! {
+                _ = self.interrupt.recv() => return,
+                _ = self.terminate.recv() => {}
+            }
+            if !std::mem::replace(&mut self.was_terminated, true) || !HAS_NOTICE.load(SeqCst) {
+                self.terminated = Some(std::time::Instant::now());
+                return;
+            }
         }
     }
 

@@ -10,7 +10,7 @@ mod studies;
 mod submission;
 
 pub use events::EventInfo;
-pub use mirror::MirrorInfo;
+pub use mirror::{KEEPS_DELETED, MirrorInfo};
 pub use nodes::{
     Hello, JournalEntries, MemberInfo, MembersInfo, NodeInfo, NodeState, Role, Voter, VotersBody,
 };

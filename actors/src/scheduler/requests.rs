@@ -54,6 +54,8 @@ pub(crate) enum LeaderRequest {
     ChangeMembers { order: MembershipCommand, reply: Reply<()> },
     /// Add, replace or remove a dashboard user.
     SetUser { name: String, user: Option<User>, reply: Reply<()> },
+    /// Add an entry to the event log.
+    Log(EventKind, Reply<()>),
     /// Drain a node.
     Drain { node: NodeId, reply: Reply<bool> },
     /// The running units.
@@ -234,6 +236,11 @@ impl SchedulerState {
             }
             LeaderRequest::NodeProblems(reply) => {
                 let _ = reply.send(self.leader.coordinator().node_problems());
+            }
+            LeaderRequest::Log(event, reply) => {
+                let now = self.clock.now();
+                self.handle(now, ClusterEvent::Happened(event, None));
+                self.when_durable(move || reply.send(()).unwrap_or_default());
             }
             LeaderRequest::Settle(reply) => {
                 self.when_durable(move || reply.send(()).unwrap_or_default());

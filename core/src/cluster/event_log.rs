@@ -75,6 +75,9 @@ struct StoredEntry {
     /// A kind that was added in 0.4.
     #[n(6)]
     newest: Option<EventKind>,
+    /// A kind that was added in 0.6.
+    #[n(7)]
+    latest: Option<EventKind>,
 }
 
 impl<C> Encode<C> for EventLogEntry {
@@ -84,20 +87,22 @@ impl<C> Encode<C> for EventLogEntry {
         context: &mut C,
     ) -> Result<(), encode::Error<W::Error>> {
         let Self { number, at, what, by, repeats } = self.clone();
-        let (what, newer, newest) = match (what.legacy_fallback(), &what) {
-            (Some(older), EventKind::CopyCorrupt { .. }) => (older, None, Some(what)),
-            (Some(older), _) => (older, Some(what), None),
-            (None, _) => (what, None, None),
+        let (what, newer, newest, latest) = match (what.legacy_fallback(), &what) {
+            (Some(older), EventKind::MirrorChanged { .. }) => (older, None, None, Some(what)),
+            (Some(older), EventKind::CopyCorrupt { .. }) => (older, None, Some(what), None),
+            (Some(older), _) => (older, Some(what), None, None),
+            (None, _) => (what, None, None, None),
         };
-        StoredEntry { number, at, what, by, repeats, newer, newest }.encode(encoder, context)
+        StoredEntry { number, at, what, by, repeats, newer, newest, latest }
+            .encode(encoder, context)
     }
 }
 
 impl<'b, C> Decode<'b, C> for EventLogEntry {
     fn decode(decoder: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let StoredEntry { number, at, what, by, repeats, newer, newest } =
+        let StoredEntry { number, at, what, by, repeats, newer, newest, latest } =
             StoredEntry::decode(decoder, context)?;
-        Ok(Self { number, at, what: newest.or(newer).unwrap_or(what), by, repeats })
+        Ok(Self { number, at, what: latest.or(newest).or(newer).unwrap_or(what), by, repeats })
     }
 }
 

@@ -221,23 +221,26 @@ impl BlobStore {
     }
 
     /// Stores a blob durably from the chunks that [`BlobStore::chunks_of`] has listed elsewhere. `fetch`
-    /// is called for those that are not here.
+    /// is called for those that are not here, on this many threads.
     ///
     /// # Errors
     /// That of `fetch`, `Mismatch`, `Full` or `Storage`.
-    pub fn put_chunks<E: From<BlobError>>(
+    pub fn put_chunks<E: From<BlobError> + Send>(
         &self,
         digest: Digest,
         chunks: impl Iterator<Item = (Digest, u64)>,
-        fetch: impl Fn(Digest) -> Result<Vec<u8>, E>,
+        threads: usize,
+        fetch: impl Fn(Digest) -> Result<Vec<u8>, E> + Sync,
     ) -> Result<(), E> {
         let recipe = Recipe(chunks.map(|(digest, bytes)| Chunk { digest, bytes }).collect());
-        for (_, chunk) in self.begin_chunks(digest, &recipe) {
-            // Another thread may have brought it meanwhile.
-            if !self.chunks.contains(&chunk) {
+        let missing = self.begin_chunks(digest, &recipe);
+        wallaby_util::parallel::try_for_each(&missing, threads, |(_, chunk)| -> Result<(), E> {
+            // Another blob may have brought it meanwhile.
+            if !self.chunks.contains(chunk) {
                 self.put_chunk(chunk.digest, &fetch(chunk.digest)?)?;
             }
-        }
+            Ok(())
+        })?;
         Ok(self.finish_chunks(digest, &recipe, true).map(drop)?)
     }
 

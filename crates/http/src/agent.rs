@@ -3,6 +3,7 @@
 use crate::proxy;
 use crate::request::{Payload, Request};
 use std::io::{self, Read};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use ureq::http::{self, Response};
@@ -11,7 +12,13 @@ use ureq::{Agent, AsSendBody, Body, SendBody};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
+/// A metadata service may accept the connection, and never answer.
+const METADATA_TOTAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Parallel transfers to one store each keep their connection.
+const IDLE_CONNECTIONS_MAX: usize = 48;
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+static HAS_SILENT_METADATA: AtomicBool = AtomicBool::new(false);
 
 static AGENT: LazyLock<Agent> = LazyLock::new(|| {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -25,6 +32,8 @@ static AGENT: LazyLock<Agent> = LazyLock::new(|| {
         .timeout_connect(Some(CONNECT_TIMEOUT))
         .timeout_per_read(Some(READ_TIMEOUT))
         .timeout_per_write(Some(READ_TIMEOUT))
+        .max_idle_connections(IDLE_CONNECTIONS_MAX)
+        .max_idle_connections_per_host(IDLE_CONNECTIONS_MAX)
         .user_agent("wallaby")
         .build();
     config.new_agent()
@@ -60,7 +69,35 @@ pub(crate) fn run_for_credentials(
     let proxy = proxy::for_url(request.uri(), |name| std::env::var(name).ok())?;
     let config = AGENT.configure_request(request).proxy(proxy.filter(|_| !is_local));
     let timeout = if is_local { METADATA_TIMEOUT } else { CONNECT_TIMEOUT };
-    AGENT.run(config.timeout_connect(Some(timeout)).max_redirects(0).build())
+    let config = config.timeout_global(is_local.then_some(METADATA_TOTAL_TIMEOUT));
+    let response = AGENT.run(config.timeout_connect(Some(timeout)).max_redirects(0).build());
+    if matches!(response, Err(ureq::Error::Timeout(ureq::Timeout::Global))) {
+        HAS_SILENT_METADATA.store(true, Relaxed);
+    }
+    response
+}
+
+/// Whether a metadata service has accepted a connection and not answered.
+pub(crate) fn has_silent_metadata() -> bool {
+    HAS_SILENT_METADATA.load(Relaxed)
+}
+
+/// Asks this machine's metadata service once, without a proxy. Returns the status and the body.
+///
+/// # Errors
+/// No response within `timeout`.
+pub fn ask_metadata(
+    method: &str,
+    url: &str,
+    headers: &[(&str, String)],
+    timeout: Duration,
+) -> io::Result<(u16, String)> {
+    let request = head(method, url, headers).body(&[][..]).map_err(io::Error::other)?;
+    let config = AGENT.configure_request(request).proxy(None).max_redirects(0);
+    let config = config.timeout_connect(Some(METADATA_TIMEOUT)).timeout_global(Some(timeout));
+    let mut response = AGENT.run(config.build()).map_err(ureq::Error::into_io)?;
+    let body = response.body_mut().read_to_string().map_err(ureq::Error::into_io)?;
+    Ok((response.status().as_u16(), body))
 }
 
 pub(crate) fn head(method: &str, url: &str, headers: &[(&str, String)]) -> http::request::Builder {
@@ -102,4 +139,19 @@ pub fn send(
 ) -> io::Result<Vec<u8>> {
     let request = Request { method, url: address, headers, payload: Payload::Bytes(body) };
     request.bytes().map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_metadata_service_that_never_answers_is_given_up() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/latest/api/token", listener.local_addr().unwrap());
+        let error =
+            run_for_credentials(http::Request::put(url).body(&[][..]).unwrap()).unwrap_err();
+        assert!(matches!(error, ureq::Error::Timeout(ureq::Timeout::Global)), "{error}");
+        assert!(has_silent_metadata());
+    }
 }

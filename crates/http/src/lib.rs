@@ -9,6 +9,6 @@ pub mod s3;
 pub mod testing;
 mod url;
 
-pub use agent::{ask, send};
+pub use agent::{ask, ask_metadata, send};
 pub use request::{Error, Payload, Request, Response, header};
 pub use url::{encoded, origin, redacted};

@@ -6,7 +6,9 @@
 mod platform;
 mod settings;
 
+use crate::agent::has_silent_metadata;
 use crate::request::{Error, Payload, Request, Response, header, retried};
+use crate::retry::RetryPolicy;
 use crate::url::encoded;
 use futures_executor::block_on;
 use reqsign_aws_v4::{DefaultCredentialProvider, RequestSigner};
@@ -14,7 +16,7 @@ use reqsign_core::Signer;
 use serde::Deserialize;
 use settings::Settings;
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Read};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use ureq::http::request::Parts;
@@ -164,13 +166,28 @@ impl<'a> Bucket<'a> {
         }
     }
 
+    fn read(&mut self, key: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
+        let mut retries = RetryPolicy::default();
+        loop {
+            let (body, mut bytes) = (self.request(key, "", &[])?.into_body(), Vec::new());
+            match body.into_reader().take(bytes_max).read_to_end(&mut bytes) {
+                Ok(_) => return Ok(bytes),
+                Err(error) => std::thread::sleep(retries.after_status(None).ok_or(error)?),
+            }
+        }
+    }
+
     fn explain(&self, status: ureq::http::StatusCode, problem: Option<ErrorResponse>) -> io::Error {
         let hint = match (status.as_u16(), problem.as_ref().map(|problem| problem.code.as_str())) {
             (_, Some("RequestTimeTooSkewed")) => "; correct this machine's clock",
             (301, _) => "; AWS_REGION must be the bucket's region",
-            (401 | 403, _) if self.settings.credential.is_none() => {
-                "; no AWS credentials were found"
-            }
+            (401 | 403, _) if self.settings.credential.is_none() => match has_silent_metadata() {
+                true => {
+                    "; no AWS credentials were found, and the metadata service sent no token: for a \
+                     container on EC2, raise the instance's metadata hop limit to 2"
+                }
+                false => "; no AWS credentials were found",
+            },
             _ => "",
         };
         let detail = problem.map_or(String::new(), |it| format!(", {}: {}", it.code, it.message));
@@ -207,14 +224,23 @@ pub fn get(bucket: &str, key: &str, headers: &[(&str, String)]) -> io::Result<Re
     Bucket::new(bucket)?.request(key, "", headers)
 }
 
-/// Creates or replaces an object.
+/// The whole of an object, or its first `bytes_max`. A body that is cut off is requested again.
+///
+/// # Errors
+/// As [`get`].
+pub fn get_bytes(bucket: &str, key: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
+    Bucket::new(bucket)?.read(key, bytes_max)
+}
+
+/// Creates or replaces an object. Returns whether the bucket has versioning, and so keeps what is deleted.
 ///
 /// # Errors
 /// No response, or the store's explanation.
-pub fn put(bucket: &str, key: &str, bytes: &[u8]) -> io::Result<()> {
-    Bucket { method: "PUT", payload: Payload::Bytes(bytes), ..Bucket::new(bucket)? }
-        .request(key, "", &[])
-        .map(drop)
+pub fn put(bucket: &str, key: &str, bytes: &[u8]) -> io::Result<bool> {
+    let mut bucket =
+        Bucket { method: "PUT", payload: Payload::Bytes(bytes), ..Bucket::new(bucket)? };
+    let response = bucket.request(key, "", &[])?;
+    Ok(header(&response, "x-amz-version-id").is_some_and(|version| version != "null"))
 }
 
 /// Deletes an object, if it exists.
@@ -310,6 +336,21 @@ mod tests {
             assert!(request.starts_with("get /sets/a%20b "), "{request}");
             assert!(request.contains("/eu-west-1/s3/aws4_request"), "{request}");
         }
+    }
+
+    #[test]
+    fn a_body_that_is_cut_off_is_requested_again() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for (body, stream) in ["ro", "rows"].into_iter().zip(listener.incoming()) {
+                let mut stream = io::BufReader::new(stream.unwrap());
+                io::BufRead::lines(&mut stream).find(|line| line.as_ref().unwrap().is_empty());
+                let response = format!("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\n{body}");
+                io::Write::write_all(stream.get_mut(), response.as_bytes()).unwrap();
+            }
+        });
+        assert_eq!(bucket(url).read("a", 100).unwrap(), b"rows");
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //! A new writer first writes a head of the next generation, and then reads the state. A writer first
 //! writes its head, then lists the heads, and deletes objects only if its own is the last. So whatever
 //! it deletes is in no state that a successor can have read, and a successor's objects have other names.
+//!
+//! A history that is marked as replaced can never claim the mirror again.
 
 use crate::index::Piece;
 use crate::{Location, MirrorError};
@@ -120,6 +122,14 @@ pub fn is_replaced(location: &Location, id: &str) -> std::io::Result<bool> {
     Ok(location.join(REPLACED).get(id)?.is_some())
 }
 
+/// The ids for which [`mark_replaced`] has been called.
+///
+/// # Errors
+/// The mirror cannot be read.
+pub fn replaced(location: &Location) -> std::io::Result<Vec<String>> {
+    location.join(REPLACED).list()
+}
+
 fn await_expiry(
     heads: &Location,
     name: &String,
@@ -193,7 +203,11 @@ impl Lease {
         accepts: &dyn Fn(&str) -> bool,
     ) -> Result<(Self, State), MirrorError> {
         let heads = location.join(HEADS);
+        let id = owner.id.clone();
         let state = || {
+            if is_replaced(location, &id)? {
+                return Err(MirrorError::TakenOver);
+            }
             let state = peek(location)?.unwrap_or_default().1;
             if state.mark.is_empty() || accepts(&state.mark) {
                 Ok(state)
@@ -207,6 +221,7 @@ impl Lease {
             state()?;
             generation += generation_of(&name).unwrap_or(0);
         }
+        location.create()?;
         let prefix = format!("{generation:010}-{}", random_id());
         let head = Head { format: FORMAT, owner, renewed_at: 0, state: None };
         let mut held = Held { heads, prefix, count: 0, head, written: None, ended: None };

@@ -5,6 +5,7 @@
 //! heads/GENERATION-WRITER-COUNT    the writer, and the pages of the index; the last name counts
 //! objects/DIGEST-GENERATION        a page of the index, or a piece of a blob, a file or the records
 //! replaced/WRITER                  optional and empty: that writer's history goes on under another id
+//! waiting/SECRET-ADDRESS           optional and empty: a node that looks for its cluster
 //! ```
 //!
 //! Nothing is overwritten. The store must list what has been written, as S3 does; it needs neither
@@ -13,21 +14,23 @@
 mod index;
 pub mod lease;
 mod location;
+pub mod meeting;
 mod restoring;
 mod silence;
+mod uploads;
+mod volume;
 mod writer;
 
-pub use location::Location;
+pub use location::{Location, keeps_deleted_objects};
 pub use silence::silence;
 pub use writer::{Mirror, PinnedBlob};
 
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use thiserror::Error;
 use wallaby_blobs::BlobError;
 
 /// Requests in flight.
-const THREADS: usize = 8;
+const THREADS: usize = 32;
 
 /// Why a mirror cannot be used. Each message follows its location.
 #[derive(Debug, Error)]
@@ -44,24 +47,10 @@ pub enum MirrorError {
     OtherHistory,
     #[error("it has format {0}: it was written by a newer wallaby, use that version")]
     Newer(u64),
+    #[error("a newer checkpoint goes first")]
+    Superseded,
     #[error("{0} is missing or corrupt")]
     Corrupt(String),
-}
-
-/// Calls `work` for all items, on several threads, until it fails.
-fn in_parallel<T: Sync>(
-    items: &[T],
-    work: impl Fn(&T) -> Result<(), MirrorError> + Sync,
-) -> Result<(), MirrorError> {
-    let next = AtomicUsize::new(0);
-    let run = || {
-        let mut mine = std::iter::from_fn(|| items.get(next.fetch_add(1, Relaxed)));
-        mine.try_for_each(&work).inspect_err(|_| next.store(items.len(), Relaxed))
-    };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..THREADS.min(items.len())).map(|_| scope.spawn(run)).collect();
-        threads.into_iter().try_for_each(|thread| thread.join().expect("a transfer does not panic"))
-    })
 }
 
 #[cfg(test)]

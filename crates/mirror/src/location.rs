@@ -4,12 +4,20 @@ use crate::silence::InFlight;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::{fmt, fs};
 use wallaby_http::s3;
 use wallaby_util::atomic_file::{self, Access, AtomicFile, Durability};
 
 /// No object is larger.
 const OBJECT_BYTES_MAX: u64 = 256 << 20;
+
+static IS_VERSIONED: AtomicBool = AtomicBool::new(false);
+
+/// Whether the bucket that this process has last written to keeps deleted objects as versions.
+pub fn keeps_deleted_objects() -> bool {
+    IS_VERSIONED.load(Relaxed)
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Location {
@@ -97,19 +105,26 @@ impl Location {
 
     pub(crate) fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
         let _request = InFlight::new();
-        let mut bytes = Vec::new();
-        let mut read =
-            |source: &mut dyn Read| source.take(OBJECT_BYTES_MAX).read_to_end(&mut bytes);
         let outcome = match self {
-            Self::Folder(path) => {
-                fs::File::open(path.join(key)).and_then(|mut file| read(&mut file))
+            Self::Folder(path) => fs::File::open(path.join(key)).and_then(|file| {
+                let mut bytes = Vec::new();
+                file.take(OBJECT_BYTES_MAX).read_to_end(&mut bytes).map(|_| bytes)
+            }),
+            Self::Bucket { name, prefix } => {
+                s3::get_bytes(name, &format!("{prefix}{key}"), OBJECT_BYTES_MAX)
             }
-            Self::Bucket { name, prefix } => s3::get(name, &format!("{prefix}{key}"), &[])
-                .and_then(|it| read(&mut it.into_body().into_reader())),
         };
         match outcome {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            outcome => outcome.map(|_| Some(bytes)),
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// Creates a folder. [`Location::put`] creates only those directly in it.
+    pub(crate) fn create(&self) -> io::Result<()> {
+        match self {
+            Self::Folder(path) => atomic_file::create_folder(path),
+            Self::Bucket { .. } => Ok(()),
         }
     }
 
@@ -117,8 +132,14 @@ impl Location {
     pub(crate) fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
         let _request = InFlight::new();
         match self {
-            Self::Bucket { name, prefix } => s3::put(name, &format!("{prefix}{key}"), bytes),
+            Self::Bucket { name, prefix } => {
+                let is_versioned = s3::put(name, &format!("{prefix}{key}"), bytes)?;
+                IS_VERSIONED.store(is_versioned, Relaxed);
+                Ok(())
+            }
             Self::Folder(path) => {
+                // A volume that is unmounted meanwhile must not be replaced by folders on the disk below.
+                path.parent().map(fs::metadata).transpose()?;
                 atomic_file::create_folder(path)?;
                 let mut file = AtomicFile::create(
                     path.join(format!("{key}.{}", crate::lease::random_id())),

@@ -1,13 +1,17 @@
 //! Reads a mirror back. It has been claimed, so no earlier writer deletes anything meanwhile.
 
 use crate::index::{Entry, Name};
-use crate::{Mirror, MirrorError, in_parallel};
+use crate::{Mirror, MirrorError, THREADS};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Component, Path};
 use std::sync::{Arc, Mutex, PoisonError};
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
+use wallaby_util::parallel;
+
+/// How many chunked blobs are fetched at once. They share the threads.
+const CHUNKED_AT_ONCE: usize = 2;
 
 impl Mirror {
     /// All records; none if nothing has been committed.
@@ -44,7 +48,7 @@ impl Mirror {
         folder: &Path,
     ) -> Result<Vec<String>, MirrorError> {
         let lost = Mutex::new(self.lost.clone());
-        in_parallel(&self.index.iter().collect::<Vec<_>>(), |(name, entry)| {
+        let restore = |(name, entry): &(&Name, &Entry)| {
             let restored = match name {
                 Name::Records => Ok(()),
                 Name::Blob(digest) => self.restore_blob(digest, entry, blobs),
@@ -62,7 +66,10 @@ impl Mirror {
                 .iter()
                 .filter(is_corrupt)
                 .try_for_each(|piece| self.objects.delete(&piece.key()))?)
-        })?;
+        };
+        let (chunked, whole): (Vec<_>, Vec<_>) = self.index.iter().partition(|it| it.1.is_chunked);
+        parallel::try_for_each(&whole, THREADS, restore)?;
+        parallel::try_for_each(&chunked, CHUNKED_AT_ONCE, restore)?;
         let describe = |name| match name {
             Name::Records => "the journal".to_owned(),
             Name::Blob(digest) => format!("blob {digest}"),
@@ -96,6 +103,7 @@ impl Mirror {
             return blobs.put_chunks(
                 digest,
                 chunks.iter().map(|(chunk, it)| (*chunk, it.1)),
+                THREADS / CHUNKED_AT_ONCE,
                 |chunk| pieces[&chunk].read(&self.objects),
             );
         }

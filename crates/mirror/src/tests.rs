@@ -41,7 +41,8 @@ impl Site {
 
 fn commit_log(mirror: &mut Mirror, text: &str) -> Result<(), MirrorError> {
     mirror.add_file("log", text.as_bytes())?;
-    mirror.commit("ours")
+    mirror.commit("ours")?;
+    mirror.delete_garbage(&|| false).map(drop)
 }
 
 #[test]
@@ -55,7 +56,7 @@ fn checkpoints_share_their_chunks_and_what_is_dropped_is_deleted() {
         let digest = store.put_checkpoint_bytes(&bytes, false).unwrap();
         let pinned = PinnedBlob::open(&store, digest).unwrap();
         store.remove(&digest).unwrap();
-        mirror.add_blob(pinned).unwrap();
+        mirror.add_blob(pinned, &|| false).unwrap();
         mirror.add_records(bytes.chunks(100_000).take(4), false);
         commit_log(&mut mirror, "text").unwrap();
         digest
@@ -70,7 +71,46 @@ fn checkpoints_share_their_chunks_and_what_is_dropped_is_deleted() {
     assert!(site.store("new").get(&digests[1]).unwrap() == bytes);
     next.retain(|_| false, |_| true);
     next.commit("ours").unwrap();
+    next.delete_garbage(&|| true).unwrap();
+    assert!(site.megabytes() >= 20);
+    next.delete_garbage(&|| false).unwrap();
     assert_eq!(site.megabytes(), 0);
+}
+
+#[test]
+fn garbage_that_is_needed_again_stays() {
+    let site = Site::new();
+    let mut mirror = site.claim("a", 1).unwrap();
+    for text in ["first", "second"] {
+        mirror.add_file("log", text.as_bytes()).unwrap();
+        mirror.commit("ours").unwrap();
+    }
+    commit_log(&mut mirror, "first").unwrap();
+    assert_eq!(site.log(&site.claim("a", 2).unwrap()), "first");
+}
+
+#[test]
+fn a_replaced_history_never_writes_again() {
+    let site = Site::new();
+    let mut old = site.claim("a", 1).unwrap();
+    commit_log(&mut old, "first").unwrap();
+    site.claim("a", 1).unwrap().release();
+    lease::mark_replaced(&Location::Folder(site.path("mirror")), "a").unwrap();
+    assert!(matches!(commit_log(&mut old, "stale"), Err(MirrorError::TakenOver)));
+    assert!(matches!(site.claim("a", 9), Err(MirrorError::TakenOver)));
+    assert_eq!(site.log(&site.claim("b", 1).unwrap()), "first");
+}
+
+#[test]
+fn nodes_of_one_secret_see_each_other() {
+    let site = Site::new();
+    let of =
+        |secret: &str| meeting::Meeting::new(Location::Folder(site.path("mirror")), secret.into());
+    of("ours").announce("[::1]:7701").unwrap();
+    of("theirs").announce("host:1").unwrap();
+    assert_eq!(of("ours").waiting().unwrap(), ["[::1]:7701"]);
+    of("ours").close().unwrap();
+    assert_eq!([of("ours"), of("theirs")].map(|it| it.waiting().unwrap().len()), [0, 1]);
 }
 
 #[test]
@@ -106,6 +146,8 @@ fn a_commit_is_repeated_after_an_outage_and_an_emptied_store_is_noticed() {
     mirror.commit("ours").unwrap();
     assert_eq!(site.log(&mirror), "text");
     fs::remove_dir_all(site.path("mirror")).unwrap();
+    assert!(matches!(commit_log(&mut mirror, "more"), Err(MirrorError::Io(_))));
+    fs::create_dir(site.path("mirror")).unwrap();
     assert!(matches!(commit_log(&mut mirror, "more"), Err(MirrorError::Corrupt(_))));
 }
 

@@ -2,21 +2,21 @@
 
 use crate::index::{self, Entry, Index, Name, OBJECTS, Piece};
 use crate::lease::{Lease, Owner, State, now_millis};
-use crate::{Location, MirrorError, in_parallel};
+use crate::uploads::Uploads;
+use crate::{Location, MirrorError, THREADS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use wallaby_blobs::{BlobError, BlobReader, BlobStore};
 use wallaby_core::ids::Digest;
+use wallaby_util::parallel;
 
 const BLOB_PIECE_BYTES: u64 = 4 << 20;
 /// Records and logs grow, and each commit writes their last piece again.
 const GROWING_PIECE_BYTES: usize = 256 << 10;
-const QUEUED_BYTES_MAX: usize = 32 << 20;
-const QUEUED_MAX: usize = 256;
 
 /// A blob that stays readable even if its store removes it.
 pub struct PinnedBlob {
-    digest: Digest,
+    pub digest: Digest,
     reader: BlobReader,
     chunks: Vec<(Digest, u64)>,
     pub bytes: u64,
@@ -43,7 +43,10 @@ pub struct Mirror {
     is_changed: bool,
     /// The objects that are stored or queued, by digest.
     known: BTreeMap<String, Piece>,
-    queue: Vec<(String, Vec<u8>)>,
+    uploads: Uploads,
+    /// The objects of earlier writers, until the first commit shows which of them are garbage.
+    inherited: BTreeSet<String>,
+    /// The objects that the last commit does not need.
     garbage: BTreeSet<String>,
     /// The full pieces of the records, and the rest.
     records: (Vec<Piece>, Vec<u8>),
@@ -62,8 +65,16 @@ impl Mirror {
         let (lease, committed) = Lease::take(location, owner, accepts)?;
         let objects = location.join(OBJECTS);
         let (mut index, mut lost_page) = (Index::new(), None);
-        for page in &committed.pages {
-            match index::read_page(page, &objects) {
+        let pages = std::sync::Mutex::new(Vec::new());
+        parallel::try_for_each(&committed.pages, THREADS, |page| {
+            let entries = index::read_page(page, &objects);
+            pages
+                .lock()
+                .map(|mut all| all.push(entries))
+                .map_err(|it| io::Error::other(it.to_string()))
+        })?;
+        for page in pages.into_inner().unwrap_or_default() {
+            match page {
                 Err(error @ MirrorError::Corrupt(_)) => lost_page = Some(error),
                 entries => index.extend(entries?),
             }
@@ -74,15 +85,16 @@ impl Mirror {
             Some(rest.split('.').next()?.parse::<u64>().ok()? < lease.generation)
         };
         let lengths = objects.lengths()?;
-        let garbage = lengths.keys().filter(|it| is_earlier(it) == Some(true)).cloned().collect();
+        let inherited = lengths.keys().filter(|it| is_earlier(it) == Some(true)).cloned().collect();
         let is_lost = |_: &Name, entry: &mut Entry| {
             entry.pieces.iter().any(|it| lengths.get(&it.key()) != Some(&it.1))
         };
         let lost = index.extract_if(.., is_lost).map(|(name, _)| name).collect();
         let known =
             index.values().flat_map(|it| &it.pieces).map(|it| (it.0.clone(), it.clone())).collect();
-        let (queue, records) = Default::default();
+        let (garbage, records) = Default::default();
         Ok(Self {
+            uploads: Uploads::new(objects.clone()),
             objects,
             index,
             lost_page,
@@ -91,7 +103,7 @@ impl Mirror {
             committed,
             is_changed: true,
             known,
-            queue,
+            inherited,
             garbage,
             records,
         })
@@ -110,7 +122,7 @@ impl Mirror {
     /// # Errors
     /// The store fails.
     pub fn is_whole(&mut self) -> Result<bool, MirrorError> {
-        self.upload()?;
+        self.uploads.finish()?;
         let lengths = self.objects.lengths()?;
         Ok(self.known.values().all(|it| lengths.get(&it.key()) == Some(&it.1)))
     }
@@ -124,25 +136,18 @@ impl Mirror {
         let digest = Digest::of(&bytes).to_string();
         let new = Piece(digest.clone(), bytes.len() as u64, self.lease.generation);
         let queue = || {
-            self.queue.push((new.key(), bytes));
+            self.garbage.remove(&new.key());
+            self.uploads.push(new.key(), bytes);
             new
         };
         self.known.entry(digest).or_insert_with(queue).clone()
     }
 
-    fn upload(&mut self) -> Result<(), MirrorError> {
-        in_parallel(&self.queue, |(key, bytes)| Ok(self.objects.put(key, bytes)?))?;
-        self.queue.clear();
-        Ok(())
-    }
-
     fn add_piece(&mut self, bytes: Vec<u8>) -> Result<Piece, MirrorError> {
-        if self.queue.len() >= QUEUED_MAX
-            || self.queue.iter().map(|it| it.1.len()).sum::<usize>() >= QUEUED_BYTES_MAX
-        {
-            self.upload()?;
-        }
-        Ok(self.enqueue(bytes))
+        // An unreachable store must not make the queue grow with each attempt.
+        self.uploads.start()?;
+        let piece = self.enqueue(bytes);
+        Ok(self.uploads.start().map(|()| piece)?)
     }
 
     fn set(&mut self, name: Name, entry: Entry) {
@@ -170,20 +175,24 @@ impl Mirror {
         self.index.contains_key(&Name::Blob(digest.to_string()))
     }
 
-    /// Adds a blob, without the chunks that the mirror has.
+    /// Adds a blob, without the chunks that the mirror has. `is_superseded` is asked before each piece.
     ///
     /// # Errors
-    /// [`MirrorError::Blob`] if it is corrupt, or the store's error.
+    /// [`MirrorError::Blob`] if it is corrupt, [`MirrorError::Superseded`], or the store's error.
     pub fn add_blob(
         &mut self,
         PinnedBlob { digest, mut reader, chunks, bytes }: PinnedBlob,
+        is_superseded: &dyn Fn() -> bool,
     ) -> Result<(), MirrorError> {
         let mut entry = Entry { pieces: Vec::new(), is_chunked: !chunks.is_empty() };
         let mut read = |length: u64| {
+            if is_superseded() {
+                return Err(MirrorError::Superseded);
+            }
             let mut piece = vec![0; length as usize];
             let unreadable =
                 |source| BlobError::Storage { path: digest.to_string().into(), source };
-            reader.read_exact(&mut piece).map(|()| piece).map_err(unreadable)
+            Ok(reader.read_exact(&mut piece).map(|()| piece).map_err(unreadable)?)
         };
         let check = |expected, found| {
             if expected == found {
@@ -250,7 +259,7 @@ impl Mirror {
         self.is_changed |= self.index.len() != count;
     }
 
-    /// Makes all changes count at once, and then deletes the objects that are no longer needed.
+    /// Makes all changes count at once.
     ///
     /// # Errors
     /// The store fails, or has another writer by now.
@@ -259,12 +268,12 @@ impl Mirror {
             return Ok(());
         }
         // An unreachable store must not make the queue grow with each attempt.
-        self.upload()?;
+        self.uploads.finish()?;
         let (mut pieces, rest) = self.records.clone();
         pieces.push(self.enqueue(rest));
         self.set(Name::Records, Entry { pieces, is_chunked: false });
         let pages = index::pages(&self.index).into_iter().map(|page| self.enqueue(page)).collect();
-        self.upload()?;
+        self.uploads.finish()?;
         let state = State { mark: mark.to_owned(), at: now_millis(), pages };
         self.lease.commit(state.clone())?;
         self.committed = state;
@@ -273,11 +282,26 @@ impl Mirror {
         self.garbage.extend(
             self.known.extract_if(.., |_, it| !used.contains(&it.key())).map(|(_, it)| it.key()),
         );
-        in_parallel(&self.garbage.difference(&used).collect::<Vec<_>>(), |key| {
-            Ok(self.objects.delete(key)?)
-        })?;
-        (self.garbage, self.is_changed) = (BTreeSet::new(), false);
+        self.garbage.extend(std::mem::take(&mut self.inherited).difference(&used).cloned());
+        self.is_changed = false;
         Ok(())
+    }
+
+    /// Deletes the objects that the last commit does not need, until `is_interrupted`. Returns whether
+    /// all are gone.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn delete_garbage(
+        &mut self,
+        is_interrupted: &dyn Fn() -> bool,
+    ) -> Result<bool, MirrorError> {
+        while !self.garbage.is_empty() && !is_interrupted() {
+            let keys: Vec<String> = self.garbage.iter().take(4 * THREADS).cloned().collect();
+            parallel::try_for_each(&keys, THREADS, |key| self.objects.delete(key))?;
+            keys.iter().for_each(|key| _ = self.garbage.remove(key));
+        }
+        Ok(self.garbage.is_empty())
     }
 
     /// Lets the next writer start at once.

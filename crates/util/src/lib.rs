@@ -6,6 +6,7 @@ pub mod backoff;
 pub mod gpus;
 pub mod jitter;
 pub mod local_path;
+pub mod parallel;
 pub mod private;
 pub mod scratch;
 #[doc(hidden)]

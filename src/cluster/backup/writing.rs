@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tar::{Builder, Header};
 use wallaby_actors::clock::Clock;
+use wallaby_actors::mirror::{CANDIDATES_MAX, Wanted};
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
-use wallaby_core::study::Study;
 use wallaby_util::atomic_file::{Access, AtomicFile, Durability, sync_parent, temporary_path};
 
 /// The target size of a record chunk.
@@ -63,41 +63,38 @@ pub(crate) async fn back_up(
         path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(".".as_ref()),
     )?;
     let store = Arc::new(BlobStore::open(&scratch.join("blobs"))?);
-    let mut blobs = 0;
-    let mut missing = 0;
-    for digest in blobs_to_back_up(&replay, checkpoints) {
-        if client.download_to_store(digest, &store).await? {
-            let (blob, length) = store.open_read(&digest)?;
-            file.add(&format!("{BLOBS}{digest}"), length, blob)?;
-            store.remove(&digest)?;
-            blobs += 1;
-        } else {
-            missing += 1;
+    let (mut stored, mut lacking) = (BTreeSet::new(), BTreeSet::new());
+    for (candidates, is_required) in blobs_to_back_up(&replay, checkpoints) {
+        let mut is_found = false;
+        for digest in candidates.iter().take(CANDIDATES_MAX) {
+            if !stored.contains(digest) && client.download_to_store(*digest, &store).await? {
+                let (blob, length) = store.open_read(digest)?;
+                file.add(&format!("{BLOBS}{digest}"), length, blob)?;
+                store.remove(digest)?;
+                stored.insert(*digest);
+            }
+            is_found = stored.contains(digest);
+            if is_found {
+                break;
+            }
         }
+        lacking.extend(candidates.first().copied().filter(|_| is_required && !is_found));
     }
+    let (blobs, missing) = (stored.len() as u64, lacking.len() as u64);
     let digest = chunks.digest.finalize().to_hex().to_string();
     file.add_json(TRAILER, &BackupTrailer { records: replay.records, digest, blobs, missing })?;
     let bytes = file.finish()?;
     Ok(Written { studies: replay.catalog.studies().count(), blobs, missing, bytes })
 }
 
-fn blobs_to_back_up(replay: &CatalogReplay, checkpoints: bool) -> BTreeSet<Digest> {
-    let study_blobs = |study: &Study| -> BTreeSet<Digest> {
-        // Shards in place are their owner's to back up.
-        let manifest = &study.creation.manifest;
-        let data = manifest.data().filter(|_| !manifest.is_in_place()).chain(study.snapshots());
-        let data = data.map(|blob| blob.digest);
-        let best = study.stored_best();
-        // Only the newest checkpoint is needed; older ones may already be deleted.
-        let unfinished = study.trials.iter().filter(|trial| checkpoints && trial.end.is_none());
-        let newest = unfinished.filter_map(|trial| Some(trial.newest()?.state));
-        data.chain(best)
-            .chain(study.top_states())
-            .chain(study.excluded_states())
-            .chain(newest)
-            .collect()
-    };
-    replay.catalog.studies().flat_map(|(_, listed)| study_blobs(&listed.study)).collect()
+/// Lists of which the first available blob is taken, and whether it counts as missing if there is none.
+fn blobs_to_back_up(replay: &CatalogReplay, checkpoints: bool) -> Vec<(Vec<Digest>, bool)> {
+    let Wanted { data, best, excluded, lasting, newest, epoch_ends } = Wanted::of(&replay.catalog);
+    let results = [best, excluded, data].into_iter().flatten().map(|blob| (vec![blob], true));
+    let fallbacks = epoch_ends.into_iter().chain(lasting.into_iter().map(|blob| vec![blob]));
+    // Training soon replaces the newest checkpoints, so they go first.
+    let newest = newest.into_iter().map(|all| (all, true)).filter(|_| checkpoints);
+    newest.chain(results).chain(fallbacks.map(|all| (all, false)).filter(|_| checkpoints)).collect()
 }
 
 /// Buffers records, and writes them to the archive in chunks.

@@ -72,7 +72,9 @@ fn list(root: &Location) -> Result<Vec<String>, Error> {
     loop {
         let ((sender, listed), location) = (std::sync::mpsc::channel(), root.clone());
         // The request itself may hang for minutes.
-        std::thread::spawn(move || sender.send(location.list()));
+        std::thread::spawn(move || {
+            sender.send(location.require_volume().and_then(|()| location.list()))
+        });
         let error = match listed
             .recv_timeout(OUTAGE_MAX / 2)
             .unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
@@ -95,6 +97,8 @@ fn list(root: &Location) -> Result<Vec<String>, Error> {
             ));
         }
         if started.elapsed() >= OUTAGE_MAX {
+            // Unlike a store that is down, this does not mend itself.
+            root.require_volume().map_err(|error| failure(root, error))?;
             report(
                 "warning: the run starts without its mirror; if that turns out to have an earlier run, this one stops",
             );

@@ -47,6 +47,7 @@ pub(super) async fn page(State(context): State<ApiContext>) -> Response {
     add_traffic(&mut page);
     add_cluster(&mut page, &context);
     add_links(&mut page, &context);
+    add_mirror(&mut page, &context);
     add_journal(&mut page, &context).await;
     add_studies(&mut page, &context).await;
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], page.into_text()).into_response()
@@ -156,6 +157,20 @@ fn add_links(page: &mut Page, context: &ApiContext) {
         unusable.retain(|listing| !context.directory().is_usable(&listing.incarnation()));
         let names = unusable.iter().map(|listing| listing.member.name.as_str()).collect();
         add("wallaby_node_cut_off", "Live nodes that get no work for lack of TCP.", "node", names);
+    }
+}
+
+/// Only the leader of a cluster with a mirror has these.
+fn add_mirror(page: &mut Page, context: &ApiContext) {
+    let Some(info) = super::mirror::info(context) else { return };
+    let mut add = |name, help, value| page.add(MetricKind::Gauge, name, help, value);
+    let is_failing = f64::from(u8::from(info.error.is_some()));
+    add("wallaby_mirror_failing", "Whether the last update of the mirror has failed.", is_failing);
+    let help = "Data files and best checkpoints that the mirror lacks, because no node has them.";
+    add("wallaby_mirror_missing_blobs", help, info.missing as f64);
+    if let Some(mirror) = &*context.mirror().borrow() {
+        let help = "The mirror has everything that is older than this.";
+        add("wallaby_mirror_lag_seconds", help, mirror.lag().as_secs_f64());
     }
 }
 

@@ -4,6 +4,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// The warning for [`MirrorInfo::keeps_deleted`].
+pub const KEEPS_DELETED: &str = "its bucket has versioning, and keeps every checkpoint that is deleted: \
+    suspend versioning, or add a lifecycle rule that expires noncurrent versions and delete markers";
+
 /// How far a mirror is behind.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MirrorInfo {
@@ -13,6 +17,9 @@ pub struct MirrorInfo {
     pub seconds_behind: Option<u64>,
     /// Data files and best checkpoints that it lacks, because no live node has them.
     pub missing: u64,
+    /// Whether its bucket has versioning, and so keeps what is deleted.
+    #[serde(default)]
+    pub keeps_deleted: bool,
     /// Why the last update failed.
     pub error: Option<String>,
 }
@@ -31,6 +38,7 @@ impl fmt::Display for MirrorInfo {
                 self.missing
             )?;
         }
-        self.error.iter().try_for_each(|error| write!(f, ": {error}"))
+        self.error.iter().try_for_each(|error| write!(f, ": {error}"))?;
+        if self.keeps_deleted { write!(f, "; {KEEPS_DELETED}") } else { Ok(()) }
     }
 }

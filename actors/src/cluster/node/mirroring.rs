@@ -9,7 +9,7 @@ use crate::cluster::operations;
 use crate::directory::{DirectoryEntry, keys};
 use crate::history::History;
 use crate::logs::{LogOrigin, LogStore};
-use crate::mirror::{MirrorSource, Mirroring};
+use crate::mirror::{LAG_MAX, MirrorSource, Mirroring};
 use crate::scheduler::LeaderRequest;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use wallaby_blobs::BlobStore;
 use wallaby_blobs::exchange::Exchange;
+use wallaby_core::cluster::event_log::EventKind;
 use wallaby_core::cluster::{Catalog, ClusterId, StudyId};
 use wallaby_core::ids::{Digest, Timestamp};
 use wallaby_journal::Journal;
@@ -26,6 +27,8 @@ use wallaby_util::scratch::{Naming, ScratchFolder};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const QUIET_POLLS: u32 = 3;
+/// A mirror that has failed for longer than this gets an event.
+const FAILING_MAX: Duration = Duration::from_secs(15);
 
 pub(super) fn owner(keeper: &JournalManager, cluster: ClusterId, term: u64) -> Owner {
     Owner {
@@ -47,6 +50,7 @@ struct Staging {
 
 struct ClusterSource {
     keeper: Arc<JournalManager>,
+    location: Location,
     history: History,
     cluster: ClusterId,
     term: u64,
@@ -59,6 +63,14 @@ struct ClusterSource {
 impl MirrorSource for ClusterSource {
     fn owner(&self) -> Owner {
         owner(&self.keeper, self.cluster, self.term)
+    }
+
+    fn root(&self) -> &Location {
+        &self.location
+    }
+
+    fn has_notice(&self) -> bool {
+        self.keeper.directory.alive().iter().any(DirectoryEntry::is_draining)
     }
 
     fn mark(&self, _: &Catalog, _: Timestamp) -> String {
@@ -140,7 +152,7 @@ pub(super) async fn mirror_while_leader(
     journal: Journal,
     history: History,
 ) {
-    let (mut term, mut said) = (None, None);
+    let (mut term, mut alarm) = (None, Alarm::default());
     while !journal.has_stopped() {
         tokio::time::sleep(POLL_INTERVAL).await;
         let now = journal.leadership().borrow().clone();
@@ -155,6 +167,7 @@ pub(super) async fn mirror_while_leader(
             term = Some(now.term);
             let source = ClusterSource {
                 keeper: Arc::clone(&keeper),
+                location: location.clone(),
                 history: history.clone(),
                 cluster,
                 term: now.term.0,
@@ -169,12 +182,42 @@ pub(super) async fn mirror_while_leader(
                 source,
             )));
         }
-        let info = keeper.api.mirror().borrow().as_ref().map(Mirroring::info).unwrap_or_default();
-        if std::mem::replace(&mut said, info.error.clone()) != said && said.is_some() {
-            tracing::warn!("{info}");
+        let mirror = keeper.api.mirror().borrow().clone();
+        if let Some(event) = mirror.and_then(|mirror| alarm.update(&mirror)) {
+            tracing::warn!("{event}");
+            let api = keeper.api.clone();
+            // A leader without a quorum cannot record it.
+            tokio::spawn(
+                async move { api.query(|reply| LeaderRequest::Log(event, reply)).await.ok() },
+            );
         }
     }
     keeper.api.mirror().send_replace(None);
+}
+
+/// What has been said about the mirror.
+#[derive(Default)]
+struct Alarm {
+    is_raised: bool,
+    error: Option<String>,
+    keeps_deleted: bool,
+}
+
+impl Alarm {
+    /// Logs a new error. Returns an event if the mirror has begun to fail or to lag, or has caught up.
+    fn update(&mut self, mirror: &Mirroring) -> Option<EventKind> {
+        let info = mirror.info();
+        let is_new_error = info.error.is_some() && info.error != self.error;
+        if is_new_error || info.keeps_deleted && !self.keeps_deleted {
+            tracing::warn!("{info}");
+        }
+        let limit = if info.error.is_some() { FAILING_MAX } else { LAG_MAX };
+        let is_raised = mirror.lag() > limit || self.is_raised && info.error.is_some();
+        let was_raised = self.is_raised;
+        *self = Self { is_raised, error: info.error.clone(), keeps_deleted: info.keeps_deleted };
+        let problem = is_raised.then(|| info.to_string());
+        (is_raised != was_raised).then_some(EventKind::MirrorChanged { problem })
+    }
 }
 
 /// Has the leader update the mirror. If all nodes leave, it first waits for their last units, whose

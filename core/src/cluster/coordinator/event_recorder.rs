@@ -30,6 +30,7 @@ enum Topic {
     Elected,
     Excluded(u32),
     Data(u32),
+    Mirror(bool),
 }
 
 impl Topic {
@@ -45,6 +46,7 @@ impl Topic {
             | EventKind::CopyCorrupt { study, name, .. } => {
                 Some(Topic::Excluded(checksum(&[study, name, event.kind()])))
             }
+            EventKind::MirrorChanged { problem } => Some(Topic::Mirror(problem.is_some())),
             // User actions are rare and all matter, so they are never suppressed.
             _ => None,
         }

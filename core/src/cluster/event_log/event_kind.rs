@@ -238,6 +238,13 @@ pub enum EventKind {
         #[n(2)]
         copies: u32,
     },
+    /// The mirror has begun to fail or to lag, or has caught up.
+    #[n(21)]
+    MirrorChanged {
+        /// How it stands; `None` once it has caught up.
+        #[n(0)]
+        problem: Option<String>,
+    },
 }
 
 impl EventKind {
@@ -249,6 +256,9 @@ impl EventKind {
             | EventKind::NodeSlow { study, .. }
             | EventKind::CopyCorrupt { study, .. } => {
                 Some(EventKind::DataMoved { study: study.clone() })
+            }
+            EventKind::MirrorChanged { .. } => {
+                Some(EventKind::DataMoved { study: "the mirror".to_owned() })
             }
             _ => None,
         }
@@ -278,6 +288,8 @@ impl EventKind {
             EventKind::NodeReadmitted { .. } => "node-readmitted",
             EventKind::NodeSlow { .. } => "node-slow",
             EventKind::CopyCorrupt { .. } => "copy-corrupt",
+            EventKind::MirrorChanged { problem: Some(_) } => "mirror-behind",
+            EventKind::MirrorChanged { problem: None } => "mirror-caught-up",
         }
     }
 
@@ -372,6 +384,9 @@ impl fmt::Display for EventKind {
                     0 => "no live node has another copy",
                     _ => "it is replicated again from another node",
                 })
+            }
+            EventKind::MirrorChanged { problem } => {
+                f.write_str(problem.as_deref().unwrap_or("the mirror has caught up"))
             }
             EventKind::StudyDeleted { study } => write!(f, "{study} was deleted"),
             EventKind::UserChanged { name, rights: Some(rights) } => {

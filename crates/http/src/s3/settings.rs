@@ -37,7 +37,8 @@ impl Settings {
                 && found.as_ref().is_none_or(SigningCredential::is_valid)
         };
         if !cached.as_ref().is_some_and(is_fresh) {
-            *cached = Some((Instant::now(), credential(&context)?));
+            let found = credential(&context)?;
+            *cached = Some((Instant::now(), found));
         }
         let credential = cached.as_ref().and_then(|(_, found)| found.clone());
         Ok(Self { region, endpoint, credential })
