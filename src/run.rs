@@ -17,6 +17,7 @@ pub(crate) mod launch;
 pub(crate) mod memory_check;
 pub(crate) mod mirror;
 pub(crate) mod next_step;
+pub(crate) mod notice;
 pub(crate) mod open;
 pub(crate) mod overview;
 pub(crate) mod predict;

@@ -10,6 +10,7 @@ mod auto;
 mod benchmark;
 pub(crate) mod budget_section;
 mod canonical;
+pub(crate) mod cloud;
 mod constraints;
 mod custom_space;
 mod data_layout;

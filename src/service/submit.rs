@@ -95,6 +95,11 @@ impl Service {
         {
             return Err(Error::Unfit(format!("{}: {why}, or a node that has more", node.name)));
         }
+        if inspection.file.run.notice.is_some() {
+            self.warn(
+                "run.notice is for local runs; a cluster's nodes watch theirs with node.notice",
+            );
+        }
         if inspection.file.run.mirror.is_some() {
             self.warn("run.mirror is for local runs; a cluster is mirrored by cluster.mirror on its nodes");
         }

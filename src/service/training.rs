@@ -57,11 +57,21 @@ pub(crate) struct Runnable {
     pub(crate) has_checked_files: bool,
     /// `run.mirror`, if the caller has stated the study again.
     pub(crate) mirror: Option<Option<wallaby_mirror::Location>>,
+    /// `run.notice`, likewise.
+    pub(crate) notice: Option<crate::study_file::cloud::Cloud>,
 }
 
 impl Runnable {
     pub(super) fn new(folder: RunFolder, lock: Lock) -> Self {
-        Self { folder, lock, prepared: None, slots: None, has_checked_files: false, mirror: None }
+        Self {
+            folder,
+            lock,
+            prepared: None,
+            slots: None,
+            has_checked_files: false,
+            mirror: None,
+            notice: None,
+        }
     }
 }
 
@@ -94,7 +104,7 @@ impl Frontend for Silent {
 
 /// Runs the study, leaves its results in the folder, and passes its final state to `conclude`.
 pub(crate) fn train<T>(
-    Runnable { folder, lock, prepared, slots, has_checked_files, mirror }: Runnable,
+    Runnable { folder, lock, prepared, slots, has_checked_files, mirror, notice }: Runnable,
     registry: &Registry,
     view: Arc<dyn Frontend>,
     conclude: impl FnOnce(&OpenRun, &Study) -> Result<T, Error>,
@@ -110,6 +120,7 @@ pub(crate) fn train<T>(
             // These may differ from those that it started with.
             (run.file.run.tensorboard, run.file.run.webhook) = (stated.tensorboard, stated.webhook);
         }
+        run.file.run.notice = notice;
         if let Some(root) = mirror {
             mirror::configure(&run, root.as_ref())?;
         }
@@ -292,6 +303,7 @@ async fn run_node(
     // Install the handlers before the node starts, so that no signal is missed.
     let signals = Signals::listen_for(run.host.machine.as_deref());
     let signals = signals.map_err(|error| Error::Unexpected(format!("no signals: {error}")))?;
+    run.file.run.notice.into_iter().for_each(crate::run::notice::watch);
     let mut node = Node::start(NodeArgs {
         slots,
         numerics,

@@ -1,5 +1,6 @@
 //! `[run]`: how this machine runs the study. Only `order` and `numerics` affect the result.
 
+use super::cloud::{CLOUDS, Cloud};
 use super::field::{EnumNames, Field};
 use super::memory_size::memory_bytes;
 use super::section::Section;
@@ -46,6 +47,8 @@ pub struct RunSection {
     pub webhook: Option<String>,
     /// Where local runs are mirrored. It is no part of the study, so the canonical form omits it.
     pub mirror: Option<wallaby_mirror::Location>,
+    /// The cloud whose preemption notice pauses a local run. The canonical form omits it too.
+    pub notice: Option<Cloud>,
 }
 
 pub(super) fn check(root: &Table, folder: &str, report: &mut DiagnosticSink) -> RunSection {
@@ -72,6 +75,7 @@ pub(super) fn check(root: &Table, folder: &str, report: &mut DiagnosticSink) -> 
         memory: memory.and_then(|field| memory_bytes(&field, report)),
         tensorboard: tensorboard.unwrap_or(false),
         webhook,
+        notice: section.get("notice").and_then(|field| field.enum_value(CLOUDS, report)),
         mirror: section.get("mirror").and_then(|field| field.mirror(folder.as_ref(), report)),
     }
 }

@@ -318,6 +318,7 @@ pub const SECTIONS: Sections = &[
                 "mirror",
                 "Keeps a copy of a local run, from which the same command continues on a new machine",
             ),
+            ("notice", "The cloud whose preemption notice pauses a local run, as SIGTERM does"),
             (
                 "webhook",
                 "A URL, such as a chat webhook, that receives a POST when the run ends, pauses or \
