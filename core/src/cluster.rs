@@ -24,6 +24,7 @@ pub mod rejoin;
 pub mod scale;
 mod share;
 mod superseded;
+pub mod takeover;
 pub mod user;
 mod voters;
 

@@ -4,8 +4,8 @@ use super::{CommandResult, acknowledge, connect, report, show};
 use crate::api::requests::BackupRequest;
 use crate::cluster::backup::CatalogReplay;
 use crate::cluster::client::forget_cluster;
-use crate::cluster::config::{ConfigFlags, NodeConfig};
-use crate::cluster::{Client, ClusterArgs, ClusterError, backup};
+use crate::cluster::config::{ClusterConfig, ConfigFlags, ConfigOverrides, NodeConfig};
+use crate::cluster::{Client, ClusterArgs, ClusterError, backup, block_on, has_quorum};
 use crate::error::{Code, Error};
 use crate::format::timestamp;
 use clap::Args;
@@ -15,6 +15,7 @@ use wallaby_actors::cluster::api_types::{MemberInfo, NodeState, Role};
 use wallaby_actors::cluster::node::forced_recovery::{
     ForcedRecovery, ForcedRecoveryError, RecoveryTarget,
 };
+use wallaby_actors::cluster::node::mirror_watch::replace_cluster;
 use wallaby_actors::cluster::operations;
 use wallaby_data::diagnostic::counted;
 use wallaby_links::secret::Secret;
@@ -113,8 +114,12 @@ pub(super) fn restore(args: &RestoreArgs) -> CommandResult {
 Example:
   wallaby recover --config my-cluster/cluster.toml
   wallaby recover --config my-cluster/cluster.toml --lose-newest-records
+  wallaby recover --config my-cluster/cluster.toml --from-mirror
 
-Stop this node first. It becomes the cluster's only voter. Records that only the lost voters had \
+With --from-mirror, run it on any machine, and stop no node. The surviving nodes restore the \
+cluster from its mirror, and lose what that lacks.
+
+Otherwise, stop this node first. It becomes the cluster's only voter. Records that only the lost voters had \
 are lost; without --lose-newest-records the command only shows what this node has. If several \
 voters survive, choose the one with the newest record.
 
@@ -124,11 +129,17 @@ pub(super) struct RecoverArgs {
     /// Perform the recovery, and lose the records that only other voters had
     #[arg(long)]
     lose_newest_records: bool,
+    /// Have the running nodes continue from the cluster's mirror instead
+    #[arg(long, conflicts_with = "lose_newest_records")]
+    from_mirror: bool,
     #[command(flatten)]
     node: LocalNodeArgs,
 }
 
 pub(super) fn recover(args: &RecoverArgs) -> CommandResult {
+    if args.from_mirror {
+        return recover_from_mirror(&args.node);
+    }
     let node = args.node.read()?;
     let replayed = block_on_multi_thread(async {
         let (recovery, records) = ForcedRecovery::of_survivor(bootstrap_node(&node)).await?;
@@ -159,6 +170,32 @@ pub(super) fn recover(args: &RecoverArgs) -> CommandResult {
     } else {
         report("nothing is changed yet; add --lose-newest-records to do it");
     }
+    Ok(Code::Done)
+}
+
+fn recover_from_mirror(args: &LocalNodeArgs) -> CommandResult {
+    let overrides = ConfigOverrides::from_environment(&args.settings);
+    let config = match &args.config {
+        Some(path) => Some(ClusterConfig::read(path, &overrides)?),
+        None => ClusterArgs::default().config_with(&overrides)?,
+    };
+    let config = config.ok_or(ClusterError::NotConfigured)?;
+    let expected = "--from-mirror: expected a configuration with cluster.mirror";
+    let mirror = config.mirror.clone().ok_or_else(|| Error::Usage(expected.to_owned()))?;
+    let secret = Secret::read(&config.secret_file).map_err(ClusterError::from)?.cluster_id();
+    let nodes = block_on(Client::new(config)?.with_leader_timeout(LEADER_TIMEOUT).nodes())?;
+    if has_quorum(&nodes) {
+        return Err(Error::Usage(
+            "no recovery is needed: the cluster has a leader and a quorum".to_owned(),
+        ));
+    }
+    let has_leader = nodes.iter().any(|it| it.role == Role::Leader && it.state != NodeState::Left);
+    let at = replace_cluster(&mirror, &secret, None, has_leader)
+        .map_err(|why| Error::Usage(format!("cluster.mirror: {mirror}: {why}")))?;
+    show(&format!(
+        "the nodes continue from {mirror} as of {}, once as many run as the cluster has voters\n",
+        timestamp::iso(at)
+    ));
     Ok(Code::Done)
 }
 

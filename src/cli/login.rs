@@ -46,7 +46,11 @@ pub(super) fn login(args: &LoginArgs) -> CommandResult {
     // Test the token from a temporary file, so that a failure keeps the previous login.
     let candidate = file.with_file_name("login-new.json");
     login.write(&candidate)?;
-    let config = ClusterConfig { secret_file: candidate.clone(), seeds: login.addresses.clone() };
+    let config = ClusterConfig {
+        secret_file: candidate.clone(),
+        seeds: login.addresses.clone(),
+        mirror: None,
+    };
     let nodes = Client::new(config).map_err(Error::from);
     let nodes = nodes.and_then(|client| Ok(block_on(client.nodes())?));
     forget(&candidate)?;

@@ -1,15 +1,16 @@
 //! `wallaby status [STUDY]`.
 
 use super::nodes::problem_lines;
-use super::{CommandResult, connect, show};
+use super::{CommandResult, connect, report, show};
 use crate::api::responses::Running;
-use crate::cluster::{ClusterArgs, LEADERLESS};
-use crate::error::Code;
+use crate::cluster::{ClusterArgs, LEADERLESS, has_quorum};
+use crate::error::folder::shell_word;
+use crate::error::{ClusterError, Code, Error};
 use crate::format::table::aligned;
 use crate::format::text::{bytes_text, number};
 use crate::format::{json, timestamp};
 use crate::report::progress::failure_lines;
-use crate::service::idle_slots;
+use crate::service::{Service, idle_slots};
 use clap::Args;
 use wallaby_actors::cluster::api_types::{RunningInfo, StudyInfo, StudyPhase, WantedPhase};
 use wallaby_core::ids::Timestamp;
@@ -40,6 +41,18 @@ pub(super) struct StatusArgs {
     json: bool,
 }
 
+/// The command that recovers a cluster with a mirror, if its nodes respond and have no quorum.
+fn recovery_advice(service: &Service, cluster: &ClusterArgs) -> Option<String> {
+    let mirror = cluster.config().ok()??.mirror?;
+    service.nodes().ok().filter(|nodes| !has_quorum(nodes))?;
+    let config = cluster.path().map(|path| format!(" --config {}", shell_word(path)));
+    let command = format!("wallaby recover --from-mirror{}", config.unwrap_or_default());
+    Some(format!(
+        "if the missing voters do not return, `{command}` continues from {mirror}; with \
+         cluster.recover_after, the nodes do that by themselves"
+    ))
+}
+
 pub(super) fn status(args: &StatusArgs, registry: &Registry) -> CommandResult {
     let service = connect(&args.cluster, registry)?;
     if args.units {
@@ -47,7 +60,11 @@ pub(super) fn status(args: &StatusArgs, registry: &Registry) -> CommandResult {
         show(&if args.json { json::text(&units) } else { table_of_units(&units) });
         return Ok(Code::Done);
     }
-    let studies = service.status(args.study.as_deref())?;
+    let studies = service.status(args.study.as_deref()).inspect_err(|error| {
+        if matches!(error, Error::Cluster(ClusterError::NoLeader { .. })) {
+            recovery_advice(&service, &args.cluster).inspect(|advice| report(advice));
+        }
+    })?;
     show(&match (&args.study, studies.as_slice()) {
         (Some(_), [study]) if args.json => json::text(study),
         (Some(_), [study]) => details(study),
@@ -70,6 +87,9 @@ pub(super) fn status(args: &StatusArgs, registry: &Registry) -> CommandResult {
             show(&format!("{mirror}\n"));
         }
         show(&problem_lines(&nodes));
+        if !has_quorum(&nodes) {
+            recovery_advice(&service, &args.cluster).inspect(|advice| show(&format!("{advice}\n")));
+        }
         if let Some(warning) = service.quorum_warning() {
             show(&format!("{warning}\n"));
         }

@@ -31,13 +31,28 @@ impl ClusterArgs {
     /// # Errors
     /// The configuration is unreadable or invalid.
     pub(crate) fn config(&self) -> Result<Option<ClusterConfig>, Error> {
+        self.config_with(&ConfigOverrides::from_environment(&ConfigFlags::default()))
+    }
+
+    /// The path that `--cluster` has given.
+    pub(crate) fn path(&self) -> Option<&std::path::Path> {
+        self.cluster.as_deref()
+    }
+
+    /// [`ClusterArgs::config`] with these overrides instead of the environment's.
+    ///
+    /// # Errors
+    /// The same.
+    pub(crate) fn config_with(
+        &self,
+        overrides: &ConfigOverrides,
+    ) -> Result<Option<ClusterConfig>, Error> {
         if let Some(path) = &self.cluster {
             return ClusterConfig::read(path, &ConfigOverrides::none()).map(Some);
         }
-        let overrides = ConfigOverrides::from_environment(&ConfigFlags::default());
         match std::env::var_os(VARIABLE).filter(|path| !path.is_empty()) {
-            Some(path) => ClusterConfig::read(&PathBuf::from(path), &overrides).map(Some),
-            None => Ok(ClusterConfig::from_variables(&overrides)?.or_else(Login::cluster)),
+            Some(path) => ClusterConfig::read(&PathBuf::from(path), overrides).map(Some),
+            None => Ok(ClusterConfig::from_variables(overrides)?.or_else(Login::cluster)),
         }
     }
 

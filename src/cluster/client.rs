@@ -268,7 +268,17 @@ impl Client {
     async fn try_cluster(&self, call: &ApiRequest<'_>) -> Result<Round, ClusterError> {
         let round = match self.try_each_node(call).await {
             Err(error @ ClusterError::NoAnswer { .. }) if call.status_command.is_none() => {
-                self.try_remembered(call).await.ok_or(error)??
+                match self.try_others(call, remembered_members(&self.config)).await {
+                    Some(round) => round?,
+                    None => {
+                        let members = members::in_mirror(&self.config).await;
+                        let members = match members {
+                            Ok(members) => members,
+                            Err(attempt) => return Err(error.with_attempt(attempt)),
+                        };
+                        self.try_others(call, members).await.ok_or(error)??
+                    }
+                }
             }
             round => round?,
         };
@@ -278,11 +288,14 @@ impl Client {
         Ok(round)
     }
 
-    /// Tries the members of earlier commands. `None` if none responds; by now, another cluster may have
-    /// their addresses.
-    async fn try_remembered(&self, call: &ApiRequest<'_>) -> Option<Result<Round, ClusterError>> {
+    /// Tries addresses that members have had. `None` if none responds; by now, another cluster may have
+    /// them.
+    async fn try_others(
+        &self,
+        call: &ApiRequest<'_>,
+        mut others: Vec<String>,
+    ) -> Option<Result<Round, ClusterError>> {
         let Access::Secret(_) = self.access else { return None };
-        let mut others = remembered_members(&self.config);
         others.retain(|address| !self.addresses().contains(address));
         let client = Self { addresses: Arc::new(Mutex::new(others)), ..self.clone() };
         let round = Some(client.try_each_node(call).await)

@@ -42,7 +42,7 @@ fn client(folder: &Path, secret: &Secret, seeds: &[String]) -> Client {
     if !secret_file.exists() {
         secret.write_new(&secret_file).unwrap();
     }
-    let config = ClusterConfig { secret_file, seeds: seeds.to_vec() };
+    let config = ClusterConfig { secret_file, seeds: seeds.to_vec(), mirror: None };
     Client::new(config).unwrap().with_leader_timeout(Duration::from_millis(400))
 }
 
@@ -264,7 +264,8 @@ async fn malformed_response_error_names_the_node() {
 fn missing_secret_error_names_the_file() {
     let folder = tempfile::tempdir().unwrap();
     let secret_file = folder.path().join("cluster.secret");
-    let config = ClusterConfig { secret_file: secret_file.clone(), seeds: Vec::new() };
+    let config =
+        ClusterConfig { secret_file: secret_file.clone(), seeds: Vec::new(), mirror: None };
     let error = Client::new(config).err().unwrap().to_string();
     assert!(error.contains(secret_file.to_str().unwrap()), "{error}");
 }

@@ -42,6 +42,9 @@ pub(crate) struct ClusterConfig {
     pub(crate) secret_file: PathBuf,
     /// Addresses of some of the nodes.
     pub(crate) seeds: Vec<String>,
+    /// It also says where the nodes are.
+    #[serde(skip)]
+    pub(crate) mirror: Option<wallaby_mirror::Location>,
 }
 
 impl ClusterConfig {
@@ -55,14 +58,14 @@ impl ClusterConfig {
         Self::parse(&text, &path.to_string_lossy(), overrides).map_err(Error::Configuration)
     }
 
-    /// A configuration from environment variables alone. `None` unless both the seeds and the
-    /// secret file are set.
+    /// A configuration from environment variables alone. `None` unless the secret file is set, and
+    /// the seeds or the mirror.
     ///
     /// # Errors
     /// The variables are invalid.
     pub(crate) fn from_variables(overrides: &ConfigOverrides) -> Result<Option<Self>, Error> {
-        if !overrides.contains("cluster", "seeds") || !overrides.contains("cluster", "secret_file")
-        {
+        let is_set = |key| overrides.contains("cluster", key);
+        if !is_set("secret_file") || !is_set("seeds") && !is_set("mirror") {
             return Ok(None);
         }
         Self::parse("", NO_FILE, overrides).map(Some).map_err(Error::Configuration)
@@ -128,8 +131,13 @@ fn folder_of(file: &str) -> &Path {
 /// error.
 fn cluster(section: &Section<'_>, folder: &Path, report: &mut DiagnosticSink) -> ClusterConfig {
     let expected = "the file that holds the cluster's secret; `wallaby cluster init` makes one";
-    let seeds = section.require("seeds", address::SEEDS, report);
+    let mirror = section.get("mirror");
+    let seeds = match mirror {
+        Some(_) => section.get("seeds"),
+        None => section.require("seeds", address::SEEDS, report),
+    };
     ClusterConfig {
+        mirror: mirror.and_then(|field| field.mirror(folder, report)),
         secret_file: path(section, "secret_file", expected, folder, report),
         seeds: seeds.and_then(|field| address::seeds(&field, report)).unwrap_or_default(),
     }

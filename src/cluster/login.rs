@@ -29,7 +29,7 @@ impl Login {
     pub(crate) fn cluster() -> Option<ClusterConfig> {
         let secret_file = Self::file()?;
         let seeds = Self::read(&secret_file)?.addresses;
-        Some(ClusterConfig { secret_file, seeds })
+        Some(ClusterConfig { secret_file, seeds, mirror: None })
     }
 
     /// The login behind `config`, if it came from one: its seeds are then URLs.

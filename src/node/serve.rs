@@ -98,6 +98,15 @@ async fn run(
 ) -> Result<Code, Error> {
     let mut signals =
         Signals::listen_for(machine).map_err(|error| Error::Unexpected(error.to_string()))?;
+    config.notice.into_iter().for_each(crate::run::notice::watch);
+    if let Some(mirror) =
+        config.cluster.mirror.as_ref().filter(|it| it.shares_disk_with(&config.data))
+    {
+        tracing::warn!(
+            "cluster.mirror: {mirror} is on the disk of node.data, and would be lost with it; if it is \
+             meant to be on another volume, that is not mounted"
+        );
+    }
     print_status(&format!("{} looks for its cluster from {}\n", config.name, config.listen));
     let start = ClusterNode::start(args);
     let mut node = tokio::select! {
@@ -139,7 +148,7 @@ async fn run(
             }
         },
     };
-    if config.mirror.is_some() {
+    if config.cluster.mirror.is_some() {
         tokio::select! {
             state = node.flush_mirror(SAVE_HANDOVER_TIMEOUT) => print_status(&format!("{state}\n")),
             () = signals.next() => {}
@@ -183,7 +192,7 @@ fn dashboard_backend(config: &NodeConfig) -> Result<NodeBackend, Error> {
     let seeds = std::iter::once(&config.advertise).chain(&config.cluster.seeds);
     let seeds: Vec<String> = seeds.cloned().collect();
     let session_key = Secret::read(&secret).map_err(ClusterError::from)?.derive("browser sessions");
-    let client = Client::new(ClusterConfig { seeds, secret_file: secret })?;
+    let client = Client::new(ClusterConfig { seeds, secret_file: secret, mirror: None })?;
     let isolates_programs = geteuid().is_root() && config.user != Some(0);
     Ok(NodeBackend { client, session_key, isolates_programs })
 }
@@ -254,7 +263,8 @@ fn node_args(
         advertise: config.advertise.clone(),
         seeds: config.cluster.seeds.clone(),
         known_members: crate::cluster::client::remembered_members(&config.cluster),
-        mirror: config.mirror.clone(),
+        mirror: config.cluster.mirror.clone(),
+        recover_after: config.recover_after,
         voters: config.voters,
         replace_after: config.replace_after,
         replicas: config.replicas,

@@ -21,6 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the node logs what it is waiting for.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// How long a node that has found a cluster waits for its mirror's first answer.
+const MIRROR_WAIT: Duration = Duration::from_secs(5);
+
 /// Returns once this node belongs to an established cluster. `heard_from_seeds` returns whether all seeds have
 /// responded, and `objection` why this node must not bootstrap yet.
 pub(super) async fn join_or_bootstrap(
@@ -38,7 +41,10 @@ pub(super) async fn join_or_bootstrap(
         if let Some(cluster) = keeper.established_cluster() {
             return Ok(cluster);
         }
-        let others = peer_statuses(&keeper.directory, me);
+        let mut others = peer_statuses(&keeper.directory, me);
+        let view = keeper.mirror_view.borrow().clone();
+        let is_replaced = |status: &ClusterStatus| matches!(status, ClusterStatus::Member(cluster) if view.replaced.contains(cluster));
+        others.retain(|_, status| !is_replaced(status));
         if let Some(cluster) = keeper.folder.identity().cluster
             && let Some(journal) = keeper.journal()
         {
@@ -53,6 +59,11 @@ pub(super) async fn join_or_bootstrap(
         } else {
             let backed = bootstrap.backs();
             match bootstrap.poll(clock.now(), &others, heard_from_seeds()) {
+                // The mirror may say that this cluster has been replaced.
+                BootstrapAction::Join(_)
+                    if keeper.mirror.is_some()
+                        && !view.is_known()
+                        && keeper.api.uptime() < MIRROR_WAIT => {}
                 BootstrapAction::Join(cluster) => {
                     if let Some(others) = voter_count_mismatches(&keeper.directory, keeper.voters) {
                         tracing::warn!(

@@ -9,6 +9,7 @@ mod link_monitor;
 mod links;
 mod locked_folder;
 pub(super) mod mirror_restore;
+pub mod mirror_watch;
 mod mirroring;
 pub(super) mod node_folder;
 mod rejoining;
@@ -82,6 +83,8 @@ pub struct ClusterNodeArgs {
     pub known_members: Vec<String>,
     /// Where the leader keeps a copy of all studies.
     pub mirror: Option<wallaby_mirror::Location>,
+    /// After this long without a quorum, the survivors continue from the mirror.
+    pub recover_after: Option<Duration>,
     /// The number of voters, if this node takes part in bootstrapping a cluster.
     pub voters: u32,
     /// A voter that has been offline this long is replaced.
@@ -233,7 +236,7 @@ impl ClusterNode {
         }
         let keeper = keeper(&args, &folder, &mut links, &fail);
         if let Some(location) = args.mirror.clone() {
-            tokio::spawn(mirror_restore::look_for_members(Arc::clone(&keeper), location));
+            tokio::spawn(mirror_watch::run(Arc::clone(&keeper), location));
         }
         let cluster = find_cluster(&keeper, &links, &args).await?;
         tokio::spawn(known_members::keep(
@@ -423,6 +426,8 @@ fn keeper(
         voters: args.voters,
         replace_after: args.replace_after,
         mirror: args.mirror.clone(),
+        mirror_view: watch::Sender::default(),
+        recover_after: args.recover_after,
         deaths: Mutex::new(deaths),
         fail: fail.clone(),
     })
@@ -449,15 +454,18 @@ async fn find_cluster(
             let is_first = args.voters == 1
                 && args.seeds.first() == Some(&args.advertise)
                 && args.known_members.is_empty();
-            let objection = || {
-                links
-                    .seeds
-                    .objection(args.seeds.len(), links.api.uptime(), &links.directory)
-                    .filter(|_| !is_first)
+            // The lease of a mirror that has a cluster shows whether that still runs.
+            let is_restore = || keeper.mirror_view.borrow().has_cluster;
+            let objection = || match args.seeds.is_empty() || is_restore() {
+                true => keeper.mirror_view.borrow().objection(),
+                false if is_first => None,
+                false => {
+                    links.seeds.objection(args.seeds.len(), links.api.uptime(), &links.directory)
+                }
             };
             bootstrap::join_or_bootstrap(
                 keeper,
-                || links.seeds.are_known(&links.directory),
+                || is_restore() || links.seeds.are_known(&links.directory),
                 objection,
             )
             .await

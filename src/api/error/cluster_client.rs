@@ -127,6 +127,14 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
+    /// Adds a place that was tried, and its error.
+    pub(crate) fn with_attempt(mut self, attempt: (String, String)) -> Self {
+        if let Self::NoAnswer { tried } = &mut self {
+            tried.push(attempt);
+        }
+        self
+    }
+
     /// The exit code.
     pub fn code(&self) -> Code {
         match self {

@@ -129,12 +129,18 @@ pub(crate) fn resume_command(run: &Path) -> String {
 
 /// A command line with a run or study as its last argument, quoted for a shell.
 pub(crate) fn command_on(command: &str, run: &Path) -> String {
-    let path = run.display().to_string();
+    let word = shell_word(run);
+    format!("wallaby {command} {}{word}", if word.starts_with('\'') { "-- " } else { "" })
+}
+
+/// A path as one word of a shell's command.
+pub(crate) fn shell_word(path: &Path) -> String {
+    let path = path.display().to_string();
     let plain = |character: char| character.is_alphanumeric() || "/._-".contains(character);
     if !path.starts_with('-') && path.chars().all(plain) {
-        return format!("wallaby {command} {path}");
+        return path;
     }
-    format!("wallaby {command} -- '{}'", path.replace('\'', r"'\''"))
+    format!("'{}'", path.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

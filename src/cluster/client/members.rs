@@ -1,10 +1,14 @@
-//! Remembers some members in `cluster.members`, next to the secret, for when the seeds have gone.
+//! Where members are when the seeds have gone: in `cluster.members` next to the secret, and in the mirror.
 
 use crate::cluster::config::ClusterConfig;
 use std::path::PathBuf;
+use std::time::Duration;
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, Role};
+use wallaby_links::secret::Secret;
+use wallaby_mirror::meeting::Meeting;
 
 const ADDRESSES_MAX: usize = 8;
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn file(config: &ClusterConfig) -> PathBuf {
     config.secret_file.with_extension("members")
@@ -15,6 +19,27 @@ pub(crate) fn remembered_members(config: &ClusterConfig) -> Vec<String> {
     let text = std::fs::read_to_string(file(config)).unwrap_or_default();
     let all = text.lines().take(ADDRESSES_MAX).map(str::to_owned);
     all.filter(|address| !config.seeds.contains(address)).collect()
+}
+
+/// The nodes that the mirror names, if there is one. An error is the mirror's location and what is wrong.
+pub(super) async fn in_mirror(config: &ClusterConfig) -> Result<Vec<String>, (String, String)> {
+    let (Some(location), Ok(secret)) = (&config.mirror, Secret::read(&config.secret_file)) else {
+        return Ok(Vec::new());
+    };
+    let meeting = Meeting::new(location.clone(), secret.cluster_id());
+    let (sender, read) = tokio::sync::oneshot::channel();
+    // The request may hang for minutes, and must not keep the process from ending.
+    std::thread::spawn(move || {
+        let members = meeting.members().map(Option::unwrap_or_default);
+        sender.send(members.and_then(|members| Ok([members, meeting.waiting()?].concat()))).ok()
+    });
+    let why = match tokio::time::timeout(MIRROR_TIMEOUT, read).await {
+        Ok(Ok(Ok(members))) if members.is_empty() => "it names no node with this secret".to_owned(),
+        Ok(Ok(Ok(members))) => return Ok(members),
+        Ok(Ok(Err(error))) => error.to_string(),
+        _ => "it does not respond".to_owned(),
+    };
+    Err((format!("the mirror {location}"), why))
 }
 
 pub(super) fn remember(config: &ClusterConfig, nodes: &[NodeInfo]) {

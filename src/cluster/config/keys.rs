@@ -8,7 +8,7 @@ pub(super) const SECTIONS: Sections = &[
         "cluster",
         &[
             ("secret_file", "The file with the cluster's secret"),
-            ("seeds", "Seed node addresses, host:port, comma-separated"),
+            ("seeds", "Seed node addresses, host:port, comma-separated; optional with a mirror"),
             (
                 "voters",
                 "Number of voters in a new cluster, which bootstraps once that many nodes are up; \
@@ -23,6 +23,11 @@ pub(super) const SECTIONS: Sections = &[
                 "mirror",
                 "An s3:// prefix or a shared folder that keeps a copy of all studies, from which new \
                  nodes continue once all nodes are gone; default: none",
+            ),
+            (
+                "recover_after",
+                "After this long without a quorum, such as 30s, the surviving nodes continue from \
+                 the mirror, and lose what it lacks; default: never",
             ),
         ],
     ),
@@ -105,6 +110,11 @@ pub(super) const SECTIONS: Sections = &[
                 "cache",
                 "The folder for the home directories and download caches of user code; default: \
                  inside `data`, or /var/cache/wallaby if it runs as other users",
+            ),
+            (
+                "notice",
+                "The cloud whose preemption notice makes the node hand over, as SIGTERM does: ec2, \
+                 azure or gce; default: none",
             ),
             ("cpus", "The CPU cores that its trials share; default: all that it may use"),
             (

@@ -5,6 +5,7 @@ use super::{address, cluster, folder_of, merged_tree, names, path, read_text};
 use crate::error::Error;
 use crate::study_file::Diagnostics;
 use crate::study_file::budget_section::duration;
+use crate::study_file::cloud::{CLOUDS, Cloud};
 use crate::study_file::field::Field;
 use crate::study_file::memory_size::memory_bytes;
 use crate::study_file::run_section::DEVICES;
@@ -31,7 +32,10 @@ pub(crate) struct NodeConfig {
     pub(crate) voters: u32,
     /// How long a voter may be down before it is replaced.
     pub(crate) replace_after: Duration,
-    pub(crate) mirror: Option<wallaby_mirror::Location>,
+    /// After this long without a quorum, the survivors continue from the mirror.
+    pub(crate) recover_after: Option<Duration>,
+    /// The cloud whose preemption notice it watches.
+    pub(crate) notice: Option<Cloud>,
     /// How many nodes hold each partition.
     pub(crate) replicas: u32,
     /// Its name.
@@ -122,7 +126,12 @@ impl NodeConfig {
             section.get("voters").and_then(|field| voters(&field, &cluster.seeds, &mut report));
         let replace_after = section.get("replace_after");
         let replace_after = replace_after.and_then(|field| duration(&field, &mut report));
-        let mirror = section.get("mirror").and_then(|field| field.mirror(folder, &mut report));
+        let recover_after = section.get("recover_after").and_then(|field| {
+            if section.get("mirror").is_none() {
+                field.reject("expected it only with cluster.mirror", &mut report);
+            }
+            duration(&field, &mut report)
+        });
         let replicas = section.get("replicas");
         let replicas = replicas.and_then(|field| field.integer(1..=REPLICAS_MAX, &mut report));
         let section = Section::of(&root, "node", &mut report);
@@ -162,7 +171,8 @@ impl NodeConfig {
         let config = Self {
             cluster,
             voters: voters.unwrap_or(DEFAULT_VOTERS),
-            mirror,
+            recover_after: recover_after.map(Duration::from_secs),
+            notice: section.get("notice").and_then(|field| field.enum_value(CLOUDS, &mut report)),
             replace_after: Duration::from_secs(
                 replace_after.unwrap_or(DEFAULT_REPLACE_AFTER_SECONDS),
             ),

@@ -2,6 +2,7 @@
 //! had one reopens it, and any other node creates it when the leader starts replicating to it.
 
 use super::gossip_service::{Death, GossipPublisher};
+use super::mirror_watch::MirrorView;
 use super::node_folder::{NodeFolder, SetAside};
 use super::rejoining;
 use super::voters::{VoterManager, VotersArgs};
@@ -45,6 +46,9 @@ pub(in crate::cluster) struct JournalManager {
     /// A voter that has been offline this long is replaced.
     pub(in crate::cluster) replace_after: Duration,
     pub(in crate::cluster) mirror: Option<wallaby_mirror::Location>,
+    pub(in crate::cluster) mirror_view: watch::Sender<MirrorView>,
+    /// After this long without a quorum, the survivors continue from the mirror.
+    pub(in crate::cluster) recover_after: Option<Duration>,
     /// Nodes whose processes have exited. Taken when the journal is opened.
     pub(in crate::cluster) deaths: Mutex<Option<mpsc::Receiver<Death>>>,
     pub(in crate::cluster) fail: mpsc::Sender<ClusterNodeError>,
@@ -59,6 +63,12 @@ impl JournalManager {
     /// The cluster's id, if the journal records that bootstrap is complete.
     pub(in crate::cluster) fn established_cluster(&self) -> Option<ClusterId> {
         self.assembly.history()?.read(|catalog| catalog.members().cluster)
+    }
+
+    /// Whether this node has joined an established cluster.
+    pub(super) fn is_member(&self) -> bool {
+        let own = self.directory.by_id(self.api.id());
+        own.is_some_and(|own| own.value(keys::FOUNDED).is_some())
     }
 
     /// Opens or creates a cluster's journal, and starts the tasks that depend on it.

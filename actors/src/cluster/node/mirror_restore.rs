@@ -27,20 +27,6 @@ pub(in crate::cluster) enum Restore {
     Later(String),
 }
 
-/// Looks for the cluster where its mirror says it is, while this node knows no leader.
-pub(super) async fn look_for_members(keeper: Arc<JournalManager>, location: Location) {
-    while !keeper.gossip.is_closed() {
-        let location = location.clone();
-        if keeper.directory.leader().is_none()
-            && let Ok(Ok(Some((owner, _)))) = spawn_blocking(move || lease::peek(&location)).await
-            && owner.secret == keeper.folder.secret
-        {
-            keeper.gossip.look_at(owner.members);
-        }
-        tokio::time::sleep(LOOKUP_INTERVAL).await;
-    }
-}
-
 /// Keeps a returning node from reviving `cluster` after it has been restored from the mirror. Gossip
 /// cannot tell it so if the restored cluster is down, or has other addresses.
 ///
@@ -69,12 +55,7 @@ pub(super) async fn leave_if_replaced(
     let fail = keeper.fail.clone();
     tokio::spawn(async move {
         if answer.await.unwrap_or(false) {
-            let why = format!(
-                "cluster.mirror: {location}: cluster {cluster} has been restored on other machines, so \
-                 this node's studies are out of date; start it again to join the restored cluster, or \
-                 without the mirror to read them"
-            );
-            let _ = fail.send(ClusterNodeError::Mirror(why)).await;
+            let _ = fail.send(super::mirror_watch::replaced(&location, cluster)).await;
         }
     });
     Ok(())
@@ -108,6 +89,7 @@ pub(in crate::cluster) async fn restore(
     let failed = |why: &dyn std::fmt::Display| ClusterNodeError::Mirror(describe(why));
     let (source, owner, blobs) = (location.clone(), owner(keeper, cluster, 0), keeper.api.blobs());
     let download = spawn_blocking(move || {
+        source.require_volume()?;
         if lease::peek(&source)?.is_none_or(|(_, state)| state.mark.is_empty()) {
             return Ok(None);
         }

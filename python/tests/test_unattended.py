@@ -1,0 +1,95 @@
+"""A cluster whose configuration has only the mirror and the secret, on machines at ever new addresses."""
+
+import re
+import shlex
+import shutil
+import signal
+import urllib.request
+
+from servers import free_port, free_ports
+from test_spot import RUN, Spot
+
+
+class Fleet(Spot):
+    def start_fleet(self, count, *keys):
+        self.wallaby("cluster", "init", self.root / "cluster")
+        lines = ["[cluster]", 'secret_file = "cluster.secret"', f'mirror = "{self.mirror}"', *keys]
+        self.environment["WALLABY_CLUSTER"] = str(self.write("../cluster/cluster.toml", "\n".join(lines)))
+        self.addresses, self.flags = {}, lambda name: ["--python", self.python]
+        self.add_nodes(count)
+        self.wait_for(lambda: all("takes part" in (self.root / f"{it}.log").read_text() for it in self.nodes))
+        self.wallaby("submit", "study.toml")
+        self.wait_for((self.notes / "halted").exists)
+        self.await_mirrored_halt()
+
+    def add_nodes(self, count):
+        new = {f"n{port}": f"127.0.0.1:{port}" for port in free_ports(count)}
+        self.addresses.update(new)
+        for name in new:
+            self.start_node(name)
+
+    def named(self, *roles):
+        return [it["name"] for role in roles for it in self.json("nodes") if it["role"] == role]
+
+    def finish(self):
+        (self.notes / "go").touch()
+        self.wait_for(lambda: '"ended"' in self.call("status", "study", "--json").stdout, 240, 1)
+        starts = (self.notes / "starts").read_text()
+        self.assertEqual(set(starts.split()[1:]) - {"20", "25", "30", "40"}, set())
+        self.check(starts, "study")
+
+    def test_new_nodes_and_a_client_meet_at_the_mirror(self):
+        self.start_fleet(3)
+        self.destroy(list(self.nodes))
+        self.assertIn("no node of the cluster responds", self.refusal("status"))
+        self.add_nodes(3)
+        self.finish()
+        self.wait_for(lambda: not list(self.root.glob("mirror/waiting/*")))
+
+    def test_survivors_continue_by_themselves_and_an_old_leader_follows_them(self):
+        self.start_fleet(5, 'recover_after = "5s"')
+        leader, voter, _ = self.named("leader", "voter")
+        self.nodes[leader].send_signal(signal.SIGSTOP)
+        self.destroy([voter])
+        self.wait_for(lambda: len(list(self.root.glob("mirror/replaced/*"))) == 1)
+        self.nodes[leader].send_signal(signal.SIGCONT)
+        self.finish()
+        self.wait_for(lambda: [it["state"] for it in self.json("nodes")].count("alive") == 4, interval=1)
+
+    def test_without_the_key_status_names_the_command_that_recovers(self):
+        self.start_fleet(5)
+        self.assertIn("no recovery is needed", self.refusal("recover", "--from-mirror"))
+        self.destroy(self.named("voter"))
+        advice = self.wait_for(lambda: re.search("`wallaby (recover .*?)`", str(self.call("status"))), interval=1)
+        self.assertFalse((self.root / "mirror/replaced").exists())
+        self.wallaby(*shlex.split(advice[1]))
+        self.finish()
+
+
+class Alarms(Spot):
+    def test_a_failing_mirror_is_a_metric_and_an_event(self):
+        address = f"127.0.0.1:{free_port()}"
+        self.use(str(self.root / "volume/mirror"))
+        (self.root / "volume").mkdir()
+        self.submit(1, "--mirror", self.mirror, "--metrics", address)
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+        def metrics():
+            return opener.open(f"http://{address}/metrics").read().decode()
+
+        self.wait_for(lambda: "wallaby_mirror_failing 0" in metrics())
+        while (self.root / "volume").exists():
+            shutil.rmtree(self.root / "volume", ignore_errors=True)
+        self.wait_for(lambda: "mount its volume" in self.wallaby("events"), interval=1)
+        self.assertIn("wallaby_mirror_failing 1", metrics())
+        self.assertGreater(float(re.search(r"\nwallaby_mirror_lag_seconds (.*)", metrics())[1]), 15)
+        (self.root / "volume").mkdir()
+        self.wait_for(lambda: "the mirror has caught up" in self.wallaby("events"), interval=1)
+
+    def test_a_run_does_not_take_a_missing_volume_for_an_empty_mirror(self):
+        self.use(str(self.root / "volume/mirror"))
+        self.assertIn("volume does not exist: mount its volume", self.refusal(*RUN))
+        self.assertFalse((self.root / "volume").exists())
+        (self.root / "volume").mkdir()
+        (self.notes / "go").touch()
+        self.assertIn("is on the disk of the run folder", self.call(*RUN).stderr)
