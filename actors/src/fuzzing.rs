@@ -5,6 +5,7 @@
 use crate::cluster::fuzzing as cluster;
 use wallaby_blobs::exchange::fuzzing as exchange;
 use wallaby_journal::fuzzing as journal;
+use wallaby_util::scratch::{Naming, ScratchFolder};
 
 /// A transport envelope: accepted bytes are exactly those that encoding produces.
 pub fn envelope(bytes: &[u8]) {
@@ -26,10 +27,21 @@ pub fn transfer(text: &str) {
     exchange::transfer(text);
 }
 
+/// A page of a mirror's index: a restore stays in its folders, and verifies each blob.
+///
+/// # Panics
+/// If there is no temporary folder.
+pub fn mirror(bytes: &[u8]) {
+    let scratch =
+        ScratchFolder::new(&std::env::temp_dir(), Naming::Hidden).expect("a temporary folder");
+    wallaby_mirror::fuzzing::restore(bytes, &scratch.path().join("case"));
+}
+
 /// The seed corpus: inputs, each with the name of its fuzz target.
 #[must_use]
 pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
-    [cluster::seeds(), journal::seeds(), exchange::seeds()].concat()
+    let pages = wallaby_mirror::fuzzing::seeds().into_iter().map(|page| ("mirror", page)).collect();
+    [cluster::seeds(), journal::seeds(), exchange::seeds(), pages].concat()
 }
 
 #[cfg(test)]

@@ -242,6 +242,14 @@ impl Lease {
         Ok((lease, state))
     }
 
+    /// One that has ended, for a mirror that is only read.
+    pub(crate) fn ended(location: &Location) -> Self {
+        let head = Head { format: FORMAT, owner: Owner::default(), renewed_at: 0, state: None };
+        let (heads, prefix) = (location.join(HEADS), String::new());
+        let held = Held { heads, prefix, count: 0, head, written: None, ended: Some(false) };
+        Self { generation: 0, held: Arc::new(Mutex::new(held)) }
+    }
+
     fn held(&self) -> MutexGuard<'_, Held> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }

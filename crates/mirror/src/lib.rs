@@ -11,6 +11,8 @@
 //! Nothing is overwritten. The store must list what has been written, as S3 does; it needs neither
 //! locks nor conditional writes. [`lease`] explains why a former writer can do no harm.
 
+#[doc(hidden)]
+pub mod fuzzing;
 mod index;
 pub mod lease;
 mod location;

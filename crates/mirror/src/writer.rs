@@ -63,6 +63,15 @@ impl Mirror {
         accepts: &dyn Fn(&str) -> bool,
     ) -> Result<Self, MirrorError> {
         let (lease, committed) = Lease::take(location, owner, accepts)?;
+        Self::open(location, lease, committed)
+    }
+
+    /// Reads the index of a commit.
+    pub(crate) fn open(
+        location: &Location,
+        lease: Lease,
+        committed: State,
+    ) -> Result<Self, MirrorError> {
         let objects = location.join(OBJECTS);
         let (mut index, mut lost_page) = (Index::new(), None);
         let pages = std::sync::Mutex::new(Vec::new());
