@@ -37,11 +37,15 @@ class Fleet(Spot):
         starts = (self.notes / "starts").read_text()
         self.assertEqual(set(starts.split()[1:]) - {"20", "25", "30", "40"}, set())
         self.check(starts, "study")
+        self.assertEqual(self.wallaby("events").count("was restored from its mirror"), 1)
 
     def test_new_nodes_and_a_client_meet_at_the_mirror(self):
         self.start_fleet(3)
+        self.wallaby("backup", self.root / "backup.tar")
         self.destroy(list(self.nodes))
-        self.assertIn("no node of the cluster responds", self.refusal("status"))
+        self.assertIn("it names no node with this secret that responds", self.refusal("status"))
+        restore = ("restore", self.root / "backup.tar", "--data", self.root / "new", "--listen", "127.0.0.1:1")
+        self.assertIn("a restored backup would not be mirrored", self.refusal(*restore))
         self.add_nodes(3)
         self.finish()
         self.wait_for(lambda: not list(self.root.glob("mirror/waiting/*")))

@@ -5,7 +5,9 @@ use crate::api::requests::BackupRequest;
 use crate::cluster::backup::CatalogReplay;
 use crate::cluster::client::forget_cluster;
 use crate::cluster::config::{ClusterConfig, ConfigFlags, ConfigOverrides, NodeConfig};
-use crate::cluster::{Client, ClusterArgs, ClusterError, backup, block_on, has_quorum};
+use crate::cluster::{
+    Client, ClusterArgs, ClusterError, TOO_FEW_NODES, backup, block_on, has_quorum,
+};
 use crate::error::{Code, Error};
 use crate::format::timestamp;
 use clap::Args;
@@ -17,8 +19,10 @@ use wallaby_actors::cluster::node::forced_recovery::{
 };
 use wallaby_actors::cluster::node::mirror_watch::replace_cluster;
 use wallaby_actors::cluster::operations;
+use wallaby_core::ids::Timestamp;
 use wallaby_data::diagnostic::counted;
 use wallaby_links::secret::Secret;
+use wallaby_mirror::{Location, lease};
 use wallaby_train::Registry;
 
 /// How long `recover` waits for a leader to respond before it assumes that there is none.
@@ -87,8 +91,27 @@ pub(super) struct RestoreArgs {
     node: LocalNodeArgs,
 }
 
+/// A restored backup is another history than its mirror's, so it could never write there.
+fn require_unused(mirror: &Location) -> Result<(), Error> {
+    match lease::peek(mirror) {
+        Ok(Some((_, state))) if !state.mark.is_empty() => Err(Error::Usage(format!(
+            "cluster.mirror: {mirror} has a cluster as of {}, so a restored backup would not be mirrored; \
+             set an empty mirror on all nodes, or start new nodes without the backup to continue from it",
+            timestamp::iso(Timestamp(state.at))
+        ))),
+        Ok(_) => Ok(()),
+        Err(error) => {
+            report(&format!(
+                "warning: cluster.mirror: {mirror}: {error}; the restored cluster needs it empty"
+            ));
+            Ok(())
+        }
+    }
+}
+
 pub(super) fn restore(args: &RestoreArgs) -> CommandResult {
     let node = args.node.read()?;
+    node.0.cluster.mirror.iter().try_for_each(require_unused)?;
     let restored = block_on_multi_thread(backup::restore(&args.file, bootstrap_node(&node)))?;
     forget_cluster(&node.0.cluster.secret_file);
     let data = node.0.data.display();
@@ -183,14 +206,17 @@ fn recover_from_mirror(args: &LocalNodeArgs) -> CommandResult {
     let expected = "--from-mirror: expected a configuration with cluster.mirror";
     let mirror = config.mirror.clone().ok_or_else(|| Error::Usage(expected.to_owned()))?;
     let secret = Secret::read(&config.secret_file).map_err(ClusterError::from)?.cluster_id();
-    let nodes = block_on(Client::new(config)?.with_leader_timeout(LEADER_TIMEOUT).nodes())?;
+    let client = Client::new(config)?.with_leader_timeout(LEADER_TIMEOUT);
+    let nodes = block_on(client.nodes())?;
+    let cluster = client.cluster_id().and_then(|id| id.parse().ok());
+    let cluster = cluster.ok_or_else(|| Error::Usage(TOO_FEW_NODES.to_owned()))?;
     if has_quorum(&nodes) {
         return Err(Error::Usage(
             "no recovery is needed: the cluster has a leader and a quorum".to_owned(),
         ));
     }
     let has_leader = nodes.iter().any(|it| it.role == Role::Leader && it.state != NodeState::Left);
-    let at = replace_cluster(&mirror, &secret, None, has_leader)
+    let at = replace_cluster(&mirror, &secret, cluster, has_leader)
         .map_err(|why| Error::Usage(format!("cluster.mirror: {mirror}: {why}")))?;
     show(&format!(
         "the nodes continue from {mirror} as of {}, once as many run as the cluster has voters\n",

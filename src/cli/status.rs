@@ -3,7 +3,7 @@
 use super::nodes::problem_lines;
 use super::{CommandResult, connect, report, show};
 use crate::api::responses::Running;
-use crate::cluster::{ClusterArgs, LEADERLESS, has_quorum};
+use crate::cluster::{ClusterArgs, LEADERLESS, TOO_FEW_NODES, has_quorum};
 use crate::error::folder::shell_word;
 use crate::error::{ClusterError, Code, Error};
 use crate::format::table::aligned;
@@ -12,7 +12,7 @@ use crate::format::{json, timestamp};
 use crate::report::progress::failure_lines;
 use crate::service::{Service, idle_slots};
 use clap::Args;
-use wallaby_actors::cluster::api_types::{RunningInfo, StudyInfo, StudyPhase, WantedPhase};
+use wallaby_actors::cluster::api_types::{Role, RunningInfo, StudyInfo, StudyPhase, WantedPhase};
 use wallaby_core::ids::Timestamp;
 use wallaby_data::diagnostic::counted;
 use wallaby_train::Registry;
@@ -44,12 +44,16 @@ pub(super) struct StatusArgs {
 /// The command that recovers a cluster with a mirror, if its nodes respond and have no quorum.
 fn recovery_advice(service: &Service, cluster: &ClusterArgs) -> Option<String> {
     let mirror = cluster.config().ok()??.mirror?;
-    service.nodes().ok().filter(|nodes| !has_quorum(nodes))?;
+    let nodes = service.nodes().ok().filter(|nodes| !has_quorum(nodes))?;
+    if !nodes.iter().any(|node| matches!(node.role, Role::Leader | Role::Voter)) {
+        return Some(TOO_FEW_NODES.to_owned());
+    }
     let config = cluster.path().map(|path| format!(" --config {}", shell_word(path)));
     let command = format!("wallaby recover --from-mirror{}", config.unwrap_or_default());
     Some(format!(
         "if the missing voters do not return, `{command}` continues from {mirror}; with \
-         cluster.recover_after, the nodes do that by themselves"
+         cluster.recover_after, the nodes do that by themselves. Either needs as many live nodes as \
+         cluster.voters"
     ))
 }
 

@@ -268,17 +268,7 @@ impl Client {
     async fn try_cluster(&self, call: &ApiRequest<'_>) -> Result<Round, ClusterError> {
         let round = match self.try_each_node(call).await {
             Err(error @ ClusterError::NoAnswer { .. }) if call.status_command.is_none() => {
-                match self.try_others(call, remembered_members(&self.config)).await {
-                    Some(round) => round?,
-                    None => {
-                        let members = members::in_mirror(&self.config).await;
-                        let members = match members {
-                            Ok(members) => members,
-                            Err(attempt) => return Err(error.with_attempt(attempt)),
-                        };
-                        self.try_others(call, members).await.ok_or(error)??
-                    }
-                }
+                self.try_elsewhere(call, error).await?
             }
             round => round?,
         };
@@ -288,21 +278,46 @@ impl Client {
         Ok(round)
     }
 
-    /// Tries addresses that members have had. `None` if none responds; by now, another cluster may have
-    /// them.
+    /// Tries the members of earlier commands, and then those that the mirror names. By now, another cluster
+    /// may have their addresses. `unanswered` is the error so far.
+    async fn try_elsewhere(
+        &self,
+        call: &ApiRequest<'_>,
+        unanswered: ClusterError,
+    ) -> Result<Round, ClusterError> {
+        let Access::Secret(_) = self.access else { return Err(unanswered) };
+        let remembered = self.try_others(call, remembered_members(&self.config)).await;
+        if matches!(remembered, Ok(_) | Err(ClusterError::Refused { .. })) {
+            return remembered;
+        }
+        let Some(mirror) = &self.config.mirror else { return Err(unanswered) };
+        let why = match members::in_mirror(mirror, &self.config).await {
+            Ok(members) => match self.try_others(call, members).await {
+                round @ (Ok(_)
+                | Err(ClusterError::Refused { .. } | ClusterError::OtherCluster { .. })) => {
+                    return round;
+                }
+                Err(_) => "it names no node with this secret that responds".to_owned(),
+            },
+            Err(why) => why,
+        };
+        Err(unanswered.with_attempt((format!("the mirror {mirror}"), why)))
+    }
+
+    /// Tries further addresses, and keeps one that responds.
     async fn try_others(
         &self,
         call: &ApiRequest<'_>,
         mut others: Vec<String>,
-    ) -> Option<Result<Round, ClusterError>> {
-        let Access::Secret(_) = self.access else { return None };
+    ) -> Result<Round, ClusterError> {
         others.retain(|address| !self.addresses().contains(address));
         let client = Self { addresses: Arc::new(Mutex::new(others)), ..self.clone() };
-        let round = Some(client.try_each_node(call).await)
-            .filter(|it| matches!(it, Ok(_) | Err(ClusterError::Refused { .. })))?;
-        let responder = client.addresses().first()?.clone();
-        self.addresses().insert(0, responder);
-        Some(round)
+        let round = client.try_each_node(call).await;
+        if matches!(round, Ok(_) | Err(ClusterError::Refused { .. })) {
+            let responder = client.addresses().first().cloned();
+            self.addresses().splice(..0, responder);
+        }
+        round
     }
 
     /// Changes when the cluster is recovered or restored, which may undo its newest records.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, Role};
 use wallaby_links::secret::Secret;
+use wallaby_mirror::Location;
 use wallaby_mirror::meeting::Meeting;
 
 const ADDRESSES_MAX: usize = 8;
@@ -21,25 +22,23 @@ pub(crate) fn remembered_members(config: &ClusterConfig) -> Vec<String> {
     all.filter(|address| !config.seeds.contains(address)).collect()
 }
 
-/// The nodes that the mirror names, if there is one. An error is the mirror's location and what is wrong.
-pub(super) async fn in_mirror(config: &ClusterConfig) -> Result<Vec<String>, (String, String)> {
-    let (Some(location), Ok(secret)) = (&config.mirror, Secret::read(&config.secret_file)) else {
-        return Ok(Vec::new());
-    };
-    let meeting = Meeting::new(location.clone(), secret.cluster_id());
+/// The nodes that the mirror names, or why it cannot be read.
+pub(super) async fn in_mirror(
+    mirror: &Location,
+    config: &ClusterConfig,
+) -> Result<Vec<String>, String> {
+    let secret = Secret::read(&config.secret_file).map_err(|error| error.to_string())?;
+    let meeting = Meeting::new(mirror.clone(), secret.cluster_id());
     let (sender, read) = tokio::sync::oneshot::channel();
     // The request may hang for minutes, and must not keep the process from ending.
     std::thread::spawn(move || {
         let members = meeting.members().map(Option::unwrap_or_default);
         sender.send(members.and_then(|members| Ok([members, meeting.waiting()?].concat()))).ok()
     });
-    let why = match tokio::time::timeout(MIRROR_TIMEOUT, read).await {
-        Ok(Ok(Ok(members))) if members.is_empty() => "it names no node with this secret".to_owned(),
-        Ok(Ok(Ok(members))) => return Ok(members),
-        Ok(Ok(Err(error))) => error.to_string(),
-        _ => "it does not respond".to_owned(),
-    };
-    Err((format!("the mirror {location}"), why))
+    match tokio::time::timeout(MIRROR_TIMEOUT, read).await {
+        Ok(Ok(members)) => members.map_err(|error| error.to_string()),
+        _ => Err("it does not respond".to_owned()),
+    }
 }
 
 pub(super) fn remember(config: &ClusterConfig, nodes: &[NodeInfo]) {

@@ -4,13 +4,16 @@
 use super::ClusterNodeError;
 use super::journal_manager::JournalManager;
 use super::mirroring::owner;
+use crate::clock::Clock;
 use crate::logs::LogStore;
 use crate::mirror::OUTAGE_MAX;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
+use wallaby_core::cluster::event_log::{EventKind, EventLogEntry};
 use wallaby_core::cluster::{Catalog, ClusterId, ClusterRecord};
+use wallaby_core::ids::Timestamp;
 use wallaby_journal::Journal;
 use wallaby_mirror::{Location, Mirror, MirrorError, lease};
 use wallaby_util::atomic_file::{self, Durability};
@@ -99,10 +102,10 @@ pub(in crate::cluster) async fn restore(
         for lost in mirror.restore(&blobs, LogStore::beside(&blobs).folder())? {
             tracing::warn!("{lost} is missing or corrupt in the mirror");
         }
-        Ok(Some(records))
+        Ok(Some((records, Timestamp(mirror.state().at))))
     });
-    let mut records = match download.await.map_err(|it| failed(&it))? {
-        Ok(Some(records)) => records,
+    let (mut records, updated_at) = match download.await.map_err(|it| failed(&it))? {
+        Ok(Some(restored)) => restored,
         Ok(None) => return Ok(Restore::Nothing),
         Err(error) if may_pass(&error, keeper) => return Ok(Restore::Later(describe(&error))),
         Err(error) => return Err(failed(&error)),
@@ -116,6 +119,11 @@ pub(in crate::cluster) async fn restore(
             .apply(&ClusterRecord::decode(record).map_err(|it| failed(&it))?)
             .map_err(|it| failed(&it))?;
     }
+    let (number, at) = (catalog.event_log().next_number(), Clock::start().now());
+    let what = EventKind::MirrorRestored { seconds_old: at.millis_since(updated_at) / 1000 };
+    records.push(
+        ClusterRecord::Noted(EventLogEntry { number, at, what, by: None, repeats: 0 }).encode(),
+    );
     records.push(
         ClusterRecord::Founded { cluster, voters: keeper.voters, after: catalog.members().cluster }
             .encode(),

@@ -79,7 +79,13 @@ pub(super) async fn run(keeper: Arc<JournalManager>, location: Location) {
                 return;
             }
             Some(cluster) if visited.is_ok() && is_due(&keeper, had_quorum_at.elapsed()) => {
-                take_over(&keeper, &location, cluster).await
+                let taken = take_over(&keeper, &location, cluster).await;
+                if taken.is_ok() {
+                    // Its vote must not give a returning voter a quorum.
+                    let _ = keeper.fail.send(keeper.leave_replaced(cluster)).await;
+                    return;
+                }
+                taken
             }
             _ => visited,
         };
@@ -183,7 +189,7 @@ async fn take_over(
             );
             return Err(std::io::Error::other(why).into());
         }
-        replace_cluster(&target, &secret, Some(cluster), is_writer)
+        replace_cluster(&target, &secret, cluster, is_writer)
     });
     let replaced = replace.await.map_err(|it| it.to_string())?;
     replaced.map_err(|why| {
@@ -202,7 +208,7 @@ async fn take_over(
 pub fn replace_cluster(
     location: &Location,
     secret: &str,
-    cluster: Option<ClusterId>,
+    cluster: ClusterId,
     has_lost_quorum: bool,
 ) -> Result<Timestamp, MirrorError> {
     location.require_volume()?;
@@ -210,7 +216,7 @@ pub fn replace_cluster(
         .filter(|(owner, state)| owner.secret == secret && !state.mark.is_empty());
     let (writer, state) =
         head.ok_or_else(|| std::io::Error::other("it has no copy of this cluster"))?;
-    let id = cluster.map_or(state.mark.clone(), |it| it.to_string());
+    let id = cluster.to_string();
     if lease::is_replaced(location, &id)? {
         return Ok(Timestamp(state.at));
     }

@@ -245,6 +245,13 @@ pub enum EventKind {
         #[n(0)]
         problem: Option<String>,
     },
+    /// The cluster was restored from its mirror.
+    #[n(22)]
+    MirrorRestored {
+        /// The time since the mirror's last update.
+        #[n(0)]
+        seconds_old: u64,
+    },
 }
 
 impl EventKind {
@@ -257,7 +264,7 @@ impl EventKind {
             | EventKind::CopyCorrupt { study, .. } => {
                 Some(EventKind::DataMoved { study: study.clone() })
             }
-            EventKind::MirrorChanged { .. } => {
+            EventKind::MirrorChanged { .. } | EventKind::MirrorRestored { .. } => {
                 Some(EventKind::DataMoved { study: "the mirror".to_owned() })
             }
             _ => None,
@@ -290,6 +297,7 @@ impl EventKind {
             EventKind::CopyCorrupt { .. } => "copy-corrupt",
             EventKind::MirrorChanged { problem: Some(_) } => "mirror-behind",
             EventKind::MirrorChanged { problem: None } => "mirror-caught-up",
+            EventKind::MirrorRestored { .. } => "mirror-restored",
         }
     }
 
@@ -388,6 +396,10 @@ impl fmt::Display for EventKind {
             EventKind::MirrorChanged { problem } => {
                 f.write_str(problem.as_deref().unwrap_or("the mirror has caught up"))
             }
+            EventKind::MirrorRestored { seconds_old } => write!(
+                f,
+                "the cluster was restored from its mirror as of {seconds_old} s ago; later changes are lost"
+            ),
             EventKind::StudyDeleted { study } => write!(f, "{study} was deleted"),
             EventKind::UserChanged { name, rights: Some(rights) } => {
                 write!(f, "{name} has the role {rights}")
