@@ -446,7 +446,7 @@ class Page(unittest.TestCase):
             for title in ("Optimisation history", "Slice plots: rate", "Parallel coordinates"):
                 values = [point["value"][-1] for point in self.plot(page, title)["series"][0]["data"]]
                 self.assertEqual(sorted((it for it in values if it != "-"), reverse=True), speeds, title)
-            self.assertEqual([x for x, *_ in self.plot(page, "Empirical")["series"][0]["data"]], speeds)
+            self.assertEqual([x for x, *_ in self.plot(page, "Empirical")["series"][0]["data"]], speeds[::-1])
             self.assertEqual(self.plot(page, "Optimisation history")["yAxis"][0]["name"], "speed")
             # A trial has one epoch.
             self.assertEqual(page.locator("[aria-label^='Learning curves']").count(), 0)

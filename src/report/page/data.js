@@ -50,6 +50,8 @@ function stateOf(trial) {
 const pageTrial = /^\d+$/.test(chosen.get("trial")) && chosen.get("trial") < trialCount ? Number(chosen.get("trial")) : null;
 root.dataset.page = pageTrial === null ? "study" : "trial";
 document.getElementById("trial").hidden = pageTrial === null;
+// The page of a trial that does not exist yet selects none.
+if (chosen.get("trial")) chosen.all.set("trials", pageTrial ?? "");
 Object.assign(document.getElementById("no-trial"), {
   hidden: pageTrial !== null || !chosen.get("trial"),
   textContent: `This study has no trial ${chosen.get("trial")}.`,
