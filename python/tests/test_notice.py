@@ -45,6 +45,7 @@ class Metadata(http.server.BaseHTTPRequestHandler):
             ),
         }[path]
         self.server.polls += 1
+        answer = (200, "{}") if self.server.is_foreign else answer
         self.answer(*(answer if self.headers[header] == value and not self.server.is_down else (401, "")))
 
     def answer(self, status, body):
@@ -62,6 +63,7 @@ class Clouds(Spot):
         super().setUp()
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Metadata)
         self.server.notice, self.server.polls, self.server.is_down = threading.Event(), 0, False
+        self.server.is_foreign = False
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
         self.addCleanup(self.server.server_close)
         self.addCleanup(self.server.shutdown)
@@ -89,6 +91,14 @@ class Clouds(Spot):
 
     def test_gce(self):
         self.preempt_a_run("gce")
+
+    def test_an_unknown_response_gets_a_warning(self):
+        self.server.is_foreign = True
+        for cloud, expected in (("azure", "a list of Events"), ("gce", "TRUE or FALSE")):
+            run = self.spawn(program(), *RUN, "--run", cloud, f"--set=run.notice={cloud}")
+            self.wait_for(lambda it=expected: f"expected {it}" in (self.root / "spawned.log").read_text())
+            run.terminate()
+            self.assertEqual(run.wait(120), 12)
 
     def test_a_node_says_that_it_cannot_watch_and_later_hands_over(self):
         self.server.is_down = True

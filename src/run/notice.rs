@@ -55,6 +55,11 @@ pub(crate) fn watch(cloud: Cloud) {
     });
 }
 
+/// An unknown response must not pass for the absence of a notice.
+fn unexpected(expected: &str) -> io::Error {
+    io::Error::other(format!("unexpected response, expected {expected}"))
+}
+
 impl Watcher {
     fn has_notice(&mut self) -> io::Result<bool> {
         match self.cloud {
@@ -89,12 +94,17 @@ impl Watcher {
                             .any(|it| it.as_str().is_some_and(|it| it.eq_ignore_ascii_case(&name)))
                 };
                 let events: Json = serde_json::from_str(&events)?;
-                Ok(events["Events"].as_array().is_some_and(|all| all.iter().any(ends_this)))
+                let all =
+                    events["Events"].as_array().ok_or_else(|| unexpected("a list of Events"))?;
+                Ok(all.iter().any(ends_this))
             }
             Cloud::Gce => {
                 let header = ("Metadata-Flavor", "Google");
-                Ok(self.ask("GET", "computeMetadata/v1/instance/preempted", header, TIMEOUT)?
-                    == "TRUE")
+                match &*self.ask("GET", "computeMetadata/v1/instance/preempted", header, TIMEOUT)? {
+                    "TRUE" => Ok(true),
+                    "FALSE" => Ok(false),
+                    _ => Err(unexpected("TRUE or FALSE")),
+                }
             }
         }
     }
