@@ -195,10 +195,10 @@ fn keep_up_to_date(
             let may_wait = !is_last && deleted_at.elapsed() < DELETION_DELAY_MAX;
             let end = origin.history.read_at(|_, end, _| end);
             let is_behind = session.is_behind(&origin.history);
-            let has_news = || is_behind || origin.history.read_at(|_, now, _| now != end);
+            let has_new_records = || is_behind || origin.history.read_at(|_, now, _| now != end);
             if session
                 .mirror
-                .delete_garbage(&|| may_wait && origin.source.has_notice() && has_news())?
+                .delete_garbage(&|| may_wait && origin.source.has_notice() && has_new_records())?
             {
                 deleted_at = Instant::now();
             }

@@ -40,6 +40,8 @@ const SAVE_HANDOVER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Marks the line that a node prints once it is ready. Released Python packages wait for it, so it is
 /// never reworded.
 pub(super) const READY_MARKER: &str = "takes part";
+/// Marks the line from which the Python package learns that a node has got SIGTERM.
+const HANDOVER_MARKER: &str = "hands over";
 /// Marks the line after which the Python package lets a node finish its handover.
 const SAVES_MARKER: &str = "waits for the saves";
 
@@ -136,7 +138,7 @@ async fn run(
                 () = signals.next() => false,
             }
         } else {
-            print_status(&format!("{name} hands over; on a second signal, it exits immediately\n"));
+            print_status(&format!("{name} {HANDOVER_MARKER}; on a second signal, it exits immediately\n"));
             let grace = machine.and_then(Machine::grace_for_saves);
             if grace.is_some() {
                 print_status(&format!("{name} {SAVES_MARKER} of its trials\n"));

@@ -97,7 +97,7 @@ fn list(root: &Location) -> Result<Vec<String>, Error> {
             ));
         }
         if started.elapsed() >= OUTAGE_MAX {
-            // Unlike a store that is down, this does not mend itself.
+            // A missing volume needs the operator, so the run must not start without it.
             root.require_volume().map_err(|error| failure(root, error))?;
             report(
                 "warning: the run starts without its mirror; if that turns out to have an earlier run, this one stops",
