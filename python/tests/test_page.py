@@ -217,7 +217,15 @@ class Page(unittest.TestCase):
         self.wallaby("run", "people.toml", "--set", "budget.trials=30", "--set", "budget.epochs=1")
         self.serve()
         page = self.open()
-        page.click("text=people-1")
+        held = []
+        page.route("**/figures?*", lambda route: held.append(route), times=1)
+        with page.expect_request("**/figures?*"):
+            page.click("text=people-1")
+        # No control can be pressed before the first drawing has given it its place.
+        self.assertFalse(page.is_visible("#tab-analysis"))
+        while not held:
+            page.wait_for_timeout(10)
+        held[0].continue_()
         page.click("#tab-analysis")
         parallel = page.locator("[aria-label^='Parallel coordinates']")
         parallel.wait_for()
