@@ -11,6 +11,7 @@ mod admission;
 mod ask_tell;
 mod attempts;
 mod backups;
+mod best_copy;
 mod bounds;
 mod checkpoints;
 mod command;
@@ -72,6 +73,7 @@ use crate::study::{Phase, Study};
 use active_trials::ActiveTrials;
 use attempts::Attempts;
 use backups::Backups;
+use best_copy::BestCopy;
 use checkpoints::Checkpoints;
 use confirmation::Confirmations;
 use control::Control;
@@ -109,6 +111,7 @@ pub struct Engine {
     searcher: Searcher,
     active_trials: ActiveTrials,
     checkpoints: Checkpoints,
+    best_copy: BestCopy,
 
     // What runs on which slot.
     bounds: Bounds,
@@ -144,6 +147,7 @@ impl Engine {
             },
             outbox: Outbox::new(Auditor::new(&study, recorded)),
             checkpoints: Checkpoints::of(&study),
+            best_copy: BestCopy::default(),
             residents: Residents::new(&study, now),
             loaded: Loaded::default(),
             wall_clock: WallClock::new(now),

@@ -1,6 +1,7 @@
 //! The leader's state machine: one engine per study, and the state that the studies share.
 
 mod batches;
+mod best_copies;
 mod cached;
 mod causes;
 mod classes;
@@ -45,6 +46,7 @@ use crate::space::Space;
 use crate::spec::Spec;
 use crate::study::Study;
 use batches::Batches;
+use best_copies::HeldResults;
 use classes::Classes;
 use downloads::Downloads;
 use drain::Drains;
@@ -98,6 +100,7 @@ pub struct Coordinator {
     archive: Option<NodeId>,
     repairs: Repairs,
     copies: Replication,
+    held_results: HeldResults,
     downloads: Downloads,
     fetch_backoff: FetchBackoff,
     garbage: GarbageCollector,
@@ -129,6 +132,7 @@ impl Coordinator {
             full_disks: FullDisks::default(),
             classes: Classes::new(numerics),
             copies: Replication::default(),
+            held_results: HeldResults::default(),
             downloads: Downloads::default(),
             fetch_backoff: FetchBackoff::default(),
             garbage: GarbageCollector::default(),
@@ -206,6 +210,9 @@ impl Coordinator {
         self.log_action(action);
         self.review_classes();
         self.share_slots();
+        while self.review_best_copies() {
+            self.share_slots();
+        }
         self.watch_full_disks();
         self.replicate();
         self.flush();

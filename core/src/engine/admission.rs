@@ -184,17 +184,23 @@ impl Engine {
         } else if self.study.is_misread {
             self.end_all(&TrialEnd::Cancelled, Conclusion::Misread);
         } else if self.is_out_of_time() {
-            self.end_all(&TrialEnd::OutOfBudget, Conclusion::WallClockSpent);
+            self.end_with_best(Conclusion::WallClockSpent);
         } else if self.is_out_of_compute() {
-            self.end_all(&TrialEnd::OutOfBudget, Conclusion::ComputeSpent);
+            self.end_with_best(Conclusion::ComputeSpent);
         } else if self.has_reached_target() {
-            self.end_all(&TrialEnd::OutOfBudget, Conclusion::TargetReached);
+            self.end_with_best(Conclusion::TargetReached);
         } else if self.active_trials.is_empty() && self.has_no_trials_left() {
-            self.record(Record::StudyEnded { cause: Conclusion::TrialsSpent });
+            self.end_with_best(Conclusion::TrialsSpent);
         } else if let Some(cause) = self.control.take_pause() {
             self.record(Record::StudyPaused { cause });
         } else if let Some(cause) = self.pause_if_all_full() {
             self.record(Record::StudyPaused { cause });
+        }
+    }
+
+    fn end_with_best(&mut self, cause: Conclusion) {
+        if !self.must_await_best_copies() {
+            self.end_all(&TrialEnd::OutOfBudget, cause);
         }
     }
 

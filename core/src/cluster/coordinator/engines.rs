@@ -81,6 +81,9 @@ impl Coordinator {
             _ => None,
         };
         let event = self.require_checkpoint(event);
+        if self.hold_result(id, &event) {
+            return;
+        }
         let new_checkpoint = event.output_checkpoint();
         let mut failed_reader = None;
         match (&event, self.studies.get_mut(id)) {

@@ -183,7 +183,10 @@ impl Coordinator {
     }
 
     pub(super) fn is_needed(&self, blob: &Digest) -> bool {
-        self.garbage.reserved.contains(blob) || self.studies.need(blob) || self.batches.need(blob)
+        self.garbage.reserved.contains(blob)
+            || self.studies.need(blob)
+            || self.batches.need(blob)
+            || self.held_results.need(blob)
     }
 
     /// Disposes of the blobs that were kept for batches up to `ticket`.

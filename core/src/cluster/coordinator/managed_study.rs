@@ -119,6 +119,7 @@ impl ManagedStudy {
             let recorded = Seq(self.records.max(1));
             let mut engine = Engine::new(*study, recorded, term, class, now);
             engine.expect_nodes(count_holders(&self.placement));
+            engine.require_best_copies();
             EngineState::Live(Box::new(engine))
         };
     }

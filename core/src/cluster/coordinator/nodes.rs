@@ -47,7 +47,10 @@ impl Coordinator {
             self.announce_node(id, node, &held);
             let study_events = told.iter().filter(|(study, _)| *study == id);
             for (_, event) in study_events {
-                self.send_to_engine(id, self.require_checkpoint(event.clone()));
+                let event = self.require_checkpoint(event.clone());
+                if !self.hold_result(id, &event) {
+                    self.send_to_engine(id, event);
+                }
             }
         }
         for (blob, _) in held {

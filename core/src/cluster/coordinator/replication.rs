@@ -177,7 +177,7 @@ impl Replication {
     }
 
     /// The blobs that are being copied, or wait for their turn.
-    fn pending(&self) -> impl Iterator<Item = &Digest> {
+    pub(super) fn pending(&self) -> impl Iterator<Item = &Digest> {
         let queued = self.queues.values().flat_map(|queue| queue.priority_of.keys());
         self.in_flight.keys().map(|(_, blob)| blob).chain(queued)
     }
@@ -274,8 +274,9 @@ impl Coordinator {
             self.queue_inventory_copies();
         }
         let studies = &self.studies;
-        let reserved = &self.garbage.reserved;
-        let is_needed = |blob: &Digest| reserved.contains(blob) || studies.need(blob);
+        let (reserved, held) = (&self.garbage.reserved, &self.held_results);
+        let is_needed =
+            |blob: &Digest| reserved.contains(blob) || studies.need(blob) || held.need(blob);
         for copy in self.copies.dispatch(&self.hosts, is_needed, self.now) {
             if let ClusterCommand::Copy { node, .. } = &copy {
                 self.garbage.schedule_report(*node, self.now);
@@ -344,7 +345,7 @@ impl Coordinator {
 
     /// Where a second copy of a checkpoint of `study` should go, if there is only one. A node of
     /// another numerics class runs none of its units, so it is the last resort.
-    fn spare_for(&self, state: &Digest, study: StudyId) -> Option<NodeId> {
+    pub(super) fn spare_for(&self, state: &Digest, study: StudyId) -> Option<NodeId> {
         let study = self.studies.get(study)?;
         let is_compatible = |host: &Host| !host.draining && study.is_compatible(host);
         let compatible = self.hosts.iter().filter(|(_, host)| is_compatible(host));

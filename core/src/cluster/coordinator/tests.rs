@@ -1,5 +1,6 @@
 //! Tests the coordinator against fake nodes that finish units instantly or die.
 
+mod best_copies;
 mod causes;
 mod classes;
 mod event_log;
