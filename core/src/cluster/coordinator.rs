@@ -24,6 +24,7 @@ mod nodes;
 mod repair;
 mod replication;
 mod requests;
+mod restores;
 mod sharing;
 mod studies;
 
@@ -58,6 +59,7 @@ use host::Hosts;
 use managed_study::ManagedStudy;
 use repair::Repairs;
 use replication::Replication;
+use restores::Restores;
 use std::collections::{BTreeMap, VecDeque};
 use studies::Studies;
 
@@ -102,6 +104,7 @@ pub struct Coordinator {
     copies: Replication,
     held_results: HeldResults,
     downloads: Downloads,
+    restores: Restores,
     fetch_backoff: FetchBackoff,
     garbage: GarbageCollector,
 }
@@ -134,6 +137,7 @@ impl Coordinator {
             copies: Replication::default(),
             held_results: HeldResults::default(),
             downloads: Downloads::default(),
+            restores: Restores::default(),
             fetch_backoff: FetchBackoff::default(),
             garbage: GarbageCollector::default(),
             batches: Batches::default(),
@@ -177,6 +181,7 @@ impl Coordinator {
             }
             ClusterEvent::Missed { node, blob, why } => {
                 self.copies.record_failure(node, blob, self.now);
+                self.restore_failed(node, blob, &why);
                 self.download_failed(node, blob, why);
             }
             ClusterEvent::Corrupt { node, blob } => self.copy_corrupt(node, blob),

@@ -10,6 +10,7 @@ use super::message::{Incarnation, LeaderMessage, Message, NodeMessage, NodeRepor
 use super::reachability::{LivenessChange, NodeLiveness, Reachability};
 use super::record::{ClusterRecord, StudyId};
 use crate::encoding::Format;
+use crate::engine::MirroredBlobs;
 use crate::ids::{Digest, NodeId, Term, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -89,6 +90,18 @@ impl Leader {
     /// See [`Coordinator::find_origins_with`].
     pub fn find_origins_with(&mut self, find_origins: FindOrigins) {
         self.coordinator.find_origins_with(find_origins);
+    }
+
+    /// See [`Coordinator::observe_mirror`].
+    pub fn observe_mirror(
+        &mut self,
+        now: Timestamp,
+        blobs: Option<MirroredBlobs>,
+        error: Option<String>,
+    ) -> usize {
+        let corrupt = self.coordinator.observe_mirror(now, blobs, error);
+        self.drain_coordinator();
+        corrupt
     }
 
     /// See [`Coordinator::set_record_format`].

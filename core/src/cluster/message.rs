@@ -111,7 +111,7 @@ pub enum LeaderMessage {
     Shorten(#[n(0)] StudyId, #[n(1)] UnitAttempt),
 }
 
-/// The S3 object that a shard was downloaded from.
+/// The S3 object that a shard was downloaded from, or [`Origin::MIRROR`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Origin {
     /// The study's pattern that matches it, such as `s3://bucket/train-*`.
@@ -120,6 +120,14 @@ pub struct Origin {
     /// The shard's name among the matches of that pattern.
     #[n(1)]
     pub name: String,
+}
+
+impl Origin {
+    /// The cluster's mirror, which no pattern matches.
+    pub const MIRROR: Self = Self { pattern: String::new(), name: String::new() };
+
+    /// The error of a download from the mirror that no retry can mend.
+    pub const CORRUPT_IN_MIRROR: &str = "it is missing or corrupt in the mirror";
 }
 
 /// A message from a node to the leader.

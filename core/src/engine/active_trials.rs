@@ -129,6 +129,11 @@ impl ActiveTrials {
         producer.is_some_and(|producer| self.missing.remove(&(producer, trial)).is_some())
     }
 
+    /// The trials whose newest checkpoint no live node has.
+    pub(super) fn missing(&self) -> impl Iterator<Item = TrialId> {
+        self.missing.keys().map(|(_, trial)| *trial)
+    }
+
     /// The trials whose missing checkpoints this node produced.
     pub(super) fn missing_of(&self, producer: NodeId) -> Vec<TrialId> {
         let all = self.missing.between((producer, TrialId(0)), (producer, TrialId(u32::MAX)));

@@ -1,6 +1,7 @@
 //! Tracks the study's checkpoints: which must be kept, which nodes have them, and which can be
 //! released.
 
+use super::Mirrored;
 use super::retention::Retention;
 use crate::encoding::Format;
 use crate::ids::{Digest, NodeId, Seq, TrialId};
@@ -27,6 +28,7 @@ pub(super) struct Checkpoints {
     pub(super) expected_nodes: Option<usize>,
     /// The archive node, if there is one.
     pub(super) archive: Option<NodeId>,
+    pub(super) mirrored: Mirrored,
     /// The newest format that all nodes read. A rollback to an old fallback needs a recent one.
     pub(super) record_format: Format,
 }
@@ -42,6 +44,7 @@ impl Checkpoints {
             reported_best: None,
             expected_nodes: None,
             archive: None,
+            mirrored: Mirrored::default(),
             record_format: Format::NEWEST,
         }
     }

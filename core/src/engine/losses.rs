@@ -48,22 +48,35 @@ impl Engine {
         }
     }
 
-    /// The newest checkpoint that `trial` can resume from, among the wanted ones.
+    /// The newest checkpoint on a live node that `trial` can resume from, among the wanted ones.
     fn newest_available(
         &self,
         trial: &Trial,
         is_wanted: impl Fn(&Checkpoint) -> bool,
     ) -> Option<Checkpoint> {
         let needed: BTreeSet<Digest> = trial.needed().map(|c| c.state).collect();
-        let is_available = |c: &&Checkpoint| {
+        let is_available = |c: &Checkpoint| {
             // A checkpoint that may have been released counts only if a copy is known. Where nodes
             // report their checkpoints, that applies to all.
             let has_copy = self.checkpoints.has_known_copy(&c.state);
             let exists = has_copy
                 || (self.checkpoints.expected_nodes.is_none() && needed.contains(&c.state));
             let is_reachable = self.checkpoints.locate(c, &self.view).is_some();
-            exists && is_reachable && self.checkpoints.is_kept(&c.state)
+            exists && is_reachable
         };
+        self.newest_resumable(trial, |c| is_wanted(c) && is_available(c))
+    }
+
+    pub(super) fn newest_on_nodes(&self, trial: &Trial) -> Option<Checkpoint> {
+        self.newest_available(trial, |_| true)
+    }
+
+    /// The newest of the wanted checkpoints that `trial` can resume from, wherever it is stored.
+    pub(super) fn newest_resumable(
+        &self,
+        trial: &Trial,
+        is_wanted: impl Fn(&Checkpoint) -> bool,
+    ) -> Option<Checkpoint> {
         let fits = |c: &&Checkpoint| {
             trial.can_roll_back(self.resume_point(trial, **c), self.study.visits_per_epoch())
         };
@@ -72,8 +85,8 @@ impl Engine {
             Feature::of_old_rollback(visited).format() <= self.checkpoints.record_format
         });
         let all = trial.checkpoints.iter().chain(fallbacks);
-        let others = all.filter(|c| is_wanted(c));
-        others.filter(is_available).filter(fits).max_by_key(|c| c.progress()).copied()
+        let others = all.filter(|c| is_wanted(c) && self.checkpoints.is_kept(&c.state));
+        others.filter(fits).max_by_key(|c| c.progress()).copied()
     }
 
     /// Rolls back to the previous checkpoint, because the newest is unusable.
@@ -96,15 +109,18 @@ impl Engine {
     }
 
     /// If no live node has a trial's newest checkpoint, rolls back to the newest one that is
-    /// available.
+    /// available. One in the mirror counts, and the trial then waits for its download.
     pub(super) fn roll_back_if_lost(&mut self, id: TrialId) {
         let Some(trial) = self.study.trial(id) else { return };
         let Some(newest) = trial.newest() else { return };
         if self.checkpoints.locate(newest, &self.view).is_none() {
             // With no node left nothing could run anyway, and the next one may bring the checkpoint.
             if !self.view.is_empty() {
-                let target = self.newest_available(trial, |_| true);
-                self.roll_back(id, target);
+                let on_nodes = self.newest_on_nodes(trial);
+                let mirrored = self.better_in_mirror(trial, on_nodes);
+                if mirrored.is_none_or(|it| it.state != newest.state) {
+                    self.roll_back(id, mirrored.or(on_nodes));
+                }
             }
             self.reschedule(id);
         }

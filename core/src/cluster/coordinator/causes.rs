@@ -119,7 +119,7 @@ impl Coordinator {
     fn lost_data(&self, study: &ManagedStudy) -> Vec<StallCause> {
         let mut lost: BTreeMap<BTreeSet<NodeId>, Vec<String>> = BTreeMap::new();
         for (step, blob, _, mut holders) in Self::needed_data(study) {
-            if self.is_download_pending(&blob) {
+            if self.is_download_pending(&blob) || self.is_restore_pending(&blob) {
                 continue;
             }
             let compatible = |(_, host): (NodeId, &Host)| study.is_compatible(host);

@@ -10,7 +10,6 @@ use super::{ClusterCommand, Coordinator};
 use crate::cluster::message::Origin;
 use crate::cluster::record::StudyId;
 use crate::deadlines::Deadlines;
-use crate::engine::DownloadStatus;
 use crate::ids::{Digest, NodeId, Timestamp};
 use crate::record::Creation;
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,12 +126,13 @@ impl Coordinator {
         for (id, study) in self.studies.live() {
             let shards = self.lost_shards(study);
             lost_blobs.extend(shards.iter().map(|shard| shard.blob));
-            lost_by_study.push((id, shards, self.has_reader(study)));
+            let mut status = self.restore_status(study);
+            status.is_pending |= self.has_reader(study);
+            lost_by_study.push((id, shards, status));
         }
         self.downloads.retain(&lost_blobs);
         let mut running = self.downloads.running_per_node();
-        for (id, shards, has_reader) in lost_by_study {
-            let mut status = DownloadStatus { is_pending: has_reader, failures: Vec::new() };
+        for (id, shards, mut status) in lost_by_study {
             for shard in shards {
                 self.request_download(id, &shard, &mut running);
                 if self.is_download_pending(&shard.blob) {
@@ -179,7 +179,7 @@ impl Coordinator {
 
     fn lost_shards(&self, study: &ManagedStudy) -> Vec<LostShard> {
         let Some(find_origins) = self.downloads.find_origins else { return Vec::new() };
-        let is_lost = |blob: &Digest| self.hosts.holders(blob).next().is_none();
+        let is_lost = |blob: &Digest| self.copies_of(blob) == 0 && !self.is_restore_pending(blob);
         let manifest = study.manifest();
         if manifest.shards.is_none() || !study.data().any(is_lost) {
             return Vec::new();

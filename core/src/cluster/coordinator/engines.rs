@@ -25,6 +25,7 @@ impl Coordinator {
         study.activate(self.term, class, self.now);
         if let Some(engine) = study.engine_mut() {
             engine.set_record_format(self.record_format);
+            engine.set_mirrored(self.restores.mirrored().clone());
             let offline =
                 study.placement.iter().flatten().filter(|node| !self.hosts.contains(**node));
             for node in offline {

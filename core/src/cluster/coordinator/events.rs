@@ -154,7 +154,7 @@ pub enum ClusterCommand {
         /// The blob's latest known stamp. A copy with a newer one is kept.
         stamp: Stamp,
     },
-    /// Have a node download a shard that no live node holds.
+    /// Have a node download a blob that no live node holds.
     Download {
         /// The node that downloads it.
         node: NodeId,

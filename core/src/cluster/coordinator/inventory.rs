@@ -137,6 +137,7 @@ impl Coordinator {
             self.refresh_offer(id, node);
         }
         self.copies.forget_failures(&blob);
+        self.restores.list_again();
         self.copies.request_review(self.now);
         self.repairs.request_review(self.now);
     }

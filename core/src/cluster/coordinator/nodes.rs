@@ -75,6 +75,7 @@ impl Coordinator {
         if self.hosts.get(node).is_some_and(|host| host.incarnation < incarnation) {
             self.copies.forget_node(node);
             self.downloads.forget_node(node);
+            self.restores.forget_node(node);
         }
         // Studies of its former class will not see the new incarnation, so tell them that the old
         // one ended.
@@ -158,6 +159,7 @@ impl Coordinator {
             self.hosts.remove(node);
             self.copies.forget_node(node);
             self.downloads.forget_node(node);
+            self.restores.forget_node(node);
             self.garbage.forget_node(node);
             self.repairs.wait_for(node, self.now);
             self.broadcast(&Event::NodeLeft { node, boot: incarnation });
@@ -170,6 +172,9 @@ impl Coordinator {
     pub(super) fn blob_arrived(&mut self, node: NodeId, blob: Digest, stamp: Stamp) -> bool {
         if self.garbage.is_released(node, &blob, stamp, self.now) {
             return false;
+        }
+        if self.restores.arrived(node, &blob) {
+            self.repairs.request_review(self.now);
         }
         let was_in_flight = self.copies.arrived(node, blob);
         if was_in_flight {

@@ -119,6 +119,7 @@ impl Coordinator {
                 self.refresh_offer(id, *node);
             }
         }
+        self.review_restores();
         self.review_downloads();
         self.mark_misplaced_data();
     }

@@ -8,6 +8,7 @@ mod inventory;
 mod regressions;
 mod removal;
 mod replication;
+mod restores;
 mod scheduling;
 mod shards;
 mod wake;
