@@ -9,6 +9,7 @@ use crate::directory::Directory;
 use crate::executors::{Executors, MakeExecutor};
 use crate::history::{History, HistoryError};
 use crate::leader_task::LeaderTask;
+use crate::mirror::MirrorAccess;
 use crate::origins::ShardReader;
 use crate::scheduler_handle::SchedulerHandle;
 use crate::supervisor::{Activity, Supervisor, SupervisorArgs, SupervisorMsg};
@@ -43,6 +44,7 @@ pub(crate) struct ClusterSettings {
     pub(crate) is_archive: bool,
     /// The folders and S3 prefixes that this node may read shards from.
     pub(crate) data_roots: Arc<dyn ShardReader>,
+    pub(crate) mirror: Option<Arc<MirrorAccess>>,
 }
 
 /// What only the half that runs units is made from.
@@ -104,6 +106,7 @@ impl Assembly {
             exchange,
             executors: executors.clone(),
             data_roots: cluster.map(|cluster| Arc::clone(&cluster.data_roots)),
+            mirror: cluster.and_then(|cluster| cluster.mirror.clone()),
             markers: worker.notes,
             activity: activity_sender,
             scheduler: worker.lead,

@@ -25,6 +25,7 @@ pub mod mirror;
 pub mod node;
 pub mod origins;
 pub mod pieces;
+pub mod restore;
 mod scheduler;
 mod scheduler_handle;
 mod supervisor;

@@ -61,6 +61,13 @@ impl LogId {
         let copy = Self { origin: self.origin.clone().or(Some(own.clone())), ..*self };
         LogStore(PathBuf::new()).path_of(&copy).display().to_string()
     }
+
+    /// Parses a [`Self::name_of_copy`].
+    pub(crate) fn of_copy(name: &str) -> Option<Self> {
+        let [study, origin, file] = name.split('/').collect::<Vec<_>>()[..] else { return None };
+        let origin = Some(LogOrigin::parse(origin.strip_prefix(COPIES_PREFIX)?)?);
+        Some(Self { study: StudyId(study.parse().ok()?), trial: trial_of(file)?, origin })
+    }
 }
 
 /// Counts the appends to copies, and serialises them.
@@ -126,10 +133,9 @@ impl LogStore {
 
     /// A study's logs from one origin.
     pub(crate) fn list(&self, study: StudyId, origin: Option<&LogOrigin>) -> Vec<LogId> {
-        let log = |trial| LogId { study, trial: TrialId(trial), origin: origin.cloned() };
-        let folder = self.path_of(&log(0)).with_file_name("");
-        let trial = |name: String| name.strip_prefix("trial-")?.strip_suffix(".txt")?.parse().ok();
-        names_in(&folder).filter_map(trial).map(log).collect()
+        let log = |trial| LogId { study, trial, origin: origin.cloned() };
+        let folder = self.path_of(&log(TrialId(0))).with_file_name("");
+        names_in(&folder).filter_map(|name| trial_of(&name)).map(log).collect()
     }
 
     /// The length of a log, if it exists.
@@ -173,6 +179,10 @@ fn names_in(folder: &Path) -> impl Iterator<Item = String> + use<> {
 /// The path of a trial's log in its study's folder.
 pub(crate) fn file_of(folder: &Path, trial: TrialId) -> PathBuf {
     folder.join(format!("trial-{}.txt", trial.0))
+}
+
+fn trial_of(file: &str) -> Option<TrialId> {
+    file.strip_prefix("trial-")?.strip_suffix(".txt")?.parse().ok().map(TrialId)
 }
 
 #[cfg(test)]

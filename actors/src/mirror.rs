@@ -1,6 +1,7 @@
 //! Keeps a mirror up to date, for a local run and for a cluster's leader. It has its own thread, and
 //! training never waits for it.
 
+mod access;
 mod pass;
 mod wanted;
 
@@ -9,16 +10,19 @@ use crate::history::History;
 use pass::{Origin, Session};
 use std::io::ErrorKind;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use wallaby_core::cluster::Catalog;
+use wallaby_core::engine::MirroredBlobs;
 use wallaby_core::ids::{Digest, Timestamp};
 use wallaby_journal::Journal;
 use wallaby_mirror::lease::Owner;
 use wallaby_mirror::{Location, Mirror, MirrorError, PinnedBlob};
 
+pub(crate) use access::MirrorAccess;
 pub use wanted::{CANDIDATES_MAX, Wanted};
 
 /// The pause between two passes.
@@ -33,6 +37,14 @@ pub const LAG_MAX: Duration = Duration::from_secs(120);
 const AUDIT_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a store may fail or hang while a command waits for it.
 pub const OUTAGE_MAX: Duration = Duration::from_secs(20);
+
+/// A blob that another node is uploading. Dropping it cancels that.
+pub trait Delegated: Send {
+    fn bytes(&self) -> u64;
+
+    /// Waits for a moment. Once the upload has ended, returns whether the blob was added.
+    fn poll(&mut self, mirror: &mut Mirror) -> Option<bool>;
+}
 
 /// What differs between a local run and a cluster. All methods may block.
 pub trait MirrorSource: Send + 'static {
@@ -49,6 +61,11 @@ pub trait MirrorSource: Send + 'static {
 
     /// Whether this history continues the one with that mark.
     fn accepts(&self, mark: &str) -> bool;
+
+    /// Has another node upload it. `None` if this one must do that.
+    fn delegate(&mut self, _blob: Digest, _mirror: &mut Mirror) -> Option<Box<dyn Delegated>> {
+        None
+    }
 
     /// `None` if no node has it.
     fn pin(&mut self, blob: Digest) -> Option<PinnedBlob>;
@@ -74,6 +91,8 @@ pub struct MirrorStatus {
     pub complete_at: Option<Instant>,
     /// Needed blobs that no node had in the last pass.
     pub missing: usize,
+    /// The blobs that it had after the last pass.
+    pub blobs: Option<MirroredBlobs>,
     /// Why the last pass failed.
     pub error: Option<Arc<MirrorError>>,
 }
@@ -95,6 +114,7 @@ pub struct Mirroring {
     pub location: Location,
     status: watch::Receiver<MirrorStatus>,
     flushes: mpsc::Sender<Flush>,
+    is_in_doubt: Arc<AtomicBool>,
     started_at: Instant,
 }
 
@@ -107,13 +127,25 @@ impl Mirroring {
         source: impl MirrorSource,
     ) -> Self {
         let (flushes, requests) = mpsc::channel();
-        let (publish, status) =
-            watch::channel(MirrorStatus { complete_at: None, missing: 0, error: None });
-        let handle =
-            Self { location: location.clone(), status, flushes, started_at: Instant::now() };
+        let (publish, status) = watch::channel(MirrorStatus {
+            complete_at: None,
+            missing: 0,
+            blobs: None,
+            error: None,
+        });
+        let is_in_doubt = Arc::new(AtomicBool::new(false));
+        let handle = Self {
+            location: location.clone(),
+            status,
+            flushes,
+            is_in_doubt: Arc::clone(&is_in_doubt),
+            started_at: Instant::now(),
+        };
         let origin =
             Origin { source: Box::new(source), journal, history, runtime: Handle::current() };
-        std::thread::spawn(move || keep_up_to_date(&location, origin, &requests, &publish));
+        std::thread::spawn(move || {
+            keep_up_to_date(&location, origin, &requests, &is_in_doubt, &publish)
+        });
         handle
     }
 
@@ -128,6 +160,11 @@ impl Mirroring {
             }
         }
         self.status()
+    }
+
+    /// Has the next pass check the store for lost objects.
+    pub(crate) fn audit(&self) {
+        self.is_in_doubt.store(true, Relaxed);
     }
 
     /// Whether its last pass has succeeded.
@@ -169,6 +206,7 @@ fn keep_up_to_date(
     location: &Location,
     mut origin: Origin,
     requests: &mpsc::Receiver<Flush>,
+    is_in_doubt: &AtomicBool,
     publish: &watch::Sender<MirrorStatus>,
 ) {
     let mut session: Option<Session> = None;
@@ -176,7 +214,7 @@ fn keep_up_to_date(
     let (mut audited_at, mut deleted_at) = (Instant::now(), Instant::now());
     loop {
         let is_last = waiting.iter().any(|(is_last, _)| *is_last);
-        if is_last || audited_at.elapsed() >= AUDIT_INTERVAL {
+        if is_in_doubt.swap(false, Relaxed) || is_last || audited_at.elapsed() >= AUDIT_INTERVAL {
             audited_at = Instant::now();
             session.take_if(|it| !it.mirror.is_whole().unwrap_or(false));
         }
@@ -210,7 +248,8 @@ fn keep_up_to_date(
         }
         publish.send_modify(|status| match passed {
             Ok(missing) => {
-                *status = MirrorStatus { complete_at: Some(began), missing, error: None }
+                let blobs = session.as_mut().map(Session::blobs);
+                *status = MirrorStatus { complete_at: Some(began), missing, blobs, error: None }
             }
             Err(error) => status.error = Some(Arc::new(error)),
         });

@@ -123,6 +123,7 @@ impl Actor for Scheduler {
             .is_some_and(|own| own.value(crate::directory::keys::MIRROR).is_some())
         {
             leader.await_last_units();
+            leader.observe_mirror(now, None, None);
         }
         if is_archive {
             leader.archive_on(node);

@@ -14,6 +14,7 @@ use crate::directory::Directory;
 use crate::executor::StudyExecutor;
 use crate::executors::Executors;
 use crate::logs::{LogOrigin, LogShipper};
+use crate::mirror::MirrorAccess;
 use crate::origins::ShardReader;
 use crate::scheduler::{Scheduler, SchedulerArgs};
 use crate::scheduler_handle::SchedulerHandle;
@@ -70,6 +71,7 @@ pub(crate) struct SupervisorArgs {
     pub(crate) executors: Executors,
     /// The folders and S3 prefixes that this node may read shards from.
     pub(crate) data_roots: Option<Arc<dyn ShardReader>>,
+    pub(crate) mirror: Option<Arc<MirrorAccess>>,
     /// The trainers' crash markers, and the units that were running when the previous process died.
     pub(crate) markers: (CrashMarkers, Vec<(StudyId, UnitAttempt)>),
     /// Publishes this node's status.
@@ -434,12 +436,18 @@ impl SupervisorState {
     }
 
     fn download(&self, myself: ActorRef<SupervisorMsg>, blob: Digest, origin: Origin) {
-        let roots = self.args.data_roots.clone();
+        let (roots, mirror) = (self.args.data_roots.clone(), self.args.mirror.clone());
         let blobs = Arc::clone(&self.args.blobs);
         tokio::task::spawn_blocking(move || {
-            tracing::info!(%blob, shard = origin.name, "downloading a lost shard again");
             let downloaded = match roots {
-                Some(roots) => roots.download(&origin, blob, &blobs),
+                _ if origin == Origin::MIRROR => match mirror {
+                    Some(mirror) => mirror.download(blob),
+                    None => Err("it has no cluster.mirror".to_owned()),
+                },
+                Some(roots) => {
+                    tracing::info!(%blob, shard = origin.name, "downloading a lost shard again");
+                    roots.download(&origin, blob, &blobs)
+                }
                 None if blobs.contains(&blob) => Ok(()),
                 None => Err("only a node of a cluster downloads shards".to_owned()),
             };
@@ -447,7 +455,7 @@ impl SupervisorState {
                 // Only transfers between nodes count as moved.
                 Ok(()) => copied(&blobs, blob, Ok(Fetched { bytes: 0, moved: false })),
                 Err(error) => {
-                    tracing::warn!(%blob, %error, "a lost shard could not be downloaded");
+                    tracing::warn!(%blob, %error, "a lost blob could not be downloaded");
                     Err(error)
                 }
             };

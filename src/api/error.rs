@@ -20,6 +20,7 @@ use wallaby_actors::cluster::node::ClusterNodeError;
 use wallaby_actors::cluster::node::forced_recovery::ForcedRecoveryError;
 use wallaby_actors::history::HistoryError;
 use wallaby_actors::node::NodeError;
+use wallaby_actors::restore::RestoreError;
 use wallaby_blobs::BlobError;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::record::DecodeError;
@@ -186,7 +187,7 @@ pub enum Error {
     DamagedBackup { path: PathBuf, why: String },
     /// Forced recovery of a cluster failed.
     #[error(transparent)]
-    Refounding(#[from] ForcedRecoveryError),
+    Refounding(ForcedRecoveryError),
     /// The local node failed.
     #[error(transparent)]
     Node(#[from] NodeError),
@@ -230,6 +231,25 @@ pub enum Error {
     /// A bug or a system failure.
     #[error("{0}")]
     Unexpected(String),
+}
+
+impl From<RestoreError> for Error {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::Records(error) => error.into(),
+            RestoreError::Journal(error) => error.into(),
+            RestoreError::File { path, source } => Self::file(&path, source),
+        }
+    }
+}
+
+impl From<ForcedRecoveryError> for Error {
+    fn from(error: ForcedRecoveryError) -> Self {
+        match error {
+            ForcedRecoveryError::Restore(error) => error.into(),
+            error => Self::Refounding(error),
+        }
+    }
 }
 
 impl Error {

@@ -2,7 +2,6 @@
 
 use super::{CommandResult, acknowledge, connect, report, show};
 use crate::api::requests::BackupRequest;
-use crate::cluster::backup::CatalogReplay;
 use crate::cluster::client::forget_cluster;
 use crate::cluster::config::{ClusterConfig, ConfigFlags, ConfigOverrides, NodeConfig};
 use crate::cluster::{
@@ -164,8 +163,8 @@ pub(super) fn recover(args: &RecoverArgs) -> CommandResult {
         return recover_from_mirror(&args.node);
     }
     let node = args.node.read()?;
-    let replayed = block_on_multi_thread(async {
-        let (recovery, records) = ForcedRecovery::of_survivor(bootstrap_node(&node)).await?;
+    let (studies, newest) = block_on_multi_thread(async {
+        let recovery = ForcedRecovery::of_survivor(bootstrap_node(&node)).await?;
         let objection = match recovery.already_recovered() {
             None => check_for_live_leader(&node.0).await?,
             objection => objection,
@@ -174,18 +173,17 @@ pub(super) fn recover(args: &RecoverArgs) -> CommandResult {
             recovery.abort().await?;
             return Err(reason.into());
         }
-        let mut replayed = CatalogReplay::default();
-        let folded = records.iter().try_for_each(|record| replayed.add(record));
-        if folded.is_ok() && args.lose_newest_records {
-            recovery.finish(replayed.catalog.members()).await?;
+        let replay = recovery.replay();
+        let found = (replay.catalog.studies().count() as u64, replay.newest);
+        if args.lose_newest_records {
+            recovery.finish().await?;
         } else {
             recovery.abort().await?;
         }
-        folded.map(|()| replayed)
+        Ok(found)
     })?;
     let name = &node.0.name;
-    let studies = counted(replayed.catalog.studies().count() as u64, "study", "studies");
-    let newest = timestamp::iso(replayed.newest);
+    let (studies, newest) = (counted(studies, "study", "studies"), timestamp::iso(newest));
     show(&format!("{name} has {studies}, and its newest record is of {newest}\n"));
     if args.lose_newest_records {
         forget_cluster(&node.0.cluster.secret_file);
@@ -215,8 +213,13 @@ fn recover_from_mirror(args: &LocalNodeArgs) -> CommandResult {
             "no recovery is needed: the cluster has a leader and a quorum".to_owned(),
         ));
     }
-    let has_leader = nodes.iter().any(|it| it.role == Role::Leader && it.state != NodeState::Left);
-    let at = replace_cluster(&mirror, &secret, cluster, has_leader)
+    let has_live = |role| nodes.iter().any(|it| it.role == role && it.state != NodeState::Left);
+    let has_journal = has_live(Role::Leader) || has_live(Role::Voter);
+    let replay =
+        has_journal.then(|| block_on(backup::replay_cluster(&client, |_| Ok(())))).transpose()?;
+    // The operator has seen that no leader has a quorum, whatever its term.
+    let term = has_live(Role::Leader).then_some(u64::MAX);
+    let at = replace_cluster(&mirror, &secret, cluster, replay.map(|it| it.newest), term)
         .map_err(|why| Error::Usage(format!("cluster.mirror: {mirror}: {why}")))?;
     show(&format!(
         "the nodes continue from {mirror} as of {}, once as many run as the cluster has voters\n",

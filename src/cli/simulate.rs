@@ -28,11 +28,16 @@ pub(super) struct SimulateArgs {
 pub(super) fn simulate(args: &SimulateArgs) -> CommandResult {
     let started = Instant::now();
     let mut total = simulation::SimulationStats::default();
-    let mut failed = 0u64;
+    let (mut failed, mut restores) = (0u64, 0);
     let seeds = usize::try_from(args.seeds).unwrap_or(usize::MAX);
     for seed in (args.first_seed..=u64::MAX).take(seeds) {
-        match catch_unwind(|| simulation::simulate(seed)) {
-            Ok(Ok(history)) => total += history,
+        let both =
+            || Ok((simulation::simulate(seed)?, wallaby_mirror::simulation::simulate(seed)?));
+        match catch_unwind(both) {
+            Ok(Ok((history, restored))) => {
+                total += history;
+                restores += restored;
+            }
             failure => {
                 failed += 1;
                 print_failure(seed, failure.ok().and_then(Result::err));
@@ -42,7 +47,8 @@ pub(super) fn simulate(args: &SimulateArgs) -> CommandResult {
     show(&format!(
         "{} clusters: {} studies and {} of them deleted, {} steps, {} units committed, {} given up \
          and {} that took their nodes down, {} faults, {} messages lost and {} doubled, {} blobs \
-         moved and {} removed, {} roll-backs, {} changes of leader, {} h of virtual time in {:.1} s; \
+         moved and {} removed, {} roll-backs, {} changes of leader, {restores} restores from a mirror, \
+         {} h of virtual time in {:.1} s; \
          {failed} broke a promise\n",
         args.seeds,
         total.studies,

@@ -3,11 +3,11 @@
 //! The file holds the header `backup.json`, then the records in chunks, then the blobs by digest,
 //! and finally the trailer `end.json`, whose counts and digest verify the rest.
 
-mod replay;
+mod records;
 mod restoring;
 mod writing;
 
-pub(crate) use replay::CatalogReplay;
+pub(crate) use records::replay_cluster;
 pub(crate) use restoring::restore;
 pub(crate) use writing::back_up;
 

@@ -75,7 +75,7 @@ pub(super) async fn join_or_bootstrap(
                     return Ok(cluster);
                 }
                 BootstrapAction::Found if objection().is_some() => {}
-                BootstrapAction::Found => match restore(keeper, new_cluster).await? {
+                BootstrapAction::Found => match restore(keeper).await? {
                     Restore::Done => {}
                     Restore::Later(why) => {
                         tracing::warn!("waiting to start a cluster: {why}");

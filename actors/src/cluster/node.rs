@@ -8,7 +8,9 @@ mod known_members;
 mod link_monitor;
 mod links;
 mod locked_folder;
+mod mirror_contents;
 pub(super) mod mirror_restore;
+mod mirror_uploads;
 pub mod mirror_watch;
 mod mirroring;
 pub(super) mod node_folder;
@@ -412,6 +414,7 @@ fn keeper(
             replicas: args.replicas,
             is_archive: args.is_archive,
             data_roots: args.data_roots.clone(),
+            mirror: links.api.mirror_access().cloned(),
         }),
     });
     Arc::new(JournalManager {

@@ -116,7 +116,9 @@ impl LogShipper {
         let writes_mirror = |it: &DirectoryEntry| {
             it.value(keys::MIRROR).is_some() && it.id() != Some(self.origin.node)
         };
-        if let Some(leader) = leader.filter(|it| candidates.is_empty() && writes_mirror(it)) {
+        let lacks_logs =
+            |it: &DirectoryEntry| candidates.is_empty() || with_copies && it.is_draining();
+        if let Some(leader) = leader.filter(|it| writes_mirror(it) && lacks_logs(it)) {
             // It is leaving too, and may have gone.
             let _ = self.ship_to(&leader, false).await;
         }
@@ -137,7 +139,7 @@ impl LogShipper {
         let directory = &self.executors.directory;
         let alive: BTreeSet<NodeId> =
             directory.alive().iter().filter_map(DirectoryEntry::id).collect();
-        let state =
+        let mut state =
             self.store.version(directory.by_id(self.origin.node)).map(|it| (it, alive.clone()));
         if !with_copies && state.is_some() && state == self.settled {
             return Ok(());
@@ -165,6 +167,8 @@ impl LogShipper {
                 let mut request = operations::append_log_copy(log.study.0, log.trial.0, origin)
                     .query("after", offset);
                 request.body = Body::Bytes(bytes.into());
+                // A trial that was too short to be seen running may still print.
+                state = None;
                 shipped = Some(self.call(&target.member.address, request).await?);
                 self.shipped.extend(shipped.map(|shipped| (log.clone(), shipped)));
             }

@@ -1,18 +1,20 @@
 //! One update of a mirror. It takes the studies as of one record, and pins their checkpoints before it
 //! uploads any, since training soon deletes them. A trial whose checkpoint has gone even so keeps its
-//! earlier one in the mirror, and rolls back to that after a restore.
+//! earlier one in the mirror, and rolls back to that after a restore. In a cluster, the nodes that have
+//! the other blobs upload them meanwhile.
 //!
 //! After a notice, the machines may be gone at any moment. An update then starts over if a newer checkpoint
 //! replaces the one that it uploads, and commits after each large one.
 
-use super::MirrorSource;
 use super::wanted::{CANDIDATES_MAX, Wanted};
+use super::{Delegated, MirrorSource};
 use crate::history::History;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::runtime::Handle;
+use wallaby_core::engine::MirroredBlobs;
 use wallaby_core::ids::{Digest, Seq};
 use wallaby_journal::Journal;
 use wallaby_mirror::{Mirror, MirrorError, PinnedBlob};
@@ -42,6 +44,8 @@ pub(super) struct Session {
     /// How many records the journal had compacted away when it was last read whole.
     compacted: u64,
     missing: usize,
+    /// Its blobs, unless they have changed.
+    blobs: Option<MirroredBlobs>,
     retry_at: Option<Instant>,
     /// The length and modification time of each file when it was added.
     stamps: BTreeMap<String, (u64, SystemTime)>,
@@ -54,9 +58,57 @@ struct Cut {
     mark: String,
 }
 
+enum Upload {
+    Own(PinnedBlob),
+    Delegated(Digest, Box<dyn Delegated>),
+}
+
+impl Upload {
+    fn digest(&self) -> Digest {
+        match self {
+            Self::Own(blob) => blob.digest,
+            Self::Delegated(digest, _) => *digest,
+        }
+    }
+
+    fn bytes(&self) -> u64 {
+        match self {
+            Self::Own(blob) => blob.bytes,
+            Self::Delegated(_, upload) => upload.bytes(),
+        }
+    }
+
+    /// Adds the blob to the mirror, unless no intact copy is left.
+    fn finish(
+        self,
+        mirror: &mut Mirror,
+        source: &mut dyn MirrorSource,
+        is_superseded: &dyn Fn(&dyn MirrorSource) -> bool,
+    ) -> Result<(), MirrorError> {
+        let blob = match self {
+            Self::Own(blob) => Some(blob),
+            Self::Delegated(digest, mut upload) => loop {
+                match upload.poll(mirror) {
+                    Some(true) => return Ok(()),
+                    Some(false) => break source.pin(digest),
+                    None if is_superseded(source) => return Err(MirrorError::Superseded),
+                    None => {}
+                }
+            },
+        };
+        match blob.map(|blob| mirror.add_blob(blob, &|| is_superseded(source))) {
+            Some(Err(MirrorError::Blob(error))) => {
+                tracing::warn!(%error, "a corrupt copy is not mirrored")
+            }
+            added => added.unwrap_or(Ok(()))?,
+        }
+        Ok(())
+    }
+}
+
 #[derive(Default)]
 struct Batch {
-    pinned: Vec<PinnedBlob>,
+    pinned: Vec<Upload>,
     found: BTreeSet<Digest>,
     absent: BTreeSet<Digest>,
     /// Whether a superseded checkpoint may end the pass.
@@ -74,39 +126,41 @@ impl Batch {
         if self.found.contains(&blob) || mirror.has_blob(blob) || origin.source.is_external(blob) {
             return Ok(true);
         }
-        let Some(pinned) = origin.source.pin(blob) else {
+        let delegated = origin.source.delegate(blob, mirror).map(|it| Upload::Delegated(blob, it));
+        let Some(pinned) = delegated.or_else(|| origin.source.pin(blob).map(Upload::Own)) else {
             self.absent.insert(blob);
             return Ok(false);
         };
         self.found.insert(blob);
         self.pinned.push(pinned);
         if self.pinned.len() >= PINNED_MAX
-            || self.pinned.iter().map(|it| it.bytes).sum::<u64>() > origin.source.pinned_bytes_max()
+            || self.pinned.iter().map(Upload::bytes).sum::<u64>() > origin.source.pinned_bytes_max()
         {
             for blob in std::mem::take(&mut self.pinned) {
-                upload(blob, mirror, &|| false)?;
+                blob.finish(mirror, &mut *origin.source, &|_| false)?;
             }
         }
         Ok(true)
     }
 }
 
-fn upload(
-    blob: PinnedBlob,
-    mirror: &mut Mirror,
-    is_superseded: &dyn Fn() -> bool,
-) -> Result<(), MirrorError> {
-    match mirror.add_blob(blob, is_superseded) {
-        Err(MirrorError::Blob(error)) => tracing::warn!(%error, "a corrupt copy is not mirrored"),
-        added => added?,
-    }
-    Ok(())
-}
-
 impl Session {
     pub(super) fn new(mirror: Mirror) -> Self {
         let (mark, stamps) = Default::default();
-        Self { mirror, next: Seq(0), mark, compacted: 0, missing: 0, retry_at: None, stamps }
+        Self {
+            mirror,
+            next: Seq(0),
+            mark,
+            compacted: 0,
+            missing: 0,
+            blobs: None,
+            retry_at: None,
+            stamps,
+        }
+    }
+
+    pub(super) fn blobs(&mut self) -> MirroredBlobs {
+        self.blobs.get_or_insert_with(|| self.mirror.blobs().into()).clone()
     }
 
     /// Whether there are records that it lacks.
@@ -141,6 +195,8 @@ impl Session {
         may_start_over: bool,
     ) -> Result<(), MirrorError> {
         let mut batch = Batch { may_start_over, ..Batch::default() };
+        self.blobs = None;
+        self.mirror.forget_orders();
         let cut = self.pin(&mut batch, origin)?;
         let (needed, mut uncommitted) = ([&cut.wanted.best[..], &cut.wanted.data].concat(), 0);
         let lacks = |mirror: &Mirror, source: &dyn MirrorSource| {
@@ -158,12 +214,12 @@ impl Session {
                 self.mirror.commit(&self.mark)?;
                 uncommitted = 0;
             }
-            let digest = blob.digest;
-            uncommitted += blob.bytes;
+            let digest = blob.digest();
+            uncommitted += blob.bytes();
             let was_newest = !cut.wanted.is_superseded(&digest);
-            let is_superseded = || {
+            let is_superseded = |source: &dyn MirrorSource| {
                 batch.may_start_over
-                    && origin.source.has_notice()
+                    && source.has_notice()
                     && origin.history.read_at(|catalog, end, _| {
                         let is_replaced = |wanted: Wanted| match was_newest {
                             true => wanted.is_superseded(&digest),
@@ -172,7 +228,10 @@ impl Session {
                         end != cut.end && is_replaced(Wanted::of(catalog))
                     })
             };
-            upload(blob, &mut self.mirror, &is_superseded)?;
+            blob.finish(&mut self.mirror, &mut *origin.source, &is_superseded)?;
+            if !self.mirror.has_blob(digest) {
+                batch.absent.insert(digest);
+            }
         }
         self.missing = lacks(&self.mirror, &*origin.source);
         self.add_records(&cut, origin)?;

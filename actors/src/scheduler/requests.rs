@@ -12,7 +12,7 @@ use wallaby_core::cluster::user::User;
 use wallaby_core::cluster::{
     ClusterEvent, MembershipCommand, Placement, StallCause, StudyId, TransferredBytes,
 };
-use wallaby_core::engine::{Event, UnitAttempt};
+use wallaby_core::engine::{Event, MirroredBlobs, UnitAttempt};
 use wallaby_core::ids::{Digest, NodeId, Stamp, Timestamp};
 use wallaby_core::record::{Conclusion, Creation};
 use wallaby_core::study::Phase;
@@ -34,6 +34,8 @@ pub(crate) enum LeaderRequest {
     IdleSlots(Reply<BTreeMap<StudyId, (u32, Vec<String>)>>),
     /// The live nodes that have a blob.
     Holders(Digest, Reply<Vec<NodeId>>),
+    /// What the mirror has, and why it fails. The reply is how many of its blobs were found corrupt.
+    Mirrored { blobs: Option<MirroredBlobs>, error: Option<String>, reply: Reply<usize> },
     /// Plan the placement of blobs with these digests and sizes. They are reserved for an hour.
     Plan { blobs: Vec<(Digest, u64)>, reply: Reply<PlacementPlan> },
     /// Start a study whose data is on the nodes in `held`.
@@ -223,6 +225,9 @@ impl SchedulerState {
             }
             LeaderRequest::Holders(blob, reply) => {
                 drop(reply.send(self.leader.coordinator().holders(&blob)))
+            }
+            LeaderRequest::Mirrored { blobs, error, reply } => {
+                let _ = reply.send(self.leader.observe_mirror(self.clock.now(), blobs, error));
             }
             LeaderRequest::Causes(reply) => {
                 let coordinator = self.leader.coordinator();

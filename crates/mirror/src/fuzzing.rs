@@ -1,8 +1,8 @@
 //! The fuzz target for a mirror's index.
 
 use crate::index::{self, Entry, Name, OBJECTS, Piece};
-use crate::lease::{Lease, State};
-use crate::{Location, Mirror};
+use crate::lease::State;
+use crate::{Location, Snapshot};
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -37,10 +37,10 @@ pub fn restore(page: &[u8], scratch: &Path) {
     }
     let location = Location::Folder(scratch.join("mirror"));
     let state = State { pages: vec![piece_of(page)], ..State::default() };
-    let mut mirror =
-        Mirror::open(&location, Lease::ended(&location), state).expect("it can be listed");
+    let Ok(mirror) = Snapshot::read(&location, state) else { return };
     let blobs = Arc::new(BlobStore::open(&scratch.join("blobs")).expect("the folder is writable"));
-    let _ = (mirror.read_records(), mirror.restore(&blobs, &scratch.join("files")));
+    let _ = (mirror.records(), mirror.blobs(), mirror.restore_blobs(&blobs));
+    let _ = mirror.restore_files(&scratch.join("files"), |_, _| true);
     for name in mirror.index.keys() {
         if let Name::Blob(name) = name
             && let Some(digest) = Digest::from_hex(name).filter(|it| blobs.contains(it))

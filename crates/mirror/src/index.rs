@@ -53,6 +53,12 @@ pub(crate) struct Entry {
     pub(crate) is_chunked: bool,
 }
 
+impl Entry {
+    pub(crate) fn length(&self) -> u64 {
+        self.pieces.iter().fold(0, |sum, piece| sum.saturating_add(piece.1))
+    }
+}
+
 pub(crate) type Index = BTreeMap<Name, Entry>;
 
 pub(crate) fn pages(index: &Index) -> Vec<Vec<u8>> {
@@ -71,4 +77,13 @@ pub(crate) fn read_page(
     objects: &Location,
 ) -> Result<Vec<(Name, Entry)>, MirrorError> {
     serde_json::from_slice(&page.read(objects)?).map_err(|_| page.corrupt())
+}
+
+/// The blobs with their sizes.
+pub(crate) fn blobs(index: &Index) -> BTreeMap<Digest, u64> {
+    let blob = |(name, entry): (&Name, &Entry)| match name {
+        Name::Blob(name) => Some((Digest::from_hex(name)?, entry.length())),
+        _ => None,
+    };
+    index.iter().filter_map(blob).collect()
 }

@@ -1,60 +1,19 @@
-//! Who may write a mirror. The lease only keeps a second writer from starting; safety needs no clock.
-//!
-//! A new writer first writes a head of the next generation, and then reads the state. A writer first
-//! writes its head, then lists the heads, and deletes objects only if its own is the last. So whatever
-//! it deletes is in no state that a successor can have read, and a successor's objects have other names.
-//!
-//! A history that is marked as replaced can never claim the mirror again.
+//! The fencing protocol on a real store, with a thread that renews the lease. All calls block.
 
-use crate::index::Piece;
+use crate::fencing::{self, Claim, HEADS, REPLACED, Store};
 use crate::{Location, MirrorError};
-use serde::{Deserialize, Serialize};
 use std::hash::{BuildHasher, RandomState};
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-const FORMAT: u64 = 1;
-const HEADS: &str = "heads";
-const REPLACED: &str = "replaced";
+pub use crate::fencing::{Owner, State};
+
 const RENEWAL: Duration = Duration::from_secs(4);
-const EXPIRY: Duration = Duration::from_secs(12);
-/// A lease that looks this much older still is not waited for. Clocks may differ.
-const SKEW_MAX: Duration = Duration::from_secs(30);
-/// A folder is not listed atomically, so the heads before the last one stay for a while.
-const HEADS_KEPT: usize = 3;
 
-/// A writer.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Owner {
-    /// The cluster or run folder. It replaces its own earlier terms without waiting.
-    pub id: String,
-    pub term: u64,
-    /// For messages.
-    pub description: String,
-    /// Of a cluster: the fingerprint of its secret, and the addresses of some members.
-    pub secret: String,
-    pub members: Vec<String>,
-}
-
-/// What a commit has left.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct State {
-    /// Identifies its records, so that no other history overwrites them. Empty if any may.
-    pub mark: String,
-    /// The time of the commit, in milliseconds since the Unix epoch.
-    pub at: u64,
-    pub(crate) pages: Vec<Piece>,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Head {
-    format: u64,
-    owner: Owner,
-    /// 0 once the writer has finished.
-    renewed_at: u64,
-    /// `None` until the writer has read that of its predecessor.
-    state: Option<State>,
-}
+/// The last head of each mirror that this process has looked at, and since when it is known.
+static WATCHED: Mutex<Vec<(Location, String, Instant)>> = Mutex::new(Vec::new());
 
 /// Sixteen random hexadecimal digits.
 pub fn random_id() -> String {
@@ -65,36 +24,53 @@ pub(crate) fn now_millis() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
-fn generation_of(name: &str) -> Option<u64> {
-    let [generation, _, count] = name.split('-').collect::<Vec<_>>()[..] else { return None };
-    count.parse::<u64>().and(generation.parse()).ok()
-}
-
-fn list(heads: &Location) -> Result<Vec<String>, MirrorError> {
-    Ok(heads.list()?.into_iter().filter(|name| generation_of(name).is_some()).collect())
-}
-
-/// The last head that `is_wanted`, with its name.
-fn last_head(
-    heads: &Location,
-    is_wanted: fn(&Head) -> bool,
-) -> Result<Option<(String, Head)>, MirrorError> {
-    'listing: for _ in 0..5 {
-        for name in list(heads)?.into_iter().rev() {
-            let Some(bytes) = heads.get(&name)? else { continue 'listing };
-            let corrupt = |_| MirrorError::Corrupt(format!("{HEADS}/{name}"));
-            let json: serde_json::Value = serde_json::from_slice(&bytes).map_err(corrupt)?;
-            if let Some(format) = json["format"].as_u64().filter(|it| *it > FORMAT) {
-                return Err(MirrorError::Newer(format));
-            }
-            let head = serde_json::from_value(json).map_err(corrupt)?;
-            if is_wanted(&head) {
-                return Ok(Some((name, head)));
-            }
-        }
-        return Ok(None);
+impl Store for Location {
+    async fn names(&self, folder: &str) -> io::Result<Vec<String>> {
+        self.join(folder).list()
     }
-    Err(MirrorError::Corrupt(HEADS.to_owned()))
+
+    async fn read(&self, folder: &str, name: &str) -> io::Result<Option<Vec<u8>>> {
+        self.join(folder).get(name)
+    }
+
+    async fn write(&self, folder: &str, name: &str, bytes: Vec<u8>) -> io::Result<()> {
+        self.join(folder).put(name, &bytes)
+    }
+
+    async fn remove(&self, folder: &str, name: &str) -> io::Result<()> {
+        self.join(folder).delete(name)
+    }
+
+    fn prepare(&self) -> io::Result<()> {
+        self.create()
+    }
+
+    async fn pause(&self, millis: u64) {
+        std::thread::sleep(Duration::from_millis(millis));
+    }
+
+    fn now_millis(&self) -> u64 {
+        now_millis()
+    }
+
+    fn watch(&self, last_head: &str) -> u64 {
+        let mut all = WATCHED.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|(location, head, _)| location != self || head == last_head);
+        let since = all.iter().find(|(location, ..)| location == self).map(|(.., since)| *since);
+        all.extend(since.is_none().then(|| (self.clone(), last_head.to_owned(), Instant::now())));
+        since.map_or(0, |since| since.elapsed().as_millis() as u64)
+    }
+
+    fn random_id(&self) -> String {
+        random_id()
+    }
+}
+
+fn complete<T>(protocol: impl Future<Output = T>) -> T {
+    match std::pin::pin!(protocol).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(outcome) => outcome,
+        Poll::Pending => unreachable!("a location's requests block"),
+    }
 }
 
 /// The last writer and state of a mirror, without claiming it; `None` if it has never had a writer.
@@ -102,96 +78,54 @@ fn last_head(
 /// # Errors
 /// It cannot be read.
 pub fn peek(location: &Location) -> Result<Option<(Owner, State)>, MirrorError> {
-    let head = last_head(&location.join(HEADS), |head| head.state.is_some())?;
-    Ok(head.and_then(|(_, head)| Some((head.owner, head.state?))))
+    complete(fencing::peek(location))
 }
 
-/// Notes that the history of the writer `id` has been restored, and goes on under another id.
+/// Marks the history `id` as replaced, so that its nodes restore it as new nodes would. Waits for its leader's
+/// lease to expire, unless that is of `term_without_quorum` or earlier.
 ///
 /// # Errors
-/// The mirror cannot be written.
-pub fn mark_replaced(location: &Location, id: &str) -> std::io::Result<()> {
-    location.join(REPLACED).put(id, &[])
+/// The mirror has a live writer or another history, or the store fails.
+pub fn give_up(
+    location: &Location,
+    id: &str,
+    term_without_quorum: Option<u64>,
+) -> Result<(), MirrorError> {
+    complete(fencing::give_up(location, id, term_without_quorum))
 }
 
-/// Whether [`mark_replaced`] has been called for `id`.
-///
-/// # Errors
-/// The mirror cannot be read.
-pub fn is_replaced(location: &Location, id: &str) -> std::io::Result<bool> {
-    Ok(location.join(REPLACED).get(id)?.is_some())
-}
-
-/// The ids for which [`mark_replaced`] has been called.
+/// Whether the history of the writer `id` goes on under another id.
 ///
 /// # Errors
 /// The mirror cannot be read.
-pub fn replaced(location: &Location) -> std::io::Result<Vec<String>> {
+pub fn is_replaced(location: &Location, id: &str) -> io::Result<bool> {
+    complete(fencing::is_replaced(location, id))
+}
+
+/// The ids for which [`is_replaced`] holds.
+///
+/// # Errors
+/// The mirror cannot be read.
+pub fn replaced(location: &Location) -> io::Result<Vec<String>> {
     location.join(REPLACED).list()
 }
 
-fn await_expiry(
-    heads: &Location,
-    name: &String,
-    head: Head,
-    owner: &Owner,
-) -> Result<(), MirrorError> {
-    if head.owner.id == owner.id {
-        return if head.owner.term > owner.term { Err(MirrorError::TakenOver) } else { Ok(()) };
-    }
-    let age = Duration::from_millis(now_millis().saturating_sub(head.renewed_at));
-    let deadline = Instant::now() + EXPIRY.min((EXPIRY + SKEW_MAX).saturating_sub(age));
-    while Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(500));
-        if list(heads)?.last() != Some(name) {
-            return Err(MirrorError::InUse(head.owner.into()));
-        }
-    }
-    Ok(())
+/// Whether this is the place where the writer with that [`Lease::writer`] writes.
+pub(crate) fn has_writer(location: &Location, writer: &str) -> io::Result<bool> {
+    Ok(location.join(HEADS).list()?.iter().any(|name| name.starts_with(&format!("{writer}-"))))
 }
 
 struct Held {
-    heads: Location,
-    /// The start of this writer's names.
-    prefix: String,
-    count: u64,
-    head: Head,
-    /// Its last head that was written, and when.
-    written: Option<(String, Instant)>,
-    /// Set once it must write no more; true if it has a successor.
-    ended: Option<bool>,
-}
-
-impl Held {
-    fn check(&self) -> Result<(), MirrorError> {
-        match self.ended {
-            None => Ok(()),
-            Some(true) => Err(MirrorError::TakenOver),
-            Some(false) => Err(MirrorError::Corrupt(HEADS.to_owned())),
-        }
-    }
-
-    fn write(&mut self, renewed_at: u64) -> Result<(), MirrorError> {
-        self.check()?;
-        (self.count, self.head.renewed_at) = (self.count + 1, renewed_at);
-        let name = format!("{}-{:012}", self.prefix, self.count);
-        self.heads.put(&name, &serde_json::to_vec(&self.head).map_err(std::io::Error::from)?)?;
-        let all = list(&self.heads)?;
-        let has_successor = all.last() > Some(&name);
-        // Without its earlier head, the objects may have been deleted too.
-        if has_successor || self.written.iter().any(|(last, _)| !all.contains(last)) {
-            self.ended = Some(has_successor);
-            return self.check();
-        }
-        self.written = Some((name, Instant::now()));
-        let mut old = all.iter().rev().skip(HEADS_KEPT).filter(|_| self.head.state.is_some());
-        Ok(old.try_for_each(|name| self.heads.delete(name))?)
-    }
+    location: Location,
+    claim: Claim,
+    written_at: Instant,
 }
 
 /// The right to write. A thread renews it until it is dropped.
 pub(crate) struct Lease {
     pub(crate) generation: u64,
+    /// The start of the names of its heads.
+    pub(crate) writer: String,
     held: Arc<Mutex<Held>>,
 }
 
@@ -202,52 +136,13 @@ impl Lease {
         owner: Owner,
         accepts: &dyn Fn(&str) -> bool,
     ) -> Result<(Self, State), MirrorError> {
-        let heads = location.join(HEADS);
-        let id = owner.id.clone();
-        let state = || {
-            if is_replaced(location, &id)? {
-                return Err(MirrorError::TakenOver);
-            }
-            let state = peek(location)?.unwrap_or_default().1;
-            if state.mark.is_empty() || accepts(&state.mark) {
-                Ok(state)
-            } else {
-                Err(MirrorError::OtherHistory)
-            }
-        };
-        let mut generation = 1;
-        if let Some((name, head)) = last_head(&heads, |_| true)? {
-            await_expiry(&heads, &name, head, &owner)?;
-            state()?;
-            generation += generation_of(&name).unwrap_or(0);
-        }
-        location.create()?;
-        let prefix = format!("{generation:010}-{}", random_id());
-        let head = Head { format: FORMAT, owner, renewed_at: 0, state: None };
-        let mut held = Held { heads, prefix, count: 0, head, written: None, ended: None };
-        held.write(now_millis())?;
-        // Two writers of one generation would share the names of objects.
-        while list(&held.heads)?
-            .iter()
-            .any(|it| generation_of(it) == Some(generation) && !it.starts_with(&held.prefix))
-        {
-            generation += 1;
-            held.prefix = format!("{generation:010}-{}", random_id());
-            held.write(now_millis())?;
-        }
-        let state = held.head.state.insert(state()?).clone();
-        let lease = Self { generation, held: Arc::new(Mutex::new(held)) };
+        let (claim, state) = complete(Claim::take(location, owner, accepts))?;
+        let (generation, writer) = (claim.generation, claim.prefix.clone());
+        let held = Held { location: location.clone(), claim, written_at: Instant::now() };
+        let lease = Self { generation, writer, held: Arc::new(Mutex::new(held)) };
         let held = Arc::downgrade(&lease.held);
         std::thread::Builder::new().name("mirror lease".to_owned()).spawn(move || renew(&held))?;
         Ok((lease, state))
-    }
-
-    /// One that has ended, for a mirror that is only read.
-    pub(crate) fn ended(location: &Location) -> Self {
-        let head = Head { format: FORMAT, owner: Owner::default(), renewed_at: 0, state: None };
-        let (heads, prefix) = (location.join(HEADS), String::new());
-        let held = Held { heads, prefix, count: 0, head, written: None, ended: Some(false) };
-        Self { generation: 0, held: Arc::new(Mutex::new(held)) }
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
@@ -255,23 +150,23 @@ impl Lease {
     }
 
     pub(crate) fn check(&self, members: Vec<String>) -> Result<(), MirrorError> {
-        let mut held = self.held();
-        held.head.owner.members = members;
-        held.check()
+        self.held().claim.check(Some(members))
     }
 
     /// After an error, the state may have been committed or not.
     pub(crate) fn commit(&self, state: State) -> Result<(), MirrorError> {
-        let mut held = self.held();
-        held.head.state = Some(state);
-        held.write(now_millis())
+        let Held { location, claim, written_at } = &mut *self.held();
+        complete(claim.commit(location, state)).map(|()| *written_at = Instant::now())
     }
 
-    pub(crate) fn release(self) {
-        let mut held = self.held();
-        // Otherwise it expires.
-        let _ = held.write(0);
-        held.ended = Some(false);
+    pub(crate) fn succeed(&self, ancestors: &[String]) -> Result<(), MirrorError> {
+        let Held { location, claim, .. } = &mut *self.held();
+        complete(claim.succeed(location, ancestors))
+    }
+
+    pub(crate) fn release(&self) {
+        let Held { location, claim, .. } = &mut *self.held();
+        complete(claim.release(location));
     }
 }
 
@@ -279,10 +174,11 @@ fn renew(held: &Weak<Mutex<Held>>) {
     loop {
         std::thread::sleep(RENEWAL / 4);
         let Some(held) = held.upgrade() else { return };
-        let mut held = held.lock().unwrap_or_else(PoisonError::into_inner);
-        if held.written.as_ref().is_none_or(|(_, at)| at.elapsed() >= RENEWAL) {
-            // The next commit meets the same error.
-            let _ = held.write(now_millis());
+        let Held { location, claim, written_at } =
+            &mut *held.lock().unwrap_or_else(PoisonError::into_inner);
+        // The next commit meets the same error.
+        if written_at.elapsed() >= RENEWAL && complete(claim.renew(location)).is_ok() {
+            *written_at = Instant::now();
         }
     }
 }

@@ -9,23 +9,30 @@
 //! ```
 //!
 //! Nothing is overwritten. The store must list what has been written, as S3 does; it needs neither
-//! locks nor conditional writes. [`lease`] explains why a former writer can do no harm.
+//! locks nor conditional writes. `fencing.rs` explains why a former writer can do no harm.
 
+mod fencing;
 #[doc(hidden)]
 pub mod fuzzing;
 mod index;
 pub mod lease;
 mod location;
 pub mod meeting;
-mod restoring;
+mod pinned;
+mod reader;
 mod silence;
+pub mod simulation;
+mod snapshot;
 mod uploads;
 mod volume;
 mod writer;
 
 pub use location::{Location, keeps_deleted_objects};
+pub use pinned::{Layout, PinnedBlob, UploadOrder};
+pub use reader::Reader;
 pub use silence::silence;
-pub use writer::{Mirror, PinnedBlob};
+pub use snapshot::{Restore, Snapshot};
+pub use writer::Mirror;
 
 use std::io;
 use thiserror::Error;

@@ -3,47 +3,27 @@
 use crate::index::{self, Entry, Index, Name, OBJECTS, Piece};
 use crate::lease::{Lease, Owner, State, now_millis};
 use crate::uploads::Uploads;
-use crate::{Location, MirrorError, THREADS};
+use crate::{Layout, Location, MirrorError, PinnedBlob, THREADS, UploadOrder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
-use wallaby_blobs::{BlobError, BlobReader, BlobStore};
 use wallaby_core::ids::Digest;
 use wallaby_util::parallel;
 
-const BLOB_PIECE_BYTES: u64 = 4 << 20;
 /// Records and logs grow, and each commit writes their last piece again.
 const GROWING_PIECE_BYTES: usize = 256 << 10;
 
-/// A blob that stays readable even if its store removes it.
-pub struct PinnedBlob {
-    pub digest: Digest,
-    reader: BlobReader,
-    chunks: Vec<(Digest, u64)>,
-    pub bytes: u64,
-}
-
-impl PinnedBlob {
-    /// `None` if the store cannot read it.
-    pub fn open(store: &BlobStore, digest: Digest) -> Option<Self> {
-        let chunks = store.chunks_of(&digest);
-        let (reader, bytes) = store.contains(&digest).then(|| store.reader(&digest, 0).ok())??;
-        Some(Self { digest, reader, chunks, bytes })
-    }
-}
-
 /// A mirror that this process has claimed.
 pub struct Mirror {
-    pub(crate) objects: Location,
-    pub(crate) index: Index,
-    /// Why entries may be missing from the index, and those that were dropped for a missing object.
-    pub(crate) lost_page: Option<MirrorError>,
-    pub(crate) lost: Vec<Name>,
+    objects: Location,
+    index: Index,
     lease: Lease,
     committed: State,
     is_changed: bool,
     /// The objects that are stored or queued, by digest.
     known: BTreeMap<String, Piece>,
     uploads: Uploads,
+    /// The digests of the pieces that other nodes have been asked to upload.
+    delegated: BTreeSet<String>,
     /// The objects of earlier writers, until the first commit shows which of them are garbage.
     inherited: BTreeSet<String>,
     /// The objects that the last commit does not need.
@@ -63,31 +43,15 @@ impl Mirror {
         accepts: &dyn Fn(&str) -> bool,
     ) -> Result<Self, MirrorError> {
         let (lease, committed) = Lease::take(location, owner, accepts)?;
-        Self::open(location, lease, committed)
-    }
-
-    /// Reads the index of a commit.
-    pub(crate) fn open(
-        location: &Location,
-        lease: Lease,
-        committed: State,
-    ) -> Result<Self, MirrorError> {
         let objects = location.join(OBJECTS);
-        let (mut index, mut lost_page) = (Index::new(), None);
-        let pages = std::sync::Mutex::new(Vec::new());
-        parallel::try_for_each(&committed.pages, THREADS, |page| {
-            let entries = index::read_page(page, &objects);
-            pages
-                .lock()
-                .map(|mut all| all.push(entries))
-                .map_err(|it| io::Error::other(it.to_string()))
-        })?;
-        for page in pages.into_inner().unwrap_or_default() {
-            match page {
-                Err(error @ MirrorError::Corrupt(_)) => lost_page = Some(error),
-                entries => index.extend(entries?),
+        // What a corrupt page has listed is uploaded again.
+        let pages = parallel::try_map(&committed.pages, THREADS, |page| {
+            match index::read_page(page, &objects) {
+                Err(MirrorError::Corrupt(_)) => Ok(Vec::new()),
+                entries => entries,
             }
-        }
+        })?;
+        let mut index: Index = pages.into_iter().flatten().collect();
         let is_earlier = |key: &String| {
             let (digest, rest) = key.split_once('-')?;
             Digest::from_hex(digest)?;
@@ -95,19 +59,16 @@ impl Mirror {
         };
         let lengths = objects.lengths()?;
         let inherited = lengths.keys().filter(|it| is_earlier(it) == Some(true)).cloned().collect();
-        let is_lost = |_: &Name, entry: &mut Entry| {
-            entry.pieces.iter().any(|it| lengths.get(&it.key()) != Some(&it.1))
-        };
-        let lost = index.extract_if(.., is_lost).map(|(name, _)| name).collect();
+        index
+            .retain(|_, entry| entry.pieces.iter().all(|it| lengths.get(&it.key()) == Some(&it.1)));
         let known =
             index.values().flat_map(|it| &it.pieces).map(|it| (it.0.clone(), it.clone())).collect();
-        let (garbage, records) = Default::default();
+        let (delegated, garbage, records) = Default::default();
         Ok(Self {
             uploads: Uploads::new(objects.clone()),
             objects,
             index,
-            lost_page,
-            lost,
+            delegated,
             lease,
             committed,
             is_changed: true,
@@ -136,13 +97,16 @@ impl Mirror {
         Ok(self.known.values().all(|it| lengths.get(&it.key()) == Some(&it.1)))
     }
 
-    /// The last commit.
-    pub fn state(&self) -> &State {
-        &self.committed
+    /// The blobs with their sizes, committed or not.
+    pub fn blobs(&self) -> BTreeMap<Digest, u64> {
+        index::blobs(&self.index)
     }
 
     fn enqueue(&mut self, bytes: Vec<u8>) -> Piece {
-        let digest = Digest::of(&bytes).to_string();
+        self.enqueue_as(Digest::of(&bytes).to_string(), bytes)
+    }
+
+    fn enqueue_as(&mut self, digest: String, bytes: Vec<u8>) -> Piece {
         let new = Piece(digest.clone(), bytes.len() as u64, self.lease.generation);
         let queue = || {
             self.garbage.remove(&new.key());
@@ -152,10 +116,10 @@ impl Mirror {
         self.known.entry(digest).or_insert_with(queue).clone()
     }
 
-    fn add_piece(&mut self, bytes: Vec<u8>) -> Result<Piece, MirrorError> {
+    fn add_piece(&mut self, digest: String, bytes: Vec<u8>) -> Result<Piece, MirrorError> {
         // An unreachable store must not make the queue grow with each attempt.
         self.uploads.start()?;
-        let piece = self.enqueue(bytes);
+        let piece = self.enqueue_as(digest, bytes);
         Ok(self.uploads.start().map(|()| piece)?)
     }
 
@@ -190,51 +154,51 @@ impl Mirror {
     /// [`MirrorError::Blob`] if it is corrupt, [`MirrorError::Superseded`], or the store's error.
     pub fn add_blob(
         &mut self,
-        PinnedBlob { digest, mut reader, chunks, bytes }: PinnedBlob,
+        blob: PinnedBlob,
         is_superseded: &dyn Fn() -> bool,
     ) -> Result<(), MirrorError> {
-        let mut entry = Entry { pieces: Vec::new(), is_chunked: !chunks.is_empty() };
-        let mut read = |length: u64| {
-            if is_superseded() {
-                return Err(MirrorError::Superseded);
-            }
-            let mut piece = vec![0; length as usize];
-            let unreadable =
-                |source| BlobError::Storage { path: digest.to_string().into(), source };
-            Ok(reader.read_exact(&mut piece).map(|()| piece).map_err(unreadable)?)
-        };
-        let check = |expected, found| {
-            if expected == found {
-                Ok(())
-            } else {
-                Err(BlobError::Mismatch { expected, found, bytes })
-            }
-        };
-        for (chunk, length) in chunks {
-            let content = read(length)?;
-            let piece = self
-                .known
-                .get(&chunk.to_string())
-                .cloned()
-                .map_or_else(|| self.add_piece(content), Ok)?;
-            check(chunk, piece.digest()?)?;
-            entry.pieces.push(piece);
-        }
-        if !entry.is_chunked {
-            let mut hasher = blake3::Hasher::new();
-            for start in (0..bytes).step_by(BLOB_PIECE_BYTES as usize) {
-                let piece = read(BLOB_PIECE_BYTES.min(bytes - start))?;
-                hasher.update(&piece);
-                entry.pieces.push(self.add_piece(piece)?);
-            }
-            check(digest, Digest(*hasher.finalize().as_bytes()))?;
-        }
-        self.set(Name::Blob(digest.to_string()), entry);
+        let (name, mut pieces) = (Name::Blob(blob.digest.to_string()), Vec::new());
+        let layout = blob.cut(|_, digest, bytes| match is_superseded() {
+            true => Err(MirrorError::Superseded),
+            false => self.add_piece(digest, bytes).map(|piece| pieces.push(piece)),
+        })?;
+        self.set(name, Entry { pieces, is_chunked: layout.is_chunked });
         Ok(())
     }
 
+    /// The order for a node that has a blob. It leaves out the pieces that the mirror has, and those of earlier
+    /// orders. What it names is garbage until [`Mirror::add_delegated`].
+    pub fn delegate(&mut self, layout: &Layout) -> UploadOrder {
+        let (generation, mut pieces) = (self.lease.generation, BTreeSet::new());
+        for (position, (digest, _)) in layout.pieces.iter().enumerate() {
+            if !self.known.contains_key(digest) && self.delegated.insert(digest.clone()) {
+                self.garbage.insert(Piece(digest.clone(), 0, generation).key());
+                pieces.insert(position);
+            }
+        }
+        UploadOrder { writer: self.lease.writer.clone(), generation, pieces }
+    }
+
+    /// Adds a blob whose order has been carried out. Returns false if it needs a piece of an order that has not.
+    pub fn add_delegated(&mut self, blob: Digest, layout: &Layout, order: &UploadOrder) -> bool {
+        for (digest, length) in order.pieces.iter().map(|position| &layout.pieces[*position]) {
+            let piece = Piece(digest.clone(), *length, order.generation);
+            self.garbage.remove(&piece.key());
+            self.known.entry(digest.clone()).or_insert(piece);
+        }
+        let pieces = layout.pieces.iter().map(|(digest, _)| self.known.get(digest).cloned());
+        let Some(pieces) = pieces.collect() else { return false };
+        self.set(Name::Blob(blob.to_string()), Entry { pieces, is_chunked: layout.is_chunked });
+        true
+    }
+
+    /// No order is being carried out any more.
+    pub fn forget_orders(&mut self) {
+        self.delegated.clear();
+    }
+
     pub fn file_length(&self, path: &str) -> Option<u64> {
-        Some(self.index.get(&Name::File(path.to_owned()))?.pieces.iter().map(|piece| piece.1).sum())
+        self.index.get(&Name::File(path.to_owned())).map(Entry::length)
     }
 
     /// Adds or replaces a file.
@@ -249,7 +213,7 @@ impl Mirror {
                 self.set(Name::File(path.to_owned()), entry);
                 return Ok(());
             }
-            entry.pieces.push(self.add_piece(piece)?);
+            entry.pieces.push(self.add_piece(Digest::of(&piece).to_string(), piece)?);
         }
     }
 

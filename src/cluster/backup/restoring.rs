@@ -1,7 +1,8 @@
 //! Restores a backup into the data folder of a new cluster's first node. Reads the file once,
 //! sequentially, and commits only if all of it is valid.
 
-use super::{BLOBS, BackupHeader, BackupTrailer, CatalogReplay, FORMAT, HEADER, RECORDS, TRAILER};
+use super::records::RecordSplitter;
+use super::{BLOBS, BackupHeader, BackupTrailer, FORMAT, HEADER, RECORDS, TRAILER};
 use crate::error::Error;
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -9,8 +10,8 @@ use std::path::Path;
 use std::sync::Arc;
 use tar::{Archive, Entry};
 use wallaby_actors::cluster::node::forced_recovery::{ForcedRecovery, RecoveryTarget};
+use wallaby_actors::restore::Replay;
 use wallaby_blobs::BlobStore;
-use wallaby_core::cluster::Members;
 use wallaby_core::ids::{Digest, Timestamp};
 
 /// The buffer size for streaming a blob.
@@ -41,18 +42,18 @@ pub(crate) async fn restore(
     bootstrap_node: RecoveryTarget<'_>,
 ) -> Result<Restored, Error> {
     let file = File::open(path).map_err(|source| Error::file(path, source))?;
-    let recovery = ForcedRecovery::in_empty_folder(bootstrap_node).await?;
+    let mut recovery = ForcedRecovery::in_empty_folder(bootstrap_node).await?;
     let restoring = BackupReader {
         path,
         blobs: recovery.blobs()?,
         header: None,
-        replay: CatalogReplay::default(),
+        splitter: RecordSplitter::default(),
         digest: blake3::Hasher::new(),
         blobs_read: 0,
     };
-    match restoring.read(file, &recovery).await {
-        Ok((restored, members)) => {
-            recovery.finish(&members).await?;
+    match restoring.read(file, &mut recovery).await {
+        Ok(restored) => {
+            recovery.finish().await?;
             Ok(restored)
         }
         Err(error) => {
@@ -66,17 +67,13 @@ struct BackupReader<'a> {
     path: &'a Path,
     blobs: Arc<BlobStore>,
     header: Option<BackupHeader>,
-    replay: CatalogReplay,
+    splitter: RecordSplitter,
     digest: blake3::Hasher,
     blobs_read: u64,
 }
 
 impl BackupReader<'_> {
-    async fn read(
-        mut self,
-        file: File,
-        journal: &ForcedRecovery,
-    ) -> Result<(Restored, Members), Error> {
+    async fn read(mut self, file: File, journal: &mut ForcedRecovery) -> Result<Restored, Error> {
         let mut archive = Archive::new(BufReader::new(file));
         let file_error = |source| Error::file(self.path, source);
         for entry in archive.entries().map_err(file_error)? {
@@ -88,13 +85,12 @@ impl BackupReader<'_> {
             } else if name.starts_with(RECORDS) {
                 let chunk = self.read_small_entry(entry)?;
                 self.digest.update(&chunk);
-                let records = self.replay.feed(&chunk)?;
-                journal.append(records).await?;
+                journal.append(&self.splitter.feed(&chunk)?).await?;
             } else if let Some(digest) = name.strip_prefix(BLOBS) {
                 self.store_blob(digest, entry)?;
             } else if name == TRAILER {
                 let text = self.read_small_entry(entry)?;
-                return Ok((self.verify_trailer(&text)?, self.replay.catalog.members().clone()));
+                return self.verify_trailer(&text, journal.replay());
             } else {
                 return Err(self.corrupt(&format!("{name:?} does not belong there")));
             }
@@ -145,19 +141,19 @@ impl BackupReader<'_> {
         Ok(())
     }
 
-    fn verify_trailer(&self, text: &[u8]) -> Result<Restored, Error> {
+    fn verify_trailer(&self, text: &[u8], replay: &Replay) -> Result<Restored, Error> {
         let trailer: BackupTrailer = serde_json::from_slice(text)
             .map_err(|error| self.corrupt(&format!("{TRAILER}: {error}")))?;
         let digest = self.digest.finalize().to_hex().to_string();
         if (trailer.records, &trailer.digest, trailer.blobs)
-            != (self.replay.records, &digest, self.blobs_read)
-            || !self.replay.is_complete()
+            != (replay.records, &digest, self.blobs_read)
+            || !self.splitter.is_complete()
         {
             return Err(self.corrupt("its contents do not match its manifest"));
         }
         let header = self.header.as_ref().ok_or_else(|| self.corrupt("it has no header"))?;
         Ok(Restored {
-            studies: self.replay.catalog.studies().count(),
+            studies: replay.catalog.studies().count(),
             blobs: trailer.blobs,
             missing: trailer.missing,
             at: Timestamp(header.at),

@@ -1,7 +1,7 @@
 //! Writes a backup of a running cluster. Holds only one chunk of records and the studies' state in
 //! memory; blobs are staged on disk.
 
-use super::{BLOBS, BackupHeader, BackupTrailer, CatalogReplay, FORMAT, HEADER, RECORDS, TRAILER};
+use super::{BLOBS, BackupHeader, BackupTrailer, FORMAT, HEADER, RECORDS, TRAILER, replay_cluster};
 use crate::cluster::Client;
 use crate::error::Error;
 use crate::system::scratch::ScratchDir;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use tar::{Builder, Header};
 use wallaby_actors::clock::Clock;
 use wallaby_actors::mirror::{CANDIDATES_MAX, Wanted};
+use wallaby_actors::restore::Replay;
 use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_util::atomic_file::{Access, AtomicFile, Durability, sync_parent, temporary_path};
@@ -47,17 +48,9 @@ pub(crate) async fn back_up(
     let wallaby = env!("CARGO_PKG_VERSION").to_owned();
     file.add_json(HEADER, &BackupHeader { format: FORMAT, wallaby, at, checkpoints })?;
 
-    let mut replay = CatalogReplay::default();
     let mut chunks = RecordChunks::default();
-    let download = client.all_records(|bytes| {
-        replay.feed(bytes)?;
-        chunks.add(bytes, &mut file)
-    });
-    download.await?;
+    let replay = replay_cluster(client, |bytes| chunks.add(bytes, &mut file)).await?;
     chunks.finish(&mut file)?;
-    if !replay.is_complete() {
-        return Err(Error::CheckFailed("the last record came only in part".to_owned()));
-    }
 
     let scratch = ScratchDir::new(
         path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(".".as_ref()),
@@ -88,7 +81,7 @@ pub(crate) async fn back_up(
 }
 
 /// Lists of which the first available blob is taken, and whether it counts as missing if there is none.
-fn blobs_to_back_up(replay: &CatalogReplay, checkpoints: bool) -> Vec<(Vec<Digest>, bool)> {
+fn blobs_to_back_up(replay: &Replay, checkpoints: bool) -> Vec<(Vec<Digest>, bool)> {
     let Wanted { data, best, excluded, lasting, newest, epoch_ends } = Wanted::of(&replay.catalog);
     let results = [best, excluded, data].into_iter().flatten().map(|blob| (vec![blob], true));
     let fallbacks = epoch_ends.into_iter().chain(lasting.into_iter().map(|blob| vec![blob]));

@@ -13,13 +13,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use wallaby_actors::restore::NewJournal;
 use wallaby_blobs::BlobStore;
-use wallaby_core::ids::Timestamp;
-use wallaby_journal::Journal;
+use wallaby_core::ids::{Term, Timestamp};
 use wallaby_mirror::lease::random_id;
-use wallaby_mirror::{Location, Mirror, MirrorError};
-
-const BATCH: usize = 1_000;
+use wallaby_mirror::{Location, MirrorError, Restore};
 
 /// Restores the study's run if only its mirror has it: the one at `run`, or else the newest for `runs`.
 /// For a `new` run, returns a folder whose name the mirror does not have, if the usual one is taken.
@@ -124,30 +122,29 @@ fn restore(location: &Location, target: &RunFolder) -> Result<bool, Error> {
         "restoring {} from {location}, unless it still runs elsewhere",
         target.path().display()
     ));
-    let mut mirror = Mirror::claim(location, settings.owner(target), &|mark| mark.contains(' '))
+    let claimed = Restore::claim(location, settings.owner(target), &|mark| mark.contains(' '))
         .map_err(failed)?;
-    if mirror.state().mark.is_empty() {
+    let mirror = &claimed.snapshot;
+    if mirror.state.mark.is_empty() {
         report("warning: the mirror has no complete copy of that run, which starts from scratch");
-        mirror.release();
+        claimed.release();
         return Ok(false);
     }
-    let records = mirror.read_records().map_err(failed)?;
+    let records = mirror.records().map_err(failed)?;
     let scratch = ScratchDir::new(&Path::new(".").join(target.path()).with_file_name(""))?;
     let folder = RunFolder::at(&scratch.join("run"));
     drop(folder.lock()?);
-    for lost in mirror
-        .restore(&Arc::new(BlobStore::open(&folder.blobs())?), folder.path())
-        .map_err(failed)?
-    {
+    crate::cluster::block_on(async {
+        let mut journal = NewJournal::create(folder.journal(), THIS_NODE).await?;
+        journal.append(&records).await?;
+        journal.install(Term(0)).await
+    })?;
+    let mut lost =
+        mirror.restore_blobs(&Arc::new(BlobStore::open(&folder.blobs())?)).map_err(failed)?;
+    lost.extend(mirror.restore_files(folder.path(), |_, _| true).map_err(failed)?);
+    for lost in lost {
         report(&format!("warning: {lost} is missing or corrupt in the mirror"));
     }
-    crate::cluster::block_on(async {
-        let (journal, _) = Journal::open(&folder.journal(), THIS_NODE).await?;
-        for batch in records.chunks(BATCH) {
-            journal.append(batch.to_vec()).await?;
-        }
-        journal.close().await
-    })?;
     // Its results are yet to be written, even if its study has ended.
     let mut metadata =
         folder.require().map_err(|_| failed(MirrorError::Corrupt("run.json".to_owned())))?;
@@ -161,6 +158,6 @@ fn restore(location: &Location, target: &RunFolder) -> Result<bool, Error> {
     }
     std::fs::rename(folder.path(), target.path())
         .map_err(|source| Error::file(target.path(), source))?;
-    report(&format!("restored it as of {}", timestamp::iso(Timestamp(mirror.state().at))));
+    report(&format!("restored it as of {}", timestamp::iso(Timestamp(mirror.state.at))));
     Ok(true)
 }

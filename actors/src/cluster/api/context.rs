@@ -4,7 +4,7 @@ use super::rejection::ApiRejection;
 use super::shards::DataRoots;
 use crate::directory::{Directory, DirectoryEntry, NodeLiveness, keys};
 use crate::history::History;
-use crate::mirror::Mirroring;
+use crate::mirror::{MirrorAccess, Mirroring};
 use crate::scheduler::LeaderRequest;
 use crate::scheduler_handle::{LeaderError, SchedulerHandle};
 use std::sync::{Arc, OnceLock};
@@ -41,6 +41,7 @@ struct Inner {
     secret: Secret,
     voter: OnceLock<VoterState>,
     mirror: watch::Sender<Option<Mirroring>>,
+    mirror_access: Option<Arc<MirrorAccess>>,
     /// The cluster whose leader has tried to replicate to this node, which has no journal yet.
     invited: watch::Sender<Option<ClusterId>>,
 }
@@ -57,7 +58,9 @@ impl ApiContext {
         (peers, directory, blobs): (Peers, Directory, Arc<BlobStore>),
         roots: DataRoots,
         secret: Secret,
+        mirror: Option<wallaby_mirror::Location>,
     ) -> Self {
+        let mirror_access = mirror.map(|location| MirrorAccess::new(location, Arc::clone(&blobs)));
         let started_at = Instant::now();
         let voter = OnceLock::new();
         let invited = watch::Sender::new(None);
@@ -75,6 +78,7 @@ impl ApiContext {
             voter,
             invited,
             mirror: watch::Sender::new(None),
+            mirror_access,
         };
         Self(Arc::new(inner))
     }
@@ -103,6 +107,11 @@ impl ApiContext {
     /// The mirror, while this node writes it.
     pub(crate) fn mirror(&self) -> &watch::Sender<Option<Mirroring>> {
         &self.0.mirror
+    }
+
+    /// `None` without `cluster.mirror`.
+    pub(crate) fn mirror_access(&self) -> Option<&Arc<MirrorAccess>> {
+        self.0.mirror_access.as_ref()
     }
 
     pub(super) fn secret(&self) -> &Secret {

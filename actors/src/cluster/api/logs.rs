@@ -8,6 +8,7 @@ use super::studies::{history, read_json, study_named};
 use crate::cluster::api_types::LogPart;
 use crate::directory::NodeLiveness;
 use crate::logs::{LogId, LogOrigin, LogStore};
+use crate::mirror::OUTAGE_MAX;
 use axum::extract::{Path, Query, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Json;
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::task::{JoinSet, block_in_place};
+use tokio::task::{JoinSet, block_in_place, spawn_blocking};
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::{NodeId, TrialId};
 use wallaby_core::record::{JournalEntry, Record};
@@ -76,9 +77,10 @@ pub(super) async fn append(
     bytes: Bytes,
 ) -> Result<Json<u64>, ApiRejection> {
     let log = log_id(study, trial, Some(&origin))?;
-    // It may already have handed over its own copies.
+    // It may already have handed over its own copies. A mirror gets its last update after that.
     let own = context.directory().by_id(context.id());
-    if own.is_some_and(|own| own.is_draining()) && !context.directory().is_shutting_down() {
+    let is_kept = context.directory().is_shutting_down() || context.mirror().borrow().is_some();
+    if own.is_some_and(|own| own.is_draining()) && !is_kept {
         return Err(ApiRejection::new(StatusCode::CONFLICT, "this node is draining"));
     }
     let length = block_in_place(|| LogStore::beside(&context.blobs()).append(&log, after, &bytes));
@@ -119,6 +121,7 @@ pub(super) async fn from_all_nodes(
     Query(offsets): Query<BTreeMap<String, u64>>,
 ) -> Result<Json<Vec<LogPart>>, ApiRejection> {
     let study = study_named(&context, &name)?;
+    restore_from_mirror(&context, study, TrialId(trial)).await?;
     let offset_of = |node: &String| offsets.get(node).copied().unwrap_or_default();
     let read = |after| operations::read_node_log(study.0, trial).query("after", after);
     let mut requests = JoinSet::new();
@@ -166,6 +169,29 @@ pub(super) async fn from_all_nodes(
     }
     parts.sort_by(|a, b| a.node.cmp(&b.node));
     Ok(Json(parts))
+}
+
+/// After a restore, the leader downloads the logs in the background. This one is needed now.
+async fn restore_from_mirror(
+    context: &ApiContext,
+    study: StudyId,
+    trial: TrialId,
+) -> Result<(), ApiRejection> {
+    let is_restored = history(context)?.read(|it| !it.members().ancestors().is_empty());
+    let access =
+        context.mirror_access().filter(|it| is_restored && context.is_leader() && !it.has_logs());
+    let Some(access) = access.cloned() else { return Ok(()) };
+    let directory = context.directory().clone();
+    let restore = spawn_blocking(move || {
+        access.restore_logs(&*access.reader.snapshot(|_| false)?, &directory, Some((study, trial)))
+    });
+    let why = match tokio::time::timeout(OUTAGE_MAX, restore).await {
+        Ok(Ok(Ok(()))) => return Ok(()),
+        Ok(Ok(Err(error))) => error.to_string(),
+        _ => "the store does not respond".to_owned(),
+    };
+    let error = format!("the output of {trial} has not been restored from the mirror yet: {why}");
+    Err(ApiRejection::new(StatusCode::CONFLICT, error))
 }
 
 /// Fails if an ended trial's program has run on a node that is now down, with the names of those.

@@ -36,6 +36,7 @@ use wallaby_core::ids::TrialId;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::Budget;
 use wallaby_core::value::Config;
+use wallaby_mirror::{Layout, UploadOrder};
 
 operations! {
     // Reading studies.
@@ -307,6 +308,13 @@ operations! {
     }
     FlushMirror, None, "Brings the mirror up to date before a node leaves" {
         fn flush_mirror() -> Json<MirrorInfo> = POST "/v1/mirror/flush" => any_node(mirror::flush);
+    }
+    UploadToMirror, None, "Has a node upload one of its blobs to the mirror" {
+        fn cut_blob(digest) -> Json<Option<Layout>>
+            = GET "/v1/mirror/blobs/{digest}" => any_node(mirror::cut);
+        fn mirror_blob(digest; Json<UploadOrder>) -> Json<Option<Layout>>
+            = POST "/v1/mirror/blobs/{digest}"
+            => any_node(mirror::upload).body_limit(CREATION_BYTES_MAX);
     }
     RecordWebhook, None, "Records that a study's webhook was called" {
         fn record_webhook(name; Json<WebhookNotification>) -> ()

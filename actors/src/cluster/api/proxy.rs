@@ -139,7 +139,7 @@ fn relay(
     }
 }
 
-/// Serves `GET /v1/blobs/…?anywhere=1` from any node that has the blob, and names that node in a
+/// Serves `GET /v1/blobs/…?anywhere=1` from any node that has the blob or from the mirror, and names that node in a
 /// header. `&not=NODE` excludes a node whose copy is corrupt.
 pub(super) async fn anywhere(
     State(context): State<ApiContext>,
@@ -153,8 +153,10 @@ pub(super) async fn anywhere(
         return next.run(request).await;
     }
     let is_excluded = |name: &str| parts.iter().any(|part| part.strip_prefix("not=") == Some(name));
+    let (head, _) = request.into_parts();
+    let serve = || next.clone().run(Request::from_parts(head.clone(), Default::default()));
     if !is_excluded(context.name()) {
-        let response = next.run(request).await;
+        let response = serve().await;
         if response.status() != StatusCode::NOT_FOUND {
             return with_source(context.name(), response);
         }
@@ -184,6 +186,15 @@ pub(super) async fn anywhere(
             Err(LinkError::Rejected { status: StatusCode::NOT_FOUND, .. }) => {}
             Err(_) => silent.push(entry),
             found => return with_source(&member.name, relay(found).into_response()),
+        }
+    }
+    if !is_excluded(context.name()) {
+        match super::mirror::download(&context, uri.path().rsplit('/').next().unwrap_or_default())
+            .await
+        {
+            Ok(true) => return with_source(context.name(), serve().await),
+            Ok(false) => {}
+            Err(rejection) => return rejection.into_response(),
         }
     }
     // Gossip still lists removed members.

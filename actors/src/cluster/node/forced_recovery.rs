@@ -5,25 +5,22 @@
 use super::locked_folder::LockedFolder;
 use super::{ClusterNodeError, new_incarnation_number};
 use crate::cluster::identity::Identity;
+use crate::restore::{NewJournal, Replay, RestoreError};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thiserror::Error;
 use wallaby_blobs::BlobStore;
-use wallaby_core::cluster::{ClusterId, ClusterRecord, Members, rejoin};
+use wallaby_core::cluster::{ClusterId, ClusterRecord, rejoin};
 use wallaby_core::ids::Term;
-use wallaby_journal::{Journal, JournalError, raise_term, read_written};
-use wallaby_util::atomic_file::{self, Durability};
+use wallaby_journal::{JournalError, read_written};
 
 /// The journal's name in the data folder.
 const JOURNAL: &str = "journal.redb";
 
 /// The name under which the previous journal is kept.
 const FORMER: &str = "journal.redb.before-recovery";
-
-/// Records in one commit.
-const BATCH: usize = 1_000;
 
 /// Why a forced recovery failed.
 #[derive(Debug, Error)]
@@ -34,6 +31,9 @@ pub enum ForcedRecoveryError {
     /// A journal cannot be read or written.
     #[error(transparent)]
     Journal(#[from] JournalError),
+    /// The new journal cannot be built.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
     /// The folder holds data that would be lost.
     #[error(
         "{path} already holds a node's data, expected an empty or new folder",
@@ -79,8 +79,7 @@ pub struct RecoveryTarget<'a> {
 pub struct ForcedRecovery {
     folder: LockedFolder,
     me: Identity,
-    journal: Journal,
-    temporary_path: PathBuf,
+    journal: NewJournal,
     /// The newest term of the earlier journal.
     term: Term,
     /// Whether the earlier journal is that of a survivor that has not been started since.
@@ -104,13 +103,10 @@ impl ForcedRecovery {
     }
 
     /// Starts a recovery in the folder of a surviving voter, copying all records of its journal.
-    /// Also returns the encoded records.
     ///
     /// # Errors
     /// [`ForcedRecoveryError`].
-    pub async fn of_survivor(
-        target: RecoveryTarget<'_>,
-    ) -> Result<(Self, Vec<Vec<u8>>), ForcedRecoveryError> {
+    pub async fn of_survivor(target: RecoveryTarget<'_>) -> Result<Self, ForcedRecoveryError> {
         let RecoveryTarget { data, name, secret } = target;
         let folder = LockedFolder::take(data, name, secret)?;
         let known = Identity::read(&folder.path, secret).map_err(ClusterNodeError::from)?;
@@ -125,11 +121,11 @@ impl ForcedRecovery {
         let records: Vec<Vec<u8>> = records.into_iter().map(|(_, bytes)| bytes).collect();
         let newest = records.last().and_then(|record| ClusterRecord::decode(record).ok());
         let is_done = newest.as_ref().is_some_and(rejoin::is_freshly_recovered);
-        let recovery = Self { is_done, ..Self::start(folder, me, term).await? };
-        for batch in records.chunks(BATCH) {
-            recovery.append(batch.to_vec()).await?;
+        let mut recovery = Self { is_done, ..Self::start(folder, me, term).await? };
+        if let Err(error) = recovery.append(&records).await {
+            return recovery.abort().await.and(Err(error));
         }
-        Ok((recovery, records))
+        Ok(recovery)
     }
 
     async fn start(
@@ -137,23 +133,21 @@ impl ForcedRecovery {
         me: Identity,
         term: Term,
     ) -> Result<Self, ForcedRecoveryError> {
-        let temporary_path = folder.path.join(format!("{JOURNAL}.new"));
-        // Left over from an interrupted recovery.
-        ignore_not_found(fs::remove_file(&temporary_path))
-            .map_err(|source| folder_error(&temporary_path, source))?;
-        let (journal, _) = Journal::open(&temporary_path, me.node()).await?;
-        Ok(Self { folder, me, journal, temporary_path, term, is_done: false })
+        let journal = NewJournal::create(folder.path.join(JOURNAL), me.node()).await?;
+        Ok(Self { folder, me, journal, term, is_done: false })
     }
 
     /// Adds records of the earlier journal, in order.
     ///
     /// # Errors
-    /// As [`Journal::append`].
-    pub async fn append(&self, records: Vec<Vec<u8>>) -> Result<(), ForcedRecoveryError> {
-        if !records.is_empty() {
-            self.journal.append(records).await?;
-        }
-        Ok(())
+    /// As [`NewJournal::append`].
+    pub async fn append(&mut self, records: &[Vec<u8>]) -> Result<(), ForcedRecoveryError> {
+        Ok(self.journal.append(records).await?)
+    }
+
+    /// What the records so far amount to.
+    pub fn replay(&self) -> &Replay {
+        &self.journal.replay
     }
 
     /// An error if the node was already recovered and has not been started since.
@@ -172,30 +166,28 @@ impl ForcedRecovery {
     }
 
     /// Bootstraps the new cluster and installs its journal, so that the node can be started.
-    /// `members` are those of the earlier cluster. An earlier journal is kept under another name.
+    /// An earlier journal is kept under another name.
     ///
     /// # Errors
     /// The folder is then unchanged, except for temporary files.
-    pub async fn finish(mut self, members: &Members) -> Result<PathBuf, ForcedRecoveryError> {
+    pub async fn finish(mut self) -> Result<PathBuf, ForcedRecoveryError> {
         let cluster = ClusterId(new_incarnation_number() ^ self.me.id.rotate_left(24));
+        let members = self.replay().catalog.members();
         let after = rejoin::predecessor(members.cluster, self.me.journal);
         let record = ClusterRecord::Founded { cluster, voters: members.voters.max(1), after };
-        self.append(vec![record.encode()]).await?;
+        self.append(&[record.encode()]).await?;
         (self.me.cluster, self.me.journal) = (Some(cluster), true);
-        self.journal.close().await?;
-        // Nodes that have seen the earlier leaders ignore any lower term.
-        raise_term(&self.temporary_path, self.term)?;
         let journal = self.folder.path.join(JOURNAL);
         let former = self.folder.path.join(FORMER);
-        let install = || -> io::Result<()> {
-            if journal.exists() {
-                ignore_not_found(fs::remove_file(&former))?;
-                fs::hard_link(&journal, &former)
-                    .or_else(|_| fs::copy(&journal, &former).map(drop))?;
-            }
-            atomic_file::replace(&self.temporary_path, &journal, Durability::Synced)
-        };
-        install().map_err(|source| folder_error(&journal, source))?;
+        if journal.exists() {
+            let keep = |()| {
+                fs::hard_link(&journal, &former).or_else(|_| fs::copy(&journal, &former).map(drop))
+            };
+            ignore_not_found(fs::remove_file(&former))
+                .and_then(keep)
+                .map_err(|source| folder_error(&journal, source))?;
+        }
+        self.journal.install(self.term).await?;
         self.me.write(&self.folder.path).map_err(ClusterNodeError::from)?;
         Ok(self.folder.path.clone())
     }
@@ -205,9 +197,7 @@ impl ForcedRecovery {
     /// # Errors
     /// An I/O error.
     pub async fn abort(self) -> Result<(), ForcedRecoveryError> {
-        self.journal.close().await?;
-        fs::remove_file(&self.temporary_path)
-            .map_err(|source| folder_error(&self.temporary_path, source).into())
+        Ok(self.journal.discard().await?)
     }
 }
 
@@ -225,23 +215,29 @@ fn folder_error(path: &Path, source: io::Error) -> ClusterNodeError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use wallaby_core::ids::Seq;
-    use wallaby_journal::read_journal;
+    use wallaby_core::ids::{NodeId, Seq, Timestamp};
+    use wallaby_journal::{Journal, raise_term, read_journal};
 
     fn target(data: &Path) -> RecoveryTarget<'_> {
         RecoveryTarget { data, name: "b", secret: "c" }
     }
 
     fn entries(from: u8, to: u8) -> Vec<Vec<u8>> {
-        (from..to).map(|number| vec![number]).collect()
+        let named = |id: u8| ClusterRecord::NodeNamed {
+            node: NodeId(id.into()),
+            name: id.to_string(),
+            at: Timestamp(0),
+        };
+        (from..to).map(|id| named(id).encode()).collect()
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn an_empty_folder_becomes_that_of_the_only_voter_and_no_other_is_overwritten() {
         let folder = tempfile::tempdir().unwrap();
-        let recovery = ForcedRecovery::in_empty_folder(target(folder.path())).await.unwrap();
-        recovery.append(entries(0, 9)).await.unwrap();
-        recovery.finish(&Members::default()).await.unwrap();
+        let mut recovery = ForcedRecovery::in_empty_folder(target(folder.path())).await.unwrap();
+        recovery.append(&entries(0, 9)).await.unwrap();
+        assert!(recovery.append(&[b"no record".to_vec()]).await.is_err());
+        recovery.finish().await.unwrap();
         let me = Identity::read(folder.path(), "c").unwrap().unwrap();
         let (journal, _) = Journal::open(&folder.path().join(JOURNAL), me.node()).await.unwrap();
         // Plus the bootstrap record.
@@ -264,9 +260,9 @@ mod tests {
         let term = journal.term();
         journal.close().await.unwrap();
         raise_term(&path, Term(40)).unwrap();
-        let (recovery, records) = ForcedRecovery::of_survivor(target(folder.path())).await.unwrap();
-        assert_eq!(records, entries(0, 5));
-        recovery.finish(&Members::default()).await.unwrap();
+        let recovery = ForcedRecovery::of_survivor(target(folder.path())).await.unwrap();
+        assert_eq!(recovery.replay().records, 5);
+        recovery.finish().await.unwrap();
         let (former, _) = read_journal(&folder.path().join(FORMER)).unwrap();
         assert_eq!(former.len(), 5);
         let (journal, _) = Journal::open(&path, me.node()).await.unwrap();

@@ -85,6 +85,7 @@ impl Links {
             (peers.clone(), directory.clone(), Arc::clone(&blobs)),
             DataRoots::new(args.data_roots.clone()),
             args.secret.clone(),
+            args.mirror.clone(),
         );
         // Bind before starting gossip, because the OS may choose the port that must be advertised.
         let (streams, streamed) = mpsc::channel(STREAMS_MAX);

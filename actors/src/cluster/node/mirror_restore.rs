@@ -1,26 +1,24 @@
 //! Starts a cluster from its mirror, on the node that would otherwise bootstrap an empty one. It is a
-//! forced recovery: the new cluster replaces the old one, whose clients and surviving nodes follow it.
+//! forced recovery: the new cluster replaces the old one, whose clients and surviving nodes follow it. It reads only
+//! the journal. The leader then has each blob downloaded where it is needed.
 
-use super::ClusterNodeError;
 use super::journal_manager::JournalManager;
 use super::mirroring::owner;
+use super::{ClusterNodeError, new_incarnation_number};
 use crate::clock::Clock;
-use crate::logs::LogStore;
 use crate::mirror::OUTAGE_MAX;
+use crate::restore::{NewJournal, RestoreError};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 use wallaby_core::cluster::event_log::{EventKind, EventLogEntry};
-use wallaby_core::cluster::{Catalog, ClusterId, ClusterRecord};
-use wallaby_core::ids::Timestamp;
-use wallaby_journal::Journal;
-use wallaby_mirror::{Location, Mirror, MirrorError, lease};
-use wallaby_util::atomic_file::{self, Durability};
+use wallaby_core::cluster::{ClusterId, ClusterRecord};
+use wallaby_core::ids::{Term, Timestamp};
+use wallaby_mirror::{Location, MirrorError, lease};
 
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const BATCH: usize = 1_000;
 
 pub(in crate::cluster) enum Restore {
     Done,
@@ -82,73 +80,75 @@ async fn is_replaced(keeper: Arc<JournalManager>, location: Location, cluster: C
     false
 }
 
-/// Gives this node the journal of `cluster`, with itself as the only voter.
+/// Gives this node the journal of a new cluster, with itself as the only voter.
 pub(in crate::cluster) async fn restore(
     keeper: &Arc<JournalManager>,
-    cluster: ClusterId,
 ) -> Result<Restore, ClusterNodeError> {
     let Some(location) = &keeper.mirror else { return Ok(Restore::Nothing) };
     let describe = |why: &dyn std::fmt::Display| format!("cluster.mirror: {location}: {why}");
     let failed = |why: &dyn std::fmt::Display| ClusterNodeError::Mirror(describe(why));
-    let (source, owner, blobs) = (location.clone(), owner(keeper, cluster, 0), keeper.api.blobs());
+    let me = keeper.folder.identity().node();
+    // A rival may have fenced off the id of an earlier attempt.
+    let cluster = ClusterId(new_incarnation_number() ^ me.0.rotate_left(24));
+    let (source, owner) = (location.clone(), owner(keeper, cluster, 0));
     let download = spawn_blocking(move || {
         source.require_volume()?;
         if lease::peek(&source)?.is_none_or(|(_, state)| state.mark.is_empty()) {
             return Ok(None);
         }
         tracing::warn!(mirror = %source, "found a cluster in the mirror: restoring it unless it is still running");
-        let mut mirror = Mirror::claim(&source, owner, &|mark| mark.parse::<ClusterId>().is_ok())?;
-        let records = mirror.read_records()?;
-        for lost in mirror.restore(&blobs, LogStore::beside(&blobs).folder())? {
-            tracing::warn!("{lost} is missing or corrupt in the mirror");
-        }
-        Ok(Some((records, Timestamp(mirror.state().at))))
+        let claimed = wallaby_mirror::Restore::claim(&source, owner, &|mark| {
+            mark.parse::<ClusterId>().is_ok()
+        })?;
+        Ok(Some((claimed.snapshot.records()?, claimed)))
     });
-    let (mut records, updated_at) = match download.await.map_err(|it| failed(&it))? {
+    let (records, claimed) = match download.await.map_err(|it| failed(&it))? {
         Ok(Some(restored)) => restored,
         Ok(None) => return Ok(Restore::Nothing),
         Err(error) if may_pass(&error, keeper) => return Ok(Restore::Later(describe(&error))),
         Err(error) => return Err(failed(&error)),
     };
     if keeper.directory.leader().is_some() || keeper.journal().is_some() {
+        spawn_blocking(move || claimed.release());
         return Ok(Restore::Later("the cluster has come back".to_owned()));
     }
-    let mut catalog = Catalog::default();
-    for record in &records {
-        catalog
-            .apply(&ClusterRecord::decode(record).map_err(|it| failed(&it))?)
-            .map_err(|it| failed(&it))?;
-    }
-    let (number, at) = (catalog.event_log().next_number(), Clock::start().now());
-    let what = EventKind::MirrorRestored { seconds_old: at.millis_since(updated_at) / 1000 };
-    records.push(
-        ClusterRecord::Noted(EventLogEntry { number, at, what, by: None, repeats: 0 }).encode(),
-    );
-    records.push(
-        ClusterRecord::Founded { cluster, voters: keeper.voters, after: catalog.members().cluster }
-            .encode(),
-    );
-    let path = keeper.folder.journal();
-    let temporary = path.with_extension("redb.new");
-    // Left over from an interrupted restore.
-    let _ = std::fs::remove_file(&temporary);
-    let (journal, _) = Journal::open(&temporary, keeper.folder.identity().node()).await?;
-    for batch in records.chunks(BATCH) {
-        journal.append(batch.to_vec()).await?;
-    }
-    journal.close().await?;
-    let (members, target) = (catalog.members(), location.clone());
-    let replaced: Vec<_> =
-        members.cluster.iter().chain(members.ancestors()).map(ToString::to_string).collect();
-    let mark = move || replaced.iter().try_for_each(|id| lease::mark_replaced(&target, id));
-    if let Err(error) = spawn_blocking(mark).await.map_err(|it| failed(&it))? {
+    let updated_at = Timestamp(claimed.snapshot.state.at);
+    let journal = build(keeper, cluster, &records, updated_at).await.map_err(|it| failed(&it))?;
+    let ancestors = journal.replay.catalog.members().ancestors();
+    let ancestors: Vec<_> = ancestors.iter().map(ToString::to_string).collect();
+    if let Err(error) =
+        spawn_blocking(move || claimed.succeed(&ancestors)).await.map_err(|it| failed(&it))?
+    {
+        journal.discard().await.map_err(|it| failed(&it))?;
         return Ok(Restore::Later(describe(&error)));
     }
-    atomic_file::replace(&temporary, &path, Durability::Synced)
-        .map_err(|source| ClusterNodeError::Folder { path, source })?;
+    let replay = journal.install(Term(0)).await.map_err(|it| failed(&it))?;
     keeper.open(cluster).await?;
-    tracing::warn!(studies = catalog.studies().count(), "restored the cluster from its mirror");
+    tracing::warn!(
+        studies = replay.catalog.studies().count(),
+        "restored the cluster from its mirror"
+    );
     Ok(Restore::Done)
+}
+
+/// The records of the mirror, and those that continue them as `cluster`.
+async fn build(
+    keeper: &JournalManager,
+    cluster: ClusterId,
+    records: &[Vec<u8>],
+    updated_at: Timestamp,
+) -> Result<NewJournal, RestoreError> {
+    let mut journal =
+        NewJournal::create(keeper.folder.journal(), keeper.folder.identity().node()).await?;
+    journal.append(records).await?;
+    let catalog = &journal.replay.catalog;
+    let (number, at) = (catalog.event_log().next_number(), Clock::start().now());
+    let what = EventKind::MirrorRestored { seconds_old: at.millis_since(updated_at) / 1000 };
+    let noted = ClusterRecord::Noted(EventLogEntry { number, at, what, by: None, repeats: 0 });
+    let founded =
+        ClusterRecord::Founded { cluster, voters: keeper.voters, after: catalog.members().cluster };
+    journal.append(&[noted.encode(), founded.encode()]).await?;
+    Ok(journal)
 }
 
 /// A writer with this node's secret is its own cluster, which it has not reached yet.

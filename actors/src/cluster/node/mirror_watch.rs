@@ -5,18 +5,21 @@ use super::ClusterNodeError;
 use super::journal_manager::JournalManager;
 use crate::directory::{DirectoryEntry, keys};
 use crate::mirror::Mirroring;
+use crate::restore::Replay;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::spawn_blocking;
 use wallaby_core::cluster::ClusterId;
-use wallaby_core::cluster::takeover::{self, BEHIND_MILLIS_MAX, Survivor};
+use wallaby_core::cluster::takeover::{BEHIND_MILLIS_MAX, Inquiry, Step, Survivor, Watch};
 use wallaby_core::ids::Timestamp;
-use wallaby_mirror::lease::{self, Owner};
 use wallaby_mirror::meeting::Meeting;
-use wallaby_mirror::{Location, Mirror, MirrorError};
+use wallaby_mirror::{Location, MirrorError, Snapshot, lease};
 
 const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Each attempt to take over reads the whole journal.
+const TAKEOVER_INTERVAL: Duration = Duration::from_secs(15);
 
 /// After this many visits, nodes that have started together have seen each other.
 const VISITS_MIN: u32 = 3;
@@ -48,47 +51,53 @@ impl MirrorView {
 /// Runs until gossip ends.
 pub(super) async fn run(keeper: Arc<JournalManager>, location: Location) {
     let meeting = Meeting::new(location.clone(), keeper.folder.secret.clone());
-    let (mut had_quorum_at, mut has_announced, mut said) = (Instant::now(), false, None);
+    let (started, mut has_announced, mut said) = (Instant::now(), false, None);
+    // A `Clock` would take each pause of this loop for a suspension.
+    let now = || Timestamp(started.elapsed().as_millis() as u64);
+    let recover_after = keeper.recover_after.map(|it| it.as_millis() as u64);
+    let mut watch = Watch::new(keeper.voters, recover_after, now());
+    let mut refusal: Option<(Instant, String)> = None;
     while !keeper.gossip.is_closed() {
-        let has_quorum = has_quorum(&keeper);
         let is_rejected = |mirror: &Mirroring| mirror.status().is_rejected();
         let is_rejected = keeper.api.mirror().borrow().as_ref().is_some_and(is_rejected);
-        if has_quorum {
-            had_quorum_at = Instant::now();
-        }
-        let visited = if !has_quorum || is_rejected || !keeper.mirror_view.borrow().is_known() {
+        let inquiry = watch.observe(now(), has_quorum(&keeper), is_rejected);
+        let mut outcome = Ok(());
+        if inquiry == Some(Inquiry::Meeting) {
             has_announced = true;
-            visit(&keeper, &location, &meeting).await
-        } else {
-            let meeting = meeting.clone();
-            if std::mem::take(&mut has_announced) {
-                // An address that stays costs the next node a probe.
-                spawn_blocking(move || meeting.close().ok());
+            outcome = visit(&keeper, &location, &meeting).await;
+        } else if inquiry == Some(Inquiry::Replaced) {
+            let source = location.clone();
+            // The leader reports a mirror that fails.
+            if let Ok(Ok(ids)) = spawn_blocking(move || lease::replaced(&source)).await {
+                keeper.mirror_view.send_modify(|view| view.replaced = parse_ids(&ids));
             }
-            Ok(())
-        };
-        let outcome = match keeper.directory.cluster().filter(|_| keeper.is_member()) {
-            Some(cluster) if keeper.mirror_view.borrow().replaced.contains(&cluster) => {
-                let keeps_work = has_quorum && keeper.recover_after.is_none();
-                let end = if keeps_work {
-                    replaced(&location, cluster)
-                } else {
-                    keeper.leave_replaced(cluster)
-                };
+        } else if std::mem::take(&mut has_announced) {
+            let meeting = meeting.clone();
+            // An address that stays costs the next node a probe.
+            spawn_blocking(move || meeting.close().ok());
+        }
+        if let Some(cluster) = keeper.directory.cluster().filter(|_| keeper.is_member()) {
+            let is_replaced = keeper.mirror_view.borrow().replaced.contains(&cluster);
+            let end = match watch.step(keeper.api.id(), &survivors(&keeper), is_replaced) {
+                Step::Exit => Some(replaced(&location, cluster)),
+                Step::Leave => Some(keeper.leave_replaced(cluster)),
+                Step::TakeOver if outcome.is_ok() => {
+                    if refusal.as_ref().is_none_or(|(at, _)| at.elapsed() >= TAKEOVER_INTERVAL) {
+                        refusal = take_over(&keeper, &location, cluster)
+                            .await
+                            .err()
+                            .map(|why| (Instant::now(), why));
+                    }
+                    outcome = refusal.as_ref().map_or(Ok(()), |(_, why)| Err(why.clone()));
+                    outcome.is_ok().then(|| keeper.leave_replaced(cluster))
+                }
+                Step::TakeOver | Step::Stay => None,
+            };
+            if let Some(end) = end {
                 let _ = keeper.fail.send(end).await;
                 return;
             }
-            Some(cluster) if visited.is_ok() && is_due(&keeper, had_quorum_at.elapsed()) => {
-                let taken = take_over(&keeper, &location, cluster).await;
-                if taken.is_ok() {
-                    // Its vote must not give a returning voter a quorum.
-                    let _ = keeper.fail.send(keeper.leave_replaced(cluster)).await;
-                    return;
-                }
-                taken
-            }
-            _ => visited,
-        };
+        }
         let problem = outcome.err();
         if let Some(problem) = problem.as_ref().filter(|it| said.as_ref() != Some(*it)) {
             tracing::warn!("cluster.mirror: {location}: {problem}");
@@ -139,11 +148,10 @@ async fn visit(
     let read = read.await.map_err(|it| it.to_string())?.map_err(|it| it.to_string());
     keeper.mirror_view.send_modify(|view| match &read {
         Ok((replaced, _, members)) => {
-            let replaced = replaced.iter().filter_map(|id| id.parse().ok()).collect();
             *view = MirrorView {
                 visits: view.visits + 1,
                 has_cluster: members.is_some(),
-                replaced,
+                replaced: parse_ids(replaced),
                 error: None,
             };
         }
@@ -154,7 +162,11 @@ async fn visit(
     Ok(())
 }
 
-fn is_due(keeper: &JournalManager, without_quorum: Duration) -> bool {
+fn parse_ids(names: &[String]) -> BTreeSet<ClusterId> {
+    names.iter().filter_map(|id| id.parse().ok()).collect()
+}
+
+fn survivors(keeper: &JournalManager) -> Vec<Survivor> {
     let survivor = |entry: &DirectoryEntry| {
         let leads = entry.value(keys::ROLE) == Some("leader");
         // The nodes of a cluster that shuts down have no quorum either.
@@ -164,11 +176,7 @@ fn is_due(keeper: &JournalManager, without_quorum: Duration) -> bool {
             leads,
         })
     };
-    let alive: Vec<_> = keeper.directory.alive().iter().filter_map(survivor).collect();
-    let overdue = keeper.recover_after.and_then(|after| without_quorum.checked_sub(after));
-    overdue.is_some_and(|it| {
-        takeover::is_due(keeper.api.id(), &alive, keeper.voters, it.as_millis() as u64)
-    })
+    keeper.directory.alive().iter().filter_map(survivor).collect()
 }
 
 async fn take_over(
@@ -178,19 +186,8 @@ async fn take_over(
 ) -> Result<(), String> {
     let newest = keeper.assembly.history().map(|history| history.read_at(|_, _, newest| newest));
     let (target, secret) = (location.clone(), keeper.folder.secret.clone());
-    let is_writer = keeper.api.mirror().borrow().is_some();
-    let replace = spawn_blocking(move || {
-        let (_, state) = lease::peek(&target)?.unwrap_or_default();
-        let behind = newest.map_or(0, |newest| newest.millis_since(Timestamp(state.at)));
-        if behind > BEHIND_MILLIS_MAX {
-            let why = format!(
-                "it is {} s behind this node's journal; see `wallaby recover`",
-                behind / 1000
-            );
-            return Err(std::io::Error::other(why).into());
-        }
-        replace_cluster(&target, &secret, cluster, is_writer)
-    });
+    let term = keeper.api.leadership().filter(|it| it.is_leader).map(|it| it.term.0);
+    let replace = spawn_blocking(move || replace_cluster(&target, &secret, cluster, newest, term));
     let replaced = replace.await.map_err(|it| it.to_string())?;
     replaced.map_err(|why| {
         format!("the cluster has no quorum, and cannot continue from there: {why}")
@@ -200,33 +197,76 @@ async fn take_over(
 }
 
 /// Marks the cluster in a mirror as replaced, so that its nodes without a quorum restore it as new nodes would.
-/// Waits for its leader's lease to expire, unless that leader `has_lost_quorum`. Returns the time of the
-/// last update.
+/// `newest` is the time of a surviving voter's last record. Waits for the leader's lease to expire, unless that
+/// is of `term_without_quorum` or earlier. Returns the time of the last update.
 ///
 /// # Errors
-/// The mirror has a live writer, a history other than `cluster`'s, or cannot be restored.
+/// The mirror has a live writer or a history other than `cluster`'s, is far behind, or cannot be restored.
 pub fn replace_cluster(
     location: &Location,
     secret: &str,
     cluster: ClusterId,
-    has_lost_quorum: bool,
+    newest: Option<Timestamp>,
+    term_without_quorum: Option<u64>,
 ) -> Result<Timestamp, MirrorError> {
+    let refuse = |why: String| MirrorError::from(std::io::Error::other(why));
     location.require_volume()?;
     let head = lease::peek(location)?
         .filter(|(owner, state)| owner.secret == secret && !state.mark.is_empty());
-    let (writer, state) =
-        head.ok_or_else(|| std::io::Error::other("it has no copy of this cluster"))?;
-    let id = cluster.to_string();
+    let (_, state) = head.ok_or_else(|| refuse("it has no copy of this cluster".to_owned()))?;
+    let (id, at) = (cluster.to_string(), Timestamp(state.at));
     if lease::is_replaced(location, &id)? {
-        return Ok(Timestamp(state.at));
+        return Ok(at);
+    } else if state.mark != id {
+        return Err(MirrorError::OtherHistory);
     }
-    let owner = match has_lost_quorum && writer.id == id {
-        true => writer,
-        false => Owner { id: lease::random_id(), description: "a recovery".to_owned(), ..writer },
-    };
-    let mut mirror = Mirror::claim(location, owner, &|mark| mark == id)?;
-    let marked = mirror.read_records().and_then(|_| Ok(lease::mark_replaced(location, &id)?));
-    let at = Timestamp(mirror.state().at);
-    mirror.release();
-    marked.map(|()| at)
+    let mut replay = Replay::default();
+    replay
+        .extend(&Snapshot::read(location, state)?.records()?)
+        .map_err(|it| refuse(it.to_string()))?;
+    // An idle cluster's last record may be much older than the commit that has it.
+    let behind = newest.map_or(0, |newest| newest.millis_since(replay.newest.max(at)));
+    if behind > BEHIND_MILLIS_MAX {
+        return Err(refuse(format!(
+            "it is {} s behind the journal of a surviving voter; stop that node, and run `wallaby recover` \
+             there without --from-mirror",
+            behind / 1000
+        )));
+    }
+    lease::give_up(location, &id, term_without_quorum).map(|()| at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::Clock;
+    use wallaby_mirror::Mirror;
+
+    #[test]
+    fn only_a_current_mirror_of_the_same_cluster_replaces_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let (location, ours) = (Location::Folder(folder.path().join("mirror")), ClusterId(1));
+        let owner = lease::Owner {
+            id: ours.to_string(),
+            term: 1,
+            secret: "s".to_owned(),
+            ..Default::default()
+        };
+        let mut mirror = Mirror::claim(&location, owner, &|_| true).unwrap();
+        mirror.commit(&ours.to_string()).unwrap();
+        let now = Clock::start().now();
+        let replace = |secret, cluster, ahead| {
+            let newest = Some(Timestamp(now.0 + ahead));
+            replace_cluster(&location, secret, cluster, newest, Some(1))
+                .map_err(|it| it.to_string())
+        };
+        assert!(replace("other", ours, 0).unwrap_err().contains("no copy of this cluster"));
+        assert!(replace("s", ClusterId(2), 0).unwrap_err().contains("records that are not here"));
+        assert!(
+            replace("s", ours, BEHIND_MILLIS_MAX + 1).unwrap_err().contains("behind the journal")
+        );
+        assert!(lease::replaced(&location).unwrap().is_empty());
+        replace("s", ours, 0).unwrap();
+        assert_eq!(lease::replaced(&location).unwrap(), [ours.to_string()]);
+    }
 }

@@ -3,13 +3,15 @@
 
 use super::journal_manager::JournalManager;
 use super::known_members;
+use super::mirror_contents;
+use super::mirror_uploads::Delegator;
 use crate::cluster::api::ApiContext;
 use crate::cluster::api_types::MirrorInfo;
 use crate::cluster::operations;
-use crate::directory::{DirectoryEntry, keys};
+use crate::directory::{DirectoryEntry, NodeLiveness, keys};
 use crate::history::History;
 use crate::logs::{LogOrigin, LogStore};
-use crate::mirror::{LAG_MAX, MirrorSource, Mirroring};
+use crate::mirror::{Delegated, LAG_MAX, MirrorSource, Mirroring};
 use crate::scheduler::LeaderRequest;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use wallaby_blobs::BlobStore;
 use wallaby_blobs::exchange::Exchange;
 use wallaby_core::cluster::event_log::EventKind;
 use wallaby_core::cluster::{Catalog, ClusterId, StudyId};
-use wallaby_core::ids::{Digest, Timestamp};
+use wallaby_core::ids::{Digest, NodeId, Timestamp};
 use wallaby_journal::Journal;
 use wallaby_mirror::lease::Owner;
 use wallaby_mirror::{Location, Mirror, PinnedBlob};
@@ -55,9 +57,22 @@ struct ClusterSource {
     cluster: ClusterId,
     term: u64,
     runtime: Handle,
+    delegator: Delegator,
     staging: Option<Staging>,
     /// The [`LogStore::version`] at which the mirror had all logs.
     logs_version: Option<u64>,
+}
+
+impl ClusterSource {
+    /// The nodes that may have a blob.
+    fn holders(&self, blob: Digest) -> Vec<NodeId> {
+        let JournalManager { api, directory, .. } = &*self.keeper;
+        let holders = self.runtime.block_on(api.query(|reply| LeaderRequest::Holders(blob, reply)));
+        // The Scheduler of a cluster that shuts down has stopped.
+        let known = holders.ok().filter(|_| !directory.is_shutting_down());
+        let all = || directory.all().into_iter().filter(|it| it.liveness != NodeLiveness::Left);
+        known.unwrap_or_else(|| all().filter_map(|it| it.id()).collect())
+    }
 }
 
 impl MirrorSource for ClusterSource {
@@ -83,11 +98,17 @@ impl MirrorSource for ClusterSource {
         mark.parse().is_ok_and(|id| id == self.cluster || is_ancestor(id))
     }
 
+    fn delegate(&mut self, blob: Digest, mirror: &mut Mirror) -> Option<Box<dyn Delegated>> {
+        let is_elsewhere = !self.keeper.api.blobs().contains(&blob);
+        self.delegator.order(blob, &is_elsewhere.then(|| self.holders(blob))?, mirror)
+    }
+
     fn pin(&mut self, blob: Digest) -> Option<PinnedBlob> {
         let JournalManager { api, directory, peers, .. } = &*self.keeper;
         if let Some(pinned) = PinnedBlob::open(&api.blobs(), blob) {
             return Some(pinned);
         }
+        let sources = Some(directory.addresses(&self.holders(blob))).filter(|it| !it.is_empty())?;
         if self.staging.is_none() {
             let folder = ScratchFolder::new(api.blobs().folder(), Naming::Unfinished).ok()?;
             let store =
@@ -95,17 +116,8 @@ impl MirrorSource for ClusterSource {
             self.staging = Some(Staging { store, last: None, _folder: folder });
         }
         let Staging { store, last, .. } = self.staging.as_mut()?;
-        self.runtime.block_on(async {
-            // The Scheduler of a cluster that shuts down has stopped.
-            let holders = api.query(|reply| LeaderRequest::Holders(blob, reply)).await.ok();
-            let holders = holders.filter(|_| !directory.is_shutting_down());
-            let sources =
-                holders.map_or_else(|| directory.live_addresses(), |it| directory.addresses(&it));
-            Exchange::new(Arc::clone(store), Some(peers.clone()))
-                .fetch(blob, &sources, false)
-                .await
-                .ok()
-        })?;
+        let exchange = Exchange::new(Arc::clone(store), Some(peers.clone()));
+        self.runtime.block_on(exchange.fetch(blob, &sources, false)).ok()?;
         if let Some(before) = last.replace(blob).filter(|it| *it != blob) {
             // Otherwise it goes with the folder.
             let _ = store.remove(&before);
@@ -172,15 +184,14 @@ pub(super) async fn mirror_while_leader(
                 cluster,
                 term: now.term.0,
                 runtime: Handle::current(),
+                delegator: Delegator::new(keeper.api.clone()),
                 staging: None,
                 logs_version: None,
             };
-            keeper.api.mirror().send_replace(Some(Mirroring::start(
-                location.clone(),
-                journal.clone(),
-                history.clone(),
-                source,
-            )));
+            let mirroring =
+                Mirroring::start(location.clone(), journal.clone(), history.clone(), source);
+            keeper.api.mirror().send_replace(Some(mirroring));
+            tokio::spawn(mirror_contents::report(keeper.api.clone(), now.term));
         }
         let mirror = keeper.api.mirror().borrow().clone();
         if let Some(event) = mirror.and_then(|mirror| alarm.update(&mirror)) {
