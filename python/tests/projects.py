@@ -59,18 +59,18 @@ class Project(unittest.TestCase):
             time.sleep(interval)
         return found
 
-    def start_cluster(self, count, flags, python=sys.executable):
+    def start_cluster(self, count, flags, python=sys.executable, slots=1):
         self.wallaby("cluster", "init", self.root / "cluster")
         self.addresses = {f"n{at}": f"127.0.0.1:{port}" for at, port in enumerate(free_ports(count))}
         self.environment["WALLABY_CLUSTER"] = f"{self.root}/cluster/cluster.toml"
         self.environment["WALLABY_CLUSTER_SEEDS"] = ",".join(self.addresses.values())
         self.flags = lambda name: ["--python", python, *flags(name)]
         for name in self.addresses:
-            self.start_node(name)
+            self.start_node(name, slots)
         self.wait_for(lambda: all("takes part" in (self.root / f"{it}.log").read_text() for it in self.nodes))
 
-    def start_node(self, name):
-        own = ["--name", name, "--listen", self.addresses[name], "--data", self.root / name, "--slots", 1]
+    def start_node(self, name, slots=1):
+        own = ["--name", name, "--listen", self.addresses[name], "--data", self.root / name, "--slots", slots]
         own += ["--voters", min(3, len(self.addresses)), "--cache", self.root / "node-cache", *self.flags(name)]
         with open(self.root / f"{name}.log", "a") as log:
             command = [program(), "node", *map(str, own)]

@@ -1,11 +1,15 @@
 """A cluster whose configuration has only the mirror and the secret, on machines at ever new addresses."""
 
+import json
+import pathlib
 import re
 import shlex
 import shutil
 import signal
+import subprocess
 import urllib.request
 
+from projects import stored_bytes
 from servers import free_port, free_ports
 from test_spot import RUN, Spot
 
@@ -90,6 +94,34 @@ class Alarms(Spot):
         (self.root / "volume").mkdir()
         self.wait_for(lambda: "the mirror has caught up" in self.wallaby("events"), interval=1)
 
+    def test_the_documented_rules_fire(self):
+        if not shutil.which("promtool"):
+            self.skipTest("no promtool")
+        page = (pathlib.Path(__file__).parents[2] / "docs/spot.md").read_text()
+        self.write("rules.yml", re.search(r"```yaml\n(groups:.*?)```", page, re.S)[1])
+        healthy = {"lag_seconds": 4, "failing": 0, "missing_blobs": 0}
+        scenes = [
+            (healthy, None),
+            (healthy | {"lag_seconds": 400}, "MirrorBehind"),
+            (healthy | {"failing": 1}, "MirrorFailing"),
+            (healthy | {"missing_blobs": 1}, "MirrorFailing"),
+            ({}, "MirrorNotWritten"),
+        ]
+        tests = [
+            {
+                "input_series": [{"series": f"wallaby_mirror_{k}", "values": f"{v}x30"} for k, v in values.items()],
+                "alert_rule_test": [
+                    {"eval_time": "20m", "alertname": name, "exp_alerts": [{}] * (name == firing)}
+                    for name in ("MirrorBehind", "MirrorFailing", "MirrorNotWritten")
+                ],
+                "interval": "1m",
+            }
+            for values, firing in scenes
+        ]
+        path = self.write("test.yml", json.dumps({"rule_files": ["rules.yml"], "tests": tests}))
+        done = subprocess.run(["promtool", "test", "rules", path], capture_output=True, text=True)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
     def test_a_run_does_not_take_a_missing_volume_for_an_empty_mirror(self):
         self.use(str(self.root / "volume/mirror"))
         self.assertIn("volume does not exist: mount its volume", self.refusal(*RUN))
@@ -97,3 +129,60 @@ class Alarms(Spot):
         (self.root / "volume").mkdir()
         (self.notes / "go").touch()
         self.assertIn("is on the disk of the run folder", self.call(*RUN).stderr)
+
+
+# Each trial leaves 20 MB of its own.
+LARGE = """
+import os, sys, wallaby
+
+(wallaby.folder() / "model").write_bytes(sys.argv[1].encode() + os.urandom(20_000_000))
+print("trained", sys.argv[1], flush=True)
+wallaby.report(loss=int(sys.argv[1]))
+"""
+
+
+class OwnBlobs(Spot):
+    def run_large_study(self):
+        self.write("large.py", LARGE)
+        model = f'model = {{ command = "{self.python} large.py {{x}}", resumes = "latest" }}'
+        search = 'search = { sampler = "grid", space.x = [1, 2, 3, 4, 5, 6, 7, 8, 9] }'
+        self.wallaby("submit", self.write("large.toml", f'{model}\n{search}\nobjective.metric = "loss"'))
+        self.wallaby("wait", "large")
+        self.wait_for(lambda: stored_bytes(self.mirror) > 180_000_000)
+
+    def restore(self):
+        self.destroy(self.nodes, signal.SIGTERM)
+        self.flags = lambda name: ["--mirror", self.mirror, "--python", self.python]
+        for name in self.addresses:
+            self.start_node(name)
+        self.wallaby("wait", "large")
+        self.wallaby("fetch", "large", "fetched")
+        self.assertEqual((self.project / "fetched/best/files/model").stat().st_size, 20_000_001)
+
+    def logs(self):
+        return "".join(it.read_text() for it in self.root.glob("*.log"))
+
+    def test_each_node_uploads_its_blobs_and_downloads_only_a_share(self):
+        self.start_cluster(3, lambda name: ["--mirror", self.mirror], python=self.python)
+        self.run_large_study()
+        self.assertEqual(list(self.root.glob("*/blobs/**/mirror")), [], "the leader has staged a blob")
+        self.restore()
+
+        def sizes():
+            return [stored_bytes(self.root / name / "blobs") for name in self.nodes]
+
+        self.wait_for(lambda: sum(sizes()) > 180_000_000 and min(sizes()) > 40_000_000)
+        self.assertLess(max(sizes()), 180_000_000)
+        self.assertIn("trained 9", self.wallaby("logs", "large", 8))
+
+    def test_a_node_whose_mirror_is_another_folder_has_its_blobs_uploaded_by_the_leader(self):
+        self.start_cluster(3, lambda name: ["--mirror", self.mirror], python=self.python, slots=0)
+        (self.root / "own").mkdir()
+        self.flags = lambda name: ["--mirror", self.root / "own/mirror", "--python", self.python]
+        self.addresses["stray"] = f"127.0.0.1:{free_port()}"
+        self.start_node("stray")
+        self.wait_for(lambda: [it["state"] for it in self.json("nodes")] == ["alive"] * 4)
+        self.run_large_study()
+        self.assertIn("stray cannot upload, so its blobs pass through this node", self.logs())
+        self.assertEqual(list(self.root.glob("own/mirror/objects/*")), [])
+        self.restore()

@@ -64,6 +64,13 @@ class Mirror(Store, test_spot.Spot):
         self.replace_all(signal.SIGTERM)
         self.check("0 25", "study")
 
+    def test_a_bucket_with_versioning_gets_a_warning(self):
+        self.use("s3://sets/runs")
+        (self.notes / "go").touch()
+        self.assertNotIn("versioning", self.call(*test_spot.RUN).stderr)
+        self.store.put_bucket_versioning(Bucket="sets", VersioningConfiguration={"Status": "Enabled"})
+        self.assertIn("its bucket has versioning", self.call(*test_spot.RUN, "--new").stderr)
+
     def objects(self):
         return self.store.list_objects_v2(Bucket="sets", Prefix="a b+ü/runs/").get("Contents", [])
 
