@@ -1,6 +1,7 @@
 //! Finds this machine's GPUs without loading a driver, and makes some of them visible to a process.
 
 use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::io::{Read, Seek};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -31,6 +32,32 @@ impl Gpus {
     /// Whether ROCm has listed them.
     pub fn are_amd(&self) -> bool {
         [HIP, ROCR, "rocminfo"].contains(&self.source)
+    }
+
+    /// The models of these GPUs, each once; none if the driver's tool does not list them.
+    pub fn models(&self) -> Vec<String> {
+        self.models_by(listing)
+    }
+
+    fn models_by(&self, run: impl Fn(&[&str]) -> Option<String>) -> Vec<String> {
+        let list = |arguments: &[&str]| {
+            (!self.ids.is_empty()).then(|| run(arguments)).flatten().unwrap_or_default()
+        };
+        let (mut models, mut model, mut index) = (BTreeSet::new(), "", 0);
+        let lines = if self.are_amd() { list(&["rocminfo"]) } else { list(&["nvidia-smi", "-L"]) };
+        for line in lines.lines().map(str::trim) {
+            let gpu = line.strip_prefix("GPU ").and_then(|it| it.split_once(": "));
+            let is_amd = line.split_whitespace().eq(["Device", "Type:", "GPU"]);
+            let name = gpu.and_then(|(_, rest)| rest.split(" (UUID").next());
+            model = name.or(line.strip_prefix("Marketing Name:")).map_or(model, str::trim);
+            let has_index = gpu.is_some() || is_amd;
+            let is_listed = |id: &String| {
+                has_index && *id == index.to_string() || line.contains(&format!("(UUID: {id}"))
+            };
+            models.extend(self.ids.iter().any(is_listed).then(|| model.to_owned()));
+            index += usize::from(has_index);
+        }
+        models.into_iter().collect()
     }
 
     /// Only the GPU at `position`, modulo their number.
@@ -168,6 +195,18 @@ mod tests {
         let expected =
             [(ROCR, "6"), (CUDA, "0"), (HIP, "0")].map(|(name, ids)| (name, ids.to_owned()));
         assert_eq!(inherited(ROCR, "4,6").variables(&[1]), expected);
+    }
+
+    #[test]
+    fn only_the_models_of_the_visible_gpus_are_listed() {
+        let nvidia = "GPU 0: Tesla T4 (UUID: GPU-a)\nGPU 1: NVIDIA A100 (UUID: GPU-b)\n  MIG 1g.5gb Device 0: (UUID: MIG-c)";
+        let amd = "Marketing Name: EPYC\nDevice Type: CPU\n Marketing Name:  AMD Instinct MI210 \nDevice Type:  GPU";
+        let models = |variable, list, text: &str| {
+            inherited(variable, list).models_by(|_| Some(text.to_owned()))
+        };
+        assert_eq!(models(CUDA, "0,GPU-b", nvidia), ["NVIDIA A100", "Tesla T4"]);
+        assert_eq!(models(CUDA, "MIG-c", nvidia), ["NVIDIA A100"]);
+        assert_eq!(models(HIP, "0", amd), ["AMD Instinct MI210"]);
     }
 
     #[test]
