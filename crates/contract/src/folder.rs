@@ -8,6 +8,7 @@ mod late_save;
 mod listing;
 mod newest_save;
 mod notes;
+mod rhythm;
 mod scoring;
 
 pub use detector::SaveDetector;
@@ -16,6 +17,7 @@ pub use late_save::{Attribution, PrintHistory, SaveWait};
 pub use listing::{CLOCK_TICK, Entry, LARGE_BYTES_MIN, Listing, UnfinishedSave, is_log};
 pub use newest_save::newest_save;
 pub use notes::{Leftover, Notes};
+pub use rhythm::SaveRhythm;
 pub use scoring::{CapturedEpoch, Scored, Scoring};
 
 use std::time::Duration;

@@ -2,15 +2,15 @@
 //! writing, and none has changed for a while.
 
 use super::listing::flush_time;
-use super::{LARGE_BYTES_MIN, Listing, POLL, UnfinishedSave};
+use super::{LARGE_BYTES_MIN, Listing, POLL, SaveRhythm, UnfinishedSave};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime};
 
 /// A save has ended after a pause of a quarter of the time before it, within these bounds.
-const QUIET_MIN: Duration = Duration::from_millis(300);
+pub(super) const QUIET_MIN: Duration = Duration::from_millis(300);
 const QUIET_MAX: Duration = Duration::from_secs(10);
 /// A folder that never rests is stored after this many such pauses, when no file is open.
-const RESTLESS_PAUSES: u32 = 6;
+pub(super) const RESTLESS_PAUSES: u32 = 6;
 /// A file is a log if it is still open, and grows slowly, when another one is saved this much later.
 const LOG_AGE_MIN: Duration = Duration::from_secs(2);
 const LOG_BYTES_PER_SECOND_MAX: u64 = 100_000;
@@ -33,6 +33,12 @@ pub struct SaveDetector {
     pub unfinished: UnfinishedSave,
     /// How many series of changes it has made.
     bursts: u32,
+    pub rhythm: SaveRhythm,
+}
+
+/// The pause that ends a save which began after this time without one.
+pub(super) fn pause_after(idle: Duration) -> Duration {
+    (idle / 4).clamp(QUIET_MIN, QUIET_MAX)
 }
 
 fn is_slow(now: Instant, (since, then): (Instant, u64), bytes: u64) -> bool {
@@ -52,6 +58,7 @@ impl SaveDetector {
             opened: BTreeMap::new(),
             unfinished: UnfinishedSave { before: saves, ..UnfinishedSave::default() },
             bursts: 0,
+            rhythm: SaveRhythm::new(now),
         }
     }
 
@@ -87,7 +94,9 @@ impl SaveDetector {
         if saves != self.seen.0 {
             let idle = now - self.seen.1;
             self.bursts += u32::from(self.saving.is_none() || idle > QUIET_MIN);
-            self.saving.get_or_insert((now, (idle / 4).clamp(QUIET_MIN, QUIET_MAX)));
+            self.saving.get_or_insert((now, pause_after(idle)));
+            let largest = saves.since(&self.seen.0).map(|(_, entry)| entry.bytes).max();
+            self.rhythm.note_change(now, largest.unwrap_or(0));
             self.seen = (saves, now);
         }
         self.update_unfinished();
